@@ -75,15 +75,16 @@ async fn serve(seed: &str) -> Result<(), Box<dyn Error>> {
     println!("{}", me.cluster_addr);
     // Only three voters survive the loss of one.
     let voters = || {
-        node.decisions()
+        node.operator()
+            .decisions()
             .members()
             .into_iter()
             .filter(|one| one.voter_of > 0)
     };
-    while voters().count() < 3 || node.decisions().primary().is_none() {
+    while voters().count() < 3 || node.operator().decisions().primary().is_none() {
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
-    let is_primary = node.decisions().primary() == Some(me.id);
+    let is_primary = node.operator().decisions().primary() == Some(me.id);
     let role = if is_primary { "primary" } else { "voter" };
     println!("{role} {}", me.client_addr);
     std::future::pending().await

@@ -4,6 +4,7 @@
 trips     round trips of each kind of command, from the home and from afar
 bytes     what crosses a far link for each byte written
 verdicts  300 ms and 1 % loss: nobody is taken for failed, except a node that is frozen
+takeover  the home is cut off with all voters, another region takes over, and the home returns
 outage    under load the home moves, a region is cut off and returns, and then the home is killed
 
 NETDB_BIN names the program; without it, scripts/cluster.sh builds one.
@@ -142,6 +143,21 @@ def verdicts(cluster, options):
     cluster.run("up", "--round-trip", int(TRIP * 1000), "--loss", 0)
 
 
+def takeover(cluster, _):
+    cluster.decide_in("r1", "home")
+    cluster.run("cut", "r1")
+    wait_until(lambda: all(cluster.status(node)["regions_absent"] == "r1" and not cluster.status(node)["decisions_primary"] for node in (2, 3)), "the home is not missed")
+    cluster.ask(2, "NETDB", "DECISIONS", "RECOVER")
+    assert [cluster.ask(node, "INCR", "taken") for node in (2, 3, 1)] == ["1", "2", "1"]
+    cluster.run("heal")
+    told = lambda: {(it["regions_home"], it["decisions_primary"]) for it in map(cluster.status, NODES)}
+    has_merged = lambda: {cluster.ask(node, "GET", "taken") for node in NODES} == {"3"}
+    seconds = wait_until(lambda: told() in [{("r2", name)} for name in ("n2", "n5", "n8")] and has_merged(), "the former home does not follow")
+    assert cluster.ask(1, "INCR", "taken") == "4"
+    print(f"the former home follows the new one after {seconds:.1f} s, and its addition counts")
+    cluster.decide_in("r1", "spread")
+
+
 class Load:
     """A writer, a reader and a counter in each region. No client repeats a request."""
 
@@ -232,7 +248,7 @@ def outage(cluster, options):
 
 
 def main():
-    parts = {"trips": trips, "bytes": far_bytes, "verdicts": verdicts, "outage": outage}
+    parts = {"trips": trips, "bytes": far_bytes, "verdicts": verdicts, "takeover": takeover, "outage": outage}
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("parts", nargs="*", metavar="PART", help="default: all")
     parser.add_argument("--seconds", type=int, default=300, help="of the cut, and of the lossy network")

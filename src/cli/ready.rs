@@ -48,11 +48,11 @@ fn ready_line(status: &Status) -> String {
 /// What sharding means for scripts, if the node `has_replicas` among its settings or has joined a
 /// cluster that is sharded.
 fn sharding_note(handle: &Handle, has_replicas: bool) -> Option<String> {
-    if handle.copy_rule().keeps_full_copies() {
+    if handle.operator().copy_rule().keeps_full_copies() {
         let note = "every member keeps all data, whatever --replicas says (netdb replicas)";
         return has_replicas.then(|| note.to_owned());
     }
-    let count = handle.replicas().count;
+    let count = handle.operator().replicas().count;
     let need = match handle.keyspace().key_placement {
         KeyPlacement::Slots => "needs keys with a common {tag}",
         KeyPlacement::Hash => "can use only one key",

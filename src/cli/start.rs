@@ -124,7 +124,7 @@ async fn run(
         process.new_password = PasswordRecord::if_changed(handle.status().data.into(), password);
     }
     let process = Arc::new(process);
-    handle.runs_in(process.clone());
+    handle.settings().runs_in(process.clone());
     if let Some(listener) = listeners.sentinel.take() {
         tokio::spawn(server::sentinel::serve_port(
             listener,
@@ -152,7 +152,7 @@ async fn run(
     tokio::select! {
         // Before the refusal can end the node.
         biased;
-        () = handle.misplaced(), if follows_seeds => Err(begin_again(&handle, repl, log).await),
+        () = handle.operator().misplaced(), if follows_seeds => Err(begin_again(&handle, repl, log).await),
         ended = serve(&handle, &monitor, signals, (ready, leaves), prompt, has_replicas) => ended,
     }
 }
@@ -183,7 +183,7 @@ async fn begin_again(handle: &Handle, repl: bool, log: &Log) -> ExitError {
     }
     let _ = tokio::time::timeout(STOP_TIME_MAX, handle.shutdown()).await;
     // A client may have written the first key just now.
-    let placement = match handle.is_blank() {
+    let placement = match handle.operator().is_blank() {
         true => KeyPlacement::Hash,
         false => KeyPlacement::Slots,
     };

@@ -175,7 +175,7 @@ fn mistakes_in_values_name_their_source() {
         ),
         (
             &["--write", "most"],
-            "--write \"most\" is none of one, quorum, all, strict-quorum",
+            "--write \"most\" is none of one, quorum, all, strict-quorum, local-quorum",
         ),
         (
             &["--name", ""],

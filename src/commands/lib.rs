@@ -70,7 +70,7 @@ pub fn has_command(name: &str) -> bool {
 /// Serves Redis clients on the node's own client port, if it has one, until the node begins to stop
 /// or the program [takes the port](Handle::client_listener).
 pub fn serve_own_port(node: &Handle, limits: ServerLimits) {
-    let (listener, taken) = node.borrow_client_listener().unzip();
+    let (listener, taken) = node.ports().lend().unzip();
     let taken = taken.unwrap_or_default();
     let node = node.clone();
     tokio::spawn(async move {

@@ -204,7 +204,12 @@ mod tests {
     fn journal_of(dir: &Path) -> (u64, u64) {
         let path = dir.join("fjall");
         let (number, _) = journal::youngest(&path).unwrap().unwrap();
-        (number, journal::mend(&path, &mut ReplayedBlocks::default()).unwrap().bytes)
+        (
+            number,
+            journal::mend(&path, &mut ReplayedBlocks::default())
+                .unwrap()
+                .bytes,
+        )
     }
 
     fn write(engine: &Fjall, starts: u64) {

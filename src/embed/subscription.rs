@@ -54,16 +54,18 @@ impl Handle {
         let (sender, messages) = mpsc::channel(MESSAGES_MAX);
         let missed = Arc::new(AtomicU64::new(0));
         let count = Arc::clone(&missed);
-        let id = self.listen_until_stopped(Arc::new(move |channel: &Bytes, payload: &Bytes| {
-            if !channels.contains(&channel[..]) {
-                return 0;
-            }
-            let (channel, payload) = (channel.clone(), payload.clone());
-            if sender.try_send(Message { channel, payload }).is_err() {
-                count.fetch_add(1, Ordering::Relaxed);
-            }
-            1
-        }));
+        let id = self
+            .listeners()
+            .add(Arc::new(move |channel: &Bytes, payload: &Bytes| {
+                if !channels.contains(&channel[..]) {
+                    return 0;
+                }
+                let (channel, payload) = (channel.clone(), payload.clone());
+                if sender.try_send(Message { channel, payload }).is_err() {
+                    count.fetch_add(1, Ordering::Relaxed);
+                }
+                1
+            }));
         Subscription {
             node: self.clone(),
             id,
@@ -92,6 +94,6 @@ impl Subscription {
 
 impl Drop for Subscription {
     fn drop(&mut self) {
-        self.node.stop_listening(self.id);
+        self.node.listeners().remove(self.id);
     }
 }

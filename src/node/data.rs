@@ -5,13 +5,13 @@
 
 use std::num::NonZeroU64;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use netdb_core::clock::{ActorId, NodeId};
 use netdb_core::machine::{Instant, Machine, Now};
-use netdb_core::placement::{Keyspace, PartitionId, SYSTEM};
+use netdb_core::placement::{Keyspace, SYSTEM};
 use netdb_core::protocol::PeerProtocol;
 use netdb_store::engine::Engine;
 use netdb_store::{Changes, ExpirySweep, InjectedFault, Options, Partition, StoreError};
@@ -19,7 +19,7 @@ use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 
 use super::anti_entropy::lost_writes::Losses;
-use super::cluster::first_contact::FirstContact;
+use super::cluster::first_contact::UnmetMembers;
 use super::cluster::handoff_queries::HandoffQueries;
 use super::cluster::local_member::LocalMember;
 use super::cluster::member::MemberParams;
@@ -40,9 +40,11 @@ use super::schedule::{HOUSEKEEPING_INTERVAL, Schedule};
 use super::shard::Shard;
 use super::transfer::sessions::Transfers;
 use super::view::{Primaries, View};
+use crate::anti_entropy::install_timer::InstallTimer;
 use crate::anti_entropy::watermarks::Watermarks;
 use crate::eviction::state::Eviction;
 use crate::replication::{Durability, Input, Pacer, SyncParams, Synchronizer};
+use crate::shards::Shards;
 
 /// Settings of [`Data`].
 #[derive(Clone, Debug)]
@@ -77,7 +79,7 @@ pub struct Data {
     pub(super) keyspace: Keyspace,
     /// Says which rule a test has broken.
     pub(super) options: Options,
-    pub(super) shards: Vec<Ordered<Shard>>,
+    pub(super) shards: Shards,
     pub(super) primary: Ordered<Primary>,
     pub(super) seeds: SeedWatch,
     pub(super) consensus: Ordered<Groups>,
@@ -87,7 +89,7 @@ pub struct Data {
     pub(super) tickets: Ordered<Tickets>,
     pub(super) anti_entropy: Ordered<Synchronizer>,
     pub(super) pacer: Ordered<Pacer>,
-    pub(super) watermarks: Ordered<Watermarks>,
+    pub(super) watermarks: Watermarks,
     pub(super) transfers: Ordered<Transfers>,
     pub(super) losses: Ordered<Losses>,
     pub(super) gate: Arc<Gate>,
@@ -98,13 +100,10 @@ pub struct Data {
     pub(super) system_changes: Arc<Changes>,
     pub(super) databases: Arc<KnownOrder>,
     pub(super) local_member: Ordered<LocalMember>,
-    pub(super) contact: Ordered<FirstContact>,
-    /// Whether there are members that this process has not met.
-    pub(super) awaits: AtomicBool,
+    pub(super) unmet: UnmetMembers,
     pub(super) handoff_queries: Ordered<HandoffQueries>,
     pub(super) progress: Ordered<Tracker>,
-    /// When to install more of the copies that have arrived, if any, and the next shard.
-    pub(super) taking_in: Ordered<(Option<Instant>, usize)>,
+    pub(super) installs: InstallTimer,
     /// For the incarnations of new actors.
     pub(super) rng: Ordered<SmallRng>,
     pub(super) view: ArcSwap<View>,
@@ -161,14 +160,16 @@ impl Data {
             fetched_bytes: AtomicU64::new(0),
             keyspace: params.keyspace,
             options,
-            shards: shards
-                .into_iter()
-                .map(|partitions| Shard::new(partitions, params.timeout, rng.next_u64()))
-                .map(|shard| Ordered::new(Rank::Shard, shard))
-                .collect(),
+            shards: Shards::new(
+                params.me,
+                params.keyspace,
+                shards
+                    .into_iter()
+                    .map(|partitions| Shard::new(partitions, params.timeout, rng.next_u64())),
+            ),
             pacer: Ordered::new(Rank::Node, Pacer::new(params.sync_rate)),
             anti_entropy: Ordered::new(Rank::Node, sync(rng.next_u64())),
-            watermarks: Ordered::new(Rank::Node, Default::default()),
+            watermarks: Watermarks::new(),
             transfers: Ordered::new(Rank::Node, Default::default()),
             losses: Ordered::new(Rank::Losses, Default::default()),
             gate: Arc::default(),
@@ -179,11 +180,10 @@ impl Data {
             view: ArcSwap::from_pointee(view),
             refreshing: Ordered::new(Rank::View, ()),
             local_member: Ordered::new(Rank::Node, local_member),
-            contact: Ordered::new(Rank::Node, Default::default()),
-            awaits: AtomicBool::new(false),
+            unmet: UnmetMembers::new(),
             handoff_queries: Ordered::new(Rank::Detail, HandoffQueries::new(rng.next_u64())),
             progress: Ordered::new(Rank::Node, Default::default()),
-            taking_in: Ordered::new(Rank::Detail, (Some(now.mono), 0)),
+            installs: InstallTimer::new(now.mono),
             expiries_since_ms: AtomicU64::new(0),
             primary: Ordered::new(Rank::Primary, primary),
             seeds: SeedWatch::default(),
@@ -198,7 +198,7 @@ impl Data {
 
     /// Says that damaged data was set aside: incomplete copies once held more than they do now.
     pub fn beside_a_quarantine(self) -> Self {
-        for shard in &self.shards {
+        for shard in self.shards.all() {
             shard.lock().has_lost_nothing = false;
         }
         self
@@ -233,7 +233,7 @@ impl Data {
             call.push(Effect::Decide);
         }
         self.tell_of_given_up(&before, &view);
-        for shard in &self.shards {
+        for shard in self.shards.all() {
             let mut shard = shard.lock();
             shard.remember_served(&before, &view);
             shard.view_changed(call, &view);
@@ -250,6 +250,16 @@ impl Data {
         self.keyspace
     }
 
+    /// The copies.
+    pub fn shards(&self) -> &Shards {
+        &self.shards
+    }
+
+    /// What keeps messages behind the writes before them.
+    pub fn barrier(&self) -> &Barrier {
+        &self.barrier
+    }
+
     /// The replicas and reachable members, as membership and the links last reported.
     pub fn view(&self) -> Arc<View> {
         self.view.load_full()
@@ -258,7 +268,7 @@ impl Data {
     /// Does all work that is due.
     pub fn handle_timeout(&self, now: Now, effects: &mut Vec<Effect>) {
         let call = &mut Call { now, effects };
-        for shard in &self.shards {
+        for shard in self.shards.all() {
             let due = shard.lock().expire_waits(call);
             for (id, partition) in due {
                 self.owner_answered(call, None, (partition, id), Err(None));
@@ -278,7 +288,7 @@ impl Data {
                 && !self.gate.is_closed()
                 && self.changes.weight().is_none();
             let may_cut = is_in_step && has_room && view.protocol >= PeerProtocol::CUTS;
-            for shard in &self.shards {
+            for shard in self.shards.all() {
                 let mut shard = shard.lock();
                 shard.keep_house(call.now, &view);
                 shard.policy.may_cut = may_cut && self.view.load().sees_the_same(&view);
@@ -288,7 +298,7 @@ impl Data {
                     wall_ms: call.now.wall_ms,
                     written_since_ms: self.expiries_since_ms.load(Ordering::Acquire),
                 };
-                for shard in &self.shards {
+                for shard in self.shards.all() {
                     shard
                         .lock()
                         .tidy(call, &removal, &view, (on_duty, is_in_step));
@@ -299,7 +309,12 @@ impl Data {
             }
             self.keep_house_within_limits(&view);
             self.tell_of_losses(call);
-            self.ask_for_watermarks(call, &view);
+            for (peer, late) in self
+                .watermarks
+                .ask(call, &self.shards, &view, || self.rng.lock().next_u64())
+            {
+                self.differ(call, peer, late, false);
+            }
             self.look_for_arrivals(call.now);
             self.schedule.lock().check_place_by(call.now.mono);
         }
@@ -319,13 +334,13 @@ impl Data {
 
     /// When [`handle_timeout`](Self::handle_timeout) has something to do.
     pub fn poll_timeout(&self) -> Option<Instant> {
-        let shards = self.shards.iter();
+        let shards = self.shards.all().iter();
         let waits = shards.filter_map(|shard| shard.lock().deadline());
         let scheduled = self.schedule.lock().deadline();
         let sync = self.anti_entropy.lock().poll_timeout();
         let paced = self.pacer.lock().deadline();
         let at_once = self.eviction.has_work().then(Instant::default);
-        let arrivals = at_once.or(self.taking_in_due());
+        let arrivals = at_once.or(self.installs.due());
         let waits = waits.chain([scheduled]).chain(self.primary_due());
         let waits = waits.chain(self.barrier.due()).chain(self.paused.due());
         waits.chain(sync).chain(paced).chain(arrivals).min()
@@ -336,27 +351,11 @@ impl Data {
         self.anti_entropy.lock().is_caught_up()
     }
 
-    pub(super) fn shard(&self, id: PartitionId) -> &Ordered<Shard> {
-        // `open` divided the partitions in the same way, and there is at least one.
-        &self.shards[usize::from(id.0) % self.shards.len()]
-    }
-
-    /// The shard of a partition that a peer named; `None` if there is no such partition.
-    pub(super) fn known_shard(&self, id: PartitionId) -> Option<&Ordered<Shard>> {
-        self.keyspace.place_of(id).map(|_| self.shard(id))
-    }
-
     /// Replicas alternate at work that any of them can do, so that two seldom do it at once.
     fn is_on_duty(&self, now: Now, view: &View) -> bool {
         let round = now.wall_ms / HOUSEKEEPING_INTERVAL.as_millis() as u64;
         let rounds = view.members.len() as u64 + 1;
         round.wrapping_add(self.me.0).is_multiple_of(rounds)
-    }
-
-    /// Whether `holds` is true for some partition.
-    pub(super) fn any(&self, holds: impl Fn(&Partition) -> bool) -> bool {
-        let any_of = |shard: &Ordered<Shard>| shard.lock().partitions().any(&holds);
-        self.shards.iter().any(any_of)
     }
 }
 

@@ -17,6 +17,7 @@ use super::coordinator::known_order::database_order_key;
 use super::coordinator::submit::{Outcome, Task};
 use super::shard::Shard;
 use crate::replication::{CLEARED_MAX, NamespaceRequest, Reply};
+use crate::shards::Shards;
 
 impl Data {
     /// The order of the databases. `release` must give up any shard lock that the caller holds; it
@@ -31,7 +32,7 @@ impl Data {
     /// Reads the order; none if there has been no swap. An order that was `heard` from another
     /// member holds until this copy has one.
     pub fn read_database_order(&self, heard: Option<DatabaseOrder>) -> Option<DatabaseOrder> {
-        let shard = self.shard(SYSTEM).lock();
+        let shard = self.shards.of(SYSTEM).lock();
         let read = shard
             .partition(SYSTEM)?
             .value_so_far(&value_row(database_order_key()));
@@ -46,22 +47,6 @@ impl Data {
             .current
             .set(is_read.then(|| order.unwrap_or_default()));
         order
-    }
-
-    /// What this node holds of each namespace that has keys here.
-    pub fn namespace_sizes(&self) -> BTreeMap<Namespace, KeyCounts> {
-        let mut sums: BTreeMap<_, _> = Namespace::all()
-            .map(|one| (one, KeyCounts::default()))
-            .collect();
-        for shard in &self.shards {
-            for partition in shard.lock().partitions().filter(|one| one.id() != SYSTEM) {
-                for (namespace, sum) in &mut sums {
-                    *sum = sum.with(partition.share(*namespace), u64::saturating_add);
-                }
-            }
-        }
-        sums.retain(|_, sum| sum.keys > 0);
-        sums
     }
 }
 
@@ -104,5 +89,23 @@ impl Shard {
         writes.retain(|row, _| Namespace::of_row(row) == namespace);
         let next = next.map(|row| namespace.skip_from(row));
         self.write_all(task, writes, |dot| Reply::Emptied { dot, next })
+    }
+}
+
+impl Shards {
+    /// What this node holds of each namespace that has keys here.
+    pub fn namespace_sizes(&self) -> BTreeMap<Namespace, KeyCounts> {
+        let mut sums: BTreeMap<_, _> = Namespace::all()
+            .map(|one| (one, KeyCounts::default()))
+            .collect();
+        for shard in self.all() {
+            for partition in shard.lock().partitions().filter(|one| one.id() != SYSTEM) {
+                for (namespace, sum) in &mut sums {
+                    *sum = sum.with(partition.share(*namespace), u64::saturating_add);
+                }
+            }
+        }
+        sums.retain(|_, sum| sum.keys > 0);
+        sums
     }
 }

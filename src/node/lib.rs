@@ -51,6 +51,7 @@ mod receive;
 pub mod replication;
 mod schedule;
 mod shard;
+mod shards;
 mod stats;
 mod terms;
 #[cfg(test)]
@@ -76,6 +77,7 @@ pub use consensus::status::{
     FoundingReason, GroupMember, GroupNote, GroupStatus, HandoverReason, LossReason, RecoverError,
     VoterChange,
 };
+pub use coordinator::barrier::Barrier;
 pub use coordinator::batch::ShardBatch;
 pub use coordinator::known_order::database_order_key;
 pub use coordinator::read_ahead::Ahead;
@@ -89,6 +91,7 @@ pub use lock_order::{LongWait, wait_for_locks_with};
 pub use primary::draft::Draft;
 pub use primary::seeds::MissingSeeds;
 pub use primary::turn_limits::TurnLimits;
+pub use shards::Shards;
 pub use stats::DataStats;
 pub use tuning::Tuning;
 pub use view::{Group, View};

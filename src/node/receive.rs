@@ -19,6 +19,7 @@ use super::effect::{Asker, Call, Effect};
 use super::lock_order::OrderedGuard;
 use super::shard::{Brought, Pulled, Shard};
 use crate::replication::{Consistency, Durability, PeerMessage, Request};
+use crate::shards::Shards;
 
 /// Most pushes applied in one step. That takes less than a millisecond, during which no other
 /// request of the shard is served.
@@ -74,7 +75,7 @@ impl Data {
         if message.is_kept() && self.gate.is_closed() {
             return;
         }
-        if self.awaits.load(Ordering::Relaxed) {
+        if self.unmet.any() {
             self.heard(call, from);
         }
         match message {
@@ -101,7 +102,7 @@ impl Data {
                 id,
                 asker,
                 key,
-            } => self.on_shard(partition, |shard| {
+            } => self.shards.on_shard(partition, |shard| {
                 shard.answer_read(call, from, partition, (id, asker), &key)
             }),
             PeerMessage::Known {
@@ -137,7 +138,10 @@ impl Data {
             }
 
             // What differs, and which member holds what.
-            PeerMessage::Watermark(message) => self.receive_watermark(call, from, message),
+            PeerMessage::Watermark(message) => {
+                self.watermarks
+                    .receive(call, &self.shards, &self.view(), from, message)
+            }
             PeerMessage::Root(root) => self.answer_root(call, from, root),
             PeerMessage::Same(root) => self.same(call, from, root),
             PeerMessage::Hashes { roster, partitions } => {
@@ -149,9 +153,11 @@ impl Data {
                 records,
                 mutual,
             } => self.receive_roster(call, (from, mutual), founding, (fingerprint, &records)),
-            PeerMessage::Closing { closing, mutual } => self.on_shard(closing.partition, |shard| {
-                shard.closing(call, from, closing, mutual)
-            }),
+            PeerMessage::Closing { closing, mutual } => {
+                self.shards.on_shard(closing.partition, |shard| {
+                    shard.closing(call, from, closing, mutual)
+                })
+            }
             PeerMessage::HandoffQuery {
                 partition,
                 id,
@@ -168,12 +174,12 @@ impl Data {
                 fingerprint,
                 mutual,
             } => self.receive_digest(call, (from, mutual), &digest, fingerprint),
-            PeerMessage::FullRequest(request) => self.on_shard(request.partition, |shard| {
+            PeerMessage::FullRequest(request) => self.shards.on_shard(request.partition, |shard| {
                 shard.serve_full(call, from, &request)
             }),
-            PeerMessage::FullNext(next) => {
-                self.on_shard(next.partition, |shard| shard.serve_next(call, from, &next))
-            }
+            PeerMessage::FullNext(next) => self
+                .shards
+                .on_shard(next.partition, |shard| shard.serve_next(call, from, &next)),
 
             // Answers to the pulls of this node.
             PeerMessage::Delta(delta) => self.receive_rows(call, from, EarlyRows::Delta(delta)),
@@ -203,7 +209,7 @@ impl Data {
         (partition, id, to): (PartitionId, u64, ActorId),
         object: &Object,
     ) {
-        let shard = self.shard_of_opening(partition, to);
+        let shard = self.shards.of_opening(partition, to);
         if shard.is_some_and(|mut shard| shard.known(call, from, id, object)) {
             self.differ(call, from, vec![partition], true);
         }
@@ -244,7 +250,7 @@ impl Data {
         from: NodeId,
         (partition, id, to): (PartitionId, u64, ActorId),
     ) {
-        if self.shard_of_opening(partition, to).is_some() {
+        if self.shards.of_opening(partition, to).is_some() {
             self.held(call, from, partition, id);
         }
     }
@@ -256,7 +262,7 @@ impl Data {
         digest: &Digest,
         fingerprint: u32,
     ) {
-        let Some(shard) = self.known_shard(digest.partition) else {
+        let Some(shard) = self.shards.known(digest.partition) else {
             return;
         };
         let behind = shard.lock().answer_digest(call, from, digest, fingerprint);
@@ -267,7 +273,7 @@ impl Data {
 
     pub(super) fn take_delta(&self, call: &mut Call<'_>, from: NodeId, delta: Delta) {
         let partition = delta.partition;
-        let Some(shard) = self.known_shard(partition) else {
+        let Some(shard) = self.shards.known(partition) else {
             return;
         };
         let pulled = shard.lock().delta(call, from, delta);
@@ -276,7 +282,7 @@ impl Data {
     }
 
     fn receive_caught_up(&self, call: &mut Call<'_>, from: NodeId, (id, asker): Opening) {
-        let pulled = self.shard_of_opening(id, asker).map(|mut shard| {
+        let pulled = self.shards.of_opening(id, asker).map(|mut shard| {
             shard.compared_to_the_end(call, from, id);
             Pulled::All(Brought::default())
         });
@@ -293,7 +299,7 @@ impl Data {
         if is_all {
             self.note_exhausted_peer(call, from, (id, asker));
         }
-        let pulled = self.shard_of_opening(id, asker).map(|mut shard| {
+        let pulled = self.shards.of_opening(id, asker).map(|mut shard| {
             shard.give_up_full(from, id);
             Pulled::All(Brought::default())
         });
@@ -301,7 +307,7 @@ impl Data {
     }
 
     fn receive_too_far_behind(&self, call: &mut Call<'_>, from: NodeId, (id, asker): Opening) {
-        let pulled = self.shard_of_opening(id, asker).map(|mut shard| {
+        let pulled = self.shards.of_opening(id, asker).map(|mut shard| {
             shard.need_full(call.now, from, id);
             Pulled::More(Brought::default())
         });
@@ -309,20 +315,20 @@ impl Data {
     }
 
     fn receive_full_gone(&self, call: &mut Call<'_>, from: NodeId, id: PartitionId, session: u64) {
-        let shard = self.known_shard(id);
+        let shard = self.shards.known(id);
         let pulled = shard.and_then(|shard| shard.lock().full_gone(call.now, from, id, session));
         self.pulled(call, from, id, pulled);
     }
 
     fn receive_full_rows(&self, call: &mut Call<'_>, from: NodeId, rows: FullRows) {
-        let (id, shard) = (rows.partition, self.known_shard(rows.partition));
+        let (id, shard) = (rows.partition, self.shards.known(rows.partition));
         let pulled = shard.and_then(|shard| shard.lock().full_rows(call, from, rows));
         self.pulled(call, from, id, pulled);
     }
 
     pub(super) fn take_full_end(&self, call: &mut Call<'_>, from: NodeId, end: FullEnd) {
         let partition = end.partition;
-        let Some(mut shard) = self.known_shard(partition).map(|shard| shard.lock()) else {
+        let Some(mut shard) = self.shards.known(partition).map(|shard| shard.lock()) else {
             return;
         };
         let pulled = shard.full_end(call, from, end);
@@ -334,31 +340,6 @@ impl Data {
         }
         self.pulled(call, from, partition, pulled);
     }
-
-    /// Runs `step` on the shard of a partition that a peer named, if there is such a partition.
-    fn on_shard(&self, partition: PartitionId, step: impl FnOnce(&mut Shard)) {
-        if let Some(shard) = self.known_shard(partition) {
-            step(&mut shard.lock());
-        }
-    }
-
-    /// Whether this node has such a partition, and `holds` is true for its copy.
-    pub(super) fn copy_is(&self, id: PartitionId, holds: impl FnOnce(&Partition) -> bool) -> bool {
-        let shard = self.known_shard(id);
-        shard.is_some_and(|shard| shard.lock().partition(id).is_some_and(holds))
-    }
-
-    /// The shard of a partition, if `asker` is this node's current actor there. Otherwise the
-    /// message answers a question that was asked before the partition was opened again.
-    pub(super) fn shard_of_opening(
-        &self,
-        partition: PartitionId,
-        asker: ActorId,
-    ) -> Option<OrderedGuard<'_, Shard>> {
-        let shard = self.known_shard(partition)?.lock();
-        let is_it = shard.partition(partition)?.actor() == asker;
-        is_it.then_some(shard)
-    }
 }
 
 /// The partition and durability of a pushed write.
@@ -368,5 +349,32 @@ fn pushed_to(message: &PeerMessage) -> Option<(PartitionId, Durability)> {
             push, durability, ..
         } => Some((push.partition, *durability)),
         _ => None,
+    }
+}
+
+impl Shards {
+    /// Runs `step` on the shard of a partition that a peer named, if there is such a partition.
+    fn on_shard(&self, partition: PartitionId, step: impl FnOnce(&mut Shard)) {
+        if let Some(shard) = self.known(partition) {
+            step(&mut shard.lock());
+        }
+    }
+
+    /// Whether this node has such a partition, and `holds` is true for its copy.
+    pub(super) fn copy_is(&self, id: PartitionId, holds: impl FnOnce(&Partition) -> bool) -> bool {
+        let shard = self.known(id);
+        shard.is_some_and(|shard| shard.lock().partition(id).is_some_and(holds))
+    }
+
+    /// The shard of a partition, if `asker` is this node's current actor there. Otherwise the
+    /// message answers a question that was asked before the partition was opened again.
+    pub(super) fn of_opening(
+        &self,
+        partition: PartitionId,
+        asker: ActorId,
+    ) -> Option<OrderedGuard<'_, Shard>> {
+        let shard = self.known(partition)?.lock();
+        let is_it = shard.partition(partition)?.actor() == asker;
+        is_it.then_some(shard)
     }
 }

@@ -6,6 +6,7 @@ use netdb_core::clock::NodeId;
 use netdb_core::placement::{PartitionId, SYSTEM};
 
 use super::Data;
+use crate::shards::Shards;
 
 /// Sums over all partitions.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -78,11 +79,6 @@ impl Data {
         candidates.find(is_near).unwrap_or(self.me)
     }
 
-    /// Whether a field of any hash has an expiry time.
-    pub fn has_expiring_fields(&self) -> bool {
-        self.any(|copy| copy.has_expiring_fields().unwrap_or(false))
-    }
-
     /// Sums over all partitions.
     pub fn stats(&self) -> DataStats {
         let view = self.view();
@@ -96,7 +92,7 @@ impl Data {
             sums.unserved += u64::from(group.within_reach() == 0);
             sums.degraded += u64::from(group.within_reach() < group.size());
         }
-        for shard in &self.shards {
+        for shard in self.shards.all() {
             let shard = shard.lock();
             sums.waiting += shard.waiting() as u64;
             // What the cluster keeps for itself is no data of clients.
@@ -131,5 +127,12 @@ impl Data {
     /// Number of keys, including those that have expired and are not removed yet.
     pub fn key_count(&self) -> u64 {
         self.stats().keys
+    }
+}
+
+impl Shards {
+    /// Whether a field of any hash has an expiry time.
+    pub fn has_expiring_fields(&self) -> bool {
+        self.any(|copy| copy.has_expiring_fields().unwrap_or(false))
     }
 }

@@ -9,6 +9,7 @@ use netdb_core::placement::SYSTEM;
 
 use super::Data;
 use crate::replication::{Consistency, RESENDING_TRIPS, RowLimits};
+use crate::shards::Shards;
 
 /// The present values of these settings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,18 +27,10 @@ pub struct Tuning {
 }
 
 impl Data {
-    /// Allows values of this length from now on, as far as it lies between the usual limit and the
-    /// ceiling. Other nodes' writes are taken in any case.
-    pub fn allow_values(&self, bytes: usize) {
-        for shard in &self.shards {
-            shard.lock().policy.value_bytes_max = bytes.clamp(VALUE_BYTES_MAX, VALUE_BYTES_CEILING);
-        }
-    }
-
     /// How long the names and values of new rows may be now.
     pub fn row_limits(&self) -> RowLimits {
         let view = self.view();
-        self.shard(SYSTEM).lock().row_limits(&view)
+        self.shards.of(SYSTEM).lock().row_limits(&view)
     }
 
     /// Uses these settings from now on.
@@ -61,11 +54,21 @@ impl Data {
     /// Sets how long requests wait for other nodes, also those that wait already.
     fn set_timeout(&self, timeout: Duration) {
         let timeout = timeout + self.view().longest_round_trip() * RESENDING_TRIPS;
-        for shard in &self.shards {
+        for shard in self.shards.all() {
             let mut shard = shard.lock();
             shard.writes.set_timeout(timeout);
             shard.reads.set_timeout(timeout);
             shard.forwards.set_timeout(timeout);
+        }
+    }
+}
+
+impl Shards {
+    /// Allows values of this length from now on, as far as it lies between the usual limit and the
+    /// ceiling. Other nodes' writes are taken in any case.
+    pub fn allow_values(&self, bytes: usize) {
+        for shard in self.all() {
+            shard.lock().policy.value_bytes_max = bytes.clamp(VALUE_BYTES_MAX, VALUE_BYTES_CEILING);
         }
     }
 }

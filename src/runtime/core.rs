@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
-use netdb_client::tls::Certificates;
 use netdb_config::log::error;
 use netdb_config::{ClientAccess, HostPort, Login, ServerConfig, TlsConfig};
 use netdb_core::clock::NodeId;
@@ -22,7 +21,6 @@ use netdb_gossip::wire::{Datagram, KeyRing};
 use netdb_node::{Ahead, Data, Draft};
 use netdb_store::engine::Engine;
 use parking_lot::{Mutex, RwLock};
-use tokio::net::TcpListener;
 use tokio::sync::{Notify, OnceCell, Semaphore, mpsc, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -48,6 +46,7 @@ use super::primary::crowds::Crowds;
 use super::primary::whole_commits::{CommandLock, WholeCommits};
 use super::system::background::{aside, own_task};
 use super::system::clock::TimeSource;
+use crate::net::client_ports::ClientPorts;
 use crate::primary::reports::WaitingReports;
 
 /// The node's properties that are fixed at its start.
@@ -155,13 +154,7 @@ pub(crate) struct Core {
     pub(super) tasks: TaskTracker,
     /// The tokio runtime on which the tasks run.
     pub(super) runtime: tokio::runtime::Handle,
-    /// The listener for clients, until a server takes it.
-    pub(super) clients: Mutex<Option<TcpListener>>,
-    /// Cancelled when the program takes the client port from the server that had it on loan.
-    pub(super) clients_taken: CancellationToken,
-    /// The listener for clients with TLS, until a server takes it, and the certificates.
-    pub(super) tls_clients: Mutex<Option<TcpListener>>,
-    pub(super) certificates: Option<Arc<Certificates>>,
+    pub(super) ports: ClientPorts,
     /// The HTTP address for monitoring, if there is one.
     pub(super) http_addr: OnceLock<SocketAddr>,
     /// The seeds of this node and their addresses.

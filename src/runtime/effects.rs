@@ -35,7 +35,7 @@ impl Core {
         let kept = room_after(messages.len());
         effects.reserve(messages.len());
         if self.reads_slowly() {
-            self.read_ahead(&self.data.missing_for_all(messages));
+            self.read_ahead(&self.data.shards().missing_for_all(messages));
         }
         let now = self.clock.now();
         let rows = messages.iter().map(|message| message.decided().len()).max();

@@ -4,7 +4,6 @@ use std::fmt;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 
-use netdb_client::tls::Certificates;
 use netdb_config::{ClientAccess, Login, TlsConfig};
 use netdb_core::placement::Keyspace;
 use netdb_node::request::{Consistency, Reply, Request, RequestError};
@@ -20,6 +19,7 @@ use super::gossip::members::MemberSources;
 use super::operator::status;
 use super::primary::open_turn::OpenTurn;
 use super::{StartError, lifecycle};
+use crate::net::client_ports::ClientPorts;
 
 /// A running node. Clones are handles to the same node.
 ///
@@ -188,24 +188,13 @@ impl Handle {
 
     /// Takes the listener of the client port, which ends the server that has borrowed it.
     pub fn client_listener(&self) -> Option<TcpListener> {
-        self.core.clients_taken.cancel();
-        self.core.clients.lock().take()
+        self.core.ports.take()
     }
 
-    /// The listener of the client port, on loan until the token is cancelled: then the program
-    /// serves the port itself, as programs had to in the first release.
-    pub fn borrow_client_listener(&self) -> Option<(TcpListener, CancellationToken)> {
-        let mut clients = self.core.clients.lock();
-        let own = clients.take()?.into_std().ok()?;
-        let lent = own.try_clone().and_then(TcpListener::from_std).ok()?;
-        *clients = TcpListener::from_std(own).ok();
-        Some((lent, self.core.clients_taken.clone()))
-    }
-
-    /// The listener for clients with TLS and the certificates, for the server that takes it first.
-    pub fn tls_listener(&self) -> Option<(TcpListener, Arc<Certificates>)> {
-        let certificates = self.core.certificates.clone()?;
-        Some((self.core.tls_clients.lock().take()?, certificates))
+    /// The listeners for clients.
+    #[doc(hidden)]
+    pub fn ports(&self) -> &ClientPorts {
+        &self.core.ports
     }
 
     /// How the node speaks TLS with clients.
@@ -215,7 +204,7 @@ impl Handle {
 
     /// Reads the certificates again, if there are any. They are also read when their files change.
     pub fn reload_certificates(&self) {
-        if let Some(certificates) = &self.core.certificates {
+        if let Some(certificates) = self.core.ports.certificates() {
             certificates.reload();
         }
     }

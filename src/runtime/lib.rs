@@ -70,7 +70,9 @@ pub use api::batch::RequestBatch;
 pub use api::causal_session::CausalSession;
 pub use api::contexts::NoContext;
 pub use api::last_decision::{LastDecision, StepsPermit};
-pub use api::listeners::{ClientCounters, CommandLatency, ExpiryListener, Listener, ListenerId};
+pub use api::listeners::{
+    ClientCounters, CommandLatency, ExpiryListener, Listener, ListenerId, Listeners,
+};
 pub use api::local_commands::{CommandRunner, LocalCommands, LocalFailure, LocalReplies};
 pub use api::long_commands::{Deletion, UnderWay};
 pub use api::prefetch::{Prefetch, RowPreparation};
@@ -86,16 +88,18 @@ pub use directory::key_placement::recorded_placement;
 pub use directory::names::{NAME_BYTES_MAX, full_host_name, host_name};
 pub use directory::{is_open_to_others, keep_files_private};
 pub use handle::{Handle, failure};
+pub use net::client_ports::ClientPorts;
 pub use net::limiter::Limiter;
 pub use net::ports::http_listener;
 pub use netdb_core::placement::is_system_key;
 pub use netdb_store::Authorship;
+pub use operator::Operator;
 pub use operator::group::{DecisionMode, DecisionsView, GroupReport, MemberShare};
 pub use operator::merge::{ClusterView, MergeView};
 pub use operator::readiness::NotReady;
 pub use operator::regions::{RegionView, RegionsView};
 pub use operator::replica_count::ReplicasView;
-pub use operator::settings::{Program, UsersFile};
+pub use operator::settings::{LiveSettings, Program, UsersFile};
 pub use operator::views::{
     HandoffWait, OwnerView, OwnersView, PlacementView, PlanView, PlannedJoin, PlannedMember,
     RebalanceView, SeatProgress, SeatView,

@@ -13,7 +13,8 @@ use super::driver::Driver;
 use super::failure::Failure;
 use super::monitoring::Called;
 use super::outcome::Wait;
-use super::primary::dispatch::dispatch;
+use super::primary::blocking::may_block;
+use super::primary::dispatch::{attempt, wait_to_pop};
 use super::primary::moves::EarlierMoves;
 use super::pubsub::tracked::Tracked;
 use super::pubsub::watchers::described;
@@ -28,7 +29,9 @@ pub fn execute(context: &mut Context<'_>, mut args: Args, replies: &mut Replies)
     if HotKeys::is_due() && !context.shared.access.is_stranger(context.session) {
         note_keys(context, &args);
     }
-    answered(context, replies, |context| run(context, &mut args));
+    let before = begin(context.session);
+    let result = run(context, &mut args);
+    finish(context, before, result, replies);
 }
 
 fn note_keys(context: &Context<'_>, args: &Args) {
@@ -67,30 +70,34 @@ pub(super) fn refuse(
     replies: &mut Replies,
 ) {
     replies.begin(args);
-    answered(context, replies, |context| {
-        let failure = match excess {
-            Excess::Memory => context.shared.client_memory.full(),
-            Excess::Argument { length, limit } => Failure::err(format!(
-                "argument of {length} bytes is too long: at most {limit} (--argument-max)"
-            )),
-            Excess::Command(limit) => {
-                Failure::err(format!("a command has at most {limit} bytes: divide it"))
-            }
-        };
-        Err(refused(context, args, failure))
-    });
+    let before = begin(context.session);
+    let failure = match excess {
+        Excess::Memory => context.shared.client_memory.full(),
+        Excess::Argument { length, limit } => Failure::err(format!(
+            "argument of {length} bytes is too long: at most {limit} (--argument-max)"
+        )),
+        Excess::Command(limit) => {
+            Failure::err(format!("a command has at most {limit} bytes: divide it"))
+        }
+    };
+    let failure = refused(context, args, failure);
+    finish(context, before, Err(failure), replies);
 }
 
-fn answered(
-    context: &mut Context<'_>,
-    replies: &mut Replies,
-    run: impl FnOnce(&mut Context<'_>) -> Result<Outcome, Failure>,
-) {
-    if context.session.replies == ReplyMode::SkipNext {
-        context.session.replies = ReplyMode::SkipThis;
+/// Returns the protocol before the command.
+fn begin(session: &mut Session) -> Protocol {
+    if session.replies == ReplyMode::SkipNext {
+        session.replies = ReplyMode::SkipThis;
     }
-    let before = context.session.protocol;
-    let result = run(context);
+    session.protocol
+}
+
+fn finish(
+    context: &mut Context<'_>,
+    before: Protocol,
+    result: Result<Outcome, Failure>,
+    replies: &mut Replies,
+) {
     replies.ran(context.session.called.take());
     let is_answered = match context.session.replies {
         ReplyMode::Off => false,
@@ -248,9 +255,12 @@ fn perform(
         .and_then(|batch| batch.reply.take());
     Tracked::run(context, row, args, from_primary.is_some());
     let moves = EarlierMoves::of(context, row, args);
-    let outcome = match from_primary {
-        Some(reply) => Ok(Outcome::Known(reply)),
-        None => dispatch(context, row, args),
+    let outcome = match (from_primary, row.blocks) {
+        (Some(reply), _) => Ok(Outcome::Known(reply)),
+        (None, Some(blocks)) if may_block(context) => {
+            blocks(args).and_then(|blocking| wait_to_pop(context, row, args, blocking))
+        }
+        (None, _) => attempt(context, row, args),
     };
     if is_exec && !context.session.transaction.is_running() {
         show_exec(context);
@@ -313,12 +323,12 @@ fn row(command: Option<&'static Spec>, args: &Args) -> Result<&'static Spec, Fai
 fn is_disabled(context: &Context<'_>, command: &Spec) -> bool {
     let mut names = context.node.server_config().disabled_commands.iter();
     names.any(|name| name.eq_ignore_ascii_case(command.name))
-        && !(context.node.is_importing() && context.session.is_prompt())
+        && !(context.node.settings().is_importing() && context.session.is_prompt())
 }
 
 /// The error of a command that needs the node's data, while that is not there.
 fn while_loading(context: &Context<'_>, row: &Spec) -> Option<Failure> {
-    if !context.node.is_importing() {
+    if !context.node.settings().is_importing() {
         return (row.keys != Keys::NONE).then(|| RequestError::NotJoined.into());
     }
     let may_run = row.is(CommandFlags::LOADING) || context.session.is_prompt();

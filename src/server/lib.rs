@@ -196,7 +196,7 @@ fn serve_messages(node: &Handle, shared: &Arc<ServerState>) -> AbortOnDropHandle
 /// Keeps the limits of the node's data those of the cluster. An import compares all keys that it has
 /// written, so none may go before its end.
 async fn follow_limits(node: &Handle, shared: &ServerState) {
-    while node.is_importing() {
+    while node.settings().is_importing() {
         tokio::time::sleep(IMPORT_POLL).await;
     }
     let flags = node.server_config().limits;
@@ -211,9 +211,13 @@ fn attach(handle: &Handle, shared: &Arc<ServerState>) {
     shared.access.follow(handle);
     shared.scripts.follow(handle);
     let counted = Arc::clone(shared);
-    handle.report_clients(Arc::new(move || counted.counters()));
+    handle
+        .listeners()
+        .report_clients(Arc::new(move || counted.counters()));
     let monitor = Arc::clone(&shared.monitor);
-    handle.report_latencies(Box::new(move || monitor.commands.latencies()));
+    handle
+        .listeners()
+        .report_latencies(Box::new(move || monitor.commands.latencies()));
     let state = Arc::clone(shared);
     handle.serve_turns(shared.exec_lock.inner(), move |node, program| {
         Box::pin(primary::turn::run(node, Arc::clone(&state), program))

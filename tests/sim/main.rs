@@ -17,8 +17,7 @@
 //!
 //! `canaries` has short stories in which a rule of decisions is broken, and `eviction` those of a cache.
 //! `regions` has stories and seeds with regions that are slow, cut off and lost.
-//! `room` runs nodes without SWIM,
-//! for the transcripts and the samples of the log.
+//! `room` runs nodes without SWIM, for the transcripts and the samples of the log.
 //!
 //! Other clients write and delete keys and hash fields, with and without a context, delete the whole hash
 //! or all keys of a partition, and add to numbers. A set member is a field without a value.

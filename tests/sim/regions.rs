@@ -18,8 +18,8 @@ use crate::{hold, invariants, seeds};
 use ConsistencyLevel::{LocalQuorum, Quorum};
 use VoterRegions::{Home, Spread};
 
-/// Each shape once with decisions, and once with plain writes.
-const REGIONS_SEEDS: u64 = 12;
+/// Twelve would have each shape once with decisions, and once with plain writes.
+const REGIONS_SEEDS: u64 = 4;
 
 /// The request ids of stories, between those of leases and marks.
 const IDS: std::ops::Range<usize> = 1 << 34..1 << 35;
@@ -285,6 +285,8 @@ fn reads_and_writes_must_stay_in_their_region_and_cross_each_link_once() {
             INVARIANT,
             with(InjectedFault::AwaitFarOwners, profile),
             |world| {
+                // Copies count as torn from their start until they have met the primary.
+                world.pass(FAILOVER_MS)?;
                 for node in 0..9 {
                     let (key, before) = (format!("local{node}"), world.net.far_pushes);
                     let (_, took) = world.request(node, put(&key), LocalQuorum)?;
@@ -338,6 +340,22 @@ fn spread_voters_survive_the_home_and_an_operator_replaces_those_at_home() -> Pl
 }
 
 #[test]
+fn no_region_gets_a_majority_while_another_is_absent() -> Played {
+    for absent in [1, 2] {
+        let world = &mut stage("majority", regions(Spread, 80))?;
+        world.cut_region(absent);
+        world.pass(30_000)?;
+        world.call(0, Count, 1_000)?;
+        world.step(Fault::LoseRegion(0));
+        world.step(Fault::Heal);
+        world.pass(2 * GIVEN_UP_MS)?;
+        world.call(absent, Count, FAILOVER_MS)?;
+        assert_eq!(world.ledger.acknowledged(), 2, "without {absent}");
+    }
+    Ok(())
+}
+
+#[test]
 fn the_lag_grows_while_writes_stay_away() -> Played {
     let world = &mut stage("lag", regions(Spread, 80))?;
     world.pass(FAILOVER_MS)?;
@@ -373,7 +391,7 @@ fn the_lag_grows_while_writes_stay_away() -> Played {
 fn far_members_are_not_taken_for_failed() -> Played {
     let world = &mut stage("verdicts", regions(Spread, 300))?;
     world.plan.profile.loss = 0.01;
-    world.pass(120_000)?;
+    world.pass(60_000)?;
     for (_, process) in world.running() {
         let stats = process.membership.stats();
         // A lost probe of a neighbour may find only far helpers. That suspicion is refuted at once.

@@ -26,6 +26,6 @@ pub struct RegionsArgs {
     #[arg(long, value_name = "REGION")]
     pub home: Option<String>,
     /// Where the voters are: in the home, which is faster, or spread, which survives its loss
-    #[arg(long, value_name = "WHERE", value_parser = ["home", "spread"])]
+    #[arg(long, value_name = "WHERE", value_parser = ["home", "spread"], ignore_case = true)]
     pub voters: Option<String>,
 }

@@ -15,6 +15,9 @@ const OPTIONS: [&str; 5] = [
     "--tls-key",
 ];
 
+/// Commands without keys or values. The options about the node may stand anywhere among their own.
+const WITH_OPTIONS: [&str; 2] = ["status", "members"];
+
 /// Rewrites the arguments with the subcommand `exec`; `None` if the first word is not a command of
 /// the REPL or of Redis. A mistyped name must not reach a node.
 ///
@@ -22,16 +25,28 @@ const OPTIONS: [&str; 5] = [
 /// to the command, as with `exec`.
 pub fn meant(args: &[OsString], is_subcommand: impl Fn(&str) -> bool) -> Option<Vec<OsString>> {
     let (program, args) = args.split_first()?;
-    let (mut node, args) = node(args);
+    let (before, args) = node(args);
     let (name, mut rest) = args.split_first()?;
     if !is_command(name.as_encoded_bytes()) || name.to_str().is_some_and(&is_subcommand) {
         return None;
     }
-    if node.is_empty() {
-        (node, rest) = self::node(rest);
+    let (mut options, mut own) = (before.to_vec(), Vec::new());
+    let has_options = name
+        .to_str()
+        .is_some_and(|name| WITH_OPTIONS.contains(&name));
+    while has_options || options.is_empty() {
+        let (found, after) = node(rest);
+        options.extend_from_slice(found);
+        rest = after;
+        let Some((word, after)) = rest.split_first().filter(|_| has_options) else {
+            break;
+        };
+        own.push(word.clone());
+        rest = after;
     }
+    own.extend_from_slice(rest);
     let words = |words: &[&str]| Some([std::slice::from_ref(program), &*owned(words)].concat());
-    match (name.to_str(), rest) {
+    match (name.to_str(), &own[..]) {
         // A request for help to netdb itself shows the help of the program.
         (Some("help"), []) => return words(&["--help"]),
         (Some("help"), [topic]) if topic.to_str().is_some_and(is_subcommand) => {
@@ -43,7 +58,7 @@ pub fn meant(args: &[OsString], is_subcommand: impl Fn(&str) -> bool) -> Option<
         _ => {}
     }
     let exec = [program.clone(), "exec".into()];
-    Some([&exec, node, std::slice::from_ref(name), rest].concat())
+    Some([&exec[..], &options, std::slice::from_ref(name), &own].concat())
 }
 
 /// Splits the arguments into the options about the node that come first, and the others.
@@ -110,6 +125,10 @@ mod tests {
             (
                 "netdb --node=:1 put k --node x",
                 "netdb exec --node=:1 put k --node x",
+            ),
+            (
+                "netdb status --check --node :1",
+                "netdb exec --node :1 status --check",
             ),
             ("netdb help", "netdb --help"),
             ("netdb help start", "netdb start --help"),

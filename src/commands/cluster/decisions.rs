@@ -44,12 +44,12 @@ fn decisions(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Fail
             let partition = node.keyspace().partition_of(&key);
             return Ok(with_lags(node, Some(partition), decisions_fields));
         }
-        3 if args.is(2, "recover") => node.recover_decisions().map_err(Failure::err)?,
+        3 if args.is(2, "recover") => node.operator().recover_decisions().map_err(Failure::err)?,
         4 if args.is(2, "rule") => {
             let mut rules = [SplitRule::Majority, SplitRule::EachSide].into_iter();
             let rule = rules.find(|rule| args.is(3, rule.word()));
             let rule = rule.ok_or(Failure::new("ERR the rule is MAJORITY or EACH-SIDE"))?;
-            node.set_split_rule(rule).map_err(Failure::err)?;
+            node.operator().set_split_rule(rule).map_err(Failure::err)?;
         }
         _ => return Err(Failure::SYNTAX),
     }

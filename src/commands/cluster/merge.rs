@@ -34,11 +34,15 @@ fn merge(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure>
         Failure::new("ERR the address is not IP:PORT, the cluster address of a node")
     })?;
     let id = match args.from(3) {
-        [] => return Ok(seen_fields(&context.node.look_at_cluster(at)).into()),
+        [] => return Ok(seen_fields(&context.node.operator().look_at_cluster(at)).into()),
         [id] => String::from_utf8_lossy(id).into_owned(),
         _ => return Err(Failure::SYNTAX),
     };
-    context.node.merge(at, &id).map_err(Failure::err)?;
+    context
+        .node
+        .operator()
+        .merge(at, &id)
+        .map_err(Failure::err)?;
     Ok(Outcome::OK)
 }
 
@@ -61,6 +65,6 @@ fn seen_fields(seen: &MergeView) -> Value {
 }
 
 fn establish(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
-    context.node.establish();
+    context.node.operator().establish();
     Ok(Outcome::OK)
 }

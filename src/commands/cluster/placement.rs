@@ -171,7 +171,11 @@ fn leave(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure>
         2 => {}
         3 if force => {}
         3 if args.is(2, "cancel") => {
-            context.node.cancel_leave().map_err(Failure::err)?;
+            context
+                .node
+                .operator()
+                .cancel_leave()
+                .map_err(Failure::err)?;
             return Ok(Outcome::OK);
         }
         _ => return Err(Failure::SYNTAX),

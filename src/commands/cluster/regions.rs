@@ -28,7 +28,11 @@ fn regions(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failur
     let mut options = OptionReader::of(args, 2);
     while options.next() {
         if options.is("home") {
-            home = Some(String::from_utf8_lossy(&options.value()?).to_ascii_lowercase());
+            home = Some(
+                String::from_utf8_lossy(options.value()?)
+                    .trim()
+                    .to_ascii_lowercase(),
+            );
         } else if options.is("voters") {
             let (word, mut all) = (
                 options.value()?,
@@ -43,10 +47,11 @@ fn regions(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failur
     if home.is_some() || voters.is_some() {
         context
             .node
+            .operator()
             .set_regions(home.as_deref(), voters)
             .map_err(Failure::err)?;
     }
-    let seen = context.node.regions();
+    let seen = context.node.operator().regions();
     let list = (
         "regions",
         Value::Array(seen.regions.iter().map(region).collect()),

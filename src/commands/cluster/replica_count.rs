@@ -24,9 +24,11 @@ pub(super) const REPLICAS: Spec = BASE
 /// `NETDB REPLICAS [count [ACCEPTSHARDING]]`.
 fn replicas(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
     let changed = match args.len() {
-        2 => return Ok(replicas_fields(&context.node.replicas()).into()),
-        3 => context.node.change_replicas(count(args, 2)?),
-        4 if args.is(3, "acceptsharding") => context.node.accept_sharding(count(args, 2)?),
+        2 => return Ok(replicas_fields(&context.node.operator().replicas()).into()),
+        3 => context.node.operator().change_replicas(count(args, 2)?),
+        4 if args.is(3, "acceptsharding") => {
+            context.node.operator().accept_sharding(count(args, 2)?)
+        }
         _ => return Err(Failure::SYNTAX),
     };
     changed.map_err(Failure::err)?;

@@ -69,7 +69,7 @@ pub(super) const COMMANDS: &[Spec] = &[BASE
     .summary("A container for commands about the cluster.")];
 
 fn members(node: &Handle, seen: &DecisionsView) -> Value {
-    let (members, lags, shares) = (node.members(), node.lags(), seen.members());
+    let (members, lags, shares) = (node.members(), node.operator().lags(), seen.members());
     let fields = members.iter().map(|view| {
         let share = shares.iter().find(|share| share.id == view.id);
         member(view, lags.get(&view.id).copied(), seen, share)
@@ -121,9 +121,9 @@ fn status(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
     let Status { disk, clock, .. } = &status;
     let shared = context.shared;
     let placement = context.node.keyspace().key_placement;
-    let copies = context.node.copy_rule();
+    let copies = context.node.operator().copy_rule();
     let is_default = copies == CopyRule::FullByDefault;
-    let room_advice = context.node.room_advice();
+    let room_advice = context.node.operator().room_advice();
     let fields = [
         ("name", Value::text(&status.name)),
         ("id", Value::text(status.id)),
@@ -165,12 +165,12 @@ fn status(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
         ("maxclients", Value::number(shared.clients_max())),
         ("client_access", Value::bulk(shared.access.word())),
     ];
-    let group = decisions::status_fields(&context.node.decisions());
+    let group = decisions::status_fields(&context.node.operator().decisions());
     let fields = fields.into_iter().chain(counters).chain(clients);
     Ok(Value::map(
         fields
             .chain(group)
-            .chain(regions::status_fields(&context.node.regions())),
+            .chain(regions::status_fields(&context.node.operator().regions())),
     )
     .into())
 }

@@ -64,7 +64,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .args(&[KEY])
         .access(&[INSPECT])
         .summary("Returns the number of entries of a stream.")
-        .pipelined(|_| Pipelining::Short)
+        .pipelined(|_| Pipelining::StreamRead)
         .run(xlen),
     BASE.command("xrange", READ)
         .args(&[KEY, START, END, COUNT])
@@ -279,7 +279,7 @@ fn xdel(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> 
 }
 
 fn xlen(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
-    let mut stream = StreamWorker::of(context, args.take(1));
+    let mut stream = StreamWorker::reading(context, args.take(1));
     Ok(Outcome::begin(async move {
         let summary = stream.read(StreamRead::Summary).await?.summary;
         Ok(Value::number(summary.unwrap_or_default().length))
@@ -297,7 +297,7 @@ fn range(context: &mut Context<'_>, args: &mut Args, from: Side) -> Result<Outco
         }
         span.count = clamped(options.integer()?);
     }
-    let mut stream = StreamWorker::of(context, args.take(1));
+    let mut stream = StreamWorker::reading(context, args.take(1));
     Ok(Outcome::begin(async move {
         if span.count == 0 && stream.read(StreamRead::Summary).await?.summary.is_some() {
             return Ok(Value::NULL_ARRAY);

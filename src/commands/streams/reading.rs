@@ -75,7 +75,10 @@ struct StreamReading {
 fn read(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
     let reading = StreamReading::parse(context, args)?;
     let (blocks, deadline) = (reading.blocks, reading.deadline);
-    let stream = StreamWorker::of(context, Bytes::new());
+    let stream = match blocks || reading.member.is_some() {
+        true => StreamWorker::of(context, Bytes::new()),
+        false => StreamWorker::reading(context, Bytes::new()),
+    };
     let mut reader = StreamReader { reading, stream };
     if !blocks || !may_block(context) {
         return Ok(Outcome::begin(async move { reader.read().await }));

@@ -41,6 +41,7 @@ pub(super) struct StreamWorker {
     pub(super) key: Bytes,
     /// Why the reply may not grow. Then the command takes no further step.
     no_room: Option<Failure>,
+    reads_copy: bool,
 }
 
 impl StreamWorker {
@@ -52,6 +53,25 @@ impl StreamWorker {
             worker,
             key,
             no_room: None,
+            reads_copy: false,
+        }
+    }
+
+    /// The same for a command that only reads, and does not block.
+    pub(super) fn reading(context: &Context<'_>, key: Bytes) -> Self {
+        Self {
+            reads_copy: context.reads_streams_nearby(),
+            ..Self::of(context, key)
+        }
+    }
+
+    fn request(&self, step: StreamStep) -> Request {
+        let key = self.key.clone();
+        match step {
+            StreamStep::Read(read) if self.reads_copy => {
+                Collection { key, kind: Stream }.read(CollectionRead::StreamCopy(read.into()))
+            }
+            step => request(key, step),
         }
     }
 
@@ -80,7 +100,7 @@ impl StreamWorker {
     /// Runs a step and those that follow it.
     pub(super) async fn run(&mut self, step: StreamStep) -> Result<StreamResult, RequestError> {
         let writes = matches!(step, StreamStep::Write(_));
-        let first = self.worker.begin_part(request(self.key.clone(), step));
+        let first = self.worker.begin_part(self.request(step));
         self.finish(first, writes).await
     }
 
@@ -114,7 +134,7 @@ impl StreamWorker {
             if writes && !self.worker.node.is_in_turn() {
                 await_disk(&self.worker.node).await;
             }
-            begun = self.worker.begin_part(request(self.key.clone(), step));
+            begun = self.worker.begin_part(self.request(step));
         }
     }
 
@@ -129,7 +149,7 @@ impl StreamWorker {
 
     /// The ids that a read of one step finds. They are no part of the reply, and not counted.
     pub(super) async fn ids(&self, read: StreamRead) -> Result<Vec<StreamId>, Failure> {
-        let read = request(self.key.clone(), StreamStep::Read(read));
+        let read = self.request(StreamStep::Read(read));
         match self.worker.run_part(read).await? {
             Reply::Stream(found) => Ok(found.entries.iter().map(|entry| entry.id).collect()),
             _ => Err(RequestError::Interrupted.into()),
@@ -140,7 +160,7 @@ impl StreamWorker {
     pub(super) async fn entries(&mut self, span: StreamSpan) -> Result<Vec<StreamEntry>, Failure> {
         let read = StreamStep::Read(StreamRead::Entries(span));
         if self.worker.memory.must_enter() {
-            let first = request(self.key.clone(), read.clone());
+            let first = self.request(read.clone());
             if let Reply::Stream(first) = self.worker.run_part(first).await?
                 && first.rest.is_none()
             {

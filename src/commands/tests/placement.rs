@@ -83,7 +83,7 @@ async fn leaving_and_removing_are_refused_in_words() {
     let Value::Array(help) = peer.call("NETDB HELP").await else {
         panic!("help");
     };
-    let line = "PLAN [JOIN name [ZONE zone] [WEIGHT weight] [JOIN name [ZONE zone] [WEIGHT weight] ...]] [LEAVE name [LEAVE name ...]] [REPLICAS count]";
+    let line = "PLAN [JOIN name [REGION region] [ZONE zone] [WEIGHT weight] [JOIN name [REGION region] [ZONE zone] [WEIGHT weight] ...]] [LEAVE name [LEAVE name ...]] [REPLICAS count]";
     assert!(help.contains(&Value::simple(line)), "{help:?}");
     assert_eq!(peer.call("NETDB LEAVE FORCE").await, Value::ok());
 }

@@ -77,7 +77,7 @@ fn example(knob: &Knob) -> &'static str {
         "database_limits" => "1:7MB:allkeys-lru",
         "unixsocketperm" => "770",
         "argument_max" => "7MB",
-        "dot_log_age" | "evict_after" => "77m",
+        "dot_log_age" | "evict_after" | "max_lag" => "77m",
         "replicas" => "7",
         "network" => "wan",
         "key_placement" => "hash",
@@ -143,10 +143,16 @@ fn defaults_in_the_help_are_the_defaults() {
         "cluster",
     ] {
         let knob = Knob::by_key(key).unwrap();
-        said.read(knob, Place::Flag(knob.flag), knob.default)
-            .unwrap();
+        said.read(
+            knob,
+            Place::Flag(knob.flag),
+            knob.default.split(';').next().unwrap(),
+        )
+        .unwrap();
     }
-    assert_eq!(config(said), Config::default());
+    let mut expected = Config::default();
+    expected.server.is_write_chosen = true;
+    assert_eq!(config(said), expected);
 }
 
 #[test]

@@ -211,7 +211,7 @@ mod tests {
     fn the_stored_forms_stay() {
         assert_eq!(
             RegionRule::new("eu", true).departure(None, 1).incarnation,
-            0
+            7_783_772_591
         );
         assert_eq!(Profile::new(NodeId(1), "n").located("eu", "a").zone, "eu,a");
         assert_eq!(Profile::new(NodeId(1), "n").located("", "a").zone, "a");

@@ -4,7 +4,7 @@
 //! bytes. The first read after it finds the latest change of each place, and the first scan sorts the
 //! new places.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::ops::{Bound, Range};
 use std::sync::Arc;
 
@@ -119,7 +119,7 @@ pub(super) struct LiveBlock {
 #[derive(Clone, Default)]
 pub(super) struct ChangeLayer {
     chunks: ChangeChunks,
-    blocks: HashMap<Vec<u8>, LiveBlock>,
+    blocks: BTreeMap<Vec<u8>, LiveBlock>,
     /// The last change, if no read has seen it.
     last_unread: Option<Spot>,
     /// The fields below know the changes before this one.

@@ -17,15 +17,15 @@ use table::METRICS;
 /// The page.
 pub fn text(node: &Handle, is_ready: bool) -> String {
     let status = node.status();
-    let clients = node.client_counters();
+    let clients = node.listeners().client_counters();
     let numbers = status.counters.iter().copied().chain(clients).collect();
     let facts = MetricSources {
         members: node.members(),
-        lags: node.lags(),
+        lags: node.operator().lags(),
         change: node.rebalance(),
-        decisions: node.decisions(),
-        regions: node.regions().regions,
-        latencies: node.latencies(),
+        decisions: node.operator().decisions(),
+        regions: node.operator().regions().regions,
+        latencies: node.listeners().latencies(),
         is_ready,
         numbers,
         status,

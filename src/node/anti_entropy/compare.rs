@@ -16,29 +16,15 @@ use crate::effect::{Call, Effect, Note};
 use crate::lock_order::OrderedGuard;
 use crate::replication::{Input, Output, PartitionHash, PeerMessage, Synchronizer};
 use crate::shard::Pulled;
+use crate::shards::Shards;
 use crate::view::View;
 
 impl Data {
-    /// The hashes of the partitions for which `is_meant` is true, ordered by id.
-    fn hashes(&self, is_meant: impl Fn(&Partition) -> bool) -> Vec<PartitionHash> {
-        let mut hashes = Vec::new();
-        for shard in &self.shards {
-            let shard = shard.lock();
-            let meant = shard.partitions().filter(|p| is_meant(p));
-            hashes.extend(meant.map(|partition| PartitionHash {
-                partition: partition.id(),
-                hash: partition.sync_hash(),
-            }));
-        }
-        hashes.sort_unstable_by_key(|hash| hash.partition);
-        hashes
-    }
-
     /// One hash over the roster and over all partitions whose writes both `peer` and this node get,
     /// and the hashes of these partitions.
     fn root(&self, peer: NodeId) -> (u64, Vec<PartitionHash>) {
         let view = self.view();
-        let shared = self.hashes(|p| view.shares(peer, p.id()));
+        let shared = self.shards.hashes(|p| view.shares(peer, p.id()));
         let mut hash = Xxh3Default::new();
         let roster = self.local_member.lock().roster().fingerprint();
         hash.update(&roster.to_le_bytes());
@@ -59,12 +45,12 @@ impl Data {
         let is_for_it = |partition: &Partition| {
             is_kept(&view, partition) && view.group(partition.id()).replicas.contains(&from)
         };
-        let message = if ours == root && !self.any(is_for_it) {
+        let message = if ours == root && !self.shards.any(is_for_it) {
             PeerMessage::Same(root)
         } else {
             PeerMessage::Hashes {
                 roster: self.local_member.lock().roster().fingerprint(),
-                partitions: self.hashes(|partition| {
+                partitions: self.shards.hashes(|partition| {
                     view.group(partition.id()).is_replica || is_kept(&view, partition)
                 }),
             }
@@ -78,7 +64,8 @@ impl Data {
             self.note_same(from, &shared);
             // Otherwise the peer would have listed the data that it keeps for this node.
             let view = self.view();
-            self.note_holdings(from, |id| !view.group(id).is_replica);
+            self.shards
+                .note_holdings(from, |id| !view.group(id).is_replica);
         }
         self.tell_anti_entropy(call, Input::Same(from));
         self.compared(call, from, &[]);
@@ -96,16 +83,17 @@ impl Data {
             self.tell_roster(call, from, true);
         }
         let listed: BTreeSet<PartitionId> = theirs.iter().map(|one| one.partition).collect();
-        self.note_holdings(from, |id| listed.contains(&id));
+        self.shards.note_holdings(from, |id| listed.contains(&id));
         let view = self.view();
-        let ours = self.hashes(|p| view.group(p.id()).should_hold);
+        let ours = self.shards.hashes(|p| view.group(p.id()).should_hold);
         let ours: BTreeMap<_, _> = ours.iter().map(|one| (one.partition, one.hash)).collect();
         let both = theirs.iter().filter_map(|their| {
             let our = ours.get(&their.partition)?;
             Some((their.partition, *our == their.hash))
         });
         let (even, differ): (Vec<_>, Vec<_>) = both.partition(|(_, is_even)| *is_even);
-        self.note_even(from, even.into_iter().map(|(id, _)| id));
+        self.shards
+            .note_even(from, even.into_iter().map(|(id, _)| id));
         let partitions: Vec<_> = differ.into_iter().map(|(id, _)| id).collect();
         if partitions.is_empty() {
             self.tell_anti_entropy(call, Input::Same(from));
@@ -121,25 +109,8 @@ impl Data {
         let known = local_member.roster().fingerprint();
         local_member.told(peer, known);
         drop(local_member);
-        self.note_even(peer, shared.iter().map(|one| one.partition));
-    }
-
-    /// A peer reported the partitions whose writes it gets, or of which it still keeps data. That
-    /// matters only if it does not get their writes.
-    fn note_holdings(&self, peer: NodeId, holds: impl Fn(PartitionId) -> bool) {
-        for shard in &self.shards {
-            for (id, partition) in &mut shard.lock().partitions {
-                partition.note_holding(peer, holds(*id));
-            }
-        }
-    }
-
-    fn note_even(&self, peer: NodeId, ids: impl Iterator<Item = PartitionId>) {
-        for id in ids {
-            if let Some(partition) = self.shard(id).lock().partitions.get_mut(&id) {
-                partition.note_even(peer);
-            }
-        }
+        self.shards
+            .note_even(peer, shared.iter().map(|one| one.partition));
     }
 
     /// Fetches from `peer` if this copy lacks anything of `seen`, the clock of the peer's copy.
@@ -151,7 +122,10 @@ impl Data {
         seen: &Clock,
         effects: &mut Vec<Effect>,
     ) {
-        if self.copy_is(partition, |copy| !copy.clock().dominates(seen)) {
+        if self
+            .shards
+            .copy_is(partition, |copy| !copy.clock().dominates(seen))
+        {
             self.differ(&mut Call { now, effects }, peer, vec![partition], false);
         }
     }
@@ -209,7 +183,7 @@ impl Data {
             self.ask_on(call, peer, partition);
         } else {
             self.pacer.lock().wait((partition, peer), next);
-            if let Some(fetch) = self.shard(partition).lock().fetches.get_mut(&partition) {
+            if let Some(fetch) = self.shards.of(partition).lock().fetches.get_mut(&partition) {
                 fetch.asked = next;
             }
         }
@@ -222,7 +196,7 @@ impl Data {
         if self.gate.is_closed() {
             return;
         }
-        let mut shard = self.shard(partition).lock();
+        let mut shard = self.shards.of(partition).lock();
         let question = shard.question(call.now, to, partition);
         if let Some(question) = question {
             call.send(to, question);
@@ -260,7 +234,7 @@ impl Data {
                     self.tell_anti_entropy(call, Input::Done { peer, partition });
                 }
                 Output::Pull(pull) => {
-                    let shard = self.shard(pull.partition).lock();
+                    let shard = self.shards.of(pull.partition).lock();
                     let question = shard.ask(pull.partition, pull.mutual);
                     if let Some(question) = question {
                         call.send(pull.peer, question);
@@ -285,4 +259,39 @@ impl Data {
 /// not have this data yet.
 fn is_kept(view: &View, partition: &Partition) -> bool {
     !view.group(partition.id()).is_replica && !partition.clock().is_empty()
+}
+
+impl Shards {
+    /// The hashes of the partitions for which `is_meant` is true, ordered by id.
+    fn hashes(&self, is_meant: impl Fn(&Partition) -> bool) -> Vec<PartitionHash> {
+        let mut hashes = Vec::new();
+        for shard in self.all() {
+            let shard = shard.lock();
+            let meant = shard.partitions().filter(|p| is_meant(p));
+            hashes.extend(meant.map(|partition| PartitionHash {
+                partition: partition.id(),
+                hash: partition.sync_hash(),
+            }));
+        }
+        hashes.sort_unstable_by_key(|hash| hash.partition);
+        hashes
+    }
+
+    /// A peer reported the partitions whose writes it gets, or of which it still keeps data. That
+    /// matters only if it does not get their writes.
+    fn note_holdings(&self, peer: NodeId, holds: impl Fn(PartitionId) -> bool) {
+        for shard in self.all() {
+            for (id, partition) in &mut shard.lock().partitions {
+                partition.note_holding(peer, holds(*id));
+            }
+        }
+    }
+
+    fn note_even(&self, peer: NodeId, ids: impl Iterator<Item = PartitionId>) {
+        for id in ids {
+            if let Some(partition) = self.of(id).lock().partitions.get_mut(&id) {
+                partition.note_even(peer);
+            }
+        }
+    }
 }

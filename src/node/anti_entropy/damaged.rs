@@ -7,6 +7,7 @@ use netdb_store::Partition;
 use crate::Data;
 use crate::effect::{Call, Note};
 use crate::shard::Shard;
+use crate::shards::Shards;
 
 impl Shard {
     /// This node now has everything that `peer`, whose copy is complete, has of a partition.
@@ -58,7 +59,7 @@ impl Data {
             first => first,
         };
         let is_first = first == Some(&self.me);
-        let Some(mut shard) = self.shard_of_opening(id, asker) else {
+        let Some(mut shard) = self.shards.of_opening(id, asker) else {
             return;
         };
         let shard = &mut *shard;
@@ -78,25 +79,10 @@ impl Data {
         }
     }
 
-    /// Marks every copy here as complete, because no other member is left: an operator gave up the
-    /// only owner, or there never was another member. With other members, copies are compared first
-    /// ([`note_exhausted_peer`](Self::note_exhausted_peer)).
-    pub(crate) fn settle_for_the_rest(&self, call: &mut Call<'_>) {
-        for shard in &self.shards {
-            let mut shard = shard.lock();
-            if !shard.has_lost_nothing {
-                continue;
-            }
-            for partition in shard.partitions.values_mut() {
-                settle(call, partition);
-            }
-        }
-    }
-
     /// Reports writes of this node that its disk has lost.
     pub(crate) fn tell_of_losses(&self, call: &mut Call<'_>) {
         let mut losses = self.losses.lock();
-        for shard in &self.shards {
+        for shard in self.shards.all() {
             losses.join(std::mem::take(&mut shard.lock().losses));
         }
         for (peer, loss) in losses.take_settled() {
@@ -116,6 +102,23 @@ fn settle(call: &mut Call<'_>, here: &mut Partition) {
         match here.set_rebuilding(false) {
             Ok(()) => call.note(Note::LeftOver { partition }),
             Err(error) => call.storage_failed(partition, &error),
+        }
+    }
+}
+
+impl Shards {
+    /// Marks every copy here as complete, because no other member is left: an operator gave up the
+    /// only owner, or there never was another member. With other members, copies are compared first
+    /// ([`note_exhausted_peer`](Self::note_exhausted_peer)).
+    pub(crate) fn settle_for_the_rest(&self, call: &mut Call<'_>) {
+        for shard in self.all() {
+            let mut shard = shard.lock();
+            if !shard.has_lost_nothing {
+                continue;
+            }
+            for partition in shard.partitions.values_mut() {
+                settle(call, partition);
+            }
         }
     }
 }

@@ -12,25 +12,17 @@ use crate::consensus::inbox::GroupInput;
 use crate::effect::Call;
 use crate::replication::PeerMessage;
 use crate::shard::Shard;
+use crate::shards::Shards;
 use crate::view::View;
 
 impl Data {
-    /// The log of decisions says that these actors are dead.
-    pub(crate) fn note_retired(&self, id: PartitionId, actors: &BTreeSet<ActorId>) {
-        if let Some(shard) = self.known_shard(id)
-            && let Some(copy) = shard.lock().partitions.get_mut(&id)
-        {
-            copy.note_retired(actors);
-        }
-    }
-
     /// Takes the closing of dead actors one step further in every partition. Promises exist only
     /// after a crash. They are made durable before they are sent, all with one fsync.
     pub(crate) fn close_dead_actors(&self, call: &mut Call<'_>, view: &View, settled: bool) {
         // A node that has lost its disk may be alone only until it finds its seeds.
         let settled = settled && (view.is_single() || !view.members.is_empty());
         let (mut promising, mut gaps) = (Vec::new(), Vec::new());
-        for shard in &self.shards {
+        for shard in self.shards.all() {
             let mut has_promises = false;
             for (id, partition) in &mut shard.lock().partitions {
                 let (group, others) = (view.group(*id), view.bystanders(*id));
@@ -97,6 +89,17 @@ impl Shard {
                 },
             ),
             Ok(()) => {}
+        }
+    }
+}
+
+impl Shards {
+    /// The log of decisions says that these actors are dead.
+    pub(crate) fn note_retired(&self, id: PartitionId, actors: &BTreeSet<ActorId>) {
+        if let Some(shard) = self.known(id)
+            && let Some(copy) = shard.lock().partitions.get_mut(&id)
+        {
+            copy.note_retired(actors);
         }
     }
 }

@@ -4,12 +4,12 @@
 use std::time::Duration;
 
 use netdb_core::clock::NodeId;
-use netdb_core::machine::{Instant, Now};
+use netdb_core::machine::Now;
 use netdb_core::placement::PartitionId;
 use netdb_store::{Partition, StoreError, TakenIn};
 
 use crate::Data;
-use crate::effect::{Call, Effect};
+use crate::effect::Call;
 use crate::replication::Input;
 use crate::shard::{Brought, Pulled, Shard};
 
@@ -65,52 +65,37 @@ impl Shard {
 }
 
 impl Data {
-    /// When to install more; none if there is nothing.
-    pub(crate) fn taking_in_due(&self) -> Option<Instant> {
-        self.taking_in.lock().0
-    }
-
     /// Checks whether there is anything to install.
     pub(crate) fn look_for_arrivals(&self, now: Now) {
-        let is_known = self.taking_in_due().is_some();
-        if !is_known && self.any(Partition::has_arrivals) {
-            self.taking_in.lock().0 = Some(now.mono);
-        }
-    }
-
-    /// There is something to install or to remove.
-    pub(crate) fn take_in_soon(&self, call: &mut Call<'_>) {
-        let mut taking_in = self.taking_in.lock();
-        if taking_in.0.is_none() {
-            taking_in.0 = Some(call.now.mono);
-            call.push(Effect::TakeIn);
+        let is_known = self.installs.due().is_some();
+        if !is_known && self.shards.any(Partition::has_arrivals) {
+            self.installs.set(Some(now.mono));
         }
     }
 
     /// Whether something large is being installed or removed. Then the next
     /// [time slice](Self::handle_timeout) may take some milliseconds.
     pub fn is_taking_in(&self) -> bool {
-        self.taking_in_due().is_some() || self.eviction.has_work()
+        self.installs.due().is_some() || self.eviction.has_work()
     }
 
     /// Installs some of what has arrived, if it is due.
     pub(crate) fn take_in(&self, call: &mut Call<'_>) {
-        if self.taking_in_due().is_none_or(|due| due > call.now.mono) {
+        if self.installs.due().is_none_or(|due| due > call.now.mono) {
             return;
         }
         if self.storage.engine().is_crowded() {
-            self.taking_in.lock().0 = Some(call.now.mono + PAUSE);
+            self.installs.set(Some(call.now.mono + PAUSE));
             return;
         }
         if self.gate.why_refused(true).is_some() {
-            self.taking_in.lock().0 = None;
+            self.installs.set(None);
             return;
         }
-        let first = self.taking_in.lock().1;
         let may_add = !self.gate.is_closed();
         let (mut has_more, mut pieces) = (false, 0);
-        for at in (0..self.shards.len()).map(|n| (first + n) % self.shards.len()) {
-            let (shard, mut after) = (&self.shards[at], None);
+        for at in self.installs.round(self.shards.all().len()) {
+            let (shard, mut after) = (&self.shards.all()[at], None);
             loop {
                 // The lock is released between two pieces, so that clients are served.
                 let next = shard.lock().next_to_take_in(after, may_add);
@@ -152,11 +137,11 @@ impl Data {
                 }
             }
             if pieces == PIECES_MAX {
-                self.taking_in.lock().1 = at + 1;
+                self.installs.stop_at(at);
                 break;
             }
         }
         // Work that must wait is found again by the next round of housekeeping.
-        self.taking_in.lock().0 = has_more.then(|| call.now.mono + PAUSE);
+        self.installs.set(has_more.then(|| call.now.mono + PAUSE));
     }
 }

@@ -13,7 +13,7 @@ impl Data {
     pub fn lags(&self) -> BTreeMap<NodeId, u64> {
         let view = self.view();
         let mut sums = BTreeMap::new();
-        for shard in &self.shards {
+        for shard in self.shards.all() {
             let shard = shard.lock();
             // What the cluster keeps for itself is no data of clients.
             for partition in shard.partitions().filter(|one| one.id() != SYSTEM) {

@@ -6,8 +6,8 @@ mod damaged;
 mod dead_actors;
 mod full_sync;
 mod install;
+pub(super) mod install_timer;
 mod lag;
 pub(super) mod lost_writes;
 mod pull;
-
 pub(super) mod watermarks;

@@ -11,11 +11,11 @@ use netdb_core::clock::{Clock, DotSet, NodeId};
 use netdb_core::machine::{Instant, Now};
 use netdb_core::placement::PartitionId;
 use netdb_store::Partition;
-use rand::Rng as _;
 
-use crate::data::Data;
 use crate::effect::Call;
+use crate::lock_order::{Ordered, Rank};
 use crate::replication::{PeerMessage, WatermarkMessage};
+use crate::shards::Shards;
 use crate::view::View;
 
 /// After this time the pushes of a watermark are taken for lost. TCP has sent them again by then.
@@ -68,21 +68,24 @@ impl FarMember {
 }
 
 /// The members of other regions.
-#[derive(Default)]
-pub(crate) struct Watermarks(BTreeMap<NodeId, FarMember>);
+pub(crate) struct Watermarks(Ordered<BTreeMap<NodeId, FarMember>>);
 
-impl Data {
+impl Watermarks {
+    pub(crate) fn new() -> Self {
+        Self(Ordered::new(Rank::Node, BTreeMap::new()))
+    }
+
     /// The lag behind each region, by its number: the longest of its members that can be reached, or
     /// the shortest if none can.
-    pub fn region_lags(&self, now: Now, view: &View) -> Vec<RegionLag> {
+    pub(crate) fn lags(&self, now: Now, view: &View) -> Vec<RegionLag> {
         let Some(regions) = view.placement.regions() else {
             return Vec::new();
         };
-        let marks = self.watermarks.lock();
+        let marks = self.0.lock();
         let of_region = |region| {
             let all = regions
                 .members(region)
-                .filter_map(|id| Some((id, marks.0.get(&id)?)));
+                .filter_map(|id| Some((id, marks.get(&id)?)));
             let lag = |(_, member): (_, &FarMember)| member.lag(now.mono);
             let reachable = all.clone().filter(|(id, _)| view.reachable.contains(id));
             let longest = reachable.map(lag).max();
@@ -90,25 +93,32 @@ impl Data {
                 time: longest
                     .or_else(|| all.clone().map(lag).min())
                     .unwrap_or_default(),
-                is_known: regions.of(self.me) == Some(region)
+                is_known: regions.of(view.me) == Some(region)
                     || all.clone().any(|(_, member)| member.reached.is_some()),
             }
         };
         (0..regions.names().len()).map(of_region).collect()
     }
 
-    /// Asks the far members whose last watermark this node has reached, and fetches what is late.
-    pub(crate) fn ask_for_watermarks(&self, call: &mut Call<'_>, view: &View) {
+    /// Asks the far members whose last watermark this node has reached, under new ids. Returns the partitions
+    /// whose writes are late.
+    pub(crate) fn ask(
+        &self,
+        call: &mut Call<'_>,
+        shards: &Shards,
+        view: &View,
+        new_id: impl Fn() -> u64,
+    ) -> Vec<(NodeId, Vec<PartitionId>)> {
         let (now, mut late) = (call.now.mono, Vec::new());
-        let mut marks = self.watermarks.lock();
-        marks.0.retain(|id, _| view.is_far(*id));
+        let mut marks = self.0.lock();
+        marks.retain(|id, _| view.is_far(*id));
         for peer in view.far_members() {
             let has_neighbour = || {
                 view.reachable
                     .iter()
                     .any(|id| !view.placement.are_apart(*id, peer))
             };
-            let member = marks.0.entry(peer).or_default();
+            let member = marks.entry(peer).or_default();
             let taken = now + view.round_trip(peer) / 2;
             member.behind_since.get_or_insert(taken);
             if !view.knows_groups.contains(&peer) {
@@ -130,12 +140,11 @@ impl Data {
                 (None, Some(waited)) if waited < ANSWER_WAIT => {}
                 (Some(_), Some(waited)) if waited < FETCH_AFTER => {}
                 (Some(lacking), Some(waited)) if waited < WRITES_WAIT => {
-                    lacking.retain(|(id, dots)| self.lacks_writes(view, *id, dots));
+                    lacking.retain(|(id, dots)| shards.lacks_writes(view, *id, dots));
                     late.push((peer, lacking.iter().map(|(id, _)| *id).collect()));
                 }
                 _ => {
-                    let (id, after) =
-                        (self.rng.lock().next_u64(), member.reached.map(|(id, _)| id));
+                    let (id, after) = (new_id(), member.reached.map(|(id, _)| id));
                     member.awaited = Some(AwaitedWatermark {
                         id,
                         taken,
@@ -148,31 +157,30 @@ impl Data {
                 }
             }
         }
-        drop(marks);
-        for (peer, partitions) in late {
-            self.differ(call, peer, partitions, false);
-        }
+        late
     }
 
-    pub(crate) fn receive_watermark(
+    pub(crate) fn receive(
         &self,
         call: &mut Call<'_>,
+        shards: &Shards,
+        view: &View,
         from: NodeId,
         message: WatermarkMessage,
     ) {
-        let (view, mut marks) = (self.view(), self.watermarks.lock());
-        let member = marks.0.entry(from).or_default();
+        let mut marks = self.0.lock();
+        let member = marks.entry(from).or_default();
         match message {
             WatermarkMessage::Question { id, after } => {
                 let follows = member.answered.replace(id) == after && after.is_some();
                 let mut writes = Vec::new();
-                for shard in &self.shards {
+                for shard in shards.all() {
                     for copy in shard
                         .lock()
                         .partitions()
                         .filter(|copy| view.shares(from, copy.id()))
                     {
-                        let own = made_here(&view, copy);
+                        let own = made_here(view, copy);
                         let is_news =
                             member.told.insert(copy.id(), own.clone()).as_ref() != Some(&own);
                         match follows {
@@ -196,12 +204,11 @@ impl Data {
     }
 
     /// Notes the watermarks that this node has reached. It looks at one partition of each other one.
-    pub(crate) fn check_watermarks(&self, now: Instant) {
-        let view = self.view.load();
+    pub(crate) fn check(&self, now: Instant, shards: &Shards, view: &View) {
         if !view.has_regions() {
             return;
         }
-        for member in self.watermarks.lock().0.values_mut() {
+        for member in self.0.lock().values_mut() {
             let Some(AwaitedWatermark {
                 id,
                 taken,
@@ -211,7 +218,7 @@ impl Data {
                 continue;
             };
             while lacking
-                .pop_if(|(id, dots)| !self.lacks_writes(&view, *id, dots))
+                .pop_if(|(id, dots)| !shards.lacks_writes(view, *id, dots))
                 .is_some()
             {}
             if lacking.is_empty() {
@@ -219,10 +226,6 @@ impl Data {
                 (member.awaited, member.behind_since) = (None, None);
             }
         }
-    }
-
-    fn lacks_writes(&self, view: &View, id: PartitionId, dots: &DotSet) -> bool {
-        view.group(id).should_hold && self.copy_is(id, |copy| !copy.clock().covers(dots))
     }
 }
 
@@ -236,4 +239,10 @@ fn made_here(view: &View, copy: &Partition) -> DotSet {
         }
     }
     dots
+}
+
+impl Shards {
+    fn lacks_writes(&self, view: &View, id: PartitionId, dots: &DotSet) -> bool {
+        view.group(id).should_hold && self.copy_is(id, |copy| !copy.clock().covers(dots))
+    }
 }

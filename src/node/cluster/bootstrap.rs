@@ -233,7 +233,9 @@ impl Data {
     /// Whether this node is in no established cluster, and has never held a client's key.
     pub fn is_blank(&self) -> bool {
         self.founding().0.is_none_or(Founding::is_provisional)
-            && !self.any(|partition| partition.id() != SYSTEM && !partition.clock().is_empty())
+            && !self
+                .shards
+                .any(|partition| partition.id() != SYSTEM && !partition.clock().is_empty())
     }
 
     /// When this node's cluster began, and the other ids by which its members may know it.

@@ -11,10 +11,14 @@
 //! which carries confirmations.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use netdb_core::clock::NodeId;
 use netdb_core::machine::Instant;
+
+use crate::lock_order::{Ordered, Rank};
+use crate::view::View;
 
 /// A member that has not been met.
 #[derive(Debug, Default)]
@@ -89,6 +93,58 @@ impl FirstContact {
     pub(super) fn awaited(&self) -> BTreeSet<NodeId> {
         let unmet = self.unmet.keys().copied();
         unmet.filter(|id| !self.gone.contains(id)).collect()
+    }
+}
+
+/// The same for many threads. Once all members are met, messages take no lock here.
+pub(crate) struct UnmetMembers {
+    contact: Ordered<FirstContact>,
+    any: AtomicBool,
+}
+
+impl UnmetMembers {
+    pub(crate) fn new() -> Self {
+        Self {
+            contact: Ordered::new(Rank::Node, FirstContact::default()),
+            any: AtomicBool::new(false),
+        }
+    }
+
+    pub(crate) fn any(&self) -> bool {
+        self.any.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn are_all(&self) -> bool {
+        self.any() && self.contact.lock().has_met_nobody()
+    }
+
+    pub(super) fn await_for(&self, silence_max: Duration) {
+        self.contact.lock().silence_max = silence_max;
+    }
+
+    pub(super) fn set_gone(&self, gone: BTreeSet<NodeId>) {
+        self.contact.lock().gone = gone;
+    }
+
+    pub(super) fn heard(&self, from: NodeId) {
+        self.contact.lock().heard(from);
+    }
+
+    pub(super) fn take_met(&self, reachable: &BTreeSet<NodeId>) -> Vec<NodeId> {
+        self.contact.lock().take_met(reachable)
+    }
+
+    /// Returns whether a member has been silent for too long.
+    pub(super) fn give_up_silent(&self, now: Instant) -> bool {
+        self.any() && !self.contact.lock().take_silent(now).is_empty()
+    }
+
+    /// Adds the awaited members to a view.
+    pub(super) fn add_to(&self, view: View) -> View {
+        let mut contact = self.contact.lock();
+        contact.members_are(&view.members);
+        self.any.store(!contact.unmet.is_empty(), Ordering::Relaxed);
+        view.awaiting(contact.awaited())
     }
 }
 

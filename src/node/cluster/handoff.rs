@@ -17,6 +17,7 @@ use crate::data::new_actor;
 use crate::durability::confirmations::Confirmation;
 use crate::effect::{Call, Note};
 use crate::replication::PeerMessage;
+use crate::shards::Shards;
 use crate::view::View;
 
 /// Partitions asked about in one round, once per second: each question carries a clock.
@@ -43,7 +44,7 @@ impl Data {
             if successors.is_empty() {
                 continue;
             }
-            let Some((clock, actor)) = self.to_give_up(id) else {
+            let Some((clock, actor)) = self.shards.to_give_up(id) else {
                 continue;
             };
             let now = call.now.mono;
@@ -78,17 +79,6 @@ impl Data {
         }
     }
 
-    /// The clock and actor of a copy to give up; `None` if there is no data. Its promises about
-    /// dead actors do not keep it here: the replicas close these actors only after it is gone, and
-    /// have by then everything that it holds of them.
-    fn to_give_up(&self, id: PartitionId) -> Option<(Clock, ActorId)> {
-        let shard = self.shard(id).lock();
-        let partition = shard.partition(id)?;
-        let is_nothing =
-            partition.is_rebuilding() && partition.clock().is_empty() && !partition.is_arriving();
-        (!is_nothing).then(|| (partition.clock().clone(), partition.actor()))
-    }
-
     /// A peer asks whether this node has everything that the peer holds of a partition.
     pub(crate) fn answer_handoff_query(
         &self,
@@ -99,7 +89,7 @@ impl Data {
         clock: &Clock,
     ) {
         let view = self.view();
-        let Some(shard) = self.known_shard(id).filter(|_| view.group(id).should_hold) else {
+        let Some(shard) = self.shards.known(id).filter(|_| view.group(id).should_hold) else {
             return;
         };
         let mut shard = shard.lock();
@@ -151,7 +141,7 @@ impl Data {
         if group.should_hold || self.inbox.votes_for(id) {
             return;
         }
-        let mut shard = self.shard(id).lock();
+        let mut shard = self.shards.of(id).lock();
         // Replies are addressed to the current actor: a client that waits would get none.
         if shard.is_awaited(id) {
             return;
@@ -181,7 +171,7 @@ impl Data {
         let Some(successors) = self.successors(view, id) else {
             return false;
         };
-        let Some((clock, _)) = self.to_give_up(id) else {
+        let Some((clock, _)) = self.shards.to_give_up(id) else {
             return true;
         };
         let handoff_queries = self.handoff_queries.lock();
@@ -233,5 +223,18 @@ impl Data {
             true => self.refresh(call),
             false => self.depart(call),
         }
+    }
+}
+
+impl Shards {
+    /// The clock and actor of a copy to give up; `None` if there is no data. Its promises about
+    /// dead actors do not keep it here: the replicas close these actors only after it is gone, and
+    /// have by then everything that it holds of them.
+    fn to_give_up(&self, id: PartitionId) -> Option<(Clock, ActorId)> {
+        let shard = self.of(id).lock();
+        let partition = shard.partition(id)?;
+        let is_nothing =
+            partition.is_rebuilding() && partition.clock().is_empty() && !partition.is_arriving();
+        (!is_nothing).then(|| (partition.clock().clone(), partition.actor()))
     }
 }

@@ -5,6 +5,7 @@ use netdb_core::placement::PartitionId;
 
 use super::progress::{Progress, RebalanceStep};
 use crate::Data;
+use crate::shards::Shards;
 use crate::view::View;
 
 impl Data {
@@ -21,13 +22,8 @@ impl Data {
     /// them.
     pub fn serves(&self, id: PartitionId) -> bool {
         let view = self.view();
-        let shard = self.known_shard(id);
+        let shard = self.shards.known(id);
         shard.is_some_and(|shard| shard.lock().serves(&view, id))
-    }
-
-    /// Whether this node's copy of a partition has ever had a write.
-    pub fn has_writes(&self, id: PartitionId) -> bool {
-        self.copy_is(id, |copy| !copy.clock().is_empty())
     }
 
     /// Notes what is to be done now.
@@ -44,7 +40,7 @@ impl Data {
 
     fn step(&self, view: &View, id: PartitionId) -> RebalanceStep {
         if self.successors(view, id).is_none() {
-            return match self.is_whole(id) {
+            return match self.shards.is_whole(id) {
                 true => RebalanceStep::Keep,
                 false => RebalanceStep::Fetch,
             };
@@ -53,5 +49,12 @@ impl Data {
             true => RebalanceStep::Nothing,
             false => RebalanceStep::GiveUp,
         }
+    }
+}
+
+impl Shards {
+    /// Whether this node's copy of a partition has ever had a write.
+    pub fn has_writes(&self, id: PartitionId) -> bool {
+        self.copy_is(id, |copy| !copy.clock().is_empty())
     }
 }

@@ -10,8 +10,10 @@ use netdb_core::protocol::PeerProtocol;
 use netdb_store::InjectedFault;
 use thiserror::Error;
 
+use crate::anti_entropy::watermarks::RegionLag;
 use crate::data::Data;
 use crate::effect::{Call, Effect};
+use crate::view::View;
 
 /// A round trip that has changed by less than this, plus a tenth, is not worth a new view.
 const JITTER: Duration = Duration::from_millis(2);
@@ -61,6 +63,11 @@ impl Data {
             self.state_regions(&mut Call { now, effects }, rule)?;
         }
         Ok(())
+    }
+
+    /// The lag behind each region, by its number.
+    pub fn region_lags(&self, now: Now, view: &View) -> Vec<RegionLag> {
+        self.watermarks.lags(now, view)
     }
 
     fn reaches_region(&self, regions: &Regions, region: usize) -> bool {

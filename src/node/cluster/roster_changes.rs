@@ -14,6 +14,7 @@ use super::replacement::replaced;
 use crate::Data;
 use crate::effect::{Call, Effect, Note};
 use crate::replication::{Input, PeerMessage};
+use crate::shards::Shards;
 use crate::view::View;
 
 /// Most records in one message: about a megabyte with the longest names.
@@ -73,7 +74,7 @@ impl Data {
         self.local_member.lock().remove(id, removal)?;
         self.place_changed(call, &[id]);
         if removal.accepts_loss && self.view().members.is_empty() {
-            self.settle_for_the_rest(call);
+            self.shards.settle_for_the_rest(call);
         }
         Ok(())
     }
@@ -92,7 +93,7 @@ impl Data {
         let roster = self.roster();
         let mut others = roster.records().map(|(id, _)| id);
         if others.all(|id| id == self.me || Roster::RULES.contains(&id) || strays.contains(&id)) {
-            self.settle_for_the_rest(call);
+            self.shards.settle_for_the_rest(call);
         }
     }
 
@@ -185,7 +186,7 @@ impl Data {
         mut records: Vec<(NodeId, Record)>,
         mutual: bool,
     ) -> PeerMessage {
-        let has_whole = self.any(|partition| !partition.is_rebuilding());
+        let has_whole = self.shards.any(|partition| !partition.is_rebuilding());
         let local_member = self.local_member.lock();
         let withheld = local_member.withheld_rules(to, has_whole);
         records.retain(|(id, _)| !withheld.contains(id));
@@ -222,7 +223,7 @@ impl Data {
     pub(crate) fn refresh(&self, call: &mut Call<'_>) {
         let _one_at_a_time = self.refreshing.lock();
         let view = self.local_member.lock().view(&self.inbox.primaries());
-        self.view_changed(call, self.awaiting(view));
+        self.view_changed(call, self.unmet.add_to(view));
         self.schedule.lock().check_place_by(call.now.mono);
     }
 
@@ -295,7 +296,7 @@ impl Data {
         let mut asked: BTreeMap<NodeId, Vec<PartitionId>> = BTreeMap::new();
         for id in view.partitions() {
             let group = view.group(id);
-            if !group.should_hold || self.is_whole(id) {
+            if !group.should_hold || self.shards.is_whole(id) {
                 continue;
             }
             if let Some(source) = source(&view, id, round.wrapping_add(u64::from(id.0))) {
@@ -315,11 +316,7 @@ impl Data {
     /// Whether this node holds everything that it must hold before it may become an owner.
     pub(crate) fn holds_its_share(&self) -> bool {
         let to_hold = self.local_member.lock().to_hold();
-        to_hold.into_iter().all(|id| self.is_whole(id))
-    }
-
-    pub(crate) fn is_whole(&self, id: PartitionId) -> bool {
-        self.copy_is(id, |copy| copy.is_whole())
+        to_hold.into_iter().all(|id| self.shards.is_whole(id))
     }
 
     /// Marks all copies as incomplete, or marks those as complete that never had another replica.
@@ -327,7 +324,7 @@ impl Data {
     /// crash that later batches do not survive.
     pub(super) fn mark_all(&self, call: &mut Call<'_>, rebuilding: bool) {
         let mut is_news = false;
-        for shard in &self.shards {
+        for shard in self.shards.all() {
             for (id, partition) in &mut shard.lock().partitions {
                 if !rebuilding && partition.has_had_peers() {
                     continue;
@@ -377,4 +374,10 @@ fn source(view: &View, id: PartitionId, round: u64) -> Option<NodeId> {
     }
     let at = round.checked_rem(owners.len() as u64)?;
     owners.get(usize::try_from(at).ok()?).copied()
+}
+
+impl Shards {
+    pub(crate) fn is_whole(&self, id: PartitionId) -> bool {
+        self.copy_is(id, |copy| copy.is_whole())
+    }
 }

@@ -4,7 +4,6 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use netdb_core::clock::NodeId;
@@ -20,16 +19,16 @@ impl Data {
     /// Sets how long members that this process has not met yet are awaited: see
     /// `Params::detection_time`.
     pub fn awaiting_members(self, silence_max: Duration) -> Self {
-        self.contact.lock().silence_max = silence_max;
+        self.unmet.await_for(silence_max);
         let view = self.local_member.lock().view(&self.inbox.primaries());
-        self.view.store(Arc::new(self.awaiting(view)));
+        self.view.store(Arc::new(self.unmet.add_to(view)));
         self
     }
 
     /// Sets the nodes that membership reports as failed or stopped: no request waits for them.
     pub fn gone(&self, now: Now, gone: BTreeSet<NodeId>, effects: &mut Vec<Effect>) {
-        self.contact.lock().gone = gone;
-        if self.awaits.load(Ordering::Relaxed) {
+        self.unmet.set_gone(gone);
+        if self.unmet.any() {
             self.refresh(&mut Call { now, effects });
         }
     }
@@ -42,27 +41,19 @@ impl Data {
 
     /// Whether members may be alive, and this process has met none since its start.
     pub fn has_met_nobody(&self) -> bool {
-        self.awaits.load(Ordering::Relaxed) && self.contact.lock().has_met_nobody()
-    }
-
-    /// Adds the awaited members to a view.
-    pub(super) fn awaiting(&self, view: View) -> View {
-        let mut contact = self.contact.lock();
-        contact.members_are(&view.members);
-        (self.awaits).store(!contact.unmet.is_empty(), Ordering::Relaxed);
-        view.awaiting(contact.awaited())
+        self.unmet.are_all()
     }
 
     /// A message has come from a node while some members have not been met.
     pub(crate) fn heard(&self, call: &mut Call<'_>, from: NodeId) {
-        self.contact.lock().heard(from);
+        self.unmet.heard(from);
         self.meet(call);
     }
 
     /// Sends the waiting requests to members that were just met. Earlier pushes may have reached
     /// them before they could confirm them.
     pub(super) fn meet(&self, call: &mut Call<'_>) {
-        let met = (self.contact.lock()).take_met(&self.view().reachable);
+        let met = self.unmet.take_met(&self.view().reachable);
         if met.is_empty() {
             return;
         }
@@ -74,18 +65,14 @@ impl Data {
 
     fn send_again(&self, call: &mut Call<'_>, peer: NodeId) {
         let view = self.view();
-        for shard in &self.shards {
+        for shard in self.shards.all() {
             shard.lock().send_again(call, &view, peer);
         }
     }
 
     /// Members that have been silent for too long count as failed.
     pub(super) fn give_up_silent(&self, call: &mut Call<'_>) {
-        if !self.awaits.load(Ordering::Relaxed) {
-            return;
-        }
-        let silent = self.contact.lock().take_silent(call.now.mono);
-        if !silent.is_empty() {
+        if self.unmet.give_up_silent(call.now.mono) {
             self.refresh(call);
         }
     }

@@ -20,6 +20,7 @@ use xxhash_rust::xxh3::Xxh3;
 
 use super::ranks;
 use super::streams::StreamView;
+use crate::replication::CollectionRead::{Stream, StreamCopy};
 use crate::replication::{
     CollectionRead, ELEMENTS_MAX, FieldLife, KEYS_BYTES_MAX, KeySummary, Reply, RequestError, Side,
     check_elements,
@@ -81,7 +82,7 @@ pub(crate) fn answer(
     let judged_ms = || partition.judged_at(now.wall_ms);
     let stream = || StreamView::open(partition, (kind, key), expiry, judged_ms());
     Ok(match ask {
-        CollectionRead::Stream(read) => Reply::Stream(stream()?.answer(*read)?.into()),
+        Stream(read) | StreamCopy(read) => Reply::Stream(stream()?.answer(*read)?.into()),
         CollectionRead::Range {
             stretch,
             from,

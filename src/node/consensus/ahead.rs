@@ -79,10 +79,10 @@ impl DraftsAhead {
             bytes: 0,
         });
         let draft = self.shard.partitions.remove(&id);
-        let mut shard = scene.data.shard(id).lock();
+        let mut shard = scene.data.shards.of(id).lock();
         self.shard.policy = shard.policy;
         let copy = shard.partitions.get_mut(&id);
-        let copy = copy.filter(|copy| copy.is_whole() && !copy.is_arriving());
+        let copy = copy.filter(|copy| copy.allows_draft());
         let copy = copy.ok_or(NoDraft::NotNow)?;
         let is_good = |draft: &Partition| copy.backs(draft) && draft.is_up_to_date();
         if let Some(draft) = draft.filter(|draft| is_good(draft)) {

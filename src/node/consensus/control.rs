@@ -156,7 +156,7 @@ impl Data {
         let retired = retired.reduce(|one, other| one && other);
         // Only in a sharded cluster do other nodes forward plain writes.
         let is_idle = |shard: &Ordered<Shard>| shard.lock().writes.payloads().len() == 0;
-        let is_drained = || !groups.is_divided() || self.shards.iter().all(is_idle);
+        let is_drained = || !groups.is_divided() || self.shards.all().iter().all(is_idle);
         retired.is_none_or(|all| {
             all && self.inbox.is_empty() && !self.has_open_tickets() && is_drained()
         })

@@ -99,7 +99,9 @@ impl Leadership {
         }
         let is_old = |case: &mut Case| scene.has_passed(QUEUED_MAX, case.came);
         // The removal of a large key ends by itself, and Redis too lets clients wait for it.
-        if !is_stuck && self.parked.iter_mut().any(is_old) && scene.data.any(Partition::is_removing)
+        if !is_stuck
+            && self.parked.iter_mut().any(is_old)
+            && scene.data.shards.any(Partition::is_removing)
         {
             (self.parked.iter_mut()).for_each(|case| case.came = scene.awake);
         }
@@ -195,7 +197,7 @@ impl Leadership {
         });
         let mut replies = run_joined(shard, task, &case, later).into_iter();
         let reply = (replies.next()).or_else(|| replied(shard.submit(task, request.clone())));
-        let is_backed = |draft: &Partition| scene.data.copy_is(id, |copy| copy.backs(draft));
+        let is_backed = |draft: &Partition| scene.data.shards.copy_is(id, |copy| copy.backs(draft));
         let Some(mut draft) = shard
             .partitions
             .remove(&id)
@@ -260,10 +262,9 @@ fn is_obstructed(scene: &Scene<'_>, case: &Case) -> bool {
         .chain([request.partition(keyspace)])
         .chain(case.missed.iter().copied());
     used.any(|id| {
-        let shard = scene.data.shard(id).lock();
-        let is_ready = |copy: &Partition| copy.is_whole() && !copy.is_arriving();
+        let shard = scene.data.shards.of(id).lock();
         !scene.scope.has(id)
-            || !shard.partition(id).is_some_and(is_ready)
+            || !shard.partition(id).is_some_and(Partition::allows_draft)
             || shard.shows_deleted(&scene.view, id, request)
     })
 }

@@ -58,24 +58,37 @@ pub(super) fn narrow(
 ) {
     let of = |id: &NodeId| nodes.get(id).copied().unwrap_or_default();
     let mut eligible = eligible(regions, nodes.keys().copied().filter(|id| of(id).stays));
-    let mut order = Vec::new();
+    let (mut order, count) = (Vec::new(), count_among(&eligible));
+    // While a region is absent, no other gets a majority: its loss would take decisions along.
+    let share = if eligible.len() >= REGIONS_TO_SURVIVE_ONE {
+        count / 2
+    } else {
+        count
+    };
     for (region, ids) in eligible.iter_mut().enumerate() {
         let is_spare = |id: &NodeId| !voters.nodes.contains_key(id);
         let is_lost = |id: &NodeId| of(id).is_long_gone || is_spare(id) && !of(id).is_reachable;
-        ids.sort_by_key(|id| (is_lost(id), !of(id).is_preferred, *id != me, is_spare(id)));
-        order.extend(
-            ids.iter()
-                .enumerate()
-                .map(|(turn, id)| (is_lost(id), turn, region, *id)),
-        );
+        ids.sort_by_key(|id| {
+            (
+                is_lost(id),
+                is_lost(id) || !of(id).is_preferred,
+                *id != me,
+                is_spare(id),
+            )
+        });
+        order.extend(ids.iter().enumerate().map(|(turn, id)| {
+            (
+                turn >= share,
+                is_lost(id),
+                is_lost(id) && is_spare(id),
+                turn,
+                region,
+                *id,
+            )
+        }));
     }
     order.sort_unstable();
-    let chosen = BTreeSet::from_iter(
-        order
-            .iter()
-            .take(count_among(&eligible))
-            .map(|(.., id)| *id),
-    );
+    let chosen = BTreeSet::from_iter(order.iter().take(count).map(|(.., id)| *id));
     for (id, node) in nodes {
         node.stays = chosen.contains(id);
     }

@@ -47,7 +47,9 @@ impl ExpectedEntries {
             batch.is_some_and(|batch| Arc::ptr_eq(batch, &one.batch))
         };
         for one in self.0.extract_if(.., |one| !is_open(one)) {
-            (scene.data).settle_entry(&mut scene.call, one.written, &one.batch);
+            (scene.data)
+                .shards
+                .settle_entry(&mut scene.call, one.written, &one.batch);
         }
         // A primary counts itself only for what it has applied.
         let Some(raft) = raft.filter(|raft| raft.followers().is_none()) else {
@@ -62,7 +64,9 @@ impl ExpectedEntries {
             let mut written = BTreeSet::new();
             let pushes = batch.decisions.iter().flat_map(|one| &one.pushes);
             written.extend(pushes.map(|push| push.partition));
-            (scene.data).expect_entry(&scene.call, written.iter().copied(), &batch);
+            (scene.data)
+                .shards
+                .expect_entry(&scene.call, written.iter().copied(), &batch);
             self.0.push(ExpectedEntry {
                 index,
                 batch,

@@ -53,7 +53,7 @@ impl OwnWrites {
             return writes;
         }
         for id in scene.scope.partitions(scene.data.keyspace) {
-            let mut shard = scene.data.shard(id).lock();
+            let mut shard = scene.data.shards.of(id).lock();
             for (actor, n) in shard.made_elsewhere.remove(&id).unwrap_or_default().iter() {
                 raise(&mut self.forwarded, id, Dot { actor, n });
                 self.forwarded_before = last;

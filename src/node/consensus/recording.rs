@@ -172,7 +172,8 @@ impl Leadership {
         };
         for id in told {
             let recent = data
-                .shard(id)
+                .shards
+                .of(id)
                 .lock()
                 .partition(id)
                 .map(Partition::of_recent_writers);

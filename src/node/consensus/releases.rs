@@ -119,7 +119,10 @@ impl Releases {
             if !one.messages.is_empty() {
                 let messages = std::mem::take(&mut one.messages);
                 if let GroupScope::Part(id) = scene.scope {
-                    scene.data.announce_writes_of(id);
+                    scene
+                        .data
+                        .barrier
+                        .announce_writes_of(&scene.data.shards, id);
                 }
                 scene.call.push(Effect::Publish(messages));
             }

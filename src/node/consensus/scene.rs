@@ -163,7 +163,7 @@ impl Scene<'_> {
     /// The clocks of this node's copies of the group's partitions, without the empty ones.
     pub(super) fn clocks(&self) -> Vec<(PartitionId, Clock)> {
         let clock = |id| {
-            let shard = self.data.shard(id).lock();
+            let shard = self.data.shards.of(id).lock();
             let clock = shard.partition(id)?.clock();
             (!clock.is_empty()).then(|| (id, clock.clone()))
         };
@@ -173,12 +173,13 @@ impl Scene<'_> {
 
     /// Whether this node should have a partition, and its clock there is not as `suffices` asks.
     pub(super) fn lacks(&self, id: PartitionId, suffices: impl FnOnce(&Clock) -> bool) -> bool {
-        self.view.group(id).should_hold && self.data.copy_is(id, |copy| !suffices(copy.clock()))
+        self.view.group(id).should_hold
+            && self.data.shards.copy_is(id, |copy| !suffices(copy.clock()))
     }
 
     /// Fetches what a peer has of these partitions. Incomplete copies are being fetched anyway.
     pub(super) fn fetch(&mut self, from: NodeId, mut partitions: Vec<PartitionId>) {
-        partitions.retain(|id| self.data.is_whole(*id));
+        partitions.retain(|id| self.data.shards.is_whole(*id));
         if !partitions.is_empty() {
             self.data.differ(&mut self.call, from, partitions, false);
         }

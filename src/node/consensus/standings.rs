@@ -62,11 +62,11 @@ impl Consensus {
                 scene.owners().is_owner,
                 view.wants_group()
                     && view.has_one_set_of_owners
-                    && data.any(Partition::is_rebuilding),
+                    && data.shards.any(Partition::is_rebuilding),
             ),
             GroupScope::Part(id) => (
                 scene.owners().is_owner || self.seat.as_ref().is_some_and(GroupSeat::is_needed),
-                scene.is_insider() && data.copy_is(id, Partition::is_rebuilding),
+                scene.is_insider() && data.shards.copy_is(id, Partition::is_rebuilding),
             ),
         };
         let is_going = scene.presence.is_stopping || !scene.scope.stays(view, view.me);

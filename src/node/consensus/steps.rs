@@ -203,7 +203,8 @@ impl Consensus {
         }
         for decision in batch.decisions.iter().filter(|one| one.ticket.node == me) {
             for push in &decision.pushes {
-                data.announce_writes_of(push.partition);
+                data.barrier
+                    .announce_writes_of(&data.shards, push.partition);
             }
             self.asks.decided(scene, decision);
         }
@@ -233,7 +234,7 @@ impl Consensus {
                 });
             }
             if let Content::Data(Resolution::Retired(id, actors)) = &entry.content {
-                scene.data.note_retired(*id, actors);
+                scene.data.shards.note_retired(*id, actors);
             }
             let batch = Resolution::batch_in(&entry.content).cloned();
             if let Some(lead) = &mut seat.lead {

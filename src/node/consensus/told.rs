@@ -37,7 +37,7 @@ impl ToldWrites {
         let data = scene.data;
         let written = written.unwrap_or_else(|| scene.scope.partitions(data.keyspace).collect());
         let recent = |id| {
-            let dots = data.shard(id).lock().partition(id)?.of_recent_writers();
+            let dots = data.shards.of(id).lock().partition(id)?.of_recent_writers();
             (!dots.is_empty()).then_some((id, dots))
         };
         let writes: Vec<_> = written.into_iter().filter_map(recent).collect();

@@ -40,7 +40,7 @@ impl Leadership {
             let mut is_late = draft.bytes > 0
                 && (draft.watched.get(&id).into_iter().flatten())
                     .any(|(key, _)| own.has_missed(key));
-            let is_backed = scene.data.copy_is(id, |copy| {
+            let is_backed = scene.data.shards.copy_is(id, |copy| {
                 is_late |= Draft::is_late(copy, &own, scene.call.now);
                 copy.backs(&own)
             });

@@ -9,7 +9,7 @@ use netdb_core::machine::{Instant, Now};
 use netdb_core::object::Ticket;
 use netdb_core::placement::PartitionId;
 
-use super::barrier::MissingWrites;
+use super::barrier::{Barrier, MissingWrites};
 use super::forward::WAITING_MAX;
 use super::route::{Answer, needs_seen, reads_key};
 use super::submit::Task;
@@ -17,6 +17,7 @@ use super::wait::{Lack, Wanted};
 use crate::Data;
 use crate::effect::{Call, Effect, Note};
 use crate::replication::{Input, PeerMessage, Reply, RequestError, SeenWrites};
+use crate::shards::Shards;
 
 /// How long replies wait. A fetch takes less, unless much is missing or the network is cut.
 const WAIT_MAX: Duration = Duration::from_secs(1);
@@ -39,7 +40,7 @@ impl Data {
         answer: Answer,
     ) {
         let view = self.view();
-        let Some(shard) = self.known_shard(partition) else {
+        let Some(shard) = self.shards.known(partition) else {
             return;
         };
         let group = view.group(partition);
@@ -115,12 +116,13 @@ impl Data {
         };
         let mut lacking = Vec::new();
         for &(id, dot) in dots {
-            let is_lacking = self.copy_is(id, |here| !here.clock().contains(dot));
+            let is_lacking = self.shards.copy_is(id, |here| !here.clock().contains(dot));
             if !matches!(reply, Reply::Failed(_)) {
-                self.announce_write(id, dot, !is_lacking);
+                self.barrier
+                    .announce_write(&self.shards, id, dot, !is_lacking);
                 if dot.actor.node == from
                     && self.view.load().has_regions()
-                    && let Some(shard) = self.known_shard(id)
+                    && let Some(shard) = self.shards.known(id)
                 {
                     shard.lock().made_elsewhere.entry(id).or_default().add(dot);
                 }
@@ -138,7 +140,7 @@ impl Data {
     /// The next reply of `at` depends on these writes. Clients must find them afterwards.
     pub(crate) fn depend_on(&self, now: Instant, at: NodeId, partition: PartitionId, dots: DotSet) {
         let (view, has_missed) = (self.view(), self.gate.has_missed());
-        let Some(shard) = self.known_shard(partition) else {
+        let Some(shard) = self.shards.known(partition) else {
             return;
         };
         let mut awaited = self.barrier.awaited.lock();
@@ -165,39 +167,9 @@ impl Data {
         }
     }
 
-    /// Gives the replies whose writes have arrived, or that have waited for too long.
-    pub(super) fn release_replies(&self, call: &mut Call<'_>) {
-        if !self.barrier.is_closed() {
-            return;
-        }
-        let mut awaited = self.barrier.awaited.lock();
-        while let Some(first) = awaited.front() {
-            let partition = first.partition;
-            let mut shard = self.shard(partition).lock();
-            let clock = shard.partition(partition).map(|copy| copy.clock());
-            match first.wanted.lack(call.now.mono, clock) {
-                Lack::Nothing => {}
-                Lack::Something if awaited.len() <= AWAITED_MAX => return,
-                _ => {
-                    let seen = &mut shard.forwards.seen;
-                    seen.require(partition, &first.wanted.dots, first.at);
-                    call.note(Note::ReadsElsewhere { partition });
-                }
-            }
-            self.barrier.passed.fetch_add(1, Ordering::SeqCst);
-            call.extend(
-                awaited
-                    .pop_front()
-                    .into_iter()
-                    .flat_map(|first| first.replies),
-            );
-        }
-        self.barrier.is_closed.store(false, Ordering::SeqCst);
-    }
-
     /// Fetches the awaited writes whose pushes are late.
     pub(super) fn fetch_awaited(&self, call: &mut Call<'_>) {
-        self.release_replies(call);
+        self.barrier.release_replies(&self.shards, call);
         let (mut awaited, mut late) = (self.barrier.awaited.lock(), BTreeSet::new());
         for one in awaited
             .iter_mut()
@@ -230,7 +202,7 @@ impl Data {
             message,
             PeerMessage::Published { .. } | PeerMessage::Group(_)
         ) {
-            self.announce_all_writes();
+            self.barrier.announce_all_writes();
         }
         match message {
             PeerMessage::Primary(_) => {
@@ -241,11 +213,43 @@ impl Data {
                 self.tell_anti_entropy(call, Input::PushDropped(peer));
             }
             PeerMessage::Seen(SeenWrites { partition, .. }) => {
-                if let Some(shard) = self.known_shard(*partition) {
+                if let Some(shard) = self.shards.known(*partition) {
                     shard.lock().forwards.seen.distrust(|id| id != peer);
                 }
             }
             _ => {}
         }
+    }
+}
+
+impl Barrier {
+    /// Gives the replies whose writes have arrived, or that have waited for too long.
+    pub(super) fn release_replies(&self, shards: &Shards, call: &mut Call<'_>) {
+        if !self.is_closed() {
+            return;
+        }
+        let mut awaited = self.awaited.lock();
+        while let Some(first) = awaited.front() {
+            let partition = first.partition;
+            let mut shard = shards.of(partition).lock();
+            let clock = shard.partition(partition).map(|copy| copy.clock());
+            match first.wanted.lack(call.now.mono, clock) {
+                Lack::Nothing => {}
+                Lack::Something if awaited.len() <= AWAITED_MAX => return,
+                _ => {
+                    let seen = &mut shard.forwards.seen;
+                    seen.require(partition, &first.wanted.dots, first.at);
+                    call.note(Note::ReadsElsewhere { partition });
+                }
+            }
+            self.passed.fetch_add(1, Ordering::SeqCst);
+            call.extend(
+                awaited
+                    .pop_front()
+                    .into_iter()
+                    .flat_map(|first| first.replies),
+            );
+        }
+        self.is_closed.store(false, Ordering::SeqCst);
     }
 }

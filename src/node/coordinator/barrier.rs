@@ -24,7 +24,7 @@ use crate::lock_order::{Ordered, Rank};
 const READ_AT_PRIMARIES_FOR: Duration = Duration::from_secs(10);
 
 /// The writes that replies wait for, oldest first. Later writes do not delay an earlier reply.
-pub(crate) struct Barrier {
+pub struct Barrier {
     pub(super) awaited: Ordered<VecDeque<MissingWrites>>,
     /// Whether there are any, so that most messages take no lock here.
     pub(super) is_closed: AtomicBool,
@@ -74,12 +74,13 @@ impl Barrier {
     }
 
     /// How many will have passed with the last of those that are awaited now, if there are any.
-    pub(super) fn end(&self) -> Option<u64> {
+    pub fn end(&self) -> Option<u64> {
         let awaited = self.is_closed().then(|| self.awaited.lock())?;
         Some(self.passed.load(Ordering::SeqCst) + awaited.len() as u64)
     }
 
-    pub(super) fn has_passed(&self, end: u64) -> bool {
+    /// Whether the writes up to that end have arrived, or are read from other owners.
+    pub fn has_passed(&self, end: u64) -> bool {
         self.passed.load(Ordering::SeqCst) >= end
     }
 
@@ -90,7 +91,8 @@ impl Barrier {
         }
     }
 
-    pub(super) fn mark_all_unannounced(&self) {
+    /// The next message overtakes no write that this node has, whichever node has made it.
+    pub fn announce_all_writes(&self) {
         self.unannounced.store(u64::MAX, Ordering::SeqCst);
     }
 

@@ -53,7 +53,7 @@ struct LockedShard<'a> {
 impl LockedShard<'_> {
     /// Whether it is the shard of a partition.
     fn has(&self, data: &Data, partition: PartitionId) -> bool {
-        std::ptr::eq(data.shard(self.of), data.shard(partition))
+        std::ptr::eq(data.shards.of(self.of), data.shards.of(partition))
     }
 }
 
@@ -101,7 +101,7 @@ impl ShardBatch<'_> {
         let mut held = held.unwrap_or_else(|| LockedShard {
             of: partition,
             view: data.view.load(),
-            shard: data.shard(partition).lock(),
+            shard: data.shards.of(partition).lock(),
             left: REQUESTS_MAX,
         });
         let may_clear = request.may_clear() && held.shard.has_collections(partition);
@@ -132,7 +132,7 @@ impl ShardBatch<'_> {
             return reply;
         }
         if (has_regions || !held.view.is_unsharded) && request.is_write() {
-            data.announce_writes_of(partition);
+            data.barrier.announce_writes_of(&data.shards, partition);
         }
         held.shard.may_stage = request.is_write();
         let reply = replied(data.begin(&mut held.shard, task, request));

@@ -66,7 +66,7 @@ impl Data {
             return None;
         }
         let is_behind = self.is_behind(now, task.group());
-        let mut shard = self.shard(id).lock();
+        let mut shard = self.shards.of(id).lock();
         let route = shard.route(now, task.view, id, is_behind, (false, None));
         match route.serves && route.is_primary() {
             true => self.serve(shard, task, (request, role), None),
@@ -168,7 +168,7 @@ impl Data {
             view: &view,
             client,
         };
-        let mut shard = self.known_shard(partition)?.lock();
+        let mut shard = self.shards.known(partition)?.lock();
         replied(match owner {
             None => self.begin(&mut shard, task, request),
             Some(owner) if owner != self.me => shard.forwards.send_to(task, owner, request),
@@ -181,7 +181,7 @@ impl Data {
     pub fn primary(&self, now: Now, id: PartitionId) -> Option<NodeId> {
         let view = self.view();
         let is_behind = self.is_behind(now, view.group(id));
-        let mut shard = self.known_shard(id)?.lock();
+        let mut shard = self.shards.known(id)?.lock();
         let route = shard.route(now, &view, id, is_behind, (false, None));
         let ahead = route.ahead().first().copied();
         ahead.or(route.serves.then_some(self.me))
@@ -206,7 +206,7 @@ impl Data {
         shard.call_waiting(&mut task.call, task.partition);
         self.storage.note_commit_at(task.consistency.durability);
         if shard.is_removing(task.partition) {
-            self.take_in_soon(&mut task.call);
+            self.installs.start(&mut task.call);
         }
         outcome
     }
@@ -255,7 +255,7 @@ impl Data {
         let view = self.view();
         let group = view.group(id);
         let is_behind = role.needs_primary() && self.is_behind(call.now, group);
-        let mut shard = self.shard(id).lock();
+        let mut shard = self.shards.of(id).lock();
         // An owner asks another only if its own copy is no better.
         let is_torn = reads_key(&request)
             && !group.owners.contains(&asker.node)

@@ -54,7 +54,7 @@ impl Data {
     ) {
         let answer = Ok(reply);
         if from != self.me && !self.view.load().is_far(from) {
-            (self.shard(partition).lock().forwards).prefer(partition, from);
+            (self.shards.of(partition).lock().forwards).prefer(partition, from);
         }
         self.note_own_writes(call, Some(from), partition, &answer);
         let before = call.effects.len();
@@ -69,7 +69,13 @@ impl Data {
         tears.last().filter(|_| id != SYSTEM)?;
         let source = tears.source().filter(|_| self.inbox.has_group());
         let mut owners = self.inbox.primary_of(id).into_iter().chain(source);
-        owners.find(|id| group.reachable_owners.contains(id))
+        // A node without a copy asks its own region, whose owners know whether they are torn.
+        let reachable = if group.is_owner {
+            &group.reachable_owners
+        } else {
+            &group.near().reachable_owners
+        };
+        owners.find(|id| reachable.contains(id))
     }
 
     /// Whether merging these rows would tear their copy.
@@ -79,7 +85,7 @@ impl Data {
             matches!(rows, EarlyRows::FullEnd(_)) && !copy.is_whole()
                 || rows.bring_writes_of(|name| view.may_be_group(name), copy)
         };
-        id != SYSTEM && view.group(id).should_hold && self.copy_is(id, tears)
+        id != SYSTEM && view.group(id).should_hold && self.shards.copy_is(id, tears)
     }
 
     /// Whether rows have writes of decisions that the log is about to bring. They may have only a
@@ -88,7 +94,8 @@ impl Data {
         let id = rows.partition();
         let group = self.inbox.awaited_group(id);
         group.is_some_and(|group| {
-            self.copy_is(id, |copy| rows.bring_writes_of(|name| name == group, copy))
+            self.shards
+                .copy_is(id, |copy| rows.bring_writes_of(|name| name == group, copy))
         })
     }
 }

@@ -17,7 +17,12 @@ impl Data {
         let id = self.keyspace.partition_of(key);
         let is_lacking = |copy: &Partition| matches!(copy.shown(key, wall_ms), Ok(None));
         self.view().group(id).is_owner
-            && self.shard(id).lock().partition(id).is_some_and(is_lacking)
+            && self
+                .shards
+                .of(id)
+                .lock()
+                .partition(id)
+                .is_some_and(is_lacking)
     }
 }
 

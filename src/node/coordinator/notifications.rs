@@ -16,9 +16,11 @@ use netdb_core::clock::Dot;
 use netdb_core::placement::PartitionId;
 use netdb_store::{Authorship, Changes};
 
+use super::barrier::Barrier;
 use crate::Data;
 use crate::effect::Effect;
 use crate::replication::{PeerMessage, PrimaryMessage, Receipt};
+use crate::shards::Shards;
 use crate::view::View;
 
 impl Data {
@@ -30,7 +32,7 @@ impl Data {
             return;
         }
         let mut writes = Vec::new();
-        for shard in self.barrier.take_unannounced(&self.shards) {
+        for shard in self.barrier.take_unannounced(self.shards.all()) {
             let shard = &mut *shard.lock();
             shard.announcements.take(&shard.partitions, &mut writes);
         }
@@ -48,36 +50,6 @@ impl Data {
         }
     }
 
-    /// The next message overtakes no write that this node has, whichever node has made it.
-    pub fn announce_all_writes(&self) {
-        self.barrier.mark_all_unannounced();
-    }
-
-    /// The next message overtakes no write that this node's copy of the partition has then.
-    pub(crate) fn announce_writes_of(&self, id: PartitionId) {
-        self.barrier
-            .mark_unannounced(usize::from(id.0) % self.shards.len());
-    }
-
-    /// The next message does not overtake this write, which another owner has made for a client.
-    pub(super) fn announce_write(&self, id: PartitionId, dot: Dot, is_here: bool) {
-        if let Some(shard) = self.known_shard(id).filter(|_| !is_here) {
-            shard.lock().announcements.add_elsewhere(id, dot);
-        }
-        self.announce_writes_of(id);
-    }
-
-    /// Names the writes that a message which arrives now must wait for; none if there are none.
-    pub fn awaited_writes(&self) -> Option<u64> {
-        self.barrier.end()
-    }
-
-    /// Whether the writes that [`awaited_writes`](Self::awaited_writes) has named have arrived, or
-    /// are read from other owners.
-    pub fn has_awaited(&self, writes: u64) -> bool {
-        self.barrier.has_passed(writes)
-    }
-
     /// The notifications about keys that change on this node.
     pub fn changes(&self) -> &Changes {
         &self.changes
@@ -86,16 +58,6 @@ impl Data {
     /// The same about the cluster's own data.
     pub fn system_changes(&self) -> &Changes {
         &self.system_changes
-    }
-
-    /// Marks the changes of this thread as those of the client that waits here for this decision.
-    pub(crate) fn authorship_of(&self, receipt: &Receipt) -> Authorship {
-        let ticket = receipt.answer.as_ref().map(|(ticket, _)| ticket);
-        let own = ticket.filter(|ticket| ticket.node == self.me);
-        Authorship::of(own.and_then(|ticket| {
-            let mut shard = self.known_shard(receipt.partition)?.lock();
-            shard.forwards.asked(ticket.number)?.client.author()
-        }))
     }
 
     /// Whether this node gets every write of a key, from any node.
@@ -110,6 +72,33 @@ impl Data {
         if self.keyspace.all().any(is_given_up) {
             self.changes.all();
         }
+    }
+}
+
+impl Shards {
+    /// Marks the changes of this thread as those of the client that waits here for this decision.
+    pub(crate) fn authorship_of(&self, receipt: &Receipt) -> Authorship {
+        let ticket = receipt.answer.as_ref().map(|(ticket, _)| ticket);
+        let own = ticket.filter(|ticket| ticket.node == self.me);
+        Authorship::of(own.and_then(|ticket| {
+            let mut shard = self.known(receipt.partition)?.lock();
+            shard.forwards.asked(ticket.number)?.client.author()
+        }))
+    }
+}
+
+impl Barrier {
+    /// The next message overtakes no write that this node's copy of the partition has then.
+    pub(crate) fn announce_writes_of(&self, shards: &Shards, id: PartitionId) {
+        self.mark_unannounced(shards.place_of(id));
+    }
+
+    /// The next message does not overtake this write, which another owner has made for a client.
+    pub(super) fn announce_write(&self, shards: &Shards, id: PartitionId, dot: Dot, is_here: bool) {
+        if let Some(shard) = shards.known(id).filter(|_| !is_here) {
+            shard.lock().announcements.add_elsewhere(id, dot);
+        }
+        self.announce_writes_of(shards, id);
     }
 }
 

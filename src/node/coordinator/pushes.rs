@@ -125,7 +125,7 @@ impl Data {
         if self.view.load().is_departing {
             return;
         }
-        if let Some(shard) = self.known_shard(partition) {
+        if let Some(shard) = self.shards.known(partition) {
             let of = (partition, durability);
             let mut shard = shard.lock();
             shard.push(call, from, of, pushes);
@@ -134,7 +134,7 @@ impl Data {
             drop(shard);
             self.storage.note_commit_at(durability);
             if removes {
-                self.take_in_soon(call);
+                self.installs.start(call);
             }
         }
     }
@@ -162,7 +162,7 @@ impl Data {
         (partition, id, to): (PartitionId, u64, ActorId),
     ) {
         let view = self.view.load();
-        let Some(mut shard) = self.shard_of_opening(partition, to) else {
+        let Some(mut shard) = self.shards.of_opening(partition, to) else {
             return;
         };
         let waiting = view

@@ -51,7 +51,11 @@ impl Shard {
             view.reachable.contains(&early.from) && !copy.clock().contains(early.deletion.dot)
         });
         let early = early.map(|early| &early.deletion.range);
-        let mut ranges = copy.removed_range().into_iter().chain(early);
+        let mut ranges = copy
+            .removed_range()
+            .filter(|_| !copy.hides_removal())
+            .into_iter()
+            .chain(early);
         ranges.any(|range| match request {
             Request::Ask { key, kind, .. } | Request::Alter { key, kind, .. } => {
                 let collection = kind.collection(key);
@@ -199,12 +203,12 @@ impl Data {
         if self.view().is_departing {
             return;
         }
-        if let Some(shard) = self.known_shard(range.deletion.partition) {
+        if let Some(shard) = self.shards.known(range.deletion.partition) {
             let durability = range.durability;
             let removes = shard.lock().range_deleted(call, range);
             self.storage.note_commit_at(durability);
             if removes {
-                self.take_in_soon(call);
+                self.installs.start(call);
             }
         }
     }

@@ -20,6 +20,7 @@ use crate::replication::{
     CLEARED_MAX, CollectionRead, CollectionWrite, ELEMENTS_MAX, NamespaceRequest, OrderedWrite,
     PeerMessage, Request, Side, Stretch,
 };
+use crate::shards::Shards;
 
 /// What to read ahead in a partition.
 #[derive(Debug)]
@@ -212,66 +213,6 @@ fn read_of_key(request: &Request, partition: PartitionId, key: &Bytes) -> Vec<Ah
 }
 
 impl Data {
-    /// What `request` reads, without the rows that are in memory.
-    pub fn missing_for(&self, request: &Request) -> Vec<Ahead> {
-        self.missing(read_by(request, &self.keyspace))
-    }
-
-    /// The same for messages of peers.
-    pub fn missing_for_all(&self, messages: &[PeerMessage]) -> Vec<Ahead> {
-        let mut reads = Vec::new();
-        for message in messages {
-            match message {
-                PeerMessage::Push { push, .. } => {
-                    reads.push(Ahead::row(push.partition, push.key.clone()));
-                }
-                PeerMessage::Read { partition, key, .. } => {
-                    reads.push(Ahead::row(*partition, key.clone()));
-                }
-                PeerMessage::Forward { request, .. } => {
-                    reads.extend(read_by(request, &self.keyspace))
-                }
-                other => {
-                    let pushes = other.decided().iter();
-                    reads.extend(pushes.map(|push| Ahead::row(push.partition, push.key.clone())));
-                }
-            }
-        }
-        self.missing(reads)
-    }
-
-    fn missing(&self, mut reads: Vec<Ahead>) -> Vec<Ahead> {
-        reads.retain_mut(|read| {
-            let id = read.partition;
-            let shard = self.known_shard(id).map(|shard| shard.lock());
-            let partition = shard.as_ref().and_then(|shard| shard.partitions.get(&id));
-            partition.is_some_and(|partition| match &read.names {
-                RowNames::One(name) => !partition.is_at_hand(name),
-                RowNames::ByHash { .. } | RowNames::ByName { .. } | RowNames::ByRank { .. } => {
-                    read.reads_rows |= partition.lists_by_rows();
-                    true
-                }
-            })
-        });
-        reads
-    }
-
-    /// Brings the value of a key into memory. Blocks. If the disk was asked, returns the bytes of
-    /// the value, or 0 without one.
-    pub fn prefetch(&self, key: Bytes) -> Option<usize> {
-        self.fetch_row(self.keyspace.partition_of(&key), value_row(key))
-    }
-
-    /// The same for any row. The shard is not locked while the disk is read.
-    fn fetch_row(&self, id: PartitionId, name: Bytes) -> Option<usize> {
-        let shard = self.shard(id);
-        let fetch = shard.lock().partition(id)?.begin_fetch(name)?;
-        // An error is left to the request that needs the row.
-        let row = fetch.read().ok()?;
-        shard.lock().partition(id)?.end_fetch(&fetch, row.as_ref());
-        Some(row.map_or(0, |row| row.versions.value_bytes()))
-    }
-
     /// Reads rows into memory, or into the engine's cache. Blocks. The request itself will see any
     /// error.
     pub fn read_ahead(&self, reads: &[Ahead]) {
@@ -281,7 +222,7 @@ impl Data {
             let has_row = |name: &Bytes| !matches!(Name::of(name), Name::Collection(_));
             let names = names_of(engine.reader(), read).into_iter();
             for name in names.filter(has_row).filter(|_| read.reads_rows) {
-                self.fetch_row(read.partition, name);
+                self.shards.fetch_row(read.partition, name);
             }
         }
     }
@@ -317,4 +258,66 @@ fn names_of(reader: &dyn Reader, read: &Ahead) -> Vec<Bytes> {
         ),
     };
     names.unwrap_or_default()
+}
+
+impl Shards {
+    /// What `request` reads, without the rows that are in memory.
+    pub fn missing_for(&self, request: &Request) -> Vec<Ahead> {
+        self.missing(read_by(request, &self.keyspace))
+    }
+
+    /// The same for messages of peers.
+    pub fn missing_for_all(&self, messages: &[PeerMessage]) -> Vec<Ahead> {
+        let mut reads = Vec::new();
+        for message in messages {
+            match message {
+                PeerMessage::Push { push, .. } => {
+                    reads.push(Ahead::row(push.partition, push.key.clone()));
+                }
+                PeerMessage::Read { partition, key, .. } => {
+                    reads.push(Ahead::row(*partition, key.clone()));
+                }
+                PeerMessage::Forward { request, .. } => {
+                    reads.extend(read_by(request, &self.keyspace))
+                }
+                other => {
+                    let pushes = other.decided().iter();
+                    reads.extend(pushes.map(|push| Ahead::row(push.partition, push.key.clone())));
+                }
+            }
+        }
+        self.missing(reads)
+    }
+
+    fn missing(&self, mut reads: Vec<Ahead>) -> Vec<Ahead> {
+        reads.retain_mut(|read| {
+            let id = read.partition;
+            let shard = self.known(id).map(|shard| shard.lock());
+            let partition = shard.as_ref().and_then(|shard| shard.partitions.get(&id));
+            partition.is_some_and(|partition| match &read.names {
+                RowNames::One(name) => !partition.is_at_hand(name),
+                RowNames::ByHash { .. } | RowNames::ByName { .. } | RowNames::ByRank { .. } => {
+                    read.reads_rows |= partition.lists_by_rows();
+                    true
+                }
+            })
+        });
+        reads
+    }
+
+    /// Brings the value of a key into memory. Blocks. If the disk was asked, returns the bytes of
+    /// the value, or 0 without one.
+    pub fn prefetch(&self, key: Bytes) -> Option<usize> {
+        self.fetch_row(self.keyspace.partition_of(&key), value_row(key))
+    }
+
+    /// The same for any row. The shard is not locked while the disk is read.
+    fn fetch_row(&self, id: PartitionId, name: Bytes) -> Option<usize> {
+        let shard = self.of(id);
+        let fetch = shard.lock().partition(id)?.begin_fetch(name)?;
+        // An error is left to the request that needs the row.
+        let row = fetch.read().ok()?;
+        shard.lock().partition(id)?.end_fetch(&fetch, row.as_ref());
+        Some(row.map_or(0, |row| row.versions.value_bytes()))
+    }
 }

@@ -9,50 +9,10 @@ use netdb_store::{InjectedFault, Partition, StoreError};
 
 use super::quorum::read_reply;
 use super::unapplied::ReadPart;
-use crate::Data;
 use crate::effect::Call;
 use crate::replication::{DecisionBatch, PeerMessage, Reply, RequestError};
 use crate::shard::Shard;
-
-impl Data {
-    /// This node has stored an entry that writes to these partitions, and cannot apply it yet.
-    pub(crate) fn expect_entry(
-        &self,
-        call: &Call<'_>,
-        partitions: impl IntoIterator<Item = PartitionId>,
-        batch: &Arc<DecisionBatch>,
-    ) {
-        let waits = |copy: &Partition| !copy.breaks(InjectedFault::ReadBeforeApplying);
-        for id in partitions {
-            if let Some(mut shard) = self.known_shard(id).map(|shard| shard.lock())
-                && shard.partition(id).is_some_and(waits)
-            {
-                shard.unapplied.add(call.now.mono, id, batch);
-            }
-        }
-    }
-
-    /// Such an entry was applied or discarded.
-    pub(crate) fn settle_entry(
-        &self,
-        call: &mut Call<'_>,
-        partitions: impl IntoIterator<Item = PartitionId>,
-        batch: &Arc<DecisionBatch>,
-    ) {
-        for shard in partitions.into_iter().filter_map(|id| self.known_shard(id)) {
-            let mut shard = shard.lock();
-            shard.unapplied.remove(batch);
-            shard.give_free_parts(call);
-        }
-    }
-
-    /// Whether this node has stored decisions for a partition that it has not applied. It then
-    /// [tells the clock](Self::ask_owner) of its copy only after them.
-    pub fn has_unapplied(&self, id: PartitionId) -> bool {
-        let shard = self.known_shard(id);
-        shard.is_some_and(|shard| shard.lock().unapplied.of_partition(id).is_some())
-    }
-}
+use crate::shards::Shards;
 
 impl Shard {
     /// Answers a peer that reads a key from this node.
@@ -125,5 +85,45 @@ impl Shard {
                 call.push(client.reply(reply));
             }
         }
+    }
+}
+
+impl Shards {
+    /// This node has stored an entry that writes to these partitions, and cannot apply it yet.
+    pub(crate) fn expect_entry(
+        &self,
+        call: &Call<'_>,
+        partitions: impl IntoIterator<Item = PartitionId>,
+        batch: &Arc<DecisionBatch>,
+    ) {
+        let waits = |copy: &Partition| !copy.breaks(InjectedFault::ReadBeforeApplying);
+        for id in partitions {
+            if let Some(mut shard) = self.known(id).map(|shard| shard.lock())
+                && shard.partition(id).is_some_and(waits)
+            {
+                shard.unapplied.add(call.now.mono, id, batch);
+            }
+        }
+    }
+
+    /// Such an entry was applied or discarded.
+    pub(crate) fn settle_entry(
+        &self,
+        call: &mut Call<'_>,
+        partitions: impl IntoIterator<Item = PartitionId>,
+        batch: &Arc<DecisionBatch>,
+    ) {
+        for shard in partitions.into_iter().filter_map(|id| self.known(id)) {
+            let mut shard = shard.lock();
+            shard.unapplied.remove(batch);
+            shard.give_free_parts(call);
+        }
+    }
+
+    /// Whether this node has stored decisions for a partition that it has not applied. It then
+    /// [tells the clock](Self::ask_owner) of its copy only after them.
+    pub fn has_unapplied(&self, id: PartitionId) -> bool {
+        let shard = self.known(id);
+        shard.is_some_and(|shard| shard.lock().unapplied.of_partition(id).is_some())
     }
 }

@@ -1,7 +1,6 @@
 //! Takes the rows that peers send: at once, or [after the log](super::early).
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use netdb_core::clock::NodeId;
 use netdb_core::placement::PartitionId;
@@ -23,7 +22,7 @@ impl Data {
         (partition, durability): (PartitionId, Durability),
         pushes: &mut Vec<(u64, Arc<Push>)>,
     ) {
-        if self.awaits.load(Ordering::Relaxed) {
+        if self.unmet.any() {
             self.heard(call, from);
         }
         self.relay(call, from, pushes);

@@ -162,7 +162,7 @@ impl Data {
     pub(crate) fn seen(&self, now: Instant, from: NodeId, seen: SeenWrites) {
         if seen.is_here {
             self.depend_on(now, from, seen.partition, seen.dots);
-        } else if let Some(shard) = self.known_shard(seen.partition) {
+        } else if let Some(shard) = self.shards.known(seen.partition) {
             (shard.lock().forwards.seen_through(Some(from))).add(seen.partition, &seen.dots, None);
         }
     }

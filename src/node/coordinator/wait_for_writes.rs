@@ -73,10 +73,11 @@ impl Data {
 
     /// Ends the waits for writes that have just arrived.
     pub(crate) fn end_waits(&self, call: &mut Call<'_>) {
-        self.release_replies(call);
-        self.check_watermarks(call.now.mono);
+        self.barrier.release_replies(&self.shards, call);
+        self.watermarks
+            .check(call.now.mono, &self.shards, &self.view.load());
         for wait in self.paused.take(LOOKED_AT_MAX, |wait| wait.is_here) {
-            let shard = self.shard(wait.partition).lock();
+            let shard = self.shards.of(wait.partition).lock();
             let clock = shard.partition(wait.partition).map(|copy| copy.clock());
             let lack = wait.wanted.lack(call.now.mono, clock);
             drop(shard);

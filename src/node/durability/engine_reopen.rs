@@ -21,7 +21,7 @@ impl Data {
     /// counts this node among the replicas that have it.
     pub fn distrust(&self) {
         self.inbox.leave(GroupInput::EngineFailed);
-        for shard in &self.shards {
+        for shard in self.shards.all() {
             shard.lock().distrust();
         }
     }
@@ -32,8 +32,8 @@ impl Data {
     /// # Errors
     /// If a partition cannot be read completely. Then nothing was changed.
     pub fn reopen(&self, engine: &Arc<dyn Engine>, mut rng: SmallRng) -> Result<(), StoreError> {
-        let mut fresh: Vec<Vec<Partition>> = Vec::with_capacity(self.shards.len());
-        for shard in &self.shards {
+        let mut fresh: Vec<Vec<Partition>> = Vec::with_capacity(self.shards.all().len());
+        for shard in self.shards.all() {
             let shard = shard.lock();
             let opened = shard
                 .partitions()
@@ -41,7 +41,7 @@ impl Data {
             fresh.push(opened.collect::<Result<_, _>>()?);
         }
         self.storage.replace_engine(engine.clone());
-        for (shard, partitions) in self.shards.iter().zip(fresh) {
+        for (shard, partitions) in self.shards.all().iter().zip(fresh) {
             let mut shard = shard.lock();
             // Requests that wait for replies to the old partitions time out.
             shard.distrust();

@@ -34,7 +34,7 @@ impl Data {
     pub fn begin_fsync(&self) -> Option<FsyncBatch> {
         let is_dirty = self.storage.take_commits();
         let mut confirmations = Vec::new();
-        for shard in &self.shards {
+        for shard in self.shards.all() {
             confirmations.append(&mut shard.lock().unsynced);
         }
         if !is_dirty && confirmations.is_empty() {
@@ -61,7 +61,8 @@ impl Data {
             match confirmation {
                 Confirmation::Own { partition, id } => {
                     let ended = self
-                        .shard(partition)
+                        .shards
+                        .of(partition)
                         .lock()
                         .writes
                         .confirm(call.now.mono, id);
@@ -78,7 +79,7 @@ impl Data {
     /// Another thread may see such commits before their own call has ended. So a driver with several
     /// threads calls this before any effect leaves the process.
     pub fn flush(&self) -> bool {
-        let retract = || (self.shards.iter()).for_each(|shard| shard.lock().writes.retract());
+        let retract = || (self.shards.all().iter()).for_each(|shard| shard.lock().writes.retract());
         self.options.breaks(InjectedFault::NeverFlush) || self.storage.flush(retract)
     }
 }

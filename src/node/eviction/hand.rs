@@ -47,7 +47,7 @@ impl EvictionHand {
         let (view, partitions) = (data.view(), data.keyspace.partitions);
         let (mut sample, mut examined, mut passed) = (Vec::with_capacity(SAMPLE_KEYS), 0, 0);
         while sample.len() < SAMPLE_KEYS && examined < EXAMINED_MAX && passed < partitions {
-            let shard = data.shard(self.partition).lock();
+            let shard = data.shards.of(self.partition).lock();
             let copy = shard
                 .partition(self.partition)
                 .filter(|copy| copy.is_whole() && view.group(copy.id()).is_owner);

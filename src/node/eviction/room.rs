@@ -89,7 +89,7 @@ impl Data {
             return;
         }
         let usage = evictor.measure(self);
-        let logged = self.shards.iter().map(|shard| {
+        let logged = self.shards.all().iter().map(|shard| {
             shard
                 .lock()
                 .partitions()
@@ -97,7 +97,7 @@ impl Data {
                 .sum::<u64>()
         });
         if logged.sum::<u64>() > LOG_BYTES_MIN.max(usage.weight / 4) {
-            for shard in &self.shards {
+            for shard in self.shards.all() {
                 for (id, copy) in &mut shard.lock().partitions {
                     copy.collect(&(&view.group(*id).replicas & &view.reachable));
                 }
@@ -180,7 +180,7 @@ impl Evictor {
         if let Some(key) = self.unfinished.take() {
             let id = data.keyspace.partition_of(&key);
             *samples += SAMPLES_MAX / 8;
-            self.unfinished = (data.shard(id).lock())
+            self.unfinished = (data.shards.of(id).lock())
                 .evict(call, &view, id, [&key].into_iter())
                 .unwrap_or_default();
             return true;
@@ -200,7 +200,7 @@ impl Evictor {
                 .hand
                 .choose((data, usage), namespaces, count, call.now.wall_ms);
             for keys in victims.chunk_by(|one, other| one.0 == other.0) {
-                let (id, mut shard) = (keys[0].0, data.shard(keys[0].0).lock());
+                let (id, mut shard) = (keys[0].0, data.shards.of(keys[0].0).lock());
                 let before = shard.partition(id).map_or(0, Partition::weight);
                 self.unfinished = shard
                     .evict(call, &view, id, keys.iter().map(|(_, key)| key))

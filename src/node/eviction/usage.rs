@@ -84,7 +84,7 @@ impl Evictor {
             evicting.extend(policy.order().map(|_| namespace));
         }
         let mut pieces = 0;
-        for shard in &data.shards {
+        for shard in data.shards.all() {
             self.count_on(&mut pieces);
             for copy in shard.lock().partitions().filter(|copy| copy.id() != SYSTEM) {
                 usage.weight += copy.weight();

@@ -19,6 +19,7 @@ use crate::effect::Call;
 use crate::replication::{
     CLAIM_OVERDUE_AFTER, CollectionWrite, Consistency, ELEMENTS_MAX, PrimaryMessage, Request,
 };
+use crate::shards::Shards;
 use crate::view::View;
 
 /// What a primary has seen of a claim. Its own timestamp may be of a wrong clock.
@@ -70,7 +71,7 @@ impl Data {
         };
         let is_overdue = |since: Instant| now.since(since) >= CLAIM_OVERDUE_AFTER;
         for id in self.keyspace.all().filter(leads) {
-            for (ticket, rows) in self.claims(id) {
+            for (ticket, rows) in self.shards.claims(id) {
                 let (taker, known) = (ticket.node, before.get(&ticket));
                 let since = known.map_or(now, |claim| claim.since);
                 let is_asked = asks && view.reachable.contains(&taker);
@@ -96,20 +97,6 @@ impl Data {
         self.primary.lock().claims_seen = seen;
     }
 
-    /// The rows of the oldest claims.
-    fn claims(&self, id: PartitionId) -> BTreeMap<Ticket, Vec<Bytes>> {
-        let shard = self.shard(id).lock();
-        // A copy that cannot be read fails its clients' requests, which reports it.
-        let claims = shard
-            .partition(id)
-            .and_then(|copy| copy.claims(u64::MAX, ELEMENTS_MAX).ok());
-        let mut overdue: BTreeMap<_, Vec<_>> = BTreeMap::new();
-        for (row, ticket) in claims.unwrap_or_default() {
-            overdue.entry(ticket).or_default().push(row);
-        }
-        overdue
-    }
-
     /// Returns the items of one key that are still claimed under `ticket` to their place.
     pub(super) fn give_back(&self, call: &mut Call<'_>, ticket: Ticket, rows: Vec<Bytes>) {
         let Some(row) = rows.first() else { return };
@@ -132,5 +119,21 @@ impl Data {
         };
         // If this fails, the next review finds the claims again.
         self.decide(task, (request, Role::Decision), None);
+    }
+}
+
+impl Shards {
+    /// The rows of the oldest claims.
+    fn claims(&self, id: PartitionId) -> BTreeMap<Ticket, Vec<Bytes>> {
+        let shard = self.of(id).lock();
+        // A copy that cannot be read fails its clients' requests, which reports it.
+        let claims = shard
+            .partition(id)
+            .and_then(|copy| copy.claims(u64::MAX, ELEMENTS_MAX).ok());
+        let mut overdue: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        for (row, ticket) in claims.unwrap_or_default() {
+            overdue.entry(ticket).or_default().push(row);
+        }
+        overdue
     }
 }

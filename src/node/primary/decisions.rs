@@ -16,12 +16,13 @@ use crate::effect::Call;
 use crate::lock_order::Ordered;
 use crate::replication::{PrimaryMessage, Reply, RequestError};
 use crate::shard::WriteMode;
+use crate::shards::Shards;
 
 impl Data {
     /// Runs a request on one key.
     pub(super) fn run_decision(&self, call: &mut Call<'_>, primary: &mut Primary, job: Job) {
         let view = self.view();
-        self.tell_preceding(call, primary, &job);
+        self.shards.tell_preceding(call, primary, &job);
         let task = &mut Task {
             call: call.again(),
             partition: job.home,
@@ -29,7 +30,7 @@ impl Data {
             view: &view,
             client: &mut || None,
         };
-        let mut shard = self.shard(job.home).lock();
+        let mut shard = self.shards.of(job.home).lock();
         shard.mode = WriteMode::Collect(Vec::new());
         let authorship = job.authorship();
         let reply = replied(self.run(&mut shard, task, job.request.clone()));
@@ -54,7 +55,7 @@ impl Data {
         pushes: Vec<Push>,
         reply: Reply,
     ) {
-        let (view, mut shard) = (self.view(), self.shard(job.home).lock());
+        let (view, mut shard) = (self.view(), self.shards.of(job.home).lock());
         let actor = shard.partition(job.home).map(Partition::actor);
         let is_awaited = !pushes.is_empty() || primary.terms.must_confirm(&reply);
         let Some(actor) = actor.filter(|_| is_awaited) else {
@@ -65,7 +66,7 @@ impl Data {
         let (bytes, unconfirmed) =
             (primary.terms).spread(call, &view, &job, (id, actor), (pushes, &reply));
         if !view.is_unsharded {
-            self.announce_writes_of(job.home);
+            self.barrier.announce_writes_of(&self.shards, job.home);
         }
         let task = &mut Task {
             call: call.again(),
@@ -89,7 +90,7 @@ impl Data {
         let of_each = pushes.chunk_by(|one, next| one.partition == next.partition);
         let of_each = BTreeMap::from_iter(of_each.map(|own| (own[0].partition, own)));
         let ids = BTreeSet::from_iter(of_each.keys().copied());
-        let stored = self.with_partitions(&ids, |copies| {
+        let stored = self.shards.with_partitions(&ids, |copies| {
             let own = copies.iter_mut().map(|copy| (of_each[&copy.id()], copy));
             let mut own = Vec::from_iter(own.map(|(pushes, copy)| (&mut **copy, pushes)));
             let refusals = Partition::apply_decided(&mut own, call.now.wall_ms)?;
@@ -102,22 +103,24 @@ impl Data {
             call.storage_failed(*id, error);
         }
         for id in ids {
-            let mut shard = self.shard(id).lock();
+            let mut shard = self.shards.of(id).lock();
             shard.call_waiting(call, id);
             if shard.try_early(call, id) {
-                self.take_in_soon(call);
+                self.installs.start(call);
             }
         }
         stored
     }
+}
 
+impl Shards {
     /// Runs `work` while all these partitions are locked, so that no read sees a part of it.
     pub(super) fn with_partitions<T>(
         &self,
         ids: &BTreeSet<PartitionId>,
         work: impl FnOnce(&mut [&mut Partition]) -> T,
     ) -> T {
-        Ordered::lock_all(ids.iter().map(|id| self.shard(*id)), |shards| {
+        Ordered::lock_all(ids.iter().map(|id| self.of(*id)), |shards| {
             let all = shards.iter_mut().flat_map(|shard| &mut shard.partitions);
             let mut copies = Vec::from_iter(
                 all.filter(|(id, _)| ids.contains(id))
@@ -138,7 +141,7 @@ impl Data {
         let told = primary.told.entry(taker).or_default();
         told.resize(usize::from(self.keyspace.partitions), 0);
         let mut writes = Vec::new();
-        for shard in &self.shards {
+        for shard in self.all() {
             for copy in shard.lock().partitions() {
                 let hash = told.get_mut(usize::from(copy.id().0));
                 if hash.is_some_and(|hash| std::mem::replace(hash, copy.hash()) != copy.hash()) {

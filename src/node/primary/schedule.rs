@@ -15,6 +15,7 @@ use crate::coordinator::route::Role;
 use crate::coordinator::submit::Task;
 use crate::effect::{Asker, Call, Effect, ReplyTo};
 use crate::replication::{PrimaryMessage, Reply, Request, RequestError, TURN_MAX};
+use crate::shards::Shards;
 use crate::terms::queue::Retried;
 use crate::view::View;
 
@@ -63,24 +64,6 @@ impl Data {
             task.call.push(Effect::Queued);
         }
         None
-    }
-
-    /// What keeps this node from deciding for a partition, if anything.
-    pub(crate) fn obstacle(
-        &self,
-        primary: &Primary,
-        view: &View,
-        id: PartitionId,
-        job: &Job,
-    ) -> Option<Obstacle> {
-        let shard = self.shard(id).lock();
-        let Some(copy) = shard.partition(id).filter(|_| shard.serves(view, id)) else {
-            return Some(Obstacle::NotServed);
-        };
-        match primary.terms.allow(view, copy, job) {
-            true => copy.is_arriving().then_some(Obstacle::Arriving),
-            false => Some(Obstacle::NoTerm),
-        }
     }
 
     /// Runs or refuses a request. Returns it if it must wait.
@@ -156,10 +139,10 @@ impl Data {
             return Err(refused);
         }
         for &id in &job.partitions {
-            let mut obstacle = self.obstacle(primary, &view, id, job);
+            let mut obstacle = self.shards.obstacle(primary, &view, id, job);
             if obstacle == Some(Obstacle::NoTerm) {
                 self.seek_term(call, primary, id, job);
-                obstacle = self.obstacle(primary, &view, id, job);
+                obstacle = self.shards.obstacle(primary, &view, id, job);
             }
             match obstacle {
                 None => {}
@@ -167,7 +150,11 @@ impl Data {
                 Some(Obstacle::NoTerm) => is_ready = false,
                 Some(Obstacle::Arriving) => is_ready &= !matches!(job.request, Request::Run { .. }),
             }
-            is_ready &= !self.shard(id).lock().shows_deleted(&view, id, &job.request);
+            is_ready &= !self
+                .shards
+                .of(id)
+                .lock()
+                .shows_deleted(&view, id, &job.request);
         }
         Ok(is_ready)
     }
@@ -192,7 +179,7 @@ impl Data {
             let waited = call.now.mono.since(job.since);
             // Other nodes would not wait for a turn that is ahead of its time, or for a removal.
             let is_ahead = |(_, counted_from): &(Job, Instant)| *counted_from > call.now.mono;
-            let is_removing = |id: &PartitionId| self.shard(*id).lock().is_removing(*id);
+            let is_removing = |id: &PartitionId| self.shards.of(*id).lock().is_removing(*id);
             let has_time = || {
                 self.view.load().is_single()
                     && (primary.turns.values().any(is_ahead)
@@ -296,6 +283,26 @@ impl Data {
                     self.refresh(call);
                 }
             }
+        }
+    }
+}
+
+impl Shards {
+    /// What keeps this node from deciding for a partition, if anything.
+    pub(crate) fn obstacle(
+        &self,
+        primary: &Primary,
+        view: &View,
+        id: PartitionId,
+        job: &Job,
+    ) -> Option<Obstacle> {
+        let shard = self.of(id).lock();
+        let Some(copy) = shard.partition(id).filter(|_| shard.serves(view, id)) else {
+            return Some(Obstacle::NotServed);
+        };
+        match primary.terms.allow(view, copy, job) {
+            true => copy.is_arriving().then_some(Obstacle::Arriving),
+            false => Some(Obstacle::NoTerm),
         }
     }
 }

@@ -151,7 +151,7 @@ impl Data {
         }
         if draft.shard.partition(id).is_none() {
             let salt = self.rng.lock().next_u64();
-            let mut shard = self.shard(id).lock();
+            let mut shard = self.shards.of(id).lock();
             draft.shard.policy = shard.policy;
             let copy = shard
                 .partitions
@@ -171,8 +171,11 @@ impl Data {
         if job.partitions.contains(&id) {
             return true;
         }
-        let is_free =
-            self.obstacle(primary, &self.view(), id, job).is_none() && primary.held.insert(id);
+        let is_free = self
+            .shards
+            .obstacle(primary, &self.view(), id, job)
+            .is_none()
+            && primary.held.insert(id);
         if let Some((job, _)) = primary.turns.get_mut(&turn).filter(|_| is_free) {
             job.partitions.insert(id);
         }
@@ -203,7 +206,7 @@ impl Data {
             return false;
         };
         primary.held.retain(|id| !job.partitions.contains(id));
-        self.tell_preceding(call, primary, &job);
+        self.shards.tell_preceding(call, primary, &job);
         let committed = answer.and_then(|answer| {
             Ok(self
                 .commit(now, primary, &job, &mut draft)?
@@ -220,7 +223,7 @@ impl Data {
                 self.announce(call, primary, job, pushes, Reply::Ran { answer, dots });
                 publish_after_writes(call.effects, std::mem::take(&mut draft.messages));
                 last.keys()
-                    .for_each(|id| self.shard(*id).lock().call_waiting(call, *id));
+                    .for_each(|id| self.shards.of(*id).lock().call_waiting(call, *id));
             }
             Ok(None)
                 if now.mono.since(job.since) >= primary.timeout && job.attempts >= ATTEMPTS_MAX =>
@@ -250,7 +253,7 @@ impl Data {
         draft: &mut Draft,
     ) -> Result<Option<Vec<Push>>, RequestError> {
         let view = self.view();
-        let leads = |id: &PartitionId| self.obstacle(primary, &view, *id, job).is_none();
+        let leads = |id: &PartitionId| self.shards.obstacle(primary, &view, *id, job).is_none();
         if draft.is_repeated || !draft.missed.is_empty() || !job.partitions.iter().all(leads) {
             return Ok(None);
         }
@@ -258,30 +261,31 @@ impl Data {
             return Err(RequestError::Apart);
         }
         let (drafts, _authorship) = (&mut draft.shard.partitions, job.authorship());
-        self.with_partitions(&drafts.keys().copied().collect(), |copies| {
-            for copy in copies.iter() {
-                let is_valid = |own: &Partition| {
-                    copy.backs(own)
-                        && (job.attempts >= ATTEMPTS_MAX || !Draft::is_late(copy, own, now))
-                };
-                let has_changed = |(key, before): &(Bytes, Reply)| {
-                    fingerprint(copy, now, key).as_ref() != Ok(before)
-                };
-                let mut watched = draft.watched.get(&copy.id()).into_iter().flatten();
-                if !drafts.get(&copy.id()).is_some_and(|own| is_valid(own))
-                    || draft.bytes > 0 && watched.any(has_changed)
-                {
-                    return Ok(None);
+        self.shards
+            .with_partitions(&drafts.keys().copied().collect(), |copies| {
+                for copy in copies.iter() {
+                    let is_valid = |own: &Partition| {
+                        copy.backs(own)
+                            && (job.attempts >= ATTEMPTS_MAX || !Draft::is_late(copy, own, now))
+                    };
+                    let has_changed = |(key, before): &(Bytes, Reply)| {
+                        fingerprint(copy, now, key).as_ref() != Ok(before)
+                    };
+                    let mut watched = draft.watched.get(&copy.id()).into_iter().flatten();
+                    if !drafts.get(&copy.id()).is_some_and(|own| is_valid(own))
+                        || draft.bytes > 0 && watched.any(has_changed)
+                    {
+                        return Ok(None);
+                    }
                 }
-            }
-            let drafted = copies.iter_mut().filter_map(|copy| {
-                copy.meet(&view.group(copy.id()).replicas, view.is_single());
-                copy.allow_later_formats(view.protocol >= PeerProtocol::INSERTION_ORDER);
-                let own = drafts.remove(&copy.id())?;
-                Some((&mut **copy, own))
-            });
-            Ok(Some(Partition::adopt(drafted.collect(), now.wall_ms)?))
-        })
+                let drafted = copies.iter_mut().filter_map(|copy| {
+                    copy.meet(&view.group(copy.id()).replicas, view.is_single());
+                    copy.allow_later_formats(view.protocol >= PeerProtocol::INSERTION_ORDER);
+                    let own = drafts.remove(&copy.id())?;
+                    Some((&mut **copy, own))
+                });
+                Ok(Some(Partition::adopt(drafted.collect(), now.wall_ms)?))
+            })
     }
 }
 

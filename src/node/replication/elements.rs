@@ -82,6 +82,8 @@ pub enum CollectionRead {
         /// The first rank to look at.
         skip: u64,
     },
+    /// As `Stream`, but any owner answers, from the decisions that it has applied. Since protocol 13.
+    StreamCopy(Box<StreamRead>),
 }
 
 /// A change of the elements of a key.
@@ -179,7 +181,7 @@ impl CollectionRead {
             }
             Self::Range { stretch, .. } | Self::CountIn(stretch) => stretch.bytes(),
             Self::Rank { member, .. } => member.len(),
-            Self::Stream(read) => read.bytes(),
+            Self::Stream(read) | Self::StreamCopy(read) => read.bytes(),
             Self::Pass { item, .. } => item.len(),
             Self::Count | Self::NextEnd | Self::Page { .. } | Self::Sample { .. } => 0,
         }

@@ -220,7 +220,7 @@ pub enum RequestError {
     /// Too few owners have granted a term in time. Nothing was changed.
     #[error("partition {0} has no primary: too few of its owners answer; try again in a moment")]
     NoTerm(u16),
-    /// Scripts, or the removal of a large key, have taken too long. Nothing was changed.
+    /// Scripts, the removal of a large key, or this node's writes on their way to a far primary have taken too long. Nothing was changed.
     #[error(
         "the primary was busy with scripts or a deletion for {waited:?}; try again, or call SCRIPT KILL"
     )]

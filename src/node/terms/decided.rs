@@ -107,7 +107,7 @@ impl Terms {
             id: decided.id,
             to: decided.actor,
         };
-        let mut shard = data.shard(home).lock();
+        let mut shard = data.shards.of(home).lock();
         match decided.durability == Durability::Always || shard.is_behind(home) {
             true => shard.confirm_after_fsync(call, Confirmation::Peer(from, confirmed)),
             false => call.send(from, confirmed),
@@ -135,7 +135,7 @@ pub(super) fn apply_receipt(
     if data.view().is_departing {
         return false;
     }
-    let _authorship = data.authorship_of(receipt);
+    let _authorship = data.shards.authorship_of(receipt);
     data.merge_decided(call, from, receipt.pushes.iter())
         .unwrap_or(false)
 }

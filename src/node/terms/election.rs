@@ -145,7 +145,7 @@ impl Terms {
     fn grant(&mut self, data: &Data, id: PartitionId) -> Option<Grant> {
         let decided = self.state(id).decided;
         Some(Grant {
-            clock: data.shard(id).lock().partition(id)?.clock().clone(),
+            clock: data.shards.of(id).lock().partition(id)?.clock().clone(),
             decided,
             receipts: self.receipts.of(id, decided).cloned().collect(),
         })
@@ -201,7 +201,7 @@ impl Terms {
             (copy.actor(), grants.values().filter(is_merged).collect())
         };
         let (actor, mut merged): (_, Vec<_>) =
-            data.shard(id).lock().partition(id).map(merged_by)?;
+            data.shards.of(id).lock().partition(id).map(merged_by)?;
         if !campaign.has_enough(now, group, merged.len(), campaign.yielded.len()) {
             return None;
         }

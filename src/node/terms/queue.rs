@@ -49,7 +49,7 @@ impl Data {
         draft: &Draft,
     ) {
         let lacks_term = |id: &PartitionId| {
-            self.obstacle(primary, &draft.view, *id, job) == Some(Obstacle::NoTerm)
+            self.shards.obstacle(primary, &draft.view, *id, job) == Some(Obstacle::NoTerm)
         };
         if draft.missed.iter().any(lacks_term) {
             let ahead: Vec<_> = self
@@ -88,7 +88,7 @@ impl Data {
                 pushes,
                 ..
             }) => {
-                self.tell_preceding(call, primary, &job);
+                self.shards.tell_preceding(call, primary, &job);
                 self.announce(call, primary, job, pushes, reply);
             }
             _ => {
@@ -106,7 +106,7 @@ impl Data {
         (from, id): (NodeId, PartitionId),
         ballot: Ballot,
     ) {
-        if !self.inbox.has_group() && self.known_shard(id).is_some() {
+        if !self.inbox.has_group() && self.shards.known(id).is_some() {
             let primary = &mut *self.primary.lock();
             (primary.terms).receive_ballot(self, call, (from, id), ballot);
             self.elect(call, primary, &[id]);

@@ -314,6 +314,6 @@ fn a_copy_that_cannot_be_taken_in_waits_for_housekeeping() {
     pair.connect(&[ASKER, SOURCE]);
     pair.run(5, |_| true);
     let asker = pair.node(ASKER);
-    assert!(asker.any(Partition::is_arriving));
-    assert_eq!(asker.taking_in_due(), None);
+    assert!(asker.shards.any(Partition::is_arriving));
+    assert_eq!(asker.installs.due(), None);
 }

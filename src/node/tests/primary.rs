@@ -341,12 +341,12 @@ fn a_message_waits_for_the_decision_before_it() {
     };
     publish(&mut nodes);
     nodes.hear();
-    assert_eq!(nodes.node(0).awaited_writes(), None);
-    let writes = nodes.node(1).awaited_writes().expect("it lacks the write");
-    assert!(!nodes.node(1).has_awaited(writes));
+    assert_eq!(nodes.node(0).barrier.end(), None);
+    let writes = nodes.node(1).barrier.end().expect("it lacks the write");
+    assert!(!nodes.node(1).barrier.has_passed(writes));
     nodes.queue = late;
     nodes.hear();
-    assert!(nodes.node(1).has_awaited(writes));
+    assert!(nodes.node(1).barrier.has_passed(writes));
     assert_eq!(nodes.get(1), Some(Bytes::from_static(b"mine")));
 
     publish(&mut nodes);
@@ -576,7 +576,7 @@ fn reads_do_not_go_back_when_their_node_stops_being_an_owner() {
     nodes.store(0, "key");
     nodes.queue.clear();
     // As after a split, in which all replicas on this side had the write.
-    for copy in nodes.node(0).shard(ONE).lock().partitions.values_mut() {
+    for copy in nodes.node(0).shards.of(ONE).lock().partitions.values_mut() {
         copy.collect(&Default::default());
     }
     let owner = nodes.ids[0];

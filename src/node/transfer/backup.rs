@@ -23,6 +23,7 @@ use super::{Layout, Origin, Step, TransferError, TransferReply};
 use crate::Data;
 use crate::backup::{FRAME_BYTES_MAX, Ranges, Tail, encode_rows, encode_tail};
 use crate::effect::Call;
+use crate::shards::Shards;
 use crate::view::View;
 
 /// Most bytes of a piece with a large row: a frame of the file, less the partition's number.
@@ -74,6 +75,55 @@ impl Data {
         done
     }
 
+    /// A peer reported which partitions differ, in answer to this node's root hash.
+    pub(crate) fn compared(&self, call: &mut Call<'_>, peer: NodeId, differing: &[PartitionId]) {
+        if self.transfers.lock().backups.is_empty() {
+            return;
+        }
+        let view = self.view();
+        let given = differing.iter().copied();
+        let given: Vec<_> = given.filter(|id| self.shards.gives(&view, *id)).collect();
+        let mut transfers = self.transfers.lock();
+        let questions =
+            transfers.catching_up(|one| one.compared(call.now.mono, peer, given.iter().copied()));
+        drop(transfers);
+        self.ask_for_backup(call, questions);
+    }
+
+    /// A pull brought data: everything that `peer` has, or a part of it.
+    pub(crate) fn fetched(&self, call: &mut Call<'_>, peer: NodeId, id: PartitionId, all: bool) {
+        let mut transfers = self.transfers.lock();
+        let questions = transfers.catching_up(|one| one.fetched(call.now.mono, peer, id, all));
+        drop(transfers);
+        self.ask_for_backup(call, questions);
+    }
+
+    fn ask_for_backup(&self, call: &mut Call<'_>, questions: Vec<CatchUpQuery>) {
+        for question in questions {
+            match question {
+                CatchUpQuery::Compare(peer) => self.compare_with(call, peer),
+                CatchUpQuery::Fetch(peer, ids) => self.differ(call, peer, ids, false),
+            }
+        }
+    }
+}
+
+fn unreadable(error: StoreError) -> TransferError {
+    TransferError::Storage(error.to_string())
+}
+
+fn bounded(id: PartitionId, payload: Vec<u8>, limit: usize) -> Result<Vec<u8>, TransferError> {
+    match payload.len() > limit {
+        true => Err(TransferError::TooLarge {
+            partition: id.0,
+            bytes: payload.len(),
+            limit,
+        }),
+        false => Ok(payload),
+    }
+}
+
+impl Shards {
     /// Which members serve which partitions. This node serves those for which `serves` is true.
     pub(super) fn layout(&self, view: &View, serves: impl Fn(PartitionId) -> bool) -> Layout {
         let here = self.keyspace.all().filter(|id| serves(*id));
@@ -150,7 +200,7 @@ impl Data {
 
     /// The full sync that an asker without any data would get.
     fn snapshot(&self, id: PartitionId) -> Result<FullSource, TransferError> {
-        let shard = self.shard(id).lock();
+        let shard = self.of(id).lock();
         let partition = shard.partition(id);
         let partition = partition.ok_or(TransferError::NoPartition(id.0))?;
         let request = FullRequest {
@@ -159,52 +209,5 @@ impl Data {
             clock: Clock::new(),
         };
         partition.full_source(&request, 0).map_err(unreadable)
-    }
-
-    /// A peer reported which partitions differ, in answer to this node's root hash.
-    pub(crate) fn compared(&self, call: &mut Call<'_>, peer: NodeId, differing: &[PartitionId]) {
-        if self.transfers.lock().backups.is_empty() {
-            return;
-        }
-        let view = self.view();
-        let given = differing.iter().copied();
-        let given: Vec<_> = given.filter(|id| self.gives(&view, *id)).collect();
-        let mut transfers = self.transfers.lock();
-        let questions =
-            transfers.catching_up(|one| one.compared(call.now.mono, peer, given.iter().copied()));
-        drop(transfers);
-        self.ask_for_backup(call, questions);
-    }
-
-    /// A pull brought data: everything that `peer` has, or a part of it.
-    pub(crate) fn fetched(&self, call: &mut Call<'_>, peer: NodeId, id: PartitionId, all: bool) {
-        let mut transfers = self.transfers.lock();
-        let questions = transfers.catching_up(|one| one.fetched(call.now.mono, peer, id, all));
-        drop(transfers);
-        self.ask_for_backup(call, questions);
-    }
-
-    fn ask_for_backup(&self, call: &mut Call<'_>, questions: Vec<CatchUpQuery>) {
-        for question in questions {
-            match question {
-                CatchUpQuery::Compare(peer) => self.compare_with(call, peer),
-                CatchUpQuery::Fetch(peer, ids) => self.differ(call, peer, ids, false),
-            }
-        }
-    }
-}
-
-fn unreadable(error: StoreError) -> TransferError {
-    TransferError::Storage(error.to_string())
-}
-
-fn bounded(id: PartitionId, payload: Vec<u8>, limit: usize) -> Result<Vec<u8>, TransferError> {
-    match payload.len() > limit {
-        true => Err(TransferError::TooLarge {
-            partition: id.0,
-            bytes: payload.len(),
-            limit,
-        }),
-        false => Ok(payload),
     }
 }

@@ -22,6 +22,7 @@ use crate::backup::{Flaw, decode_rows, decode_tail};
 use crate::effect::{Call, Effect};
 use crate::replication::{Durability, Input};
 use crate::shard::Shard;
+use crate::shards::Shards;
 use crate::view::View;
 
 /// Shortest time between two reports of new data to the other members.
@@ -53,12 +54,12 @@ impl Data {
         match request {
             TransferRequest::BeginBackup => self.begin_backup(call, client),
             TransferRequest::LayoutOfBackup => self.with_backup(call, client, |view, _| {
-                let layout = self.layout(view, |id| self.gives(view, id));
+                let layout = self.shards.layout(view, |id| self.shards.gives(view, id));
                 Ok(TransferReply::Layout(layout))
             }),
             TransferRequest::NextPiece { partition } => {
                 self.with_backup(call, client, |view, backup| {
-                    self.piece(view, backup, PartitionId(partition))
+                    self.shards.piece(view, backup, PartitionId(partition))
                 })
             }
             TransferRequest::BeginRestore {
@@ -79,10 +80,12 @@ impl Data {
     ) -> Step {
         match step {
             TransferRequest::RestoreRows { partition, payload } => {
-                self.restore_rows(restoring, partition, &payload)
+                self.shards
+                    .restore_rows(&self.view(), restoring, partition, &payload)
             }
             TransferRequest::RestoreEnd { partition, payload } => {
-                self.restore_end(restoring, partition, &payload)?;
+                self.shards
+                    .restore_end(&self.view(), restoring, partition, &payload)?;
                 self.restore_rest(call, restoring)
             }
             TransferRequest::RestoreRest => self.restore_rest(call, restoring),
@@ -90,7 +93,7 @@ impl Data {
             // `LayoutOfRestore`: the others do not come here.
             _ => {
                 let view = self.view();
-                let layout = self.layout(&view, |id| self.takes(&view, id));
+                let layout = self.shards.layout(&view, |id| self.shards.takes(&view, id));
                 Ok(TransferReply::Layout(layout))
             }
         }
@@ -138,72 +141,13 @@ impl Data {
         done
     }
 
-    /// Whether this node accepts a partition of a restore: it is an owner, and has a complete copy
-    /// unless no other owner can be reached.
-    fn takes(&self, view: &View, id: PartitionId) -> bool {
-        let group = view.group(id);
-        group.is_owner && (group.reachable_owners.is_empty() || self.is_whole(id))
-    }
-
-    /// The id of a partition that this node accepts.
-    fn taken(&self, partition: u16) -> Result<PartitionId, TransferError> {
-        let id = PartitionId(partition);
-        self.known_shard(id)
-            .ok_or(TransferError::NoPartition(partition))?;
-        match self.takes(&self.view(), id) {
-            true => Ok(id),
-            false => Err(TransferError::NotServed(partition)),
-        }
-    }
-
-    fn restore_rows(&self, restoring: &mut Restoring, partition: u16, payload: &Bytes) -> Step {
-        let id = self.taken(partition)?;
-        let mut rows = decode_rows(payload).map_err(|flaw| malformed(partition, &flaw))?;
-        let protocol = self.view().protocol;
-        if protocol < PeerProtocol::INSERTION_ORDER {
-            for (_, row) in &mut rows {
-                row.versions = row.versions.without_additions();
-            }
-        }
-        if protocol < PeerProtocol::LARGE_ROWS
-            && rows.iter().any(|(name, row)| is_large_row(name, row))
-        {
-            return Err(TransferError::AwaitsUpgrade(partition));
-        }
-        let restore = staged(restoring, id)?;
-        let mut shard = self.known_shard(id).map(|shard| shard.lock());
-        let here = shard.as_mut().and_then(|s| s.partitions.get_mut(&id));
-        let here = here.ok_or(TransferError::NoPartition(partition))?;
-        let done = here.stage_restore(restore, rows);
-        done.map_err(|refusal| TransferError::Refused { partition, refusal })?;
-        Ok(TransferReply::Ready)
-    }
-
-    fn restore_end(
-        &self,
-        restoring: &mut Restoring,
-        partition: u16,
-        payload: &Bytes,
-    ) -> Result<(), TransferError> {
-        let id = self.taken(partition)?;
-        let tail = decode_tail(payload).map_err(|flaw| malformed(partition, &flaw))?;
-        staged(restoring, id)?;
-        let end = RestoreEnd {
-            clock: tail.clock,
-            rows: tail.rows,
-            versions: tail.versions,
-        };
-        restoring.ending = Some((id, Some(end)));
-        Ok(())
-    }
-
     /// Puts the ended partition into effect. If another copy is being installed there, that one
     /// goes first.
     fn restore_rest(&self, call: &mut Call<'_>, restoring: &mut Restoring) -> Step {
         let ending = restoring.ending.as_mut();
         let (id, end) = ending.ok_or(TransferError::NotBegun { what: "restore" })?;
         let id = *id;
-        let mut shard = self.shard(id).lock();
+        let mut shard = self.shards.of(id).lock();
         if shard.partition(id).is_some_and(Partition::is_arriving) {
             return Ok(TransferReply::TakingIn);
         }
@@ -240,7 +184,7 @@ impl Data {
         let view = self.view();
         let mut lacking: BTreeSet<NodeId> = BTreeSet::new();
         for (id, clock) in &restoring.clocks {
-            let shard = self.shard(*id).lock();
+            let shard = self.shards.of(*id).lock();
             let Some(partition) = shard.partition(*id) else {
                 continue;
             };
@@ -324,5 +268,73 @@ impl Shard {
             },
             ApplyError::Store(error) => TransferError::Storage(error.to_string()),
         })
+    }
+}
+
+impl Shards {
+    /// Whether this node accepts a partition of a restore: it is an owner, and has a complete copy
+    /// unless no other owner can be reached.
+    fn takes(&self, view: &View, id: PartitionId) -> bool {
+        let group = view.group(id);
+        group.is_owner && (group.reachable_owners.is_empty() || self.is_whole(id))
+    }
+
+    /// The id of a partition that this node accepts.
+    fn taken(&self, view: &View, partition: u16) -> Result<PartitionId, TransferError> {
+        let id = PartitionId(partition);
+        self.known(id)
+            .ok_or(TransferError::NoPartition(partition))?;
+        match self.takes(view, id) {
+            true => Ok(id),
+            false => Err(TransferError::NotServed(partition)),
+        }
+    }
+
+    fn restore_rows(
+        &self,
+        view: &View,
+        restoring: &mut Restoring,
+        partition: u16,
+        payload: &Bytes,
+    ) -> Step {
+        let id = self.taken(view, partition)?;
+        let mut rows = decode_rows(payload).map_err(|flaw| malformed(partition, &flaw))?;
+        let protocol = view.protocol;
+        if protocol < PeerProtocol::INSERTION_ORDER {
+            for (_, row) in &mut rows {
+                row.versions = row.versions.without_additions();
+            }
+        }
+        if protocol < PeerProtocol::LARGE_ROWS
+            && rows.iter().any(|(name, row)| is_large_row(name, row))
+        {
+            return Err(TransferError::AwaitsUpgrade(partition));
+        }
+        let restore = staged(restoring, id)?;
+        let mut shard = self.known(id).map(|shard| shard.lock());
+        let here = shard.as_mut().and_then(|s| s.partitions.get_mut(&id));
+        let here = here.ok_or(TransferError::NoPartition(partition))?;
+        let done = here.stage_restore(restore, rows);
+        done.map_err(|refusal| TransferError::Refused { partition, refusal })?;
+        Ok(TransferReply::Ready)
+    }
+
+    fn restore_end(
+        &self,
+        view: &View,
+        restoring: &mut Restoring,
+        partition: u16,
+        payload: &Bytes,
+    ) -> Result<(), TransferError> {
+        let id = self.taken(view, partition)?;
+        let tail = decode_tail(payload).map_err(|flaw| malformed(partition, &flaw))?;
+        staged(restoring, id)?;
+        let end = RestoreEnd {
+            clock: tail.clock,
+            rows: tail.rows,
+            versions: tail.versions,
+        };
+        restoring.ending = Some((id, Some(end)));
+        Ok(())
     }
 }

@@ -228,7 +228,8 @@ fn totals(members: &[Fields<'_>]) -> String {
 pub fn status(reply: &Value) -> Option<ReplOutcome> {
     let rows = Fields::of(reply)?.0.into_iter().map(|(name, value)| {
         let value = scalar(value).map_or("-".to_owned(), |value| text::line(&value));
-        match name.strip_suffix("_ms") {
+        // A list of times keeps its unit in its name.
+        match name.strip_suffix("_ms").filter(|_| !value.contains('=')) {
             Some(name) => vec![text::line(name), duration(&value).unwrap_or(value)],
             None => vec![text::line(&name), value],
         }

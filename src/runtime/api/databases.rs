@@ -37,7 +37,7 @@ impl Handle {
     /// For each database with keys on this node: how many, and how many expiry times.
     pub fn database_sizes(&self) -> BTreeMap<u8, (u64, u64)> {
         let order = self.database_order();
-        let sizes = self.core().data.namespace_sizes().into_iter();
+        let sizes = self.core().data.shards().namespace_sizes().into_iter();
         sizes
             .map(|(namespace, size)| (order.database(namespace), (size.keys, size.ending)))
             .collect()

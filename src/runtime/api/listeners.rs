@@ -38,14 +38,14 @@ pub struct CommandLatency {
 
 type LatencySource = Box<dyn Fn() -> Vec<CommandLatency> + Send + Sync>;
 
-/// Names a listener that [`Handle::stop_listening`] can end.
+/// Names a listener that [`Listeners::remove`] can end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ListenerId(u64);
 
 /// All listeners: one for each server in front of the node, and for each subscription of the
 /// program around it.
 #[derive(Default)]
-pub(crate) struct Listeners {
+pub struct Listeners {
     counters: RwLock<Vec<ClientCounters>>,
     latencies: RwLock<Option<LatencySource>>,
     all: RwLock<Vec<(ListenerId, Listener)>>,
@@ -78,9 +78,52 @@ impl Listeners {
             .map(|(_, listener)| listener(channel, payload))
             .sum()
     }
+
+    /// Passes everything that is published in the cluster to `listener`, until it is removed.
+    pub fn add(&self, listener: Listener) -> ListenerId {
+        let id = ListenerId(self.last_id.fetch_add(1, Ordering::Relaxed));
+        self.all.write().push((id, listener));
+        id
+    }
+
+    /// Ends what [`add`](Self::add) began.
+    pub fn remove(&self, id: ListenerId) {
+        self.all.write().retain(|(known, _)| *known != id);
+    }
+
+    /// Has `counters` asked whenever [`client_counters`](Self::client_counters) is called.
+    pub fn report_clients(&self, counters: ClientCounters) {
+        self.counters.write().push(counters);
+    }
+
+    /// What the servers in front of this node count of their clients.
+    pub fn client_counters(&self) -> Vec<(&'static str, u64)> {
+        let counters = self.counters.read();
+        counters.iter().flat_map(|counters| counters()).collect()
+    }
+
+    /// Has `source` answer [`latencies`](Self::latencies) from now on.
+    pub fn report_latencies(&self, source: LatencySource) {
+        *self.latencies.write() = Some(source);
+    }
+
+    /// How long the clients of this node have waited for each command.
+    pub fn latencies(&self) -> Vec<CommandLatency> {
+        self.latencies
+            .read()
+            .iter()
+            .flat_map(|source| source())
+            .collect()
+    }
 }
 
 impl Handle {
+    /// Those who hear of messages, and report of clients.
+    #[doc(hidden)]
+    pub fn listeners(&self) -> &Listeners {
+        &self.core().listeners
+    }
+
     /// Publishes in the whole cluster, without waiting. Returns how many subscribers this node has.
     pub fn publish(&self, channel: &Bytes, payload: &Bytes) -> usize {
         let Some(turn) = self.turn() else {
@@ -94,61 +137,13 @@ impl Handle {
     /// lives.
     #[doc(hidden)]
     pub fn listen(&self, listener: Listener) {
-        self.listen_until_stopped(listener);
-    }
-
-    /// The same until [`stop_listening`](Self::stop_listening).
-    pub fn listen_until_stopped(&self, listener: Listener) -> ListenerId {
-        let listeners = &self.core().listeners;
-        let id = ListenerId(listeners.last_id.fetch_add(1, Ordering::Relaxed));
-        listeners.all.write().push((id, listener));
-        id
-    }
-
-    /// Ends what [`listen_until_stopped`](Self::listen_until_stopped) began.
-    pub fn stop_listening(&self, id: ListenerId) {
-        self.core()
-            .listeners
-            .all
-            .write()
-            .retain(|(known, _)| *known != id);
+        self.listeners().add(listener);
     }
 
     /// Publishes what `listener` returns whenever this node sees that a key has expired.
     #[doc(hidden)]
     pub fn listen_expired(&self, listener: ExpiryListener) {
         self.core().listeners.for_expired.write().push(listener);
-    }
-
-    /// Has `counters` asked whenever [`client_counters`](Self::client_counters) is called.
-    #[doc(hidden)]
-    pub fn report_clients(&self, counters: ClientCounters) {
-        self.core().listeners.counters.write().push(counters);
-    }
-
-    /// What the servers in front of this node count of their clients.
-    #[doc(hidden)]
-    pub fn client_counters(&self) -> Vec<(&'static str, u64)> {
-        let counters = self.core().listeners.counters.read();
-        counters.iter().flat_map(|counters| counters()).collect()
-    }
-
-    /// Has `source` answer [`latencies`](Self::latencies) from now on.
-    #[doc(hidden)]
-    pub fn report_latencies(&self, source: LatencySource) {
-        *self.core().listeners.latencies.write() = Some(source);
-    }
-
-    /// How long the clients of this node have waited for each command.
-    #[doc(hidden)]
-    pub fn latencies(&self) -> Vec<CommandLatency> {
-        self.core()
-            .listeners
-            .latencies
-            .read()
-            .iter()
-            .flat_map(|source| source())
-            .collect()
     }
 
     /// Tells `listener` which keys change on this node, while

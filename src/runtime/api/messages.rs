@@ -19,7 +19,7 @@ impl Core {
     /// Publishes the messages of a script or transaction.
     pub(crate) fn publish_of_turn(&self, messages: &[(Bytes, Bytes)]) {
         // The client's earlier writes have come from its own node, over other links.
-        self.data.announce_all_writes();
+        self.data.barrier().announce_all_writes();
         for (channel, payload) in messages {
             self.publish(channel, payload);
         }
@@ -27,7 +27,7 @@ impl Core {
 
     /// Passes a peer's message to the listeners, as soon as the writes before it are here.
     pub(crate) fn deliver(&self, channel: Bytes, payload: Bytes) {
-        let (order, writes) = (&self.message_order, self.data.awaited_writes());
+        let (order, writes) = (&self.message_order, self.data.barrier().end());
         if writes.is_none() && !order.is_holding() {
             self.listeners.tell(&channel, &payload);
             return;
@@ -42,7 +42,7 @@ impl Core {
 
     /// Delivers the messages that wait no longer. Call it when writes have arrived or time has passed.
     pub(crate) fn deliver_held(&self) {
-        let has_arrived = |writes| self.data.has_awaited(writes);
+        let has_arrived = |writes| self.data.barrier().has_passed(writes);
         self.message_order.release(has_arrived, |message| {
             self.listeners.tell(&message.channel, &message.payload);
         });

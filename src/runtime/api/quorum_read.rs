@@ -66,7 +66,7 @@ impl Handle {
         level: ConsistencyLevel,
     ) -> Result<(), RequestError> {
         let since = Instant::now();
-        let deadline = since + self.tuning().timeout;
+        let deadline = since + self.settings().tuning().timeout;
         let (reachable_owners, needed) = self.owners_met(partition, level, deadline).await?;
         let unanswered = |answered| RequestError::Unanswered {
             answered,
@@ -82,7 +82,7 @@ impl Handle {
         let data = &self.core().data;
         let is_served_here = data.serves(partition);
         let others = needed.saturating_sub(is_served_here.into());
-        let own = (is_served_here && others > 0 && data.has_unapplied(partition))
+        let own = (is_served_here && others > 0 && data.shards().has_unapplied(partition))
             .then(|| self.ask_progress(data.view().me, partition).wait());
         let (mut answered, mut dots) = (0, DotSet::new());
         while answered < others {

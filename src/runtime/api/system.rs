@@ -61,7 +61,7 @@ impl Handle {
         }
         // Nodes that joined beside a member without this partition never got a whole copy. Their
         // clients must not wait for one while that member is away.
-        match data.has_writes(SYSTEM) || data.members_too_old().is_empty() {
+        match data.shards().has_writes(SYSTEM) || data.members_too_old().is_empty() {
             true => SystemData::Elsewhere,
             false => SystemData::Nowhere,
         }

@@ -79,16 +79,17 @@ impl FailStopEngine {
         self.stopped.store(true, Ordering::Release);
     }
 
-    /// Runs `work`, unless an operation has failed before. After a failure nothing more runs: a
-    /// second attempt could succeed although the data of the first one is lost.
-    fn unless_stopped(
-        &self,
-        work: impl FnOnce() -> Result<(), EngineError>,
-    ) -> Result<(), EngineError> {
-        if self.stopped.load(Ordering::Acquire) {
-            return Err(EngineError::Failed);
+    /// The engine, unless an operation has failed before. After a failure nothing more runs: a second
+    /// attempt could succeed although the data of the first one is lost.
+    fn running(&self) -> Result<&dyn Engine, EngineError> {
+        match self.stopped.load(Ordering::Acquire) {
+            true => Err(EngineError::Failed),
+            false => Ok(&*self.engine),
         }
-        work().inspect_err(|error| {
+    }
+
+    fn stop_on_error(&self, done: Result<(), EngineError>) -> Result<(), EngineError> {
+        done.inspect_err(|error| {
             self.stop();
             if netdb_disk::is_out_of_descriptors(error) {
                 self.disk.saw_shortage();
@@ -97,13 +98,13 @@ impl FailStopEngine {
         })
     }
 
-    /// Runs `commit`, and notes that it wrote `batches`.
+    /// Notes how the commit of `batches` has ended.
     fn note_commit(
         &self,
         batches: &[Batch],
-        commit: impl FnOnce() -> Result<(), EngineError>,
+        done: Result<(), EngineError>,
     ) -> Result<(), EngineError> {
-        let done = self.unless_stopped(commit);
+        let done = self.stop_on_error(done);
         self.unsynced.own().fetch_add(1, Ordering::AcqRel);
         if !self.is_in_memory {
             self.disk.wrote(batches.iter().map(bytes_of).sum());
@@ -149,36 +150,33 @@ impl Engine for FailStopEngine {
     }
 
     fn commit(&self, batch: &Batch) -> Result<(), EngineError> {
-        self.note_commit(std::slice::from_ref(batch), || self.engine.commit(batch))
+        self.note_commit(std::slice::from_ref(batch), self.running()?.commit(batch))
     }
 
     fn commit_all(&self, batches: &[Batch]) -> Result<(), EngineError> {
-        self.note_commit(batches, || self.engine.commit_all(batches))
+        self.note_commit(batches, self.running()?.commit_all(batches))
     }
 
     fn flush(&self) -> Result<(), EngineError> {
-        self.unless_stopped(|| self.engine.flush())
+        self.stop_on_error(self.running()?.flush())
     }
 
     fn give_back(&self, is_urgent: bool) -> Result<(), EngineError> {
-        match self.stopped.load(Ordering::Acquire) {
-            true => Err(EngineError::Failed),
-            // The next write will report a failure of this.
-            false => self.engine.give_back(is_urgent),
-        }
+        // The next write will report a failure of this.
+        self.running()?.give_back(is_urgent)
     }
 
     fn fsync(&self) -> Result<(), EngineError> {
-        self.unless_stopped(|| self.engine.fsync())?;
+        self.stop_on_error(self.running()?.fsync())?;
         self.unsettled.store(true, Ordering::Release);
         Ok(())
     }
 
     fn settle(&self) -> Result<(), EngineError> {
-        self.unless_stopped(|| self.engine.settle())
+        self.stop_on_error(self.running()?.settle())
     }
 
     fn check(&self) -> Result<(), EngineError> {
-        self.unless_stopped(|| self.engine.check())
+        self.stop_on_error(self.running()?.check())
     }
 }

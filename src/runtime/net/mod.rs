@@ -1,6 +1,7 @@
 //! Streams between nodes: dialled, accepted, and filled from bounded queues.
 
 pub(super) mod accept;
+pub(super) mod client_ports;
 mod dial;
 pub(super) mod flush;
 pub(super) mod introduction;

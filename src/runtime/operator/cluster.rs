@@ -9,6 +9,7 @@ use netdb_core::placement::{PartitionId, Phase, Plan};
 use netdb_node::{CancelError, LeaveError, Removal, RemoveError, member_named};
 use tokio::time::{Instant, sleep};
 
+use super::Operator;
 use super::views::{
     HandoffWait, OwnerView, OwnersView, PlacementView, RebalanceView, SeatProgress, SeatView,
 };
@@ -31,11 +32,6 @@ impl Handle {
     /// Whether keys have owners here: only after the node has joined or founded a cluster.
     pub fn has_joined(&self) -> bool {
         self.core().data.view().group(PartitionId(0)).size() > 0
-    }
-
-    /// How many writes each member lacked at the last comparison with it, if there was one.
-    pub fn lags(&self) -> BTreeMap<NodeId, u64> {
-        self.core().data.lags()
     }
 
     /// The placement of partitions, according to this node's roster.
@@ -116,15 +112,6 @@ impl Handle {
     pub fn leave(&self, force: bool) -> Result<(), LeaveError> {
         let core = self.core();
         core.act(|now, effects| core.data.leave(now, force, effects))
-    }
-
-    /// Cancels a [`leave`](Self::leave): the node stays a member, and keeps its data.
-    ///
-    /// # Errors
-    /// See [`CancelError`].
-    pub fn cancel_leave(&self) -> Result<(), CancelError> {
-        let core = self.core();
-        core.act(|now, effects| core.data.cancel_leave(now, effects))
     }
 
     /// Waits until this node has left for good and another member knows it, or no member can be
@@ -225,6 +212,22 @@ fn together(members: &[SeatView]) -> SeatProgress {
         whole.bytes = whole.bytes.saturating_add(one.bytes);
     }
     whole
+}
+
+impl Operator<'_> {
+    /// How many writes each member lacked at the last comparison with it, if there was one.
+    pub fn lags(&self) -> BTreeMap<NodeId, u64> {
+        self.core.data.lags()
+    }
+
+    /// Cancels a [`leave`](Self::leave): the node stays a member, and keeps its data.
+    ///
+    /// # Errors
+    /// See [`CancelError`].
+    pub fn cancel_leave(&self) -> Result<(), CancelError> {
+        let core = self.core;
+        core.act(|now, effects| core.data.cancel_leave(now, effects))
+    }
 }
 
 #[cfg(test)]

@@ -9,7 +9,7 @@ use netdb_core::protocol::PeerProtocol;
 use netdb_node::{GroupMember, GroupStatus, RecoverError, View};
 use serde::{Deserialize, Serialize};
 
-use crate::Handle;
+use super::Operator;
 use crate::gossip::members::MemberSources;
 
 /// Who may decide now.
@@ -224,11 +224,10 @@ impl DecisionsView {
     }
 }
 
-#[doc(hidden)]
-impl Handle {
+impl Operator<'_> {
     /// Who decides, from what this node knows. It asks no other.
     pub fn decisions(&self) -> DecisionsView {
-        let core = self.core();
+        let core = self.core;
         let (view, seen) = (core.data.view(), MemberSources::of(core));
         let divided = core.data.partition_groups();
         let displaced = divided.iter().filter(|(partition, group)| {
@@ -263,7 +262,7 @@ impl Handle {
     /// # Errors
     /// This node is no member yet, or the roster is full.
     pub fn set_split_rule(&self, rule: SplitRule) -> Result<(), RosterError> {
-        let core = self.core();
+        let core = self.core;
         core.act(|now, effects| core.data.set_split_rule(now, rule, effects))?;
         info!(%rule, "an operator has set who decides while the cluster is split");
         Ok(())
@@ -274,7 +273,7 @@ impl Handle {
     /// # Errors
     /// See [`RecoverError`].
     pub fn recover_decisions(&self) -> Result<(), RecoverError> {
-        let core = self.core();
+        let core = self.core;
         if core.data.go_on_without_seeds() {
             warn!("deciding alone from now on, although no seed was joined");
             return Ok(());

@@ -6,7 +6,7 @@ use netdb_config::log::info;
 use netdb_core::placement::{Founding, KeyPlacement};
 use netdb_gossip::membership::{Input, Mismatch, RefusedReason, SeedState};
 
-use crate::Handle;
+use super::Operator;
 
 /// The identity of a cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -44,12 +44,11 @@ pub enum MergeView {
     Impossible(String),
 }
 
-#[doc(hidden)]
-impl Handle {
+impl Operator<'_> {
     /// Asks the node at the cluster address `at` for its cluster, and returns what is known by now.
     /// Call it again while it returns [`MergeView::Asking`].
     pub fn look_at_cluster(&self, at: SocketAddr) -> MergeView {
-        let core = self.core();
+        let core = self.core;
         let seeds = core.roster().seeds.clone();
         match seeds.get(&at) {
             Some(SeedState::Member) => MergeView::Merged,
@@ -77,7 +76,7 @@ impl Handle {
     /// # Errors
     /// The reason, as text.
     pub fn merge(&self, at: SocketAddr, id: &str) -> Result<(), String> {
-        let core = self.core();
+        let core = self.core;
         match core.roster().seeds.get(&at) {
             Some(SeedState::Member) => Ok(()),
             Some(SeedState::Refused(RefusedReason::OtherCluster { theirs, .. })) => {
@@ -96,8 +95,8 @@ impl Handle {
     /// Returns when this node has turned out to have the wrong key placement, and loses nothing if
     /// it begins again with [`KeyPlacement::Hash`]: its seeds were silent at its first start, and
     /// belong to a cluster without slots.
-    pub async fn misplaced(&self) {
-        let core = self.core();
+    pub async fn misplaced(self) {
+        let core = self.core;
         let is_about_it = |seed: &SeedState| match seed {
             SeedState::Refused(RefusedReason::Mismatch(mismatch)) => {
                 mismatch.setting == Mismatch::KEY_PLACEMENT
@@ -107,7 +106,7 @@ impl Handle {
         let mut roster = core.roster.subscribe();
         let refused = roster.wait_for(|now| now.seeds.values().any(is_about_it));
         let is_refused = refused.await.is_ok();
-        let has_slots = self.keyspace().key_placement == KeyPlacement::Slots;
+        let has_slots = self.core.data.keyspace().key_placement == KeyPlacement::Slots;
         if !(is_refused && has_slots && self.is_blank()) {
             std::future::pending().await
         }
@@ -115,12 +114,12 @@ impl Handle {
 
     /// Whether this node is in no established cluster, and has never held a client's key.
     pub fn is_blank(&self) -> bool {
-        self.core().data.is_blank()
+        self.core.data.is_blank()
     }
 
     /// Ends the time in which this node's cluster merges with any other cluster that it meets.
     pub fn establish(&self) {
-        let core = self.core();
+        let core = self.core;
         core.act(|now, effects| core.data.establish(now, effects));
     }
 }

@@ -1,4 +1,4 @@
-//! The API of a [`Handle`](super::Handle) for operators: placement, and changes of it.
+//! The API of a [`Handle`] for operators: placement, and changes of it.
 
 mod cluster;
 pub(super) mod group;
@@ -12,3 +12,22 @@ pub(super) mod replica_count;
 pub(super) mod settings;
 pub(super) mod status;
 pub(super) mod views;
+
+use std::sync::Arc;
+
+use crate::core::Core;
+use crate::handle::Handle;
+
+/// What operators see of a cluster and change in it. It has no way to a script's draft.
+#[derive(Clone, Copy)]
+pub struct Operator<'a> {
+    core: &'a Arc<Core>,
+}
+
+impl Handle {
+    /// The reports and commands for operators.
+    #[doc(hidden)]
+    pub fn operator(&self) -> Operator<'_> {
+        Operator { core: self.core() }
+    }
+}

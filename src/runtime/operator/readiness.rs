@@ -45,7 +45,7 @@ impl Handle {
     /// Whether a field of a hash on this node has an expiry time.
     pub fn has_expiring_fields(&self) -> bool {
         self.core()
-            .near_disk(|| self.core().data.has_expiring_fields())
+            .near_disk(|| self.core().data.shards().has_expiring_fields())
     }
 
     /// Whether clients should use this node now. [`ready`](Self::ready) waits for more: that a node
@@ -64,7 +64,7 @@ impl Handle {
             Some(Phase::Leaving) => NotReady::Leaving,
             _ if members.name_conflict.is_some() => NotReady::Refused,
             _ if !is_in_place && has_failed_to_join() => NotReady::Refused,
-            _ if !is_in_place || self.is_importing() => NotReady::Joining,
+            _ if !is_in_place || self.settings().is_importing() => NotReady::Joining,
             _ if core.awaits_seeds() => NotReady::Alone,
             _ if core.store.disk.has_failed() => NotReady::DiskFailed,
             _ if core.is_lagging() => NotReady::Lagging,

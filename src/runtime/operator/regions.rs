@@ -7,9 +7,9 @@ use netdb_core::consistency::ConsistencyLevel;
 use netdb_core::placement::{PartitionId, Regions, VoterRegions};
 use netdb_node::RegionError;
 
+use super::Operator;
 use crate::core::Core;
 use crate::gossip::members::MemberSources;
-use crate::handle::Handle;
 
 /// One region, as this node sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -78,11 +78,15 @@ impl Core {
     }
 }
 
-#[doc(hidden)]
-impl Handle {
+impl Operator<'_> {
+    /// Whether the cluster has regions.
+    pub fn has_regions(&self) -> bool {
+        self.core.data.view().has_regions()
+    }
+
     /// The regions, from what this node knows. It asks no other.
     pub fn regions(&self) -> RegionsView {
-        let core = self.core();
+        let core = self.core;
         let (view, seen) = (core.data.view(), MemberSources::of(core));
         let unplaced = seen
             .roster
@@ -139,7 +143,7 @@ impl Handle {
         home: Option<&str>,
         voters: Option<VoterRegions>,
     ) -> Result<(), RegionError> {
-        let core = self.core();
+        let core = self.core;
         core.act(|now, effects| core.data.set_regions(now, home, voters, effects))?;
         info!(
             home,

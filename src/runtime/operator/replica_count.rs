@@ -9,8 +9,8 @@ use netdb_core::placement::{
 use netdb_gossip::membership::Fingerprint;
 use netdb_node::ReplicasError;
 
+use super::Operator;
 use super::views::{HandoffWait, SeatView};
-use crate::Handle;
 use crate::core::Core;
 use crate::gossip::members::{MemberSources, phase_word};
 
@@ -28,77 +28,6 @@ pub struct ReplicasView {
     /// The members that the change waits for, and how many partitions each must still fetch or give
     /// up.
     pub waits_for: Vec<HandoffWait>,
-}
-
-#[doc(hidden)]
-impl Handle {
-    /// The number of replicas of each partition, and the progress of a change of it.
-    pub fn replicas(&self) -> ReplicasView {
-        let core = self.core();
-        let replicas = core.data.replicas();
-        let seats = match replicas.is_changing() {
-            true => MemberSources::of(core).seats(),
-            false => Vec::new(),
-        };
-        let waits_for = seats.into_iter().filter(|seat| !is_ready(seat));
-        let full_copies = self.copy_rule().keeps_full_copies();
-        let least = match full_copies {
-            true => core.data.view().placement.replicas(),
-            false => 0,
-        };
-        ReplicasView {
-            count: replicas.count.max(least),
-            next: replicas.next.max(least),
-            full_copies,
-            full_copies_by_default: self.copy_rule() == CopyRule::FullByDefault,
-            waits_for: waits_for
-                .map(|seat| HandoffWait {
-                    name: seat.name,
-                    id: seat.id,
-                    state: seat.state,
-                    since_ms: seat.since_ms,
-                    partitions: seat.progress.map_or(0, |progress| progress.to_move),
-                })
-                .collect(),
-        }
-    }
-
-    /// Begins to change the number of replicas in the whole cluster, which keeps serving. If
-    /// `count` is the present number, this cancels a change that is under way.
-    ///
-    /// # Errors
-    /// See [`ReplicasError`].
-    pub fn change_replicas(&self, count: u8) -> Result<(), ReplicasError> {
-        let core = self.core();
-        core.act(|now, effects| core.data.change_replicas(now, count, effects))
-    }
-
-    /// See [`Data::keep_full_copies`](netdb_node::Data::keep_full_copies).
-    pub fn keep_full_copies(&self) {
-        let core = self.core();
-        core.act(|now, effects| core.data.keep_full_copies(now, effects));
-    }
-
-    /// What decides the number of replicas.
-    pub fn copy_rule(&self) -> CopyRule {
-        self.core().data.view().placement.copy_rule()
-    }
-
-    /// How sharding would give room, if so many members keep all data that it is worth saying.
-    pub fn room_advice(&self) -> Option<&'static str> {
-        let view = self.core().data.view();
-        let is_large = view.placement.members().count() >= ROOM_ADVICE_MEMBERS_MIN;
-        (is_large && view.placement.copy_rule().keeps_full_copies()).then_some(ROOM_ADVICE)
-    }
-
-    /// See [`Data::accept_sharding`](netdb_node::Data::accept_sharding).
-    ///
-    /// # Errors
-    /// See [`ReplicasError`].
-    pub fn accept_sharding(&self, count: u8) -> Result<(), ReplicasError> {
-        let core = self.core();
-        core.act(|now, effects| core.data.accept_sharding(now, count, effects))
-    }
 }
 
 /// Logs when the cluster begins or ceases to keep full copies, and when their number or the reason
@@ -163,5 +92,75 @@ pub(crate) fn fingerprint(core: &Core) -> Fingerprint {
     Fingerprint {
         replicas: core.data.replicas().count,
         ..core.profile.fingerprint.clone()
+    }
+}
+
+impl Operator<'_> {
+    /// The number of replicas of each partition, and the progress of a change of it.
+    pub fn replicas(&self) -> ReplicasView {
+        let core = self.core;
+        let replicas = core.data.replicas();
+        let seats = match replicas.is_changing() {
+            true => MemberSources::of(core).seats(),
+            false => Vec::new(),
+        };
+        let waits_for = seats.into_iter().filter(|seat| !is_ready(seat));
+        let full_copies = self.copy_rule().keeps_full_copies();
+        let least = match full_copies {
+            true => core.data.view().placement.replicas(),
+            false => 0,
+        };
+        ReplicasView {
+            count: replicas.count.max(least),
+            next: replicas.next.max(least),
+            full_copies,
+            full_copies_by_default: self.copy_rule() == CopyRule::FullByDefault,
+            waits_for: waits_for
+                .map(|seat| HandoffWait {
+                    name: seat.name,
+                    id: seat.id,
+                    state: seat.state,
+                    since_ms: seat.since_ms,
+                    partitions: seat.progress.map_or(0, |progress| progress.to_move),
+                })
+                .collect(),
+        }
+    }
+
+    /// Begins to change the number of replicas in the whole cluster, which keeps serving. If
+    /// `count` is the present number, this cancels a change that is under way.
+    ///
+    /// # Errors
+    /// See [`ReplicasError`].
+    pub fn change_replicas(&self, count: u8) -> Result<(), ReplicasError> {
+        let core = self.core;
+        core.act(|now, effects| core.data.change_replicas(now, count, effects))
+    }
+
+    /// See [`Data::keep_full_copies`](netdb_node::Data::keep_full_copies).
+    pub fn keep_full_copies(&self) {
+        let core = self.core;
+        core.act(|now, effects| core.data.keep_full_copies(now, effects));
+    }
+
+    /// What decides the number of replicas.
+    pub fn copy_rule(&self) -> CopyRule {
+        self.core.data.view().placement.copy_rule()
+    }
+
+    /// How sharding would give room, if so many members keep all data that it is worth saying.
+    pub fn room_advice(&self) -> Option<&'static str> {
+        let view = self.core.data.view();
+        let is_large = view.placement.members().count() >= ROOM_ADVICE_MEMBERS_MIN;
+        (is_large && view.placement.copy_rule().keeps_full_copies()).then_some(ROOM_ADVICE)
+    }
+
+    /// See [`Data::accept_sharding`](netdb_node::Data::accept_sharding).
+    ///
+    /// # Errors
+    /// See [`ReplicasError`].
+    pub fn accept_sharding(&self, count: u8) -> Result<(), ReplicasError> {
+        let core = self.core;
+        core.act(|now, effects| core.data.accept_sharding(now, count, effects))
     }
 }

@@ -74,7 +74,7 @@ pub trait UsersFile: Send + Sync {
 }
 
 /// The present values of the node's settings.
-pub(crate) struct LiveSettings {
+pub struct LiveSettings {
     tuning: Mutex<Tuning>,
     /// The levels of `tuning` once more: every request reads them, and takes no lock for that.
     consistency: AtomicU32,
@@ -125,6 +125,26 @@ impl LiveSettings {
     pub(crate) fn write_timeout(&self) -> Duration {
         self.tuning.lock().timeout
     }
+
+    /// Lets clients change the log and the configuration file of `program`. The first one counts.
+    pub fn runs_in(&self, program: Arc<dyn Program>) {
+        let _ = self.program.set(program);
+    }
+
+    /// The program around the node, if it has made itself known.
+    pub fn program(&self) -> Option<&Arc<dyn Program>> {
+        self.program.get()
+    }
+
+    /// Whether that program [imports](Program::is_importing) data.
+    pub fn is_importing(&self) -> bool {
+        self.program().is_some_and(|program| program.is_importing())
+    }
+
+    /// The settings of the data plane that apply now.
+    pub fn tuning(&self) -> Tuning {
+        *self.tuning.lock()
+    }
 }
 
 /// The longest value that an argument of this length can carry in any encoding.
@@ -152,27 +172,15 @@ fn unpack(packed: u32) -> Consistency {
 }
 
 impl Handle {
-    /// Lets clients change the log and the configuration file of `program`. The first one counts.
-    #[doc(hidden)]
-    pub fn runs_in(&self, program: Arc<dyn Program>) {
-        let _ = self.core().settings.program.set(program);
-    }
-
-    /// The program around the node, if it has made itself known.
-    pub fn program(&self) -> Option<&Arc<dyn Program>> {
-        self.core().settings.program.get()
-    }
-
-    /// Whether that program [imports](Program::is_importing) data.
-    #[doc(hidden)]
-    pub fn is_importing(&self) -> bool {
-        self.program().is_some_and(|program| program.is_importing())
+    /// The settings that can change while the node runs.
+    pub fn settings(&self) -> &LiveSettings {
+        &self.core().settings
     }
 
     /// Whether clients must wait before they use data.
     #[doc(hidden)]
     pub fn is_loading(&self) -> bool {
-        !self.has_joined() || self.is_importing()
+        !self.has_joined() || self.settings().is_importing()
     }
 
     /// The settings with which the node's server begins.
@@ -184,11 +192,6 @@ impl Handle {
     pub fn counter_mode(&self, session: Option<&Arc<CausalSession>>) -> CounterMode {
         let chosen = session.and_then(|session| *session.counters.lock());
         chosen.unwrap_or(self.server_config().counters)
-    }
-
-    /// The settings of the data plane that apply now.
-    pub fn tuning(&self) -> Tuning {
-        *self.core().settings.tuning.lock()
     }
 
     /// How long the names and values of new rows may be now.
@@ -223,7 +226,7 @@ impl Handle {
             .store(pack(consistency), Ordering::Relaxed);
         core.near_disk(|| core.data.tune(core.clock.now(), &tuning));
         if let Some(bytes) = new.argument_max {
-            core.near_disk(|| core.data.allow_values(value_bytes_within(bytes)));
+            core.near_disk(|| core.data.shards().allow_values(value_bytes_within(bytes)));
         }
     }
 }

@@ -107,7 +107,7 @@ impl Handle {
             answer = Err(RequestError::TurnTooLarge);
         }
         if needs_together && draft.is_spread() {
-            self.keep_full_copies();
+            self.operator().keep_full_copies();
         }
         let core = self.core();
         let (now, mut effects) = (core.clock.now(), Vec::new());

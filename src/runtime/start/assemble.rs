@@ -6,7 +6,6 @@ use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
-use netdb_client::tls::Certificates;
 use netdb_config::log::info;
 use netdb_config::{Config, Network};
 use netdb_core::placement::{Keyspace, Profile as Member};
@@ -17,7 +16,6 @@ use netdb_node::{Data, DataParams, MemberParams};
 use netdb_store::Options;
 use netdb_store::engine::Engine;
 use parking_lot::Mutex;
-use tokio::net::TcpListener;
 use tokio::sync::{Notify, OnceCell, Semaphore, mpsc, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -35,6 +33,7 @@ use crate::disk::health::DiskHealth;
 use crate::disk::storage;
 use crate::gossip::membership::{COMMANDS_MAX, MembershipTask};
 use crate::lifecycle::{GUESSED_SEEDS_WAIT, SILENT_SEEDS_WAIT};
+use crate::net::client_ports::ClientPorts;
 use crate::net::limiter::Limiter;
 use crate::net::links::Links;
 use crate::net::long_frames::LongFrames;
@@ -44,13 +43,6 @@ use crate::system::background::aside;
 use crate::system::boot::boot_of;
 use crate::system::clock::{TimeSource, wall_ms, whole_ms};
 use crate::system::memory;
-
-/// The listeners for clients, and the certificates of the one with TLS.
-pub(super) struct ClientPorts {
-    pub(super) plain: Option<TcpListener>,
-    pub(super) tls: Option<TcpListener>,
-    pub(super) certificates: Option<Arc<Certificates>>,
-}
 
 /// Opens the data and creates the node, without any task. Blocks.
 pub(super) fn assemble(
@@ -117,10 +109,7 @@ pub(super) fn assemble(
         stopped: CancellationToken::new(),
         tasks: TaskTracker::new(),
         runtime: tokio::runtime::Handle::current(),
-        clients: Mutex::new(ports.plain),
-        clients_taken: CancellationToken::new(),
-        tls_clients: Mutex::new(ports.tls),
-        certificates: ports.certificates,
+        ports,
         http_addr: OnceLock::new(),
         ready_wait: ready_wait(&seeds, store.identity.as_deref()),
         store,
@@ -171,7 +160,8 @@ fn open_store(
     let mut data = Data::open(&params, &shared, rand::make_rng(), clock.now())
         .map_err(|error| StartError::Storage(error.to_string()))?
         .behind(disk.gate.clone());
-    data.allow_values(value_bytes_within(config.argument_max));
+    data.shards()
+        .allow_values(value_bytes_within(config.argument_max));
     let stored = directory.as_deref().map(storage::engine_directory);
     if let Some(boot) = stored.as_deref().and_then(boot_of) {
         data = data.in_boot(boot);

@@ -23,8 +23,9 @@ use super::gossip::membership::{self, MembershipTask};
 use super::gossip::{advertise, bootstrap, name_conflicts, node_facts, seed_report, seeds};
 use super::handle::Handle;
 use super::net::{accept, flush, peers, ports};
+use crate::net::client_ports::ClientPorts;
 use crate::primary::decisions;
-use assemble::{ClientPorts, assemble};
+use assemble::assemble;
 use error::StartError;
 
 /// Starts a node. Returns when the node listens, has loaded its data, and looks for its seeds.
@@ -82,11 +83,7 @@ pub async fn start(mut config: Config) -> Result<Handle, StartError> {
     }
     profile.fingerprint.place_by(home.identity.key_placement);
     let strays = home.strays.clone();
-    let ports = ClientPorts {
-        plain: sockets.clients,
-        tls: sockets.tls_clients,
-        certificates,
-    };
+    let ports = ClientPorts::new(sockets.clients, sockets.tls_clients, certificates);
     let assembling = on_disk(move || assemble(&config, profile, home, sockets.udp, ports));
     let membership = assembling.await?;
     let core = membership.core.clone();
@@ -176,7 +173,7 @@ fn start_tasks(membership: MembershipTask, peers: TcpListener) -> io::Result<()>
     core.spawn_vital("decisions", core.until_stopped(deciding));
     core.spawn_vital("disk", core.until_stopped(upkeep::run(core.clone())));
     core.spawn_vital("room", core.until_stopped(upkeep::give_back(core.clone())));
-    if let Some(certificates) = core.certificates.clone() {
+    if let Some(certificates) = core.ports.certificates().cloned() {
         core.spawn(core.until_stopped(certificates.watch()));
     }
     // Without seeds there is no other node to wait for.

@@ -144,5 +144,5 @@ fn text(table: &'static CommandTable, users: &Users) -> Result<Vec<u8>, String> 
 }
 
 fn file_of(node: &Handle) -> Option<Arc<dyn UsersFile>> {
-    node.program()?.users_file()
+    node.settings().program()?.users_file()
 }

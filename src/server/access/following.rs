@@ -89,7 +89,7 @@ async fn adopt_password(node: &Handle, shared: &ServerState, password: Option<Pa
         );
     }
     *shared.access.new_password.0.lock() = None;
-    if let Some(program) = node.program() {
+    if let Some(program) = node.settings().program() {
         aside(true, || program.record_password());
     }
     info!("the password has changed since the last start, and is now that of the cluster");

@@ -117,6 +117,7 @@ impl Access {
     pub(crate) fn follow(&self, node: &Handle) {
         self.mirror.follow(node);
         let is_new = node
+            .settings()
             .program()
             .is_some_and(|program| program.has_new_password());
         *self.new_password.0.lock() = self.settings.read().password.filter(|_| is_new);

@@ -62,7 +62,7 @@ pub(crate) struct AcceptedClient {
 impl Ports {
     /// The given port, and the one with TLS if nobody else has taken it.
     pub(crate) fn new(plain: Option<TcpListener>, node: &Handle) -> Self {
-        let tls = node.tls_listener().map(|(listener, certificates)| {
+        let tls = node.ports().take_tls().map(|(listener, certificates)| {
             let port = TlsPort {
                 certificates,
                 permits: Semaphore::new(HANDSHAKES_MAX),
@@ -77,6 +77,7 @@ impl Ports {
             tls,
         };
         for listener in node
+            .settings()
             .program()
             .map(|program| program.take_listeners())
             .unwrap_or_default()

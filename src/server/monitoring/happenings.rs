@@ -36,7 +36,7 @@ pub(super) struct ClusterLook {
 
 impl ClusterLook {
     pub(super) fn of(node: &Handle) -> Self {
-        let seen = node.decisions();
+        let seen = node.operator().decisions();
         let primaries = seen.members().into_iter().filter(|one| one.primary_of > 0);
         // A member is called by its id until its name has arrived.
         let members = node

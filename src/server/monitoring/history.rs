@@ -154,7 +154,12 @@ pub(crate) async fn keep_history(node: Handle, shared: Arc<ServerState>) {
         seconds.tick().await;
         shared.sample_rates();
         shared.monitor.hot_keys.pass_second();
-        let (now_ms, next) = (node.wall_ms(), ClusterLook::of(&node));
+        // A look takes the locks of shards and groups, whose holders may wait for the disk.
+        let looker = node.clone();
+        let Ok(next) = tokio::task::spawn_blocking(move || ClusterLook::of(&looker)).await else {
+            return;
+        };
+        let now_ms = node.wall_ms();
         let history = &mut *shared.monitor.history.lock();
         history.happenings.extend(look.become_next(next, now_ms));
         if now_ms / 1_000 / SAMPLE_SECONDS != sums.at_s / SAMPLE_SECONDS {

@@ -8,7 +8,7 @@ use netdb_core::protocol::PeerProtocol;
 use netdb_node::request::StreamWait;
 use tokio::time::Instant;
 
-use super::blocking::{Attempt, block, check_awaited, may_block};
+use super::blocking::{Attempt, block, check_awaited};
 use super::moves::BlockedMove;
 use super::pipeline::PipelinedCall;
 use super::program::{TurnAnswer, TurnProgram, may_work_in_steps, stored_keys};
@@ -18,20 +18,8 @@ use crate::failure::{Code, Failure};
 use crate::outcome::Wait;
 use crate::spec::{Args, Blocking, Body, Context, Outcome, Spec};
 
-/// Runs a command that has been checked.
-pub(crate) fn dispatch(
-    context: &mut Context<'_>,
-    row: &'static Spec,
-    args: &mut Args,
-) -> Result<Outcome, Failure> {
-    match row.blocks {
-        Some(blocks) if may_block(context) => wait_to_pop(context, row, args, blocks(args)?),
-        _ => attempt(context, row, args),
-    }
-}
-
 /// Runs a command once: on the primary if its requests must take effect together.
-fn attempt(
+pub(crate) fn attempt(
     context: &mut Context<'_>,
     row: &'static Spec,
     args: &mut Args,
@@ -97,7 +85,7 @@ fn here(
 }
 
 /// Blocks the client until one of its keys has an element.
-fn wait_to_pop(
+pub(crate) fn wait_to_pop(
     context: &Context<'_>,
     row: &'static Spec,
     args: &Args,

@@ -47,7 +47,12 @@ impl PipelinedCall {
     ) -> Option<Self> {
         let mut pipelining = row.pipelining_of(args, is_program);
         let session = &*context.session;
-        if pipelining == Pipelining::Waits || session.is_scripted || context.node.is_in_turn() {
+        let is_local = pipelining == Pipelining::StreamRead && context.reads_streams_nearby();
+        if pipelining == Pipelining::Waits
+            || is_local
+            || session.is_scripted
+            || context.node.is_in_turn()
+        {
             return None;
         }
         let goes_at_once = match is_program {

@@ -1,6 +1,8 @@
 //! What a row says about a call in a pipeline of decisions.
 
-use super::{Args, CommandFlags, Spec};
+use netdb_core::consistency::ConsistencyLevel;
+
+use super::{Args, CommandFlags, Context, Spec};
 
 /// Whether a call may begin while earlier decisions of its connection are pending, and whether the
 /// next call may begin while it is. That is so only while the node
@@ -18,6 +20,8 @@ pub enum Pipelining {
     Short,
     /// The same if the primary answers the additions of this client. Otherwise it waits.
     Counter,
+    /// The same unless this client [reads streams in its region](Context::reads_streams_nearby).
+    StreamRead,
     /// It is one request for the primary, whose reply may be of any length.
     ///
     /// An atomic call is such a request, but runs in steps if the primary finds it too large. So it
@@ -48,5 +52,15 @@ impl Spec {
             true if said == Pipelining::Long || !self.has_steps() => Pipelining::Long,
             true => Pipelining::Last,
         }
+    }
+}
+
+impl Context<'_> {
+    /// Whether any owner answers plain reads of streams, in place of a primary that may be far.
+    pub fn reads_streams_nearby(&self) -> bool {
+        let level = self.consistency().read;
+        matches!(level, ConsistencyLevel::One | ConsistencyLevel::LocalQuorum)
+            && !self.node.is_in_turn()
+            && self.node.operator().has_regions()
     }
 }

@@ -23,7 +23,7 @@ pub fn with_lags(
     partition: Option<PartitionId>,
     shape: fn(&Handle, &DecisionsView) -> Value,
 ) -> Outcome {
-    let mut seen = node.decisions();
+    let mut seen = node.operator().decisions();
     if let Some(partition) = partition {
         seen.narrow_to(partition);
     }

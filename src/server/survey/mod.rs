@@ -72,7 +72,7 @@ pub fn gather(
     })
 }
 
-/// Like [`gather`] from all nodes, but tells whose each answer is.
+/// Like [`gather`] from all nodes, but tells whose each answer is. One that is late is left out.
 pub fn gather_by_member(
     context: &Context<'_>,
     question: &MemberQuestion,
@@ -95,7 +95,8 @@ pub fn gather_by_member(
     Outcome::work(async move {
         for (member, survey) in surveys {
             answers.extend(
-                answers_of(&survey.result().await)?
+                answers_of(&survey.result().await)
+                    .unwrap_or_default()
                     .pop()
                     .map(|answer| (member, answer)),
             );

@@ -90,7 +90,7 @@ pub(super) fn answer(
             subscribers.tell_redirected(*client, keys);
             MemberAnswer::Count(shared.client(*client).is_some().into())
         }
-        MemberQuestion::Groups => MemberAnswer::Groups(node.decisions().reports()),
+        MemberQuestion::Groups => MemberAnswer::Groups(node.operator().decisions().reports()),
         MemberQuestion::Users => MemberAnswer::Done,
         MemberQuestion::Load(after_s) => MemberAnswer::Load(MemberLoad::of(node, shared, *after_s)),
         MemberQuestion::HotKeys => MemberAnswer::HotKeys(shared.monitor.hot_keys.hottest()),

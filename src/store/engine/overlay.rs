@@ -14,7 +14,9 @@ use parking_lot::{Mutex, MutexGuard};
 
 use super::long_names::until_filled;
 use super::masks::Masks;
-use super::{Batch, Engine, EngineError, Index, Loaded, Piece, Reader, Reopened, has_value};
+use super::{
+    Batch, Engine, EngineError, Index, Loaded, Piece, Reader, Reopened, Unfinished, has_value,
+};
 use crate::elements::CollectionStats;
 use crate::maps::NameMap;
 use crate::order::OrderRecord;
@@ -186,7 +188,9 @@ impl Overlay {
         order: impl Fn(&[u8]) -> Option<Option<OrderRecord>>,
     ) {
         let layer = &mut *self.layer.lock();
-        layer.is_spoiled |= batch.clear || batch.clear_clock || batch.unfinished.is_some();
+        layer.is_spoiled |= batch.clear
+            || batch.clear_clock
+            || !matches!(batch.unfinished, None | Some(Unfinished::Range(_)));
         layer.is_spoiled |= layer.preserved_bytes > PRESERVED_BYTES_MAX;
         if layer.is_spoiled {
             return;

@@ -27,7 +27,7 @@
 //! | R14 | strip and fill by the base | `step::strip`, `merge::fill_for` | `n19_strip_forgets_nothing_above_a_gap`, `n20_fill_claims_nothing_above_a_gap`, `n41_deleting_many_takes_along_only_what_was_seen` |
 //! | R15 | merge keeps losers | `merge::merge` | `n08_losers_of_last_write_wins_stay` |
 //! | R16 | a full sync is staged, whole, echoed, with all live dots | `full_request::apply_full`, `stage::is_whole` | `n22_a_full_sync_without_its_rows_has_no_effect`, `n23_a_full_sync_spares_what_came_meanwhile`, `n27_a_full_sync_for_an_earlier_opening_is_refused`, `n33_rows_of_a_full_sync_take_no_effect_before_its_end` |
-//! | R17 | a delta echoes the asker's actor | `check::check_address` | `n28_a_whole_clock_for_an_earlier_opening_is_refused`, `n29_a_delta_for_an_earlier_opening_is_refused` |
+//! | R17 | a delta echoes the asker's actor | `check::address` | `n28_a_whole_clock_for_an_earlier_opening_is_refused`, `n29_a_delta_for_an_earlier_opening_is_refused` |
 //! | R18 | voids come last | `delta::close` | `n24_voids_come_last` |
 //! | R19 | holes are filled when all have frozen | `seal::freeze_dead`, `seal::seal_agreed`, `agree::refuses` | `n17_nothing_is_sealed_before_all_have_frozen_it` |
 //! | R21 | a write gets its dot once, where it is accepted | `issue::issue` | `three_replicas_with_all_faults` |
@@ -51,6 +51,7 @@
 #[cfg(any(test, feature = "testing"))]
 #[path = "tests/access.rs"]
 mod access;
+mod committer;
 mod dead_actors;
 #[cfg(any(test, feature = "testing"))]
 #[path = "tests/injected_faults.rs"]
@@ -75,8 +76,7 @@ mod upkeep;
 mod write;
 
 use std::cell::Cell;
-use std::collections::VecDeque;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use thiserror::Error;
@@ -104,6 +104,7 @@ use netdb_core::placement::PartitionId;
 
 use self::dead_actors::promises::{Closings, Earlier};
 use self::log::DotLog;
+use self::range::recent::RecentRanges;
 use self::range::removing::Removing;
 use self::recovery::loss::Recovery;
 use self::step::advance::Advance;
@@ -112,7 +113,7 @@ use self::sync::shelf::Shelves;
 use self::sync::stage::Stage;
 use self::table::RowTable;
 use super::engine::{Engine, Loaded, Overlay, Unfinished};
-use super::exchange::{Push, RangeDelete};
+use super::exchange::Push;
 use super::{Changes, Refusal, StoreError};
 
 /// The result of applying a message from a peer.
@@ -153,16 +154,13 @@ pub struct Partition {
     peers: peers::KnownPeers,
     /// The partition has no other known replica, so no writes are logged.
     is_alone: bool,
-    /// See [`allow_later_formats`](Self::allow_later_formats).
-    has_later_formats: bool,
     stage: Option<Stage>,
     shelves: Shelves,
     arrival: Option<Arrival>,
     /// The rows belong to a dropped copy and are being removed step by step.
     is_clearing: bool,
     removing: Option<Removing>,
-    /// The last deleted ranges, for peers that missed them.
-    ranges: VecDeque<RangeDelete>,
+    ranges: RecentRanges,
     closings: Closings,
     earlier: Earlier,
     recovery: Recovery,
@@ -173,13 +171,7 @@ pub struct Partition {
     has_to_strip: Cell<bool>,
     /// The expiry time at which the present step of the removal began, and the next one begins.
     sweep_from_ms: (u64, u64),
-    /// A commit has failed: see [`StoreError::Poisoned`].
-    poisoned: bool,
-    changes: Arc<Changes>,
-    /// The snapshot below a [draft](Self::draft) of this partition, while there is one.
-    snapshot: Weak<Overlay>,
-    /// See [`staging`](Self::staging).
-    is_staging: bool,
+    committer: committer::Committer,
     /// Set if this partition is a draft itself.
     drafted: Option<Drafted>,
 }
@@ -299,12 +291,11 @@ impl Partition {
             hlc: HybridClock::new(),
             peers: peers::KnownPeers::default(),
             is_alone: false,
-            has_later_formats: false,
             stage: None,
             arrival: None,
             is_clearing: false,
             removing: None,
-            ranges: VecDeque::new(),
+            ranges: RecentRanges::default(),
             closings: Closings::default(),
             earlier: Earlier::default(),
             recovery: Recovery::default(),
@@ -312,17 +303,14 @@ impl Partition {
             dot_conflicts: 0,
             sweep_from_ms: (0, 0),
             has_to_strip: Cell::new(false),
-            poisoned: false,
-            changes: Arc::default(),
-            snapshot: Weak::new(),
-            is_staging: false,
+            committer: committer::Committer::default(),
             drafted: None,
         }
     }
 
     /// From now on `changes` is told which rows change.
     pub fn telling(mut self, changes: Arc<Changes>) -> Self {
-        self.changes = changes;
+        self.committer.tell(changes);
         self
     }
 

@@ -6,37 +6,34 @@ use netdb_core::clock::{ActorId, Clock, NodeId};
 
 #[derive(Default)]
 pub(super) struct KnownPeers {
-    /// The last clock that each peer sent.
-    clocks: BTreeMap<NodeId, Clock>,
-    /// How many writes each lacked then.
-    lacked: BTreeMap<NodeId, u64>,
+    /// The last clock that each peer sent, and how many writes it lacked then.
+    clocks: BTreeMap<NodeId, (Clock, u64)>,
     /// The last known actor of each node. The entries of earlier ones [settle](Clock::settle).
     writers: BTreeMap<NodeId, ActorId>,
 }
 
 impl KnownPeers {
     pub(super) fn note_clock(&mut self, peer: NodeId, clock: Clock, lacked: u64) {
-        self.clocks.insert(peer, clock);
-        self.lacked.insert(peer, lacked);
+        self.clocks.insert(peer, (clock, lacked));
     }
 
     pub(super) fn lacked(&self, peer: NodeId) -> u64 {
-        self.lacked.get(&peer).copied().unwrap_or(0)
+        self.clocks.get(&peer).map_or(0, |(_, lacked)| *lacked)
     }
 
     pub(super) fn clock(&self, peer: NodeId) -> Option<&Clock> {
-        self.clocks.get(&peer)
+        Some(&self.clocks.get(&peer)?.0)
     }
 
     pub(super) fn clocks(&self) -> impl Iterator<Item = (NodeId, &Clock)> {
-        self.clocks.iter().map(|(peer, clock)| (*peer, clock))
+        self.clocks.iter().map(|(peer, (clock, _))| (*peer, clock))
     }
 
     /// Forgets the clocks of all but `replicas`. Returns theirs, if each has sent one.
     pub(super) fn narrow_to(&mut self, replicas: &BTreeSet<NodeId>) -> Option<Vec<&Clock>> {
         self.clocks.retain(|peer, _| replicas.contains(peer));
-        self.lacked.retain(|peer, _| replicas.contains(peer));
-        (self.clocks.len() == replicas.len()).then(|| self.clocks.values().collect())
+        (self.clocks.len() == replicas.len())
+            .then(|| self.clocks.values().map(|(clock, _)| clock).collect())
     }
 
     /// Notes the actor as which its node writes now.

@@ -103,7 +103,7 @@ impl Partition {
             return 0;
         };
         let is_everywhere = |dot| clocks.iter().all(|clock| clock.contains(dot));
-        self.ranges.retain(|deletion| !is_everywhere(deletion.dot));
+        self.ranges.forget(is_everywhere);
         self.log.drop_known(&clocks)
     }
 

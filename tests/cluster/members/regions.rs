@@ -59,10 +59,16 @@ fn a_new_cluster_writes_locally_and_a_client_can_wait_for_the_others() {
     });
     await_status(ap, "regions_home", "eu");
     assert_eq!(level_of_writes(ap).unwrap(), "quorum");
+    call(us, "XADD log 1-1 f v");
     eu.signal("STOP");
     us.put("key", "value");
     assert_eq!(call(us, "NETDB.WAIT 1 0"), Value::Integer(1));
     await_status(us, "regions_absent", "eu");
+    ap.signal("STOP");
+    eventually("a read without a primary", LATER, || {
+        same(call(us, "XLEN log"), Value::Integer(1))
+    });
+    ap.signal("CONT");
     eu.signal("CONT");
     assert_eq!(call(us, "NETDB.WAIT 2 0"), Value::Integer(2));
     eu.await_value("key", Some("value"));

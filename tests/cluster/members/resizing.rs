@@ -72,7 +72,7 @@ fn full_copies_are_explained_and_kept_until_sharding_is_accepted() {
     (config.cluster.partitions, config.cluster.replicas) = (4, 1);
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let first = runtime.block_on(netdb::start(config)).unwrap();
-    first.keep_full_copies();
+    first.operator().keep_full_copies();
 
     let seed = first.status().cluster_addr.to_string();
     let mut node = cluster.prepare().seeds([seed]);

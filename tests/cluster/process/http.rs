@@ -454,10 +454,10 @@ fn a_node_that_is_too_far_behind_the_home_is_not_ready() {
             answer.contains(words).then_some(()).ok_or(answer)
         })
     };
-    await_page("/readyz", "200 OK");
+    await_page("/readyz", "\"200\"");
     await_page("/metrics", "netdb_region_lag_seconds{region=");
     home.signal("STOP");
     await_page("/readyz", "--max-lag");
     home.signal("CONT");
-    await_page("/readyz", "200 OK");
+    await_page("/readyz", "\"200\"");
 }

@@ -169,7 +169,7 @@ impl NewValues {
                 return Err(refused("maxclients", &why));
             }
         }
-        let log = node.program().zip(self.settings.log.as_ref());
+        let log = node.settings().program().zip(self.settings.log.as_ref());
         let log_before = log.map(|(program, _)| (program, program.log_filter()));
         if let Some((program, filter)) = log {
             program
@@ -212,7 +212,10 @@ impl NewValues {
 }
 
 fn rewrite(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
-    let (program, shared) = (context.node.program().cloned(), Arc::clone(context.shared));
+    let (program, shared) = (
+        context.node.settings().program().cloned(),
+        Arc::clone(context.shared),
+    );
     let rewrite = move || {
         let mut unsaved = shared.unsaved.blocking_lock();
         Some(program?.rewrite(&unsaved)?.map(|()| unsaved.clear()))

@@ -48,7 +48,7 @@ impl Parameter {
 
 /// All parameters, by name.
 pub(super) fn parameters(node: &Handle, shared: &ServerState) -> Vec<Parameter> {
-    let (status, tuning, tls) = (node.status(), node.tuning(), node.tls());
+    let (status, tuning, tls) = (node.status(), node.settings().tuning(), node.tls());
     let (levels, access, monitor) = (tuning.consistency, &shared.access, &shared.monitor);
     let yes_or_no = |yes| if yes { "yes" } else { "no" };
     let ms = |time: Duration| format!("{}ms", time.as_millis());
@@ -61,7 +61,10 @@ pub(super) fn parameters(node: &Handle, shared: &ServerState) -> Vec<Parameter> 
     let argument_max = shared.request_limits.lock().bulk_bytes_max;
     // Rounded up, because 0 means for ever.
     let idle_s = shared.idle.borrow().as_millis().div_ceil(1_000);
-    let aclfile = node.program().and_then(|program| program.users_file());
+    let aclfile = node
+        .settings()
+        .program()
+        .and_then(|program| program.users_file());
     let mut all = vec![
         shown("aclfile", path(&aclfile.map(|file| file.path().to_owned()))),
         shown("answer-per-node", yes_or_no(shared.is_set_per_node()))
@@ -102,7 +105,11 @@ pub(super) fn parameters(node: &Handle, shared: &ServerState) -> Vec<Parameter> 
         shown("write-timeout", ms(tuning.timeout)).sets("write_timeout", own),
     ];
     // A program that embeds the node has its own log.
-    if let Some(filter) = node.program().map(|program| program.log_filter()) {
+    if let Some(filter) = node
+        .settings()
+        .program()
+        .map(|program| program.log_filter())
+    {
         all.push(shown("loglevel", spelling::log_word(&filter)).sets("log", spelling::log_filter));
     }
     all.extend(inert_parameters(shared));

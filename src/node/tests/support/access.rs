@@ -44,7 +44,7 @@ impl Data {
 
     /// Calls `inspect` with every partition of clients' keys, in order of shards.
     pub fn inspect(&self, mut inspect: impl FnMut(&Partition)) {
-        for shard in &self.shards {
+        for shard in self.shards.all() {
             let shard = shard.lock();
             let partitions = shard.partitions().filter(|one| one.id() != SYSTEM);
             partitions.for_each(&mut inspect);
@@ -53,7 +53,7 @@ impl Data {
 
     /// The same with the system partition.
     pub fn inspect_system(&self, inspect: impl FnMut(&Partition)) {
-        let shard = self.shard(SYSTEM).lock();
+        let shard = self.shards.of(SYSTEM).lock();
         shard.partition(SYSTEM).into_iter().for_each(inspect);
     }
 
@@ -62,7 +62,7 @@ impl Data {
         let id = self.keyspace.partition_of(key);
         self.view().group(id).is_owner
             && self.inbox.tears_of(id).last().is_none()
-            && self.copy_is(id, Partition::is_whole)
+            && self.shards.copy_is(id, Partition::is_whole)
     }
 
     /// The partitions of this node whose copies it takes for torn.

@@ -20,8 +20,10 @@ impl Data {
     /// Returns whether this fault is injected.
     pub(crate) fn merges_singly(&self, call: &mut Call<'_>, decisions: &[LoggedDecision]) -> bool {
         let is_injected = self.options.breaks(InjectedFault::ApplyWriteByWrite);
-        let is_here =
-            |push: &Push| self.copy_is(push.partition, |of| of.clock().contains(push.dot));
+        let is_here = |push: &Push| {
+            self.shards
+                .copy_is(push.partition, |of| of.clock().contains(push.dot))
+        };
         for decision in decisions.iter().filter(|_| is_injected) {
             if !decision.pushes.iter().any(is_here) {
                 for push in &decision.pushes {

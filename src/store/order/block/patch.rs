@@ -96,12 +96,11 @@ mod tests {
         for _ in 0..2_000 {
             let [old, new] = [(); 2].map(|()| {
                 let (level, share) = (rng.random_range(0..2), rng.random_range(0.0..1.0));
+                let keys = Vec::from_iter((0..30).filter(|_| rng.random_bool(share)));
                 block(
                     level,
-                    (0..30).filter_map(|key| {
-                        rng.random_bool(share)
-                            .then(|| (key, rng.random_range(0..9) / 8))
-                    }),
+                    keys.into_iter()
+                        .map(|key| (key, rng.random_range(0..9) / 8)),
                 )
             });
             let mut patch = new.patch_from(&old);

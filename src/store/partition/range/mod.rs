@@ -15,6 +15,7 @@
 //! The dot is not in the log. A peer that lacks one of the last ranges gets that range again. A
 //! peer that lacks an older one gets a full sync (R10).
 
+pub(super) mod recent;
 pub(super) mod removing;
 mod survivors;
 
@@ -22,7 +23,7 @@ use netdb_core::object::{ROW_NAME_BYTES_MAX, Row};
 
 use self::removing::{Deleted, Removing};
 use crate::engine::Piece;
-use crate::exchange::{Digest, NameRange, RangeDelete};
+use crate::exchange::{NameRange, RangeDelete};
 use crate::injected_fault::InjectedFault;
 use crate::partition::sync::arrival::TakenIn;
 use crate::partition::sync::shelf::RANGE;
@@ -31,9 +32,6 @@ use crate::{Refusal, StoreError};
 
 /// Rows removed per step. Clients and peers wait for one step at most.
 const ROWS_MAX: usize = 256;
-
-/// Ranges kept for peers that missed one. A peer that lacks an older range gets a full sync.
-const REMEMBERED_MAX: usize = 4;
 
 /// The result of applying a peer's deletion of a range.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -125,8 +123,8 @@ impl Partition {
         if ends.into_iter().any(|name| name.len() > ROW_NAME_BYTES_MAX) {
             return Err(Refusal::TooLong);
         }
-        self.check_dot(deletion.dot)?;
-        self.check_clock(&deletion.clock)
+        self.check().dot(deletion.dot)?;
+        self.check().clock(&deletion.clock)
     }
 
     /// From now on no lookup shows the deleted versions.
@@ -139,7 +137,7 @@ impl Partition {
         let shelf = self.shelves.take();
         shelf.record(RANGE, &deleted)?;
         self.removing = Some(Removing {
-            shelf,
+            shelf: Some(shelf),
             after: deleted.range.after.clone(),
             survivors: None,
             deleted,
@@ -150,17 +148,15 @@ impl Partition {
         {
             self.find_survivors(true);
         }
-        self.changes.all();
+        self.committer.end_draft();
+        self.committer.changes().all();
         let mut advance = Advance::new(&self.clock);
         advance.add(dot);
         let batch = self.step(Vec::new(), &[], advance)?;
         self.commit(batch)?;
         self.log.raise_floor(dot.actor, dot.n);
         if !self.is_alone {
-            if self.ranges.len() >= REMEMBERED_MAX {
-                self.ranges.pop_front();
-            }
-            self.ranges.push_back(deletion);
+            self.ranges.remember(deletion);
         }
         Ok(())
     }
@@ -229,12 +225,5 @@ impl Partition {
             Some(_) => TakenIn::Some,
             None => TakenIn::Removed,
         })
-    }
-
-    /// The first range that the peer lacks, to send it again, if the peer can apply it now.
-    pub(super) fn missed_range(&self, digest: &Digest) -> Option<&RangeDelete> {
-        let missed = |deletion: &&RangeDelete| !digest.clock.contains(deletion.dot);
-        let first = self.ranges.iter().find(missed)?;
-        digest.clock.dominates(&first.clock).then_some(first)
     }
 }

@@ -13,8 +13,8 @@ use crate::partition::sync::shelf::{RANGE, Shelf, Shelves};
 /// A deleted range whose rows are being removed.
 #[derive(Debug)]
 pub(crate) struct Removing {
-    /// Holds the record with which the next incarnation continues the removal.
-    pub(super) shelf: Shelf,
+    /// Holds the record with which the next incarnation continues the removal. A draft has none.
+    pub(super) shelf: Option<Shelf>,
     pub(super) deleted: Deleted,
     /// The last name that was processed.
     pub(super) after: Bytes,
@@ -23,7 +23,7 @@ pub(crate) struct Removing {
 }
 
 /// All versions in `range` that `clock` contains.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Deleted {
     pub(super) range: NameRange,
     pub(super) clock: Clock,
@@ -40,14 +40,24 @@ impl Removing {
     pub(crate) fn again(shelves: &mut Shelves, number: u64) -> Result<Self, EngineError> {
         let deleted: Deleted = shelves.record(RANGE, number)?;
         Ok(Self {
-            shelf: shelves.open(number),
+            shelf: Some(shelves.open(number)),
             after: deleted.range.after.clone(),
             survivors: None,
             deleted,
         })
     }
 
-    pub(crate) fn number(&self) -> u64 {
-        self.shelf.number()
+    pub(crate) fn number(&self) -> Option<u64> {
+        self.shelf.as_ref().map(Shelf::number)
+    }
+
+    /// What hides the deleted rows from a draft.
+    pub(crate) fn for_draft(&self) -> Self {
+        Self {
+            shelf: None,
+            deleted: self.deleted.clone(),
+            after: self.after.clone(),
+            survivors: self.survivors.clone(),
+        }
     }
 }

@@ -15,7 +15,7 @@ use crate::partition::Partition;
 const HIDDEN_ROWS_MAX: u64 = 8 << 20;
 
 /// The rows of one collection that have versions.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Survivors {
     pub(crate) collection: Bytes,
     rows: BTreeSet<Bytes>,
@@ -57,8 +57,13 @@ impl Partition {
     /// Whether clients see nothing of the rows that are being removed. Under a limit they would miss the room.
     pub fn hides_removal(&self) -> bool {
         self.survivors().is_some()
-            && self.changes.weight().is_none()
+            && self.committer.changes().weight().is_none()
             && self.engine.room().is_none()
+    }
+
+    /// Whether a [draft](Self::draft) would show all that the partition has, and nothing that is deleted.
+    pub fn allows_draft(&self) -> bool {
+        self.is_whole() || self.hides_removal() && !self.is_rebuilding()
     }
 
     pub(crate) fn survivors(&self) -> Option<&Survivors> {

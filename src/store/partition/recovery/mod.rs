@@ -139,7 +139,7 @@ impl Partition {
     /// [`open`](Self::open). State that is not part of the data is carried over.
     pub fn reopened(&self, actor: ActorId, engine: Arc<dyn Engine>) -> Result<Self, StoreError> {
         let fresh = Self::open(self.id, actor, engine, self.options)?;
-        let mut fresh = fresh.telling(self.changes.clone());
+        let mut fresh = fresh.telling(self.committer.changes().clone());
         fresh.hlc = self.hlc.clone();
         fresh.dot_conflicts = self.dot_conflicts;
         fresh.recovery.presumed = self.recovery.presumed;
@@ -162,9 +162,7 @@ impl Partition {
     /// error the engine failed, and only opening the partition again shows whether the copy still
     /// exists.
     pub fn dropped(&mut self, actor: ActorId) -> Result<Self, StoreError> {
-        if self.poisoned {
-            return Err(StoreError::Poisoned(self.id));
-        }
+        self.committer.check(self.id)?;
         if actor == self.actor || self.clock.entry(actor).is_some() {
             return Err(StoreError::ActorReused(actor));
         }
@@ -181,7 +179,7 @@ impl Partition {
             unfinished: is_much.then_some(Unfinished::Clearing),
             ..Batch::default()
         };
-        self.poisoned = true;
+        self.committer.poison();
         self.engine.commit(&batch)?;
         self.recovery.install(&batch);
         self.reopened(actor, self.engine.clone())

@@ -52,7 +52,7 @@ impl Partition {
         {
             steps
                 .iter_mut()
-                .for_each(|(partition, _)| partition.poisoned = true);
+                .for_each(|(partition, _)| partition.committer.poison());
             return Err(error.into());
         }
         for ((partition, taken), batch) in steps.into_iter().zip(&mut batches) {
@@ -92,13 +92,13 @@ impl Partition {
         self.earlier.has_sums |= draft.earlier.has_sums;
         if drafted.begun_after == self.clock.base(self.actor)
             && drafted.is_of_only_copy == self.is_only_copy()
-            && self.has_later_formats
+            && self.committer.has_later_formats()
             && !draft.is_overtaken()
         {
             return Ok(draft.take_drafted());
         }
         let mut fresh = self.draft(drafted.salt)?;
-        fresh.allow_later_formats(self.has_later_formats);
+        fresh.allow_later_formats(self.committer.has_later_formats());
         fresh.repeat(draft)
     }
 }

@@ -19,6 +19,7 @@ use netdb_core::object::{end_row, shared_key_of};
 use crate::engine::Overlay;
 use crate::exchange::Push;
 use crate::partition::Drafted;
+use crate::partition::range::removing::Removing;
 use crate::{Partition, StoreError, Write};
 
 /// About how many bytes a push takes besides its row's name and value.
@@ -26,12 +27,11 @@ const PUSH_BYTES: usize = 256;
 
 impl Partition {
     /// A draft of the partition as it is now, with a random `salt`. There is one draft at a time,
-    /// and none while the partition [is arriving](Self::is_arriving).
+    /// and only if the partition [allows it](Self::allows_draft).
     pub fn draft(&mut self, salt: u64) -> Result<Box<Self>, StoreError> {
         self.check_readable()?;
-        self.end_draft();
         let snapshot = Arc::new(Overlay::above(self.engine.clone(), salt));
-        self.snapshot = Arc::downgrade(&snapshot);
+        self.committer.preserve_for(&snapshot);
         let (clock, table) = (self.clock.clone(), self.table.draft(snapshot.clone()));
         let mut draft = Box::new(Self::of_table(
             (self.id, self.actor),
@@ -42,6 +42,7 @@ impl Partition {
         ));
         draft.hlc = self.hlc.clone();
         draft.earlier = self.earlier;
+        draft.removing = self.removing.as_ref().map(Removing::for_draft);
         draft.allow_later_formats(true);
 
         draft.drafted = Some(Drafted {
@@ -55,13 +56,6 @@ impl Partition {
             pushes: Vec::new(),
         });
         Ok(draft)
-    }
-
-    /// An earlier draft can read nothing from now on: it would fill the cache with outdated rows.
-    fn end_draft(&self) {
-        if let Some(earlier) = self.snapshot.upgrade() {
-            earlier.spoil();
-        }
     }
 
     /// Applies decisions that the original lacks to this new draft, which from now on writes as
@@ -110,7 +104,7 @@ impl Partition {
 
     /// Whether a draft of this partition exists.
     pub fn has_draft(&self) -> bool {
-        self.snapshot.strong_count() > 0
+        self.committer.has_draft()
     }
 
     /// The time for `key` in a draft whose time stands at `wall_ms`. It is later only if a write has
@@ -168,9 +162,7 @@ impl Partition {
         draft
             .drafted
             .as_ref()
-            .is_some_and(|Drafted { snapshot, .. }| {
-                self.snapshot.as_ptr() == Arc::as_ptr(snapshot) && !snapshot.is_spoiled()
-            })
+            .is_some_and(|Drafted { snapshot, .. }| self.committer.has_preserved(snapshot))
     }
 
     /// Whether this draft has written a row that was also written in the original meanwhile.

@@ -148,7 +148,7 @@ impl Partition {
     pub(super) fn commit_but_keep_rows(&mut self, batch: &mut Batch) -> Result<(), StoreError> {
         self.announce(batch, true)?;
         let committed = self.engine.commit(batch);
-        committed.inspect_err(|_| self.poisoned = true)?;
+        committed.inspect_err(|_| self.committer.poison())?;
         self.install(batch);
         Ok(())
     }
@@ -156,35 +156,25 @@ impl Partition {
     /// Has the commits of `work` [staged](Batch::is_staged). The caller flushes the engine before it
     /// tells anybody of them.
     pub fn staging<T>(&mut self, is_staging: bool, work: impl FnOnce(&mut Self) -> T) -> T {
-        self.is_staging = is_staging;
+        self.committer.stage(is_staging);
         let done = work(self);
-        self.is_staging = false;
+        self.committer.stage(false);
         done
     }
 
     /// Completes a batch that is about to be committed, and tells the draft and the listeners. Unless it
     /// `is_plain` it has decisions, which the draft has made.
     pub(super) fn announce(&mut self, batch: &mut Batch, is_plain: bool) -> Result<(), StoreError> {
-        if self.poisoned {
-            return Err(StoreError::Poisoned(self.id));
-        }
-        batch.is_staged = self.is_staging;
-        batch.may_patch = self.has_later_formats;
         let arrival = self.arrival.as_ref().map(Arrival::number);
-        let removing = self.removing.as_ref().map(Removing::number);
+        let removing = self.removing.as_ref().and_then(Removing::number);
         batch.unfinished = match self.is_clearing {
             true => Some(Unfinished::Clearing),
             false => (arrival.map(Unfinished::Arrival)).or(removing.map(Unfinished::Range)),
         };
-        if let Some(snapshot) = self.snapshot.upgrade() {
-            self.table.preserve(&self.clock, &snapshot, batch, is_plain);
-        }
-        if is_plain {
-            self.changes.note_written(self.id);
-        }
-        self.changes.note_rows(&batch.rows);
-        let rows = batch.rows.iter();
-        self.changes.rows(rows.map(|(row, _)| row.as_ref()));
+        self.committer
+            .announce(batch, is_plain, |snapshot, batch| {
+                self.table.preserve(&self.clock, snapshot, batch, is_plain)
+            })?;
         #[cfg(any(test, feature = "testing"))]
         self.commit_clock_before(batch);
         Ok(())

@@ -54,7 +54,7 @@ impl Partition {
         if missing.is_empty() {
             return self.nothing(false);
         }
-        if let Some(range) = self.missed_range(digest) {
+        if let Some(range) = self.ranges.missed_by(digest) {
             return DeltaAnswer::Range(range.clone());
         }
         if !self.log.reaches(&missing) {

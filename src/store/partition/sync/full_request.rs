@@ -39,7 +39,7 @@ impl Partition {
     /// Stages a piece of a full sync, and returns which piece to ask for next. The first piece of
     /// another sync replaces a running one. A piece that was staged before is ignored.
     pub fn stage(&mut self, piece: FullRows) -> Result<FullNext, Refusal> {
-        self.check_address(
+        self.check().address(
             piece.partition,
             piece.to,
             &[InjectedFault::AcceptStaleFullSync],
@@ -48,9 +48,9 @@ impl Partition {
             return Err(Refusal::Arriving);
         }
         for (key, row) in &piece.rows {
-            self.check_row(key, row)?;
+            self.check().row(key, row)?;
         }
-        self.check_live(&piece.live)?;
+        self.check().live(&piece.live)?;
         #[cfg(any(test, feature = "testing"))]
         self.apply_before_end(&piece.rows);
         let running = self.stage.as_ref();
@@ -161,8 +161,9 @@ impl Partition {
 
     /// Checks that the sync is complete and does not contradict itself.
     fn check_end(&mut self, end: &FullEnd) -> Result<(), Refusal> {
-        self.check_address(end.partition, end.to, &[InjectedFault::AcceptStaleFullSync])?;
-        self.check_clock(&end.clock)?;
+        self.check()
+            .address(end.partition, end.to, &[InjectedFault::AcceptStaleFullSync])?;
+        self.check().clock(&end.clock)?;
         if self.options.breaks(InjectedFault::FullSyncWithoutRows) {
             return Ok(());
         }

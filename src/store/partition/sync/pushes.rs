@@ -108,7 +108,9 @@ impl Partition {
                 applied.push(Ok(Applied::Refused(refusal)));
             }
             // Report the error once; the other pushes find the partition poisoned.
-            ApplyError::Store(error) if pushes.len() == 1 || self.poisoned => {
+            ApplyError::Store(error)
+                if pushes.len() == 1 || self.committer.check(self.id).is_err() =>
+            {
                 applied.push(Err(error));
                 let others = pushes.iter().skip(1);
                 applied.extend(others.map(|_| Err(StoreError::Poisoned(self.id))));
@@ -235,7 +237,7 @@ impl Partition {
     /// The result of a push that is refused, or brings nothing new.
     fn turn_away(&self, push: &Push, advance: &Advance<'_>) -> Option<Applied> {
         let mut dots = push.versions.dots().chain([push.dot]);
-        if let Err(refusal) = self.check_push(push) {
+        if let Err(refusal) = self.check().push(push) {
             Some(Applied::Refused(refusal))
         } else if self.is_clearing {
             Some(Applied::Refused(Refusal::Arriving))

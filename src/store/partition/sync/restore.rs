@@ -129,7 +129,7 @@ impl Partition {
         rows: Vec<(Bytes, Row)>,
     ) -> Result<(), Refusal> {
         for (key, row) in &rows {
-            self.check_row(key, row)?;
+            self.check().row(key, row)?;
         }
         let live = live_dots(rows.iter().map(|(_, row)| row));
         restore.stage.add(rows, &live, self.aside())
@@ -150,7 +150,7 @@ impl Partition {
             return Err(Refusal::Arriving.into());
         }
         let mut stage = restore.stage;
-        self.check_clock(&end.clock)?;
+        self.check().clock(&end.clock)?;
         if !stage.is_whole((end.rows, end.versions), &end.clock) {
             return Err(Refusal::Incomplete.into());
         }
@@ -201,7 +201,7 @@ impl Partition {
             }
         }
         // A new name may also be in the backup, and may even be the actor of this incarnation.
-        self.check_clock(&clock)?;
+        self.check().clock(&clock)?;
         Ok((clock, names))
     }
 

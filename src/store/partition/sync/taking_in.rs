@@ -73,7 +73,7 @@ impl Partition {
         let arrival = Arrival::begin(shelf, live, clock, names)?;
         self.table.expect(Some(arrival.clock()));
         self.arrival = Some(arrival);
-        self.changes.all();
+        self.committer.changes().all();
         self.commit(self.unchanged())?;
         Ok(Applied::Arriving)
     }

@@ -223,7 +223,7 @@ impl Partition {
                 ..self.unchanged()
             });
             if pruned.is_err() {
-                self.poisoned = true;
+                self.committer.poison();
             }
         }
     }

@@ -271,6 +271,19 @@ pub(super) fn n61_a_deleted_set_keeps_a_concurrent_member() {
     }
     assert_eq!([shown(&a), shown(&c)], [[0; 4]; 2]);
     assert!(names(&b).contains(&concurrent.key));
+    let mut draft = a.partition.draft(1).unwrap();
+    let again = element_row(&set, &[7]);
+    draft
+        .write_draft(vec![(again.clone(), put(""))], NOON_MS)
+        .unwrap();
+    for step in [|_: &mut Replica| (), Replica::finish] {
+        step(&mut a);
+        assert!(a.partition.backs(&draft));
+        assert_eq!(
+            draft.row_names(&set, None, 100).unwrap(),
+            std::slice::from_ref(&again)
+        );
+    }
     c.take(&concurrent);
     for step in [|_: &mut Replica| (), Replica::reopen, Replica::finish] {
         step(&mut c);

@@ -1,0 +1,96 @@
+//! How the batches of a partition go to its engine, and who hears of them.
+
+use std::sync::{Arc, Weak};
+
+use netdb_core::placement::PartitionId;
+
+use crate::engine::{Batch, Overlay};
+use crate::{Changes, StoreError};
+
+#[derive(Default)]
+pub(super) struct Committer {
+    changes: Arc<Changes>,
+    /// The snapshot below a draft of the partition, while there is one.
+    snapshot: Weak<Overlay>,
+    is_staging: bool,
+    has_later_formats: bool,
+    /// A commit has failed: see [`StoreError::Poisoned`].
+    is_poisoned: bool,
+}
+
+impl Committer {
+    pub(super) fn changes(&self) -> &Arc<Changes> {
+        &self.changes
+    }
+
+    pub(super) fn tell(&mut self, changes: Arc<Changes>) {
+        self.changes = changes;
+    }
+
+    pub(super) fn stage(&mut self, is_staging: bool) {
+        self.is_staging = is_staging;
+    }
+
+    pub(super) fn has_later_formats(&self) -> bool {
+        self.has_later_formats
+    }
+
+    pub(super) fn allow_later_formats(&mut self, are_allowed: bool) {
+        self.has_later_formats = are_allowed;
+    }
+
+    /// Refuses all batches from now on.
+    pub(super) fn poison(&mut self) {
+        self.is_poisoned = true;
+    }
+
+    pub(super) fn check(&self, id: PartitionId) -> Result<(), StoreError> {
+        match self.is_poisoned {
+            true => Err(StoreError::Poisoned(id)),
+            false => Ok(()),
+        }
+    }
+
+    /// A draft can read nothing from now on.
+    pub(super) fn end_draft(&self) {
+        if let Some(snapshot) = self.snapshot.upgrade() {
+            snapshot.spoil();
+        }
+    }
+
+    /// Keeps the state of a new draft. An earlier one would fill the cache with outdated rows.
+    pub(super) fn preserve_for(&mut self, snapshot: &Arc<Overlay>) {
+        self.end_draft();
+        self.snapshot = Arc::downgrade(snapshot);
+    }
+
+    pub(super) fn has_draft(&self) -> bool {
+        self.snapshot.strong_count() > 0
+    }
+
+    pub(super) fn has_preserved(&self, snapshot: &Arc<Overlay>) -> bool {
+        self.snapshot.as_ptr() == Arc::as_ptr(snapshot) && !snapshot.is_spoiled()
+    }
+
+    /// Marks a batch that is about to be committed, lets a draft `preserve` what it changes, and tells
+    /// the listeners.
+    pub(super) fn announce(
+        &self,
+        batch: &mut Batch,
+        is_plain: bool,
+        preserve: impl FnOnce(&Arc<Overlay>, &Batch),
+    ) -> Result<(), StoreError> {
+        self.check(batch.partition)?;
+        (batch.is_staged, batch.may_patch) = (self.is_staging, self.has_later_formats);
+        if let Some(snapshot) = self.snapshot.upgrade() {
+            preserve(&snapshot, batch);
+        }
+        if is_plain {
+            self.changes.note_written(batch.partition);
+        }
+        self.changes.note_rows(&batch.rows);
+        self.changes
+            .rows(batch.rows.iter().map(|(row, _)| row.as_ref()));
+        Ok(())
+    }
+}
