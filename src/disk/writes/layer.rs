@@ -145,7 +145,10 @@ impl ChangeLayer {
         // Every batch rewrites the sums of its partition, and mostly the same entry of its clock.
         if let Some(last) = self.last_unread
             && change.record.is_some()
-            && self.chunks.place(last) == change.place
+            && self
+                .chunks
+                .get(last)
+                .is_some_and(|last| last.place == change.place && last.record.is_some())
         {
             self.chunks.open.truncate(last.1 as usize);
         }

@@ -42,7 +42,8 @@ pub struct Batch {
     pub is_staged: bool,
     /// Whether a journal may have only the changes of its blocks, which e69b8ac0 cannot replay.
     pub may_patch: bool,
-    /// Index entries that are added or removed.
+    /// Index entries that are added or removed. One without a value is added only if it was not stored
+    /// before this batch.
     pub indexes: Vec<IndexChange>,
     /// The sums after this batch.
     pub summary: Summary,

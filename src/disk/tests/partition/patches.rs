@@ -1,5 +1,6 @@
-//! Blocks that the journal has as patches, under checkpoints and crashes.
+//! Indexes, and blocks that the journal has as patches, under checkpoints and crashes.
 
+use lsm_tree::AbstractTree;
 use netdb_core::object::CollectionKind::SortedSet;
 use netdb_core::object::{Score, element_row};
 use rand::rngs::SmallRng;
@@ -79,4 +80,31 @@ fn a_queue_journals_no_whole_blocks() {
         patched + 700 < whole,
         "{patched} and {whole} bytes for each"
     );
+}
+
+#[test]
+fn an_index_entry_that_came_and_went_leaves_no_tombstone() {
+    let dir = tempfile::tempdir().unwrap();
+    let engine = Arc::new(crate::Fjall::open(dir.path(), MemoryBudget::new(1 << 30)).unwrap());
+    let actor = ActorId {
+        node: NodeId(1),
+        incarnation: 1,
+    };
+    let mut partition = Partition::open(ID, actor, engine.clone(), options()).unwrap();
+    let mut write =
+        |key: &'static str, write| drop(partition.write(key.into(), write, None, NOON_MS).unwrap());
+    write("old", put(""));
+    engine.queue.checkpoint_now();
+    for key in ["old", "job"] {
+        [Write::Delete, put(""), Write::Delete]
+            .into_iter()
+            .for_each(|one| write(key, one));
+    }
+    engine.queue.checkpoint_now();
+    verify(engine.reader(), ID, options().keyspace).unwrap();
+    let tombstones = engine
+        .queue
+        .held
+        .with(|view| Ok(view.keyspaces.indexes.tree.tombstone_count()));
+    assert_eq!(tombstones.unwrap(), 1);
 }

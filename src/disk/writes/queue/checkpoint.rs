@@ -10,10 +10,12 @@ use std::thread;
 
 use fjall::{AbstractTree, Keyspace};
 use lsm_tree::{InternalValue, ValueType};
+use netdb_store::Index;
 use netdb_store::engine::EngineError;
 
 use super::{POLL, QueueState, WriteQueue};
 use crate::failure::engine_error;
+use crate::places::index_of;
 use crate::view::DatabaseView;
 use crate::writes::changes::SharedLayer;
 use crate::writes::journal_file::discard_journals;
@@ -153,16 +155,21 @@ impl WriteQueue {
     }
 }
 
-/// The changes of a layer in their order, without rows that came and went. Only the tables of rows
-/// have filters, which make it cheap to tell that.
+/// The changes of a layer in their order, without the rows and index entries that came and went. The
+/// filters of the tables tell that of a row. An entry without a value is only added where none is.
 fn records_of(
     view: &DatabaseView,
     keyspace: &Keyspace,
     layer: &SharedLayer,
 ) -> Vec<lsm_tree::Result<InternalValue>> {
-    let is_absent = |place: &[u8]| {
-        keyspace.id() == view.keyspaces.rows.id()
-            && keyspace.contains_key(place).is_ok_and(|is_there| !is_there)
+    let is_absent = |place: &[u8]| match keyspace.id() {
+        id if id == view.keyspaces.rows.id() => {
+            keyspace.contains_key(place).is_ok_and(|is_there| !is_there)
+        }
+        id => {
+            id == view.keyspaces.indexes.id()
+                && index_of(place).is_ok_and(|(index, _)| index != Index::Order)
+        }
     };
     let stored = |(change, began_with_record): (PlaceChange<'_>, bool)| {
         let PlaceChange {
