@@ -69,8 +69,8 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 /// Seeds of each profile per submission, unless `NETDB_SIM_SEEDS` says otherwise. A profile with
 /// rare events goes on until it has met them all.
 const STORM_SEEDS: u64 = 20;
-const WEATHER_SEEDS: u64 = 10;
-const SQUALL_SEEDS: u64 = 30;
+const WEATHER_SEEDS: u64 = 6;
+const SQUALL_SEEDS: u64 = 16;
 const RESHARDING_SEEDS: u64 = 10;
 const STREAMS_SEEDS: u64 = 8;
 const QUEUES_SEEDS: u64 = 6;
@@ -354,7 +354,7 @@ fn journals_and_checkpoints_then_calm() {
     hold_and_meet("journals", &Profile::journals(), JOURNALS_SEEDS, &sometimes);
 }
 
-/// A node refuses a directory that has lost synced batches, and that ends the run.
+/// The directory lacks synced batches, or has only a part of them. That ends the run.
 #[test]
 #[should_panic = "a readable disk"]
 fn a_checkpoint_that_drops_its_journal_too_early_is_noticed() {

@@ -26,6 +26,8 @@ pub struct Record {
     pub operation: Operation,
     /// The opening of the key's partition that executed it, at the asked node or at another owner.
     pub served: Option<ActorId>,
+    /// The openings at other owners that a read has reached. One has served it when its reply is back.
+    pub reached: Vec<ActorId>,
     pub began: Duration,
     pub ended: Option<Duration>,
     pub outcome: Outcome,
@@ -56,6 +58,7 @@ impl History {
         self.records.push(Record {
             operation,
             served: None,
+            reached: Vec::new(),
             began,
             ended: None,
             outcome: Outcome::Unknown,

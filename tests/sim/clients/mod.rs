@@ -19,7 +19,7 @@ pub mod waits;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use netdb_core::clock::{Dot, VersionVector};
+use netdb_core::clock::{Dot, NodeId, VersionVector};
 use netdb_core::object::{self, element_row};
 use netdb_core::placement::{PartitionId, SYSTEM_KEY};
 use netdb_gossip::membership::Params;
@@ -106,6 +106,11 @@ impl World {
                 .submit(now, request, consistency, || op, &mut effects);
             process.settle(now, effects)
         });
+        let record = &mut self.history.records[op];
+        if !record.operation.kind.is_write() {
+            // Its own copy answers if no other owner does.
+            record.served = Some(before.own.actor);
+        }
         if self.submitting.take().is_some() {
             self.note_served(op, node, before);
             if self.history.records[op].dot.is_none() {
@@ -201,6 +206,25 @@ impl World {
         Some((op, self.coordinator(node, key)))
     }
 
+    /// An owner's reply is about to arrive. A slow one may come after another has answered the client.
+    pub fn see_replied(&mut self, from: NodeId, message: &PeerMessage) {
+        if let PeerMessage::Forwarded {
+            id,
+            reply: Some(reply),
+            ..
+        } = message
+            && !matches!(**reply, Reply::Failed(_))
+            && let Some(op) = self.underway.get(id)
+        {
+            let record = &mut self.history.records[*op];
+            let opening = record
+                .reached
+                .iter()
+                .rfind(|of| of.node == from && record.ended.is_none());
+            record.served = opening.copied().or(record.served);
+        }
+    }
+
     /// A node learned that another owner did not execute its client's request. If this node is the
     /// next owner in order, it has executed the request itself.
     pub fn note_served_late(&mut self, op: usize, node: usize, before: &Coordinator) {
@@ -248,8 +272,9 @@ impl World {
         let operation = self.history.records[op].operation.clone();
         let after = self.coordinator(node, operation.key);
         let record = &mut self.history.records[op];
-        // A read may still be executed by a slow owner after another owner has answered the client.
-        if record.dot.is_none() && (operation.kind.is_write() || record.ended.is_none()) {
+        if !operation.kind.is_write() && node != operation.node {
+            record.reached.push(after.own.actor);
+        } else if record.dot.is_none() && (operation.kind.is_write() || record.ended.is_none()) {
             record.served = Some(after.own.actor);
         }
         if after.own.n == before.own.n || self.decided.contains(&after.own) {

@@ -559,6 +559,7 @@ impl World {
                     self.tell(|world| format!("{from} to {}: {message:?}", world.nodes[to].id));
                 }
                 let asked = self.see_forwarded(to, &message);
+                self.see_replied(from, &message);
                 let is_answer = matches!(message, PeerMessage::Forwarded { .. });
                 let frame = self.with_others(to, from, message);
                 let news: Vec<_> = frame.iter().map(|m| self.see_push(to, m)).collect();

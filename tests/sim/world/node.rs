@@ -16,8 +16,8 @@ use netdb_gossip::membership::{
 use netdb_gossip::timekeeping::Timekeeper;
 use netdb_node::replication::{Durability, PeerMessage, SyncParams};
 use netdb_node::{Data, DataParams, Effect, MemberParams, settled_in};
-use netdb_store::Partition;
 use netdb_store::engine::{Engine, Simulated};
+use netdb_store::{Partition, verify};
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 
@@ -256,7 +256,12 @@ impl Node {
         self.boot += u64::from(disk != Disk::Kept);
         self.interrupted &= disk != Disk::Wiped;
         if let Some(files) = &mut self.files {
-            return files.crash(disk);
+            files.crash(disk);
+            for id in keyspace().all() {
+                verify(self.storage().reader(), id, keyspace())
+                    .expect("a readable disk, whose clocks and indexes fit its rows");
+            }
+            return;
         }
         match disk {
             Disk::Kept => self.engine.crash_keeping_tail(),
