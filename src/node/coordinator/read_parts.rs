@@ -121,7 +121,7 @@ impl Shards {
     }
 
     /// Whether this node has stored decisions for a partition that it has not applied. It then
-    /// [tells the clock](Self::ask_owner) of its copy only after them.
+    /// [tells the clock](crate::Data::ask_owner) of its copy only after them.
     pub fn has_unapplied(&self, id: PartitionId) -> bool {
         let shard = self.known(id);
         shard.is_some_and(|shard| shard.lock().unapplied.of_partition(id).is_some())

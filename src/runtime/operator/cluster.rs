@@ -220,7 +220,7 @@ impl Operator<'_> {
         self.core.data.lags()
     }
 
-    /// Cancels a [`leave`](Self::leave): the node stays a member, and keeps its data.
+    /// Cancels a [`leave`](crate::Handle::leave): the node stays a member, and keeps its data.
     ///
     /// # Errors
     /// See [`CancelError`].
