@@ -5,8 +5,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use mlua::chunk::ChunkMode;
 use mlua::{
-    Error, Function, HookTriggers, Lua, LuaOptions, Result, StdLib, Table, Value as LuaValue,
-    VmState,
+    Error, Function, HookTriggers, Lua, LuaOptions, LuaString, Result, StdLib, Table,
+    Value as LuaValue, VmState,
 };
 use netdb_resp::{Protocol, Value};
 
@@ -144,6 +144,8 @@ struct Sandbox {
     /// The globals of scripts: an empty table that reads from `visible`.
     globals: Table,
     visible: Table,
+    /// `KEYS` and `ARGV` as strings of Lua, which every run needs twice.
+    names: [LuaString; 2],
     /// By SHA-1: the function of a script, or the table of the functions of a library. No text is
     /// valid as both.
     compiled: Table,
@@ -185,6 +187,7 @@ impl Sandbox {
         Ok(Self {
             globals,
             visible,
+            names: [lua.create_string("KEYS")?, lua.create_string("ARGV")?],
             compiled: lua.create_table()?,
             guarded,
             lua,
@@ -270,16 +273,14 @@ impl Sandbox {
     }
 
     fn show(&self, keys: Option<Table>, args: Option<Table>) -> Result<()> {
-        self.visible.raw_set("KEYS", keys)?;
-        self.visible.raw_set("ARGV", args)
+        let [keys_name, args_name] = &self.names;
+        self.visible.raw_set(keys_name, keys)?;
+        self.visible.raw_set(args_name, args)
     }
 
     fn strings(&self, words: &[Bytes]) -> Result<Table> {
-        let table = self.lua.create_table_with_capacity(words.len(), 0)?;
-        for (at, word) in (1..).zip(words) {
-            table.raw_seti(at, self.lua.create_string(word)?)?;
-        }
-        Ok(table)
+        self.lua
+            .create_sequence_from(words.iter().map(|word| &word[..]).map(LuaString::wrap))
     }
 
     /// The text and the position from [`report`]. Lua does not call that without memory or stack.

@@ -3,6 +3,8 @@
 //! A claim is one more version of the row. It names the versions that it hides, so a concurrent
 //! write of the same member stays visible. A claim shows nothing itself.
 
+use smallvec::SmallVec;
+
 use crate::clock::Dot;
 use crate::object::versions::{Ticket, Version, VersionKind, Versions};
 
@@ -20,7 +22,7 @@ impl Versions {
     /// The versions that are neither claims nor hidden by one.
     pub fn unclaimed(&self) -> impl Iterator<Item = (Dot, &Version)> + '_ {
         let claims = self.iter().filter_map(|(_, version)| version.claim());
-        let mut hidden: Vec<Dot> = claims.flat_map(|(_, of)| of).copied().collect();
+        let mut hidden: SmallVec<[Dot; 2]> = claims.flat_map(|(_, of)| of).copied().collect();
         hidden.sort_unstable();
         self.iter().filter(move |(dot, version)| {
             version.claim().is_none() && hidden.binary_search(dot).is_err()
