@@ -48,14 +48,11 @@ fn a_pipeline_of_decisions_and_plain_commands_keeps_its_order() {
 #[test]
 fn neighbouring_pops_and_entries_answer_as_if_one_by_one() {
     let cluster = settled_cluster(3, 3);
-    for node in &cluster.nodes {
+    for (node, stream) in cluster.nodes.iter().zip(["x", "y", "z"]) {
         let mut connection = node.connect();
         let mut call = |commands: &[Vec<String>]| connection.call_all(commands).unwrap();
         let mut items: VecDeque<_> = (0..250).map(|item| item.to_string()).collect();
-        call(&[
-            words(&["DEL", "x"]),
-            [words(&["RPUSH", "q"]), items.clone().into()].concat(),
-        ]);
+        call(&[[words(&["RPUSH", "q"]), items.clone().into()].concat()]);
         let (pops, expected): (Vec<_>, Vec<_>) = (0..300)
             .map(|at| match at / 70 % 2 {
                 0 => ("LPOP", items.pop_front()),
@@ -65,21 +62,21 @@ fn neighbouring_pops_and_entries_answer_as_if_one_by_one() {
             .unzip();
         assert_eq!(call(&pops), expected);
 
-        let add = |n: usize| words(&["XADD", "x", "*", "n", &n.to_string()]);
+        let add = |n: usize| words(&["XADD", stream, "*", "n", &n.to_string()]);
         let ids = call(&Vec::from_iter((0..200).map(add)));
         let entries = ids.into_iter().enumerate().map(|(n, id)| {
             let fields = vec![Value::bulk("n"), Value::bulk(n.to_string())];
             Value::Array(vec![id, Value::Array(fields)])
         });
         assert_eq!(
-            call(&[words(&["XRANGE", "x", "-", "+"])]),
+            call(&[words(&["XRANGE", stream, "-", "+"])]),
             [Value::Array(entries.collect())]
         );
 
         // Two ids are left, so the step fails as a whole.
         call(&[words(&[
             "XSETID",
-            "x",
+            stream,
             &format!("{}-{}", u64::MAX, u64::MAX - 2),
         ])]);
         let replies = call(&Vec::from_iter((0..4).map(add)));
