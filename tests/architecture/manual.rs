@@ -57,6 +57,16 @@ pub fn citations(source: &str) -> BTreeSet<String> {
     cited.collect()
 }
 
+/// The counterexamples (`"N05"`) that a source file names in string literals.
+pub fn counterexamples(source: &str) -> BTreeSet<String> {
+    let after = source.split("\"N").skip(1);
+    let literals = after.filter_map(|rest| rest.split('"').next());
+    literals
+        .filter(|id| id.starts_with(|c: char| c.is_ascii_digit()))
+        .map(|id| format!("N{id}"))
+        .collect()
+}
+
 /// The numbered sections, rules and counterexamples on the protocol page.
 pub fn answers(page: &str) -> BTreeSet<String> {
     let mut answers = BTreeSet::new();

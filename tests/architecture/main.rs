@@ -6,25 +6,22 @@
 //! forbidden, and no stray files lie beside `src/`. Each rule is shown to fail on a planted
 //! violation.
 //!
-//! Run with `cargo test --test architecture`.
+//! Run with `cargo test -p netdb-architecture`.
 
-mod architecture {
-    pub mod manual;
-    mod paths;
-    mod planted;
-    pub mod rules;
-    pub mod source;
-}
+mod manual;
+mod paths;
+mod planted;
+mod rules;
+mod source;
 
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 
-use architecture::source::Source;
-use architecture::{manual, rules};
+use source::Source;
 
 fn root() -> PathBuf {
-    PathBuf::from(env!("CARGO_MANIFEST_DIR"))
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
 }
 
 /// Every file of `src/` that is not a test.
@@ -200,8 +197,10 @@ fn what_is_cited_of_the_protocol_is_there() {
         }
     }
     assert!(cited > 50, "{cited}");
-    let faults = netdb::store::InjectedFault::all().into_iter();
-    let faults = faults.map(|fault| fault.counterexample().to_owned());
+    let catalogue = root().join("src/store/partition/tests/injected_faults.rs");
+    let faults = manual::counterexamples(&fs::read_to_string(catalogue).unwrap());
+    assert!(faults.len() > 20, "{faults:?}");
+    let faults = faults.into_iter();
     wrong.extend(faults.filter(|id| !answers.contains(id)));
     assert_none(wrong);
 }
