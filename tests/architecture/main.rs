@@ -1,8 +1,8 @@
 //! Tests of the architecture rules.
 //!
 //! Cargo keeps the arrows between crates. The rest is here: rooms within a crate depend only on
-//! lower rooms, no two modules import each other, pure crates have no I/O, no clock and no
-//! randomness, files and functions stay short, only the codec uses bincode, unsafe code is
+//! lower rooms, folders form no circles, types own their state, pure crates have no I/O, no clock
+//! and no randomness, files and functions stay short, only the codec uses bincode, unsafe code is
 //! forbidden, and no stray files lie beside `src/`. Each rule is shown to fail on a planted
 //! violation.
 //!
@@ -13,6 +13,7 @@ mod paths;
 mod planted;
 mod rules;
 mod source;
+mod types;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -77,8 +78,14 @@ fn arrows_point_down() {
 }
 
 #[test]
-fn no_two_modules_import_each_other() {
+fn folders_form_no_circles() {
     assert_none(rules::mutual_imports(&SOURCES));
+    assert_none(rules::circles(&SOURCES, rules::TANGLED));
+}
+
+#[test]
+fn types_own_their_state() {
+    assert_none(types::violations(&SOURCES, types::BEING_CUT));
 }
 
 #[test]

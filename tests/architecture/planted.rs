@@ -2,6 +2,7 @@
 
 use super::rules::*;
 use super::source::Source;
+use super::types::{FILES_MAX, METHODS_MAX, violations};
 
 fn sources(files: &[(&str, &str)]) -> Vec<Source> {
     let read = |&(path, text): &(&str, &str)| Source::new(path, text);
@@ -56,32 +57,119 @@ fn a_log_with_another_target_is_found() {
 }
 
 #[test]
-fn modules_that_import_each_other_are_found() {
-    let pair = sources(&[
-        ("store/mod.rs", "mod a; mod b;"),
-        ("store/a.rs", "use super::b::B;"),
-        ("store/b.rs", "fn f(_: crate::store::a::A) {}"),
-    ]);
-    assert_eq!(
-        mutual_imports(&pair).len(),
-        1,
-        "{:?}",
-        mutual_imports(&pair)
-    );
+fn only_files_of_one_folder_may_import_each_other() {
+    let found = |path, back| {
+        let root = ("store/mod.rs", "mod a; mod b; pub use a::A; pub use b::B;");
+        mutual_imports(&sources(&[
+            root,
+            ("store/a.rs", "use super::B;"),
+            (path, back),
+        ]))
+        .len()
+    };
+    assert_eq!(found("store/b.rs", "use super::A;"), 0);
+    assert_eq!(found("store/b/mod.rs", ""), 0);
+    assert_eq!(found("store/b/mod.rs", "use super::A;"), 1);
+    assert_eq!(found("store/b/mod.rs", "fn f(_: crate::store::a::A) {}"), 1);
+}
 
-    let through_the_parent = sources(&[
-        ("store/mod.rs", "mod a; mod b; pub use a::A; pub use b::B;"),
-        ("store/a.rs", "use super::B;"),
-        ("store/b.rs", "use super::A;"),
-    ]);
-    assert_eq!(mutual_imports(&through_the_parent).len(), 1);
+#[test]
+fn a_circle_of_folders_is_found() {
+    let found = |last, tangled: &[&str]| {
+        let files = sources(&[
+            ("store/lib.rs", ""),
+            ("store/a/mod.rs", ""),
+            ("store/a/inner/mod.rs", "use crate::b::B;"),
+            ("store/b/mod.rs", "use crate::c::C;"),
+            ("store/c/mod.rs", ""),
+            ("store/c/last.rs", last),
+        ]);
+        circles(&files, tangled)
+    };
+    assert_eq!(found("use super::C;", &[]), [""; 0]);
+    assert_eq!(found("use crate::b::B;", &[]).len(), 2);
+    assert_eq!(found("use crate::a::A;", &[]).len(), 3);
+    assert_eq!(found("use crate::a::A;", &["store"]), [""; 0]);
+    assert!(found("", &["store"])[0].contains("remove it"));
+}
 
-    let one_way = sources(&[
-        ("store/mod.rs", "mod a; mod b; pub use a::A; pub use b::B;"),
-        ("store/a.rs", "use super::B;"),
-        ("store/b.rs", ""),
-    ]);
-    assert_eq!(mutual_imports(&one_way), [""; 0]);
+#[test]
+fn a_type_with_too_many_methods_is_found() {
+    let found = |count| {
+        let methods = "fn f(&self, _: impl Fn() -> u8) { fn nested() {} }".repeat(count);
+        let inherent = format!("impl<T: Into<u8>> Big<T> where T: Copy {{ {methods} }}");
+        let other = "impl Big { const fn new() {} } impl Drop for Big { fn drop(&mut self) {} }";
+        violations(
+            &sources(&[("lua/a.rs", &inherent), ("lua/b.rs", other)]),
+            &[],
+        )
+    };
+    assert_eq!(found(METHODS_MAX - 1), [""; 0]);
+    assert!(found(METHODS_MAX)[0].contains("lua::Big has 81 methods"));
+}
+
+#[test]
+fn a_type_in_too_many_files_is_found() {
+    let found = |count| {
+        let file = |n| Source::new(&format!("lua/f{n}.rs"), "impl Wide { fn f() {} }");
+        violations(&(0..count).map(file).collect::<Vec<_>>(), &[])
+    };
+    assert_eq!(found(FILES_MAX), [""; 0]);
+    assert!(found(FILES_MAX + 1)[0].contains("in 11 files"));
+}
+
+#[test]
+fn methods_in_another_folder_are_found() {
+    let found = |path| {
+        let methods = (path, "impl super::Far { fn f() {} }");
+        violations(&sources(&[("lua/a/mod.rs", "enum Far {}"), methods]), &[])
+    };
+    assert_eq!(found("lua/a/more.rs"), [""; 0]);
+    for path in ["lua/b.rs", "lua/b/mod.rs", "lua/a/inner/mod.rs"] {
+        assert!(found(path)[0].contains("several folders"), "{path}");
+    }
+}
+
+#[test]
+fn only_plain_data_shows_its_fields() {
+    let found = |text| violations(&sources(&[("lua/a.rs", text)]), &[]).len();
+    for planted in [
+        "struct S { pub a: u8, b: u8 }",
+        "struct S { pub a: u8, #[doc(hidden)] pub(crate) b: u8 }",
+        "struct S(pub(super) A, Map<A, B>);",
+        "#[derive(Serialize)] struct S { pub a: u8, b: u8 }",
+        "struct S { pub(crate) a: Arc<Mutex<A>> }",
+        "struct S { pub(super) a: A, pub(super) b: AtomicU64 }",
+        "struct S { pub a: A } impl S { fn f<'a, T>(&'a mut self) {} }",
+        "struct S { pub a: A } impl Machine for S { fn f(&mut self) {} }",
+        "#[derive(Serialize)] struct Other; struct S(pub RefCell<A>);",
+    ] {
+        assert_eq!(found(planted), 1, "{planted}");
+    }
+    for fine in [
+        "struct Owner { a: Mutex<A>, b: B } impl Owner { fn f(&mut self) {} }",
+        "struct Report { pub a: Map<A, B>, pub b: fn() -> B } impl Report { fn f(mut self) {} }",
+        "struct Parameters<'a> { pub(crate) a: &'a Mutex<A>, pub(crate) b: (A, B), }",
+        "struct Counters { pub a: AtomicU64, pub b: [AtomicU64; KINDS] }",
+        "struct Counters { pub a: u64 } impl Counters { fn add(&mut self) {} }",
+        "#[derive(Serialize)] pub struct Message(pub A); impl Message { fn f(&mut self) {} }",
+    ] {
+        assert_eq!(found(fine), 0, "{fine}");
+    }
+}
+
+#[test]
+fn exceptions_excuse_only_what_they_name() {
+    let found = |path, name: &str, being_cut: &[&str]| {
+        let text = format!("struct {name} {{ pub a: A, b: B }}");
+        violations(&sources(&[(path, &text)]), being_cut).len()
+    };
+    assert_eq!(found("embed/a.rs", "Adapter", &[]), 0);
+    assert_eq!(found("store/a.rs", "Partition", &[]), 0);
+    assert_eq!(found("store/a.rs", "Partitions", &[]), 1);
+    assert_eq!(found("lua/a.rs", "Partition", &[]), 1);
+    assert_eq!(found("lua/a.rs", "S", &["lua::"]), 0);
+    assert_eq!(found("lua/a.rs", "S", &["lua::", "resp::"]), 1);
 }
 
 #[test]
@@ -177,7 +265,8 @@ fn a_stray_entry_is_found() {
 
 #[test]
 fn two_types_of_one_name_are_found() {
-    let found = |other| ambiguous_types(&sources(&[("a.rs", "struct Row;"), ("b.rs", other)]));
-    assert_eq!(found("enum Rows { Row }"), [""; 0]);
-    assert!(found("enum Row {}")[0].contains("`Row`"));
+    let found = |other| ambiguous_types(&sources(&[("store/a.rs", "struct Row;"), other]));
+    assert_eq!(found(("store/b.rs", "enum Rows { Row }")), [""; 0]);
+    assert_eq!(found(("disk/b.rs", "enum Row {}")), [""; 0]);
+    assert!(found(("store/b/mod.rs", "enum Row {}"))[0].contains("`Row`"));
 }

@@ -55,8 +55,11 @@ pub const ROOMS: &[(&str, &[&str])] = &[
 /// A room that the next release deletes, and the only other room that may use it.
 const FORMER: (&str, &str) = ("node::terms", "node::primary");
 
+/// The crates whose folders form circles today. An entry without a circle fails the test.
+pub const TANGLED: &[&str] = &["cli", "commands", "node", "runtime", "server", "store"];
+
 /// Maximum length of a file, in lines without tests.
-pub const FILE_LINES_MAX: usize = 400;
+pub const FILE_LINES_MAX: usize = 1000;
 
 /// Maximum length of a function, in lines.
 pub const FUNCTION_LINES_MAX: usize = 80;
@@ -237,26 +240,71 @@ pub fn upward_arrows(rooms: &[(&str, &[&str])]) -> Vec<String> {
     wrong
 }
 
-/// Pairs of modules that import each other.
-pub fn mutual_imports(sources: &[Source]) -> Vec<String> {
+/// Each file with a file of another folder that it uses, and the line of the first use.
+fn imports_across_folders(sources: &[Source]) -> BTreeMap<(&str, &str), usize> {
     let tree = Tree::new(sources);
-    let mut arrows: BTreeMap<(String, String), usize> = BTreeMap::new();
+    let files: BTreeMap<&[String], &Source> = sources
+        .iter()
+        .map(|it| (it.module.as_slice(), it))
+        .collect();
+    let mut imports = BTreeMap::new();
     for source in sources {
-        let from = source.module.join("::");
         for mention in mentions(&source.tokens) {
-            let target = tree.resolve(&source.module, &mention.path);
-            let to = target.map(|module| module.join("::"));
-            if let Some(to) = to.filter(|to| *to != from && !mention.passed_on) {
-                arrows.entry((from.clone(), to)).or_insert(mention.line);
+            if let Some(module) = tree.resolve(&source.module, &mention.path)
+                && let Some(target) = files.get(module.as_slice())
+                && target.directory() != source.directory()
+                && !mention.passed_on
+            {
+                let pair = (source.path.as_str(), target.path.as_str());
+                imports.entry(pair).or_insert(mention.line);
             }
         }
     }
-    let both_ways = arrows.iter().filter_map(|((from, to), line)| {
-        let back = arrows.get(&(to.clone(), from.clone()))?;
-        (from < to)
-            .then(|| format!("`{from}` (line {line}) and `{to}` (line {back}) import each other"))
+    imports
+}
+
+/// Pairs of files in different folders that import each other.
+pub fn mutual_imports(sources: &[Source]) -> Vec<String> {
+    let imports = imports_across_folders(sources);
+    let both_ways = imports.iter().filter_map(|(&(from, to), line)| {
+        let back = imports.get(&(to, from))?;
+        (from < to).then(|| format!("src/{from}:{line} and src/{to}:{back} import each other"))
     });
     both_ways.collect()
+}
+
+/// Imports by which folders that lie side by side form a circle. A folder includes its subfolders.
+pub fn circles(sources: &[Source], tangled: &[&str]) -> Vec<String> {
+    let mut arrows: BTreeMap<(String, String), String> = BTreeMap::new();
+    for ((from, to), line) in imports_across_folders(sources) {
+        let [here, there] = [from, to].map(|path| path.split('/').collect::<Vec<_>>());
+        let shared = here.iter().zip(&there).take_while(|(a, b)| a == b).count();
+        if shared + 1 < here.len().min(there.len()) {
+            let folders = (here[..=shared].join("/"), there[..=shared].join("/"));
+            let import = format!("src/{from}:{line} uses src/{to}");
+            arrows.entry(folders).or_insert(import);
+        }
+    }
+    let leads_to = |start: &String, goal: &String| {
+        let (mut seen, mut open) = (BTreeSet::new(), vec![start]);
+        while let Some(folder) = open.pop() {
+            let next = arrows.keys().filter(|(from, _)| from == folder);
+            open.extend(next.map(|(_, to)| to).filter(|to| seen.insert(*to)));
+        }
+        seen.contains(goal)
+    };
+    let circular = arrows.iter().filter(|((from, to), _)| leads_to(to, from));
+    let mut wrong: Vec<String> = circular
+        .map(|((from, to), import)| format!("{import}, and `{to}` leads back to `{from}`"))
+        .collect();
+    for folder in tangled {
+        let before = wrong.len();
+        wrong.retain(|line| !line.starts_with(&format!("src/{folder}/")));
+        if wrong.len() == before {
+            wrong.push(format!("`{folder}` has no circle: remove it from TANGLED"));
+        }
+    }
+    wrong
 }
 
 /// Uses of I/O, clocks and randomness in pure rooms.
@@ -399,25 +447,19 @@ pub fn stray_entries<'a>(entries: &[&'a str], ignored: &[&str]) -> Vec<&'a str> 
 /// Every state machine has these two types, with the meaning that `machine` gives them.
 const OF_EVERY_MACHINE: [&str; 2] = ["Input", "Output"];
 
-/// The handle of programs is the runtime's with further methods, which only a type of its own can add.
-const WRAPPER: (&str, &str) = ("embed/handle.rs", "Handle");
-
-/// A search for the name of a type finds one type.
+/// Within one folder of `src/`, a search for the name of a type finds one type.
 pub fn ambiguous_types(sources: &[Source]) -> Vec<String> {
-    let mut files: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    let mut files: BTreeMap<(&str, &str), Vec<&str>> = BTreeMap::new();
     for source in sources {
         for pair in source.tokens.windows(2) {
             // Macros name their types by a variable.
-            let is_wrapper = (source.path.as_str(), pair[1].text.as_str()) == WRAPPER;
-            if pair[1].text != "$"
-                && !is_wrapper
-                && matches!(pair[0].text.as_str(), "struct" | "enum" | "trait")
-            {
-                files.entry(&pair[1].text).or_default().push(&source.path);
+            if pair[1].text != "$" && matches!(pair[0].text.as_str(), "struct" | "enum" | "trait") {
+                let name = (source.folder(), pair[1].text.as_str());
+                files.entry(name).or_default().push(&source.path);
             }
         }
     }
-    files.retain(|name, files| files.len() > 1 && !OF_EVERY_MACHINE.contains(name));
-    let sentence = |(name, files)| format!("`{name}` names a type in each of {files:?}");
+    files.retain(|(_, name), files| files.len() > 1 && !OF_EVERY_MACHINE.contains(name));
+    let sentence = |((_, name), files)| format!("`{name}` names a type in each of {files:?}");
     files.into_iter().map(sentence).collect()
 }

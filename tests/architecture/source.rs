@@ -46,6 +46,11 @@ impl Source {
         self.module.first().map_or("", String::as_str)
     }
 
+    /// The folder that the file itself lies in: `store/engine` for `store/engine/mod.rs`.
+    pub fn directory(&self) -> &str {
+        self.path.rsplit_once('/').map_or("", |(folder, _)| folder)
+    }
+
     /// Whether it is the root of a crate.
     pub fn is_root(&self) -> bool {
         self.path.ends_with("lib.rs")
@@ -275,13 +280,15 @@ fn test_item(tokens: &[Token], at: usize) -> Option<usize> {
 }
 
 /// The index after the item that starts, with its attributes, at `start`.
-fn item_end(tokens: &[Token], start: usize) -> usize {
+pub fn item_end(tokens: &[Token], start: usize) -> usize {
     let mut depth = 0usize;
     for (i, token) in tokens.iter().enumerate().skip(start) {
         match token.text.as_str() {
             "{" | "(" | "[" => depth += 1,
+            // The item is a field or an argument, and its list ends here.
+            "}" | ")" | "]" if depth == 0 => return i,
             "}" | ")" | "]" => {
-                depth = depth.saturating_sub(1);
+                depth -= 1;
                 if depth == 0 && token.text == "}" {
                     // `use a::{b};` ends at its semicolon.
                     let semicolon = tokens.get(i + 1).is_some_and(|next| next.text == ";");
