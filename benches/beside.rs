@@ -7,7 +7,7 @@ mod support;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use netdb::resp::Value;
+use netdb_resp::Value;
 use support::client::Connection;
 use support::{Node, unique_cluster_name};
 use tempfile::TempDir;

@@ -11,7 +11,7 @@ use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
 
-use netdb::resp::Value;
+use netdb_resp::Value;
 use support::client::text;
 use support::{LATER, Node, eventually, unique_cluster_name};
 use tempfile::TempDir;

@@ -10,7 +10,7 @@ mod support;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use netdb::resp::Value;
+use netdb_resp::Value;
 use support::client::{Connection, Fields};
 use support::{Cluster, Node};
 

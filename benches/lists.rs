@@ -8,7 +8,7 @@ use std::sync::mpsc;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use netdb::resp::Value;
+use netdb_resp::Value;
 use support::reshard::{await_settled, owners};
 use support::{Cluster, Connection, LATER, Node, number_from_env};
 

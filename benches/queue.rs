@@ -6,7 +6,7 @@ mod support;
 
 use std::time::{Duration, Instant};
 
-use netdb::resp::Value;
+use netdb_resp::Value;
 use support::{Node, number_from_env, unique_cluster_name};
 use tempfile::TempDir;
 

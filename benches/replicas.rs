@@ -21,8 +21,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use netdb::config::Config as NetdbConfig;
-use netdb::resp::Value;
+use netdb_config::Config as NetdbConfig;
+use netdb_resp::Value;
 use support::client::fields;
 use support::ports::Ports;
 use support::{Connection, LATER, eventually, number_from_env, same, unique_cluster_name};

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use netdb::resp::Value;
+use netdb_resp::Value;
 use support::client::{Connection, fields};
 use support::reshard::{Load, Step, addresses, await_death, await_settled, lost, owners};
 use support::{Cluster, Node, netdb, number_from_env};

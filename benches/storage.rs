@@ -14,7 +14,7 @@ use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use netdb::resp::Value;
+use netdb_resp::Value;
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 use support::client::fields;

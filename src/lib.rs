@@ -8,8 +8,6 @@
 //! `docs/architecture.md`.
 
 mod embed;
-#[doc(hidden)]
-pub mod http;
 
 #[doc(inline)]
 pub use netdb_client as client;
@@ -20,7 +18,7 @@ pub use netdb_config as config;
 #[doc(hidden)]
 pub use netdb_core::{clock, codec, formats, machine, object, placement, protocol};
 #[doc(hidden)]
-pub use netdb_gossip::{membership, timekeeping, wire};
+pub use netdb_http as http;
 #[doc(hidden)]
 pub use netdb_node::{self as node, backup, replication};
 #[doc(hidden)]

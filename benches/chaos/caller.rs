@@ -3,8 +3,8 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use netdb::client::Client;
-use netdb::resp::Value;
+use netdb_client::Client;
+use netdb_resp::Value;
 use tokio::time::timeout;
 
 use crate::checker::Status;

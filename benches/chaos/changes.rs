@@ -5,7 +5,7 @@
 
 use std::time::{Duration, Instant};
 
-use netdb::resp::Value;
+use netdb_resp::Value;
 
 use crate::HEAL_WAIT;
 use crate::checker::{History, Kind, Operation};

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::{Duration, Instant};
 
-use netdb::resp::Value;
+use netdb_resp::Value;
 
 use crate::caller::{Called, Caller, status_of};
 use crate::checker::Status;

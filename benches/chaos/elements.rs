@@ -8,7 +8,7 @@ use std::net::SocketAddr;
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
-use netdb::resp::Value;
+use netdb_resp::Value;
 
 use crate::caller::{Called, Caller, status_of};
 use crate::checker::Status;

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
-use netdb::resp::Value;
+use netdb_resp::Value;
 
 use crate::caller::{Called, Caller, status_of};
 use crate::checker::Status;

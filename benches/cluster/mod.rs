@@ -8,14 +8,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use netdb::clock::{ActorId, Dot, NodeId};
-use netdb::machine::{Instant, Machine, Now};
-use netdb::object::Object;
-use netdb::placement::{Keyspace, PartitionId};
-use netdb::replication::{Durability, Input, PeerMessage, SyncParams, Synchronizer};
-use netdb::store::engine::{Engine, Memory};
-use netdb::store::exchange::Push;
-use netdb::store::{Applied, Options, Partition, Write};
+use netdb_core::clock::{ActorId, Dot, NodeId};
+use netdb_core::machine::{Instant, Machine, Now};
+use netdb_core::object::Object;
+use netdb_core::placement::{Keyspace, PartitionId};
+use netdb_node::replication::{Durability, Input, PeerMessage, SyncParams, Synchronizer};
+use netdb_store::engine::{Engine, Memory};
+use netdb_store::exchange::Push;
+use netdb_store::{Applied, Options, Partition, Write};
 use rand::rngs::SmallRng;
 use rand::{Rng, RngExt, SeedableRng};
 use xxhash_rust::xxh3::xxh3_64;
@@ -29,7 +29,7 @@ pub const REPLICAS: usize = 3;
 /// Anti-entropy that needs more intervals than this never ends.
 const INTERVALS_MAX: u32 = 1_000;
 
-/// One node: the role of `netdb::node::Data`, for a node that holds some partitions.
+/// One node: the role of `netdb_node::Data`, for a node that holds some partitions.
 struct Node {
     partitions: BTreeMap<PartitionId, Partition>,
     sync: Synchronizer,

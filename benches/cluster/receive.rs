@@ -1,16 +1,16 @@
-//! How a simulated node handles a message: as `netdb::node::Data`, but only for the partitions that
+//! How a simulated node handles a message: as `netdb_node::Data`, but only for the partitions that
 //! two nodes share.
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use netdb::clock::NodeId;
-use netdb::machine::Machine;
-use netdb::object::{Object, Row};
-use netdb::placement::PartitionId;
-use netdb::replication::{Input, Output, PartitionHash, PeerMessage};
-use netdb::store::exchange::{Delta, Digest};
-use netdb::store::{Applied, DeltaAnswer};
+use netdb_core::clock::NodeId;
+use netdb_core::machine::Machine;
+use netdb_core::object::{Object, Row};
+use netdb_core::placement::PartitionId;
+use netdb_node::replication::{Input, Output, PartitionHash, PeerMessage};
+use netdb_store::exchange::{Delta, Digest};
+use netdb_store::{Applied, DeltaAnswer};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{Cluster, object_of};

@@ -9,12 +9,12 @@
 
 use std::collections::BTreeMap;
 
-use netdb::clock::{ActorNames, VersionVector};
-use netdb::codec;
-use netdb::object::Row;
-use netdb::replication::PeerMessage;
-use netdb::store::exchange::Delta;
-use netdb::wire::{BatchPacker, Frame};
+use netdb_core::clock::{ActorNames, VersionVector};
+use netdb_core::codec;
+use netdb_core::object::Row;
+use netdb_gossip::wire::{BatchPacker, Frame};
+use netdb_node::replication::PeerMessage;
+use netdb_store::exchange::Delta;
 
 /// Bytes that sealing adds to a frame of one record: record length 2, frame length 4, tag 16.
 const SEAL_BYTES: u64 = 2 + 4 + 16;

@@ -2,11 +2,11 @@
 
 use std::path::{Path, PathBuf};
 
-use netdb::placement::{Keyspace, PartitionId};
-use netdb::repl::{bytes, counted, wall_ms};
-use netdb::runtime::{keep_files_private, recorded_placement};
-use netdb::store::engine::{self, EngineError};
+use netdb_core::placement::{Keyspace, PartitionId};
 use netdb_disk::{Examined, Repair, Salvaged, SetAside, examine};
+use netdb_repl::{bytes, counted, wall_ms};
+use netdb_runtime::{keep_files_private, recorded_placement};
+use netdb_store::engine::EngineError;
 use rand::Rng;
 
 use super::failure::ExitError;
@@ -61,7 +61,8 @@ pub fn repair(dir: &Path, partitions: Option<u16>, accept_loss: bool) -> Result<
         incarnation: rand::rng().next_u64(),
     };
     keep_files_private();
-    let repaired = engine::repair(&store, &how, &mut progress()).map_err(|error| failed(&error))?;
+    let repaired =
+        netdb_disk::repair(&store, &how, &mut progress()).map_err(|error| failed(&error))?;
     let found = &repaired.examined;
     say_bad(found)?;
     say(&sums(found))?;

@@ -6,7 +6,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
 use argon2::{Algorithm, Argon2, Block, Params, Version};
-use netdb::config::KEY_BYTES_MIN;
+use netdb_config::KEY_BYTES_MIN;
 use rand::Rng;
 
 use super::failure::ExitError;
@@ -86,7 +86,7 @@ pub fn is_guessable(key: &[u8]) -> bool {
 mod tests {
     use std::fs;
 
-    use netdb::runtime::is_open_to_others;
+    use netdb_runtime::is_open_to_others;
 
     use super::*;
 

@@ -8,7 +8,7 @@ use std::os::unix::fs::{FileTypeExt, PermissionsExt};
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::{Path, PathBuf};
 
-use netdb::config::HostPort;
+use netdb_config::HostPort;
 use socket2::{Domain, Socket, Type};
 use tokio::net::TcpListener;
 

@@ -2,8 +2,8 @@
 //!
 //! The backup is merged into a scratch node, and its keys are copied from there as by an import.
 
-use netdb::config::{Config, Endpoint};
-use netdb::repl::counted;
+use netdb_config::{Config, Endpoint};
+use netdb_repl::counted;
 
 use super::args::RestoreArgs;
 use super::failure::{ExitError, FAILED};

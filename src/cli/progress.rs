@@ -7,8 +7,8 @@ use std::pin::pin;
 use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
-use netdb::repl::{bar, bytes};
-use netdb::runtime::Handle;
+use netdb_repl::{bar, bytes};
+use netdb_runtime::Handle;
 use tokio::time::timeout;
 
 use super::log::{Log, LogOutput};

@@ -2,8 +2,8 @@
 
 use std::io::{self, Write};
 
-use netdb::config::KeyPlacement;
-use netdb::runtime::{Handle, Status};
+use netdb_config::KeyPlacement;
+use netdb_runtime::{Handle, Status};
 
 use super::supervisor;
 use super::terminal::say;
@@ -64,7 +64,7 @@ fn sharding_note(handle: &Handle, has_replicas: bool) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use netdb::clock::NodeId;
+    use netdb_core::clock::NodeId;
 
     use super::*;
 

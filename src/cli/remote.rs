@@ -6,11 +6,11 @@ use std::io::{self, IsTerminal, Write};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use netdb::config::{
+use netdb_config::{
     CLIENT_PORT_DEFAULT, Endpoint, HOST_DEFAULT, HostPort, Secret, TlsClient, TlsFiles, unquoted,
     without_password,
 };
-use netdb::repl::{
+use netdb_repl::{
     History, Node, OutcomeKind, RemoteNode, ReplSession, SHOWN_BYTES_MAX, columns, run_piped,
     run_words,
 };

@@ -3,10 +3,10 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::Path;
 
-use netdb::config::{
+use netdb_config::{
     ARGUMENT_BYTES_CEILING, Config, Durability, Endpoint, HostPort, Password, Secret, Storage,
 };
-use netdb::runtime::Handle;
+use netdb_runtime::Handle;
 use tempfile::TempDir;
 
 use super::failure::ExitError;
@@ -37,7 +37,9 @@ impl ScratchNode {
         config.client_access.password = Some(Password::hashed(&key::random()));
         (config.memory_budget, config.argument_max) = (Some(MEMORY_BUDGET), ARGUMENT_BYTES_CEILING);
         (config.name, config.durability) = (Some("scratch".to_owned()), Durability::Os);
-        let node = netdb::start(config).await.map_err(ExitError::broken)?;
+        let node = netdb_commands::start(config)
+            .await
+            .map_err(ExitError::broken)?;
         Ok(Self {
             endpoint: endpoint_of(&node),
             node,

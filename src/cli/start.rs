@@ -7,12 +7,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use netdb::config::{Endpoint, KeyPlacement, Listen, REPLICAS_UNSET, Storage};
-use netdb::http::Monitor;
-use netdb::repl::{History, Node, RemoteNode};
-use netdb::runtime::{self, Handle, StartError, Status};
-use netdb::server::{self, ServerLimits};
+use netdb_config::{Endpoint, KeyPlacement, Listen, REPLICAS_UNSET, Storage};
+use netdb_http::Monitor;
+use netdb_repl::{History, Node, RemoteNode};
+use netdb_runtime::{self as runtime, Handle, StartError, Status};
 use netdb_server::scripts::make_room_for_scripts;
+use netdb_server::{ServerLimits, sentinel};
 use parking_lot::Mutex;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
@@ -126,16 +126,16 @@ async fn run(
     let process = Arc::new(process);
     handle.settings().runs_in(process.clone());
     if let Some(listener) = listeners.sentinel.take() {
-        tokio::spawn(server::sentinel::serve_port(
+        tokio::spawn(sentinel::serve_port(
             listener,
-            (*handle).clone(),
+            handle.clone(),
             plan.sentinel_password,
         ));
     }
     monitor.watch(&handle);
     let hangup = signal(SignalKind::hangup()).map_err(no_signals)?;
     tokio::spawn(renew(handle.clone(), hangup));
-    let serving = server::serve_all(handle.client_listener(), handle.clone(), limits);
+    let serving = netdb_commands::serve_all(handle.client_listener(), handle.clone(), limits);
     tokio::spawn(serving);
     let ready = async {
         bar.during(Some(&handle), handle.ready())

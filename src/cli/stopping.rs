@@ -3,7 +3,7 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
-use netdb::runtime::Handle;
+use netdb_runtime::Handle;
 
 use super::failure::ExitError;
 use super::progress::ProgressBar;

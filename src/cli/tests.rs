@@ -1,6 +1,6 @@
 use std::path::{Path, PathBuf};
 
-use netdb::config::{KNOBS, Listen, Network, Shape, Storage};
+use netdb_config::{KNOBS, Listen, Network, Shape, Storage};
 
 use super::args::StartArgs;
 use super::settings::StartSettings;
@@ -56,8 +56,8 @@ fn text(path: &Path) -> &str {
 #[test]
 fn no_flags_is_the_default_configuration() {
     let plan = plan(&[], &[]).unwrap();
-    assert_eq!(plan.config, netdb::config::Config::default());
-    assert_eq!(plan.settings, netdb::config::Settings::default());
+    assert_eq!(plan.config, netdb_config::Config::default());
+    assert_eq!(plan.settings, netdb_config::Settings::default());
     assert!(plan.warnings.is_empty());
 }
 

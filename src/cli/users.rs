@@ -1,9 +1,9 @@
 //! Users on their way from one server to another, as the lines of `ACL LIST`.
 
 use bytes::Bytes;
-use netdb::client::Client;
-use netdb::repl::counted;
-use netdb::resp::Value;
+use netdb_client::Client;
+use netdb_repl::counted;
+use netdb_resp::Value;
 
 use super::failure::ExitError;
 use super::remote::say;

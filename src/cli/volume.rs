@@ -6,8 +6,8 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use netdb::config::{Listen, Storage};
-use netdb::runtime::Handle;
+use netdb_config::{Listen, Storage};
+use netdb_runtime::Handle;
 
 use super::failure::ExitError;
 use super::moving::import_files;

@@ -27,7 +27,8 @@ mod tests;
 use std::sync::LazyLock;
 
 pub use elements::divided_pairs;
-use netdb_runtime::Handle;
+use netdb_config::Config;
+use netdb_runtime::{Handle, StartError};
 use netdb_server::access::file_users::FileUsers;
 use netdb_server::spec::CommandTable;
 use netdb_server::{ServerLimits, serve_table};
@@ -67,9 +68,24 @@ pub fn has_command(name: &str) -> bool {
     TABLE.find(name.as_bytes()).is_some()
 }
 
+/// Starts a node that serves its own client port, and waits until the node is ready.
+///
+/// # Errors
+/// [`StartError`]: no node is left running.
+pub async fn start(config: Config) -> Result<Handle, StartError> {
+    let limits = ServerLimits::of(&config);
+    let node = netdb_runtime::start(config).await?;
+    serve_own_port(&node, limits);
+    if let Err(refused) = node.ready().await {
+        node.shutdown().await;
+        return Err(refused);
+    }
+    Ok(node)
+}
+
 /// Serves Redis clients on the node's own client port, if it has one, until the node begins to stop
 /// or the program [takes the port](Handle::client_listener).
-pub fn serve_own_port(node: &Handle, limits: ServerLimits) {
+fn serve_own_port(node: &Handle, limits: ServerLimits) {
     let (listener, taken) = node.ports().lend().unzip();
     let taken = taken.unwrap_or_default();
     let node = node.clone();

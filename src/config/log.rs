@@ -5,9 +5,10 @@
 //! depend on how the code is divided into crates.
 
 /// The paths within crates, and what users know them as.
-const PATHS: [(&str, &str); 4] = [
+const PATHS: [(&str, &str); 5] = [
     ("netdb_client::tls", "netdb::tls"),
     ("netdb_commands", "netdb::server::commands"),
+    ("netdb_http", "netdb::http"),
     ("netdb_runtime", "netdb::runtime"),
     ("netdb_server", "netdb::server"),
 ];

@@ -43,16 +43,7 @@ use tokio::net::TcpListener;
 /// # }
 /// ```
 pub async fn start(config: Config) -> Result<Handle, StartError> {
-    let limits = ServerLimits::of(&config);
-    let node = launch(config).await?;
-    netdb_commands::serve_own_port(&node, limits);
-    match node.ready().await {
-        Ok(()) => Ok(node),
-        Err(refused) => {
-            node.shutdown().await;
-            Err(refused)
-        }
-    }
+    netdb_commands::start(config).await.map(Handle)
 }
 
 /// Starts a node without a server, and does not wait until it is ready.

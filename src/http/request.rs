@@ -5,10 +5,10 @@ use std::net::IpAddr;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use httparse::{EMPTY_HEADER, Error, Request, Status};
+use netdb_config::{Login, Secret, USER_DEFAULT};
 
 use super::answer::Response;
 use super::page::files::{self, File};
-use crate::config::{Login, Secret, USER_DEFAULT};
 
 /// Longest head of a request. Browsers with many cookies send the longest, of a few KiB.
 pub const HEAD_BYTES_MAX: usize = 8 * 1024;

@@ -3,11 +3,11 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use netdb_config::{HostPort, Storage, TlsClient, TlsFiles};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 use super::*;
-use crate::config::{HostPort, Storage, TlsClient, TlsFiles};
 use authority::Authority;
 
 #[path = "../../tests/support/authority.rs"]
@@ -63,7 +63,7 @@ async fn the_pages_follow_a_node_from_its_start_to_its_end() {
         assert!(answer.ends_with("this node is starting\n"), "{answer}");
     }
 
-    let node = crate::runtime::start(config).await.unwrap();
+    let node = netdb_runtime::start(config).await.unwrap();
     monitor.watch(&node);
     assert_eq!(node.status().http_addr, Some(addr));
     node.ready().await.unwrap();
@@ -176,7 +176,7 @@ async fn the_port_speaks_tls_if_a_setting_says_so() {
     let socket = TcpStream::connect(monitor.addr.unwrap()).await.unwrap();
     let mut client = TlsClient::default();
     client.files.ca = ca;
-    let mut stream = crate::tls::connect("localhost", &client, socket)
+    let mut stream = netdb_client::tls::connect("localhost", &client, socket)
         .await
         .unwrap();
     let request = b"GET /healthz HTTP/1.1\r\nHost: localhost\r\n\r\n";

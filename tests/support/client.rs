@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-use netdb::client::Client;
-use netdb::resp::Value;
+use netdb_client::Client;
+use netdb_resp::Value;
 use tokio::runtime::{Builder, Runtime};
 
 /// One connection, with the runtime that drives it.

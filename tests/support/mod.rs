@@ -27,7 +27,7 @@ use std::time::{Duration, Instant};
 
 pub use client::Connection;
 use client::{Fields, fields, text};
-use netdb::resp::Value;
+use netdb_resp::Value;
 use ports::Ports;
 use tempfile::TempDir;
 

@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
-use netdb::resp::Value;
+use netdb_resp::Value;
 
 use super::client::{Connection, Fields, fields, text};
 use super::{Cluster, LATER, Node, eventually, same};

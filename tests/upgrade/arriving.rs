@@ -6,11 +6,12 @@ use std::process::Command;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use netdb::clock::{ActorId, Clock, NodeId};
-use netdb::placement::{Keyspace, PartitionId};
-use netdb::store::engine::{Engine, Fjall};
-use netdb::store::exchange::{FullRequest, NameRange};
-use netdb::store::{Applied, FullChunk, MemoryBudget, Options, Partition, TakenIn, Write, verify};
+use netdb_core::clock::{ActorId, Clock, NodeId};
+use netdb_core::placement::{Keyspace, PartitionId};
+use netdb_disk::Fjall;
+use netdb_store::engine::Engine;
+use netdb_store::exchange::{FullRequest, NameRange};
+use netdb_store::{Applied, FullChunk, MemoryBudget, Options, Partition, TakenIn, Write, verify};
 use tempfile::TempDir;
 
 const ARRIVING: &str = concat!(

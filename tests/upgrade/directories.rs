@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use netdb::resp::Value;
+use netdb_resp::Value;
 use tempfile::TempDir;
 
 use super::samples::{

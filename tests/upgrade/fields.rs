@@ -3,11 +3,11 @@
 use std::fs;
 use std::path::Path;
 
-use netdb::object::CollectionKind::Hash;
-use netdb::object::element_row;
-use netdb::resp::Value;
-use netdb::store::engine::Engine;
-use netdb::store::{Write, verify};
+use netdb_core::object::CollectionKind::Hash;
+use netdb_core::object::element_row;
+use netdb_resp::Value;
+use netdb_store::engine::Engine;
+use netdb_store::{Write, verify};
 use tempfile::TempDir;
 
 use super::arriving::{NOON_MS, PARTITION, open, options, pack, unpack};

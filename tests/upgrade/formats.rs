@@ -2,8 +2,8 @@
 
 use std::fs;
 
-use netdb::formats::{ALL, BACKUP, DIRECTORY, DUMP};
-use netdb::resp::Value;
+use netdb_core::formats::{ALL, BACKUP, DIRECTORY, DUMP};
+use netdb_resp::Value;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::samples::sample;

@@ -5,7 +5,7 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use netdb::resp::Value;
+use netdb_resp::Value;
 
 use super::arriving::{pack, unpack};
 use crate::support::{Cluster, Node, finish, netdb};

@@ -4,15 +4,16 @@ use std::fs;
 use std::path::Path;
 
 use bytes::{Bytes, BytesMut};
-use netdb::backup::{
+use netdb_core::clock::NodeId;
+use netdb_core::object::CollectionKind::{List, SortedSet};
+use netdb_core::object::{Expiry, Score, Ticket, element_row};
+use netdb_disk::{Repair, repair};
+use netdb_node::backup::{
     BackupPart, BackupReader, BackupWriter, Header, Tail, decode_rows, encode_rows, encode_tail,
 };
-use netdb::clock::NodeId;
-use netdb::object::CollectionKind::{List, SortedSet};
-use netdb::object::{Expiry, Score, Ticket, element_row};
-use netdb::resp::Value;
-use netdb::store::engine::{Engine, Piece, Repair, repair};
-use netdb::store::{Write, verify};
+use netdb_resp::Value;
+use netdb_store::engine::{Engine, Piece};
+use netdb_store::{Write, verify};
 use tempfile::TempDir;
 
 use super::arriving::{NOON_MS, PARTITION, open, options, pack, unpack};

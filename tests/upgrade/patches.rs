@@ -1,6 +1,6 @@
 //! Journals with patches of blocks, in data directories of formats 10 and 11.
 
-use netdb::resp::Value;
+use netdb_resp::Value;
 
 use super::arriving::pack;
 use super::large::{format_of, node, start_from};

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use netdb::resp::Value;
+use netdb_resp::Value;
 use serde_json::Value as Json;
 
 use crate::support::{LATER, Node, eventually, same};

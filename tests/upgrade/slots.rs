@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use netdb::resp::Value;
+use netdb_resp::Value;
 
 use super::arriving::pack;
 use crate::support::client::text;

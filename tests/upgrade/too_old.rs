@@ -5,10 +5,12 @@ use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream, UdpSocket};
 
 use bytes::BytesMut;
-use netdb::clock::NodeId;
-use netdb::machine::Instant;
-use netdb::membership::{Fingerprint, JoinRefusal, Packet};
-use netdb::wire::{Datagram, DatagramOpener, DatagramSealer, Established, Frame, Handshake, PEERS};
+use netdb_core::clock::NodeId;
+use netdb_core::machine::Instant;
+use netdb_gossip::membership::{Fingerprint, JoinRefusal, Packet};
+use netdb_gossip::wire::{
+    Datagram, DatagramOpener, DatagramSealer, Established, Frame, Handshake, PEERS,
+};
 use rand::RngExt;
 
 use super::frames::{StreamFrame, keys_of};

@@ -2,7 +2,7 @@
 
 use std::ffi::OsString;
 
-use netdb::repl::{is_command, nearest_command};
+use netdb_repl::{is_command, nearest_command};
 
 use crate::cli::failure::ExitError;
 

@@ -4,7 +4,7 @@ use std::ffi::OsString;
 
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Arg, ArgAction, ArgMatches, Args, FromArgMatches};
-use netdb::config::{KNOBS, Knob, Shape, netdb_way};
+use netdb_config::{KNOBS, Knob, Shape, netdb_way};
 
 use crate::cli::settings::environment::CONFIG;
 

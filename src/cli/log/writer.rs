@@ -10,7 +10,7 @@ use std::io::{self, Write};
 use std::sync::Arc;
 use std::time::Duration;
 
-use netdb::repl::LinePrinter;
+use netdb_repl::LinePrinter;
 use parking_lot::{Condvar, Mutex};
 
 use super::output::LogOutput;
@@ -268,7 +268,7 @@ mod tests {
     use std::os::fd::AsRawFd;
     use std::path::PathBuf;
 
-    use netdb::config::LogFormat;
+    use netdb_config::LogFormat;
 
     use crate::cli::log;
 

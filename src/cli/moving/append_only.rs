@@ -5,9 +5,9 @@
 
 use std::path::{Path, PathBuf};
 
-use netdb::config::{Config, Endpoint};
-use netdb::rdb::{CommandWords, RdbRecord, RdbValue};
-use netdb::repl::{counted, wall_ms};
+use netdb_config::{Config, Endpoint};
+use netdb_repl::{counted, wall_ms};
+use netdb_resp::rdb::{CommandWords, RdbRecord, RdbValue};
 
 use super::changes::number_in;
 use super::copy::KeyCopy;

@@ -1,9 +1,9 @@
 //! What programs depend on besides keys: users, eviction and keyspace events.
 
 use bytes::Bytes;
-use netdb::config::Endpoint;
-use netdb::rdb::{command, named};
-use netdb::resp::parse_i64;
+use netdb_config::Endpoint;
+use netdb_resp::parse_i64;
+use netdb_resp::rdb::{command, named};
 
 use super::link::DataLink;
 use crate::cli::failure::ExitError;

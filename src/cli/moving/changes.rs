@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::ops::Bound::{Excluded, Unbounded};
 
 use bytes::Bytes;
-use netdb::resp::parse_i64;
+use netdb_resp::parse_i64;
 
 use super::link::KEYS_AT_ONCE;
 
@@ -109,7 +109,7 @@ impl UncomparedKeys {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use netdb::rdb::command;
+    use netdb_resp::rdb::command;
 
     #[test]
     fn the_written_keys_are_found_wherever_they_stand() {

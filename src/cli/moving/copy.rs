@@ -3,9 +3,9 @@
 use std::time::Instant;
 
 use bytes::Bytes;
-use netdb::config::Endpoint;
-use netdb::rdb::RdbValue;
-use netdb::server::glob;
+use netdb_config::Endpoint;
+use netdb_resp::rdb::RdbValue;
+use netdb_server::glob;
 
 use super::link::{DataLink, KeyTour};
 use crate::cli::failure::ExitError;

@@ -4,10 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
 
 use bytes::Bytes;
-use netdb::config::Endpoint;
-use netdb::rdb::{CommandWords, RdbDecoder, RdbError, RdbRecord, RdbValue, ValueCommands, command};
-use netdb::repl::{counted, wall_ms};
-use netdb::resp::Value;
+use netdb_config::Endpoint;
+use netdb_repl::{counted, wall_ms};
+use netdb_resp::Value;
+use netdb_resp::rdb::{
+    CommandWords, RdbDecoder, RdbError, RdbRecord, RdbValue, ValueCommands, command,
+};
 
 use super::changes::written_keys;
 use super::link::{DataLink, KEYS_AT_ONCE, KeyTour, select, shown};

@@ -3,9 +3,9 @@
 use std::collections::HashSet;
 use std::time::Instant;
 
-use netdb::config::Endpoint;
-use netdb::rdb::{RdbPart, RdbWriter};
-use netdb::repl::counted;
+use netdb_config::Endpoint;
+use netdb_repl::counted;
+use netdb_resp::rdb::{RdbPart, RdbWriter};
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::link::{DataLink, KeyTour, keys_since, shown};

@@ -4,9 +4,9 @@ use std::mem::take;
 use std::path::Path;
 
 use bytes::Bytes;
-use netdb::config::Endpoint;
-use netdb::rdb::{RdbRecord, RdbValue};
-use netdb::repl::wall_ms;
+use netdb_config::Endpoint;
+use netdb_repl::wall_ms;
+use netdb_resp::rdb::{RdbRecord, RdbValue};
 
 use super::append_only::replay;
 use super::destination::ImportDestination;

@@ -4,11 +4,11 @@ use std::fmt::Display;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use netdb::client::{Greeting, Link, LinkError};
-use netdb::config::Endpoint;
-use netdb::rdb::{CommandWords, RdbValue, ValueQuery, command, named, scan_page};
-use netdb::repl::{counted, wall_ms};
-use netdb::resp::Value;
+use netdb_client::{Greeting, Link, LinkError};
+use netdb_config::Endpoint;
+use netdb_repl::{counted, wall_ms};
+use netdb_resp::Value;
+use netdb_resp::rdb::{CommandWords, RdbValue, ValueQuery, command, named, scan_page};
 
 use crate::cli::failure::ExitError;
 use crate::cli::progress::ProgressBar;

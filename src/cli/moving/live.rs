@@ -3,9 +3,9 @@
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use netdb::config::Endpoint;
-use netdb::rdb::{CommandWords, RdbRecord, command};
-use netdb::repl::{bytes, counted};
+use netdb_config::Endpoint;
+use netdb_repl::{bytes, counted};
+use netdb_resp::rdb::{CommandWords, RdbRecord, command};
 
 use super::changes::{UncomparedKeys, number_in, written_keys};
 use super::destination::ImportDestination;

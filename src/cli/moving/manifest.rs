@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use netdb::resp::split_args;
+use netdb_resp::split_args;
 
 use crate::cli::failure::ExitError;
 use crate::cli::remote::say;

@@ -24,7 +24,7 @@ mod switch;
 
 use std::path::Path;
 
-use netdb::config::{AddressError, Endpoint};
+use netdb_config::{AddressError, Endpoint};
 
 use super::args::{ImportArgs, LoginArg};
 use super::failure::ExitError;

@@ -8,9 +8,9 @@ use std::time::Instant;
 
 use bytes::{Buf, BufMut, BytesMut};
 use flate2::read::MultiGzDecoder;
-use netdb::config::without_password;
-use netdb::rdb::{CommandWords, RdbDecoder, RdbError, RdbRecord};
-use netdb::resp::{ReplyDecoder, ReplyLimits};
+use netdb_config::without_password;
+use netdb_resp::rdb::{CommandWords, RdbDecoder, RdbError, RdbRecord};
+use netdb_resp::{ReplyDecoder, ReplyLimits};
 
 use super::destination::unreadable;
 use super::link::keys_since;

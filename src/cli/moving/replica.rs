@@ -3,9 +3,9 @@
 use std::fmt::Display;
 
 use bytes::{Buf, BytesMut};
-use netdb::config::Endpoint;
-use netdb::rdb::{CommandWords, RdbDecoder, RdbRecord};
-use netdb::resp::{ReplyDecoder, ReplyLimits, Value};
+use netdb_config::Endpoint;
+use netdb_resp::rdb::{CommandWords, RdbDecoder, RdbRecord};
+use netdb_resp::{ReplyDecoder, ReplyLimits, Value};
 
 use super::destination::unreadable;
 use super::link::DataLink;

@@ -1,6 +1,6 @@
 //! The primaries of a Redis Cluster.
 
-use netdb::config::{Endpoint, HostPort};
+use netdb_config::{Endpoint, HostPort};
 
 use super::link::DataLink;
 use crate::cli::failure::ExitError;

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::mem::take;
 
 use bytes::Bytes;
-use netdb::rdb::{CommandWords, command};
+use netdb_resp::rdb::{CommandWords, command};
 
 use super::changes::written_keys;
 

@@ -6,8 +6,8 @@
 use std::cell::Cell;
 use std::time::{Duration, Instant};
 
-use netdb::config::Endpoint;
-use netdb::repl::counted;
+use netdb_config::Endpoint;
+use netdb_repl::counted;
 
 use super::belongings::SourceBelongings;
 use super::destination::ImportDestination;

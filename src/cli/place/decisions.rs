@@ -1,7 +1,7 @@
 //! `netdb decisions`: shows who decides, sets the rule for a split, or recovers from a lost majority.
 
-use netdb::config::Endpoint;
-use netdb::repl::{RECOVERY_PROMPT, RECOVERY_WARNING};
+use netdb_config::Endpoint;
+use netdb_repl::{RECOVERY_PROMPT, RECOVERY_WARNING};
 
 use super::confirmed;
 use crate::cli::args::{DecisionsArgs, RegionsArgs};

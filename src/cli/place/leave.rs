@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::io::{self, IsTerminal};
 use std::time::Instant;
 
-use netdb::config::Endpoint;
-use netdb::repl::{leave_question, wall_ms};
+use netdb_config::Endpoint;
+use netdb_repl::{leave_question, wall_ms};
 
 use super::rebalance::look;
 use super::{LOOK_INTERVAL, is_answered_yes, tell_blockers, unless_interrupted};

@@ -2,8 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-use netdb::config::Endpoint;
-use netdb::repl::utc;
+use netdb_config::Endpoint;
+use netdb_repl::utc;
 
 use super::{LOOK_INTERVAL, confirmed};
 use crate::cli::failure::{ExitError, FAILED};

@@ -110,7 +110,7 @@ fn tell_blockers(
 fn is_answered_yes(question: &str) -> bool {
     let _ = write!(io::stderr(), "{question}");
     let mut answer = String::new();
-    io::stdin().read_line(&mut answer).is_ok() && netdb::repl::is_yes(&answer)
+    io::stdin().read_line(&mut answer).is_ok() && netdb_repl::is_yes(&answer)
 }
 
 #[cfg(test)]

@@ -4,8 +4,8 @@ use std::collections::VecDeque;
 use std::io::{self, IsTerminal};
 use std::time::{Duration, Instant};
 
-use netdb::config::Endpoint;
-use netdb::repl::{Rebalancing, wall_ms};
+use netdb_config::Endpoint;
+use netdb_repl::{Rebalancing, wall_ms};
 
 use crate::cli::args::Watching;
 use crate::cli::failure::ExitError;

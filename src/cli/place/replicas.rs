@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use netdb::config::Endpoint;
-use netdb::placement::{SHARDING_COSTS, WHY_FULL_BY_DEFAULT, WHY_FULL_COPIES};
-use netdb::repl::{bytes, counted};
+use netdb_config::Endpoint;
+use netdb_core::placement::{SHARDING_COSTS, WHY_FULL_BY_DEFAULT, WHY_FULL_COPIES};
+use netdb_repl::{bytes, counted};
 
 use super::{LOOK_INTERVAL, confirmed, tell_blockers, unless_interrupted};
 use crate::cli::failure::{ExitError, FAILED};

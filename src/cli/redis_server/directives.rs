@@ -4,9 +4,9 @@ use std::ffi::OsString;
 use std::fmt::Display;
 use std::path::{Path, PathBuf};
 
-use netdb::config::{Knob, Place, Shape};
-use netdb::resp::split_args;
-use netdb::server::glob;
+use netdb_config::{Knob, Place, Shape};
+use netdb_resp::split_args;
+use netdb_server::glob;
 
 use crate::cli::failure::ExitError;
 use crate::cli::settings::files;

@@ -3,8 +3,8 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use netdb::config::{AuthClients, Knob, Settings, Shape, Storage};
-use netdb::server::spelling::{Spelling, bytes, fsync, log_filter, own, seconds};
+use netdb_commands::spelling::{Spelling, bytes, fsync, log_filter, own, seconds};
+use netdb_config::{AuthClients, Knob, Settings, Shape, Storage};
 
 use super::directives::{Directive, Directives};
 use super::ports::RedisPorts;

@@ -14,7 +14,7 @@ mod variables;
 use std::ffi::{OsStr, OsString};
 use std::path::Path;
 
-use netdb::resp::REDIS_VERSION;
+use netdb_resp::REDIS_VERSION;
 
 use super::failure::ExitError;
 use super::remote::say;

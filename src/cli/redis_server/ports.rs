@@ -2,8 +2,8 @@
 
 use std::net::TcpListener;
 
-use netdb::config::{CLUSTER_PORT_DEFAULT, HostPort, KeySource, Listen, Secret, Settings};
-use netdb::runtime::host_name;
+use netdb_config::{CLUSTER_PORT_DEFAULT, HostPort, KeySource, Listen, Secret, Settings};
+use netdb_runtime::host_name;
 
 use super::directives::{Directive, Directives};
 use crate::cli::failure::ExitError;

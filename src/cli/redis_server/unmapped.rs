@@ -1,8 +1,8 @@
 //! The directives of Redis and Valkey for which netdb has no setting.
 
-use netdb::config::{KNOBS, nearest, netdb_way};
-use netdb::object::DATABASES;
-use netdb::server::glob;
+use netdb_config::{KNOBS, nearest, netdb_way};
+use netdb_core::object::DATABASES;
+use netdb_server::glob;
 
 use super::directives::Directive;
 use crate::cli::failure::ExitError;

@@ -2,7 +2,7 @@
 
 use std::ffi::OsString;
 
-use netdb::config::Place;
+use netdb_config::Place;
 
 use super::directives::{Directive, Directives, words_of};
 use crate::cli::failure::ExitError;

@@ -1,6 +1,6 @@
 //! `netdb start --check`: the settings that would apply, and the source of each.
 
-use netdb::config::{Config, KNOBS, Listen, Shape, Storage};
+use netdb_config::{Config, KNOBS, Listen, Shape, Storage};
 
 use super::StartSettings;
 use crate::cli::failure::ExitError;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::path::PathBuf;
 
-use netdb::config::{KNOBS, nearest, netdb_way, unquoted};
+use netdb_config::{KNOBS, nearest, netdb_way, unquoted};
 
 use crate::cli::failure::ExitError;
 
@@ -110,7 +110,7 @@ impl Environment {
     /// A warning for each variable that is probably a mistyped netdb variable. Others are ignored:
     /// orchestrators create variables from the names of services.
     pub fn doubts(&self) -> Vec<String> {
-        let mut known: Vec<String> = KNOBS.iter().map(netdb::config::Knob::variable).collect();
+        let mut known: Vec<String> = KNOBS.iter().map(netdb_config::Knob::variable).collect();
         known.extend([CONFIG, NODE, URL, HISTORY].map(str::to_owned));
         let words = || known.iter().filter_map(|name| name.strip_prefix(PREFIX));
         let ours = self.0.keys().filter_map(|name| name.strip_prefix(PREFIX));

@@ -4,8 +4,8 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
 
-use netdb::config::{PASSWORD_BYTES_MAX, Secret, cluster_key};
-use netdb::runtime::is_open_to_others;
+use netdb_config::{PASSWORD_BYTES_MAX, Secret, cluster_key};
+use netdb_runtime::is_open_to_others;
 
 use crate::cli::failure::ExitError;
 

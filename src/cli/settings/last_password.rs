@@ -8,8 +8,8 @@ use std::io::Write;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use netdb::config::Password;
-use netdb::formats::PASSWORD;
+use netdb_config::Password;
+use netdb_core::formats::PASSWORD;
 use tempfile::NamedTempFile;
 use tokio::sync::Notify;
 

@@ -10,9 +10,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use netdb::config::{Knob, Place, Settings, Sources};
-use netdb::runtime::{Program, UsersFile};
-use netdb::server::check_users;
+use netdb_commands::check_users;
+use netdb_config::{Knob, Place, Settings, Sources};
+use netdb_runtime::{Program, UsersFile};
 use parking_lot::Mutex;
 use tempfile::NamedTempFile;
 

@@ -9,18 +9,18 @@ pub mod live;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use netdb::config::{
+use netdb_client::tls::Certificates;
+use netdb_config::{
     Config, HostPort, KNOBS, KeySource, Listen, Password, PasswordSource, Settings, Storage,
 };
-use netdb::repl::History;
-use netdb::tls::Certificates;
+use netdb_repl::History;
 
 use super::args::StartArgs;
 use super::failure::ExitError;
 use super::key::is_guessable;
 use environment::Environment;
 use live::AclFile;
-use netdb::server::has_command;
+use netdb_commands::has_command;
 
 /// The settings of `netdb start`.
 #[derive(Debug)]

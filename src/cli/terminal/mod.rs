@@ -6,7 +6,7 @@ pub mod tty;
 
 use std::io;
 
-use netdb::repl::{History, RemoteNode, run_terminal};
+use netdb_repl::{History, RemoteNode, run_terminal};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::oneshot;
 

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use netdb::backup::{BackupWriter, Damage, Header};
-use netdb::config::Endpoint;
-use netdb::repl::{bytes, counted};
+use netdb_config::Endpoint;
+use netdb_node::backup::{BackupWriter, Damage, Header};
+use netdb_repl::{bytes, counted};
 
 use super::libraries::libraries_of;
 use super::nodes::{Nodes, Work};

@@ -1,7 +1,7 @@
 //! The numbers of databases in a restore: `SWAPDB` may have changed them on either side.
 
-use netdb::backup::DatabaseOrder;
-use netdb::config::Endpoint;
+use netdb_config::Endpoint;
+use netdb_node::backup::DatabaseOrder;
 
 use super::listed;
 use super::steps::{Named, Steps};

@@ -1,9 +1,9 @@
 //! The libraries of functions in a backup. They travel as texts, by the commands of any client.
 
 use bytes::Bytes;
-use netdb::config::Endpoint;
-use netdb::rdb::library_payload;
-use netdb::resp::Value;
+use netdb_config::Endpoint;
+use netdb_resp::Value;
+use netdb_resp::rdb::library_payload;
 
 use super::steps::Steps;
 use crate::cli::failure::ExitError;

@@ -1,7 +1,7 @@
 //! `netdb backup`, `netdb restore` and `netdb verify`: a cluster's data in a file.
 //!
 //! Nodes send and receive pieces (`NETDB BACKUP`, `NETDB RESTORE`) of the partitions that they
-//! serve; the file has all partitions in frames ([`netdb::backup`]). Everything is checked: written
+//! serve; the file has all partitions in frames ([`netdb_node::backup`]). Everything is checked: written
 //! files can be read, and a restore sends nothing before the whole file was read and found intact.
 
 mod backup;
@@ -15,8 +15,8 @@ pub mod steps;
 pub mod target;
 mod verify;
 
-use netdb::backup::Header;
-use netdb::repl::utc;
+use netdb_node::backup::Header;
+use netdb_repl::utc;
 
 pub use backup::backup;
 pub use restore::{CheckedBackup, restore};

@@ -9,9 +9,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
-use netdb::backup::Ranges;
-use netdb::config::Endpoint;
-use netdb::resp::Value;
+use netdb_config::Endpoint;
+use netdb_node::backup::Ranges;
+use netdb_resp::Value;
 
 use super::listed;
 use super::steps::{LayoutReport, Named, Owner, Steps};

@@ -7,9 +7,9 @@ use std::fs::File;
 use std::io::{self, Write};
 use std::os::unix::fs::FileExt;
 
-use netdb::backup::{BackupPart, Header, Regrouping};
-use netdb::config::KeyPlacement;
-use netdb::repl::bytes;
+use netdb_config::KeyPlacement;
+use netdb_node::backup::{BackupPart, Header, Regrouping};
+use netdb_repl::bytes;
 
 use super::source::BackupFile;
 use crate::cli::failure::ExitError;

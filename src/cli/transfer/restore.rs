@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use netdb::backup::{BackupPart, Header};
-use netdb::config::{Endpoint, KeyPlacement};
-use netdb::repl::{bytes, counted};
+use netdb_config::{Endpoint, KeyPlacement};
+use netdb_node::backup::{BackupPart, Header};
+use netdb_repl::{bytes, counted};
 
 use super::databases::offer_order;
 use super::libraries::load_libraries;

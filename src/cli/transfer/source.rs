@@ -5,7 +5,7 @@ use std::io::{self, IsTerminal, Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
 
 use bytes::BytesMut;
-use netdb::backup::{BackupPart, BackupReader, BackupSize, Damage, Flaw};
+use netdb_node::backup::{BackupPart, BackupReader, BackupSize, Damage, Flaw};
 
 use crate::cli::failure::ExitError;
 use crate::cli::settings::files::unreadable;

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use netdb::backup::{DatabaseOrder, Ranges};
-use netdb::client::{Client, ClientError, Greeting, Link, LinkError};
-use netdb::config::{Endpoint, KeyPlacement};
-use netdb::repl::PASSWORD_NEEDED;
-use netdb::resp::Value;
+use netdb_client::{Client, ClientError, Greeting, Link, LinkError};
+use netdb_config::{Endpoint, KeyPlacement};
+use netdb_node::backup::{DatabaseOrder, Ranges};
+use netdb_repl::PASSWORD_NEEDED;
+use netdb_resp::Value;
 
 use crate::cli::failure::ExitError;
 

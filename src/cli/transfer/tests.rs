@@ -1,7 +1,7 @@
 use std::fs;
 use std::path::Path;
 
-use netdb::repl::{bytes, counted};
+use netdb_repl::{bytes, counted};
 
 use super::listed;
 use super::source::BackupFile;

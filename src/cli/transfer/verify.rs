@@ -3,8 +3,8 @@
 use std::path::Path;
 
 use bytes::Bytes;
-use netdb::backup::{BackupPart, Header};
-use netdb::repl::{bytes, counted};
+use netdb_node::backup::{BackupPart, Header};
+use netdb_repl::{bytes, counted};
 
 use super::origin;
 use super::source::BackupFile;

@@ -2,10 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use crate::clock::NodeId;
-use crate::runtime::{
-    CommandLatency, DecisionsView, MemberView, RebalanceView, RegionView, Status,
-};
+use netdb_core::clock::NodeId;
+use netdb_runtime::{CommandLatency, DecisionsView, MemberView, RebalanceView, RegionView, Status};
 
 /// A row of the table.
 pub struct Metric {

@@ -10,7 +10,8 @@ mod table;
 
 use std::fmt::Write;
 
-use crate::runtime::Handle;
+use netdb_runtime::Handle;
+
 use metric::{Metric, MetricSources, Sample};
 use table::METRICS;
 

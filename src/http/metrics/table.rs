@@ -2,10 +2,11 @@
 
 use std::collections::BTreeSet;
 
+use netdb_node::GroupStatus;
+use netdb_runtime::{DecisionMode, RegionView, open_files, resident_bytes};
+
 use super::metric::{Metric, MetricSources, MetricType, Read, Sample, labelled};
 use super::{latency, process};
-use crate::node::GroupStatus;
-use crate::runtime::{DecisionMode, RegionView, open_files, resident_bytes};
 use Read::{Figure, IfKnown, Number, Samples, Thousandths};
 
 const fn gauge(name: &'static str, read: Read, help: &'static str) -> Metric {

@@ -3,10 +3,9 @@
 use std::net::SocketAddr;
 
 use bytes::Bytes;
-
-use crate::config::{Login, USER_DEFAULT};
-use crate::resp::Value;
-use crate::runtime::{Handle, LocalCommands};
+use netdb_config::{Login, USER_DEFAULT};
+use netdb_resp::Value;
+use netdb_runtime::{Handle, LocalCommands};
 
 /// The person in front of a browser.
 #[derive(Clone, Debug)]

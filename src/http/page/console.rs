@@ -1,13 +1,13 @@
 //! Runs a line as the REPL does, if the node allows that.
 
+use netdb_repl::{CallError, Node, ReplConnection, ReplSession, SHOWN_BYTES_MAX, run_line};
+use netdb_resp::Value;
+use netdb_runtime::Handle;
 use serde::Deserialize;
 use serde_json::json;
 
 use super::super::answer::Response;
 use super::caller::{Caller, PageError};
-use crate::repl::{CallError, Node, ReplConnection, ReplSession, SHOWN_BYTES_MAX, run_line};
-use crate::resp::Value;
-use crate::runtime::Handle;
 
 /// Each line has a session of its own. After `MULTI`, a person would take later lines for queued.
 const OF_CONNECTIONS: [&str; 6] = ["auth", "hello", "multi", "select", "sync", "watch"];

@@ -1,5 +1,6 @@
 //! Changes one key, if the node allows that.
 
+use netdb_runtime::Handle;
 use serde::Deserialize;
 
 use super::super::answer::Response;
@@ -7,7 +8,6 @@ use super::super::request::HttpRequest;
 use super::caller::{Caller, Command, PageError, command};
 use super::json::json_of;
 use super::keys::field;
-use crate::runtime::Handle;
 
 /// All that the page can do to a key.
 #[derive(Deserialize)]

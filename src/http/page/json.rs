@@ -1,9 +1,8 @@
 //! Replies as JSON.
 
+use netdb_repl::data;
+use netdb_resp::Value;
 use serde_json::{Map, Number, Value as Json, json};
-
-use crate::repl::data;
-use crate::resp::Value;
 
 /// Most bytes of one text. The longest that belongs here is a list of seeds with reasons.
 const TEXT_BYTES_MAX: usize = 4_096;

@@ -1,6 +1,9 @@
 //! Shows one key, page by page.
 
 use bytes::Bytes;
+use netdb_repl::{SHOWN_BYTES_MAX, data};
+use netdb_resp::{Value, double_text};
+use netdb_runtime::Handle;
 use percent_encoding::percent_decode_str;
 use serde_json::{Value as Json, json};
 use tokio::sync::Semaphore;
@@ -8,9 +11,6 @@ use tokio::sync::Semaphore;
 use super::super::answer::Response;
 use super::caller::{Caller, PageError, command};
 use super::json::{json_of, text_of};
-use crate::repl::{SHOWN_BYTES_MAX, data};
-use crate::resp::{Value, double_text};
-use crate::runtime::Handle;
 
 /// The elements of one page.
 const ELEMENTS_MAX: u64 = 100;

@@ -16,9 +16,10 @@ mod state;
 #[cfg(test)]
 mod tests;
 
+use netdb_runtime::Handle;
+
 use super::answer::Response;
 use super::request::{HttpRequest, HttpRoute};
-use crate::runtime::Handle;
 
 pub use caller::Caller;
 use caller::PageError;

@@ -2,6 +2,9 @@
 
 use std::cmp::Reverse;
 
+use netdb_repl::data;
+use netdb_resp::Value;
+use netdb_runtime::Handle;
 use percent_encoding::{NON_ALPHANUMERIC, percent_encode};
 use serde_json::{Value as Json, json};
 
@@ -9,9 +12,6 @@ use super::super::answer::Response;
 use super::caller::{Caller, PageError, command};
 use super::json::json_of;
 use super::keys::{REQUESTS, field};
-use crate::repl::data;
-use crate::resp::Value;
-use crate::runtime::Handle;
 
 /// Most keys that the node looks at for one step of a search.
 const STEP_MAX: usize = 1_000;

@@ -1,14 +1,14 @@
 //! The state of the cluster, as the page for people shows it.
 
+use netdb_repl::{Health, Rebalancing, data};
+use netdb_resp::Value;
+use netdb_runtime::Handle;
 use serde_json::{Value as Json, json};
 
 use super::super::answer::Response;
 use super::caller::{Caller, PageError, command, fixed};
 use super::json::{fields_of_info, json_of};
 use super::keys::field;
-use crate::repl::{Health, Rebalancing, data};
-use crate::resp::Value;
-use crate::runtime::Handle;
 
 /// Most clients that are listed. A list of thousands every second would cost more than they do.
 const CLIENTS_SHOWN_MAX: u64 = 100;

@@ -2,22 +2,22 @@
 
 use std::sync::Arc;
 
+use netdb_config::{Login, Secret};
+use netdb_resp::Value;
+use netdb_runtime::LocalFailure;
 use parking_lot::Mutex;
 use serde_json::{Value as Json, json};
 
 use super::*;
-use crate::config::{Login, Secret};
-use crate::http::request::parse;
-use crate::http::tests::config;
-use crate::resp::Value;
-use crate::runtime::{self, LocalFailure};
+use crate::request::parse;
+use crate::tests::config;
 
 /// Commands as lines, in the order in which they ran.
 type Ran = Arc<Mutex<Vec<String>>>;
 
 /// A node whose clients must give this password, if there is one.
 async fn node(password: Option<&'static str>) -> (Handle, Ran) {
-    let node = runtime::start(config()).await.unwrap();
+    let node = netdb_runtime::start(config()).await.unwrap();
     let ran = Ran::default();
     let all = Arc::clone(&ran);
     node.serve_commands(Arc::new(move |_, asked| {
@@ -209,7 +209,7 @@ async fn without_a_password_other_machines_learn_only_whether_all_is_well() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_serves_no_clients_says_so() {
-    let node = runtime::start(config()).await.unwrap();
+    let node = netdb_runtime::start(config()).await.unwrap();
     let answer = get(&node, "/api/state", &caller(true, None)).await;
     assert!(answer.status.starts_with("503"), "{answer:?}");
     assert!(answer.body.contains("--client off"), "{answer:?}");

@@ -2,7 +2,7 @@
 
 use crate::support::client::text;
 use crate::support::{Cluster, LATER, Node, eventually, same};
-use netdb::resp::Value;
+use netdb_resp::Value;
 
 /// All values of a key, sorted, and their context.
 fn get(node: &Node, key: &str) -> Result<(Vec<String>, String), String> {

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use netdb::object::Namespace;
-use netdb::resp::Value;
+use netdb_core::object::Namespace;
+use netdb_resp::Value;
 
 use super::pubsub::Listener;
 use crate::support::client::{Connection, text};

@@ -1,6 +1,6 @@
 //! Limits of data, and what goes when they are reached.
 
-use netdb::resp::Value;
+use netdb_resp::Value;
 
 use crate::support::client::text;
 use crate::support::{Cluster, LATER, Node, SOON, call, eventually, same};

@@ -1,6 +1,6 @@
 //! `NETDB.EXPLAIN`: the state of a key on each owner.
 
-use netdb::resp::Value;
+use netdb_resp::Value;
 
 use crate::support::client::{Fields, fields, text};
 use crate::support::reshard::{owners, settled_cluster};

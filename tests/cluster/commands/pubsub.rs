@@ -5,7 +5,7 @@ use std::net::{SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
 
 use bytes::BytesMut;
-use netdb::resp::{ReplyDecoder, ReplyLimits, Value, encode_request};
+use netdb_resp::{ReplyDecoder, ReplyLimits, Value, encode_request};
 
 use crate::support::{Cluster, LATER, Node, SOON, eventually, same};
 

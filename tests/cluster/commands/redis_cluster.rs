@@ -1,6 +1,6 @@
 //! What clients for Redis Cluster are told of the members.
 
-use netdb::resp::Value;
+use netdb_resp::Value;
 
 use crate::support::client::text;
 use crate::support::{Cluster, LATER, Node, call, eventually, same};

@@ -6,8 +6,8 @@ use super::strings::shown;
 use crate::support::client::text;
 use crate::support::reshard::{await_partition_groups, await_settled, owners};
 use crate::support::{Cluster, Connection, LATER, Node, call, eventually, finish, netdb, same};
-use netdb::rdb::library_payload;
-use netdb::resp::Value;
+use netdb_resp::Value;
+use netdb_resp::rdb::library_payload;
 
 /// Replies of Redis 7.0.15, empty at first: a line with `> ` and a command, its words separated by
 /// ` | ` and with `<nl>` for a line break; then a line with the reply.

@@ -3,7 +3,7 @@
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
 
-use netdb::resp::Value;
+use netdb_resp::Value;
 
 use crate::support::ports::Ports;
 use crate::support::{Cluster, Connection, LATER, Node, call, eventually, same};

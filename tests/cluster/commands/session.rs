@@ -1,6 +1,6 @@
 //! `NETDB.TOKEN` and `NETDB.AFTER`: data that a client has seen on one node, it finds on another.
 
-use netdb::resp::Value;
+use netdb_resp::Value;
 
 use crate::support::client::{Connection, fields, text};
 use crate::support::reshard::settled_cluster;

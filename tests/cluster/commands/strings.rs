@@ -3,7 +3,7 @@
 use std::thread;
 
 use crate::support::{Cluster, Connection, LATER, eventually, same};
-use netdb::resp::Value;
+use netdb_resp::Value;
 
 /// Replies of Redis 7.0.15, empty at first: a line with `> ` and a command, its words separated by
 /// blanks and `""` for an empty word; then a line with the reply, formatted by [`shown`].

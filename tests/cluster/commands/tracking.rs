@@ -1,6 +1,6 @@
 //! Client-side caching: clients are told of changes to keys that they have read.
 
-use netdb::resp::Value;
+use netdb_resp::Value;
 
 use super::pubsub::Listener;
 use crate::support::reshard::{owners, settled_cluster};

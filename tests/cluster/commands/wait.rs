@@ -3,7 +3,7 @@
 use std::io::Write;
 use std::net::TcpStream;
 
-use netdb::resp::Value;
+use netdb_resp::Value;
 
 use crate::support::client::text;
 use crate::support::reshard::{owners, settled_cluster};

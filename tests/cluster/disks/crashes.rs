@@ -15,7 +15,7 @@ use rand::{RngExt, SeedableRng};
 
 use crate::support::client::Connection;
 use crate::support::{Cluster, LATER, eventually, number_from_env, same};
-use netdb::resp::Value;
+use netdb_resp::Value;
 
 /// Number of rounds unless `NETDB_CRASH_ROUNDS` is set.
 const ROUNDS_DEFAULT: u32 = 8;

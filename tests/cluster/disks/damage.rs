@@ -17,11 +17,12 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use netdb::clock::{ActorId, NodeId};
-use netdb::placement::{KeyPlacement, Keyspace};
-use netdb::resp::Value;
-use netdb::store::engine::{self, Engine, EngineError, Fjall, Repair};
-use netdb::store::{MemoryBudget, Options, Partition, StoreError};
+use netdb_core::clock::{ActorId, NodeId};
+use netdb_core::placement::{KeyPlacement, Keyspace};
+use netdb_disk::{Fjall, Repair};
+use netdb_resp::Value;
+use netdb_store::engine::{Engine, EngineError};
+use netdb_store::{MemoryBudget, Options, Partition, StoreError};
 use rand::rngs::SmallRng;
 use rand::{Rng, RngExt, SeedableRng};
 
@@ -83,7 +84,7 @@ fn damage_anywhere_on_one_of_three_nodes_loses_nothing() {
     let scratch = tempfile::tempdir().unwrap();
     let pristine = scratch.path().join("pristine");
     copy_directory(&cluster.nodes[2].data(), &pristine);
-    let whole = engine::examine(
+    let whole = netdb_disk::examine(
         &pristine.join("store"),
         &scratch.path().join("look"),
         None,
@@ -266,7 +267,7 @@ fn offline_case(store: &Path, truth: &Truth, rng: &mut SmallRng, story: &str) ->
         incarnation: rng.next_u64(),
     };
     let memory = MemoryBudget::new(0);
-    let opened = once_unlocked(|| engine::open_or_repair(store, memory, KEYSPACE, &how));
+    let opened = once_unlocked(|| netdb_disk::open_or_repair(store, memory, KEYSPACE, &how));
     let (fjall, repaired) = match opened {
         Ok(opened) => opened,
         Err(refused) => {
@@ -287,7 +288,7 @@ fn offline_case(store: &Path, truth: &Truth, rng: &mut SmallRng, story: &str) ->
         (Some(_), unread) => panic!("{story}: {unread} keys are unreadable after a repair"),
         (None, 0) => Outcome::Clean,
         (None, _) => {
-            let repaired = once_unlocked(|| engine::repair(store, &how, &mut |_, _, _| {}));
+            let repaired = once_unlocked(|| netdb_disk::repair(store, &how, &mut |_, _, _| {}));
             let repaired = repaired.unwrap_or_else(|error| panic!("{story}: {error}"));
             assert!(repaired.set_aside.is_some(), "{story}: it reads errors");
             let fjall = Arc::new(once_unlocked(|| Fjall::open(store, memory)).unwrap());

@@ -9,7 +9,7 @@ use std::thread;
 use crate::support::client::{Connection, text};
 use crate::support::faulty_disk::{Fault, FaultyDisk};
 use crate::support::{Cluster, LATER, Node, SOON, eventually, finish, netdb, same};
-use netdb::resp::Value;
+use netdb_resp::Value;
 
 /// Every way in which a disk can refuse writes.
 const FAULTS: [Fault; 4] = [Fault::NoSpace, Fault::Write, Fault::Sync, Fault::ReadOnly];

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::process::Command;
 
 use crate::support::{Cluster, LATER, NETDB, Node, eventually, same};
-use netdb::resp::Value;
+use netdb_resp::Value;
 use rand::distr::Alphanumeric;
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};

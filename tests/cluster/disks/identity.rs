@@ -7,7 +7,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
-use netdb::resp::Value;
+use netdb_resp::Value;
 use tempfile::TempDir;
 
 use crate::support::ports::Ports;

@@ -4,7 +4,7 @@ use std::io::Write;
 use std::net::TcpStream;
 use std::time::Duration;
 
-use netdb::resp::Value;
+use netdb_resp::Value;
 
 use crate::support::reshard::{await_settled, settled_cluster};
 use crate::support::{Cluster, LATER, Node, eventually, netdb, same, succeeds};

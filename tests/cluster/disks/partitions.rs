@@ -7,7 +7,7 @@ use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
 
-use netdb::resp::Value;
+use netdb_resp::Value;
 
 use crate::support::reshard::await_settled;
 use crate::support::{Cluster, Node, eventually, netdb, same, succeeds};

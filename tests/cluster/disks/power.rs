@@ -22,7 +22,7 @@ use tempfile::TempDir;
 
 use crate::support::client::Connection;
 use crate::support::{LATER, Node, eventually, number_from_env, same, unique_cluster_name};
-use netdb::resp::Value;
+use netdb_resp::Value;
 
 /// Number of cuts unless `NETDB_POWER_CUTS` is set.
 const CUTS_DEFAULT: u32 = 3;

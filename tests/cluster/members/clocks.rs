@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use crate::support::client::text;
 use crate::support::wrong_clock::WrongClock;
 use crate::support::{Cluster, LATER, Node, eventually, same};
-use netdb::resp::Value;
+use netdb_resp::Value;
 
 const HOUR_MS: i64 = 3_600_000;
 

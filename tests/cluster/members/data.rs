@@ -1,7 +1,7 @@
 //! What happens to values when nodes join, fail and come back.
 
 use crate::support::{Cluster, LATER, copy_directory, eventually, same};
-use netdb::resp::Value;
+use netdb_resp::Value;
 
 #[test]
 fn a_value_put_on_one_is_read_on_all() {

@@ -6,7 +6,7 @@ use crate::support::client::fields;
 use crate::support::{
     Cluster, LATER, Node, SOON, eventually, finish, netdb, same, unique_cluster_name,
 };
-use netdb::resp::Value;
+use netdb_resp::Value;
 use tempfile::TempDir;
 
 #[test]

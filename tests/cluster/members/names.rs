@@ -1,7 +1,7 @@
 //! Names are for people, ids for members: a free name may be given to another node, a lost node
 //! comes back by its name, and if several members have had one name, the id tells them apart.
 
-use netdb::resp::Value;
+use netdb_resp::Value;
 
 use crate::support::client::Fields;
 use crate::support::ports::Ports;

@@ -8,7 +8,7 @@ use std::thread;
 
 use crate::support::client::fields;
 use crate::support::{Cluster, Connection, LATER, Node, eventually, finish, netdb, same};
-use netdb::resp::Value;
+use netdb_resp::Value;
 use tempfile::NamedTempFile;
 
 /// Enough keys that each of a few partitions has some.

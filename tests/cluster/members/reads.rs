@@ -1,6 +1,6 @@
 //! A connection does not silently go back to older data, whichever owner its node asks next.
 
-use netdb::resp::Value;
+use netdb_resp::Value;
 
 use crate::support::client::{Connection, text};
 use crate::support::cuttable::Cuttable;

@@ -1,6 +1,6 @@
 //! Real nodes get regions, and the operator's commands and reports know of them.
 
-use netdb::resp::Value;
+use netdb_resp::Value;
 
 use crate::support::client::fields;
 use crate::support::{Cluster, LATER, Node, call, eventually, finish, netdb, same};

@@ -67,11 +67,11 @@ fn the_number_of_replicas_changes_while_clients_write() {
 #[test]
 fn full_copies_are_explained_and_kept_until_sharding_is_accepted() {
     let mut cluster = Cluster::new();
-    let mut config = netdb::Config::local();
+    let mut config = netdb_config::Config::local();
     config.cluster.name.clone_from(&cluster.name);
     (config.cluster.partitions, config.cluster.replicas) = (4, 1);
     let runtime = tokio::runtime::Runtime::new().unwrap();
-    let first = runtime.block_on(netdb::start(config)).unwrap();
+    let first = runtime.block_on(netdb_commands::start(config)).unwrap();
     first.operator().keep_full_copies();
 
     let seed = first.status().cluster_addr.to_string();

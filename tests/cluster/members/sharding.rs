@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use netdb::resp::Value;
+use netdb_resp::Value;
 
 use crate::support::client::{Fields, fields, text};
 use crate::support::reshard::{

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
-use netdb::resp::Value;
+use netdb_resp::Value;
 
 use crate::support::client::text;
 use crate::support::reshard::owners;

@@ -3,7 +3,7 @@
 use crate::support::client::text;
 use crate::support::reshard::owner_fields;
 use crate::support::{Cluster, Connection, LATER, Node, SOON, eventually, finish, netdb, same};
-use netdb::resp::Value;
+use netdb_resp::Value;
 
 /// Writes `count` keys, each one until it is acknowledged.
 fn write(connection: &mut Connection, count: usize) {

@@ -7,7 +7,7 @@ use std::path::Path;
 
 use bytes::BytesMut;
 use flate2::{Compression, write::GzEncoder};
-use netdb::resp::{Value, encode_request};
+use netdb_resp::{Value, encode_request};
 
 use crate::support::{Cluster, Node, call, finish, netdb};
 

@@ -1,6 +1,6 @@
 //! `MIGRATE`, and `RESTORE` of what a Redis has dumped.
 
-use netdb::resp::Value;
+use netdb_resp::Value;
 
 use crate::support::{Cluster, call};
 

@@ -4,7 +4,7 @@ use std::fs::{self, File};
 use std::process::Command;
 use std::sync::{Arc, Mutex};
 
-use netdb::resp::Value;
+use netdb_resp::Value;
 
 use super::files::run;
 use super::source::{self, History};

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::thread;
 
 use bytes::BytesMut;
-use netdb::resp::{Protocol, ReplyDecoder, ReplyLimits, Value, encode, encode_request};
+use netdb_resp::{Protocol, ReplyDecoder, ReplyLimits, Value, encode, encode_request};
 
 use crate::support::Connection;
 use crate::support::client::text;

@@ -2,7 +2,7 @@
 
 use std::fs::File;
 
-use netdb::resp::Value;
+use netdb_resp::Value;
 
 use super::files::run;
 use crate::support::{Cluster, call, netdb};

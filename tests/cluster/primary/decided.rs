@@ -8,7 +8,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::{Arc, Barrier};
 use std::thread;
 
-use netdb::resp::Value;
+use netdb_resp::Value;
 
 use crate::support::client::{Connection, text};
 use crate::support::reshard::{await_death, owners, settled_cluster};

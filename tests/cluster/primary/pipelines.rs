@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use netdb::resp::Value;
+use netdb_resp::Value;
 
 use crate::support::reshard::settled_cluster;
 

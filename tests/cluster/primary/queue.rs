@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 use std::time::Instant;
 
-use netdb::resp::Value;
+use netdb_resp::Value;
 
 use crate::support::LATER;
 use crate::support::reshard::settled_cluster;

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-use netdb::resp::Value;
+use netdb_resp::Value;
 
 use crate::support::client::{Fields, fields, text};
 use crate::support::cuttable::Cuttable;

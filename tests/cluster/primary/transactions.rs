@@ -4,7 +4,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
-use netdb::resp::Value;
+use netdb_resp::Value;
 
 use crate::support::client::{Connection, fields, text};
 use crate::support::reshard::{owners, settled_cluster};

@@ -5,7 +5,7 @@ use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
 use std::thread;
 
-use netdb::resp::Value;
+use netdb_resp::Value;
 
 use crate::support::client::text;
 use crate::support::reshard::{owners, primary_first, settled_cluster};

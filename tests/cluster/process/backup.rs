@@ -9,7 +9,7 @@ use std::time::Duration;
 use crate::support::client::Connection;
 use crate::support::reshard::settled_cluster;
 use crate::support::{Cluster, LATER, Node, SOON, eventually, finish, netdb, same};
-use netdb::resp::Value;
+use netdb_resp::Value;
 use tempfile::TempDir;
 use tokio_util::sync::CancellationToken;
 

@@ -10,7 +10,7 @@ use std::thread;
 use rustix::process::{Pid, Resource, Rlimit, getrlimit, prlimit, setrlimit};
 
 use crate::support::{Cluster, LATER, NETDB, Node, SOON, eventually, same};
-use netdb::resp::Value;
+use netdb_resp::Value;
 
 /// A node started after the shell command `limits`, such as `ulimit -n 256`.
 fn limited(cluster: &mut Cluster, limits: &str) -> Node {

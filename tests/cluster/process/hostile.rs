@@ -5,7 +5,7 @@ use std::net::{SocketAddr, TcpStream, UdpSocket};
 use std::time::{Duration, Instant};
 
 use crate::support::{Cluster, LATER, eventually, same};
-use netdb::resp::Value;
+use netdb_resp::Value;
 use rand::rngs::SmallRng;
 use rand::{Rng, RngExt, SeedableRng};
 

@@ -391,7 +391,7 @@ fn hosts_proxies_and_the_console_are_what_the_operator_has_allowed() {
     for (addr, host, code) in [
         (&open, "netdb.example", "200"),
         (&closed, "netdb.example", "403"),
-        (&closed, &netdb::runtime::full_host_name(), "200"),
+        (&closed, &netdb_runtime::full_host_name(), "200"),
     ] {
         assert_eq!(
             send(

@@ -5,7 +5,7 @@ use std::thread;
 use std::time::Duration;
 
 use crate::support::{Cluster, LATER, Node, eventually, same};
-use netdb::resp::Value;
+use netdb_resp::Value;
 
 /// The fields from which the usual exporter for Prometheus makes the series of the usual charts. All
 /// are numbers.

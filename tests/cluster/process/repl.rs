@@ -5,8 +5,8 @@ use std::path::Path;
 use std::process::{Command, Output, Stdio};
 
 use crate::support::{Cluster, NETDB, SOON, eventually, finish, netdb};
-use netdb::repl::is_command;
-use netdb::resp::Value;
+use netdb_repl::is_command;
+use netdb_resp::Value;
 
 fn stdout(output: &Output) -> String {
     String::from_utf8_lossy(&output.stdout).into_owned()

@@ -3,7 +3,7 @@
 use std::fs;
 use std::os::unix::fs::{PermissionsExt, symlink};
 
-use netdb::resp::Value;
+use netdb_resp::Value;
 
 use crate::support::client::fields;
 use crate::support::{Cluster, Node, SOON, call, eventually, same};

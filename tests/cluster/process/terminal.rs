@@ -7,8 +7,8 @@ use std::process::{Child, Stdio};
 
 use crate::support::client::{Connection, Fields, fields};
 use crate::support::{SOON, eventually, netdb, ports};
-use netdb::config::{CLIENT_PORT_DEFAULT, CLUSTER_PORT_DEFAULT};
-use netdb::resp::Value;
+use netdb_config::{CLIENT_PORT_DEFAULT, CLUSTER_PORT_DEFAULT};
+use netdb_resp::Value;
 use tempfile::TempDir;
 
 /// A node that chose its own addresses.

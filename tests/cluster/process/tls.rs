@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
-use netdb::resp::Value;
+use netdb_resp::Value;
 
 use crate::support::authority::Authority;
 use crate::support::{Cluster, Node, SOON, eventually, finish, netdb, same};

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use netdb::resp::Value;
+use netdb_resp::Value;
 
 use crate::support::{Cluster, Connection, Node, SOON, call, eventually, same};
 

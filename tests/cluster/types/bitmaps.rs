@@ -5,7 +5,7 @@ use std::thread;
 use super::ordered::{ask, await_all, merge};
 use crate::cluster::commands::transcripts::RawClient;
 use crate::support::{Cluster, LATER, call, eventually, finish, netdb, same};
-use netdb::resp::Value;
+use netdb_resp::Value;
 
 #[test]
 fn bits_that_two_nodes_write_at_once_all_count() {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use netdb::resp::Value;
+use netdb_resp::Value;
 
 use crate::support::client::{fields, text};
 use crate::support::reshard::settled_cluster;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
-use netdb::resp::Value;
+use netdb_resp::Value;
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::support::client::{fields, text};

@@ -1,6 +1,6 @@
 //! Fields of hashes that expire, on whole nodes.
 
-use netdb::resp::Value;
+use netdb_resp::Value;
 
 use super::ordered::{ROUNDS, ask, await_all, check_merges, joined, race};
 use crate::cluster::commands::transcripts::RawClient;

@@ -1,7 +1,7 @@
 //! Places on several nodes.
 
 use crate::support::{Cluster, LATER, call, eventually, same};
-use netdb::resp::Value;
+use netdb_resp::Value;
 
 #[test]
 fn a_search_of_several_pages_finds_once_what_each_node_has_added() {

@@ -3,7 +3,7 @@
 use std::thread;
 
 use crate::support::{Cluster, LATER, eventually, same};
-use netdb::resp::Value;
+use netdb_resp::Value;
 
 #[test]
 fn elements_that_two_nodes_add_at_once_all_count() {

@@ -2,8 +2,8 @@
 
 use std::thread;
 
-use netdb::object::ROW_NAME_BYTES_MAX;
-use netdb::resp::Value;
+use netdb_core::object::ROW_NAME_BYTES_MAX;
+use netdb_resp::Value;
 
 use crate::support::client::text;
 use crate::support::reshard::settled_cluster;

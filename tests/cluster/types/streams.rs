@@ -1,6 +1,6 @@
 //! Streams on whole nodes: ids, groups and blocked readers between nodes.
 
-use netdb::resp::Value;
+use netdb_resp::Value;
 
 use super::ordered::{ask, await_all, check_merges, joined, race};
 use crate::cluster::commands::transcripts::RawClient;

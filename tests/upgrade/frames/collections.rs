@@ -2,10 +2,10 @@
 
 use std::ops::Bound;
 
-use netdb::object::{
+use netdb_core::object::{
     BitAction, BitField, BitOverflow, BitStep, CollectionKind, Score, StreamFields, StreamId,
 };
-use netdb::replication::{
+use netdb_node::replication::{
     Change, ClaimTerms, CollectionRead, CollectionWrite, ConsumerSummary, ConsumerWrite,
     ExpiryCondition, FieldFate, FieldLife, FieldResult, FieldWrite, GroupStart, GroupSummary,
     GroupWrite, NewStreamId, OnlyIf, OrderedResult, OrderedWrite, PendingEntry, Reply, Request,

@@ -9,25 +9,27 @@ use std::fmt::Debug;
 use std::fs;
 
 use bytes::Bytes;
-use netdb::clock::{ActorId, Clock, Dot, Entry, Hlc, NodeId, VersionVector};
-use netdb::membership::{
+use netdb_core::clock::{ActorId, Clock, Dot, Entry, Hlc, NodeId, VersionVector};
+use netdb_core::object::{
+    CollectionKind, Decimal, Object, Row, Ticket, Version, VersionKind, Versions,
+};
+use netdb_core::placement::{
+    Claim, ClusterId, Departure, Founding, PartitionId, Phase, Profile, Record, Replicas,
+};
+use netdb_gossip::membership::{
     ClusterCard, Fingerprint, Hello, Identity, JoinRefusal, MemberPage, Packet, RosterAsk,
     RosterEntry, State, Welcome,
 };
-use netdb::object::{CollectionKind, Decimal, Object, Row, Ticket, Version, VersionKind, Versions};
-use netdb::placement::{
-    Claim, ClusterId, Departure, Founding, PartitionId, Phase, Profile, Record, Replicas,
-};
-use netdb::replication::{
+use netdb_gossip::timekeeping::TimeMessage;
+use netdb_gossip::wire::{Datagram, FactsMessage, Fragment, Frame, PeerHello};
+use netdb_node::replication::{
     Change, Changed, CollectionRead, CollectionResult, CollectionWrite, Consistency,
     ConsistencyLevel, Durability, ExpiryCondition, KeySummary, OnlyIf, PartitionHash, PeerMessage,
     PutMode, Reply, Request, RequestError, SetExpiry,
 };
-use netdb::store::exchange::{
+use netdb_store::exchange::{
     Closing, Cover, Delta, Digest, FullEnd, FullNext, FullRequest, FullRows, Push,
 };
-use netdb::timekeeping::TimeMessage;
-use netdb::wire::{Datagram, FactsMessage, Fragment, Frame, PeerHello};
 
 use super::samples::previous;
 pub use streams::keys_of;

@@ -3,14 +3,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use netdb::clock::{DotSet, NodeId};
-use netdb::object::{CollectionKind, Namespace, VersionKind};
-use netdb::replication::{
+use netdb_core::clock::{DotSet, NodeId};
+use netdb_core::object::{CollectionKind, Namespace, VersionKind};
+use netdb_node::replication::{
     Ballot, Consistency, Decided, Durability, Grant, NamespaceRequest, PeerMessage, PrimaryMessage,
     QueuePlace, QueueStep, Receipt, Reply, Request, RequestError, SeenWrites, StreamRefusal,
     StreamWait, Term,
 };
-use netdb::store::exchange::{NameRange, Push, RangeDelete};
+use netdb_store::exchange::{NameRange, Push, RangeDelete};
 
 use super::collections::{ID, score};
 use super::{NUMBER, PARTITION, TICKET, actor, clock, context, dot, text, version};

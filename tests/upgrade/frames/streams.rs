@@ -1,13 +1,13 @@
 //! What depends on the bytes before it: the seals, and the names and lists of a stream.
 
 use bytes::BytesMut;
-use netdb::clock::{ActorNames, NodeId};
-use netdb::machine::Instant;
-use netdb::replication::PeerMessage;
-use netdb::store::exchange::Digest;
-use netdb::wire::{
+use netdb_core::clock::{ActorNames, NodeId};
+use netdb_core::machine::Instant;
+use netdb_gossip::wire::{
     BatchPacker, ClusterKey, DatagramOpener, DatagramSealer, Frame, Handshake, KeyRing, PEERS,
 };
+use netdb_node::replication::PeerMessage;
+use netdb_store::exchange::Digest;
 
 use super::{PARTITION, StreamFrame, actor, clock, dot};
 

@@ -24,17 +24,17 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use netdb_client::tls::Certificates;
+use netdb_config::log::{info, warn};
+use netdb_config::{AuthClients, Config, Listen, TlsConfig};
+use netdb_runtime::{
+    Handle, Limiter, StartError, full_host_name, host_name, http_listener, own_task,
+};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpListener;
 use tokio::time::{sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
-use tracing::{info, warn};
 
-use crate::config::{AuthClients, Config, Listen, TlsConfig};
-use crate::runtime::{
-    Handle, Limiter, StartError, full_host_name, host_name, http_listener, own_task,
-};
-use crate::tls::Certificates;
 use answer::Response;
 use page::Caller;
 use request::{BODY_BYTES_MAX, HEAD_BYTES_MAX, HttpRequest, HttpRoute};
