@@ -68,9 +68,9 @@ macro_rules! settings {
                 }
             }
 
-            /// Changes the fields of `config` for which there is a value.
-            pub(super) fn apply(self, config: &mut Config) {
-                $($(if let Some(value) = self.$field {
+            /// Moves the values for which `config` has a field there.
+            pub(super) fn move_to(&mut self, config: &mut Config) {
+                $($(if let Some(value) = self.$field.take() {
                     config.$($target).+ = value.into();
                 })?)+
             }

@@ -142,29 +142,59 @@ impl Settings {
     /// Those of `read_key`.
     pub fn into_config<E>(
         mut self,
-        mut read_key: impl FnMut(&Path) -> Result<Secret, E>,
+        read_key: impl FnMut(&Path) -> Result<Secret, E>,
     ) -> Result<Config, E> {
-        let mut key = |source: Option<KeySource>| match source {
-            None => Ok(None),
-            Some(KeySource::Inline(secret)) => Ok(Some(secret)),
-            Some(KeySource::File(path)) => read_key(&path).map(Some),
-        };
-        let mut config = Config {
-            cluster_key: key(self.cluster_key.take())?,
-            previous_cluster_key: key(self.previous_cluster_key.take())?,
-            ..Config::default()
-        };
+        let mut config = Config::default();
+        self.apply(&mut config, read_key)?;
+        Ok(config)
+    }
+
+    /// Moves values to `config`. Those that only the program uses, such as `log`, stay here.
+    fn apply<E>(
+        &mut self,
+        config: &mut Config,
+        mut read_key: impl FnMut(&Path) -> Result<Secret, E>,
+    ) -> Result<(), E> {
+        for (source, key) in [
+            (&mut self.cluster_key, &mut config.cluster_key),
+            (
+                &mut self.previous_cluster_key,
+                &mut config.previous_cluster_key,
+            ),
+        ] {
+            match source.take() {
+                None => {}
+                Some(KeySource::Inline(secret)) => *key = Some(secret),
+                Some(KeySource::File(path)) => *key = Some(read_key(&path)?),
+            }
+        }
         config.client_access.password = match self.password.take() {
-            None => None,
+            None => config.client_access.password,
             Some(PasswordSource::Inline(password)) => Some(password),
             Some(PasswordSource::File(path)) => Some(Password::hashed(&read_key(&path)?.0)),
         };
-        if let Some(rate) = self.sync_rate.and_then(NonZeroU64::new) {
+        if let Some(rate) = self.sync_rate.take().and_then(NonZeroU64::new) {
             config.sync_rate = rate;
         }
-        config.server.is_write_chosen = self.write.is_some();
-        self.apply(&mut config);
-        Ok(config)
+        config.server.is_write_chosen |= self.write.is_some();
+        self.move_to(config);
+        Ok(())
+    }
+}
+
+impl Config {
+    /// Changes the setting with this key, for a program that embeds a node.
+    ///
+    /// # Errors
+    /// What is wrong, in words that continue the key. They never contain `text`, which may be secret.
+    pub fn set(&mut self, key: &str, text: &str) -> Result<(), String> {
+        let knob = Knob::by_key(key).ok_or_else(|| format!("is unknown{}", meant(key)))?;
+        let mut one = Settings::default();
+        one.set(knob, text).map_err(|problem| problem.to_string())?;
+        if one.apply(self, |_| Err(())).is_err() || one != Settings::default() {
+            return Err("is a setting of the netdb program, not of an embedded node".to_owned());
+        }
+        Ok(())
     }
 }
 
