@@ -74,18 +74,27 @@ async fn serve(seed: &str) -> Result<(), Box<dyn Error>> {
     let me = node.status();
     println!("{}", me.cluster_addr);
     // Only three voters survive the loss of one.
-    let voters = || {
-        node.operator()
-            .decisions()
-            .members()
-            .into_iter()
-            .filter(|one| one.voter_of > 0)
-    };
-    while voters().count() < 3 || node.operator().decisions().primary().is_none() {
+    let mut client = Client::connect(&me.client_addr.to_string()).await?;
+    let primary = loop {
+        let status = client.call(&["NETDB", "STATUS"]).await?;
+        let fields = status.into_pairs().ok_or("no status")?;
+        let field = |name| {
+            let (_, value) = fields.iter().find(|(key, _)| *key == Value::bulk(name))?;
+            str::from_utf8(value.as_bytes()?).ok()
+        };
+        if let (Some(voters), Some(primary)) =
+            (field("decisions_voters"), field("decisions_primary"))
+            && voters.split(',').count() == 3
+        {
+            break primary.to_owned();
+        }
         tokio::time::sleep(Duration::from_millis(50)).await;
-    }
-    let is_primary = node.operator().decisions().primary() == Some(me.id);
-    let role = if is_primary { "primary" } else { "voter" };
+    };
+    let role = if primary == me.name {
+        "primary"
+    } else {
+        "voter"
+    };
     println!("{role} {}", me.client_addr);
     std::future::pending().await
 }

@@ -9,53 +9,20 @@
 
 mod embed;
 
-#[doc(inline)]
-pub use netdb_client as client;
-#[doc(hidden)]
-pub use netdb_client::tls;
-#[doc(inline)]
-pub use netdb_config as config;
-#[doc(hidden)]
-pub use netdb_core::{clock, codec, formats, machine, object, placement, protocol};
-#[doc(hidden)]
-pub use netdb_http as http;
-#[doc(hidden)]
-pub use netdb_node::{self as node, backup, replication};
-#[doc(hidden)]
-pub use netdb_repl as repl;
-#[doc(hidden)]
-pub use netdb_resp::{self as resp, rdb};
-
-#[doc(hidden)]
-pub mod runtime {
-    pub use netdb_runtime::*;
-
-    pub use crate::embed::{Handle, launch as start};
+/// The ids that [`Status`], [`MemberView`] and [`RequestError`] contain. They are stored on disk,
+/// so their fields do not change.
+pub mod clock {
+    #[doc(inline)]
+    pub use netdb_core::clock::{ActorId, Dot, NodeId};
 }
 
 #[doc(hidden)]
-pub mod server {
-    pub use netdb_commands::{check_users, has_command, spelling};
-    pub use netdb_server::*;
-
-    pub use crate::embed::{serve, serve_all};
-}
-
-#[doc(hidden)]
-pub mod store {
-    pub use netdb_store::*;
-
-    pub mod engine {
-        pub use netdb_disk::*;
-        pub use netdb_store::engine::*;
-    }
-}
-
-pub use config::Config;
-pub use embed::{Handle, Hash, Key, Message, Set, Siblings, Subscription, start};
-pub use node::request::RequestError;
-pub use replication::{Consistency, ConsistencyLevel, Durability};
-pub use runtime::{MemberView, ScanPage, StartError, Status};
+pub use embed::first_release::{node, object, runtime, server};
+pub use embed::{
+    ClockView, Consistency, ConsistencyLevel, DiskView, Durability, Handle, Hash, Key, MemberView,
+    Message, RequestError, ScanPage, Set, Siblings, StartError, StartWithError, Status,
+    Subscription, client, config, config::Config, http, resp, start, start_with,
+};
 
 /// The program on the page about embedding is compiled with the tests.
 #[cfg(doctest)]

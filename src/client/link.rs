@@ -94,11 +94,25 @@ impl Link {
     /// # Errors
     /// [`LinkError`] if there was no reply.
     pub async fn call<A: AsRef<[u8]>>(&mut self, args: &[A]) -> Result<Value, LinkError> {
-        match (self.client.call(args).await, self.refusal.take()) {
-            (Err(ClientError::Io { .. } | ClientError::Closed(_)), Some(refusal)) => {
-                Err(LinkError::Dismissed(refusal))
+        let reply = self.client.call(args).await;
+        let refusal = self.refusal.take();
+        reply.map_err(|error| LinkError::of(error, refusal))
+    }
+
+    /// The connection, and the server's refusal of the greeting if no call has followed yet.
+    pub fn into_parts(self) -> (Client, Option<String>) {
+        (self.client, self.refusal)
+    }
+}
+
+impl LinkError {
+    /// The error of a call. A server that has refused the greeting closes the connection for that.
+    pub fn of(error: ClientError, refusal: Option<String>) -> Self {
+        match (error, refusal) {
+            (ClientError::Io { .. } | ClientError::Closed(_), Some(refusal)) => {
+                Self::Dismissed(refusal)
             }
-            (reply, _) => reply.map_err(LinkError::Client),
+            (error, _) => Self::Client(error),
         }
     }
 }

@@ -48,12 +48,11 @@ pub use netdb_core::placement::KeyPlacement;
 use netdb_core::placement::WEIGHT_MAX;
 pub use parsers::{LogFormat, SEEDS_MAX};
 pub use password::{ClientAccess, Password, PasswordSource};
-#[doc(hidden)]
 pub use redis_names::netdb_way;
 pub use secret::{KeySource, Secret, cluster_key};
-pub use server::{CounterMode, ServerConfig};
-#[doc(hidden)]
-pub use server::{INTEGER_MAX, SCRIPT_TIMEOUT_MS_MAX, SLOW_LOG_LENGTH_MAX};
+pub use server::{
+    CounterMode, INTEGER_MAX, SCRIPT_TIMEOUT_MS_MAX, SLOW_LOG_LENGTH_MAX, ServerConfig,
+};
 pub use settings::SettingError;
 pub use tls::{AuthClients, TlsClient, TlsConfig, TlsFiles};
 pub use value::{KEY_BYTES_MAX, KEY_BYTES_MIN, NAME_BYTES_MAX, PASSWORD_BYTES_MAX, ValueError};

@@ -1,16 +1,14 @@
 //! Sets and hashes.
 
 use bytes::Bytes;
+use netdb_commands::divided_pairs;
+use netdb_core::object::{CollectionKind, Decimal};
+use netdb_node::request::{
+    CollectionRead, CollectionResult, CollectionWrite, PutMode, Reply, Request,
+};
 use rand::RngExt;
 
-use super::Handle;
-use crate::node::request::{
-    CollectionRead, CollectionResult, CollectionWrite, PutMode, Reply, Request, RequestError,
-};
-use crate::object::{CollectionKind, Decimal};
-use crate::replication::Consistency;
-use crate::runtime::failure;
-use netdb_commands::divided_pairs;
+use super::{Consistency, Handle, RequestError, failure};
 
 /// Elements per page when all are read: a node returns them in less than a millisecond.
 const PAGE_ELEMENTS: usize = 256;

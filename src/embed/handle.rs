@@ -1,13 +1,13 @@
-//! The handle that programs hold: the runtime's, with the documented methods.
+//! The handle that programs hold: the documented methods around the runtime's handle.
 
 use std::fmt;
-use std::ops::Deref;
+use std::sync::Arc;
 
 use bytes::Bytes;
-use netdb_runtime::{MemberView, ScanPage, StartError, Status};
 use tokio::net::TcpListener;
 
-use crate::replication::{Consistency, RequestError};
+use super::convert::Convert;
+use super::{Config, Consistency, MemberView, RequestError, ScanPage, StartError, Status};
 
 /// A running node. Clones are handles to the same node.
 ///
@@ -15,7 +15,7 @@ use crate::replication::{Consistency, RequestError};
 /// tokio runtime does. Call [`shutdown`](Self::shutdown). The data directory is released when the
 /// node has shut down *and* the last handle is dropped.
 #[derive(Clone)]
-pub struct Handle(pub(super) netdb_runtime::Handle);
+pub struct Handle(pub(super) netdb_runtime::Handle, pub(super) Arc<Config>);
 
 impl Handle {
     /// About `count` keys from `cursor` on. Start with 0 and continue with the page's cursor until
@@ -24,7 +24,7 @@ impl Handle {
     /// # Errors
     /// See [`RequestError`]: keys cannot be read, or no owner of a partition can be reached.
     pub async fn scan(&self, cursor: u64, count: usize) -> Result<ScanPage, RequestError> {
-        self.0.scan(cursor, count).await
+        self.0.scan(cursor, count).await.convert()
     }
 
     /// The next `count` keys after `after` that begin with `prefix`, in ascending order; fewer at
@@ -38,7 +38,7 @@ impl Handle {
         after: Option<&[u8]>,
         count: usize,
     ) -> Result<Vec<Bytes>, RequestError> {
-        self.0.list(prefix, after, count).await
+        self.0.list(prefix, after, count).await.convert()
     }
 
     /// Number of keys that have a value. After many keys have expired at once, some of them may
@@ -47,7 +47,7 @@ impl Handle {
     /// # Errors
     /// See [`scan`](Self::scan).
     pub async fn key_count(&self) -> Result<u64, RequestError> {
-        self.0.key_count().await
+        self.0.key_count().await.convert()
     }
 
     /// Publishes to every subscriber in the cluster. Returns how many subscribers this node has.
@@ -61,7 +61,7 @@ impl Handle {
 
     /// The consistency levels of requests that do not choose their own.
     pub fn consistency(&self) -> Consistency {
-        self.0.consistency()
+        self.0.consistency().convert()
     }
 
     /// The node's time in milliseconds since the Unix epoch. Members agree on it, and values expire
@@ -72,12 +72,12 @@ impl Handle {
 
     /// Every member, ordered by name.
     pub fn members(&self) -> Vec<MemberView> {
-        self.0.members()
+        self.0.members().convert()
     }
 
     /// The node's report about itself.
     pub fn status(&self) -> Status {
-        self.0.status()
+        self.0.status().convert()
     }
 
     /// Waits until the node is useful to clients: it has joined another member, owns its partitions
@@ -88,7 +88,7 @@ impl Handle {
     /// [`StartError::NameTaken`] if another live node has this node's name; other errors if the
     /// cluster refuses the node. It does not join then; shut it down.
     pub async fn ready(&self) -> Result<(), StartError> {
-        self.0.ready().await
+        self.0.ready().await.convert()
     }
 
     /// The listener of the client port, for the server that takes it first. `None` if the port is
@@ -108,15 +108,6 @@ impl Handle {
     /// a second at most, unless a disk is slow. Further calls wait for the same end.
     pub async fn shutdown(&self) {
         self.0.shutdown().await;
-    }
-}
-
-#[doc(hidden)]
-impl Deref for Handle {
-    type Target = netdb_runtime::Handle;
-
-    fn deref(&self) -> &Self::Target {
-        &self.0
     }
 }
 

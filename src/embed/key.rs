@@ -4,14 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use netdb_core::clock::VersionVector;
+use netdb_core::object::Decimal;
+use netdb_node::change::{Change, Changed, ExpiryCondition, OnlyIf, SetExpiry};
+use netdb_node::request::{Reply, Request};
 
-use super::Handle;
-use crate::clock::VersionVector;
-use crate::node::change::{Change, Changed, ExpiryCondition, OnlyIf, SetExpiry};
-use crate::node::request::{Reply, Request, RequestError};
-use crate::object::Decimal;
-use crate::replication::Consistency;
-use crate::runtime::failure;
+use super::{Consistency, Handle, RequestError, failure};
 
 /// One key of a node, for everything that a program does with its value. See [`Handle::key`].
 #[derive(Clone, Debug)]

@@ -1,10 +1,11 @@
 //! Several keys at once.
 
 use bytes::Bytes;
+use netdb_node::request::{Reply, Request};
+use netdb_runtime::UnderWay;
 
-use super::Handle;
-use crate::node::request::{Reply, Request, RequestError};
-use crate::runtime::{UnderWay, failure};
+use super::convert::Convert;
+use super::{Handle, RequestError, failure};
 
 impl Handle {
     /// Sets many keys, faster than one after the other. Each key is written by itself: after an
@@ -62,12 +63,12 @@ impl Handle {
         take: impl Fn(Reply) -> Result<T, RequestError>,
     ) -> Result<Vec<T>, RequestError> {
         let take = |reply| match reply {
-            Reply::Failed(error) => Err(error),
+            Reply::Failed(error) => Err(error.convert()),
             reply => take(reply),
         };
         let (mut under_way, mut taken) = (UnderWay::default(), Vec::new());
         for request in requests {
-            under_way.add(1, self.submit_to_first(self.consistency(), request));
+            under_way.add(1, self.0.submit_to_first(self.0.consistency(), request));
             while under_way.is_full()
                 && let Some(reply) = under_way.next().await
             {

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
+use netdb_runtime::ListenerId;
 use tokio::sync::mpsc;
 
 use super::Handle;
-use crate::runtime::ListenerId;
 
 /// Messages that wait for a program. A program that is further behind misses messages, so that it
 /// never delays a publisher.
@@ -55,6 +55,7 @@ impl Handle {
         let missed = Arc::new(AtomicU64::new(0));
         let count = Arc::clone(&missed);
         let id = self
+            .0
             .listeners()
             .add(Arc::new(move |channel: &Bytes, payload: &Bytes| {
                 if !channels.contains(&channel[..]) {
@@ -78,7 +79,7 @@ impl Handle {
 impl Subscription {
     /// The next message; none when the node has stopped.
     pub async fn next(&mut self) -> Option<Message> {
-        let stopping = self.node.stopping();
+        let stopping = self.node.0.stopping();
         tokio::select! {
             biased;
             message = self.messages.recv() => message,
@@ -94,6 +95,6 @@ impl Subscription {
 
 impl Drop for Subscription {
     fn drop(&mut self) {
-        self.node.listeners().remove(self.id);
+        self.node.0.listeners().remove(self.id);
     }
 }
