@@ -40,8 +40,6 @@ pub use limits::{
     EVICT_AFTER_MS_MIN, MEMORY_BUDGET_MIN, PARTITIONS_MAX,
 };
 pub use nearest::nearest;
-#[allow(deprecated)]
-pub use netdb_core::consistency::Strength;
 pub use netdb_core::consistency::{ConsistencyLevel, Durability};
 pub use netdb_core::eviction::{DataLimits, DatabaseLimits, EvictionPolicy, VictimOrder};
 pub use netdb_core::placement::KeyPlacement;

@@ -59,10 +59,6 @@ pub enum ConsistencyLevel {
     LocalQuorum,
 }
 
-/// A former name.
-#[deprecated(note = "it is called ConsistencyLevel")]
-pub type Strength = ConsistencyLevel;
-
 impl ConsistencyLevel {
     /// Every level with its word.
     pub const WORDS: [(&'static str, Self); 5] = [

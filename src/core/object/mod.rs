@@ -16,7 +16,6 @@ mod bits;
 mod counter;
 mod database;
 mod expiry;
-mod former_names;
 mod insertion;
 mod name;
 mod ordered;
@@ -35,8 +34,6 @@ pub use bits::{BitAction, BitField, BitOverflow, BitStep};
 pub use counter::{Amendment, Current};
 pub use database::{DATABASES, DatabaseOrder, Namespace, SharedOrder, user_key};
 pub use expiry::{Expiry, Lapse};
-#[allow(deprecated)]
-pub use former_names::{Amount, Kind, Lifetime, Part};
 pub use insertion::{IN_ORDER_MAX, is_field_or_member, is_later_row};
 pub use name::{
     BEHIND_ENDS, BEHIND_OTHERS, CollectionKind, Name, before_hash, behind_elements,

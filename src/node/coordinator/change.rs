@@ -11,8 +11,6 @@ use netdb_core::object::{BitStep, Decimal, Version, borrowed_value_row};
 
 use super::submit::{Outcome, Task};
 pub use crate::replication::{Change, Changed, ExpiryCondition, OnlyIf, SetExpiry};
-#[allow(deprecated)]
-pub use crate::replication::{Ends, EndsIf};
 use crate::shard::Shard;
 use netdb_store::{KnownRow, Write};
 

@@ -39,8 +39,6 @@ pub mod request {
 
     pub use crate::replication::{FieldFate, FieldLife, FieldResult, FieldWrite};
 
-    #[allow(deprecated)]
-    pub use crate::replication::{Alter, Altered, Ask, Held, Only, Strength};
     pub use crate::replication::{
         ClaimTerms, ConsumerSummary, ConsumerWrite, GroupStart, GroupSummary, GroupWrite,
         NewStreamId, PendingEntry, STREAM_STEP_MAX, StreamEntry, StreamRead, StreamRefusal,

@@ -16,7 +16,6 @@ mod decision;
 mod elements;
 mod entry_form;
 mod fields;
-mod former_names;
 mod group;
 mod message;
 mod ordered;
@@ -38,15 +37,11 @@ pub use elements::{
     PASSED_AT_ONCE, PutMode,
 };
 pub use fields::{FieldFate, FieldLife, FieldResult, FieldWrite};
-#[allow(deprecated)]
-pub use former_names::{Alter, Altered, Ask, Ends, EndsIf, Held, Only};
 pub use group::{
     AskingRound, DecisionBatch, Fitness, GroupFate, GroupId, GroupMessage, LoggedDecision,
     PartitionMessage, Petition, Petitions, Reminder, Resolution, Ruling, SelfReport, WithinGroup,
 };
 pub use message::{PartitionHash, PeerMessage, SeenWrites, SurveyMessage, WatermarkMessage};
-#[allow(deprecated)]
-pub use netdb_core::consistency::Strength;
 pub use netdb_core::consistency::{Consistency, ConsistencyLevel, Durability};
 pub use ordered::{OrderedResult, OrderedWrite, ScoreCondition, Side, Stretch};
 pub use pacer::Pacer;
