@@ -309,10 +309,9 @@ enums! {
     }
 }
 
-const _: fn(Secret) -> Secret = |Secret(bytes)| Secret(Vec::<u8>::from_iter(bytes));
-const _: fn(NodeId) -> NodeId = |NodeId(number)| NodeId(number & u64::MAX);
-const _: fn(DatabaseLimits) -> [Option<(u64, EvictionPolicy)>; 16] = |DatabaseLimits(each)| each;
-const _: DatabaseLimits = DatabaseLimits([None; 16]);
+const _: Secret = Secret(Vec::<u8>::new());
+const _: NodeId = NodeId(0_u64);
+const _: DatabaseLimits = DatabaseLimits([None::<(u64, EvictionPolicy)>; 16]);
 
 // These have private fields too, so they never had literals.
 const _: fn(Knob) -> ([&'static str; 4], Shape) =
@@ -400,13 +399,9 @@ const _: fn(&str) -> String = config::without_password;
 const _: fn(&str) -> Option<&'static str> = config::netdb_way;
 const _: fn(&str) -> Option<&'static str> = |word| config::nearest(word, ["known"]);
 
-/// Programs spawn these calls as tasks.
-#[expect(dead_code, reason = "it only has to compile")]
-fn futures_are_send(
-    config: Config,
-    endpoint: Endpoint,
-) -> impl Future<Output = Result<(), Box<dyn Error>>> + Send {
-    async move {
+/// Programs spawn these calls as tasks, so their futures must be `Send`.
+const _: fn(Config, Endpoint) = |config, endpoint| {
+    tokio::spawn(async move {
         let node = netdb::start(config).await?;
         node.ready().await?;
         node.put_all([("key", "value")]).await?;
@@ -431,9 +426,9 @@ fn futures_are_send(
             let _ = link.call(&["PING"]).await;
         }
         node.shutdown().await;
-        Ok(())
-    }
-}
+        Ok::<_, Box<dyn Error + Send + Sync>>(())
+    });
+};
 
 /// What release 0.2 reached through `Deref`.
 const _: fn(&Handle) = |node| {
