@@ -1,25 +1,28 @@
 #!/usr/bin/env bash
-# Upgrades a cluster of an earlier revision to this tree, node by node, while clients write, count,
-# take locks, work on queues, run scripts and read. First its nodes are restarted with their own
-# program, which shows what restarts alone cost. Then each is replaced; the first and the last but
-# one go back once in between. Then the group must begin, and each node is restarted in it.
-# Prints a Markdown table on standard output: errors by kind, the longest pause of a client whose
-# node stayed, writes and jobs that were lost, and locks and jobs that two clients were given.
-# Exit status 0 if nothing was lost, no lock was given twice, no error came that restarts alone do
-# not cause, and in the group no job came twice and no client of another node got an error.
+# Upgrades clusters of an earlier release to this tree, while clients write, count, take locks and
+# work on queues. All nodes are stopped at the same time, and started with the new program.
+# Prints a Markdown table on standard output: errors by kind, what was lost, locks and jobs that two
+# clients were given, and the longest time in which no node served a write, or a decision.
+# With --node-by-node, a replaced node must serve no data and fail /readyz while an older member
+# runs. One more member is down meanwhile; when it turns up with its old program, it must be refused
+# and stop nobody. Exit status 0 if all that holds, nothing was lost and no lock was given twice.
 # Ends what it starts. After a failure the nodes' logs stay, and it says where.
 set -euo pipefail
 
 usage() {
     cat <<'TEXT'
-usage: scripts/test-upgrade.sh [--only CLUSTER] [REVISION] [-- FLAG...]
-       scripts/test-upgrade.sh --record [REVISION]
+usage: scripts/test-upgrade.sh [--kill | --node-by-node] [--only CLUSTER] [REVISION] [-- FLAG...]
+       scripts/test-upgrade.sh --record [--only CLUSTER] [REVISION]
 
-  REVISION    what is upgraded, a revision of this repository (default e69b8ac0, the previous release)
-  CLUSTER     plain (three nodes), sharded (five with three replicas) or held-back (its roster names
-              a stopped member of a93a078). The default is all three, and with FLAGs plain
-  FLAG        further options of `netdb start` for all nodes, for example --replicas 2
-  --record    write the samples of REVISION that the tests read, to tests/samples/REVISION
+  REVISION        what is upgraded: 186edef6 (0.2, the default), e69b8ac0 (0.1) or a93a078 (the preview)
+  --kill          end the old nodes with SIGKILL instead of SIGTERM
+  --node-by-node  replace one node after the other, as `helm upgrade` would
+  CLUSTER         lone, full (three nodes), each-side (three with that rule) or sharded (five with
+                  three replicas). The default is lone, full and sharded; node by node it is full
+                  and each-side
+  FLAG            further options of `netdb start` for all nodes, for example --durability always
+  --record        write the samples of REVISION that tests/samples/REVISION lacks. Its clusters are
+                  lone, pair, full, sharded and regions
 
 Environment: NETDB_OLD_BIN and NETDB_BIN are programs to use instead of release builds of
 REVISION and of this tree. The build of REVISION is kept in the target directory for the next
@@ -34,19 +37,17 @@ die() {
     exit "${2:-1}"
 }
 
-revision=e69b8ac0 record='' clusters=''
+revision=186edef6 way=stop clusters=''
 while [ $# -gt 0 ]; do
     case $1 in
         -h | --help)
             usage
             exit 0
             ;;
-        --record) record=yes ;;
+        --record | --kill | --node-by-node) way=${1#--} ;;
         --only)
-            case ${2:-} in
-                plain | sharded | held-back) clusters=$2 ;;
-                *) die '--only takes plain, sharded or held-back' 2 ;;
-            esac
+            [ $# -gt 1 ] || die '--only takes a cluster; see --help' 2
+            clusters=$2
             shift
             ;;
         --)
@@ -59,9 +60,13 @@ while [ $# -gt 0 ]; do
     shift
 done
 
-if [ -z "$clusters" ]; then
-    if [ $# -gt 0 ]; then clusters=plain; else clusters=plain,sharded,held-back; fi
-fi
+case $way:$clusters in
+    record: | record:lone | record:pair | record:regions) ;;
+    *:full | *:sharded | stop:lone | kill:lone | stop:each-side | kill:each-side | node-by-node:each-side) ;;
+    node-by-node:) clusters=full,each-side ;;
+    *:) clusters=lone,full,sharded ;;
+    *) die "no cluster is called \`$clusters\` here; see --help" 2 ;;
+esac
 
 here=$PWD
 absolute() { case $1 in /*) printf '%s' "$1" ;; *) printf '%s/%s' "$here" "$1" ;; esac; }
@@ -102,17 +107,18 @@ if [ -z "$old" ]; then
         rm -rf "$work/source"
     fi
 fi
-if [ -n "$record" ]; then
-    python3 -B tests/upgrade/record.py "$old" "tests/samples/$commit"
-    exit
-fi
-if [ -z "$new" ]; then
-    cargo build --quiet --release --bin netdb
-    new=$(target_directory)/release/netdb
+if [ "$way" = record ]; then
+    set -- tests/upgrade/record.py "$old" "tests/samples/$revision" ${clusters:+"$clusters"}
+else
+    if [ -z "$new" ]; then
+        cargo build --quiet --release --bin netdb
+        new=$(target_directory)/release/netdb
+    fi
+    set -- tests/upgrade/upgrade.py "$old" "$new" "$work" "$way" "$clusters" "$@"
 fi
 
 set -m
-python3 -B tests/upgrade/rolling.py "$old" "$new" "$work" "$clusters" "$@" &
+TMPDIR=$work python3 -B "$@" &
 driver=$!
 set +m
 wait "$driver"

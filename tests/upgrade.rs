@@ -6,6 +6,7 @@ mod support;
 
 mod upgrade {
     mod arriving;
+    mod clusters;
     mod directories;
     mod fields;
     mod formats;

@@ -7,7 +7,8 @@ use netdb_resp::Value;
 use tempfile::TempDir;
 
 use super::samples::{
-    CLUSTER, PARTITIONS, ask, await_answers, payloads, previous, sample, unpack, unpack_archive,
+    CLUSTER, PARTITIONS, ask, await_answers, check_decisions, payloads, previous, sample, unpack,
+    unpack_archive,
 };
 use crate::support::{Cluster, LATER, Node, eventually, finish, netdb, same};
 
@@ -36,7 +37,7 @@ fn sampled(directory: &TempDir, sample: &str, replicas: &str) -> Vec<Node> {
     nodes
 }
 
-/// Three nodes start with the directories of a sampled cluster and serve its data.
+/// Three nodes start with the directories of a sampled cluster, serve its data, and decide.
 fn go_on(sample: &str, replicas: &str) {
     let directory = TempDir::new().unwrap();
     let mut nodes = sampled(&directory, sample, replicas);
@@ -49,6 +50,7 @@ fn go_on(sample: &str, replicas: &str) {
     nodes[0].call(&["INCR", "number"]);
     nodes[1].call(&["SADD", "set", "new"]);
     nodes[2].await_value("number", Some("43"));
+    check_decisions(&nodes);
     for node in &mut nodes {
         assert!(node.stop().success(), "{}", node.log_tail());
         done(&["verify"], &node.data());

@@ -7,7 +7,7 @@ use std::process::Command;
 use netdb_resp::Value;
 use serde_json::Value as Json;
 
-use crate::support::{LATER, Node, eventually, same};
+use crate::support::{LATER, Node, call, eventually, same};
 
 /// The cluster's name in the samples; node ids are derived from it.
 pub const CLUSTER: &str = "sample";
@@ -25,7 +25,8 @@ pub fn previous(name: &str) -> PathBuf {
     of_release("e69b8ac0", name)
 }
 
-fn of_release(release: &str, name: &str) -> PathBuf {
+/// The path of a sample of `release`.
+pub fn of_release(release: &str, name: &str) -> PathBuf {
     let samples = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/samples");
     samples.join(release).join(name)
 }
@@ -55,6 +56,21 @@ pub struct Answer {
     pub answer: Json,
 }
 
+impl Answer {
+    /// Reads a recorded pair of a command and its reply.
+    pub fn of(pair: &Json) -> Self {
+        Self {
+            command: words(&pair[0]),
+            answer: pair[1].clone(),
+        }
+    }
+}
+
+/// The words of a recorded command.
+pub fn words(command: &Json) -> Vec<Vec<u8>> {
+    command.as_array().unwrap().iter().map(bytes).collect()
+}
+
 /// The replies recorded with a cluster's sample, except the payloads of `DUMP`.
 pub fn answers(cluster: &str) -> Vec<Answer> {
     all_answers(cluster, |name| name != b"DUMP")
@@ -69,11 +85,7 @@ pub fn payloads(cluster: &str) -> Vec<(Vec<u8>, Vec<u8>)> {
 
 fn all_answers(cluster: &str, is_wanted: impl Fn(&[u8]) -> bool) -> Vec<Answer> {
     let lines = fs::read_to_string(sample(&format!("{cluster}.jsonl"))).unwrap();
-    let answers = lines.lines().map(|line| {
-        let (command, answer): (Vec<Json>, Json) = serde_json::from_str(line).unwrap();
-        let command = command.iter().map(bytes).collect();
-        Answer { command, answer }
-    });
+    let answers = (lines.lines()).map(|line| Answer::of(&serde_json::from_str(line).unwrap()));
     let answers = answers.filter(|answer| is_wanted(&answer.command[0]));
     answers.collect()
 }
@@ -96,7 +108,7 @@ pub fn ask(node: &Node, command: &[Vec<u8>]) -> Result<Json, String> {
 
 fn json(value: Value) -> Result<Json, String> {
     Ok(match value {
-        Value::Null => Json::Null,
+        _ if value.is_null() => Json::Null,
         Value::Integer(number) => number.into(),
         Value::Simple(text) => text.into(),
         Value::Bulk(bytes) => {
@@ -113,8 +125,42 @@ fn json(value: Value) -> Result<Json, String> {
 /// Waits until `node` gives all replies that the sampled cluster gave.
 #[track_caller]
 pub fn await_answers(cluster: &str, node: &Node) {
-    for Answer { command, answer } in answers(cluster) {
-        let what = String::from_utf8_lossy(&command.join(&b' ')).into_owned();
+    await_all(node, answers(cluster));
+}
+
+/// Waits until `node` gives each of these replies.
+#[track_caller]
+pub fn await_all(node: &Node, answers: Vec<Answer>) {
+    for Answer { command, answer } in answers {
+        let words = String::from_utf8_lossy(&command.join(&b' ')).into_owned();
+        let what = format!("{words:.100} on {}", node.name);
         eventually(&what, LATER, || same(&ask(node, &command)?, &answer));
     }
+}
+
+/// Of all nodes, only the first that asks gets a lock, and each pops another job of a queue.
+#[track_caller]
+pub fn check_decisions(nodes: &[Node]) {
+    for key in ["new-lock", "new-queue"] {
+        let script = ["EVAL", "return redis.call('EXISTS', KEYS[1])", "1", key];
+        for node in nodes {
+            let decides = || same(node.try_call(&script)?, Value::Integer(0));
+            eventually("the key has a primary", LATER, decides);
+        }
+    }
+    for (before, node) in (0..).zip(nodes) {
+        let taken = if before == 0 {
+            Value::ok()
+        } else {
+            Value::Null
+        };
+        assert_eq!(node.call(&["SET", "new-lock", &node.name, "NX"]), taken);
+        let length = node.call(&["RPUSH", "new-queue", &node.name]);
+        assert_eq!(length, Value::Integer(before + 1));
+    }
+    for (pusher, worker) in nodes.iter().zip(nodes.iter().rev()) {
+        let job = Value::bulk(pusher.name.clone());
+        assert_eq!(call(worker, "LPOP new-queue"), job);
+    }
+    assert_eq!(call(&nodes[0], "LPOP new-queue"), Value::Null);
 }
