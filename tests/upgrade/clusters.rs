@@ -173,4 +173,9 @@ recorded! {
     full_cluster_of_0_2: "186edef6", "full";
     sharded_cluster_of_0_2: "186edef6", "sharded";
     regions_of_0_2: "186edef6", "regions";
+    lone_node_of_0_1: "e69b8ac0", "lone";
+    pair_of_0_1: "e69b8ac0", "pair";
+    full_cluster_of_0_1: "e69b8ac0", "full";
+    sharded_cluster_of_0_1: "e69b8ac0", "sharded";
+    lone_node_of_the_preview: "a93a078", "lone";
 }
