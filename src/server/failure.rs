@@ -104,11 +104,6 @@ impl Failure {
         Self::constant("WRONGTYPE Key is not a valid HyperLogLog string value.");
     /// An argument or a value is no whole number of 64 bits.
     pub const NOT_AN_INTEGER: Self = Self::constant("ERR value is not an integer or out of range");
-    /// A member would have to do something that its release does not know.
-    pub const NEEDS_UPGRADE: Self = Self::constant(
-        "ERR a member runs an earlier release, which lacks this command or option: nothing was \
-         changed; upgrade all members",
-    );
 
     pub(super) const NOAUTH: Self = Self::constant("NOAUTH Authentication required.");
     pub(super) const WRONGPASS: Self =

@@ -36,11 +36,6 @@ impl BitOperation {
         meaning(word, operations)
     }
 
-    /// Whether the previous release lacks it.
-    pub(super) fn is_recent(self) -> bool {
-        matches!(self, Self::Diff | Self::Diff1 | Self::AndOr | Self::One)
-    }
-
     /// Refuses a wrong number of sources, of which there is at least one.
     pub(super) fn check_sources(self, count: usize) -> Result<(), Failure> {
         let (name, needed) = match (self, count) {

@@ -56,7 +56,6 @@ pub(super) const COMMANDS: &[Spec] = &[
         })
         .access(&[OVERWRITE, READ_VALUE])
         .atomic()
-        .recent_if(|args| BitOperation::named(args.bytes(1)).is_some_and(BitOperation::is_recent))
         .run(bitop),
     BASE.command("bitpos", READ)
         .args(&[

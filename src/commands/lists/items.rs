@@ -2,7 +2,6 @@
 
 use bytes::Bytes;
 use netdb_core::object::CollectionKind::List;
-use netdb_core::protocol::PeerProtocol;
 use netdb_node::request::{CollectionRead, OrderedWrite, PASSED_AT_ONCE, Reply, Side, Stretch};
 use netdb_resp::Value;
 use netdb_server::failure::Failure;
@@ -237,10 +236,7 @@ impl ItemSearch {
         let length = list.length(worker).await?;
         let mut found = Vec::new();
         let (mut seen, mut matches, end) = (0, 0, length.min(self.reach));
-        let mut passes_from = match worker.node.all_members_speak(PeerProtocol::LIST_SEARCH) {
-            true => PAGE_ELEMENTS as u64,
-            false => u64::MAX,
-        };
+        let mut passes_from = PAGE_ELEMENTS as u64;
         while seen < end {
             if seen > 0 {
                 tokio::task::yield_now().await;

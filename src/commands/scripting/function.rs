@@ -14,7 +14,7 @@ use netdb_server::failure::{Failure, quoted};
 use netdb_server::glob;
 use netdb_server::scripts::records::{FunctionLibrary, pack, unpack};
 use netdb_server::scripts::running;
-use netdb_server::scripts::store::{check_library_bytes, check_readable};
+use netdb_server::scripts::store::check_library_bytes;
 use netdb_server::spec::{Arg, Args, CommandFlags, Context, Outcome, Spec};
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -170,7 +170,6 @@ async fn install(
         check_library_bytes(&shared.client_memory, bytes)?;
     }
     for library in new {
-        check_readable(node, &library.script)?;
         leaving.remove(library.name.as_str());
     }
     let mut changes: Vec<(&str, Option<&FunctionLibrary>)> = Vec::new();

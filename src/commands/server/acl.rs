@@ -188,13 +188,7 @@ fn setuser(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failur
     Ok(Outcome::work(async move {
         let apply = |user: Option<User>| {
             let mut user = user.unwrap_or_else(|| User::new(shared.table));
-            // Such a rule may be there from before a member went back, and must not bar changes.
-            let protocol = node.roster_protocol();
-            let was_readable = user.check_readable(protocol).is_ok();
             user.apply(&rules)?;
-            if was_readable {
-                user.check_readable(protocol)?;
-            }
             Ok(Some(user))
         };
         access::change(&node, &shared, &name, apply).await?;

@@ -50,7 +50,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         ])
         .access(&[UPDATE])
         .summary("Adds an entry to the end of a stream, and returns its id.")
-        .recent_if(minds_groups)
+        .atomic_if(minds_groups)
         .pipelined(trim_pipelining)
         .run(xadd),
     BASE.command("xdel", WRITE_FAST)
@@ -89,7 +89,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .args(&[KEY, TRIM, REFERENCES])
         .access(&[REMOVE])
         .summary("Removes the first entries of a stream.")
-        .recent_if(minds_groups)
+        .atomic_if(minds_groups)
         .pipelined(trim_pipelining)
         .run(xtrim),
 ];

@@ -8,7 +8,6 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use netdb_core::object::StreamId;
-use netdb_core::protocol::PeerProtocol;
 use netdb_node::request::{
     GroupSummary, GroupWrite, RequestError, STREAM_STEP_MAX, StreamRead, StreamRefusal, StreamSpan,
     StreamTrim, StreamWrite, TrimGoal,
@@ -66,11 +65,6 @@ impl<'a> EntryRemover<'a> {
         stream: &'a mut StreamWorker,
         references: ReferenceRule,
     ) -> Result<Self, Failure> {
-        let node = &stream.worker.node;
-        // Outside a turn the requests travel, to whichever member is the primary by then.
-        if !node.is_in_turn() && !node.all_members_speak(PeerProtocol::LATER_COMMANDS) {
-            return Err(Failure::NEEDS_UPGRADE);
-        }
         let groups = match references {
             ReferenceRule::Keep => Vec::new(),
             _ => match stream.read(StreamRead::Groups(Bytes::new())).await {

@@ -25,7 +25,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .access(&[&["RW", "update", "delete"]])
         .since("8.2.0")
         .summary("Acknowledges entries in a group, and removes them from the stream.")
-        .recent_if(|_| true)
+        .atomic()
         .run(|context, args| {
             let group = args.take(2);
             remove(context, args, Some(group))
@@ -35,7 +35,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .access(&[REMOVE])
         .since("8.2.0")
         .summary("Removes entries from a stream, minding the groups that need them.")
-        .recent_if(|_| true)
+        .atomic()
         .run(|context, args| remove(context, args, None)),
 ];
 

@@ -31,7 +31,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .args(&[KEY, COMPARISON])
         .summary("Deletes a key, perhaps only if its value or the digest of it compares as asked.")
         .access(&[&["RW", "delete", "variable_flags"]])
-        .recent_if(|args| args.len() == 4)
+        .atomic_if(|args| args.len() == 4)
         .run(delex),
     BASE.command("delifeq", WRITE_FAST)
         .and(flags!(NEVER_IN_STEPS))
@@ -39,7 +39,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .since("9.0.0")
         .summary("Deletes a key if it has this value.")
         .access(&[DELETE])
-        .recent_if(|_| true)
+        .atomic()
         .run(delifeq),
     BASE.command("digest", READ_FAST)
         .args(&[KEY])

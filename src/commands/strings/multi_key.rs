@@ -58,7 +58,7 @@ pub(super) const COMMANDS: &[Spec] = &[
             ..Keys::COUNTED
         })
         .access(&[OVERWRITE])
-        .recent_if(has_condition)
+        .atomic_if(has_condition)
         .run_in_batch(msetex),
     BASE.command("msetnx", ADD)
         .args(DATA)

@@ -68,7 +68,7 @@ pub(super) const COMMANDS: &[Spec] = &[
              exist.",
         )
         .access(&[&["RW", "access", "update", "variable_flags"]])
-        .recent_if(set_compares)
+        .atomic_if(set_compares)
         .pipelined(set_pipelining)
         .run_in_batch(set),
     BASE.command("setex", ADD)

@@ -1,7 +1,6 @@
 //! The rights of users, with the rows of the real commands.
 
 use bytes::Bytes;
-use netdb_core::protocol::PeerProtocol;
 use netdb_server::access::rights::{CommandCall, Denied};
 use netdb_server::access::user::User;
 
@@ -131,22 +130,11 @@ fn rules_for_redis_cover_the_commands_of_netdb() {
     }
 }
 
-/// Members that run e69b8ac0 have stored `@cluster`, which is no category of Redis.
+/// Release 0.1 has stored `@cluster`, which is no category of Redis.
 #[test]
-fn rules_of_the_previous_release_still_hold_and_later_ones_are_known_as_such() {
+fn rules_that_earlier_releases_stored_still_hold() {
     assert_rights(&[
         ("+@cluster", "cluster slots", true),
         ("+@all -@cluster", "readonly", false),
     ]);
-    for (rules, is_readable) in [
-        ("+@all -@cluster -config|set -netdb|keys", true),
-        ("+get +select|0", false),
-        ("+get (+@all -sync)", false),
-        ("+@all -delex", false),
-        ("+sentinel|masters", false),
-    ] {
-        let check = |protocol| user(rules).check_readable(protocol).is_ok();
-        assert_eq!(check(PeerProtocol(12)), is_readable, "{rules}");
-        assert!(check(PeerProtocol::NEWEST), "{rules}");
-    }
 }

@@ -18,7 +18,6 @@ pub(super) mod long_commands;
 pub(super) mod message_order;
 mod messages;
 pub(super) mod open_surveys;
-mod peer_versions;
 pub(super) mod prefetch;
 mod quorum_read;
 mod recipient;

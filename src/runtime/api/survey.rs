@@ -15,7 +15,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use netdb_core::clock::NodeId;
-use netdb_core::protocol::PeerProtocol;
 use netdb_gossip::membership::State;
 use netdb_node::replication::{PeerMessage, SurveyMessage};
 use tokio::sync::oneshot;
@@ -86,11 +85,6 @@ impl Core {
             .is_ok()
     }
 
-    fn takes_surveys(&self, member: NodeId) -> bool {
-        let protocol = self.links.protocol_of(member);
-        protocol.is_some_and(|protocol| protocol >= PeerProtocol::SURVEYS)
-    }
-
     /// Whether an answer of this member can still be expected.
     fn may_answer(&self, member: NodeId) -> bool {
         let Some(silence) = self.surveys.silence(member) else {
@@ -101,7 +95,7 @@ impl Core {
             let known = roster.members.get(&member);
             known.is_some_and(|known| known.state == State::Alive)
         };
-        self.takes_surveys(member)
+        self.links.is_up(member)
             && (silence < SUSPECT_SILENCE_MAX || silence < SILENCE_MAX && is_trusted())
     }
 }
@@ -113,7 +107,7 @@ impl Handle {
         &self.core().profile.name
     }
 
-    /// Sends a question to every reachable member that knows surveys. None if there is no such
+    /// Sends a question to every reachable member. None if there is no such
     /// member; then the question is not even made.
     pub fn survey(&self, question: impl FnOnce() -> Bytes) -> Option<Survey> {
         self.survey_among(|_| true, question)
@@ -127,7 +121,7 @@ impl Handle {
     ) -> Option<Survey> {
         let (core, view) = (self.core(), self.core().data.view());
         let members = view.reachable.iter().copied().filter(is_asked);
-        let members: Awaitees = members.filter(|id| core.takes_surveys(*id)).collect();
+        let members: Awaitees = members.filter(|id| core.links.is_up(*id)).collect();
         if members.is_empty() {
             return None;
         }

@@ -3,7 +3,6 @@
 use bytes::Bytes;
 use netdb_core::clock::NodeId;
 use netdb_core::placement::{SYSTEM, SYSTEM_KEY};
-use netdb_core::protocol::PeerProtocol;
 use netdb_node::request::{Reply, Request, RequestError};
 use netdb_store::ChangeListener;
 
@@ -95,11 +94,6 @@ impl Handle {
             }
         }
         Ok(ahead)
-    }
-
-    /// The newest protocol that every member of the roster is known to understand.
-    pub fn roster_protocol(&self) -> PeerProtocol {
-        self.core().data.view().protocol
     }
 
     /// Whether this node's cluster merges with no other by itself.

@@ -168,9 +168,9 @@ impl Links {
         up.iter().map(|(id, link)| (*id, link.protocol)).collect()
     }
 
-    /// The protocol version of the link to a peer, if it is up.
-    pub(crate) fn protocol_of(&self, peer: NodeId) -> Option<PeerProtocol> {
-        self.up.read().get(&peer).map(|link| link.protocol)
+    /// Whether the link to a peer is up.
+    pub(crate) fn is_up(&self, peer: NodeId) -> bool {
+        self.up.read().contains_key(&peer)
     }
 
     /// How many links are up.

@@ -6,11 +6,6 @@ use std::collections::BTreeSet;
 use super::absent::is_absent;
 use crate::spec::{CommandTable, RowSet};
 
-/// The commands of the table that members of protocol 12 lack.
-const SINCE_13: [&str; 9] = [
-    "delex", "delifeq", "digest", "msetex", "replconf", "sentinel", "sync", "xackdel", "xdelex",
-];
-
 /// There is no command or category of that name.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct UnknownCommand;
@@ -143,15 +138,6 @@ impl CommandRules {
             }
         }
         both
-    }
-
-    /// The rules that members of protocol 12 cannot read.
-    pub(super) fn since_13(&self) -> impl Iterator<Item = &str> {
-        self.rules.iter().map(String::as_str).filter(|rule| {
-            let name = name_of(rule);
-            let command = name.split_once('|').map_or(name, |(command, _)| command);
-            self.table.rows_named(name).is_none() || SINCE_13.contains(&command)
-        })
     }
 
     /// The rules as one text.

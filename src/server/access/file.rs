@@ -57,16 +57,6 @@ impl Access {
         };
         let default = records::stored(self.table, node, USER_DEFAULT.as_bytes()).await?;
         if default.record.is_none() {
-            if let Err(failure) = first.check_readable(node) {
-                if self.warnings.admit("aclfile").is_some() {
-                    let why = failure.line();
-                    warn!(
-                        why,
-                        "the users of the aclfile count only on this node so far"
-                    );
-                }
-                return Ok(());
-            }
             for (name, user) in first.in_order() {
                 let read = records::stored(self.table, node, name).await?;
                 if read.record.is_none() {
@@ -103,7 +93,6 @@ pub async fn load(node: &Handle, shared: &ServerState) -> Result<(), Failure> {
     });
     let unchanged = |why: String| Failure::err(format!("{why}. No user was changed"));
     let users = read.await.map_err(Failure::err)?.map_err(unchanged)?;
-    users.check_readable(node)?;
     let changes = users.changes(&shared.access.users());
     change_all(node, shared, changes).await
 }

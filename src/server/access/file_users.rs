@@ -83,13 +83,6 @@ impl FileUsers {
         all
     }
 
-    pub(super) fn check_readable(&self, node: &Handle) -> Result<(), Failure> {
-        let protocol = node.roster_protocol();
-        self.0
-            .values()
-            .try_for_each(|user| user.check_readable(protocol))
-    }
-
     /// What makes `users` those of the file: the new user of each name, or none to delete him.
     pub(super) fn changes(&self, users: &Users) -> Vec<(Bytes, Option<User>)> {
         let mut changes = Vec::new();

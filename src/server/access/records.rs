@@ -21,8 +21,7 @@ use crate::spec::CommandTable;
 /// must not bring him back. Far longer than members are usually cut off.
 const DELETED_KEPT_MS: u64 = 24 * 60 * 60 * 1_000;
 
-/// Begins the first word of a user who was made after a deletion; the time of that follows. To
-/// e69b8ac0 the word forbids a command that it lacks, so it reads the user as without it.
+/// Begins the first word of a user who was made after a deletion; the time of that follows.
 const REMADE: &str = "-remade:";
 
 /// What is stored of a user.

@@ -296,15 +296,11 @@ async fn prepare(
     if node.system_data() == SystemData::Nowhere {
         return Err(Failure::new(
             "ERR users are kept by the cluster: this node has not joined one yet, or a member \
-             is down or runs an earlier release; NETDB MEMBERS shows them",
+             is down; NETDB MEMBERS shows them",
         ));
     }
     if name == USER_DEFAULT.as_bytes() {
         access.found_file_now(node).await?;
-        // Its users would be gone with this change.
-        if let Some(unfounded) = access.file.unsettled() {
-            unfounded.check_readable(node)?;
-        }
     }
     let read = records::stored(access.table, node, name).await?;
     let present = match &read.record {

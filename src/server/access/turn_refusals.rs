@@ -1,10 +1,6 @@
 //! What a client was refused on the primary, as it travels to his node behind the answer.
 
-use std::sync::Arc;
-
 use bytes::Bytes;
-use netdb_core::protocol::PeerProtocol;
-use netdb_runtime::Handle;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
@@ -40,13 +36,6 @@ pub(crate) struct AclRefusal {
 pub(crate) struct TurnRefusals(Mutex<Vec<AclRefusal>>);
 
 impl TurnRefusals {
-    /// None if the user may do everything, or if his node may be unable to read them. Then the
-    /// primary logs them itself.
-    pub(crate) fn of(node: &Handle, user: Option<&Bytes>) -> Option<Arc<Self>> {
-        (user.is_some() && node.roster_protocol() >= PeerProtocol::RULES_OF_REDIS)
-            .then(Arc::default)
-    }
-
     pub(super) fn add(&self, refusal: AclRefusal) {
         let mut all = self.0.lock();
         let is_full = all.len() >= ENTRIES_MAX;

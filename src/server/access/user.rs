@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use netdb_config::Password;
-use netdb_core::protocol::PeerProtocol;
 
 use super::rights::{CommandCall, Denied, Rights};
 use crate::failure::{Failure, quoted};
@@ -204,25 +203,6 @@ impl User {
             passwords,
             own: both.pop().unwrap_or_else(|| Rights::none(self.table())),
             more,
-        }
-    }
-
-    /// Refuses a user with a rule that members of this protocol cannot read. They would leave it
-    /// out, with the whole of its selector, and lose it when they change the user.
-    pub fn check_readable(&self, protocol: PeerProtocol) -> Result<(), Failure> {
-        let mut rules = self
-            .all_rights()
-            .flat_map(|rights| rights.commands.since_13());
-        match rules
-            .next()
-            .filter(|_| protocol < PeerProtocol::RULES_OF_REDIS)
-        {
-            None => Ok(()),
-            Some(rule) => Err(Failure::err(format!(
-                "the rule '{}' needs this release on every member, also on stopped ones; NETDB \
-                 MEMBERS shows them",
-                quoted(rule.as_bytes(), 128)
-            ))),
         }
     }
 

@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use netdb_core::protocol::PeerProtocol;
 use netdb_node::request::StreamWait;
 use tokio::time::Instant;
 
@@ -33,13 +32,6 @@ pub(crate) fn attempt(
     }
     context.release();
     let keys = stored_keys(context, row, args);
-    let needed = PeerProtocol::LATER_COMMANDS;
-    if row.recent.is_some_and(|is_recent| is_recent(args))
-        && let Some(key) = keys.first()
-        && context.node.has_older_primary(key, needed)
-    {
-        return Err(Failure::NEEDS_UPGRADE);
-    }
     let is_script = row.group == "scripting";
     let program = TurnProgram::of(context, vec![args.all().to_vec()], is_script);
     let ran = program.run(context, keys, context.session.pipelined.is_some());

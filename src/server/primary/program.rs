@@ -5,7 +5,6 @@ use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use netdb_core::codec;
-use netdb_core::protocol::PeerProtocol;
 use netdb_node::request::{Reply, Request, RequestError};
 use netdb_resp::Protocol;
 use serde::{Deserialize, Serialize};
@@ -14,9 +13,6 @@ use crate::access::turn_refusals::{AclRefusal, TurnRefusals};
 use crate::connection::reply_memory::SHORT_REPLY_BYTES;
 use crate::spec::{Args, Context, Spec};
 use crate::state::{ClientRecord, ServerState};
-
-/// The first command of a program whose scripts' commands are to be told with its answer.
-const MONITOR: &[u8] = b"monitor";
 
 /// Commands, and what they need of their client's session.
 #[derive(Debug, Serialize, Deserialize)]
@@ -30,6 +26,8 @@ pub(crate) struct TurnProgram {
     pub(super) events: u16,
     /// Whether it is a script or transaction, which cannot run in steps if its keys lie apart.
     pub(super) needs_together: bool,
+    /// Whether the answer is to list the commands that scripts have run, for `MONITOR`.
+    pub(super) is_monitored: bool,
     /// Stored keys, with the fingerprints that they must still have.
     pub(crate) watched: Vec<(Bytes, u64)>,
     pub(super) commands: Vec<Vec<Bytes>>,
@@ -77,14 +75,9 @@ impl TurnAnswer {
 impl TurnProgram {
     pub(crate) fn of(
         context: &Context<'_>,
-        mut commands: Vec<Vec<Bytes>>,
+        commands: Vec<Vec<Bytes>>,
         needs_together: bool,
     ) -> Self {
-        if context.shared.watchers.are_there()
-            && context.node.roster_protocol() >= PeerProtocol::SCRIPT_LINES
-        {
-            commands.insert(0, vec![Bytes::from_static(MONITOR)]);
-        }
         let session = &context.session;
         Self {
             client: session.record.addr,
@@ -93,19 +86,10 @@ impl TurnProgram {
             speaks_resp3: session.protocol == Protocol::Resp3,
             events: context.events().bits(),
             needs_together,
+            is_monitored: context.shared.watchers.are_there(),
             watched: Vec::new(),
             commands,
         }
-    }
-
-    /// Takes the wish to be told of the commands of scripts out of the program, if it has one.
-    pub(super) fn take_monitor(&mut self) -> bool {
-        let first = self.commands.first().and_then(|command| command.first());
-        let is_monitored = first.is_some_and(|name| name[..] == *MONITOR);
-        if is_monitored {
-            self.commands.remove(0);
-        }
-        is_monitored
     }
 
     /// Has the primary of these stored keys run the program. It is sent `at_once`, for which the

@@ -32,7 +32,7 @@ pub(crate) async fn run(node: Handle, shared: Arc<ServerState>, program: Bytes) 
     };
     let needs_together = program.needs_together;
     let is_long = program.commands.len() + program.watched.len() > QUICK_STEPS_MAX;
-    let refusals = TurnRefusals::of(&node, program.user.as_ref());
+    let refusals = program.user.is_some().then(Arc::<TurnRefusals>::default);
     let end = |answer: Result<TurnAnswer, RequestError>| {
         let answer = answer.and_then(|answer| answer.encode(refusals.as_deref()));
         node.end_turn(answer.map(Bytes::from), needs_together);
@@ -54,12 +54,12 @@ pub(crate) async fn run(node: Handle, shared: Arc<ServerState>, program: Bytes) 
 async fn answer(
     node: &Handle,
     shared: &Arc<ServerState>,
-    mut program: TurnProgram,
+    program: TurnProgram,
     refusals: Option<Arc<TurnRefusals>>,
 ) -> Result<TurnAnswer, RequestError> {
     let mut session = session_of(node, shared, &program)?;
     session.refusals = refusals;
-    session.script_lines = program.take_monitor().then(Arc::default);
+    session.script_lines = program.is_monitored.then(Arc::default);
     let mut lines: Vec<Vec<String>> = Vec::new();
     let limits = node.turn_limits(shared.client_memory.bytes_max());
     let turn = node.turn().ok_or(RequestError::Interrupted)?;

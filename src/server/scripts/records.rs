@@ -22,7 +22,7 @@ pub(super) const UNLOADED: &[u8] = b"unloaded";
 const OVERHEAD_BYTES: usize = 256;
 
 const NOWHERE: &str = "ERR scripts and functions are kept by the cluster: this node has not joined \
-    one yet, or a member is down or runs an earlier release; NETDB MEMBERS shows them";
+    one yet, or a member is down; NETDB MEMBERS shows them";
 
 /// A record that is stored as words.
 pub trait ScriptRecord: Sized + Send + Sync + 'static {

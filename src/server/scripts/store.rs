@@ -10,7 +10,6 @@
 
 use std::sync::Arc;
 
-use netdb_core::protocol::PeerProtocol;
 use netdb_lua::Script;
 use netdb_node::request::Durability;
 use netdb_runtime::Handle;
@@ -49,7 +48,6 @@ impl Scripts {
         if same.as_ref().is_some_and(|same| same.is_loaded) {
             return Ok(());
         }
-        check_readable(node, &script)?;
         let new = KeptScript::new(script, is_loaded, node.wall_ms());
         let bytes_max = client_memory.bytes_max() / SCRIPTS_PART;
         let bytes = self.kept.bytes(node).await? + new.bytes();
@@ -99,16 +97,6 @@ impl Scripts {
             // The script runs all the same, and its next use tries again.
             let _ = self.kept.write(node, durability, &change).await;
         }
-    }
-}
-
-/// Refuses to store a text that a member of release e69b8ac0 would not read.
-pub fn check_readable(node: &Handle, script: &Script) -> Result<(), Failure> {
-    const EARLIER_BYTES_MAX: usize = 1024 * 1024;
-    let is_long = script.source.len() > EARLIER_BYTES_MAX;
-    match is_long && node.roster_protocol() < PeerProtocol::LARGE_ROWS {
-        true => Err(Failure::NEEDS_UPGRADE),
-        false => Ok(()),
     }
 }
 

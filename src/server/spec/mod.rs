@@ -84,8 +84,6 @@ pub struct Spec {
     pub subcommands: &'static [Spec],
     /// Whether a call writes and takes several requests, which must take effect together.
     pub atomic: Option<fn(&Args) -> bool>,
-    /// Whether a call is one that a primary of protocol 12 does not know. It is atomic as well.
-    pub recent: Option<fn(&Args) -> bool>,
     /// What a call waits for. The body makes one attempt, whose reply is null if
     /// there is nothing to take. The reply after the timeout is the null array.
     pub blocks: Option<Blocks>,
@@ -123,7 +121,6 @@ impl Spec {
         body: None,
         subcommands: &[],
         atomic: None,
-        recent: None,
         blocks: None,
         pipelining: None,
     };

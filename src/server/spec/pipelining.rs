@@ -34,8 +34,7 @@ pub enum Pipelining {
 impl Spec {
     /// Whether the primary runs a call as a program.
     pub(crate) fn is_program(&self, args: &Args) -> bool {
-        let holds = |test: Option<fn(&Args) -> bool>| test.is_some_and(|test| test(args));
-        holds(self.recent) || holds(self.atomic)
+        self.atomic.is_some_and(|is_atomic| is_atomic(args))
     }
 
     /// Whether a program that the primary cannot run as one runs in steps.

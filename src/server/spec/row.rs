@@ -116,12 +116,6 @@ impl Spec {
         self
     }
 
-    /// For calls that the primary runs as one, and that the previous release does not know.
-    pub const fn recent_if(mut self, is_recent: fn(&Args) -> bool) -> Self {
-        self.recent = Some(is_recent);
-        self
-    }
-
     /// For commands with calls that the primary decides.
     pub const fn pipelined(mut self, pipelining: fn(&Args) -> Pipelining) -> Self {
         self.pipelining = Some(pipelining);
