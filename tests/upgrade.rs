@@ -10,12 +10,10 @@ mod upgrade {
     mod directories;
     mod fields;
     mod formats;
-    mod frames;
     mod large;
     mod ordered;
     mod patches;
     mod samples;
     mod slots;
     mod streams;
-    mod too_old;
 }

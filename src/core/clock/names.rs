@@ -29,7 +29,6 @@ use super::lists::{Lists, WrittenList};
 use super::settled::Settled;
 use super::{ActorId, ClockError, NodeId, hash_of};
 use crate::invariant;
-use crate::protocol::PeerProtocol;
 
 /// The most actors with an index. Enough for 256 partitions on three replicas after twenty starts
 /// of each. It limits the list to less than half a MiB on each side of a stream.
@@ -44,8 +43,6 @@ pub struct ActorNames {
     places: HashTable<u32>,
     /// The lists of settled entries.
     lists: Lists,
-    /// The version of the stream, if the sending side knows it.
-    protocol: Option<PeerProtocol>,
 }
 
 /// The same actors in the same order have the same indexes.
@@ -64,20 +61,6 @@ thread_local! {
 }
 
 impl ActorNames {
-    /// The empty list of a stream whose receiver speaks `protocol`.
-    pub fn speaking(protocol: PeerProtocol) -> Self {
-        Self {
-            protocol: Some(protocol),
-            ..Self::default()
-        }
-    }
-
-    /// False if the current message goes to a member that is known not to speak `protocol`.
-    pub(crate) fn receiver_speaks(protocol: PeerProtocol) -> bool {
-        let spoken = lent(|names| names.protocol).flatten();
-        spoken.is_none_or(|spoken| spoken >= protocol)
-    }
-
     /// Runs `code`, which must encode or decode one message. Inside it, actors are written and read
     /// by this list.
     pub fn within<T>(&mut self, code: impl FnOnce() -> T) -> T {

@@ -4,11 +4,10 @@ use bytes::Bytes;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::versions::{Version, VersionKind};
-use crate::clock::{ActorNames, Hlc};
-use crate::protocol::PeerProtocol;
+use crate::clock::Hlc;
 
 /// When a version expires, and how long before its timestamp its element was added. The first two
-/// have the bytes of an `Option`, which is what release e69b8ac0 reads here.
+/// have the bytes of an `Option`, which is what release 0.1 has stored here.
 #[derive(Serialize, Deserialize)]
 enum VersionTimes {
     Lasting,
@@ -19,11 +18,8 @@ enum VersionTimes {
 
 impl Serialize for Version {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        // Nearly every cluster has such versions, so a member of e69b8ac0 that joins one gets them
-        // too, and only shows its elements in another order.
-        let is_read = |_: &Hlc| ActorNames::receiver_speaks(PeerProtocol::INSERTION_ORDER);
         let before = |added: Hlc| self.hlc.0.wrapping_sub(added.0).cast_signed();
-        let times = match (self.expire_at_ms, self.added.filter(is_read).map(before)) {
+        let times = match (self.expire_at_ms, self.added.map(before)) {
             (None, None) => VersionTimes::Lasting,
             (Some(at_ms), None) => VersionTimes::Expiring(at_ms),
             (None, Some(before)) => VersionTimes::Added(before),
@@ -62,19 +58,15 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_version_comes_back_and_the_previous_release_gets_its_own_form(
+        fn a_version_comes_back_and_the_form_of_earlier_releases_is_read(
             (hlc, expire_at_ms, added) in any::<(u64, Option<u64>, Option<u64>)>(),
         ) {
             let (value, part) = (Bytes::from("v"), None::<Box<VersionKind>>);
             let earlier = encode(&(hlc, expire_at_ms, &value, &part)).unwrap();
             let (hlc, added) = (Hlc(hlc), added.map(Hlc));
             let version = Version { hlc, expire_at_ms, value, part, added };
-            let sent = |to| ActorNames::speaking(to).within(|| encode(&version).unwrap());
-            prop_assert_eq!(&sent(PeerProtocol::OLDEST), &earlier);
             prop_assert_eq!(decode_message(&earlier), Ok(version.without_addition()));
-            for bytes in [sent(PeerProtocol::NEWEST), encode(&version).unwrap()] {
-                prop_assert_eq!(decode_message(&bytes), Ok(version.clone()));
-            }
+            prop_assert_eq!(decode_message(&encode(&version).unwrap()), Ok(version));
         }
     }
 

@@ -3,21 +3,13 @@
 //!
 //! Two clusters may have the same name and key, and an address that one cluster used may now belong
 //! to the other. So nodes exchange a [`ClusterCard`] before one admits the other.
-//!
-//! Every release can read the first HELLO. Its nonce shows whether the sender has a card: one half
-//! is a hash of the other. The receiver then asks for the card with INTRODUCE, and the sender
-//! replies with ENTER. A node without a card runs a release that is too old.
 
 use netdb_core::placement::{ClusterId, FORMER_IDS_MAX, Founding, KeyPlacement, Replicas};
 use serde::{Deserialize, Serialize};
-use xxhash_rust::xxh3::xxh3_64;
 
 /// What a [`Fingerprint`] says for each key placement.
 const PLACED_BY_HASH: u16 = 5;
 const PLACED_BY_SLOTS: u16 = 12;
-
-/// Bits in half of a nonce.
-const HALF_BITS: u32 = 32;
 
 /// The description of its cluster that a node sends to other nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -147,22 +139,6 @@ impl Fingerprint {
     }
 }
 
-/// A nonce that shows that its sender supports cards. `random` is its random half.
-pub(super) fn mark(random: u32) -> u64 {
-    u64::from(random) << HALF_BITS | u64::from(half_hash(random))
-}
-
-/// Whether the sender of this nonce supports cards. That of an older node matches by chance once in
-/// 2³² times; that node then sends another HELLO.
-pub(super) fn is_marked(nonce: u64) -> bool {
-    let (random, hash) = ((nonce >> HALF_BITS) as u32, nonce as u32);
-    hash == half_hash(random)
-}
-
-fn half_hash(random: u32) -> u32 {
-    xxh3_64(&random.to_le_bytes()) as u32
-}
-
 #[cfg(test)]
 mod tests {
     use netdb_core::clock::NodeId;
@@ -197,12 +173,6 @@ mod tests {
             ..other
         };
         assert!(merged.may_meet(&one) && one.may_meet(&merged) && merged.is_same(&one));
-    }
-
-    #[test]
-    fn only_marked_nonces_are_marked() {
-        assert!((0..1_000).all(|random| is_marked(mark(random))));
-        assert!((0..1_000).all(|random| !is_marked(mark(random) ^ 1)));
     }
 
     #[test]

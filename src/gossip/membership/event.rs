@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use netdb_core::clock::NodeId;
 use netdb_core::placement::Founding;
-use netdb_core::protocol::ReleaseTooOld;
 
 use super::cluster::{ClusterCard, Mismatch};
 use super::member::{Identity, Member};
@@ -110,9 +109,6 @@ pub enum RefusedReason {
     /// Cluster-wide settings differ.
     #[error(transparent)]
     Mismatch(#[from] Mismatch),
-    /// The other node runs a release that is too old.
-    #[error(transparent)]
-    TooOld(#[from] ReleaseTooOld),
     /// A live member has the name.
     #[error("the node name is in use by the live member at {}, give every node its own name", .0.addr)]
     NameTaken(Identity),

@@ -15,7 +15,7 @@ use super::event::Sender;
 use super::joining::retry::Why;
 use super::member::{Identity, LEFT_INCARNATION, State};
 use super::packet::{
-    MemberPage, Packet, ROSTER_ENTRIES_MAX, RosterAsk, RosterEntry, SWIM_BYTES_MAX, Welcome,
+    MemberPage, Packet, ROSTER_ENTRIES_MAX, RosterAsk, RosterEntry, SWIM_BYTES_MAX,
 };
 use super::swim::codec::{self, SwimCodecError};
 
@@ -29,20 +29,13 @@ impl Membership {
                 self.announce_leave(now);
             }
             (Lifecycle::Leaving(_) | Lifecycle::Gone, _) => {}
-            (_, Packet::Hello(hello)) => self.on_hello(now, from, &hello),
-            (_, Packet::Introduce { nonce }) => self.on_introduce(now, from, nonce),
-            (_, Packet::Enter(hello, card)) => {
-                self.on_enter(now, from, sender, (&hello, &card));
-            }
-            (_, Packet::Welcome(Welcome { nonce, .. }) | Packet::Refused { nonce, .. }) => {
-                self.on_reply_without_card(now, from, nonce);
-            }
-            (_, Packet::Entered(welcome, card)) => {
+            (_, Packet::Hello(hello, card)) => self.on_hello(now, from, sender, &hello, &card),
+            (_, Packet::Welcome(welcome, card)) => {
                 self.on_welcome(now, (from, sender), &welcome, &card);
             }
             (
                 _,
-                Packet::Barred {
+                Packet::Refused {
                     nonce,
                     refusal,
                     card,

@@ -4,7 +4,7 @@
 //! `foca` crate implements it. Measured without changes, foca declares live members failed under
 //! loss, joins incompletely and can fall silent for ever. So this module adds:
 //!
-//! - **Joining** (`joining`): HELLO, then ENTERED or BARRED, before anything else, repeated
+//! - **Joining** (`joining`): HELLO, then WELCOME or REFUSED, before anything else, repeated
 //!   without end. Cluster-wide settings are compared first.
 //! - **Suspicion** (`swim::buddy`, `engine`): a suspect is notified directly until it answers. It is
 //!   declared failed only if the suspicion still holds, and later if this node itself was stalled

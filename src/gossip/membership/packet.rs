@@ -1,9 +1,8 @@
 //! The packets that members exchange, besides SWIM's own messages.
 //!
 //! Every packet fits into one datagram ([`PACKET_BYTES_MAX`] encoded). The joining protocol is
-//! HELLO, INTRODUCE, ENTER, then ENTERED or BARRED. A node announces itself to SWIM only after
-//! ENTERED. Nonces match replies to requests, so that unrequested or repeated replies have no
-//! effect.
+//! HELLO, then WELCOME or REFUSED. A node announces itself to SWIM only after WELCOME. Nonces match
+//! replies to requests, so that unrequested or repeated replies have no effect.
 
 use netdb_core::clock::NodeId;
 use serde::{Deserialize, Serialize};
@@ -24,16 +23,18 @@ pub const ROSTER_ENTRIES_MAX: usize = 24;
 /// One datagram of the membership protocol.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Packet {
-    /// A request to join, with the sender's identity and cluster-wide settings.
-    Hello(Hello),
-    /// A node that is too old admits the sender of the HELLO.
-    Welcome(Welcome),
-    /// The sender of the HELLO may not join. One of the two nodes is too old.
+    /// A request to join, with the sender's identity, cluster-wide settings and cluster card.
+    Hello(Box<Hello>, ClusterCard),
+    /// The sender of the HELLO may join, and may announce itself to this identity.
+    Welcome(Box<Welcome>, ClusterCard),
+    /// The sender of the HELLO may not join.
     Refused {
         /// The nonce of the HELLO.
         nonce: u64,
-        /// The reason.
-        refusal: JoinRefusal,
+        /// The reason; `None` if the two clusters stay separate.
+        refusal: Option<JoinRefusal>,
+        /// The sender's cluster card.
+        card: ClusterCard,
     },
     /// The receiver did not answer a probe and must prove that it is alive (Lifeguard's buddy
     /// notice). Has the suspect and its incarnation.
@@ -53,24 +54,6 @@ pub enum Packet {
     LeftAck {
         /// The sender's id.
         by: NodeId,
-    },
-    /// A request for the cluster card: the reply to a HELLO.
-    Introduce {
-        /// The nonce of the HELLO.
-        nonce: u64,
-    },
-    /// A HELLO with the sender's cluster card.
-    Enter(Box<Hello>, ClusterCard),
-    /// The sender of the ENTER may join, and may announce itself to this identity.
-    Entered(Box<Welcome>, ClusterCard),
-    /// The sender of the ENTER may not join.
-    Barred {
-        /// The nonce of the ENTER.
-        nonce: u64,
-        /// The reason; `None` if the two clusters stay separate.
-        refusal: Option<JoinRefusal>,
-        /// The sender's cluster card.
-        card: ClusterCard,
     },
 }
 

@@ -11,7 +11,6 @@ use rand::rngs::SmallRng;
 use rand::seq::IteratorRandom;
 use rand::{RngExt, SeedableRng};
 
-use super::cluster::mark;
 use super::engine::{LeaveState, Lifecycle, Membership};
 use super::event::Event;
 use super::joining::retry::Why;
@@ -26,30 +25,18 @@ use super::view::MemberTable;
 const LOST_RETRY_FANOUT: usize = 3;
 
 impl Membership {
-    /// Sends a HELLO, or an ENTER if the seed has asked for the cluster card.
+    /// Sends a HELLO with a new nonce.
     pub(super) fn hello(&mut self, now: Now, to: SocketAddr, why: Why) {
-        let hello = self.next_hello(now, why);
-        self.stats.knocks += 1;
-        let packet = match why
-            .seed()
-            .is_some_and(|addr| self.join_retry.shows_card(addr))
-        {
-            true => Packet::Enter(Box::new(hello), self.card.clone()),
-            false => Packet::Hello(hello),
-        };
-        self.send(to, packet);
-    }
-
-    /// A HELLO with a new nonce.
-    pub(super) fn next_hello(&mut self, now: Now, why: Why) -> Hello {
-        let nonce = mark(self.rng.random());
+        let nonce = self.rng.random();
         self.questions.ask(now.mono, why, nonce);
-        Hello {
+        self.stats.knocks += 1;
+        let hello = Hello {
             nonce,
             identity: *self.me(),
             fingerprint: self.fingerprint.clone(),
             active: self.is_active(),
-        }
+        };
+        self.send(to, Packet::Hello(Box::new(hello), self.card.clone()));
     }
 
     /// Another process has this node's name and keeps it.

@@ -5,12 +5,11 @@
 //! the last. So a batch has a budget in bytes.
 
 use netdb_core::clock::ActorNames;
-use netdb_core::protocol::PeerProtocol;
 use serde::Serialize;
 
 use super::error::{WireError, check_len};
 use super::frame::{BATCH_MESSAGES_MAX, FRAME_HEADER, KIND_BATCH, put_header, put_message};
-use super::record::{FRAME_BYTES_MAX, WIDE_FRAME_BYTES_MAX};
+use super::record::FRAME_BYTES_MAX;
 
 /// Fills the frame of a batch. The buffer is reused.
 ///
@@ -20,8 +19,6 @@ pub struct BatchPacker {
     bytes: Vec<u8>,
     messages: usize,
     budget: usize,
-    /// The longest frame that the receiver takes.
-    frame_bytes_max: usize,
     names: ActorNames,
 }
 
@@ -33,18 +30,8 @@ impl BatchPacker {
             bytes: Vec::new(),
             messages: 0,
             budget: budget.min(FRAME_BYTES_MAX),
-            frame_bytes_max: FRAME_BYTES_MAX,
             names: ActorNames::default(),
         }
-    }
-
-    /// The same new packer for a receiver that is known to speak `protocol`.
-    pub fn speaking(mut self, protocol: PeerProtocol) -> Self {
-        if protocol >= PeerProtocol::WIDE_FRAMES {
-            self.frame_bytes_max = WIDE_FRAME_BYTES_MAX;
-        }
-        self.names = ActorNames::speaking(protocol);
-        self
     }
 
     /// Adds a message. Returns `false` if the batch is full: the message was not added, and must be
@@ -76,7 +63,7 @@ impl BatchPacker {
             self.bytes.truncate(start);
             return Ok(false);
         }
-        check_len("message in a frame", len, self.frame_bytes_max)
+        check_len("message in a frame", len, FRAME_BYTES_MAX)
             .inspect_err(|_| self.bytes.truncate(start))?;
         self.messages += 1;
         Ok(true)
@@ -194,25 +181,14 @@ mod tests {
     }
 
     #[test]
-    fn a_message_over_the_frame_limit_is_an_error_and_nothing_else() {
+    fn a_message_may_exceed_the_budget_and_its_memory_is_given_back() {
         let mut packer = BatchPacker::new(100);
-        let long = bytes::Bytes::from(vec![0; FRAME_BYTES_MAX - 9]);
-        assert!(matches!(packer.push(&long), Err(WireError::TooLong { .. })));
-        assert!(packer.frame().is_none());
-        assert!(packer.push(&long.slice(2..)).unwrap());
-        assert_eq!(packer.frame().unwrap().len(), FRAME_BYTES_MAX);
+        let long = bytes::Bytes::from(vec![0; 65 * 1024 * 1024]);
+        assert!(packer.push(&long).unwrap());
+        let read = Frame::<_, u8>::decode(packer.frame().unwrap());
+        assert!(read == Ok(Frame::Batch(vec![long])));
         packer.clear();
         assert!(packer.bytes.capacity() < 1_000);
-    }
-
-    #[test]
-    fn only_a_member_that_takes_wide_frames_gets_one() {
-        let long = bytes::Bytes::from(vec![0; FRAME_BYTES_MAX]);
-        let packer = |protocol| BatchPacker::new(100).speaking(protocol);
-        assert!(packer(PeerProtocol::OLDEST).push(&long).is_err());
-        let mut packer = packer(PeerProtocol::WIDE_FRAMES);
-        assert!(packer.push(&long).unwrap());
-        assert!(Frame::<bytes::Bytes, u8>::decode(packer.frame().unwrap()).is_ok());
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! The messages about node facts, before they are split into datagrams.
 //!
-//! Chitchat's own messages are opaque here. They are sent bare.
+//! Chitchat's own messages are opaque here.
 
 use netdb_core::codec;
 use serde::{Deserialize, Serialize};
@@ -8,14 +8,9 @@ use serde::{Deserialize, Serialize};
 use super::error::WireError;
 use crate::membership::Identity;
 
-/// The first bytes of each message of chitchat. No variant of [`FactsMessage`] has such a number.
-const CHITCHAT_MAGIC: [u8; 2] = [0x53, 0xb0];
-
 /// One message about node facts. A member belongs to one of 64 groups: its id modulo 64.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum FactsMessage {
-    /// A message of chitchat about all members. It is sent bare.
-    Whole(Vec<u8>),
     /// A message of chitchat about the members of some groups, with one bit for each group.
     Part(u64, Vec<u8>),
     /// For each group, a checksum of its members and the versions of their facts.
@@ -30,10 +25,7 @@ impl FactsMessage {
     /// # Errors
     /// If the codec fails.
     pub fn encode(&self) -> Result<Vec<u8>, WireError> {
-        match self {
-            Self::Whole(bytes) => Ok(bytes.clone()),
-            _ => Ok(codec::encode(self)?),
-        }
+        Ok(codec::encode(self)?)
     }
 
     /// Decodes `bytes`, which must come from opened datagrams.
@@ -41,9 +33,6 @@ impl FactsMessage {
     /// # Errors
     /// If this version does not know the message.
     pub fn decode(bytes: &[u8]) -> Result<Self, WireError> {
-        match bytes.starts_with(&CHITCHAT_MAGIC) {
-            true => Ok(Self::Whole(bytes.to_vec())),
-            false => Ok(codec::decode_message(bytes)?),
-        }
+        Ok(codec::decode_message(bytes)?)
     }
 }

@@ -20,7 +20,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::error::{WireError, check_len};
-use super::record::{FRAME_BYTES_MAX, WIDE_FRAME_BYTES_MAX};
+use super::record::FRAME_BYTES_MAX;
 
 /// The version of the layout above.
 pub const FRAME_VERSION: u8 = 3;
@@ -42,7 +42,7 @@ const KIND_PING: u8 = 3;
 const KIND_PONG: u8 = 4;
 const KIND_REFUSED: u8 = 5;
 const KIND_FIRST_ID: u8 = 6;
-/// Maximum bytes of an encoded length: enough for [`WIDE_FRAME_BYTES_MAX`].
+/// Maximum bytes of an encoded length: enough for [`FRAME_BYTES_MAX`].
 const LENGTH_BYTES_MAX: usize = 5;
 /// The data bits per byte of a length, and the continuation bit.
 const LENGTH_BITS: usize = 7;
@@ -138,7 +138,7 @@ impl<M: DeserializeOwned, H: DeserializeOwned> Frame<M, H> {
         names: &mut ActorNames,
         room: Vec<M>,
     ) -> Result<Self, WireError> {
-        check_len(WHAT, bytes.len(), WIDE_FRAME_BYTES_MAX)?;
+        check_len(WHAT, bytes.len(), FRAME_BYTES_MAX)?;
         let (&[version, kind], body) = bytes
             .split_first_chunk::<FRAME_HEADER>()
             .ok_or(WireError::Truncated { what: WHAT })?;
@@ -185,7 +185,7 @@ pub(super) fn put_message<M: Serialize>(
     let len = out.len() - start;
     let checked = encoded
         .map_err(WireError::from)
-        .and_then(|()| check_len("message", len, WIDE_FRAME_BYTES_MAX));
+        .and_then(|()| check_len("message", len, FRAME_BYTES_MAX));
     if let Err(error) = checked {
         out.truncate(place);
         return Err(error);

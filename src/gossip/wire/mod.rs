@@ -46,7 +46,7 @@ pub use frame::{Frame, PeerHello};
 pub use key::{ClusterKey, KeyError, KeyId, KeyRing};
 pub use open::{DatagramOpener, DatagramStats, Opened};
 pub use record::{
-    FRAME_BYTES_MAX, FrameDecoder, FrameEncoder, FrameError, Sealing, WIDE_FRAME_BYTES_MAX,
+    FRAME_BYTES_MAX, FrameDecoder, FrameEncoder, FrameError, Sealing,
 };
 pub use seal::{DATAGRAM_BYTES_MAX, DatagramError, DatagramSealer, PAYLOAD_BYTES_MAX};
 pub use session::{Established, Handshake, HandshakeError, PEERS};

@@ -24,12 +24,9 @@ use bytes::{Buf, Bytes, BytesMut};
 use netdb_core::codec::ENCODED_BYTES_MAX;
 use snow::StatelessTransportState;
 
-/// Longest frame that every member takes: a row that is not large, with room for its causal context.
-pub const FRAME_BYTES_MAX: usize = 65 * 1024 * 1024;
-
-/// Longest frame that this release takes. It follows no setting: the sender's memory bounds a script
+/// Longest frame. It follows no setting: the sender's memory bounds a script
 /// or transaction, and no member may refuse what the others have committed.
-pub const WIDE_FRAME_BYTES_MAX: usize = ENCODED_BYTES_MAX;
+pub const FRAME_BYTES_MAX: usize = ENCODED_BYTES_MAX;
 
 /// A declared length alone gets no more memory than the largest row needs. A longer frame gets the
 /// rest when so much of it has arrived.
@@ -63,10 +60,10 @@ const FIRST_PLAIN_MAX: usize = RECORD_PLAIN_MAX - FRAME_HEADER_BYTES;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FrameError {
     /// The frame is empty.
-    #[error("a frame of no bytes, expected 1 to {WIDE_FRAME_BYTES_MAX}")]
+    #[error("a frame of no bytes, expected 1 to {FRAME_BYTES_MAX}")]
     Empty,
     /// The frame is longer than the limit, when sent or as declared.
-    #[error("a frame of {len} bytes is longer than the limit of {WIDE_FRAME_BYTES_MAX}")]
+    #[error("a frame of {len} bytes is longer than the limit of {FRAME_BYTES_MAX}")]
     TooLong {
         /// Its length in bytes.
         len: usize,
@@ -125,7 +122,7 @@ impl FrameEncoder {
     /// breaks the stream.
     ///
     /// # Errors
-    /// If the frame is empty or longer than [`WIDE_FRAME_BYTES_MAX`]; the stream can still be used.
+    /// If the frame is empty or longer than [`FRAME_BYTES_MAX`]; the stream can still be used.
     pub fn begin<'a>(&'a mut self, plain: &'a [u8]) -> Result<Sealing<'a>, FrameError> {
         Ok(Sealing {
             header: Some(check_frame_len(plain.len())?),
@@ -354,7 +351,7 @@ impl fmt::Debug for FrameDecoder {
 fn check_frame_len(len: usize) -> Result<u32, FrameError> {
     match u32::try_from(len) {
         Ok(0) => Err(FrameError::Empty),
-        Ok(short) if len <= WIDE_FRAME_BYTES_MAX => Ok(short),
+        Ok(short) if len <= FRAME_BYTES_MAX => Ok(short),
         _ => Err(FrameError::TooLong { len }),
     }
 }

@@ -211,7 +211,7 @@ impl MembershipTask {
     /// Handles a datagram that this node sent to itself. A HELLO shows that one of the seeds is
     /// this node; everything else is ignored.
     fn hear_own(&mut self, from: SocketAddr, payload: &[u8]) {
-        let Ok(Datagram::Control(packet @ Packet::Hello(_))) = Datagram::decode(payload) else {
+        let Ok(Datagram::Control(packet @ Packet::Hello(..))) = Datagram::decode(payload) else {
             return;
         };
         let me = self.membership.me();

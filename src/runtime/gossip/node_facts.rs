@@ -80,7 +80,7 @@ async fn serve(core: &Core, outbox: &Outbox) -> anyhow::Result<()> {
                     let has_changed = gossip.say(&changing_facts(core)).await;
                     look_at = now + if has_changed { MOVES_INTERVAL } else { LOOK_INTERVAL };
                 }
-                gossip.round().await?;
+                gossip.round();
                 publish(core, &mut gossip).await;
             }
             Some(arrival) = arrivals.recv() => {
@@ -124,13 +124,11 @@ async fn receive(
     }
 }
 
-/// The members, and whether there is a link to each.
+/// The members, and whether each is active.
 fn peers(core: &Core) -> Vec<FactsPeer> {
-    let linked = core.links.protocols();
     let peer = |member: &Member| FactsPeer {
         identity: member.identity,
         is_active: member.state.is_active(),
-        is_linked: linked.contains_key(&member.identity.id),
     };
     core.roster().members.values().map(peer).collect()
 }

@@ -61,11 +61,10 @@ impl Timekeeping {
             self.seen = seen;
             let far = self.keeper.round_trips().filter(|(id, _)| view.is_far(*id));
             membership.set_round_trips(far.collect());
-            let linked = self.core.links.protocols();
             let active = membership.members().filter(|m| m.state.is_active());
             let active = active.map(|m| (m.identity.id, m.identity.addr));
             let reachable: BTreeMap<_, _> =
-                active.filter(|(id, _)| linked.contains_key(id)).collect();
+                active.filter(|(id, _)| self.core.links.is_up(*id)).collect();
             // Crashed members count for a majority, as elsewhere.
             let with_addr = |id: &NodeId| (*id, reachable.get(id).copied());
             let members = view.members.iter().map(with_addr).collect();

@@ -53,7 +53,7 @@ impl Outgoing {
         let heard = Arc::clone(&writer.sink.heard);
         let writing = LinkWriter {
             writer,
-            packer: BatchPacker::new(FRAME_BUDGET).speaking(protocol),
+            packer: BatchPacker::new(FRAME_BUDGET),
             messages: VecDeque::new(),
             failed: None,
         };

@@ -1,8 +1,4 @@
 //! HELLO, WELCOME, REFUSED: which nodes are admitted.
-//!
-//! The reply to HELLO is INTRODUCE. The sender then sends ENTER, which contains its cluster card:
-//! see `cluster`. The replies to ENTER are ENTERED, a welcome, and BARRED, a refusal. A node that
-//! has no card runs a release that is too old, and is never admitted.
 
 pub(super) mod name_conflict;
 pub(super) mod rate_limit;
@@ -12,10 +8,9 @@ pub(super) mod retry;
 use std::net::SocketAddr;
 
 use netdb_core::machine::Now;
-use netdb_core::protocol::{PeerProtocol, ReleaseTooOld};
 
 use super::MEMBERS_MAX;
-use super::cluster::{ClusterCard, Fingerprint, Mismatch, is_marked};
+use super::cluster::{ClusterCard, Fingerprint, Mismatch};
 use super::engine::{Lifecycle, Membership};
 use super::event::{Event, RefusedReason, Sender};
 use super::member::Identity;
@@ -27,7 +22,7 @@ use retry::Why;
 /// as many again that are not members yet.
 const MET_MAX: usize = 2 * MEMBERS_MAX;
 
-/// An ENTER from another node.
+/// A HELLO from another node.
 struct JoinRequest<'a> {
     from: SocketAddr,
     hello: &'a Hello,
@@ -35,48 +30,26 @@ struct JoinRequest<'a> {
 }
 
 impl Membership {
-    /// Handles a HELLO.
-    pub(super) fn on_hello(&mut self, now: Now, from: SocketAddr, hello: &Hello) {
-        self.stats.hellos_in += 1;
-        if !self.is_believable(&hello.identity, hello.fingerprint.is_bounded()) {
-            return;
-        }
-        let me = *self.me();
-        let process = |one: Identity| (one.id, one.generation, one.addr);
-        if process(hello.identity) == process(me) {
-            // This node reached itself through a seed.
-            if let Some(Why::Seed(addr)) = self.questions.answer(now.mono, hello.nonce) {
-                self.join_retry.is_self(now.mono, addr);
-            }
-        } else if is_marked(hello.nonce) {
-            let nonce = hello.nonce;
-            self.send(from, Packet::Introduce { nonce });
-        } else {
-            self.refuse_too_old(now, from, hello.nonce);
-        }
-    }
-
-    /// Refuses a node without a card, so that its own log names both versions.
-    fn refuse_too_old(&mut self, now: Now, from: SocketAddr, nonce: u64) {
-        self.report(now, from, ReleaseTooOld.into(), false);
-        self.stats.refusals_out += 1;
-        let refusal = JoinRefusal::Fingerprint(Fingerprint {
-            protocol: PeerProtocol::OLDEST.0,
-            ..self.fingerprint.clone()
-        });
-        self.send(from, Packet::Refused { nonce, refusal });
-    }
-
-    /// Handles an ENTER, which contains the sender's cluster card. Admits or refuses the sender.
-    pub(super) fn on_enter(
+    /// Handles a HELLO: admits or refuses its sender.
+    pub(super) fn on_hello(
         &mut self,
         now: Now,
         from: SocketAddr,
         sender: Sender,
-        (hello, card): (&Hello, &ClusterCard),
+        hello: &Hello,
+        card: &ClusterCard,
     ) {
+        self.stats.hellos_in += 1;
         let is_bounded = hello.fingerprint.is_bounded() && card.is_bounded();
         if !self.is_believable(&hello.identity, is_bounded) {
+            return;
+        }
+        let process = |one: Identity| (one.id, one.generation, one.addr);
+        if process(hello.identity) == process(*self.me()) {
+            // This node reached itself through a seed.
+            if let Some(Why::Seed(addr)) = self.questions.answer(now.mono, hello.nonce) {
+                self.join_retry.is_self(now.mono, addr);
+            }
             return;
         }
         let join_request = &JoinRequest { from, hello, card };
@@ -100,7 +73,7 @@ impl Membership {
             fingerprint: self.fingerprint.clone(),
             known: self.view.entry(now, hello.identity.id),
         };
-        let packet = Packet::Entered(Box::new(welcome), self.card.clone());
+        let packet = Packet::Welcome(Box::new(welcome), self.card.clone());
         self.send(from, packet);
     }
 
@@ -112,10 +85,10 @@ impl Membership {
         self.met.insert(sender.id, sender.session);
     }
 
-    /// Sends BARRED; without a `refusal` if the two clusters stay separate.
+    /// Sends REFUSED; without a `refusal` if the two clusters stay separate.
     fn refuse(&mut self, join_request: &JoinRequest<'_>, refusal: Option<JoinRefusal>) {
         self.stats.refusals_out += 1;
-        let packet = Packet::Barred {
+        let packet = Packet::Refused {
             nonce: join_request.hello.nonce,
             refusal,
             card: self.card.clone(),

@@ -3,37 +3,15 @@
 use std::net::SocketAddr;
 
 use netdb_core::machine::Now;
-use netdb_core::protocol::ReleaseTooOld;
 
 use super::retry::Why;
 use crate::membership::cluster::ClusterCard;
 use crate::membership::engine::{Lifecycle, Membership};
 use crate::membership::event::{RefusedReason, Sender};
 use crate::membership::member::Identity;
-use crate::membership::packet::{JoinRefusal, Packet, Welcome};
+use crate::membership::packet::{JoinRefusal, Welcome};
 
 impl Membership {
-    /// The node that received this node's HELLO asks for the cluster card.
-    pub(crate) fn on_introduce(&mut self, now: Now, from: SocketAddr, nonce: u64) {
-        let Some(why) = self.questions.answer(now.mono, nonce) else {
-            self.stats.rejected_unasked += 1;
-            return;
-        };
-        if let Some(addr) = why.seed() {
-            self.join_retry.asks_card(now.mono, addr);
-        }
-        let hello = self.next_hello(now, why);
-        self.send(from, Packet::Enter(Box::new(hello), self.card.clone()));
-    }
-
-    /// The node that received this node's HELLO has answered without asking for the cluster card.
-    pub(crate) fn on_reply_without_card(&mut self, now: Now, from: SocketAddr, nonce: u64) {
-        match self.questions.answer(now.mono, nonce) {
-            Some(why) => self.turned_away(now, from, why.seed(), (ReleaseTooOld.into(), false)),
-            None => self.stats.rejected_unasked += 1,
-        }
-    }
-
     /// Another node admits this node.
     pub(crate) fn on_welcome(
         &mut self,

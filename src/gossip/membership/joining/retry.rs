@@ -110,9 +110,6 @@ struct Seed {
     /// The member that answered there last.
     member: Option<NodeId>,
     state: SeedState,
-    /// Whether the seed has asked for this node's cluster card since the last HELLO. Only the next
-    /// message to it contains the card at once, as an older release may run there later.
-    asked_card: bool,
 }
 
 impl Seed {
@@ -122,7 +119,6 @@ impl Seed {
             backoff,
             member: None,
             state: SeedState::Silent,
-            asked_card: false,
         }
     }
 }
@@ -239,23 +235,6 @@ impl JoinRetry {
         self.members_backoff = (self.members_backoff * 2).min(self.params.join_backoff_max);
         self.members_due = Some(now + jittered(pause, rng));
         true
-    }
-
-    /// The seed at `addr` asks for this node's cluster card. The seed is alive, so if the next
-    /// message is lost, it is repeated soon.
-    pub(super) fn asks_card(&mut self, now: Instant, addr: SocketAddr) {
-        let pause = self.params.join_backoff_min;
-        if let Some(seed) = self.seeds.get_mut(&addr) {
-            seed.asked_card = true;
-            seed.backoff = pause;
-            seed.due = seed.due.map(|at| at.min(now + pause));
-        }
-    }
-
-    /// Whether the next message to `addr` contains this node's cluster card at once.
-    pub(crate) fn shows_card(&mut self, addr: SocketAddr) -> bool {
-        let seed = self.seeds.get_mut(&addr);
-        seed.is_some_and(|seed| std::mem::take(&mut seed.asked_card))
     }
 
     /// The seed at `addr` is the member `id`.

@@ -124,10 +124,7 @@ fn packets() -> impl Strategy<Value = Packet> {
                 fingerprint,
                 active,
             };
-            match nonce % 4 {
-                0 => Packet::Hello(hello),
-                _ => Packet::Enter(Box::new(hello), ClusterCard::default()),
-            }
+            Packet::Hello(Box::new(hello), ClusterCard::default())
         }),
         (nonce, identities(), entries()).prop_map(|(nonce, identity, entry)| {
             let fingerprint = fingerprint();
@@ -137,13 +134,10 @@ fn packets() -> impl Strategy<Value = Packet> {
                 fingerprint,
                 known: Some(entry),
             };
-            match nonce % 4 {
-                0 => Packet::Welcome(welcome),
-                _ => Packet::Entered(Box::new(welcome), ClusterCard::default()),
-            }
+            Packet::Welcome(Box::new(welcome), ClusterCard::default())
         }),
         (nonce, identities()).prop_map(|(nonce, holder)| {
-            Packet::Barred {
+            Packet::Refused {
                 nonce,
                 refusal: Some(JoinRefusal::NameTaken {
                     holder,
@@ -185,9 +179,8 @@ fn answer_to(packet: Packet, nonces: &[u64]) -> Packet {
         return packet;
     };
     match packet {
-        Packet::Welcome(w) => Packet::Welcome(Welcome { nonce: last, ..w }),
-        Packet::Entered(w, card) => Packet::Entered(Box::new(Welcome { nonce: last, ..*w }), card),
-        Packet::Barred { refusal, card, .. } => Packet::Barred {
+        Packet::Welcome(w, card) => Packet::Welcome(Box::new(Welcome { nonce: last, ..*w }), card),
+        Packet::Refused { refusal, card, .. } => Packet::Refused {
             nonce: last,
             refusal,
             card,
@@ -261,12 +254,12 @@ fn forged_identities_are_counted_and_change_nothing() {
         let update = foca::Member::alive(identity_);
         let packets = [
             swim(identity(2, 1), identity(1, 1), vec![update]),
-            Packet::Hello(Hello {
+            Packet::Hello(Box::new(Hello {
                 nonce: 1,
                 identity: identity_,
                 fingerprint: fingerprint(),
                 active: false,
-            }),
+            }), ClusterCard::default()),
             Packet::Left(identity_),
             Packet::Alive(identity_, 0),
         ];
@@ -349,8 +342,8 @@ fn a_node_that_yielded_to_nobody_comes_back() {
         fingerprint: fingerprint(),
         active: true,
     };
-    let enter = Packet::Enter(Box::new(hello), ClusterCard::default());
-    net.packet(addr(2), addr(9), enter);
+    let hello = Packet::Hello(Box::new(hello), ClusterCard::default());
+    net.packet(addr(2), addr(9), hello);
     assert!(!net.nodes[&addr(2)].machine.is_active());
     net.run_until(15, Network::is_whole);
 }
@@ -382,12 +375,12 @@ fn the_largest_packets_fit_a_datagram() {
             more: true,
         }),
         Packet::Swim(vec![0; SWIM_BYTES_MAX]),
-        Packet::Welcome(Welcome {
+        Packet::Welcome(Box::new(Welcome {
             nonce: u64::MAX,
             identity: largest,
             fingerprint: print,
             known: Some(entry),
-        }),
+        }), ClusterCard::default()),
     ];
     for packet in packets {
         let bytes = bincode::serde::encode_to_vec(&packet, bincode::config::standard()).unwrap();

@@ -25,11 +25,9 @@ fn number(name: &str) -> u64 {
 fn packet(packet: &Packet) -> Option<String> {
     let named = |id: NodeId| format!("n{}", id.0);
     Some(match packet {
-        Packet::Hello(_) => "HELLO".to_owned(),
-        Packet::Introduce { .. } => "which cluster do you know?".to_owned(),
-        Packet::Enter(..) => "HELLO, and this is what I know of my cluster".to_owned(),
-        Packet::Welcome(_) | Packet::Entered(..) => "WELCOME".to_owned(),
-        Packet::Refused { .. } | Packet::Barred { .. } => "REFUSED".to_owned(),
+        Packet::Hello(..) => "HELLO".to_owned(),
+        Packet::Welcome(..) => "WELCOME".to_owned(),
+        Packet::Refused { .. } => "REFUSED".to_owned(),
         Packet::Suspect(..) => "you do not answer; are you alive?".to_owned(),
         Packet::Alive(_, incarnation) => format!("I am alive, incarnation {incarnation}"),
         Packet::Left(identity) => format!("{} leaves", named(identity.id)),

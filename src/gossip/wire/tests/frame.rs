@@ -107,8 +107,6 @@ fn limits_hold_in_both_directions() {
     long.name = "x".repeat(HELLO_BYTES_MAX);
     let long = Frame::<Message, Hello>::Hello(long);
     assert!(matches!(long.encode(), Err(WireError::TooLong { .. })));
-    let long = Frame::<_, Hello>::Batch(vec![bytes::Bytes::from(vec![0; FRAME_BYTES_MAX])]);
-    assert!(matches!(long.encode(), Err(WireError::TooLong { .. })));
     let mut reason = vec![FRAME_VERSION, KIND_REFUSED];
     reason.resize(FRAME_HEADER + REFUSED_BYTES_MAX + 1, b'x');
     assert!(matches!(

@@ -161,7 +161,7 @@ fn a_stream_that_failed_stays_failed() {
 
 #[test]
 fn a_declared_excess_is_refused_without_allocating() {
-    let len = WIDE_FRAME_BYTES_MAX + 1;
+    let len = FRAME_BYTES_MAX + 1;
     let declared = u32::try_from(len).unwrap();
     let plain = [&declared.to_be_bytes()[..], b"the beginning of it"].concat();
     let (bytes, mut decoder) = hostile(&plain);
@@ -207,10 +207,10 @@ fn frame_limits_hold_when_sealing() {
     let (mut encoder, mut decoder) = stream();
     let mut out = BytesMut::new();
     assert_eq!(encoder.seal(&[], &mut out), Err(FrameError::Empty));
-    let len = WIDE_FRAME_BYTES_MAX + 1;
+    let len = FRAME_BYTES_MAX + 1;
     assert_eq!(check_frame_len(len), Err(FrameError::TooLong { len }));
     assert!(out.is_empty());
-    let long = vec![0; FRAME_BYTES_MAX + 1];
+    let long = vec![0; 65 * 1024 * 1024];
     let long = long.as_slice();
     encoder.seal(long, &mut out).unwrap();
     let mut arrived = Vec::new();

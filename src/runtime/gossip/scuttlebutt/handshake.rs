@@ -14,16 +14,12 @@ use netdb_gossip::membership::{Identity, MEMBERS_MAX, ROSTER_ENTRIES_MAX};
 use netdb_gossip::wire::FactsMessage;
 use rand::seq::SliceRandom;
 
-use super::digest::{self, FactsDigest, FactsVersion};
+use super::digest::{self, FactsDigest};
 use super::rounds::{GROUPS, Scuttlebutt, group_of};
 
 /// No further group is added to a digest of this many members, which takes about six datagrams. A
 /// message is lost with any of its datagrams.
 const PART_MEMBERS_MAX: usize = 128;
-
-/// The same for a plain handshake: at 69 bytes each, a third of the longest message is left for
-/// the delta. The other node takes members that are left out for unknown, which only costs bytes.
-const WHOLE_MEMBERS_MAX: usize = 600;
 
 /// Most members in one delta, at up to 300 bytes each. The next handshake brings more.
 const DELTA_MEMBERS_MAX: usize = 64;
@@ -31,25 +27,24 @@ const DELTA_MEMBERS_MAX: usize = 64;
 /// The other node of a handshake.
 type Partner = (NodeId, SocketAddr);
 
-/// The groups of a handshake, one bit each; none in a plain one, which is about all.
-type GroupBits = Option<u64>;
+/// The groups of a handshake, one bit each.
+type GroupBits = u64;
 
 fn covers(groups: GroupBits, group: usize) -> bool {
-    groups.is_none_or(|bits| bits & (1 << group) != 0)
+    groups & (1 << group) != 0
 }
 
 impl Scuttlebutt {
     /// Handles a message of a member. An error means that the message is malformed.
     pub(crate) async fn receive(&mut self, from: Partner, bytes: &[u8]) -> anyhow::Result<()> {
         match FactsMessage::decode(bytes)? {
-            FactsMessage::Whole(bytes) => self.step(from, None, &bytes).await?,
-            FactsMessage::Part(bits, bytes) => self.step(from, Some(bits), &bytes).await?,
+            FactsMessage::Part(bits, bytes) => self.step(from, bits, &bytes).await?,
             FactsMessage::Summary(sums) => {
                 ensure!(sums.len() == GROUPS, "a summary of {} groups", sums.len());
                 let differing = (0..GROUPS).filter(|group| sums[*group] != self.sums[*group]);
                 let bits = differing.fold(0, |bits, group| bits | (1 << group));
                 if bits != 0 && std::mem::take(&mut self.may_answer) {
-                    self.syn(from, Some(bits)).await?;
+                    self.syn(from, bits).await?;
                 }
             }
             FactsMessage::Members(mut identities) => {
@@ -63,13 +58,13 @@ impl Scuttlebutt {
     }
 
     /// Starts a handshake.
-    pub(super) async fn syn(&mut self, to: Partner, groups: GroupBits) -> anyhow::Result<()> {
+    async fn syn(&mut self, to: Partner, groups: GroupBits) -> anyhow::Result<()> {
         let fitting = self.fitting(to, groups);
         let digest = self.digest(fitting).await?;
         let cluster_id = self.cluster.clone();
         self.send(
             to,
-            groups.and(fitting),
+            fitting,
             &ChitchatMessage::Syn { cluster_id, digest },
         );
         Ok(())
@@ -91,12 +86,10 @@ impl Scuttlebutt {
                 Default::default(),
             ),
             ChitchatMessage::SynAck { digest, delta } => (digest::open(&digest)?, groups, delta),
-            ChitchatMessage::Ack { delta } => (FactsDigest::new(), Some(0), delta),
+            ChitchatMessage::Ack { delta } => (FactsDigest::new(), 0, delta),
             ChitchatMessage::BadCluster => return Ok(()),
         };
-        if groups.is_some() {
-            self.introduce(from, asked, &theirs);
-        }
+        self.introduce(from, asked, &theirs);
         let brings_facts = delta != Default::default();
         let digest = self.complete(&theirs, asked).await?;
         let answer = self
@@ -115,7 +108,7 @@ impl Scuttlebutt {
             let digest = self.digest(asked).await?;
             self.send(
                 from,
-                groups.and(asked),
+                asked,
                 &ChitchatMessage::SynAck { digest, delta },
             );
         } else if delta != Default::default() {
@@ -125,11 +118,7 @@ impl Scuttlebutt {
     }
 
     fn send(&mut self, (_, to): Partner, groups: GroupBits, message: &ChitchatMessage) {
-        let bytes = message.serialize_to_vec();
-        let message = match groups {
-            Some(bits) => FactsMessage::Part(bits, bytes),
-            None => FactsMessage::Whole(bytes),
-        };
+        let message = FactsMessage::Part(groups, message.serialize_to_vec());
         self.effects.sends.push((to, message));
     }
 
@@ -141,15 +130,14 @@ impl Scuttlebutt {
         let mut order: Vec<usize> = (0..GROUPS).filter(|one| covers(groups, *one)).collect();
         order.shuffle(&mut self.rng);
         order.sort_by_key(|group| ![self.me.id, partner].map(group_of).contains(group));
-        let members_max = groups.map_or(WHOLE_MEMBERS_MAX, |_| PART_MEMBERS_MAX);
         let (mut bits, mut members) = (0, 0);
         for group in order {
-            if members < members_max {
+            if members < PART_MEMBERS_MAX {
                 bits |= 1 << group;
                 members += sizes[group];
             }
         }
-        Some(bits)
+        bits
     }
 
     fn starts(&self, groups: GroupBits) -> impl Iterator<Item = &ChitchatId> {
@@ -160,7 +148,7 @@ impl Scuttlebutt {
     /// This node's digest of `groups`.
     async fn digest<D: Deserializable>(&self, groups: GroupBits) -> anyhow::Result<D> {
         let chitchat = self.states.lock().await;
-        let entry = |start| (start, FactsVersion::of(chitchat.node_state(start)));
+        let entry = |start| (start, digest::version_of(chitchat.node_state(start)));
         digest::close(&self.starts(groups).map(entry).collect::<Vec<_>>())
     }
 
@@ -175,19 +163,16 @@ impl Scuttlebutt {
         let chitchat = self.states.lock().await;
         let mut starts: Vec<ChitchatId> = self.starts(groups).cloned().collect();
         starts.shuffle(&mut self.rng);
-        let known = FactsVersion {
-            heartbeat: 0,
-            version: u64::MAX,
-        };
+        let known = u64::MAX;
         let all = chitchat.node_states().keys();
         let mut entries: Vec<_> = all.map(|start| (start, known)).collect();
         let mut lacking = 0;
         for start in &starts {
             let mut entry = theirs.get(start).copied().unwrap_or_default();
-            let own = FactsVersion::of(chitchat.node_state(start));
-            lacking += usize::from(entry.version < own.version);
-            if entry.version >= own.version || lacking > DELTA_MEMBERS_MAX {
-                entry.version = known.version;
+            let own = digest::version_of(chitchat.node_state(start));
+            lacking += usize::from(entry < own);
+            if entry >= own || lacking > DELTA_MEMBERS_MAX {
+                entry = known;
             }
             entries.push((start, entry));
         }

@@ -10,7 +10,6 @@
 //! - Otherwise the receiver starts chitchat's handshake about the groups that differ.
 //! - A node that has news sends summaries more often and to more members, for a moment.
 //! - Only the start of each node that membership names is gossiped, so restarts add nothing.
-//! - A member without a link gets chitchat's plain handshake, which every release understands.
 //!
 //! There is no socket, clock or random source here. Functions wait only for chitchat's task.
 

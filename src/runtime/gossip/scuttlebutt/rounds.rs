@@ -40,8 +40,6 @@ pub(super) const PAST_STARTS_MAX: usize = 64;
 pub(crate) struct FactsPeer {
     pub(crate) identity: Identity,
     pub(crate) is_active: bool,
-    /// Whether a stream to it is up. Only the introduction there shows that it is not too old.
-    pub(crate) is_linked: bool,
 }
 
 /// What the driver has to do.
@@ -140,26 +138,16 @@ impl Scuttlebutt {
     }
 
     /// Contacts the members that are due.
-    pub(crate) async fn round(&mut self) -> anyhow::Result<()> {
+    pub(crate) fn round(&mut self) {
         self.rounds += 1;
         self.may_answer = true;
         let fanout = match self.rounds <= self.news_until {
             true => NEWS_FANOUT,
             false => usize::from(self.rounds.is_multiple_of(IDLE_ROUNDS)),
         };
-        let mut plain = None;
         for peer in self.partners.sample(&mut self.rng, fanout) {
-            if peer.is_linked {
-                let summary = FactsMessage::Summary(self.sums.to_vec());
-                self.effects.sends.push((peer.identity.addr, summary));
-            } else {
-                plain = Some(peer.identity);
-            }
-        }
-        // One at most, since it carries the whole digest.
-        match plain {
-            Some(peer) => self.syn((peer.id, peer.addr), None).await,
-            None => Ok(()),
+            let summary = FactsMessage::Summary(self.sums.to_vec());
+            self.effects.sends.push((peer.identity.addr, summary));
         }
     }
 

@@ -51,8 +51,8 @@ impl FactStates {
     }
 
     /// Replaces the server by one that has this node's facts under the id `me`, and those of
-    /// `others`: chitchat cannot be told to forget a node. Versions and the own heartbeat continue,
-    /// or other nodes would ignore this one.
+    /// `others`: chitchat cannot be told to forget a node. Versions continue, or other
+    /// nodes would ignore this one.
     pub(super) async fn renew(
         &mut self,
         me: &ChitchatId,
@@ -63,7 +63,6 @@ impl FactStates {
         let mut new = self.lock().await;
         let own = old.self_node_state();
         copy(own, me, &mut new);
-        new.self_node_state().try_set_heartbeat(own.heartbeat());
         for state in others.iter().filter_map(|id| old.node_state(id)) {
             copy(state, state.chitchat_id(), &mut new);
         }

@@ -32,7 +32,6 @@ pub(super) fn peer(n: usize) -> FactsPeer {
             addr: (ip, 1 + n as u16).into(),
         },
         is_active: true,
-        is_linked: true,
     }
 }
 
@@ -138,11 +137,10 @@ impl FactsNetwork {
         let round = ROUND.as_millis() as u64;
         for node in self.nodes.values_mut() {
             if node.me.id.0 % round == self.steps % round {
-                node.round().await.unwrap();
+                node.round();
             }
             for (to, message) in std::mem::take(&mut node.effects.sends) {
                 let (to, bytes) = (index_of(to), message.encode().unwrap());
-                assert!(self.peers[to].is_linked || matches!(message, FactsMessage::Whole(_)));
                 for payload in Fragmenter::new(0).payloads(&bytes).unwrap() {
                     self.bytes += payload.len() + SEAL_BYTES;
                 }

@@ -1,9 +1,8 @@
-//! Facts arrive: under loss, after restarts, in the largest cluster, and at plain chitchat.
+//! Facts arrive: under loss, after restarts, and in the largest cluster.
 
 use std::time::Duration;
 
-use chitchat::transport::{ChannelTransport, Transport};
-use chitchat::{ChitchatConfig, ChitchatMessage, Deserializable, Serializable, spawn_chitchat};
+use chitchat::Serializable;
 use netdb_gossip::membership::MEMBERS_MAX;
 use netdb_gossip::wire::FactsMessage;
 
@@ -60,17 +59,14 @@ async fn facts_follow_a_node_that_has_to_raise_its_generation() {
 /// The whole digest would take 69 kB, more than chitchat or a message can hold.
 #[tokio::test]
 async fn a_new_node_learns_the_largest_cluster_from_one_member() {
-    for is_linked in [true, false] {
         let peers = (0..MEMBERS_MAX).map(|n| FactsPeer {
             is_active: n < 2,
-            is_linked,
             ..peer(n)
         });
         let mut net = FactsNetwork::new(peers.collect(), 1).await;
         teach(net.node(0)).await;
-        net.settle(if is_linked { 2 } else { 10 }).await;
+        net.settle(2).await;
         assert!(fact(net.node(1), peer(999), "name").await.is_some());
-    }
 }
 
 #[tokio::test]
@@ -106,11 +102,11 @@ async fn facts_survive_malformed_messages_and_the_end_of_chitchats_server() {
     net.spread(0).await;
     let (from, fatal) = (peer(1).identity, contradiction());
     let short = FactsMessage::Summary(vec![1; 63]).encode().unwrap();
-    let cuts = (0..=fatal.len()).map(|length| &fatal[..length]);
-    for bytes in cuts.chain([&short[..], &[9, 9]]) {
+    let cut = |length| FactsMessage::Part(0, fatal[..length].to_vec()).encode().unwrap();
+    for bytes in (0..=fatal.len()).map(cut).chain([short, vec![9, 9]]) {
         assert!(
             net.node(0)
-                .receive((from.id, from.addr), bytes)
+                .receive((from.id, from.addr), &bytes)
                 .await
                 .is_err()
         );
@@ -118,61 +114,4 @@ async fn facts_survive_malformed_messages_and_the_end_of_chitchats_server() {
     assert_eq!(net.node(0).effects.restarts, 1);
     assert!(fact(net.node(0), peer(1), "name").await.is_some());
     net.spread(0).await;
-}
-
-/// Members of earlier releases run chitchat as it comes. The channels here are in memory.
-#[tokio::test]
-async fn plain_chitchat_exchanges_facts_and_sees_a_heartbeat() {
-    let (new, mut old) = (peer(0), peer(1));
-    old.is_linked = false;
-    let (transport, hour) = (ChannelTransport::default(), Duration::from_secs(3_600));
-    let config = ChitchatConfig {
-        chitchat_id: start_of(&old.identity),
-        cluster_id: "test".into(),
-        gossip_interval: hour,
-        listen_addr: old.identity.addr,
-        seed_nodes: Vec::new(),
-        failure_detector_config: Default::default(),
-        marked_for_deletion_grace_period: hour,
-        catchup_callback: None,
-        extra_liveness_predicate: None,
-    };
-    let plain = spawn_chitchat(config, Vec::new(), &transport)
-        .await
-        .unwrap();
-    let mut socket = transport.open(new.identity.addr).await.unwrap();
-    let mut node = node(new, &[new, old], 1).await;
-    let (state, mut heartbeat) = (plain.chitchat(), Default::default());
-    for starter in ["new", "old"] {
-        node.renew().await.unwrap();
-        node.say(&[("disk", starter.into())]).await;
-        state.lock().await.self_node_state().set("disk", starter);
-        match starter {
-            "new" => node.round().await.unwrap(),
-            _ => plain.gossip(new.identity.addr).unwrap(),
-        }
-        let exchange = async {
-            loop {
-                for (to, message) in std::mem::take(&mut node.effects.sends) {
-                    let message = ChitchatMessage::deserialize(&mut &message.encode().unwrap()[..]);
-                    socket.send(to, message.unwrap()).await.unwrap();
-                }
-                let arrival = tokio::time::timeout(Duration::from_millis(1), socket.recv());
-                if let Ok(Ok((from, message))) = arrival.await {
-                    let bytes = message.serialize_to_vec();
-                    node.receive((old.identity.id, from), &bytes).await.unwrap();
-                }
-                if let Some(seen) = state.lock().await.node_state(&start_of(&new.identity))
-                    && seen.get("disk") == Some(starter)
-                    && fact(&node, old, "disk").await.as_deref() == Some(starter)
-                {
-                    return seen.heartbeat();
-                }
-            }
-        };
-        let seen = tokio::time::timeout(Duration::from_secs(60), exchange)
-            .await
-            .unwrap();
-        assert!(std::mem::replace(&mut heartbeat, seen) < seen);
-    }
 }
