@@ -24,41 +24,23 @@ pub struct Format {
     pub newest: u64,
 }
 
-/// A node's data directory: `store/FORMAT`. A directory changes to format 5 when it packs the clock
-/// entries of earlier starts (docs/design/restarts.md).
+/// A node's data directory: `store/FORMAT`. Opening a directory raises it to format 12, or to
+/// [`DIRECTORY_SLOTS`]. So no release before 0.3 opens a directory that a later one has used.
 pub const DIRECTORY: Format = Format {
-    newest: DIRECTORY_PATCHED_SLOTS,
-    ..only("data directory", 4)
+    oldest: 4,
+    newest: DIRECTORY_SLOTS,
+    ..only("data directory", 12)
 };
 
-/// The format of a data directory with packed clock entries.
-pub const DIRECTORY_PACKED: u64 = 5;
+/// The format of a data directory whose keys are placed by slots.
+pub const DIRECTORY_SLOTS: u64 = 13;
 
-/// The format of a data directory from its first row of a list, a sorted set or a stream on, or from
-/// its first field that expires.
-pub const DIRECTORY_ORDERED: u64 = 6;
-
-/// The format of a data directory whose keys are placed by slots, and of no other.
-pub const DIRECTORY_SLOTS: u64 = 7;
-
-/// The format of a data directory from its first [row that e69b8ac0 cannot
-/// store](crate::object::is_later_row) on, unless its keys are placed by slots.
-pub const DIRECTORY_LARGE: u64 = 8;
-
-/// The same if they are.
-pub const DIRECTORY_LARGE_SLOTS: u64 = 9;
-
-/// The format of a data directory whose journals may have patches of blocks, unless its keys are placed
-/// by slots.
-pub const DIRECTORY_PATCHED: u64 = 10;
-
-/// The same if they are.
-pub const DIRECTORY_PATCHED_SLOTS: u64 = 11;
+/// The formats in which releases before 0.3 wrote such a directory.
+pub const DIRECTORY_SLOTS_EARLIER: [u64; 3] = [7, 9, 11];
 
 /// A record in the database of a data directory, or in a file beside it. The totals of a partition
 /// have format 2 while the partition receives a large copy, and format 3 while it removes the rows
-/// of a range deletion. Until that is done, earlier releases refuse the directory; afterwards they
-/// can read it again. The same holds for format 4, while it has keys of numbered databases.
+/// of a range deletion. They have format 4 while it has keys of numbered databases.
 pub const RECORD: Format = Format {
     newest: 4,
     ..only("record in a data directory", 1)
@@ -83,7 +65,7 @@ pub const BACKUP_ORDERED: u64 = 2;
 /// The format of a backup whose keys are placed by slots, and of no other.
 pub const BACKUP_SLOTS: u64 = 3;
 
-/// The format of a backup with a [row that e69b8ac0 cannot store](crate::object::is_later_row),
+/// The format of a backup with a [row that 0.1 cannot store](crate::object::is_later_row),
 /// unless its keys are placed by slots.
 pub const BACKUP_LARGE: u64 = 4;
 
@@ -114,9 +96,8 @@ pub const LIMITS: Format = only("choice of limits", 1);
 /// The password of a node's last start: `last-password`.
 pub const PASSWORD: Format = only("password of the last start", 1);
 
-/// A node's log of decisions: the first byte of its record 0. Earlier releases never read the log,
-/// so it does not change the format of the directory. In format 2, a write of an entry leaves out
-/// what follows from the one before it.
+/// A node's log of decisions: the first byte of its record 0. In format 2, a write of an entry
+/// leaves out what follows from the one before it.
 pub const DECISIONS: Format = Format {
     oldest: 1,
     ..only("log of decisions", 2)

@@ -7,10 +7,7 @@ use std::io::{Read, Write};
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
-use netdb_core::formats::{
-    DIRECTORY, DIRECTORY_LARGE, DIRECTORY_LARGE_SLOTS, DIRECTORY_PACKED, DIRECTORY_PATCHED,
-    DIRECTORY_PATCHED_SLOTS, DIRECTORY_SLOTS,
-};
+use netdb_core::formats::{DIRECTORY, DIRECTORY_SLOTS, DIRECTORY_SLOTS_EARLIER};
 use netdb_core::placement::{KeyPlacement, Keyspace, PartitionId};
 use netdb_store::engine::{EngineError, NOTE_BYTES_MAX};
 
@@ -99,39 +96,24 @@ pub(super) fn check_named_format(dir: &Path) -> Result<(), EngineError> {
     }
 }
 
-/// Refuses a directory of another format, and writes the format into a new directory.
-pub(super) fn check_or_write_format(dir: &Path) -> Result<(), EngineError> {
+/// Refuses a directory of a format that is not read, and gives any other the present format, so that
+/// earlier releases refuse it. The format is on disk when this returns.
+pub(super) fn raise_format(dir: &Path) -> Result<(), EngineError> {
     match check_format(dir) {
         // Without a database the directory is new, or its creation was interrupted.
-        Err(error) if error.is_damage() && !dir.join("fjall").exists() => {
-            write_format(dir, DIRECTORY.written)
-        }
-        checked => checked,
+        Err(error) if error.is_damage() && !dir.join("fjall").exists() => {}
+        checked => checked?,
     }
-}
-
-/// Raises the format of the directory to at least `number`, so that older programs refuse it. The
-/// format is on disk when this returns. It goes on saying whether keys are placed by slots.
-pub(super) fn raise_format(dir: &Path, number: u64) -> Result<(), EngineError> {
-    let found = read_format(dir)?;
-    let with_slots = has_slots(number) || found.is_some_and(has_slots);
-    let number = match number.max(found.unwrap_or(0)) {
-        DIRECTORY_LARGE if with_slots => DIRECTORY_LARGE_SLOTS,
-        DIRECTORY_PATCHED if with_slots => DIRECTORY_PATCHED_SLOTS,
-        highest => highest,
-    };
-    match found >= Some(number) {
-        true => Ok(()),
-        false => write_format(dir, number),
+    if read_format(dir)?.is_some_and(has_slots) {
+        write_format(dir, DIRECTORY_SLOTS)
+    } else {
+        write_format(dir, DIRECTORY.written)
     }
 }
 
 /// Whether the keys of a directory of this format are placed by slots.
 pub(super) fn has_slots(format: u64) -> bool {
-    matches!(
-        format,
-        DIRECTORY_SLOTS | DIRECTORY_LARGE_SLOTS | DIRECTORY_PATCHED_SLOTS
-    )
+    format == DIRECTORY_SLOTS || DIRECTORY_SLOTS_EARLIER.contains(&format)
 }
 
 /// The number in `FORMAT`; `None` if the file is missing or damaged.
@@ -143,6 +125,9 @@ pub(super) fn read_format(dir: &Path) -> Result<Option<u64>, EngineError> {
 }
 
 fn write_format(dir: &Path, number: u64) -> Result<(), EngineError> {
+    if read_format(dir)? == Some(number) {
+        return Ok(());
+    }
     replace(
         dir,
         "FORMAT",
@@ -180,17 +165,17 @@ pub(super) fn read_keyspace(dir: &Path) -> Result<Option<Keyspace>, EngineError>
     Ok(None)
 }
 
-/// Stores how keys are placed, and the format that goes with it. At no moment can an earlier
-/// release open a directory that is placed by slots.
+/// Stores how keys are placed, and the format that goes with it. The format says slots whenever
+/// `KEYSPACE` does, because it stands in for that file if that is lost.
 pub(super) fn write_keyspace(dir: &Path, keyspace: Keyspace) -> Result<(), EngineError> {
     let placement = keyspace.key_placement;
     if placement == KeyPlacement::Slots {
-        raise_format(dir, DIRECTORY_SLOTS)?;
+        write_format(dir, DIRECTORY_SLOTS)?;
     }
     let value = (keyspace.partitions, keyspace.hash_seed);
     write_record(dir, "KEYSPACE", keyspace_place(placement), &value)?;
-    if placement == KeyPlacement::Hash && read_format(dir)? == Some(DIRECTORY_SLOTS) {
-        write_format(dir, DIRECTORY_PACKED)?;
+    if placement == KeyPlacement::Hash {
+        write_format(dir, DIRECTORY.written)?;
     }
     Ok(())
 }

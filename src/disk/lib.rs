@@ -56,7 +56,7 @@ use parking_lot::Mutex;
 
 pub use self::failure::{is_out_of_descriptors, is_shortage};
 use self::files::{
-    DirectoryLock, check_named_format, check_or_write_format, check_synced, io, lock, raise_format,
+    DirectoryLock, check_named_format, check_synced, io, lock, raise_format,
     read_keyspace, read_note, read_replicated, write_keyspace, write_note, write_replicated,
 };
 use self::opening::{Journal, open_database, replicated};
@@ -69,14 +69,9 @@ pub use self::repair::salvage::Salvaged;
 pub use self::repair::{Repair, Repaired, SetAside, open_or_repair, repair};
 #[cfg(any(test, feature = "testing"))]
 pub use self::writes::queue::crashing::CrashingDisk;
-use netdb_core::formats::{
-    DIRECTORY_LARGE, DIRECTORY_ORDERED, DIRECTORY_PACKED, DIRECTORY_PATCHED,
-};
-use netdb_core::object::is_later_row;
 use netdb_core::placement::{Keyspace as Keys, PartitionId};
 use netdb_store::budget::{MemoryBudget, RowBudget};
 use netdb_store::engine::{Batch, Engine, EngineError, Reader, Reopened, Space, check_note};
-use netdb_store::{LogStore, unshelved_name};
 
 use self::view::DatabaseView;
 use self::writes::batch::BatchBuilder;
@@ -95,8 +90,6 @@ pub struct Fjall {
     /// Held during a sync: one runs at a time.
     synced: Mutex<Synced>,
     replicated: Mutex<Replicated>,
-    /// A format that the directory is known to have reached. Held while it is raised.
-    format: Mutex<u64>,
     /// Held while a note is written.
     noting: Mutex<()>,
     /// Held until the process ends, or this opening and all later ones are dropped.
@@ -141,7 +134,7 @@ impl Fjall {
     ) -> Result<Self, EngineError> {
         check_named_format(dir)?;
         repair::quarantine::finish(dir)?;
-        check_or_write_format(dir)?;
+        raise_format(dir)?;
         let path = dir.join("fjall");
         let mut opened = open_database(&path, memory, Journal::EndIfLong)?;
         opened.view.dir = Some(dir.into());
@@ -161,7 +154,6 @@ impl Fjall {
             snapshots: Mutex::default(),
             budget: RowBudget::new(memory.row_bytes()),
             synced: Mutex::new(synced),
-            format: Mutex::default(),
             noting: Mutex::default(),
             lock,
         })
@@ -206,36 +198,12 @@ impl Fjall {
         Ok(())
     }
 
-    /// Raises the format of the directory before data is written that needs it.
-    fn need_format(&self, number: u64) -> Result<(), EngineError> {
-        let mut reached = self.format.lock();
-        if *reached < number {
-            raise_format(&self.dir, number)?;
-            *reached = number;
-        }
-        Ok(())
-    }
-
     /// Commits batches together under the next number.
     fn write(&self, view: &DatabaseView, batches: &[Batch]) -> Result<(), EngineError> {
         self.queue.look_failed()?;
-        for batch in batches {
-            if batch.pack {
-                self.need_format(DIRECTORY_PACKED)?;
-            }
-            if batch.has_ordered() || batch.has_expiring_field() {
-                self.need_format(DIRECTORY_ORDERED)?;
-            }
-            if has_later_row(batch) {
-                self.need_format(DIRECTORY_LARGE)?;
-            }
-        }
         let is_staged = batches.iter().all(|batch| batch.is_staged);
         if !batches.is_empty() {
             let builder = BatchBuilder::of(view, batches)?;
-            if builder.may_patch() {
-                self.need_format(DIRECTORY_PATCHED)?;
-            }
             self.queue.commit(view, builder, is_staged)?;
         }
         for batch in batches {
@@ -249,17 +217,6 @@ impl Fjall {
         }
         Ok(())
     }
-}
-
-/// Whether a batch stores a row that e69b8ac0 cannot store, in its partition or aside. That
-/// release never reads the log of decisions, so its records may have any size.
-fn has_later_row(batch: &Batch) -> bool {
-    let mut rows = batch.rows.iter();
-    batch.partition != LogStore::PLACE
-        && rows.any(|(name, row)| {
-            let name = unshelved_name(batch.partition, name);
-            row.as_ref().is_some_and(|row| is_later_row(name, row))
-        })
 }
 
 impl Engine for Fjall {

@@ -47,6 +47,6 @@ pub use partition::{
     Applied, ApplyError, DeltaAnswer, EXPIRE_KEYS_MAX, ExpirySweep, FullChunk, FullSource,
     KnownRow, LOG_ROW_BYTES, NamespaceCensus, Options, OrderedView, Page, PageSize, Partition,
     PartitionStats, RangeApplied, Restore, RestoreEnd, Restored, TakenIn, VisibleKey, Write,
-    place_of, unshelved_name,
+    place_of,
 };
 pub use verify::verify;

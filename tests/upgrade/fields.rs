@@ -1,6 +1,5 @@
 //! Fields that expire, in a data directory of format 6, and with a function in a backup of format 3.
 
-use std::fs;
 use std::path::Path;
 
 use netdb_core::object::CollectionKind::Hash;
@@ -10,7 +9,7 @@ use netdb_store::engine::Engine;
 use netdb_store::{Write, verify};
 use tempfile::TempDir;
 
-use super::arriving::{NOON_MS, PARTITION, open, options, pack, unpack};
+use super::arriving::{NOON_MS, PARTITION, open, options, unpack};
 use crate::support::{Cluster, Node, call, finish, netdb};
 
 const SAMPLE: &str = concat!(
@@ -30,18 +29,17 @@ fn fill() -> TempDir {
     let mut write = |field: &str, write| {
         let row = element_row(&Hash.collection(b"key"), field.as_bytes());
         partition.write(row, write, None, NOON_MS).unwrap();
-        fs::read_to_string(directory.path().join("FORMAT")).unwrap()
     };
     for field in ["plain", "text", "5"] {
         let put = Write::Put {
             value: field.into(),
             expire_at_ms: None,
         };
-        assert_eq!(write(field, put), "netdb data 4\n");
+        write(field, put);
     }
     for (field, at_ms) in [("text", NOON_MS + 1), ("5", NOON_MS + 2)] {
         let expire_at_ms = Some(at_ms);
-        assert_eq!(write(field, Write::End { expire_at_ms }), "netdb data 6\n");
+        write(field, Write::End { expire_at_ms });
     }
     engine.fsync().unwrap();
     engine.settle().unwrap();
@@ -61,7 +59,7 @@ fn check(directory: &Path) {
 }
 
 #[test]
-fn the_first_field_that_expires_raises_the_format() {
+fn fields_that_expire_are_read_after_a_restart() {
     check(fill().path());
 }
 
@@ -95,11 +93,4 @@ fn record_backup() {
     cluster.nodes[0].call(&["FUNCTION", "LOAD", library]);
     call(&cluster.nodes[0], "HSETEX h EXAT 4102444800 FIELDS 1 f v");
     transfer("backup", &cluster.nodes[0]);
-}
-
-/// How the sample was made.
-#[test]
-#[ignore = "writes a sample"]
-fn record() {
-    pack(fill().path(), SAMPLE);
 }

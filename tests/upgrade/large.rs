@@ -7,11 +7,11 @@ use std::process::Command;
 
 use netdb_resp::Value;
 
-use super::arriving::{pack, unpack};
+use super::arriving::unpack;
 use crate::support::{Cluster, Node, finish, netdb};
 
-/// Each key placement with the formats of its directory and of its backup.
-const PLACEMENTS: [(&str, u8, u8); 2] = [("hash", 8, 4), ("slots", 9, 5)];
+/// Each key placement with the format that its directory gets, and that of its backup.
+const PLACEMENTS: [(&str, u8, u8); 2] = [("hash", 12, 4), ("slots", 13, 5)];
 
 /// A directory, with a backup of it inside.
 fn sample(placement: &str) -> String {
@@ -72,47 +72,16 @@ fn the_directories_open() {
 }
 
 #[test]
-fn the_first_long_name_raises_the_formats() {
+fn the_first_long_name_raises_the_format_of_a_backup() {
     for (placement, of_directory, of_backup) in PLACEMENTS {
         let (cluster, sample) = (Cluster::new(), unpack(&sample(placement)));
         let mut node = node(&cluster, placement);
         node.start_first();
-        node.put(&"k".repeat(64 * 1024), "the longest key of e69b8ac0");
-        node.call(&["SADD", "set", &"m".repeat(32_000)]);
-        assert!(format_of(&node).as_str() < "netdb data 8");
         transfer("restore", &node, &sample.path().join("backup"));
         check(&node, of_directory);
         let file = sample.path().join("new");
         transfer("backup", &node, &file);
         let begin = [&b"netdb backup\r\n"[..], &[of_backup, 0]].concat();
         assert!(fs::read(file).unwrap().starts_with(&begin));
-    }
-}
-
-/// How the samples were made.
-#[test]
-#[ignore = "writes samples"]
-fn record() {
-    for (placement, ..) in PLACEMENTS {
-        let cluster = Cluster::new();
-        let mut node = node(&cluster, placement);
-        node.start_first();
-        node.put(&long("key"), "value");
-        node.call(&["ZADD", "jobs", "1", &long("b"), "1", &long("a")]);
-        node.call(&["HSET", "hash", "z", "1", "y", "2", "x", "3"]);
-        node.call(&[
-            "HSETEX",
-            "hash",
-            "EXAT",
-            "99999999999",
-            "FIELDS",
-            "1",
-            "y",
-            "4",
-        ]);
-        node.call(&["HINCRBY", "hash", "z", "5"]);
-        transfer("backup", &node, &node.data().join("backup"));
-        assert!(node.stop().success());
-        pack(&node.data(), &sample(placement));
     }
 }

@@ -16,7 +16,7 @@ use netdb_store::engine::{Engine, Piece};
 use netdb_store::{Write, verify};
 use tempfile::TempDir;
 
-use super::arriving::{NOON_MS, PARTITION, open, options, pack, unpack};
+use super::arriving::{NOON_MS, PARTITION, open, options, unpack};
 use crate::support::{Cluster, finish, netdb};
 
 const SAMPLE: &str = concat!(
@@ -29,10 +29,6 @@ const TICKET: Ticket = Ticket {
     number: 8,
 };
 
-fn format_of(directory: &Path) -> String {
-    fs::read_to_string(directory.join("FORMAT")).unwrap()
-}
-
 /// Writes a list of several blocks with a claimed item, and a member that was added to. Their
 /// backup is put beside the database.
 fn fill(directory: &Path) {
@@ -44,7 +40,6 @@ fn fill(directory: &Path) {
         expire_at_ms: None,
     };
     write(Bytes::from("plain"), put(Bytes::new()));
-    assert_eq!(format_of(directory), "netdb data 4\n");
     let item = |n| {
         [
             &List.collection(b"key")[..],
@@ -96,7 +91,6 @@ fn fill(directory: &Path) {
 }
 
 fn check(directory: &Path) {
-    assert_eq!(format_of(directory), "netdb data 6\n");
     let (engine, partition) = open(directory, 2);
     verify(engine.reader(), PARTITION, options().keyspace).unwrap();
     let value_at = |kind, key: &[u8], rank| {
@@ -128,7 +122,7 @@ fn check(directory: &Path) {
 }
 
 #[test]
-fn the_first_list_raises_the_formats() {
+fn the_first_list_raises_the_format_of_a_backup() {
     let directory = TempDir::new().unwrap();
     fill(directory.path());
     check(directory.path());
@@ -174,13 +168,4 @@ fn a_backup_brings_both_types_to_another_cluster() {
         assert!(matches!(old.call(read), Value::Array(all) if all.len() >= 2));
         assert_eq!(new.call(read), old.call(read));
     }
-}
-
-/// How the sample was made.
-#[test]
-#[ignore = "writes a sample"]
-fn record() {
-    let directory = TempDir::new().unwrap();
-    fill(directory.path());
-    pack(directory.path(), SAMPLE);
 }

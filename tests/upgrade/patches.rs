@@ -1,4 +1,4 @@
-//! Journals with patches of blocks, in data directories of formats 10 and 11.
+//! Journals with patches of blocks, in data directories of formats 10 to 13.
 
 use netdb_resp::Value;
 
@@ -6,11 +6,12 @@ use super::arriving::pack;
 use super::large::{format_of, node, start_from};
 use crate::support::{Cluster, Node};
 
-const PLACEMENTS: [(&str, u8); 2] = [("hash", 10), ("slots", 11)];
+/// Each key placement with the format that its directory gets.
+const PLACEMENTS: [(&str, u8); 2] = [("hash", 12), ("slots", 13)];
 
-fn sample(placement: &str) -> String {
+fn sample(name: &str) -> String {
     format!(
-        "{}/tests/samples/patches/{placement}.tar.gz",
+        "{}/tests/samples/patches/{name}.tar.gz",
         env!("CARGO_MANIFEST_DIR")
     )
 }
@@ -27,12 +28,14 @@ fn check(node: &Node, format: u8) {
 #[test]
 fn the_directories_open() {
     for (placement, format) in PLACEMENTS {
-        let cluster = Cluster::new();
-        check(&start_from(&cluster, placement, &sample(placement)), format);
+        for name in [placement.to_owned(), format!("{placement}-{format}")] {
+            let cluster = Cluster::new();
+            check(&start_from(&cluster, placement, &sample(&name)), format);
+        }
     }
 }
 
-/// How the samples were made.
+/// Writes the samples of the present formats.
 #[test]
 #[ignore = "writes samples"]
 fn record() {
@@ -46,6 +49,6 @@ fn record() {
         node.call(&["LREM", "jobs", "1", "0"]);
         check(&node, format);
         node.kill();
-        pack(&node.data(), &sample(placement));
+        pack(&node.data(), &sample(&format!("{placement}-{format}")));
     }
 }

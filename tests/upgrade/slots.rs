@@ -4,7 +4,6 @@ use std::process::Command;
 
 use netdb_resp::Value;
 
-use super::arriving::pack;
 use crate::support::client::text;
 use crate::support::{Cluster, Node, call, finish, netdb};
 
@@ -68,25 +67,4 @@ fn the_backup_is_restored() {
     node.start_first();
     transfer("restore", &node);
     check(&node);
-}
-
-/// How the samples were made.
-#[test]
-#[ignore = "writes samples"]
-fn record() {
-    let cluster = Cluster::new();
-    let mut node = node(&cluster);
-    node.start_first();
-    for write in [
-        "SET plain value",
-        "SWAPDB 0 3",
-        "RPUSH {q}jobs a b",
-        "ZADD {q}board 1.5 ann",
-    ] {
-        call(&node, write);
-    }
-    node.call(&["SCRIPT", "LOAD", "return 1"]);
-    transfer("backup", &node);
-    assert!(node.stop().success());
-    pack(&node.data(), DIRECTORY);
 }

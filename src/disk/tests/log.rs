@@ -1,6 +1,5 @@
 //! The records of a [`LogStore`] in every engine.
 
-use netdb_core::object::VALUE_BYTES_MAX;
 use netdb_store::LogStore;
 
 use super::*;
@@ -73,22 +72,4 @@ fn records_take_memory_until_they_are_removed() {
     assert!(room.bytes() >= 10_000);
     log.write(vec![(1, None)]).unwrap();
     assert_eq!(room.bytes(), 0);
-}
-
-#[test]
-fn no_record_raises_the_format_of_the_directory() {
-    let mut large = batch(0, &[], &[]);
-    let value = vec![0; VALUE_BYTES_MAX + 1];
-    large.rows = vec![(Bytes::from("name"), Some(row_with(1, value)))];
-    assert!(has_later_row(&large));
-    large.partition = LogStore::PLACE;
-    assert!(!has_later_row(&large));
-
-    let dir = tempfile::tempdir().unwrap();
-    let log = LogStore::above(Arc::new(open(dir.path()).unwrap()));
-    let before = crate::files::read_format(dir.path()).unwrap();
-    // The bytes of some of these numbers begin like the names of elements.
-    let like_names = (0..=255).map(|second: u64| put(second << 48, "record"));
-    log.write(like_names.collect()).unwrap();
-    assert_eq!(crate::files::read_format(dir.path()).unwrap(), before);
 }

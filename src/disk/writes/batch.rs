@@ -93,11 +93,6 @@ impl<'a> BatchBuilder<'a> {
         Ok(write)
     }
 
-    /// Whether the journal may get [patches](crate::patches).
-    pub(crate) fn may_patch(&self) -> bool {
-        !self.blocks.is_empty()
-    }
-
     /// Completes the batch with its number.
     pub(super) fn numbered(
         mut self,

@@ -2,10 +2,10 @@
 
 use bytes::Bytes;
 use netdb_core::clock::{ActorId, Entry, NodeId};
-use netdb_core::object::{CollectionKind, Name, Row};
+use netdb_core::object::Row;
 use netdb_core::placement::PartitionId;
 
-use crate::derived::{Index, IndexChange, Summary};
+use crate::derived::{IndexChange, Summary};
 
 /// The changes of one partition that are committed together.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -35,8 +35,6 @@ pub struct Batch {
     /// Whether all clock entries without holes are stored in one record, which an opening reads
     /// faster. The content of the clock does not change.
     pub pack: bool,
-    /// Whether rows of lists or sorted sets are set aside, under names that do not show it.
-    pub shelves_ordered: bool,
     /// Whether the batch may stay in the process until the next [flush](super::Engine::flush), or the next
     /// commit of a batch without this mark.
     pub is_staged: bool,
@@ -47,22 +45,6 @@ pub struct Batch {
     pub indexes: Vec<IndexChange>,
     /// The sums after this batch.
     pub summary: Summary,
-}
-
-impl Batch {
-    /// Whether the batch stores anything of a list or a sorted set.
-    pub fn has_ordered(&self) -> bool {
-        let is_ordered = |(name, _): &(Bytes, _)| {
-            CollectionKind::ordered_of(name).is_some() && Name::collection_of(name).is_some()
-        };
-        self.shelves_ordered || self.rows.iter().any(is_ordered)
-    }
-
-    /// Whether the batch stores a field with an expiry time.
-    pub fn has_expiring_field(&self) -> bool {
-        let mut changes = self.indexes.iter();
-        changes.any(|change| matches!(change.index, Index::FieldEnd(..)))
-    }
 }
 
 /// An operation that a partition does in steps and continues after its next opening. The number

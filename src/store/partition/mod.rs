@@ -93,7 +93,7 @@ pub(crate) use self::sync::arrival::arriving;
 pub use self::sync::delta::DeltaAnswer;
 pub use self::sync::full_source::{FullChunk, FullSource};
 pub use self::sync::restore::{Restore, RestoreEnd, Restored};
-pub use self::sync::shelf::{place_of, unshelved_name};
+pub use self::sync::shelf::place_of;
 pub use self::upkeep::{EXPIRE_KEYS_MAX, ExpirySweep};
 pub use self::write::KnownRow;
 pub use self::write::Write;

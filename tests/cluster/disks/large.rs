@@ -150,12 +150,6 @@ fn jobs_of_a_megabyte_survive_a_restart_and_reach_a_new_node() {
             let found = node.try_call(&["ZRANGE", "{q}running", "0", "-1"])?;
             same(found == all, true)
         });
-        let format = std::fs::read_to_string(node.data().join("store/FORMAT"));
-        // The second if this node has stored the list too.
-        assert!(matches!(
-            &*format.unwrap(),
-            "netdb data 9\n" | "netdb data 11\n"
-        ));
     }
 }
 

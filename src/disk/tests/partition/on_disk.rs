@@ -166,12 +166,10 @@ fn files(dir: &Path) -> Vec<PathBuf> {
     found
 }
 
-/// Every start adds a record. Opening a partition with many of them packs them into one, and only
-/// then older programs that do not know this form refuse the directory.
+/// Every start adds a record. Opening a partition with many of them packs them into one.
 #[test]
 fn what_many_starts_have_left_is_packed() {
     let dir = tempfile::tempdir().unwrap();
-    let format = || fs::read_to_string(dir.path().join("FORMAT")).unwrap();
     let load = |engine: &Fjall| engine.reader().load(PartitionId(0)).unwrap();
     let (engine, _) = open_at(dir.path(), 0);
     let start = |opening: u32| {
@@ -188,9 +186,7 @@ fn what_many_starts_have_left_is_packed() {
         is_scattered
     };
     assert!(!(1..=65).any(&start));
-    assert_eq!(format(), "netdb data 4\n");
     assert!(start(66));
-    assert_eq!(format(), "netdb data 5\n");
     assert!(!(67..=100).any(start));
     let before = load(&engine);
     assert_eq!((before.clock.len(), before.is_scattered), (100, false));

@@ -10,7 +10,7 @@ use std::sync::{Arc, Weak};
 use bytes::Bytes;
 use netdb_core::clock::DotSet;
 use netdb_core::codec;
-use netdb_core::object::{CollectionKind, Row};
+use netdb_core::object::Row;
 use netdb_core::placement::PartitionId;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -65,30 +65,25 @@ impl Shelf {
         rows: Vec<(Bytes, Row)>,
         live: &DotSet,
     ) -> Result<(), EngineError> {
-        let has_ordered = rows.iter().any(|(key, row)| {
-            CollectionKind::ordered_of(key).is_some() || row.is_expiring_field(key)
-        });
         let named = |(key, row): (Bytes, Row)| (self.name(ROWS, &key), Some(row));
         let mut rows: Vec<_> = rows.into_iter().map(named).collect();
         if !live.is_empty() {
             rows.push((self.name(LIVE, &sequence.to_be_bytes()), Some(note(live)?)));
         }
-        self.commit(rows, has_ordered)
+        self.commit(rows)
     }
 
     /// Stores the record of a `kind`: [`END`] or [`RANGE`].
     pub(crate) fn record<T: Serialize>(&self, kind: u8, value: &T) -> Result<(), EngineError> {
-        self.commit(vec![(self.name(kind, &[]), Some(note(value)?))], false)
+        self.commit(vec![(self.name(kind, &[]), Some(note(value)?))])
     }
 
     fn commit(
         &self,
         rows: Vec<(Bytes, Option<Row>)>,
-        shelves_ordered: bool,
     ) -> Result<(), EngineError> {
         self.engine.commit(&Batch {
             partition: self.place,
-            shelves_ordered,
             rows,
             ..Batch::default()
         })
@@ -156,14 +151,6 @@ pub(super) fn record_of<T: DeserializeOwned>(
 /// Where the staged rows of a partition lie.
 pub fn place_of(partition: PartitionId) -> PartitionId {
     PartitionId(partition.0 | ASIDE)
-}
-
-/// The name that a row has in its partition, if the engine has it at `place` under `name`.
-pub fn unshelved_name(place: PartitionId, name: &[u8]) -> &[u8] {
-    match place.0 & ASIDE {
-        0 => name,
-        _ => name.get(PREFIX_BYTES + 1..).unwrap_or_default(),
-    }
 }
 
 /// All shelves of a partition.
