@@ -16,4 +16,5 @@ mod upgrade {
     mod samples;
     mod slots;
     mod streams;
+    mod too_old;
 }

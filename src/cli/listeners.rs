@@ -3,7 +3,7 @@
 use std::fs::{self, Permissions};
 use std::io;
 use std::net::ToSocketAddrs;
-use std::os::fd::OwnedFd;
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::os::unix::fs::{FileTypeExt, PermissionsExt};
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::{Path, PathBuf};
@@ -53,6 +53,14 @@ impl FurtherListeners {
             all.file = Some(path.clone());
         }
         Ok(all)
+    }
+
+    /// The descriptors of all listeners.
+    pub fn descriptors(&self) -> Vec<BorrowedFd<'_>> {
+        let clients = self.clients.iter().map(AsFd::as_fd);
+        clients
+            .chain(self.sentinel.iter().map(AsFd::as_fd))
+            .collect()
     }
 }
 

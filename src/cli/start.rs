@@ -7,10 +7,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use netdb_config::{Endpoint, KeyPlacement, Listen, REPLICAS_UNSET, Storage};
+use netdb_config::{Config, Endpoint, KeyPlacement, Listen, REPLICAS_UNSET, Storage};
 use netdb_http::Monitor;
 use netdb_repl::{History, Node, RemoteNode};
-use netdb_runtime::{self as runtime, Handle, StartError, Status};
+use netdb_runtime::{self as runtime, Handle, StartError, Starting, Status};
 use netdb_server::scripts::make_room_for_scripts;
 use netdb_server::{ServerLimits, sentinel};
 use parking_lot::Mutex;
@@ -27,6 +27,7 @@ use super::settings::StartSettings;
 use super::settings::last_password::PasswordRecord;
 use super::settings::live::NodeProcess;
 use super::stopping::{STOP_TIME_MAX, end, stop};
+use super::supervisor;
 use super::terminal::signals::Signals;
 use super::terminal::{self, ReplEnd, say, tty};
 use super::volume::VolumeImport;
@@ -112,7 +113,7 @@ async fn run(
     );
     let monitor = Monitor::start(&plan.config).await.map_err(refused)?;
     let handle = tokio::select! {
-        started = bar.during(None, runtime::start(plan.config)) => started.map_err(refused)?,
+        started = open(plan.config, &monitor, &listeners, &bar) => started.map_err(refused)?,
         // No member knows the node yet, so it need not say that it leaves.
         _ = signals.next() => return Ok(()),
     };
@@ -152,9 +153,30 @@ async fn run(
     tokio::select! {
         // Before the refusal can end the node.
         biased;
-        () = handle.operator().misplaced(), if follows_seeds => Err(begin_again(&handle, repl, log).await),
+        () = handle.operator().misplaced(), if follows_seeds => {
+            tracing::warn!("the seeds place keys by hash; this node has no keys, and starts again to join");
+            Err(begin_again(&handle, repl, log, true).await)
+        }
+        () = handle.operator().met_older_member() => Err(begin_again(&handle, repl, log, false).await),
         ended = serve(&handle, &monitor, signals, (ready, leaves), prompt, has_replicas) => ended,
     }
+}
+
+/// Starts the node, once no member of its cluster runs an older release.
+async fn open(
+    config: Config,
+    monitor: &Monitor,
+    listeners: &FurtherListeners,
+    bar: &ProgressBar,
+) -> Result<Handle, StartError> {
+    let starting = bar.during(None, Starting::new(config)).await?;
+    if starting.must_wait() {
+        monitor.set_waiting(true);
+        supervisor::waiting();
+        starting.wait(&listeners.descriptors()).await;
+        monitor.set_waiting(false);
+    }
+    bar.during(None, starting.open()).await
 }
 
 /// What a node that has joined does before it says that it is ready.
@@ -173,11 +195,10 @@ async fn prepare(
     Ok(())
 }
 
-/// Replaces this process by one with the same arguments and the key placement of the seeds. Every
-/// part of a node relies on the placement, so it cannot change in a running one. Returns only if
-/// that fails.
-async fn begin_again(handle: &Handle, repl: bool, log: &Log) -> ExitError {
-    tracing::warn!("the seeds place keys by hash; this node has no keys, and starts again to join");
+/// Replaces this process by one with the same arguments. If it `is_misplaced`, that one gets the key
+/// placement of the seeds: every part of a node relies on the placement, so it cannot change in a
+/// running one. Returns only if that fails.
+async fn begin_again(handle: &Handle, repl: bool, log: &Log, is_misplaced: bool) -> ExitError {
     if repl {
         tty::restore();
     }
@@ -192,13 +213,16 @@ async fn begin_again(handle: &Handle, repl: bool, log: &Log) -> ExitError {
         Ok(program) => Command::new(program)
             .arg0(std::env::args_os().next().unwrap_or_default())
             .args(std::env::args_os().skip(1))
-            .env("NETDB_KEY_PLACEMENT", placement.word())
+            .envs(is_misplaced.then_some(("NETDB_KEY_PLACEMENT", placement.word())))
             .exec(),
         Err(error) => error,
     };
-    ExitError::broken(format!(
-        "cannot start again: {error}; start with --key-placement hash"
-    ))
+    let remedy = if is_misplaced {
+        "; start with --key-placement hash"
+    } else {
+        ""
+    };
+    ExitError::broken(format!("cannot start again: {error}{remedy}"))
 }
 
 /// Waits until a node is ready, and then until it ends. With a `history`, the prompt runs meanwhile.

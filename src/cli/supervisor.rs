@@ -8,6 +8,8 @@ use std::io;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::time::Duration;
 
+use netdb_core::protocol::ReleaseTooOld;
+
 use super::terminal::say;
 
 /// For how long each message about a handoff keeps the supervisor from ending the node: several
@@ -17,6 +19,12 @@ const HANDOFF_EXTENSION: Duration = Duration::from_secs(30);
 /// The node serves clients.
 pub fn ready(status: &str) {
     send("READY=1", status);
+}
+
+/// The node waits while members of its cluster run an older release. It counts as started, because
+/// a package that is upgraded on one machine after the other waits for that on each.
+pub fn waiting() {
+    send("READY=1", &format!("waiting for older members: {ReleaseTooOld}"));
 }
 
 /// The node is about to end.

@@ -24,7 +24,7 @@ impl PeerProtocol {
     pub const OLDEST: Self = Self(12);
 
     /// The newest version that this program supports.
-    pub const NEWEST: Self = Self(13);
+    pub const NEWEST: Self = Self(14);
 
     /// From this version on a node takes frames that are longer than the longest value needs.
     pub const WIDE_FRAMES: Self = Self(13);
@@ -66,7 +66,7 @@ impl PeerProtocol {
 /// A node speaks a version before [`PeerProtocol::OLDEST`]. Both nodes may log this text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "a release before e69b8ac0 cannot share a cluster with one after it: upgrade all members by \
-     way of e69b8ac0, or stop all nodes and start them with the new release"
+    "releases before 0.3 cannot share a cluster with later ones; stop all nodes, then start them \
+     with the new release"
 )]
 pub struct ReleaseTooOld;

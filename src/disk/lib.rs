@@ -56,8 +56,8 @@ use parking_lot::Mutex;
 
 pub use self::failure::{is_out_of_descriptors, is_shortage};
 use self::files::{
-    DirectoryLock, check_named_format, check_synced, io, lock, raise_format,
-    read_keyspace, read_note, read_replicated, write_keyspace, write_note, write_replicated,
+    DirectoryLock, check_named_format, check_synced, io, lock, raise_format, read_keyspace,
+    read_note, read_replicated, write_keyspace, write_note, write_replicated,
 };
 use self::opening::{Journal, open_database, replicated};
 use self::reader::OpenView;

@@ -27,6 +27,7 @@ use std::time::Duration;
 use netdb_client::tls::Certificates;
 use netdb_config::log::{info, warn};
 use netdb_config::{AuthClients, Config, Listen, TlsConfig};
+use netdb_core::protocol::ReleaseTooOld;
 use netdb_runtime::{
     Handle, Limiter, StartError, full_host_name, host_name, http_listener, own_task,
 };
@@ -76,6 +77,8 @@ pub struct Monitor {
 struct HttpState {
     /// The node, once it has started.
     node: OnceLock<Handle>,
+    /// Whether the node waits for older members before it starts.
+    is_waiting: AtomicBool,
     /// Whether the node was ready once.
     was_ready: AtomicBool,
     /// Host names that requests may use besides addresses and `localhost`.
@@ -95,6 +98,7 @@ impl Monitor {
     pub async fn start(config: &Config) -> Result<Self, StartError> {
         let state = Arc::new(HttpState {
             node: OnceLock::new(),
+            is_waiting: AtomicBool::new(false),
             was_ready: AtomicBool::new(false),
             names: own_names(config),
             may_write: config.http_write,
@@ -118,6 +122,11 @@ impl Monitor {
             _server: serving.map(AbortOnDropHandle::new),
             _watcher: watching.map(AbortOnDropHandle::new),
         })
+    }
+
+    /// Says whether the node waits for members of a release before 0.3.
+    pub fn set_waiting(&self, is_waiting: bool) {
+        self.state.is_waiting.store(is_waiting, Ordering::Relaxed);
     }
 
     /// Reports about this node from now on.
@@ -201,6 +210,9 @@ impl HttpState {
     fn for_monitors(&self, page: HttpRoute) -> Response {
         match (page, self.node.get()) {
             (HttpRoute::Healthz, _) => Response::ok("ok\n"),
+            (_, None) if self.is_waiting.load(Ordering::Relaxed) => Response::unavailable(format!(
+                "this node waits for older members: {ReleaseTooOld}\n"
+            )),
             (_, None) => Response::unavailable("this node is starting\n"),
             (HttpRoute::Metrics, Some(node)) => {
                 Response::metrics(metrics::text(node, self.is_ready()))

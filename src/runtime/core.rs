@@ -48,6 +48,7 @@ use super::system::background::{aside, own_task};
 use super::system::clock::TimeSource;
 use crate::net::client_ports::ClientPorts;
 use crate::primary::reports::WaitingReports;
+use crate::upgrade::formation::Formation;
 
 /// The node's properties that are fixed at its start.
 #[derive(Clone, Debug)]
@@ -135,6 +136,7 @@ pub(crate) struct Core {
     pub(super) counters: Arc<Counters>,
     pub(super) limiter: Limiter,
     pub(super) group_news: GroupNews,
+    pub(super) formation: Formation,
     /// Wakes the fsync thread when a request waits for the disk.
     pub(super) fsync_now: FsyncNow,
     /// A permit for each thread that may read rows for pipelines.

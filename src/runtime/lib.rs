@@ -28,6 +28,7 @@
 //! | disk (`upkeep`) | the engine's next opening | a tick, a failure or much that was written, then the disk, on a blocking thread | |
 //! | identity (`directory::keep`; ends at once for a node in memory) | nothing | a tick, then the disk, on a blocking thread | |
 //! | founding (`bootstrap`; ends when the node stops or has left) | nothing | a tick | |
+//! | lookout (`upgrade::lookout`; ends when the cluster has formed) | nothing | a tick, the TCP ports of seeds and members | |
 //! | seed report (`seed_report`; ends when the node has joined or stops) | nothing | a tick, the seeds' TCP ports | |
 //! | equal names (`name_conflicts`) | nothing | a tick | |
 //! | seeds (`seeds`; ends early if there are no names to resolve and no directory) | the seeds' addresses | name lookups | |
@@ -56,6 +57,7 @@ mod handle;
 mod lifecycle;
 mod primary;
 mod start;
+mod upgrade;
 
 mod api;
 mod disk;
@@ -109,7 +111,7 @@ pub use primary::open_turn::OpenTurn;
 pub use primary::wait_queue::InQueue;
 pub use primary::whole_commits::CommandLock;
 pub use start::error::StartError;
-pub use start::start;
+pub use start::{Starting, start};
 pub use system::background::{aside, own_task};
 pub use system::descriptors::{clients_within_limit, open_files, raise_open_files_limit};
 pub use system::memory::{

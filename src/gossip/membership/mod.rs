@@ -36,6 +36,7 @@ mod event;
 mod inbound;
 mod joining;
 mod member;
+mod older;
 mod packet;
 mod params;
 mod periodic;
@@ -50,6 +51,7 @@ pub use engine::Membership;
 pub use event::{Event, Input, Output, RefusedReason, Sender};
 pub use joining::retry::{SEEDS_MAX, SeedState};
 pub use member::{BUMP_MAX, GENERATION_MAX, Identity, IdentityError, Member, State};
+pub use older::{OlderMember, OlderMembers, RETURN_WAIT};
 pub use packet::{
     Hello, JoinRefusal, MemberPage, PACKET_BYTES_MAX, Packet, ROSTER_ENTRIES_MAX, RosterAsk,
     RosterEntry, SWIM_BYTES_MAX, Welcome,

@@ -13,10 +13,11 @@ use super::seal::PAYLOAD_BYTES_MAX;
 use crate::timekeeping::TimeMessage;
 
 const WHAT: &str = "datagram payload";
-const KIND_CONTROL: u8 = 1;
+const KIND_OLDER_CONTROL: u8 = 1;
 const KIND_FACTS: u8 = 2;
 const KIND_FACTS_PART: u8 = 3;
 const KIND_TIME: u8 = 4;
+const KIND_CONTROL: u8 = 5;
 const KIND_BYTES: usize = 1;
 const PART_HEADER_BYTES: usize = 4 + 1 + 1;
 
@@ -31,6 +32,8 @@ pub const PART_BYTES_MAX: usize = PAYLOAD_BYTES_MAX - KIND_BYTES - PART_HEADER_B
 pub enum Datagram<P> {
     /// A packet of the membership protocol.
     Control(P),
+    /// A packet of the membership protocol of releases before 0.3, which cannot read the other kind.
+    OlderControl(Vec<u8>),
     /// A whole message about node facts.
     Facts(Vec<u8>),
     /// One part of a message about node facts that is longer than a datagram.
@@ -64,6 +67,10 @@ impl<P: Serialize> Datagram<P> {
                 out.push(KIND_CONTROL);
                 codec::encode_into(packet, &mut out)?;
             }
+            Self::OlderControl(packet) => {
+                out.push(KIND_OLDER_CONTROL);
+                out.extend_from_slice(packet);
+            }
             Self::Facts(message) => {
                 out.push(KIND_FACTS);
                 out.extend_from_slice(message);
@@ -96,6 +103,7 @@ impl<P: DeserializeOwned> Datagram<P> {
             .ok_or(WireError::Truncated { what: WHAT })?;
         match *kind {
             KIND_CONTROL => Ok(Self::Control(codec::decode_message(body)?)),
+            KIND_OLDER_CONTROL => Ok(Self::OlderControl(body.to_vec())),
             KIND_FACTS => Ok(Self::Facts(body.to_vec())),
             KIND_FACTS_PART => read_part(body)
                 .map(Self::FactsPart)
@@ -136,6 +144,7 @@ mod tests {
             any::<(u64, u64, Option<u64>)>().prop_map(move |all| Datagram::Time(answer(all))),
             any::<u64>().prop_map(|n| Datagram::Control((n, n.to_string()))),
             bytes().prop_map(Datagram::Facts),
+            bytes().prop_map(Datagram::OlderControl),
             (any::<(u32, u8, u8)>(), bytes()).prop_map(|((message, index, count), bytes)| {
                 Datagram::FactsPart(Fragment {
                     message,
@@ -171,7 +180,7 @@ mod tests {
             Sample::decode(&[KIND_FACTS_PART, 0, 0, 0, 1, 0]),
             Err(WireError::Truncated { what: WHAT })
         );
-        for kind in [0, 5, 255] {
+        for kind in [0, 6, 255] {
             assert_eq!(
                 Sample::decode(&[kind, 1, 2]),
                 Err(WireError::UnknownKind { what: WHAT, kind })
@@ -199,7 +208,7 @@ mod tests {
         });
         assert_eq!(part.encode().unwrap(), [3, 1, 2, 3, 4, 5, 6, 7]);
         let control: Sample = Datagram::Control((1, "a".into()));
-        assert_eq!(control.encode().unwrap(), [1, 1, 1, b'a']);
+        assert_eq!(control.encode().unwrap(), [5, 1, 1, b'a']);
         let time: Sample = Datagram::Time(TimeMessage::Answer {
             token: 1,
             clock_ms: 2,

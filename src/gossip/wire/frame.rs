@@ -1,7 +1,7 @@
 //! The frames of a stream between peers, after they were opened.
 //!
 //! ```text
-//! version 1 | kind 1 | Hello: bincode | Batch: ( length 1-5 | bincode )* | Ping, Pong, FirstId: 8 | Refused: UTF-8
+//! version 1 | kind 1 | Hello, Answer: bincode | Batch: ( length 1-5 | bincode )* | Ping, Pong: 8 | Refused: UTF-8
 //! ```
 //!
 //! A stream begins with a `Hello` in each direction, which carries all settings that must agree. A
@@ -14,13 +14,14 @@
 //! Messages refer to actors by their index on the stream: see [`ActorNames`]. So a batch can only
 //! be decoded after all batches before it.
 
-use netdb_core::clock::ActorNames;
+use netdb_core::clock::{ActorNames, NodeId};
 use netdb_core::codec;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::error::{WireError, check_len};
 use super::record::FRAME_BYTES_MAX;
+use crate::membership::{ClusterCard, OlderMember};
 
 /// The version of the layout above.
 pub const FRAME_VERSION: u8 = 3;
@@ -41,7 +42,7 @@ const KIND_HELLO: u8 = 1;
 const KIND_PING: u8 = 3;
 const KIND_PONG: u8 = 4;
 const KIND_REFUSED: u8 = 5;
-const KIND_FIRST_ID: u8 = 6;
+const KIND_ANSWER: u8 = 7;
 /// Maximum bytes of an encoded length: enough for [`FRAME_BYTES_MAX`].
 const LENGTH_BYTES_MAX: usize = 5;
 /// The data bits per byte of a length, and the continuation bit.
@@ -62,12 +63,24 @@ pub enum Frame<M, H> {
     Pong(u64),
     /// The peer closes the stream for this reason.
     Refused(String),
-    /// Assigns an id to a peer whose `Hello` had none.
-    FirstId(u64),
+    /// The answer to a peer whose `Hello` had no id.
+    Answer(Box<NodeAnswer>),
+}
+
+/// What a node tells another that has not joined it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NodeAnswer {
+    /// The id for a new node with the asker's name; none if the sender knows no members. A member
+    /// keeps its id when it is renamed, so only the members can say which ids are free.
+    pub first_id: Option<NodeId>,
+    /// The sender's cluster, if a majority of its members have run release 0.3 or later together.
+    pub formed: Option<ClusterCard>,
+    /// The members that the sender waits for before it starts.
+    pub awaited: Vec<OlderMember>,
 }
 
 /// The first frame in each direction; `F` is the fingerprint of the cluster-wide settings and `I`
-/// the identity of a member.
+/// the identity of a member. Its form never changes: by it every release tells what another runs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PeerHello<F, I> {
     /// The newest version of the protocol that the sender speaks.
@@ -106,7 +119,10 @@ impl<M: Serialize, H: Serialize> Frame<M, H> {
             }
             Self::Ping(number) => put_number(KIND_PING, *number, &mut out),
             Self::Pong(number) => put_number(KIND_PONG, *number, &mut out),
-            Self::FirstId(id) => put_number(KIND_FIRST_ID, *id, &mut out),
+            Self::Answer(answer) => {
+                put_header(KIND_ANSWER, &mut out);
+                codec::encode_into(answer, &mut out)?;
+            }
             Self::Refused(reason) => {
                 put_header(KIND_REFUSED, &mut out);
                 let end = reason.floor_char_boundary(REFUSED_BYTES_MAX);
@@ -158,7 +174,7 @@ impl<M: DeserializeOwned, H: DeserializeOwned> Frame<M, H> {
             KIND_PING => read_number(body).map(Self::Ping),
             KIND_PONG => read_number(body).map(Self::Pong),
             KIND_REFUSED => read_reason(body).map(Self::Refused),
-            KIND_FIRST_ID => read_number(body).map(Self::FirstId),
+            KIND_ANSWER => Ok(Self::Answer(codec::decode_message(body)?)),
             kind => Err(WireError::UnknownKind { what: WHAT, kind }),
         }
     }

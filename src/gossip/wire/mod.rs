@@ -42,12 +42,10 @@ pub use datagram::{Datagram, Fragment};
 pub use error::WireError;
 pub use facts::FactsMessage;
 pub use fragments::{Fragmenter, InvalidPart, Reassembler};
-pub use frame::{Frame, PeerHello};
+pub use frame::{Frame, NodeAnswer, PeerHello};
 pub use key::{ClusterKey, KeyError, KeyId, KeyRing};
 pub use open::{DatagramOpener, DatagramStats, Opened};
-pub use record::{
-    FRAME_BYTES_MAX, FrameDecoder, FrameEncoder, FrameError, Sealing,
-};
+pub use record::{FRAME_BYTES_MAX, FrameDecoder, FrameEncoder, FrameError, Sealing};
 pub use seal::{DATAGRAM_BYTES_MAX, DatagramError, DatagramSealer, PAYLOAD_BYTES_MAX};
 pub use session::{Established, Handshake, HandshakeError, PEERS};
 pub use token::{TokenSubject, open_token, seal_token};

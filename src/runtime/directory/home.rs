@@ -1,6 +1,7 @@
 //! The data directory and identity of a node at its start.
 
-use std::net::SocketAddr;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 
 use netdb_config::log::{info, warn};
@@ -30,6 +31,8 @@ pub(crate) struct Home {
     /// What the identity file is to contain. The configuration may still name a former number of
     /// replicas.
     pub(crate) identity: NodeIdentity,
+    /// The machines of the members, from the stored roster.
+    hosts: BTreeMap<NodeId, IpAddr>,
     /// The content of that file when it was found.
     said: Option<NodeIdentity>,
 }
@@ -54,6 +57,7 @@ impl Home {
             said,
             identity,
             strays,
+            hosts,
         } = match &directory {
             None => Found::default(),
             Some(directory) => Found::read(directory, &config.cluster, name)
@@ -76,8 +80,19 @@ impl Home {
             is_new,
             strays,
             identity,
+            hosts,
             said,
         })
+    }
+
+    /// Where the other members were last. The preview stored only their machines, so for these the
+    /// node tries its own `port`.
+    pub(crate) fn member_addrs(&self, port: u16) -> BTreeSet<SocketAddr> {
+        let members = self.identity.members.iter();
+        let others = members.filter(|(id, _)| **id != self.identity.id);
+        let guess = |id| Some(SocketAddr::new(*self.hosts.get(id)?, port));
+        let addrs = others.filter_map(|(id, member)| member.addr.or_else(|| guess(id)));
+        addrs.collect()
     }
 
     /// Gives a new node the id that the members of its cluster have chosen for it.
@@ -186,6 +201,8 @@ struct Found {
     identity: Option<NodeIdentity>,
     /// See [`Home::strays`].
     strays: Vec<NodeId>,
+    /// See [`Home::hosts`].
+    hosts: BTreeMap<NodeId, IpAddr>,
 }
 
 impl Found {
@@ -197,6 +214,9 @@ impl Found {
             Err(error) => return Err(format!("its file identity cannot be read: {error}")),
         };
         let before = Before::read(directory)?;
+        let members = before.roster.members();
+        let hosts = members.filter_map(|(id, claim)| Some((id, claim.profile.host.parse().ok()?)));
+        let hosts = hosts.collect();
         // A node that was never in a cluster, perhaps because its name was taken, counts as new.
         if let Some(identity) = &said
             && (identity.founding.is_some() || before.is_member())
@@ -210,6 +230,7 @@ impl Found {
                     identity: Some(identity),
                     said,
                     strays: Vec::new(),
+                    hosts,
                 });
             }
         }
@@ -229,6 +250,7 @@ impl Found {
             said,
             identity,
             strays,
+            hosts,
         })
     }
 }

@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use netdb_core::clock::NodeId;
 use parking_lot::Mutex;
 
 use super::node_identity::{FILE_BYTES_MAX, IdentityFileError, NodeIdentity};
@@ -75,6 +76,15 @@ impl IdentityFile {
         Ok(true)
     }
 
+    /// Stores the address of a member. Blocks.
+    pub(crate) fn note_address(&self, id: NodeId, addr: SocketAddr) -> io::Result<bool> {
+        self.update(|identity| {
+            if let Some(member) = identity.members.get_mut(&id) {
+                member.addr = Some(addr);
+            }
+        })
+    }
+
     /// The last addresses of some other members, beginning with the next higher id. So the nodes of
     /// a large cluster together try all members.
     pub(crate) fn contacts(&self) -> Vec<SocketAddr> {
@@ -122,7 +132,6 @@ pub(crate) fn replace_file(path: &Path, content: &[u8]) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use netdb_config::Config;
-    use netdb_core::clock::NodeId;
 
     use super::*;
     use crate::directory::node_identity::MemberContact;

@@ -51,11 +51,12 @@ async fn write(core: &Core, file: Arc<IdentityFile>) {
         };
         (id, contact)
     });
-    let members = members.collect();
+    let (members, is_formed) = (members.collect(), core.formation.is_formed());
     let written = tokio::task::spawn_blocking(move || {
         file.update(|identity| {
             renew(identity, cluster, members);
             identity.cluster.follow(&roster);
+            identity.is_formed = is_formed;
         })
     });
     let written = written.await.unwrap_or_else(|error| Err(error.into()));

@@ -10,7 +10,6 @@
 //! [`keep`] updates the members in the file.
 
 mod default_place;
-pub(super) mod first_id;
 pub(super) mod generation;
 mod home;
 mod identity_file;

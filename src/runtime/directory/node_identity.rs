@@ -43,6 +43,8 @@ pub(crate) struct NodeIdentity {
     pub(crate) founding: Option<Founding>,
     /// Former ids of its cluster, from merges. Some members may still use one.
     pub(crate) former_clusters: Vec<ClusterId>,
+    /// Whether its cluster has [formed](crate::upgrade).
+    pub(crate) is_formed: bool,
     /// The members of its cluster, this node included.
     pub(crate) members: BTreeMap<NodeId, MemberContact>,
 }
@@ -160,6 +162,8 @@ struct IdentityToml {
     founding: Option<String>,
     #[serde(default)]
     former_clusters: Vec<String>,
+    /// The oldest protocol that may still join, once the cluster has formed.
+    protocol: Option<u16>,
     partitions: u16,
     replicas: u8,
     #[serde(default)]
@@ -196,6 +200,7 @@ impl NodeIdentity {
             key_placement: KeyPlacement::Slots,
             founding: None,
             former_clusters: Vec::new(),
+            is_formed: false,
             members: BTreeMap::new(),
         }
     }
@@ -220,6 +225,7 @@ impl NodeIdentity {
                 .iter()
                 .map(ClusterId::to_string)
                 .collect(),
+            protocol: self.is_formed.then_some(PeerProtocol::NEWEST.0),
             partitions: self.cluster.partitions,
             replicas: self.cluster.replicas,
             former_replicas: self.cluster.former_replicas.clone(),
@@ -274,6 +280,7 @@ impl IdentityToml {
             former_clusters: (self.former_clusters.iter())
                 .map(|id| Some(ClusterId(u64::from_str_radix(id, 16).ok()?)))
                 .collect::<Option<_>>()?,
+            is_formed: self.protocol >= Some(PeerProtocol::NEWEST.0),
             members: members.collect::<Option<_>>()?,
         })
     }
@@ -338,6 +345,7 @@ mod tests {
                 by: NodeId(0xa1),
             }),
             former_clusters: vec![ClusterId(u64::MAX), ClusterId(7)],
+            is_formed: true,
             members: BTreeMap::from([
                 (NodeId(0xa1), contact("n1", Some("127.0.0.1:7979"))),
                 (NodeId(u64::MAX), contact("n2", Some("[::1]:7980"))),
@@ -350,7 +358,7 @@ mod tests {
     fn what_was_written_is_read_again() {
         let mut identity = identity();
         for founding in [identity.founding, None] {
-            identity.founding = founding;
+            (identity.founding, identity.is_formed) = (founding, founding.is_some());
             let text = identity.encode().unwrap();
             assert_eq!(NodeIdentity::decode(text.as_bytes()).unwrap(), identity);
         }

@@ -11,8 +11,9 @@ use std::time::Duration;
 
 use netdb_config::log::{debug, error, warn};
 use netdb_core::machine::Machine;
+use netdb_core::protocol::ReleaseTooOld;
 use netdb_gossip::membership::{
-    Event, Identity, Input, Membership, Output, Packet, RefusedReason, Sender,
+    Event, Hello, Identity, Input, Membership, Output, Packet, RefusedReason, Sender,
 };
 use netdb_gossip::wire::{
     DATAGRAM_BYTES_MAX, Datagram, DatagramError, DatagramOpener, DatagramSealer,
@@ -55,6 +56,8 @@ pub(crate) struct MembershipTask {
     commands: mpsc::Receiver<Input>,
     name_conflict: Option<Identity>,
     refused: Option<(SocketAddr, RefusedReason)>,
+    /// Whether another node of this release has sent a packet.
+    has_heard: bool,
     published: Instant,
     time: Timekeeping,
 }
@@ -105,6 +108,7 @@ impl MembershipTask {
             commands,
             name_conflict: None,
             refused: None,
+            has_heard: false,
             published: Instant::now(),
         })
     }
@@ -180,12 +184,14 @@ impl MembershipTask {
         };
         match Datagram::<Packet>::decode(&opened.payload) {
             Ok(Datagram::Control(packet)) => {
+                self.has_heard = true;
                 self.handle(Input::Packet {
                     from,
                     sender,
                     packet,
                 });
             }
+            Ok(Datagram::OlderControl(packet)) => self.hear_older(from, &packet),
             // Node facts and clock messages count only from processes that were admitted.
             Ok(_) if !self.membership.knows(sender) => {
                 self.core.counters.facts_dropped_stranger.one();
@@ -205,6 +211,25 @@ impl MembershipTask {
                 self.core.counters.datagrams_dropped_malformed.one();
                 log_limited!(self.core, "datagram malformed" => warn, %from, %error, "dropped a datagram");
             }
+        }
+    }
+
+    /// Handles a packet of a release before 0.3. Until the cluster has formed, this node must give way
+    /// to its sender, so it does not refuse it.
+    fn hear_older(&self, from: SocketAddr, packet: &[u8]) {
+        let Some(hello) = Hello::of_older_release(packet) else {
+            return;
+        };
+        log_limited!(self.core, "older node" => warn, %from, reason = %ReleaseTooOld,
+            "refused by or refusing a node"
+        );
+        if self.core.formation.is_formed() {
+            let refusal = Datagram::<()>::OlderControl(self.membership.refusal_of_older(&hello));
+            if let Ok(payload) = refusal.encode() {
+                self.outbox.send(from, &payload);
+            }
+        } else if self.core.data.is_member(hello.identity.id) {
+            self.core.formation.note_caller(hello.identity.addr);
         }
     }
 
@@ -320,7 +345,7 @@ impl MembershipTask {
         self.published = Instant::now();
         let opened = self.opener.stats();
         let mut roster = MemberSnapshot {
-            heard: opened.opened > 0,
+            heard: self.has_heard,
             name_conflict: self.name_conflict,
             refused: self.refused.clone(),
             ..MemberSnapshot::of(&self.membership)

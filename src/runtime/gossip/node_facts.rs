@@ -116,7 +116,7 @@ async fn receive(
             .push(core.clock.now().mono, sender, part)
             .ok()
             .context("an invalid part of a message")?,
-        Datagram::Control(_) | Datagram::Time(_) => None,
+        Datagram::Control(_) | Datagram::OlderControl(_) | Datagram::Time(_) => None,
     };
     match message {
         Some(bytes) => gossip.receive((sender, from), &bytes).await,

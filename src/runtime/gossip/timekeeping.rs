@@ -63,8 +63,9 @@ impl Timekeeping {
             membership.set_round_trips(far.collect());
             let active = membership.members().filter(|m| m.state.is_active());
             let active = active.map(|m| (m.identity.id, m.identity.addr));
-            let reachable: BTreeMap<_, _> =
-                active.filter(|(id, _)| self.core.links.is_up(*id)).collect();
+            let reachable: BTreeMap<_, _> = active
+                .filter(|(id, _)| self.core.links.is_up(*id))
+                .collect();
             // Crashed members count for a majority, as elsewhere.
             let with_addr = |id: &NodeId| (*id, reachable.get(id).copied());
             let members = view.members.iter().map(with_addr).collect();

@@ -18,14 +18,14 @@ use tokio::time::{Instant, MissedTickBehavior, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::introduction::{Introduced, known, offence, receive};
+use super::introduction::{Introduced, NOBODY, known, offence, receive};
 use super::limiter::log_limited;
 use super::queue::LONG_BYTES;
 use super::stream::{BEAT, Frame, FrameWriter, StreamError, silence_max};
 use crate::core::Core;
-use crate::directory::first_id;
 use crate::primary::whole_commits::LongCommit;
 use crate::system::background::aside;
+use crate::upgrade::lookout;
 
 /// Most streams whose peer has not introduced itself yet. Each takes a small buffer. If there are
 /// more, the oldest is dropped: a peer introduces itself within a few round trips, so the oldest
@@ -96,8 +96,8 @@ async fn serve(
     // From now on the stream does not count as a stranger's, even if the introduction failed.
     displaced.cancel();
     let end = match introduced {
-        Ok(introduced) if first_id::is_wanted(&introduced.peer) => {
-            first_id::answer(core, introduced).await
+        Ok(introduced) if introduced.peer.identity.id == NOBODY => {
+            lookout::answer(core, introduced).await
         }
         Ok(introduced) => {
             let identity = introduced.peer.identity;
@@ -185,7 +185,7 @@ async fn listen(core: &Core, introduced: Introduced) -> Result<Infallible, Strea
                         }
                         Frame::Ping(number) => pinged = number,
                         Frame::Refused(reason) => return Err(StreamError::Refused(reason)),
-                        Frame::Hello(_) | Frame::Pong(_) | Frame::FirstId(_) => return Err(StreamError::OutOfOrder),
+                        Frame::Hello(_) | Frame::Pong(_) | Frame::Answer(_) => return Err(StreamError::OutOfOrder),
                     }
                     has_long_frame.store(false, Ordering::Relaxed);
                     // Long batches must not keep other tasks of this thread waiting.

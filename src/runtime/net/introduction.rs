@@ -16,11 +16,11 @@ use tokio::time::timeout;
 
 use super::long_frames::LongFrames;
 use super::stream::{Frame, FrameReader, FrameWriter, Hello, StreamError, halves};
-use crate::core::Core;
+use crate::core::{Core, NodeProfile};
 use crate::counters::Counters;
 use crate::operator::replica_count::fingerprint;
 
-/// The id of a node that has none yet.
+/// The id with which a node asks another without joining it.
 pub(crate) const NOBODY: NodeId = NodeId(0);
 
 /// How long membership may take to know the process at the other end of a stream.
@@ -37,9 +37,9 @@ pub(crate) struct Introduced {
 pub(super) async fn introduce(core: &Core, expected: &Identity) -> Result<Introduced, StreamError> {
     let (keys, hello) = (&core.profile.keys, own_hello(core));
     let shared = (&core.counters, &core.long_frames);
-    let introduced = speak(keys, hello, shared, expected.addr).await?;
+    let introduced = speak(keys, hello.clone(), shared, expected.addr).await?;
     let peer = &introduced.peer;
-    check(core, peer)?;
+    check(&hello, peer)?;
     if peer.identity.id != expected.id {
         return Err(StreamError::OtherNode {
             expected: expected.id,
@@ -50,7 +50,7 @@ pub(super) async fn introduce(core: &Core, expected: &Identity) -> Result<Introd
 }
 
 /// Opens a stream to the node at `to`, whatever its identity, and runs handshake and introduction.
-/// This side is a running node, or a new one that has no id yet.
+/// This side is a running node, or one that only asks.
 pub(crate) async fn speak(
     keys: &KeyRing,
     hello: Hello,
@@ -80,22 +80,32 @@ pub(crate) async fn speak(
 
 /// Lets a peer introduce itself on a stream that it opened to this node.
 pub(super) async fn receive(core: &Core, stream: TcpStream) -> Result<Introduced, StreamError> {
+    let shared = (&core.counters, &core.long_frames);
+    respond(&core.profile.keys, own_hello(core), shared, stream).await
+}
+
+/// Runs handshake and introduction on a stream that a peer has opened, and replies with `own`.
+pub(crate) async fn respond(
+    keys: &KeyRing,
+    own: Hello,
+    shared: (&Arc<Counters>, &LongFrames),
+    stream: TcpStream,
+) -> Result<Introduced, StreamError> {
     stream.set_nodelay(true)?;
     let (mut read, mut write) = stream.into_split();
-    let handshake = Handshake::responder(core.profile.keys.clone(), PEERS, entropy());
+    let handshake = Handshake::responder(keys.clone(), PEERS, entropy());
     let established = shake(handshake, &mut read).await?;
     write.write_all(&established.reply).await?;
-    let shared = (&core.counters, &core.long_frames);
     let (mut reader, mut writer) = halves(shared, established, (read, write));
     let Frame::Hello(peer) = reader.next().await? else {
         return Err(StreamError::OutOfOrder);
     };
     writer.sink.peer = Some(peer.identity.addr);
-    if let Err(error) = check(core, &peer) {
+    if let Err(error) = check(&own, &peer) {
         writer.send(&Frame::Refused(error.to_string())).await?;
         return Err(error);
     }
-    writer.send(&Frame::Hello(own_hello(core))).await?;
+    writer.send(&Frame::Hello(own)).await?;
     Ok(Introduced {
         reader,
         writer,
@@ -129,6 +139,21 @@ fn own_hello(core: &Core) -> Hello {
     }
 }
 
+/// The introduction of a node that takes no part in membership yet.
+pub(crate) fn hello_before_start(profile: &NodeProfile) -> Hello {
+    Hello {
+        protocol: PeerProtocol::NEWEST.0,
+        fingerprint: profile.fingerprint.clone(),
+        identity: Identity {
+            id: profile.id,
+            generation: 0,
+            bump: 0,
+            addr: profile.cluster_addr,
+        },
+        name: profile.name.clone(),
+    }
+}
+
 /// Waits until membership knows the process at the other end. That takes a few round trips. It
 /// fails if the process is of another cluster and has taken over an address of this one.
 pub(super) async fn known(core: &Core, peer: &Identity) -> Result<(), StreamError> {
@@ -143,12 +168,12 @@ pub(super) async fn known(core: &Core, peer: &Identity) -> Result<(), StreamErro
     }
 }
 
-/// Checks whether this node may exchange data with that peer.
-fn check(core: &Core, peer: &Hello) -> Result<(), StreamError> {
-    if PeerProtocol(peer.protocol) < PeerProtocol::OLDEST {
+/// Checks whether the node `own` may exchange data with that peer.
+fn check(own: &Hello, peer: &Hello) -> Result<(), StreamError> {
+    if PeerProtocol(peer.protocol) < PeerProtocol::NEWEST {
         return Err(ReleaseTooOld.into());
     }
-    let mut ours = fingerprint(core);
+    let mut ours = own.fingerprint.clone();
     // The numbers of replicas may differ for a moment after a change. Membership has checked more
     // than these numbers.
     ours.replicas = peer.fingerprint.replicas;
@@ -159,7 +184,7 @@ fn check(core: &Core, peer: &Hello) -> Result<(), StreamError> {
     if let Some(mismatch) = ours.mismatch(&peer.fingerprint) {
         return Err(mismatch.into());
     }
-    if peer.identity.id == core.profile.id {
+    if peer.identity.id == own.identity.id {
         return Err(StreamError::Myself);
     }
     Ok(())

@@ -112,6 +112,12 @@ impl Operator<'_> {
         }
     }
 
+    /// Returns when this node stops because it has met a member of a release before 0.3. Started
+    /// again, it waits until that member is upgraded.
+    pub async fn met_older_member(self) {
+        self.core.formation.interrupted().await;
+    }
+
     /// Whether this node is in no established cluster, and has never held a client's key.
     pub fn is_blank(&self) -> bool {
         self.core.data.is_blank()

@@ -11,6 +11,7 @@ use crate::Handle;
 use crate::core::Core;
 use crate::directory::names;
 use crate::gossip::members::MemberSources;
+use crate::upgrade::lookout::first_id;
 
 #[doc(hidden)]
 impl Handle {
@@ -98,7 +99,7 @@ fn plan_view(
 /// its own, unless all members are on one machine.
 fn planned(core: &Core, roster: &Roster, join: &PlannedJoin) -> Result<(NodeId, Profile), String> {
     names::check_name(&join.name).map_err(|error| error.to_string())?;
-    let id = core.first_id(roster, &join.name);
+    let id = first_id(core, roster, &join.name);
     let own = Profile::new(id, &join.name).located(&join.region.to_ascii_lowercase(), &join.zone);
     let mut hosts = roster.members().map(|(_, claim)| &claim.profile.host);
     let first = hosts

@@ -43,6 +43,7 @@ use crate::system::background::aside;
 use crate::system::boot::boot_of;
 use crate::system::clock::{TimeSource, wall_ms, whole_ms};
 use crate::system::memory;
+use crate::upgrade::formation::Formation;
 
 /// Opens the data and creates the node, without any task. Blocks.
 pub(super) fn assemble(
@@ -59,6 +60,7 @@ pub(super) fn assemble(
         Network::Lan => Params::lan(),
         Network::Wan => Params::wan(),
     };
+    let formation = Formation::new(home.identity.is_formed);
     let (store, data) = open_store(config, &profile, home, &clock)?;
     let me = Identity {
         id: profile.id,
@@ -99,6 +101,7 @@ pub(super) fn assemble(
         counters: Arc::default(),
         limiter: Limiter::default(),
         group_news: Default::default(),
+        formation,
         fsync_now: FsyncNow::default(),
         prefetch_threads: Arc::new(Semaphore::new(PREFETCH_THREADS_MAX)),
         decide: Notify::new(),

@@ -5,18 +5,19 @@ pub(super) mod error;
 
 use std::io;
 use std::net::SocketAddr;
+use std::os::fd::{AsFd, BorrowedFd};
+use std::sync::Arc;
 
 use netdb_client::tls::Certificates;
 use netdb_config::log::{info, warn};
 use netdb_config::{Config, Login, PARTITIONS_MAX, REPLICAS_UNSET, Secret};
 use netdb_core::clock::NodeId;
-use netdb_core::protocol::PeerProtocol;
-use netdb_gossip::membership::{CLUSTER_BYTES_MAX, Fingerprint};
+use netdb_gossip::membership::{CLUSTER_BYTES_MAX, ClusterCard, Fingerprint};
 use netdb_gossip::wire::{ClusterKey, KeyRing};
 use tokio::net::TcpListener;
 
 use super::core::{Core, NodeProfile};
-use super::directory::{self, Home, first_id, names};
+use super::directory::{self, Home, names};
 use super::disk::{fsync, storage, upkeep};
 use super::effects;
 use super::gossip::membership::{self, MembershipTask};
@@ -24,72 +25,160 @@ use super::gossip::{advertise, bootstrap, name_conflicts, node_facts, seed_repor
 use super::handle::Handle;
 use super::net::{accept, flush, peers, ports};
 use crate::net::client_ports::ClientPorts;
+use crate::net::ports::Sockets;
 use crate::primary::decisions;
+use crate::upgrade::lookout;
+use crate::upgrade::waiting::{MemberSearch, turn_clients_away};
 use assemble::assemble;
 use error::StartError;
 
 /// Starts a node. Returns when the node listens, has loaded its data, and looks for its seeds.
-/// [`Handle::ready`] tells when it has joined and caught up.
+/// [`Handle::ready`] tells when it has joined and caught up. While members of its cluster run a
+/// release before 0.3, this does not return.
 ///
 /// # Errors
 /// If the configuration cannot be used here; see [`StartError`]. Nothing is left running then.
-pub async fn start(mut config: Config) -> Result<Handle, StartError> {
-    check(&config)?;
-    let founds_full_copies = config.cluster.replicas == REPLICAS_UNSET;
-    config.cluster.replicas = config.cluster.replica_count();
-    let keys = key_ring(&config)?;
-    let tls = config.tls.clone();
-    let certificates = on_disk(move || Ok(Certificates::load(&tls)?)).await?;
-    let sockets = ports::bind(&config).await?;
-    let cluster_addr = advertise::address(&config, sockets.cluster_addr).await?;
-    let name = names::name(config.name.as_deref(), cluster_addr)?;
-    let (asked, called) = (config.clone(), name.clone());
-    let mut home = on_disk(move || Home::find(&asked, &called, cluster_addr)).await?;
-    config.cluster.replicas = home.identity.cluster.replicas;
-    let reachable = |client: SocketAddr| match client.ip() {
-        ip if ip.is_unspecified() => SocketAddr::new(cluster_addr.ip(), client.port()),
-        _ => client,
-    };
-    let mut profile = NodeProfile {
-        id: home.identity.id,
-        name,
-        cluster_addr,
-        client_addr: sockets.client_addr.or(sockets.tls_addr).map(reachable),
-        tls_addr: sockets.tls_addr.map(reachable),
-        tls: config.tls.clone(),
-        fingerprint: Fingerprint {
-            cluster: config.cluster.name.clone(),
-            partitions: config.cluster.partitions,
-            replicas: config.cluster.replicas,
-            hash_seed: config.cluster.hash_seed,
-            protocol: PeerProtocol::OLDEST.0,
-        },
-        founds_full_copies,
-        keys,
-        data: storage::place(home.directory.as_deref()),
-        server: config.server.clone(),
-        client_access: config.client_access.clone(),
-        prompt_login: Login::random(),
-    };
-    if home.is_new {
-        let told = first_id::ask(&profile, &config, &sockets.peers).await;
-        if let Some(id) = told.id {
-            home.take_id(id);
-            profile.id = id;
+pub async fn start(config: Config) -> Result<Handle, StartError> {
+    let starting = Starting::new(config).await?;
+    starting.wait(&[]).await;
+    starting.open().await
+}
+
+/// A node that has its sockets and knows its directory, and has changed nothing there yet.
+pub struct Starting {
+    config: Config,
+    profile: NodeProfile,
+    home: Home,
+    sockets: Sockets,
+    certificates: Option<Arc<Certificates>>,
+    /// None if the directory says that the cluster has formed.
+    search: Option<Arc<MemberSearch>>,
+}
+
+impl Starting {
+    /// Opens the sockets, finds the directory, and asks the seeds and the members what they run.
+    ///
+    /// # Errors
+    /// As those of [`start`].
+    pub async fn new(mut config: Config) -> Result<Self, StartError> {
+        check(&config)?;
+        let founds_full_copies = config.cluster.replicas == REPLICAS_UNSET;
+        config.cluster.replicas = config.cluster.replica_count();
+        let keys = key_ring(&config)?;
+        let tls = config.tls.clone();
+        let certificates = on_disk(move || Ok(Certificates::load(&tls)?)).await?;
+        let sockets = ports::bind(&config).await?;
+        let cluster_addr = advertise::address(&config, sockets.cluster_addr).await?;
+        let name = names::name(config.name.as_deref(), cluster_addr)?;
+        let (asked, called) = (config.clone(), name.clone());
+        let home = on_disk(move || Home::find(&asked, &called, cluster_addr)).await?;
+        config.cluster.replicas = home.identity.cluster.replicas;
+        let reachable = |client: SocketAddr| match client.ip() {
+            ip if ip.is_unspecified() => SocketAddr::new(cluster_addr.ip(), client.port()),
+            _ => client,
+        };
+        let mut profile = NodeProfile {
+            id: home.identity.id,
+            name,
+            cluster_addr,
+            client_addr: sockets.client_addr.or(sockets.tls_addr).map(reachable),
+            tls_addr: sockets.tls_addr.map(reachable),
+            tls: config.tls.clone(),
+            fingerprint: Fingerprint {
+                cluster: config.cluster.name.clone(),
+                partitions: config.cluster.partitions,
+                replicas: config.cluster.replicas,
+                hash_seed: config.cluster.hash_seed,
+                protocol: 0,
+            },
+            founds_full_copies,
+            keys,
+            data: storage::place(home.directory.as_deref()),
+            server: config.server.clone(),
+            client_access: config.client_access.clone(),
+            prompt_login: Login::random(),
+        };
+        profile.fingerprint.place_by(home.identity.key_placement);
+        let mut search = None;
+        if !home.identity.is_formed {
+            let mut addrs = home.member_addrs(cluster_addr.port());
+            addrs.extend(ports::automatic_seeds(&config, cluster_addr));
+            let card = ClusterCard {
+                founding: home.identity.founding,
+                former: home.identity.former_clusters.clone(),
+                ..ClusterCard::default()
+            };
+            let seeds = config.seeds.clone();
+            search = Some(
+                MemberSearch::begin(profile.clone(), card, seeds, addrs, &sockets.peers).await,
+            );
         }
-        if let Some(placement) = config.key_placement.or(told.key_placement) {
-            home.identity.key_placement = placement;
+        Ok(Self {
+            config,
+            profile,
+            home,
+            sockets,
+            certificates,
+            search,
+        })
+    }
+
+    /// Whether members of the cluster run a release before 0.3, or did until they stopped just now.
+    pub fn must_wait(&self) -> bool {
+        self.search
+            .as_ref()
+            .is_some_and(|search| search.must_wait())
+    }
+
+    /// Returns when the node [need not wait](Self::must_wait). Meanwhile its clients get an error, as do
+    /// those of the `further` listeners.
+    pub async fn wait(&self, further: &[BorrowedFd<'_>]) {
+        let Some(search) = self.search.as_ref().filter(|search| search.must_wait()) else {
+            return;
+        };
+        let own = [&self.sockets.clients, &self.sockets.tls_clients];
+        let mut listeners: Vec<_> = own.into_iter().flatten().map(AsFd::as_fd).collect();
+        listeners.extend(further);
+        tokio::select! {
+            () = search.wait(&self.sockets.peers) => {}
+            never = turn_clients_away(&listeners) => match never {},
         }
     }
-    profile.fingerprint.place_by(home.identity.key_placement);
-    let strays = home.strays.clone();
-    let ports = ClientPorts::new(sockets.clients, sockets.tls_clients, certificates);
-    let assembling = on_disk(move || assemble(&config, profile, home, sockets.udp, ports));
-    let membership = assembling.await?;
-    let core = membership.core.clone();
-    announce(&core, &strays);
-    start_tasks(membership, sockets.peers).map_err(StartError::system("starting a thread"))?;
-    Ok(Handle::new(core))
+
+    /// Opens the data and starts the node. Call [`wait`](Self::wait) first.
+    ///
+    /// # Errors
+    /// As those of [`start`].
+    pub async fn open(self) -> Result<Handle, StartError> {
+        let Self {
+            config,
+            mut profile,
+            mut home,
+            sockets,
+            certificates,
+            search,
+        } = self;
+        let told = search.map(|search| search.told()).unwrap_or_default();
+        home.identity.is_formed |= told.is_formed;
+        if home.is_new {
+            if let Some(id) = told.id {
+                home.take_id(id);
+                profile.id = id;
+            }
+            if let Some(placement) = config.key_placement.or(told.key_placement) {
+                home.identity.key_placement = placement;
+                profile.fingerprint.place_by(placement);
+            }
+        }
+        let strays = home.strays.clone();
+        let ports = ClientPorts::new(sockets.clients, sockets.tls_clients, certificates);
+        let assembling = on_disk(move || assemble(&config, profile, home, sockets.udp, ports));
+        let membership = assembling.await?;
+        let core = membership.core.clone();
+        announce(&core, &strays);
+        start_tasks(membership, sockets.peers).map_err(StartError::system("starting a thread"))?;
+        Ok(Handle::new(core))
+    }
 }
 
 /// Runs `work`, which waits for the disk, on a thread of its own.
@@ -181,6 +270,7 @@ fn start_tasks(membership: MembershipTask, peers: TcpListener) -> io::Result<()>
         bootstrap::found(core, false);
     }
     core.spawn(bootstrap::run(core.clone()));
+    core.spawn(core.until_stopped(lookout::run(core.clone())));
     core.spawn(directory::keep(core.clone()));
     core.spawn(core.until_stopped(seeds::run(core.clone())));
     core.spawn(core.until_stopped(seed_report::run(core.clone())));

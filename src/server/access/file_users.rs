@@ -6,7 +6,6 @@ use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use netdb_config::USER_DEFAULT;
-use netdb_runtime::Handle;
 
 use super::table::{Users, check_size};
 use super::user::User;

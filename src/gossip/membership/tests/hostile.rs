@@ -254,12 +254,15 @@ fn forged_identities_are_counted_and_change_nothing() {
         let update = foca::Member::alive(identity_);
         let packets = [
             swim(identity(2, 1), identity(1, 1), vec![update]),
-            Packet::Hello(Box::new(Hello {
-                nonce: 1,
-                identity: identity_,
-                fingerprint: fingerprint(),
-                active: false,
-            }), ClusterCard::default()),
+            Packet::Hello(
+                Box::new(Hello {
+                    nonce: 1,
+                    identity: identity_,
+                    fingerprint: fingerprint(),
+                    active: false,
+                }),
+                ClusterCard::default(),
+            ),
             Packet::Left(identity_),
             Packet::Alive(identity_, 0),
         ];
@@ -375,12 +378,15 @@ fn the_largest_packets_fit_a_datagram() {
             more: true,
         }),
         Packet::Swim(vec![0; SWIM_BYTES_MAX]),
-        Packet::Welcome(Box::new(Welcome {
-            nonce: u64::MAX,
-            identity: largest,
-            fingerprint: print,
-            known: Some(entry),
-        }), ClusterCard::default()),
+        Packet::Welcome(
+            Box::new(Welcome {
+                nonce: u64::MAX,
+                identity: largest,
+                fingerprint: print,
+                known: Some(entry),
+            }),
+            ClusterCard::default(),
+        ),
     ];
     for packet in packets {
         let bytes = bincode::serde::encode_to_vec(&packet, bincode::config::standard()).unwrap();

@@ -176,7 +176,9 @@ impl Network {
                         transcript.push(Said::Packet(at, to, packet.clone()));
                     }
                     match &packet {
-                        Packet::Hello(hello, _) if at == addr(1) => self.last_nonces.push(hello.nonce),
+                        Packet::Hello(hello, _) if at == addr(1) => {
+                            self.last_nonces.push(hello.nonce)
+                        }
                         Packet::RosterAsk(ask) if at == addr(1) => self.last_nonces.push(ask.nonce),
                         _ => {}
                     }

@@ -32,7 +32,10 @@ fn sample() -> impl Strategy<Value = Sample> {
         prop::collection::vec(any::<Message>(), 0..20).prop_map(Frame::Batch),
         any::<u64>().prop_map(Frame::Ping),
         any::<u64>().prop_map(Frame::Pong),
-        any::<u64>().prop_map(Frame::FirstId),
+        any::<Option<u64>>().prop_map(|id| Frame::Answer(Box::new(NodeAnswer {
+            first_id: id.map(NodeId),
+            ..NodeAnswer::default()
+        }))),
         "[^\\x00]{0,100}".prop_map(Frame::Refused),
     ]
 }

@@ -37,9 +37,7 @@ pub(super) fn open(digest: &impl Serializable) -> anyhow::Result<FactsDigest> {
 }
 
 /// Chitchat's digest with these entries. Of two with one id, the later counts.
-pub(super) fn close<D: Deserializable>(
-    entries: &[(&ChitchatId, u64)],
-) -> anyhow::Result<D> {
+pub(super) fn close<D: Deserializable>(entries: &[(&ChitchatId, u64)]) -> anyhow::Result<D> {
     let mut bytes = u16::try_from(entries.len())?.serialize_to_vec();
     for (id, version) in entries {
         id.serialize(&mut bytes);

@@ -62,11 +62,7 @@ impl Scuttlebutt {
         let fitting = self.fitting(to, groups);
         let digest = self.digest(fitting).await?;
         let cluster_id = self.cluster.clone();
-        self.send(
-            to,
-            fitting,
-            &ChitchatMessage::Syn { cluster_id, digest },
-        );
+        self.send(to, fitting, &ChitchatMessage::Syn { cluster_id, digest });
         Ok(())
     }
 
@@ -106,11 +102,7 @@ impl Scuttlebutt {
         }
         if is_syn {
             let digest = self.digest(asked).await?;
-            self.send(
-                from,
-                asked,
-                &ChitchatMessage::SynAck { digest, delta },
-            );
+            self.send(from, asked, &ChitchatMessage::SynAck { digest, delta });
         } else if delta != Default::default() {
             self.send(from, groups, &ChitchatMessage::Ack { delta });
         }

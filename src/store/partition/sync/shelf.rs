@@ -78,10 +78,7 @@ impl Shelf {
         self.commit(vec![(self.name(kind, &[]), Some(note(value)?))])
     }
 
-    fn commit(
-        &self,
-        rows: Vec<(Bytes, Option<Row>)>,
-    ) -> Result<(), EngineError> {
+    fn commit(&self, rows: Vec<(Bytes, Option<Row>)>) -> Result<(), EngineError> {
         self.engine.commit(&Batch {
             partition: self.place,
             rows,

@@ -7,7 +7,7 @@ use std::time::Duration;
 use chitchat::{DeletionStatus, VersionedValue};
 use netdb_core::clock::NodeId;
 use netdb_gossip::membership::Identity;
-use netdb_gossip::wire::{DATAGRAM_BYTES_MAX, FactsMessage, Fragmenter, PAYLOAD_BYTES_MAX};
+use netdb_gossip::wire::{DATAGRAM_BYTES_MAX, Fragmenter, PAYLOAD_BYTES_MAX};
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 use xxhash_rust::xxh3::xxh3_64;

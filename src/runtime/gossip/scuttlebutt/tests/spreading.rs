@@ -8,7 +8,7 @@ use netdb_gossip::wire::FactsMessage;
 
 use super::super::FactsPeer;
 use super::super::rounds::{PAST_STARTS_MAX, start_of};
-use super::network::{FactsNetwork, fact, node, peer, teach};
+use super::network::{FactsNetwork, fact, peer, teach};
 
 #[tokio::test]
 async fn nodes_that_start_together_learn_all_names_under_loss() {
@@ -59,14 +59,14 @@ async fn facts_follow_a_node_that_has_to_raise_its_generation() {
 /// The whole digest would take 69 kB, more than chitchat or a message can hold.
 #[tokio::test]
 async fn a_new_node_learns_the_largest_cluster_from_one_member() {
-        let peers = (0..MEMBERS_MAX).map(|n| FactsPeer {
-            is_active: n < 2,
-            ..peer(n)
-        });
-        let mut net = FactsNetwork::new(peers.collect(), 1).await;
-        teach(net.node(0)).await;
-        net.settle(2).await;
-        assert!(fact(net.node(1), peer(999), "name").await.is_some());
+    let peers = (0..MEMBERS_MAX).map(|n| FactsPeer {
+        is_active: n < 2,
+        ..peer(n)
+    });
+    let mut net = FactsNetwork::new(peers.collect(), 1).await;
+    teach(net.node(0)).await;
+    net.settle(2).await;
+    assert!(fact(net.node(1), peer(999), "name").await.is_some());
 }
 
 #[tokio::test]
@@ -102,7 +102,11 @@ async fn facts_survive_malformed_messages_and_the_end_of_chitchats_server() {
     net.spread(0).await;
     let (from, fatal) = (peer(1).identity, contradiction());
     let short = FactsMessage::Summary(vec![1; 63]).encode().unwrap();
-    let cut = |length| FactsMessage::Part(0, fatal[..length].to_vec()).encode().unwrap();
+    let cut = |length| {
+        FactsMessage::Part(0, fatal[..length].to_vec())
+            .encode()
+            .unwrap()
+    };
     for bytes in (0..=fatal.len()).map(cut).chain([short, vec![9, 9]]) {
         assert!(
             net.node(0)

@@ -1,0 +1,101 @@
+//! Asks other nodes what they run, without joining them.
+//!
+//! The node opens a stream and introduces itself with the id zero, which no node has. Every release
+//! replies with its own introduction, which has its protocol and key placement. This release then
+//! sends a [`NodeAnswer`].
+
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+use std::ops::ControlFlow;
+use std::sync::Arc;
+
+use netdb_config::HostPort;
+use netdb_config::log::debug;
+use netdb_core::placement::KeyPlacement;
+use netdb_core::protocol::PeerProtocol;
+use netdb_gossip::membership::{MEMBERS_MAX, SEEDS_MAX};
+use netdb_gossip::wire::NodeAnswer;
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+
+use crate::core::NodeProfile;
+use crate::gossip::seeds;
+use crate::lifecycle::SILENT_SEEDS_WAIT;
+use crate::net::introduction::{NOBODY, hello_before_start, speak};
+use crate::net::link_faults;
+use crate::net::long_frames::LongFrames;
+use crate::net::stream::{Frame, Hello, StreamError};
+
+/// Most addresses that one inquiry asks: each takes a file descriptor.
+pub(super) const ADDRESSES_MAX: usize = MEMBERS_MAX + SEEDS_MAX;
+
+/// What the node at one address has said.
+pub(super) struct InquiryReply {
+    pub(super) addr: SocketAddr,
+    pub(super) peer: Hello,
+    /// None if the node runs a release before 0.3.
+    pub(super) answer: Option<NodeAnswer>,
+}
+
+/// Asks `seeds` and `addrs` at once, and passes each reply to `hear` until that breaks. Waits for
+/// silent nodes as long as a node waits before it is ready alone.
+pub(super) async fn inquire(
+    asker: &NodeProfile,
+    seeds: &[HostPort],
+    addrs: BTreeSet<SocketAddr>,
+    mut hear: impl FnMut(InquiryReply) -> ControlFlow<()>,
+) {
+    let own = asker.cluster_addr;
+    let asker = Arc::new(asker.clone());
+    let (mut lookups, mut replies) = (JoinSet::new(), JoinSet::new());
+    let mut asked = BTreeSet::from([own]);
+    let mut ask = |replies: &mut JoinSet<_>, addrs: Vec<SocketAddr>| {
+        for addr in addrs {
+            if asked.len() <= ADDRESSES_MAX && !link_faults::is_cut(addr) && asked.insert(addr) {
+                let asker = asker.clone();
+                replies.spawn(async move { (addr, ask_one(&asker, addr).await) });
+            }
+        }
+    };
+    ask(&mut replies, addrs.into_iter().collect());
+    for seed in seeds.iter().take(SEEDS_MAX) {
+        let seed = seed.clone();
+        lookups.spawn(async move { seeds::resolve(&seed, own).await });
+    }
+    let gathering = async {
+        loop {
+            tokio::select! {
+                Some(found) = lookups.join_next() => {
+                    ask(&mut replies, found.ok().and_then(Result::ok).unwrap_or_default());
+                }
+                Some(reply) = replies.join_next() => match reply {
+                    Ok((_, Ok(reply))) => if hear(reply).is_break() {
+                        return;
+                    },
+                    Ok((addr, Err(error))) => debug!(%addr, %error, "a node did not say what it runs"),
+                    Err(_) => {}
+                },
+                else => return,
+            }
+        }
+    };
+    let _ = timeout(SILENT_SEEDS_WAIT, gathering).await;
+}
+
+async fn ask_one(asker: &NodeProfile, addr: SocketAddr) -> Result<InquiryReply, StreamError> {
+    let mut hello = hello_before_start(asker);
+    hello.identity.id = NOBODY;
+    // A node of any release answers this placement, and tells its own.
+    hello.fingerprint.place_by(KeyPlacement::Hash);
+    let shared = (&Arc::default(), &LongFrames::default());
+    let mut introduced = speak(&asker.keys, hello, shared, addr).await?;
+    let peer = introduced.peer;
+    let mut answer = None;
+    if PeerProtocol(peer.protocol) >= PeerProtocol::NEWEST {
+        let Frame::Answer(said) = introduced.reader.next().await? else {
+            return Err(StreamError::OutOfOrder);
+        };
+        answer = Some(*said);
+    }
+    Ok(InquiryReply { addr, peer, answer })
+}
