@@ -75,7 +75,7 @@ fn other_versions_and_kinds_are_refused() {
             })
         );
     }
-    for kind in [0, 7, 255] {
+    for kind in [0, 8, 255] {
         assert_eq!(
             Sample::decode(&[FRAME_VERSION, kind]),
             Err(WireError::UnknownKind { what: WHAT, kind })
