@@ -24,7 +24,10 @@ pub fn ready(status: &str) {
 /// The node waits while members of its cluster run an older release. It counts as started, because
 /// a package that is upgraded on one machine after the other waits for that on each.
 pub fn waiting() {
-    send("READY=1", &format!("waiting for older members: {ReleaseTooOld}"));
+    send(
+        "READY=1",
+        &format!("waiting for older members: {ReleaseTooOld}"),
+    );
 }
 
 /// The node is about to end.
