@@ -139,7 +139,6 @@ impl Pair {
                     generation: 1,
                     replace: None,
                     evict_after: Duration::MAX,
-                    protocols: std::collections::BTreeMap::new(),
                     former_clusters: Vec::new(),
                     founds_full_copies: false,
                 },

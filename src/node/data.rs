@@ -12,7 +12,6 @@ use arc_swap::ArcSwap;
 use netdb_core::clock::{ActorId, NodeId};
 use netdb_core::machine::{Instant, Machine, Now};
 use netdb_core::placement::{Keyspace, SYSTEM};
-use netdb_core::protocol::PeerProtocol;
 use netdb_store::engine::Engine;
 use netdb_store::{Changes, ExpirySweep, InjectedFault, Options, Partition, StoreError};
 use rand::rngs::SmallRng;
@@ -149,7 +148,7 @@ impl Data {
         })?;
         let sync =
             |seed| Synchronizer::new(params.sync.clone(), SmallRng::seed_from_u64(seed), now);
-        let primary = Primary::new(params.timeout, options, rng.next_u64(), now.wall_ms);
+        let primary = Primary::new(params.timeout, now.wall_ms);
         let incomplete = shards.iter().flatten().filter(|copy| copy.is_rebuilding());
         let incomplete = incomplete.map(Partition::id).collect();
         let consensus = Groups::open(engine, params, (rng.next_u64(), &incomplete), now.mono)?;
@@ -161,7 +160,6 @@ impl Data {
             keyspace: params.keyspace,
             options,
             shards: Shards::new(
-                params.me,
                 params.keyspace,
                 shards
                     .into_iter()
@@ -228,10 +226,10 @@ impl Data {
         if !view.sees_the_same(&before) {
             self.schedule.lock().members_changed(call.now.mono);
         }
-        self.review_primary(call, &before, &view);
-        if self.inbox.has_group() || !view.knows_groups.is_empty() {
-            call.push(Effect::Decide);
+        if view.wants_group() {
+            self.seeds.end();
         }
+        call.push(Effect::Decide);
         self.tell_of_given_up(&before, &view);
         for shard in self.shards.all() {
             let mut shard = shard.lock();
@@ -274,7 +272,7 @@ impl Data {
                 self.owner_answered(call, None, (partition, id), Err(None));
             }
         }
-        self.tend_primary(call);
+
         self.tend_waits(call);
         if self.schedule.lock().take_housekeeping(now.mono) {
             self.transfers.lock().forget_idle(call.now.mono);
@@ -287,7 +285,7 @@ impl Data {
             let has_room = self.storage.is_on_disk()
                 && !self.gate.is_closed()
                 && self.changes.weight().is_none();
-            let may_cut = is_in_step && has_room && view.protocol >= PeerProtocol::CUTS;
+            let may_cut = is_in_step && has_room;
             for shard in self.shards.all() {
                 let mut shard = shard.lock();
                 shard.keep_house(call.now, &view);
@@ -341,7 +339,7 @@ impl Data {
         let paced = self.pacer.lock().deadline();
         let at_once = self.eviction.has_work().then(Instant::default);
         let arrivals = at_once.or(self.installs.due());
-        let waits = waits.chain([scheduled]).chain(self.primary_due());
+        let waits = waits.chain([scheduled]);
         let waits = waits.chain(self.barrier.due()).chain(self.paused.due());
         waits.chain(sync).chain(paced).chain(arrivals).min()
     }

@@ -33,10 +33,10 @@ pub enum Effect {
     /// Force what was committed to disk soon: a client or peer waits for it
     /// ([`Data::begin_fsync`](super::Data::begin_fsync)).
     FsyncNow,
-    /// A large copy or range is to be installed or removed, an election goes on, or a copy is to be
+    /// A large copy or range is to be installed or removed, or a copy is to be
     /// asked again: call `handle_timeout` soon.
     TakeIn,
-    /// The request has not taken effect yet: it waits for a term, a turn or writes that were seen.
+    /// The request has not taken effect yet: it waits for the group or for writes that were seen.
     Queued,
     /// Call [`Data::step_decisions`](super::Data::step_decisions) soon.
     Decide,

@@ -12,8 +12,8 @@
 //!   the replicas, and answers when enough of them have confirmed it (`durability`). Sets, hashes,
 //!   lists and streams are many rows of one key (`collections`).
 //! - What must have one answer, such as a conditional write, a pop or a script, is decided by the
-//!   primary: in one log that a group keeps by `consensus`, or by a node that is alone
-//!   (`primary`). Beside members of release e69b8ac0 it needs `terms`. A script runs in a *turn*.
+//!   primary of a Raft group (`consensus`). A node that is alone is a group of one. A script runs in a
+//!   *turn*.
 //! - A node that cannot run the request forwards it to an owner that can.
 //!
 //! Pushes may be lost, so replicas compare their clocks and fetch what they lack (`anti_entropy`).
@@ -53,7 +53,7 @@ mod schedule;
 mod shard;
 mod shards;
 mod stats;
-mod terms;
+
 #[cfg(test)]
 mod tests;
 pub mod transfer;

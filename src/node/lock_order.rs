@@ -47,7 +47,7 @@ pub(super) enum Rank {
     View,
     /// The log of decisions, and all else of its group.
     Group,
-    /// Terms, turns and the requests that wait for them.
+    /// The claims that a primary has seen or given back.
     Primary,
     /// State of the node about peers and its own work: one of these at a time.
     Node,

@@ -14,8 +14,6 @@ use netdb_core::machine::{Instant, Now};
 use netdb_core::object::Row;
 use netdb_core::object::VALUE_BYTES_MAX;
 use netdb_core::placement::PartitionId;
-use netdb_core::protocol::PeerProtocol;
-use netdb_store::exchange::Push;
 use netdb_store::{ExpirySweep, FullSource, Partition, Restored, row_bytes};
 
 use super::anti_entropy::lost_writes::Losses;
@@ -93,8 +91,7 @@ pub(super) enum WriteMode {
     /// They are pushed, and the client waits for the replicas.
     #[default]
     Push,
-    /// They are committed and collected here: the primary spreads them as one decision.
-    Collect(Vec<Push>),
+
     /// They stay in the drafts that this shard has for partitions.
     Draft,
 }
@@ -260,7 +257,7 @@ impl Shard {
         self.sources
             .retain(|_, source| now.mono.since(source.used) < SOURCE_IDLE);
         for partition in self.partitions.values_mut() {
-            partition.allow_later_formats(view.protocol >= PeerProtocol::INSERTION_ORDER);
+            partition.allow_later_formats(true);
             partition.trim();
             partition.collect(&view.group(partition.id()).replicas);
             partition.forget(now.mono);

@@ -2,7 +2,6 @@
 //!
 //! What needs nothing but the copies is a method of [`Shards`], in the module of its subject.
 
-use netdb_core::clock::NodeId;
 use netdb_core::placement::{Keyspace, PartitionId};
 use netdb_store::Partition;
 
@@ -11,18 +10,17 @@ use crate::shard::Shard;
 
 /// The copies of a node's partitions.
 pub struct Shards {
-    pub(crate) me: NodeId,
     pub(crate) keyspace: Keyspace,
     all: Vec<Ordered<Shard>>,
 }
 
 impl Shards {
     /// At least one shard, each with the partitions that have its [place](Self::place_of).
-    pub(crate) fn new(me: NodeId, keyspace: Keyspace, shards: impl Iterator<Item = Shard>) -> Self {
+    pub(crate) fn new(keyspace: Keyspace, shards: impl Iterator<Item = Shard>) -> Self {
         let all = shards
             .map(|shard| Ordered::new(Rank::Shard, shard))
             .collect();
-        Self { me, keyspace, all }
+        Self { keyspace, all }
     }
 
     pub(crate) fn all(&self) -> &[Ordered<Shard>] {

@@ -29,8 +29,7 @@ pub struct Tuning {
 impl Data {
     /// How long the names and values of new rows may be now.
     pub fn row_limits(&self) -> RowLimits {
-        let view = self.view();
-        self.shards.of(SYSTEM).lock().row_limits(&view)
+        self.shards.of(SYSTEM).lock().row_limits()
     }
 
     /// Uses these settings from now on.

@@ -10,7 +10,6 @@ use std::time::Duration;
 
 use netdb_core::clock::NodeId;
 use netdb_core::placement::{PartitionId, Phase, Placement, Roster, SYSTEM, SplitRule};
-use netdb_core::protocol::PeerProtocol;
 
 pub use group::Group;
 use group::{confirming, group};
@@ -37,9 +36,7 @@ pub struct View {
     pub is_departing: bool,
     /// Whether this node is a member and no member is joining or leaving.
     is_settled: bool,
-    /// The newest protocol that every member of the roster understands, stopped members included.
-    /// Features that all replicas must understand wait for it.
-    pub protocol: PeerProtocol,
+
     /// Whether the cluster still looks for its seeds, and so may turn out to have further members.
     pub is_provisional: bool,
     /// Whether all partitions of clients' keys have the same owners, and so one primary.
@@ -48,10 +45,7 @@ pub struct View {
     pub split_rule: SplitRule,
     /// The primary of the group that decides, or the one that it had last.
     pub primary: Option<NodeId>,
-    /// The reachable nodes whose release has groups.
-    pub(crate) knows_groups: BTreeSet<NodeId>,
-    /// Whether a member has said that its release has none.
-    pub(crate) has_older_member: bool,
+
     /// The members whose process is about to end.
     pub(crate) stopping: BTreeSet<NodeId>,
     /// The members that are leaving, perhaps this node too.
@@ -107,13 +101,12 @@ impl View {
             placement,
             is_departing: false,
             is_settled,
-            protocol: PeerProtocol::UNKNOWN,
+
             is_provisional: false,
             is_unsharded: false,
             split_rule: roster.split_rule(),
             primary: None,
-            knows_groups: BTreeSet::new(),
-            has_older_member: false,
+
             stopping: BTreeSet::new(),
             leaving: (roster.members())
                 .filter_map(|(id, claim)| (claim.phase == Phase::Leaving).then_some(id))
@@ -125,13 +118,6 @@ impl View {
         }
     }
 
-    /// Whether a member may be too old, as far as this node knows. Members of e69b8ac0 then choose
-    /// a primary for each partition, and decide without a term. This node must choose the same
-    /// ones, or two clients could get one lock.
-    pub fn is_held_back(&self) -> bool {
-        self.protocol < PeerProtocol::OLDEST
-    }
-
     /// The owners of a partition, in the order in which they become its primary.
     pub fn preference(&self, id: PartitionId) -> &[NodeId] {
         match self.reordered.get(&id) {
@@ -141,9 +127,14 @@ impl View {
         }
     }
 
-    /// Whether decisions should be made in groups: there are several members, and all can.
+    /// Whether decisions are replicated, because there are other members.
     pub(crate) fn wants_group(&self) -> bool {
-        !self.has_older_member && self.placement.current(SYSTEM).len() > 1
+        !self.members.is_empty()
+    }
+
+    /// Whether this node is the only member, and so a group of one.
+    pub(crate) fn is_alone(&self) -> bool {
+        self.members.is_empty() && self.group(SYSTEM).is_owner
     }
 
     /// Whether the actors of this name may be those of a group. Former members cannot be told from one.
@@ -217,9 +208,8 @@ impl View {
     pub(crate) fn has_members_of(&self, other: &Self) -> bool {
         std::ptr::eq(self, other)
             || Arc::ptr_eq(&self.placement, &other.placement)
-                && (&self.members, &self.knows_groups) == (&other.members, &other.knows_groups)
+                && (&self.members, &self.reachable) == (&other.members, &other.reachable)
                 && self.is_departing == other.is_departing
-                && self.has_older_member == other.has_older_member
     }
 
     /// Whether both `peer` and this node get the writes of a partition.

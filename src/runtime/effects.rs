@@ -38,10 +38,9 @@ impl Core {
             self.read_ahead(&self.data.shards().missing_for_all(messages));
         }
         let now = self.clock.now();
-        let rows = messages.iter().map(|message| message.decided().len()).max();
-        self.between_commands(rows.unwrap_or(0), || {
-            let messages = messages.drain(..);
-            self.near_disk(|| self.data.receive_all(now, from, messages, effects));
+        self.near_disk(|| {
+            self.data
+                .receive_all(now, from, messages.drain(..), effects)
         });
         self.execute(effects.drain(..));
         self.deliver_held();

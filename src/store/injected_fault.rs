@@ -83,16 +83,10 @@ pub enum InjectedFault {
     DeleteClaimsUnseenWrites,
     /// N42: a replica applies a range delete although it lacks writes that the writer had (R28).
     DeleteRangeTooEarly,
-    /// N43: an owner confirms a decision under a term that it has not granted last (R29).
-    ConfirmOldTerm,
-    /// N44: a new primary decides before it has the state of its voters (R30).
-    LeadWithoutMerging,
     /// N45: an item goes back although its node is still handing it over (R31).
     GiveBackWithoutAsking,
     /// N46: a group delivers only the entries after its last id (R32).
     SkipLateEntries,
-    /// N47: a primary shows entries without asking the other owners (R33).
-    ShowUnconfirmedEntries,
     /// N48: the primary of a group answers by itself, before the commit (R34).
     AnswerBeforeCommit,
     /// N49: it merges the writes of a decision into its copies before the commit (R34).

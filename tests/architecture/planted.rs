@@ -23,17 +23,6 @@ fn an_arrow_that_points_up_is_found() {
     assert!(around_the_back[0].contains(up));
 }
 
-#[test]
-fn a_further_user_of_the_former_rules_is_found() {
-    let wrong = |user| {
-        let user = (user, "use crate::terms::Terms;");
-        let terms = ("node/terms/mod.rs", "struct Terms;");
-        arrows(&sources(&[("node/lib.rs", "mod terms;"), terms, user]))
-    };
-    assert_eq!(wrong("node/primary/mod.rs"), [""; 0]);
-    assert!(wrong("node/consensus/mod.rs")[0].contains("only `node::primary` may use"));
-}
-
 const WORKSPACE: &str = "default-members = [\"src/gossip\"]\nunsafe_code = \"forbid\"";
 const MANIFEST: &str = "\n[dependencies]\nbytes\n[dev-dependencies]\n[lints]\nworkspace = true";
 

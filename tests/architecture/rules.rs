@@ -52,9 +52,6 @@ pub const ROOMS: &[(&str, &[&str])] = &[
     ("node::replication", &[]),
 ];
 
-/// A room that the next release deletes, and the only other room that may use it.
-const FORMER: (&str, &str) = ("node::terms", "node::primary");
-
 /// The crates whose folders form circles today. An entry without a circle fails the test.
 pub const TANGLED: &[&str] = &["cli", "commands", "node", "runtime", "server", "store"];
 
@@ -207,12 +204,7 @@ pub fn arrows(sources: &[Source]) -> Vec<String> {
                 continue;
             };
             let there = room_of(&target);
-            if there == FORMER.0 && here != FORMER.0 && here != FORMER.1 {
-                wrong.push(format!(
-                    "src/{}:{}: only `{}` may use `{there}`",
-                    source.path, mention.line, FORMER.1
-                ));
-            }
+
             if let Some((_, may_use)) = room
                 && there != here
                 && !may_use.contains(&there.as_str())

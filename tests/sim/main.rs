@@ -12,8 +12,7 @@
 //!
 //! In the profile `queues`, clients are producers and workers (`clients::jobs`). In `marks` they
 //! set bits, add places and let fields expire (`clients::marks`). In `decisions` only a majority
-//! decides, and counters and a bank must be linearizable (`clients::ledger`). A quarter of the seeds of
-//! the other profiles form no group, and so decide as a cluster with a member of e69b8ac0 does.
+//! decides, and counters and a bank must be linearizable (`clients::ledger`).
 //!
 //! `canaries` has short stories in which a rule of decisions is broken, and `eviction` those of a cache.
 //! `regions` has stories and seeds with regions that are slow, cut off and lost.
@@ -86,16 +85,12 @@ const SLOW_DISKS_SEEDS: u64 = 10;
 const MORE_SEEDS: u64 = 4;
 const RARE_SEEDS_MAX: u64 = 600;
 
-/// About the first storm in which a conditional write came back to its own node, when last seen.
-const RARE_STORM: u64 = 76;
-
 /// Rare events that the storms must have met; otherwise the seeds prove less than they seem to.
 /// Checked only for runs with enough seeds. Some events are too rare to demand, like a late dot
 /// that a replica refused because its actor was frozen: one squall in a thousand.
-const SOMETIMES: [&str; 32] = [
+const SOMETIMES: [&str; 30] = [
     "conditional write of a group",
     "side that founded a group",
-    "conditional write under a term",
     "full sync",
     "sync that fetched something",
     "answer to an earlier life",
@@ -120,7 +115,6 @@ const SOMETIMES: [&str; 32] = [
     "crash of a node that was catching up",
     "pause that outlasted suspicion",
     "conditional write that did nothing",
-    "conditional write that came back to its own node",
     "number that several nodes added to",
     "write that waited for a member to be met",
     "several keys that were deleted together",
@@ -258,22 +252,12 @@ fn hold(
 /// Like [`hold`], and all these events must be met if there were enough seeds. Any change of the code
 /// moves a rare event to other seeds, so further ones run until all are met.
 fn hold_and_meet(name: &str, profile: &Profile, enough: u64, sometimes: &[&str]) {
-    hold_and_meet_from(name, profile, (enough, enough), sometimes);
-}
-
-/// The same, where the further seeds begin with `next`.
-fn hold_and_meet_from(
-    name: &str,
-    profile: &Profile,
-    (enough, next): (u64, u64),
-    sometimes: &[&str],
-) {
     let mut met = hold(name, profile, seeds(enough));
     let mut count = seeds(enough).count() as u64;
     if count < enough {
         return;
     }
-    count = count.max(next);
+
     while let Some(missed) = sometimes.iter().find(|what| !met.contains(*what)) {
         assert!(count < RARE_SEEDS_MAX, "never met: {missed}");
         println!("{name}: not met before seed {count}: {missed}");
@@ -289,12 +273,7 @@ fn weather_then_calm() {
 
 #[test]
 fn storm_then_calm() {
-    hold_and_meet_from(
-        "storm",
-        &Profile::storm(),
-        (STORM_SEEDS, RARE_STORM),
-        &SOMETIMES,
-    );
+    hold_and_meet("storm", &Profile::storm(), STORM_SEEDS, &SOMETIMES);
 }
 
 #[test]
@@ -310,8 +289,7 @@ fn resharding_then_calm() {
 #[test]
 fn queues_then_calm() {
     let sometimes = [
-        "request that a second primary was asked",
-        "term that was refused",
+        "request that was repeated under its ticket",
         "claim that its node gave up",
         "script whose draft was thrown away",
     ];
@@ -400,7 +378,7 @@ fn a_forced_decision_outlasts_a_blackout() {
     }
 }
 
-/// The checks of the ledger must notice what a split does if each side decides, in a group or not.
+/// The checks of the ledger must notice what a split does if each side decides.
 #[test]
 fn without_a_majority_numbers_are_given_twice() {
     let profile = Profile {
@@ -408,9 +386,7 @@ fn without_a_majority_numbers_are_given_twice() {
         jobs: 4,
         ..Profile::decisions(3)
     };
-    for profile in [profile.clone(), profile.without_group()] {
-        assert!(is_seen(&profile, 2, "numbers_are_unique_and_in_order"));
-    }
+    assert!(is_seen(&profile, 2, "numbers_are_unique_and_in_order"));
 }
 
 #[test]
@@ -423,15 +399,9 @@ fn without_claims_items_are_lost() {
 }
 
 #[test]
-fn each_broken_rule_of_primaries_gives_an_answer_twice() {
-    for (fault, seed) in [
-        (InjectedFault::ConfirmOldTerm, 74),
-        (InjectedFault::LeadWithoutMerging, 10),
-        (InjectedFault::GiveBackWithoutAsking, 0),
-    ] {
-        let profile = Profile::queues(3, Some(fault)).without_group();
-        assert!(is_seen(&profile, seed, "_twice"), "{fault:?}");
-    }
+fn an_item_that_goes_back_unasked_is_handed_out_twice() {
+    let profile = Profile::queues(3, Some(InjectedFault::GiveBackWithoutAsking));
+    assert!(is_seen(&profile, 0, "_twice"));
 }
 
 #[test]
@@ -469,11 +439,9 @@ fn streams_then_calm() {
 }
 
 #[test]
-fn each_broken_rule_of_streams_hides_an_entry() {
-    let profile = Profile::streams(Some(InjectedFault::SkipLateEntries)).without_group();
+fn a_group_that_skips_late_entries_hides_them() {
+    let profile = Profile::streams(Some(InjectedFault::SkipLateEntries));
     assert!(is_seen(&profile, 1, "every_entry_is_kept_and_delivered"));
-    let profile = Profile::streams(Some(InjectedFault::ShowUnconfirmedEntries)).without_group();
-    assert!(is_seen(&profile, 64, "a_reader_misses_no_entry"));
 }
 
 #[test]
@@ -562,7 +530,7 @@ fn without_waiting_for_members_some_writes_are_acknowledged_alone() {
 fn without_waiting_for_copies_owners_lack_what_they_own() {
     let profile = Profile {
         awaits_copies: false,
-        ..Profile::resharding(None).without_group()
+        ..Profile::resharding(None)
     };
     assert!(is_seen(&profile, 6, "owners_hold_what_a_change_gives_them"));
 }

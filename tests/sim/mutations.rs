@@ -110,11 +110,7 @@ fn every_broken_rule_is_caught() {
         mutations.retain(|(it, _)| format!("{it:?}") == only || it.counterexample() == only);
     }
     let catches = on_all_cores(&mutations, |&(mutation, seed)| {
-        search(
-            &Profile::squall(Some(mutation)).without_group(),
-            seed,
-            |_| true,
-        )
+        search(&Profile::squall(Some(mutation)), seed, |_| true)
     });
     println!("mutation | rule | seed | caught by | as");
     let (mut seeds, mut missed) = (BTreeSet::new(), Vec::new());
@@ -133,7 +129,7 @@ fn every_broken_rule_is_caught() {
     assert!(missed.is_empty(), "not caught: {missed:?}");
     // The same seeds must hold when the rules are kept.
     if !seeds.is_empty() {
-        hold("squall", &Profile::squall(None).without_group(), seeds);
+        hold("squall", &Profile::squall(None), seeds);
     }
 }
 
@@ -153,7 +149,7 @@ fn dropping_on_hope_is_caught() {
     for (drops_watched, seed) in [(true, 0), (false, 7)] {
         let profile = |mutation| Profile {
             drops_watched,
-            ..Profile::resharding(mutation).without_group()
+            ..Profile::resharding(mutation)
         };
         let catch = search(&profile(Some(mutation)), seed, |_| true);
         let catch = catch.unwrap_or_else(|| panic!("not caught: {mutation:?}"));

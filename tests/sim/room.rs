@@ -1,7 +1,7 @@
 //! The room of decisions by itself: nodes without SWIM, whose messages arrive at once and in order.
 //! Replays the blocks `decisions` of `tests/transcripts.md`, and opens logs that were recorded.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 use std::fmt::Write as _;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -11,7 +11,6 @@ use bytes::Bytes;
 use netdb_core::clock::NodeId;
 use netdb_core::machine::{Instant, Now};
 use netdb_core::object::{CollectionKind, Ticket};
-use netdb_core::protocol::PeerProtocol;
 use netdb_core::transcript;
 use netdb_node::change::Change;
 use netdb_node::replication::{
@@ -107,11 +106,8 @@ impl Table {
         let running = Vec::from_iter(running.map(|(node, _)| node.id));
         for node in 0..self.nodes.len() {
             let others = running.iter().filter(|id| **id != self.nodes[node].id);
-            let others = BTreeMap::from_iter(others.map(|id| (*id, PeerProtocol::NEWEST)));
-            self.call(node, |data, now, effects| {
-                data.note_protocols(now, &others, effects);
-                data.reach(now, others.into_keys().collect(), effects);
-            });
+            let others = others.copied().collect();
+            self.call(node, |data, now, effects| data.reach(now, others, effects));
         }
     }
 

@@ -304,7 +304,6 @@ fn failure(error: &TransferError) -> Failure {
         | TransferError::Mismatch { .. }
         | TransferError::NoPartition(_)
         | TransferError::OutOfOrder { .. }
-        | TransferError::AwaitsUpgrade(_)
         | TransferError::Malformed { .. }
         | TransferError::Refused { .. } => "ERR",
     };

@@ -188,7 +188,6 @@ impl Data {
             }
         }
         self.fetched(call, peer, partition, done);
-        self.resume_election(call, partition);
     }
 
     /// Asks for the next piece of a running pull.

@@ -121,7 +121,7 @@ impl Watermarks {
             let member = marks.entry(peer).or_default();
             let taken = now + view.round_trip(peer) / 2;
             member.behind_since.get_or_insert(taken);
-            if !view.knows_groups.contains(&peer) {
+            if !view.reachable.contains(&peer) {
                 (member.awaited, member.answered) = (None, None);
                 // A member that is down alone writes nothing, so its return is no lag.
                 if has_neighbour() {

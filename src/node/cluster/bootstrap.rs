@@ -4,15 +4,12 @@
 //! the younger one compare theirs with them before they serve them again. Only a provisional
 //! cluster merges by accident: membership keeps established ones apart.
 
-use std::collections::BTreeMap;
-
 use netdb_core::clock::NodeId;
 use netdb_core::machine::Now;
 use netdb_core::placement::{
     ClusterId, CopyRule, FORMER_IDS_MAX, Founding, Phase, Record, RegionRule, Roster, RosterError,
     SYSTEM, SplitRule,
 };
-use netdb_core::protocol::PeerProtocol;
 
 use super::local_member::{Intent, LocalMember};
 use crate::Data;
@@ -67,18 +64,12 @@ impl LocalMember {
         refused.map_or(Ok(learned), Err)
     }
 
-    /// The rules that are not told to `peer`. While this cluster is provisional the peer may be of
-    /// an older one, and must be able to tell that they are not its own. It cannot if the message
-    /// does not name the founding, and release e69b8ac0 takes the split rule for any departure.
-    pub(super) fn withheld_rules(&self, peer: NodeId, names_founding: bool) -> &'static [NodeId] {
-        let protocol = self.protocols.reported(peer);
-        let knows_split_rule = protocol.is_none_or(|protocol| protocol > PeerProtocol::OLDEST);
-        if !self.memory.founding.is_some_and(Founding::is_provisional) {
-            &[]
-        } else if !names_founding {
+    /// The rules that are not told to peers. While this cluster is provisional a peer may be of an
+    /// older one, and must be able to tell that the rules are not its own. The peer cannot tell that
+    /// if the message does not name the founding.
+    pub(super) fn withheld_rules(&self, names_founding: bool) -> &'static [NodeId] {
+        if self.memory.founding.is_some_and(Founding::is_provisional) && !names_founding {
             &Roster::RULES
-        } else if !knows_split_rule {
-            &[SplitRule::ID, RegionRule::ID]
         } else {
             &[]
         }
@@ -140,34 +131,6 @@ impl LocalMember {
 }
 
 impl Data {
-    /// Notes the protocol versions of linked peers.
-    pub fn note_protocols(
-        &self,
-        now: Now,
-        linked: &BTreeMap<NodeId, PeerProtocol>,
-        effects: &mut Vec<Effect>,
-    ) {
-        if self.local_member.lock().note_protocols(linked) {
-            self.refresh(&mut Call { now, effects });
-        }
-    }
-
-    /// The newest protocol that a member was last known to understand; none if it was never met.
-    pub fn protocol_of(&self, member: NodeId) -> Option<PeerProtocol> {
-        self.local_member.lock().protocols.reported(member)
-    }
-
-    /// The names of the members that ran a release which is too old when they were last met.
-    pub fn members_too_old(&self) -> Vec<String> {
-        let local_member = self.local_member.lock();
-        let is_too_old = |id| {
-            let reported = local_member.protocols.reported(id);
-            reported.is_some_and(|protocol| protocol < PeerProtocol::OLDEST)
-        };
-        let old = (local_member.roster().members()).filter(|(id, _)| is_too_old(*id));
-        old.map(|(_, claim)| claim.profile.name.clone()).collect()
-    }
-
     /// Founds a cluster, because there is none that this node could join. Does nothing if it knows
     /// of a cluster. Returns whether it founded one.
     pub fn found(&self, now: Now, effects: &mut Vec<Effect>) -> bool {

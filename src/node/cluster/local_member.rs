@@ -19,14 +19,12 @@ use std::time::Duration;
 use netdb_core::clock::NodeId;
 use netdb_core::machine::Instant;
 use netdb_core::placement::{
-    Claim, ClusterId, KeyPlacement, Keyspace, PartitionId, Phase, Placement, Profile, Roster,
-    RosterError,
+    Claim, ClusterId, Keyspace, PartitionId, Phase, Placement, Profile, Roster, RosterError,
 };
-use netdb_core::protocol::PeerProtocol;
 
 use super::member::{CancelError, JoinError, LeaveError, MemberParams, Removal, RemoveError};
 use super::persisted_state::PersistedState;
-use super::protocols::Protocols;
+
 use super::replacement::{free_seat, has_successors, is_last, may_remove, member_named, word};
 use crate::view::{Primaries, View};
 
@@ -79,7 +77,7 @@ pub(crate) struct LocalMember {
     pub(super) away_since: BTreeMap<NodeId, Instant>,
     /// The measured round trips to the members of other regions.
     pub(super) round_trips: BTreeMap<NodeId, Duration>,
-    pub(crate) protocols: Protocols,
+
     /// Other ids by which members may know this cluster.
     pub(super) former: BTreeSet<ClusterId>,
 }
@@ -89,13 +87,9 @@ impl LocalMember {
         me: NodeId,
         keyspace: Keyspace,
         replicas: u8,
-        mut params: MemberParams,
+        params: MemberParams,
         memory: PersistedState,
     ) -> Self {
-        let mut protocols = Protocols::new(std::mem::take(&mut params.protocols));
-        if keyspace.key_placement == KeyPlacement::Slots {
-            protocols.vouch();
-        }
         let former = params.former_clusters.iter().copied().collect();
         // An empty placement, until `changed` computes the real one below.
         let placement = Arc::new(Placement::of(&Roster::default(), keyspace, replicas));
@@ -114,7 +108,6 @@ impl LocalMember {
             told: BTreeSet::new(),
             away_since: BTreeMap::new(),
             round_trips: BTreeMap::new(),
-            protocols,
             former,
         };
         local_member.changed();
@@ -149,13 +142,6 @@ impl LocalMember {
         let is_news = self.reachable != reachable;
         self.away_since.retain(|id, _| !reachable.contains(id));
         self.reachable = reachable;
-        is_news
-    }
-
-    /// Notes the protocol versions of linked peers. Returns whether that is news.
-    pub(super) fn note_protocols(&mut self, linked: &BTreeMap<NodeId, PeerProtocol>) -> bool {
-        let is_news = (linked.iter()).any(|(id, now)| self.protocols.reported(*id) != Some(*now));
-        self.protocols.note(linked);
         is_news
     }
 
@@ -199,14 +185,7 @@ impl LocalMember {
             self.ahead.as_deref(),
             self.reachable.clone(),
         );
-        view.protocol = self.protocols.common(&self.memory.roster, self.me);
-        let has_groups = |id: &NodeId| Some(self.protocols.reported(*id)? >= PeerProtocol::GROUPS);
-        let knowing = self
-            .reachable
-            .iter()
-            .filter(|id| has_groups(id) == Some(true));
-        view.knows_groups = knowing.copied().collect();
-        view.has_older_member = view.members.iter().any(|id| has_groups(id) == Some(false));
+
         view.order_owners(primaries);
         view.round_trips.clone_from(&self.round_trips);
         view.is_provisional = self.memory.founding.is_some_and(|one| one.is_provisional());

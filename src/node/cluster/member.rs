@@ -1,11 +1,8 @@
 //! How a node appears in the roster, and why it cannot join, leave or remove others.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
-use netdb_core::clock::NodeId;
 use netdb_core::placement::{ClusterId, Profile};
-use netdb_core::protocol::PeerProtocol;
 use thiserror::Error;
 
 /// How this node appears in the roster.
@@ -19,9 +16,7 @@ pub struct MemberParams {
     pub replace: Option<String>,
     /// How long a member may be unreachable before it is removed for good.
     pub evict_after: Duration,
-    /// The newest protocol that each other member was known to understand before this start. For
-    /// stopped members there is no other source.
-    pub protocols: BTreeMap<NodeId, PeerProtocol>,
+
     /// Other ids by which members may know the cluster.
     pub former_clusters: Vec<ClusterId>,
     /// Whether a cluster that this node founds keeps all data on every member.

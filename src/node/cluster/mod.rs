@@ -9,7 +9,7 @@ pub(super) mod local_member;
 pub(super) mod member;
 pub(super) mod persisted_state;
 pub(super) mod progress;
-mod protocols;
+
 mod rebalance;
 pub(super) mod regions;
 pub(super) mod replacement;

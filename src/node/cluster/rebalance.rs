@@ -5,7 +5,7 @@ use netdb_core::placement::PartitionId;
 
 use super::progress::{Progress, RebalanceStep};
 use crate::Data;
-use crate::shards::Shards;
+
 use crate::view::View;
 
 impl Data {
@@ -49,12 +49,5 @@ impl Data {
             true => RebalanceStep::Nothing,
             false => RebalanceStep::GiveUp,
         }
-    }
-}
-
-impl Shards {
-    /// Whether this node's copy of a partition has ever had a write.
-    pub fn has_writes(&self, id: PartitionId) -> bool {
-        self.copy_is(id, |copy| !copy.clock().is_empty())
     }
 }

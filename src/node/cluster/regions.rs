@@ -6,7 +6,6 @@ use std::time::Duration;
 use netdb_core::clock::NodeId;
 use netdb_core::machine::Now;
 use netdb_core::placement::{PartitionId, RegionRule, Regions, RosterError, VoterRegions};
-use netdb_core::protocol::PeerProtocol;
 use netdb_store::InjectedFault;
 use thiserror::Error;
 
@@ -105,7 +104,6 @@ impl Data {
                 .all(|(_, claim)| !claim.profile.region().is_empty())
         };
         if !view.has_regions()
-            && view.protocol >= PeerProtocol::REGIONS
             && view.preference(PartitionId(0)).first() == Some(&self.me)
             && are_all_named()
         {

@@ -175,20 +175,15 @@ impl Data {
         }
         let last = pieces.len() - 1;
         for (at, piece) in pieces.into_iter().enumerate() {
-            let message = self.roster_message(to, piece.to_vec(), mutual && at == last);
+            let message = self.roster_message(piece.to_vec(), mutual && at == last);
             call.send(to, message);
         }
     }
 
-    fn roster_message(
-        &self,
-        to: NodeId,
-        mut records: Vec<(NodeId, Record)>,
-        mutual: bool,
-    ) -> PeerMessage {
+    fn roster_message(&self, mut records: Vec<(NodeId, Record)>, mutual: bool) -> PeerMessage {
         let has_whole = self.shards.any(|partition| !partition.is_rebuilding());
         let local_member = self.local_member.lock();
-        let withheld = local_member.withheld_rules(to, has_whole);
+        let withheld = local_member.withheld_rules(has_whole);
         records.retain(|(id, _)| !withheld.contains(id));
         PeerMessage::Roster {
             founding: local_member.memory.founding.filter(|_| has_whole),
@@ -212,7 +207,7 @@ impl Data {
         };
         if !records.is_empty() {
             for to in reachable {
-                let message = self.roster_message(to, records.clone(), true);
+                let message = self.roster_message(records.clone(), true);
                 call.send(to, message);
             }
         }

@@ -73,6 +73,19 @@ impl DraftsAhead {
         if !scene.scope.has(id) {
             return Err(NoDraft::NotNow);
         }
+        if scene.is_alone {
+            let salt = scene.data.rng.lock().next_u64();
+            let mut shard = scene.data.shards.of(id).lock();
+            self.shard.policy = shard.policy;
+            let copy = shard
+                .partitions
+                .get_mut(&id)
+                .filter(|copy| scene.allows_draft(copy));
+            return copy
+                .ok_or(NoDraft::NotNow)?
+                .draft(salt)
+                .map_err(NoDraft::Store);
+        }
         let issued = self.issued.entry(id).or_insert_with(|| Issued {
             actor: new_actor(self.group, &mut scene.data.rng.lock()),
             last: (0, 0),

@@ -270,6 +270,11 @@ impl Asks {
                 }
             }
             _ if !is_awaited => return,
+            Ruling::RunAlone => {
+                if let Some(wish) = self.withdraw(number) {
+                    scene.data.run_alone(&mut scene.call, wish);
+                }
+            }
             Ruling::Refused(error) => {
                 if matches!(*error, RequestError::PrimaryBusy { .. })
                     && self.own_writes.refused(scene)
@@ -340,12 +345,17 @@ impl Asks {
         while let Some((number, ask)) = self.open.first_key_value() {
             let is_void = ask.exposure == 0 || has_applied && ask.since >= self.seen.0;
             match is_void || ask.wish.request.may_repeat() {
-                true => again.extend(self.take(*number).map(|ask| ask.wish)),
+                true => again.extend(self.withdraw(*number)),
                 false => self.finish(scene, *number, None),
             }
         }
         (self.term, self.sent, self.seen) = (None, 0, (0, 0));
         again
+    }
+
+    /// Takes a request out, for a group of one that answers it by itself.
+    pub(super) fn withdraw(&mut self, number: u64) -> Option<Wish> {
+        self.take(number).map(|ask| ask.wish)
     }
 
     fn take(&mut self, number: u64) -> Option<OpenAsk> {

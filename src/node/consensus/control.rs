@@ -36,7 +36,7 @@ impl Consensus {
     /// Whether its requests are answered, and the others need it neither as the primary nor, if they
     /// can help it, to vote. None if nothing can be decided anyway.
     fn has_retired(&self, view: &View, presence: &Presence) -> Option<bool> {
-        let seat = self.seat.as_ref()?;
+        let seat = self.shared_seat()?;
         let runs = |id: NodeId| (self.standings.get(&id)).is_some_and(|(of, _)| !of.is_stopping);
         if seat.raft.leader().is_none() {
             // Amid a handover the next primary may need this node's vote.
@@ -58,7 +58,7 @@ impl Consensus {
     }
 
     fn status(&self, view: &View, inbox: &Inbox) -> Option<GroupStatus> {
-        let seat = self.seat.as_ref()?;
+        let seat = self.shared_seat()?;
         let (raft, committed) = (&seat.raft, seat.committed.max(seat.raft.commit()));
         let voters = raft.log().voters();
         let mut ids = match seat.scope {
@@ -134,9 +134,9 @@ impl Data {
             let is_lasting = !view.is_unsharded && groups.whole.divided().is_some();
             return is_lasting && groups.all().skip(1).all(|(_, of)| of.is_seated(&view));
         }
-        match groups.whole.seat {
+        match groups.whole.shared_seat() {
             Some(_) => groups.whole.is_seated(&view),
-            None => !view.wants_group() || !view.members.is_subset(&view.knows_groups),
+            None => !view.wants_group() || !view.members.is_subset(&view.reachable),
         }
     }
 
@@ -173,7 +173,8 @@ impl Data {
         for (scope, pledges) in pledges.collect::<Vec<_>>() {
             if let Some(group) = groups.get(scope) {
                 // If this fails, the next start doubts the log, as after a crash.
-                let _ = (group.journal).write(pledges, group.seat.as_ref().map(|seat| &seat.raft));
+                let seat = group.seat.as_ref().filter(|seat| !seat.is_alone);
+                let _ = (group.journal).write(pledges, seat.map(|seat| &seat.raft));
             }
         }
     }

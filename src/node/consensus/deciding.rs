@@ -68,6 +68,7 @@ impl Leadership {
             let is_free = (lane.1 == 0 || !waiting.contains(&lane))
                 && self.gathering.allows(scene, lane.0, level)
                 && self.prerequisites.allow(lane.0, case.ticket.number)
+                && !scene.awaits_seeds(level)
                 && !is_obstructed(scene, &case);
             let parked = match is_free {
                 true => self.run(scene, raft, case),
@@ -96,6 +97,14 @@ impl Leadership {
         let is_over = |turn: &mut RunningTurn| scene.has_passed(TURN_MAX + turn.earned, turn.began);
         if let Some(turn) = self.turn.take_if(is_over) {
             self.refuse(&turn.case, RequestError::TurnTooLarge);
+        }
+        let lacks_seed = |case: &mut Case| {
+            scene.awaits_seeds(case.petition.consistency.write)
+                && scene.has_passed(scene.data.primary.lock().timeout, case.came)
+        };
+        for case in Vec::from_iter(self.parked.extract_if(.., lacks_seed)) {
+            let waited = scene.awake.since(case.came);
+            self.refuse(&case, RequestError::NoSeed { waited });
         }
         let is_old = |case: &mut Case| scene.has_passed(QUEUED_MAX, case.came);
         // The removal of a large key ends by itself, and Redis too lets clients wait for it.
@@ -158,6 +167,11 @@ impl Leadership {
                 began: scene.awake,
                 earned: Duration::ZERO,
             });
+            return None;
+        }
+        if scene.is_alone {
+            self.releases
+                .rule(case.ticket, case.round, Ruling::RunAlone);
             return None;
         }
         if let Some(Err(error)) = request.is_write().then(|| scene.data.admit(request)) {
@@ -264,7 +278,9 @@ fn is_obstructed(scene: &Scene<'_>, case: &Case) -> bool {
     used.any(|id| {
         let shard = scene.data.shards.of(id).lock();
         !scene.scope.has(id)
-            || !shard.partition(id).is_some_and(Partition::allows_draft)
+            || !shard
+                .partition(id)
+                .is_some_and(|copy| scene.allows_draft(copy))
             || shard.shows_deleted(&scene.view, id, request)
     })
 }

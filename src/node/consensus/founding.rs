@@ -1,13 +1,14 @@
 //! How a group begins and ends.
 //!
-//! The first group is founded when all members say that they are in none. A later one is founded when
-//! its founder's group can have no primary, and the rules or an operator allow it. A node that hears
-//! of a greater group goes there, after its own has committed its end, if it still can.
+//! The first group is founded when all members say that they are in none, or by the only owner. The
+//! members that meet found one without the absent members, or in place of a group that can have no
+//! primary, if the rules or an operator allow it. A node that hears of a greater group goes there, after its own has committed its end, if it still can.
 
 use std::cmp::Reverse;
 use std::time::Duration;
 
 use netdb_core::clock::NodeId;
+use netdb_core::placement::SYSTEM;
 use netdb_raft::Raft;
 use netdb_store::InjectedFault;
 use rand::Rng;
@@ -38,6 +39,12 @@ impl Consensus {
         let Some(seat) = &mut self.seat else {
             return self.seek_seat(scene);
         };
+        if seat.is_alone {
+            if !scene.view.is_alone() {
+                self.take_seat(scene, None);
+            }
+            return;
+        }
         let is_vacant = seat.raft.leader().is_none();
         // Nobody is left who could go on in the group, or who could end it.
         let is_alone = scene.view.members.is_empty() && is_vacant;
@@ -65,6 +72,9 @@ impl Consensus {
                 scene.is_stirred = true;
             }
             Some((_, GroupFate::Running)) if !self.is_held_up(scene) => self.take_seat(scene, None),
+            _ if scene.view.is_alone() && !self.is_held_up(scene) && scene.scope.is_whole() => {
+                self.found_alone(scene)
+            }
             _ if self.lacks_group(scene) => {
                 let is_free = |id: &NodeId| {
                     (self.standing_of(scene, *id, FRESH)).is_some_and(|of| of.is_free)
@@ -73,7 +83,9 @@ impl Consensus {
                     return;
                 }
                 let has_looked = has_looked(scene, scene.awake.since(self.unseated));
-                if scene.presence.reaches_all() {
+                // The only owner has all decisions so far, and need not wait for members that join.
+                let is_only_owner = scene.view.placement.current(SYSTEM) == [scene.me()];
+                if scene.presence.reaches_all() || is_only_owner {
                     self.found(scene, FoundingReason::First);
                 } else if has_looked && !scene.scope.needs_majority(&scene.view, false) {
                     self.found(scene, FoundingReason::Side);
@@ -93,12 +105,9 @@ impl Consensus {
         }
     }
 
-    /// Whether there should be a group, and this node knows of none. The very first needs all members.
+    /// Whether there should be a group, and this node knows of none.
     pub(super) fn lacks_group(&self, scene: &Scene<'_>) -> bool {
-        let may_begin = match self.latest {
-            Some((_, fate)) => fate == GroupFate::Ended,
-            None => scene.presence.reaches_all(),
-        };
+        let may_begin = self.latest.is_none_or(|(_, fate)| fate == GroupFate::Ended);
         may_begin && self.seat.is_none() && scene.view.wants_group() && !self.is_held_up(scene)
     }
 
@@ -195,7 +204,7 @@ impl Consensus {
         let follows = |id: &NodeId| {
             (self.standing_of(scene, *id, FRESH)).is_some_and(|of| of.primary.is_some())
         };
-        match &self.seat {
+        match self.shared_seat() {
             Some(seat) if seat.lead.is_some() && seat.has_too_few_voters(&scene.view) => {
                 self.found(scene, FoundingReason::Operator);
             }
@@ -207,7 +216,7 @@ impl Consensus {
             {
                 return Err(RecoverError::HasMajority);
             }
-            None if self.latest.is_none() || !self.lacks_group(scene) => {
+            None if !self.lacks_group(scene) => {
                 return Err(RecoverError::NoGroup);
             }
             Some(_) if !scene.scope.is_whole() => self.given_up = Some(scene.awake),
@@ -274,6 +283,7 @@ impl Consensus {
             scene.note(GroupNote::Left {
                 epoch: seat.id.epoch,
             });
+            scene.is_alone = false;
         }
         self.hear_own_rulings(scene);
         let strays = self.asks.leave(scene, has_applied);

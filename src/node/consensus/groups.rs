@@ -22,7 +22,7 @@ pub(crate) struct Groups {
     /// The view of the last step; none if all groups are to look at the next.
     pub(super) view: Option<Arc<View>>,
     pub(super) agenda: Agenda,
-    /// Requests that wait to be given to another group, or to none.
+    /// Requests that wait to be given to another group.
     pub(super) strays: Vec<Wish>,
 }
 

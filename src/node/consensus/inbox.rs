@@ -145,7 +145,7 @@ impl Inbox {
         self.inputs.lock().is_empty()
     }
 
-    /// Whether groups make the decisions.
+    /// Whether groups with other members make the decisions, and not a group of one.
     pub(crate) fn has_group(&self) -> bool {
         self.has_group.load(Ordering::SeqCst)
     }

@@ -138,7 +138,7 @@ impl GroupSeat {
         let gate = &scene.data.gate;
         if let Some(why) = gate
             .why_refused(true)
-            .filter(|_| !gate.is_paused() && !is_leaving)
+            .filter(|_| !gate.is_paused() && !is_leaving && !scene.is_alone)
         {
             for case in std::mem::take(&mut lead.queue) {
                 lead.refuse(&case, RequestError::WritesStopped(why.clone()));
@@ -165,7 +165,9 @@ impl GroupSeat {
 impl Consensus {
     /// Steps down, ends the group, hands over or changes the voters, if any of that is due.
     pub(super) fn review_office(&mut self, scene: &mut Scene<'_>) {
-        let Some(seat) = &mut self.seat else { return };
+        let Some(seat) = self.seat.as_mut().filter(|seat| !seat.is_alone) else {
+            return;
+        };
         let needs_majority = seat.needs_majority(&scene.view);
         let GroupSeat { raft, duties, .. } = seat;
         let Some(lead) = &mut seat.lead else { return };
@@ -242,7 +244,7 @@ impl Consensus {
 
 /// Whether the group is to end, or to divide.
 fn is_outdated(scene: &Scene<'_>) -> bool {
-    !scene.view.wants_group()
+    !scene.is_wanted()
         || match scene.scope.is_whole() {
             true => !scene.view.has_one_set_of_owners,
             false => scene.is_uniting,
@@ -340,7 +342,7 @@ fn prospects(
             stays: scene.scope.stays(&scene.view, id),
             is_preferred: first == Some(&id),
             is_leaving,
-            is_reachable: id == me || scene.view.knows_groups.contains(&id),
+            is_reachable: id == me || scene.view.reachable.contains(&id),
             is_long_gone: away
                 .get(&id)
                 .is_some_and(|at| scene.has_passed(LONG_GONE, *at)),

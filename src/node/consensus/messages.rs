@@ -28,7 +28,7 @@ impl Consensus {
         let is_forced = presence.is_closed || data.storage.durability() == Durability::Always;
         Pledges {
             latest: self.latest,
-            seat: self.seat.as_ref().map(|seat| (seat.id, seat.raft.hard())),
+            seat: self.shared_seat().map(|seat| (seat.id, seat.raft.hard())),
             trust: match is_forced {
                 true => LogTrust::Always,
                 false => presence.boot.map_or(LogTrust::Never, LogTrust::InBoot),
@@ -41,7 +41,7 @@ impl Consensus {
             PartitionMessage::Standing(standing) if scene.view.members.contains(&from) => {
                 self.hear_standing(scene, from, standing);
             }
-            PartitionMessage::Standing(standing) => self.is_rumoured |= standing.latest.is_some(),
+            PartitionMessage::Standing(_) => {}
             PartitionMessage::Within(id, message) => self.receive(scene, (from, id), message),
         }
     }
@@ -54,7 +54,7 @@ impl Consensus {
         self.withheld.clear();
         scene.data.inbox.tears(scene.scope).tear(None);
         (self.fitness.1, self.bequest) = (None, None);
-        if let Some(seat) = &mut self.seat {
+        if let Some(seat) = self.seat.as_mut().filter(|seat| !seat.is_alone) {
             let incarnation = scene.data.rng.lock().next_u64();
             seat.raft.forget_all(incarnation);
             seat.held.clear();
@@ -66,7 +66,9 @@ impl Consensus {
     /// Has the log go to all members; that of a partition to its replicas, and to those that have it
     /// still, until they have learned that they no longer vote.
     pub(super) fn review_peers(&mut self, scene: &Scene<'_>) {
-        let Some(seat) = &mut self.seat else { return };
+        let Some(seat) = self.seat.as_mut().filter(|seat| !seat.is_alone) else {
+            return;
+        };
         let (members, reachable) = (&scene.view.members, &scene.presence.reachable);
         let with_reach = |id: &NodeId| (*id, reachable.contains(id));
         let peers: BTreeMap<NodeId, bool> = if scene.scope.is_whole() {
@@ -163,7 +165,7 @@ impl Consensus {
         message: WithinGroup,
     ) {
         // The last words of a primary whose link has closed must not make it the primary again.
-        if from != scene.me() && !scene.view.knows_groups.contains(&from) {
+        if from != scene.me() && !scene.view.reachable.contains(&from) {
             return;
         }
         match message {
@@ -302,10 +304,8 @@ impl Consensus {
     pub(super) fn persist_and_send(&mut self, scene: &mut Scene<'_>) {
         let (data, pledges) = (scene.data, self.pledges(scene.data, scene.presence));
         if !self.has_failed_engine && data.gate.why_refused(true).is_none() {
-            match self
-                .journal
-                .write(pledges, self.seat.as_ref().map(|seat| &seat.raft))
-            {
+            let seat = self.seat.as_ref().filter(|seat| !seat.is_alone);
+            match self.journal.write(pledges, seat.map(|seat| &seat.raft)) {
                 Ok(written) => self.note_written(scene, written, pledges.trust),
                 Err(error) => {
                     scene.call.storage_failed(LogStore::PLACE, &error.into());

@@ -15,6 +15,8 @@
 //! voters, and hands over when it is unfit (`voters`, `leading`). `canvass` says when a node stands,
 //! `standings` what it tells the others, and `founding` when a group begins and ends.
 //!
+//! A node without other members is a group of one, which needs no entries (`alone`).
+//!
 //! With regions, `electorate` says who votes, and requests name the writes of their node (`own_writes`).
 //!
 //! Requests and messages only go to an `inbox`. One task works them off (`routing`, `steps`), so all
@@ -24,6 +26,7 @@
 
 mod agenda;
 mod ahead;
+mod alone;
 mod asks;
 mod canvass;
 mod control;

@@ -60,7 +60,7 @@ impl Presence {
 
     /// Follows a new view.
     pub(super) fn see(&mut self, view: &View, has_stalled: bool) -> Upheaval {
-        let before = std::mem::replace(&mut self.reachable, &view.members & &view.knows_groups);
+        let before = std::mem::replace(&mut self.reachable, &view.members & &view.reachable);
         let away = view.members.difference(&self.reachable);
         let since = |id: &NodeId| (*id, self.away.get(id).copied().unwrap_or(self.awake));
         self.away = away.map(since).collect();

@@ -58,6 +58,7 @@ impl Groups {
             awake: self.presence.awake,
             scope,
             parent: group.journal.parent,
+            is_alone: group.is_alone(),
             is_divided,
             is_uniting,
             is_overtaken,
@@ -95,11 +96,9 @@ impl Groups {
         }
     }
 
-    /// Whether requests are for groups, if only for one that is about to be founded.
+    /// Whether requests are for groups with other members, if only for one that is about to be founded.
     fn has_group(&self, view: &View) -> bool {
-        self.whole.seat.is_some()
-            || self.is_divided()
-            || (self.whole.latest.is_some() || self.whole.is_rumoured) && view.wants_group()
+        self.whole.shared_seat().is_some() || self.is_divided() || view.wants_group()
     }
 
     /// The group that keeps the requests for a partition. Between two groups the whole one does.
@@ -116,7 +115,6 @@ impl Groups {
 
     fn take_input(&mut self, data: &Data, call: &mut Call<'_>, input: GroupInput) {
         match input {
-            GroupInput::Request(wish) if !data.inbox.has_group() => self.strays.push(wish),
             GroupInput::Request(wish) => {
                 let scope = match self.is_divided() {
                     true => self.scope_of(wish.request.partition(&data.keyspace)),
@@ -261,26 +259,23 @@ impl Groups {
     /// Acts on groups that have begun or ended, and passes the requests on that they have left.
     pub(super) fn settle(&mut self, data: &Data, call: &mut Call<'_>) {
         self.review_division(data, call);
-        let has_group = self.has_group(&data.view());
-        if has_group != data.inbox.has_group() {
-            data.enter_group(call, has_group);
-        }
+        // Requests that were promised their order must not be overtaken under the shard lock.
+        let is_draining = data.inbox.has_group()
+            && (self.whole.asks.len() > 0 || !self.strays.is_empty() || !data.inbox.is_empty());
+        data.inbox
+            .set_has_group(is_draining || self.has_group(&data.view()));
         let is_open = (self.division.as_ref()).is_some_and(|of| of.phase == DivisionPhase::Open);
-        if (is_open || !has_group) && self.whole.seat.is_none() && self.whole.asks.len() > 0 {
+        if is_open && self.whole.seat.is_none() && self.whole.asks.len() > 0 {
             self.with(data, call, GroupScope::Whole, |whole, scene| {
                 scene.strays = whole.asks.leave(scene, false);
             });
         }
         for wish in std::mem::take(&mut self.strays) {
-            if has_group {
-                let scope = self.scope_of(wish.request.partition(&data.keyspace));
-                self.with(data, call, scope, |group, scene| {
-                    group.asks.add(scene, wish);
-                    scene.is_stirred = true;
-                });
-            } else {
-                data.decide_without_group(call, wish);
-            }
+            let scope = self.scope_of(wish.request.partition(&data.keyspace));
+            self.with(data, call, scope, |group, scene| {
+                group.asks.add(scene, wish);
+                scene.is_stirred = true;
+            });
         }
     }
 }

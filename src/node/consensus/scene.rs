@@ -6,7 +6,7 @@ use std::time::Duration;
 use netdb_core::clock::{Clock, DotSet, NodeId};
 use netdb_core::machine::Instant;
 use netdb_core::placement::PartitionId;
-use netdb_store::InjectedFault;
+use netdb_store::{InjectedFault, Partition};
 
 use super::inbox::Wish;
 use super::presence::Presence;
@@ -15,7 +15,7 @@ use super::status::GroupNote;
 use crate::Data;
 use crate::effect::{Call, Note};
 use crate::replication::{
-    GroupId, GroupMessage, PartitionMessage, PeerMessage, SelfReport, WithinGroup,
+    ConsistencyLevel, GroupId, GroupMessage, PartitionMessage, PeerMessage, SelfReport, WithinGroup,
 };
 use crate::view::{Group, View};
 
@@ -36,6 +36,8 @@ pub(super) struct Scene<'a> {
     pub(super) scope: GroupScope,
     /// The group that was divided, if this one is of a partition.
     pub(super) parent: Option<GroupId>,
+    /// Whether this node is a [group of one](super::alone).
+    pub(super) is_alone: bool,
     /// Whether this node is in groups of partitions, and whether these are to end.
     pub(super) is_divided: bool,
     pub(super) is_uniting: bool,
@@ -64,6 +66,23 @@ impl Scene<'_> {
 
     pub(super) fn owners(&self) -> &Group {
         self.scope.owners(&self.view)
+    }
+
+    /// Whether the group fits the members: a group of one as long as there is no other member, and any
+    /// other group as long as there is.
+    pub(super) fn is_wanted(&self) -> bool {
+        self.view.wants_group() != self.is_alone
+    }
+
+    /// Whether a decision need not wait for this copy. Nobody completes the copy of a group of one, so
+    /// there a decision fails at once.
+    pub(super) fn allows_draft(&self, copy: &Partition) -> bool {
+        copy.allows_draft() || self.is_alone && !copy.is_arriving()
+    }
+
+    /// Whether decisions of this level must wait for a seed.
+    pub(super) fn awaits_seeds(&self, level: ConsistencyLevel) -> bool {
+        self.data.seeds.holds_back(&self.view, level)
     }
 
     /// Whether this node is to get the log. Outsiders of a partition only ask its primary.
@@ -129,7 +148,7 @@ impl Scene<'_> {
         self.transmit(to, PartitionMessage::Standing(standing));
     }
 
-    /// Sends a message, if the receiver can be reached and understands it.
+    /// Sends a message, if the receiver can be reached.
     fn transmit(&mut self, to: NodeId, message: PartitionMessage) {
         let message = match (self.scope, self.parent, message) {
             (GroupScope::Part(partition), Some(parent), message) => GroupMessage::OfPartition {
@@ -140,13 +159,14 @@ impl Scene<'_> {
             (.., PartitionMessage::Standing(standing)) => GroupMessage::Standing(standing),
             (.., PartitionMessage::Within(id, message)) => GroupMessage::Within(id, message),
         };
-        if self.view.knows_groups.contains(&to) {
+        if self.view.reachable.contains(&to) {
             self.call.send(to, PeerMessage::Group(Box::new(message)));
         }
     }
 
     pub(super) fn note(&mut self, note: GroupNote) {
         match self.scope {
+            GroupScope::Whole if self.is_alone => {}
             GroupScope::Whole => self.call.note(Note::Group(note)),
             GroupScope::Part(id) if self.is_insider() || self.data.inbox.votes_for(id) => {
                 self.call.note(Note::GroupOf(id, note));

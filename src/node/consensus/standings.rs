@@ -32,7 +32,7 @@ const FITNESS_KEPT: Duration = Duration::from_millis(100);
 
 impl Consensus {
     pub(super) fn standing(&self, scene: &Scene<'_>, is_question: bool) -> SelfReport {
-        let seat = self.seat.as_ref();
+        let seat = self.shared_seat();
         let raft = seat.map(|seat| &seat.raft);
         SelfReport {
             latest: self.latest,
@@ -42,7 +42,7 @@ impl Consensus {
             last: raft.map(|raft| raft.log().last()).unwrap_or_default(),
             committed: raft.map_or(0, Raft::commit),
             is_busy: seat.is_some_and(|seat| seat.lead.is_some() && seat.duties.is_busy),
-            is_free: seat.is_none() && scene.view.wants_group() && !self.is_held_up(scene),
+            is_free: self.seat.is_none() && scene.view.wants_group() && !self.is_held_up(scene),
             is_unsharded: scene.view.has_one_set_of_owners,
             fitness: self.fitness.0,
             is_stopping: scene.presence.is_stopping,

@@ -29,9 +29,7 @@ pub(super) struct Consensus {
     pub(super) found_trust: Option<LogTrust>,
     /// The greatest group that this node has heard of, and what has become of it.
     pub(super) latest: Option<(GroupId, GroupFate)>,
-    /// Whether a node that was no member has named one. A node that has lost its disk hears of its
-    /// group so, before it has the roster, and must not decide without it then.
-    pub(super) is_rumoured: bool,
+
     pub(super) seat: Option<GroupSeat>,
     /// When it last left a group.
     pub(super) unseated: Instant,
@@ -90,6 +88,8 @@ pub(super) struct GroupSeat {
     pub(super) has_ended: bool,
     /// Whether this process has founded it while all members were there.
     pub(super) is_first: bool,
+    /// Whether it is a [group of one](super::alone).
+    pub(super) is_alone: bool,
 }
 
 /// The timers of a primary's duties besides deciding.
@@ -130,6 +130,7 @@ impl GroupSeat {
             superseded: None,
             has_ended: false,
             is_first: false,
+            is_alone: false,
         }
     }
 
@@ -187,7 +188,7 @@ impl Consensus {
             journal,
             found_trust: None,
             latest: None,
-            is_rumoured: false,
+
             seat: None,
             unseated: Instant::ZERO,
             bequest: None,

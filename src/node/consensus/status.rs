@@ -56,8 +56,8 @@ pub enum GroupNote {
         /// The group's epoch.
         epoch: u64,
     },
-    /// This node is no longer in a group: a later one replaces it, it has divided, or the cluster has
-    /// one owner or a member of an earlier release.
+    /// This node is no longer in a group: a later one replaces it, it has divided, or this node is
+    /// alone.
     Left {
         /// The group's epoch.
         epoch: u64,
@@ -104,7 +104,7 @@ pub enum GroupNote {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum FoundingReason {
     /// The cluster had none.
-    #[error("all members are in no group, and run a release that has groups")]
+    #[error("all members are in no group")]
     First,
     /// See [`SplitRule::EachSide`](netdb_core::placement::SplitRule::EachSide).
     #[error("no majority can be reached, and each side of a split may decide")]

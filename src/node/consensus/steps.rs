@@ -65,7 +65,9 @@ impl Consensus {
             seat.follow_raft(scene);
         }
         self.ask(scene);
-        if let Some(seat) = &mut self.seat {
+        if scene.is_alone {
+            self.decide_alone(scene);
+        } else if let Some(seat) = &mut self.seat {
             seat.decide(scene);
         }
         self.review_office(scene);
@@ -102,7 +104,7 @@ impl Consensus {
             seat.raft.may_stand()
                 || (scene.is_insider() || seat.is_needed()) && seat.raft.leader().is_none()
         };
-        let votes = self.seat.as_ref().is_some_and(is_needed);
+        let votes = self.shared_seat().is_some_and(is_needed);
         scene.data.inbox.set_votes(scene.scope, votes);
         scene.is_stirred |= commit(self) != before;
         // Groups with the same pause wake up together.
@@ -112,13 +114,13 @@ impl Consensus {
     }
 
     /// Sends this node's requests, and fails those that have waited for too long.
-    fn ask(&mut self, scene: &mut Scene<'_>) {
+    pub(super) fn ask(&mut self, scene: &mut Scene<'_>) {
         let Some(seat) = &self.seat else {
             return self.asks.expire(scene, Duration::ZERO);
         };
-        let is_there = |id: &NodeId| *id == scene.me() || scene.view.knows_groups.contains(id);
+        let is_there = |id: &NodeId| *id == scene.me() || scene.view.reachable.contains(id);
         let is_ending = scene.is_uniting && !scene.scope.is_whole();
-        let goes_on = scene.view.wants_group() && seat.superseded.is_none() && !is_ending;
+        let goes_on = scene.is_wanted() && seat.superseded.is_none() && !is_ending;
         let Some(primary) = seat.raft.leader().filter(|id| goes_on && is_there(id)) else {
             // Requests that have waited long for a busy primary get the time of a failover too.
             if (seat.canvass.vacancy(scene)).is_none_or(|time| time >= DECISION_WAIT / 2) {
@@ -151,7 +153,7 @@ impl Consensus {
         if let Some(node) = primary {
             let is_back = std::mem::take(&mut seat.has_noted_lack);
             let is_new = std::mem::replace(&mut seat.noted, (term, primary)) != (term, primary);
-            self.primary_changes += u64::from(is_new);
+            self.primary_changes += u64::from(is_new && !seat.is_alone);
             if is_new || is_back {
                 scene.note(GroupNote::Primary { node, term });
             }

@@ -11,11 +11,11 @@ use netdb_store::exchange::Push;
 use netdb_store::{Partition, StoreError};
 
 use super::ahead::NoDraft;
-use super::lead::Leadership;
+use super::lead::{Case, Leadership};
 use super::recording::Verdict;
 use super::scene::Scene;
 use super::scope::GroupScope;
-use super::state::Consensus;
+use super::state::{Consensus, GroupSeat};
 use crate::Data;
 use crate::effect::Call;
 use crate::primary::draft::{ATTEMPTS_MAX, Draft};
@@ -65,12 +65,17 @@ impl Leadership {
 }
 
 impl Data {
-    /// The first key of a turn of a group, and its attempts in vain; none if no group runs such a turn.
-    pub(crate) fn anchor_in_group(&self, turn: u64) -> Option<(Option<Bytes>, u32)> {
-        let mut groups = self.inbox.has_group().then(|| self.consensus.lock())?;
+    /// The first key of a turn, its attempts in vain, and whether a group of one runs it.
+    pub(crate) fn anchor_in_group(&self, turn: u64) -> Option<(Option<Bytes>, u32, bool)> {
+        let mut groups = self.consensus.lock();
+        let is_alone = groups.whole.is_alone();
         let (lead, _) = groups.get(GroupScope::of_turn(turn))?.turn(turn)?;
         let case = &lead.turn.as_ref()?.case;
-        Some((case.petition.request.key().cloned(), case.attempts))
+        Some((
+            case.petition.request.key().cloned(),
+            case.attempts,
+            is_alone,
+        ))
     }
 
     /// Gives a turn more time, and the requests that wait for it.
@@ -136,53 +141,81 @@ impl Consensus {
         mut draft: Draft,
         answer: Result<Bytes, RequestError>,
     ) -> bool {
-        scene.is_stirred = true;
-        let Some((lead, raft)) = self.turn(draft.turn) else {
+        let turn = draft.turn;
+        let Some(running) = self.turn(turn).and_then(|(lead, _)| lead.turn.take()) else {
             return false;
         };
-        let Some(mut case) = lead.turn.take().map(|turn| turn.case) else {
-            return false;
-        };
-        let settled = answer.and_then(|answer| {
-            let written = lead.settle(scene, raft, &mut draft, case.attempts)?;
-            let pushes = written.iter().flatten().flat_map(|(_, pushes)| pushes);
-            match draft.limits.fit_entry(pushes, answer.len()) {
-                true => Ok(written.zip(Some(answer))),
-                false => Err(RequestError::TurnTooLarge),
-            }
+        let mut case = Some(running.case);
+        let committed = answer.and_then(|answer| match &case {
+            Some(case) if scene.is_alone => self.commit_alone(scene, case, &mut draft, answer),
+            _ => self.record_turn(scene, &mut case, &mut draft, answer),
         });
-        match settled {
-            Ok(Some((drafts, answer))) => {
-                let last = drafts.iter().filter_map(|(_, pushes)| pushes.last());
-                let dots: BTreeMap<_, _> = last.map(|push| (push.partition, push.dot)).collect();
-                let verdict = Verdict {
-                    drafts,
-                    reply: Reply::Ran {
-                        answer,
-                        dots: dots.into_iter().collect(),
-                    },
-                    adds: draft.adds,
-                    messages: draft.messages,
-                    joined: Vec::new(),
-                };
-                let was_open = lead.open.is_some();
-                lead.record(scene, raft, case, verdict);
-                if was_open && !lead.queue.is_empty() {
-                    self.go_on_deciding(scene);
+        let is_committed = committed == Ok(true);
+        let lead = self.seat.as_mut().and_then(|seat| seat.lead.as_mut());
+        if let Some((lead, mut case)) = lead.zip(case).filter(|_| !is_committed) {
+            scene.is_stirred = true;
+            match committed {
+                Ok(_) if case.attempts < 2 * ATTEMPTS_MAX => {
+                    case.attempts += u32::from(draft.missed.is_empty());
+                    case.missed.append(&mut draft.missed);
+                    lead.queue.push_front(case);
                 }
-                return true;
+                Ok(_) => {
+                    let waited = scene.awake.since(case.came);
+                    lead.refuse(&case, RequestError::PrimaryBusy { waited });
+                }
+                Err(error) => lead.refuse(&case, error),
             }
-            Ok(None) if case.attempts < 2 * ATTEMPTS_MAX => {
-                case.attempts += u32::from(draft.missed.is_empty());
-                case.missed.append(&mut draft.missed);
-                lead.queue.push_front(case);
-            }
-            Ok(None) => {
-                let waited = scene.awake.since(case.came);
-                lead.refuse(&case, RequestError::PrimaryBusy { waited });
-            }
-            Err(error) => lead.refuse(&case, error),
         }
-        false
+        drop(draft);
+        if scene.is_alone {
+            self.decide_alone(scene);
+        }
+        is_committed
+    }
+
+    /// Adds a turn to the next entry, and takes its `case`. Returns false if the turn must run again.
+    fn record_turn(
+        &mut self,
+        scene: &mut Scene<'_>,
+        case: &mut Option<Case>,
+        draft: &mut Draft,
+        answer: Bytes,
+    ) -> Result<bool, RequestError> {
+        let Some(GroupSeat {
+            lead: Some(lead),
+            raft,
+            ..
+        }) = &mut self.seat
+        else {
+            return Ok(false);
+        };
+        let written = lead.settle(scene, raft, draft, draft.attempts)?;
+        let pushes = written.iter().flatten().flat_map(|(_, pushes)| pushes);
+        if !draft.limits.fit_entry(pushes, answer.len()) {
+            return Err(RequestError::TurnTooLarge);
+        }
+        let Some((drafts, case)) = written.and_then(|drafts| Some((drafts, case.take()?))) else {
+            return Ok(false);
+        };
+        let last = drafts.iter().filter_map(|(_, pushes)| pushes.last());
+        let dots: BTreeMap<_, _> = last.map(|push| (push.partition, push.dot)).collect();
+        let verdict = Verdict {
+            drafts,
+            reply: Reply::Ran {
+                answer,
+                dots: dots.into_iter().collect(),
+            },
+            adds: draft.adds,
+            messages: std::mem::take(&mut draft.messages),
+            joined: Vec::new(),
+        };
+        let was_open = lead.open.is_some();
+        lead.record(scene, raft, case, verdict);
+        scene.is_stirred = true;
+        if was_open && !lead.queue.is_empty() {
+            self.go_on_deciding(scene);
+        }
+        Ok(true)
     }
 }

@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use netdb_core::clock::{DotSet, NodeId};
 use netdb_core::machine::{Instant, Now};
-use netdb_core::object::Ticket;
 use netdb_core::placement::PartitionId;
 
 use super::barrier::{Barrier, MissingWrites};
+use super::dispatch::replied;
 use super::forward::WAITING_MAX;
 use super::route::{Answer, needs_seen, reads_key};
 use super::submit::Task;
@@ -74,21 +74,12 @@ impl Data {
                 view: &view,
                 client: &mut || client.take(),
             };
-            let reply = self.serve(
-                shard,
-                task,
-                (waiting.request, waiting.role),
-                Some(Ticket {
-                    node: self.me,
-                    number: id,
-                }),
-            );
+            let reply = replied(self.run(&mut shard, task, waiting.request));
             if let Some((reply, client)) = reply.zip(client) {
                 call.push(client.reply(reply));
             }
-        } else {
-            drop(shard);
         }
+        drop(shard);
         if route.serves && is_done {
             self.barrier.hold(call.effects, before);
         }
@@ -205,11 +196,9 @@ impl Data {
             self.barrier.announce_all_writes();
         }
         match message {
-            PeerMessage::Primary(_) => {
-                self.primary.lock().told.remove(&peer);
-                self.tell_anti_entropy(call, Input::PushDropped(peer));
-            }
-            PeerMessage::Push { .. } | PeerMessage::RangeDelete { .. } => {
+            PeerMessage::Primary(_)
+            | PeerMessage::Push { .. }
+            | PeerMessage::RangeDelete { .. } => {
                 self.tell_anti_entropy(call, Input::PushDropped(peer));
             }
             PeerMessage::Seen(SeenWrites { partition, .. }) => {

@@ -162,7 +162,7 @@ impl Shard {
         mut change: Change,
     ) -> Outcome {
         let (partition, wall_ms) = (self.partition_of(task)?, task.call.now.wall_ms);
-        let limits = self.row_limits(task.view);
+        let limits = self.row_limits();
         let row = partition.read_row(&borrowed_value_row(&key))?;
         let current = row.versions.value_at(wall_ms);
         let has_elements = current.is_none() && partition.shown_kind(&key, wall_ms)?.is_some();

@@ -1,22 +1,14 @@
-//! Client requests: run here, or forwarded to an owner of their key.
+//! Client requests: run here, forwarded to an owner of their key, or passed to the group that decides.
 //!
-//! Any owner can run most requests. Requests that depend on the current value and do not merge need
-//! the *primary* ([`Request::needs_primary`]): the first reachable owner in the preference list. All
-//! nodes that see the same members choose the same one. That is only routing: terms keep two owners
-//! from deciding at once (`primary`). The next owner takes over if the primary does not
-//! serve, is silent, or has just started and has not compared itself with half of the other owners.
-//! Nodes that see different members may choose different primaries. An owner that has just started
-//! and reaches no other owner refuses until it is sure that none is alive. If the network splits,
-//! each side has a primary; after it heals, the last write wins as always.
-//!
-//! A replica that forwards such a request has the new write when the reply arrives: the primary
-//! sends it the push first, and the stream keeps its order. If the push was dropped (full queue or
-//! broken stream), the reply names a write that is missing here, and this node fetches it at once.
-//! The reply waits for it (`barrier`).
+//! Any owner can run most requests. Requests that depend on the current value and do not merge are
+//! decisions ([`Request::needs_primary`]), and go to the group. Wait queues and the cluster's own
+//! records have no group. The first reachable owner in the preference list runs their requests. The
+//! next owner takes over if that owner does not serve, is silent, or has just started and has not
+//! compared itself with half of the other owners.
 
 use netdb_core::clock::NodeId;
 use netdb_core::machine::Now;
-use netdb_core::object::{Namespace, Ticket};
+use netdb_core::object::Namespace;
 use netdb_core::placement::{PartitionId, SYSTEM};
 
 use super::route::{Role, Route, needs_seen, reads_key};
@@ -24,7 +16,6 @@ use super::submit::{Outcome, Task};
 use super::wait::Lack;
 use crate::Data;
 use crate::effect::{Asker, Call, Effect, ReplyTo};
-use crate::lock_order::OrderedGuard;
 use crate::replication::{
     Consistency, ConsistencyLevel, PeerMessage, Reply, Request, RequestError, SeenWrites,
 };
@@ -47,7 +38,7 @@ impl Data {
             .submit(now, (request, false), consistency, waiter, effects)
     }
 
-    /// Runs a request if this node is its primary, or forwards it there.
+    /// Passes a request to the group, or to the first owner that serves, which may be this node.
     pub(crate) fn ask_primary(
         &self,
         task: &mut Task<'_>,
@@ -59,34 +50,21 @@ impl Data {
             self.barrier.read_at_primaries(now.mono);
         }
         // A shard without any owner in reach is refused at once, for decisions as for all else.
-        let has_owner = task.view.is_unsharded || task.group().within_reach() > 0;
-        if role.needs_term() && self.inbox.has_group() && has_owner {
+        let group = task.group();
+        let has_owner = task.view.is_unsharded && group.size() > 0 || group.within_reach() > 0;
+        if role == Role::Decision && has_owner {
             let client = (task.client)();
             self.ask_group(&mut task.call, request, task.consistency, client);
             return None;
         }
-        let is_behind = self.is_behind(now, task.group());
+        let is_behind = self.is_behind(now, group);
         let mut shard = self.shards.of(id).lock();
         let route = shard.route(now, task.view, id, is_behind, (false, None));
-        match route.serves && route.is_primary() {
-            true => self.serve(shard, task, (request, role), None),
-            false => replied(shard.forwards.send(task, route, (request, role))),
-        }
-    }
-
-    /// Runs a request here, under a term if it needs one.
-    pub(super) fn serve(
-        &self,
-        mut shard: OrderedGuard<'_, Shard>,
-        task: &mut Task<'_>,
-        (request, role): (Request, Role),
-        ticket: Option<Ticket>,
-    ) -> Option<Reply> {
-        if !role.needs_term() {
-            return replied(self.run(&mut shard, task, request));
-        }
-        drop(shard);
-        self.decide(task, (request, role), ticket)
+        replied(if route.serves && route.is_primary() {
+            self.run(&mut shard, task, request)
+        } else {
+            shard.forwards.send(task, route, (request, role))
+        })
     }
 
     /// Runs a client's request on its shard, or forwards it to an owner.
@@ -249,7 +227,7 @@ impl Data {
         consistency: Consistency,
     ) {
         let id = asker.partition;
-        if request.partition(&self.keyspace) != id {
+        if request.partition(&self.keyspace) != id || role == Role::Decision {
             return;
         }
         let view = self.view();
@@ -281,9 +259,8 @@ impl Data {
         }
         // Read this first: a write made now may never be confirmed.
         let here = shard.partition(id).zip(request.key());
-        // Items and scripts are covered by `tell_preceding`, and a wait queue shows nothing.
-        let here =
-            here.filter(|_| !request.hands_out() && !matches!(request, Request::WaitQueue { .. }));
+        // A wait queue shows nothing.
+        let here = here.filter(|_| !matches!(request, Request::WaitQueue { .. }));
         let unspread = here.map(|(here, key)| here.unspread(key));
         if let Some(dots) = unspread.filter(|dots| !dots.is_empty()) {
             let seen = SeenWrites {
@@ -301,11 +278,8 @@ impl Data {
             view: &view,
             client: &mut || Some(ReplyTo::Peer(asker)),
         };
-        let ticket = Ticket {
-            node: asker.node,
-            number: asker.id,
-        };
-        let reply = self.serve(shard, task, (request, role), Some(ticket));
+        let reply = replied(self.run(&mut shard, task, request));
+        drop(shard);
         // Send the asker's push first, or the reply could arrive before it.
         if let Some(new) = call.effects.get_mut(before..) {
             let is_first =
@@ -332,8 +306,8 @@ impl Data {
         !matches!(space, Ok(None))
     }
 
-    /// Whether this node may lack what another primary decided while this node was away: since its
-    /// start, it has not been in sync with half of the other reachable owners. Decisions are
+    /// Whether this node may lack what another first owner wrote while this node was away: since its
+    /// start, it has not been in sync with half of the other reachable owners. Such writes are
     /// confirmed by more than half of the owners, so any half includes one that knows them. If no
     /// owner can be reached, all of them count until the view is stable.
     pub(super) fn is_behind(&self, now: Now, group: &Group) -> bool {

@@ -1,12 +1,11 @@
 //! Requests forwarded to another owner: those for keys that this node does not serve, and those
-//! that need the primary ([`Request::needs_primary`]).
+//! for the first owner that serves ([`Role::Preferred`]).
 //!
 //! This node keeps asking the same owner while that owner is alive and serves, so clients read
 //! their own writes. A request is forwarded only once: a node that does not serve it says so, and
 //! this node asks the next owner. It also does that if the request was not sent. A write that may
-//! have begun is not repeated, since it might apply twice. A request that needs the primary goes to
+//! have begun is not repeated, since it might apply twice. A request for the first owner goes to
 //! the owners in order of preference; an owner runs its own requests when it is the next.
-//! If a primary is lost, the next one is asked what became of the request.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -38,10 +37,6 @@ const AGAIN: Duration = Duration::from_millis(50);
 /// How long a read waits for an untorn owner to fetch what the torn copy here has. That takes one
 /// round trip; after this time the torn copy answers.
 const UNTORN_WAIT: Duration = Duration::from_millis(500);
-
-/// How long a decision waits on a node that has just started and finds no primary. Meeting the
-/// members that are alive takes less.
-const STARTING_MAX: Duration = Duration::from_secs(1);
 
 /// The requests of one shard that wait for owners.
 pub(crate) struct Forwards {
@@ -118,7 +113,7 @@ impl Forwards {
         if removes(&request) && !is_sure() {
             task.call.push(Effect::Queued);
         }
-        match to.is_none() && route.lack == Lack::Nothing && !route.is_starting(role) {
+        match to.is_none() && route.lack == Lack::Nothing {
             true => Err(route.no_owner(task.partition)),
             false => self.begin(task, to, (request, role), false),
         }
@@ -185,7 +180,6 @@ impl Forwards {
             call.send(to, waiting.message(id));
         } else {
             self.again.insert(id, call.now.mono + AGAIN);
-            call.extend(waiting.role.needs_term().then_some(Effect::Queued));
         }
         self.waiting.insert(id, waiting);
     }
@@ -230,7 +224,7 @@ impl Forwards {
                 } else if reads_key(&waiting.request) || removes(&waiting.request) {
                     self.seen.confirm(waiting.partition, from);
                 }
-                waiting.end(call, reply);
+                call.push(waiting.client.reply(reply));
                 return None;
             }
         };
@@ -257,13 +251,11 @@ impl Forwards {
                 !one.is_personal && one.role == Role::Any && !one.request.is_write()
             };
             let waiting = self.waiting.get_mut(&id);
-            let Some(waiting) = waiting.filter(|one| one.role.needs_term() || is_read(one)) else {
+            let Some(waiting) = waiting.filter(|one| is_read(one)) else {
                 self.give_up(call, id);
                 continue;
             };
-            if waiting.role.needs_term() {
-                waiting.role = Role::Retry;
-            }
+
             waiting.to = None;
             self.again.insert(id, call.now.mono);
             call.push(Effect::TakeIn);
@@ -341,8 +333,7 @@ impl Forwards {
             let is_read = waiting.depends_on_seen();
             let may_come = is_read && said.is_none() && self.seen.has(partition);
             let may_come = may_come && !route.serves && !owners.is_empty();
-            let may_still_come = may_come && waited < LACKING_MAX
-                || said.is_none() && route.is_starting(waiting.role) && waited < STARTING_MAX;
+            let may_still_come = may_come && waited < LACKING_MAX;
             // Another owner may lack what this copy has got meanwhile.
             let owners = if !needs_primary && is_read && route.serves && route.is_caught_up() {
                 &[]
@@ -365,7 +356,7 @@ impl Forwards {
                 said.unwrap_or_else(|| route.no_owner(partition))
             }
         };
-        waiting.end(call, Reply::Failed(error));
+        call.push(waiting.client.reply(Reply::Failed(error)));
         None
     }
 

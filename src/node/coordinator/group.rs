@@ -4,8 +4,8 @@ use netdb_core::clock::NodeId;
 use netdb_core::placement::{PartitionId, SYSTEM};
 use netdb_store::Partition;
 
+use super::dispatch::replied;
 use super::early::EarlyRows;
-use super::route::Role;
 use super::submit::Task;
 use crate::Data;
 use crate::consensus::inbox::{GroupInput, Wish};
@@ -28,20 +28,46 @@ impl Data {
             client,
         };
         call.push(Effect::Queued);
-        self.inbox.post(call, GroupInput::Request(wish));
+        if let Some(wish) = self.propose_alone(call, wish) {
+            self.inbox.post(call, GroupInput::Request(wish));
+        }
     }
 
-    /// Passes a request that no group has decided to the primary of its partition.
-    pub(crate) fn decide_without_group(&self, call: &mut Call<'_>, mut wish: Wish) {
+    /// Runs a request for a group of one on the copy itself, as if no turn had been in its way.
+    pub(crate) fn run_alone(&self, call: &mut Call<'_>, mut wish: Wish) {
+        let partition = wish.request.partition(&self.keyspace);
         let task = &mut Task {
             call: call.again(),
-            partition: wish.request.partition(&self.keyspace),
+            partition,
             consistency: wish.consistency,
             view: &self.view(),
             client: &mut || wish.client.take(),
         };
-        let reply = self.ask_primary(task, wish.request, Role::Decision);
+        let reply = replied(self.run(&mut self.shards.of(partition).lock(), task, wish.request));
         call.extend(reply.zip(wish.client).map(|(reply, to)| to.reply(reply)));
+    }
+
+    /// Answers a turn that a group of one has committed to the copies, with writes of so many bytes.
+    pub(crate) fn reply_alone(
+        &self,
+        call: &mut Call<'_>,
+        mut wish: Wish,
+        bytes: usize,
+        reply: Reply,
+    ) {
+        self.storage.note_commit_at(wish.consistency.durability);
+        let partition = wish.request.partition(&self.keyspace);
+        let task = &mut Task {
+            call: call.again(),
+            partition,
+            consistency: wish.consistency,
+            view: &self.view(),
+            client: &mut || wish.client.take(),
+        };
+        self.shards
+            .of(partition)
+            .lock()
+            .await_disk(task, bytes, reply);
     }
 
     /// Gives a reply that has not come by the log, when this node has the writes before it.

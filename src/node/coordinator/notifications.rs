@@ -14,12 +14,12 @@
 use bytes::Bytes;
 use netdb_core::clock::Dot;
 use netdb_core::placement::PartitionId;
-use netdb_store::{Authorship, Changes};
+use netdb_store::Changes;
 
 use super::barrier::Barrier;
 use crate::Data;
 use crate::effect::Effect;
-use crate::replication::{PeerMessage, PrimaryMessage, Receipt};
+use crate::replication::{PeerMessage, PrimaryMessage};
 use crate::shards::Shards;
 use crate::view::View;
 
@@ -72,18 +72,6 @@ impl Data {
         if self.keyspace.all().any(is_given_up) {
             self.changes.all();
         }
-    }
-}
-
-impl Shards {
-    /// Marks the changes of this thread as those of the client that waits here for this decision.
-    pub(crate) fn authorship_of(&self, receipt: &Receipt) -> Authorship {
-        let ticket = receipt.answer.as_ref().map(|(ticket, _)| ticket);
-        let own = ticket.filter(|ticket| ticket.node == self.me);
-        Authorship::of(own.and_then(|ticket| {
-            let mut shard = self.known(receipt.partition)?.lock();
-            shard.forwards.asked(ticket.number)?.client.author()
-        }))
     }
 }
 

@@ -75,13 +75,7 @@ impl KeptWrite {
 pub(super) enum Awaited {
     /// The client's one write.
     One(ReplyTo, Reply),
-    /// A decision.
-    Decision {
-        client: ReplyTo,
-        done: Reply,
-        /// Keeps this node from yielding its terms.
-        _unconfirmed: Vec<Arc<()>>,
-    },
+
     /// One of several writes. `None` once the client has its reply.
     Several(Arc<Mutex<Option<Several>>>),
 }
@@ -99,9 +93,7 @@ impl Awaited {
     /// The client and its reply, if it gets one now.
     fn answer(self, met: bool) -> Option<(ReplyTo, Reply)> {
         let several = match self {
-            Self::One(client, done) | Self::Decision { client, done, .. } => {
-                return Some((client, done));
-            }
+            Self::One(client, done) => return Some((client, done)),
             Self::Several(several) => several,
         };
         let mut several = several.lock();

@@ -280,10 +280,7 @@ impl Shards {
                 PeerMessage::Forward { request, .. } => {
                     reads.extend(read_by(request, &self.keyspace))
                 }
-                other => {
-                    let pushes = other.decided().iter();
-                    reads.extend(pushes.map(|push| Ahead::row(push.partition, push.key.clone())));
-                }
+                _ => {}
             }
         }
         self.missing(reads)

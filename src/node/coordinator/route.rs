@@ -7,10 +7,9 @@ use netdb_core::machine::{Instant, Now};
 use netdb_core::placement::{PartitionId, SYSTEM};
 
 use super::wait::Lack;
-use crate::effect::{Call, ReplyTo};
+use crate::effect::ReplyTo;
 use crate::replication::{
-    Consistency, PeerMessage, PrimaryMessage, QUEUE_WAIT, Reply, Request, RequestError, TURN_MAX,
-    extra_time,
+    Consistency, PeerMessage, QUEUE_WAIT, Reply, Request, RequestError, extra_time,
 };
 use crate::shard::Shard;
 use crate::view::{Group, View};
@@ -20,19 +19,17 @@ use crate::view::{Group, View};
 pub(crate) enum Role {
     /// Any owner.
     Any,
-    /// The primary, where no term is needed: for a line, and in the system partition.
+    /// The first owner that serves: for wait queues, and in the system partition, which has no group.
     Preferred,
-    /// The primary, under its term.
+    /// The primary of the group.
     Decision,
-    /// The same, after an earlier primary was lost that may have run it.
-    Retry,
 }
 
 impl Role {
     /// The role of a new request. One that `wants_primary` could run on any owner.
     pub(crate) fn of(id: PartitionId, request: &Request, wants_primary: bool) -> Self {
-        let has_term = id != SYSTEM && !matches!(request, Request::WaitQueue { .. });
-        match (request.needs_primary(), has_term) {
+        let has_group = id != SYSTEM && !matches!(request, Request::WaitQueue { .. });
+        match (request.needs_primary(), has_group) {
             (needs, true) if needs || wants_primary => Self::Decision,
             (true, _) => Self::Preferred,
             (false, _) => Self::Any,
@@ -41,10 +38,6 @@ impl Role {
 
     pub(super) fn needs_primary(self) -> bool {
         self != Self::Any
-    }
-
-    pub(super) fn needs_term(self) -> bool {
-        matches!(self, Self::Decision | Self::Retry)
     }
 }
 
@@ -74,32 +67,12 @@ impl PendingForward {
             true => self.request.clearing(),
             false => self.request.clone(),
         };
-        match self.role.needs_term() && !self.is_clearing {
-            true => PrimaryMessage::Decide {
-                partition,
-                id,
-                consistency,
-                request,
-                is_retry: self.role == Role::Retry,
-            }
-            .into(),
-            false => PeerMessage::Forward {
-                partition,
-                id,
-                consistency,
-                request,
-            },
+        PeerMessage::Forward {
+            partition,
+            id,
+            consistency,
+            request,
         }
-    }
-
-    /// Replies to the client. An error must not say that nothing was changed if a lost primary may
-    /// have run the request.
-    pub(super) fn end(self, call: &mut Call<'_>, mut reply: Reply) {
-        if self.role == Role::Retry && matches!(reply, Reply::Failed(_)) && reply.dot().is_none() {
-            let waited = call.now.mono.since(self.since);
-            reply = Reply::Failed(RequestError::OwnerSilent { waited });
-        }
-        call.push(self.client.reply(reply));
     }
 
     /// Whether its result depends on the writes that clients have seen.
@@ -110,7 +83,6 @@ impl PendingForward {
     /// Extra time for a long request.
     pub(super) fn extra_time(&self) -> Duration {
         match &self.request {
-            Request::Run { program, .. } => TURN_MAX + extra_time(program.len()),
             Request::WaitQueue { .. } => QUEUE_WAIT,
             _ => extra_time(self.request.bytes()),
         }
@@ -143,11 +115,6 @@ impl Route<'_> {
     /// Whether this node is the primary now.
     pub(super) fn is_primary(&self) -> bool {
         self.ahead().is_empty() && self.is_caught_up()
-    }
-
-    /// Whether a decision lacks a primary only because this node has yet to meet the other owners.
-    pub(super) fn is_starting(&self, role: Role) -> bool {
-        role.needs_term() && self.serves && self.is_behind
     }
 
     /// The error when no owner can be asked.
@@ -186,10 +153,10 @@ pub(super) fn needs_seen(request: &Request, group: &Group) -> bool {
 }
 
 impl Shard {
-    /// Whether a request for the primary can run like any other: no other owner could decide, and no
+    /// Whether a request for the primary can run like any other: this node is a group of one, and no
     /// script has the partition.
     pub(super) fn decides_alone(&self, view: &View, id: PartitionId, request: &Request) -> bool {
-        view.group(id).replicas.is_empty()
+        view.is_alone()
             && !matches!(request, Request::Run { .. })
             && self.partition(id).is_some_and(|copy| !copy.has_draft())
     }

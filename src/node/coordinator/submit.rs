@@ -126,7 +126,11 @@ impl Shard {
                 wait,
             } => return self.step_in_queue(task, (task.partition, key, kind, wait), place, step),
             // Only the primary runs programs, and none within another.
-            Request::Run { .. } => return Err(RequestError::NoTerm(task.partition.0)),
+            Request::Run { .. } => {
+                return Err(RequestError::Refused(
+                    "a script cannot run within another".into(),
+                ));
+            }
             Request::Clear { key } => return self.clear(task, &key),
             Request::InNamespace {
                 namespace, what, ..

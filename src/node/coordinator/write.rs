@@ -4,9 +4,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use netdb_core::clock::Dot;
-use netdb_core::object::{is_large_name, value_row};
+use netdb_core::object::value_row;
 use netdb_core::placement::SYSTEM;
-use netdb_core::protocol::PeerProtocol;
 use netdb_store::engine::long_bytes;
 use netdb_store::exchange::Push;
 use netdb_store::{KnownRow, Partition, StoreError, Write};
@@ -18,7 +17,6 @@ use crate::collections::clear::{Writes, beside_value};
 use crate::durability::confirmations::Confirmation;
 use crate::replication::{QuorumGoal, Reply, RequestError, RowLimits};
 use crate::shard::{Shard, WriteMode};
-use crate::view::View;
 
 /// A row that was written and pushed.
 struct Committed {
@@ -67,7 +65,7 @@ impl Shard {
             };
         }
         for (row, write) in &writes {
-            self.check_limits(task, row, write)?;
+            self.row_limits().check_row(row, write.bytes())?;
         }
         let bytes = writes
             .iter()
@@ -83,10 +81,7 @@ impl Shard {
             _ => self.commit(task, |copy| copy.write_all(writes.into_iter(), wall_ms))?,
         };
         let done = done(pushes.last().map(|push| push.dot));
-        if let WriteMode::Collect(collected) = &mut self.mode {
-            collected.extend(pushes);
-            return Ok(Some(done));
-        }
+
         let pushes = pushes.into_iter();
         let committed: Vec<_> = pushes.map(|push| self.spread(task, push)).collect();
         let needs = task.needs(bytes, self.is_behind(task.partition));
@@ -118,7 +113,7 @@ impl Shard {
         done: impl FnOnce(Option<Dot>) -> Reply,
         known: KnownRow<'_>,
     ) -> Outcome {
-        self.check_limits(task, &key, &write)?;
+        self.row_limits().check_row(&key, write.bytes())?;
         let (bytes, wall_ms) = (sent_bytes(&key, &write), task.call.now.wall_ms);
         let written = self.commit(task, |copy| copy.write_knowing(key, write, known, wall_ms))?;
         let Some(push) = written else {
@@ -134,27 +129,8 @@ impl Shard {
     }
 
     /// How long the names and values of new rows may be.
-    pub(crate) fn row_limits(&self, view: &View) -> RowLimits {
-        RowLimits::of(view.protocol, self.policy.value_bytes_max)
-    }
-
-    /// Refuses a write whose name or value is too long. A long name that is stored already can
-    /// always be changed and deleted, also while a new member has not been met yet.
-    fn check_limits(
-        &self,
-        task: &Task<'_>,
-        row: &Bytes,
-        write: &Write,
-    ) -> Result<(), RequestError> {
-        let value_bytes = write.bytes();
-        let Err(refused) = self.row_limits(task.view).check_row(row, value_bytes) else {
-            return Ok(());
-        };
-        match is_large_name(row) && !self.partition_of(task)?.versions(row)?.is_empty() {
-            true => RowLimits::of(PeerProtocol::LARGE_ROWS, self.policy.value_bytes_max)
-                .check_row(row, value_bytes),
-            false => Err(refused),
-        }
+    pub(crate) fn row_limits(&self) -> RowLimits {
+        RowLimits::of(self.policy.value_bytes_max)
     }
 
     /// The partition to write to, if enough replicas can confirm the write.
@@ -167,7 +143,7 @@ impl Shard {
         let partition = self.partitions.get_mut(&id);
         let partition = partition.ok_or(StoreError::Rebuilding(id))?;
         partition.meet(&group.replicas, task.view.is_single());
-        partition.allow_later_formats(task.view.protocol >= PeerProtocol::INSERTION_ORDER);
+        partition.allow_later_formats(true);
         Ok(partition)
     }
 
@@ -212,30 +188,18 @@ impl Shard {
         Ok(None)
     }
 
-    /// Lets the client wait for the replicas of a decision with this id and size.
-    pub(crate) fn await_decision(
-        &mut self,
-        task: &mut Task<'_>,
-        (id, bytes): (u64, usize),
-        done: Reply,
-        _unconfirmed: Vec<Arc<()>>,
-    ) {
+    /// Gives the reply to a turn that a group of one has committed, once the disk has the writes as far
+    /// as the client has asked.
+    pub(crate) fn await_disk(&mut self, task: &mut Task<'_>, bytes: usize, done: Reply) {
         let needs = task.needs(bytes, self.is_behind(task.partition));
-        match (task.client)() {
-            Some(client) if needs.are_met_alone() => task.call.push(client.reply(done)),
-            Some(client) => self.wait(
-                task,
-                id,
-                Awaited::Decision {
-                    client,
-                    done,
-                    _unconfirmed,
-                },
-                None,
-                needs,
-            ),
-            None => {}
+        let Some(client) = (task.client)() else {
+            return;
+        };
+        if needs.are_met_alone() {
+            return task.call.push(client.reply(done));
         }
+        let id = self.writes.next_id();
+        self.wait(task, id, Awaited::One(client, done), None, needs);
     }
 
     fn wait(
@@ -249,8 +213,8 @@ impl Shard {
         let (partition, level) = (task.partition, task.consistency.write);
         let group = task.group().at(level);
         // The primary must know every acknowledged write when it decides.
-        let is_plain = !matches!(part_of, Awaited::Decision { .. }) && partition != SYSTEM;
-        let has_primary = is_plain && (needs.replicas > 1 || group.guest_primary.is_some());
+        let has_primary =
+            partition != SYSTEM && (needs.replicas > 1 || group.guest_primary.is_some());
         let primary = group.primary().filter(|_| has_primary);
         let writing = PendingWrite {
             partition,

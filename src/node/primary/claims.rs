@@ -7,14 +7,14 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use netdb_core::clock::NodeId;
 use netdb_core::machine::Instant;
 use netdb_core::object::{Name, Ticket, shared_key_of};
 use netdb_core::placement::PartitionId;
 use netdb_store::InjectedFault;
 
 use crate::Data;
-use crate::coordinator::route::Role;
-use crate::coordinator::submit::Task;
+
 use crate::effect::Call;
 use crate::replication::{
     CLAIM_OVERDUE_AFTER, CollectionWrite, Consistency, ELEMENTS_MAX, PrimaryMessage, Request,
@@ -55,20 +55,15 @@ impl Data {
         self.tickets.lock().open.contains(&ticket.number)
     }
 
-    /// Looks into the old claims of the partitions whose primary this node is, and forgets what
-    /// nobody will ask again.
+    /// Looks into the old claims of the partitions whose primary this node is.
     pub(crate) fn review_claims(&self, call: &mut Call<'_>, view: &View) {
         let mut primary = self.primary.lock();
-        let led = primary.terms.review(call.now.mono);
-        let asks = !primary.options.breaks(InjectedFault::GiveBackWithoutAsking);
+
+        let asks = !self.options.breaks(InjectedFault::GiveBackWithoutAsking);
         let (before, mut seen) = (std::mem::take(&mut primary.claims_seen), BTreeMap::new());
         drop(primary);
-        let (now, has_group) = (call.now.mono, self.inbox.has_group());
-        // To a primary that is cut off itself, all other nodes are out of reach.
-        let leads = |id: &PartitionId| match has_group {
-            true => self.inbox.primary_of(*id) == Some(self.me),
-            false => view.group(*id).is_owner && view.group(*id).rank == 0 || led.contains(id),
-        };
+        let now = call.now.mono;
+        let leads = |id: &PartitionId| self.inbox.primary_of(*id) == Some(self.me);
         let is_overdue = |since: Instant| now.since(since) >= CLAIM_OVERDUE_AFTER;
         for id in self.keyspace.all().filter(leads) {
             for (ticket, rows) in self.shards.claims(id) {
@@ -97,6 +92,27 @@ impl Data {
         self.primary.lock().claims_seen = seen;
     }
 
+    /// Handles a message to or from a primary.
+    pub(crate) fn receive_primary(
+        &self,
+        call: &mut Call<'_>,
+        from: NodeId,
+        message: PrimaryMessage,
+    ) {
+        match message {
+            PrimaryMessage::Preceding(writes) => {
+                for (id, dots) in writes {
+                    self.depend_on(call.now.mono, from, id, dots);
+                }
+            }
+            PrimaryMessage::Overdue(ticket, rows) if !self.is_open(ticket) => {
+                call.send(from, PrimaryMessage::Abandoned(ticket, rows).into());
+            }
+            PrimaryMessage::Overdue(..) => {}
+            PrimaryMessage::Abandoned(ticket, rows) => self.give_back(call, ticket, rows),
+        }
+    }
+
     /// Returns the items of one key that are still claimed under `ticket` to their place.
     pub(super) fn give_back(&self, call: &mut Call<'_>, ticket: Ticket, rows: Vec<Bytes>) {
         let Some(row) = rows.first() else { return };
@@ -110,15 +126,9 @@ impl Data {
             is_delivered: false,
         };
         let request = Request::Alter { key, kind, alter };
-        let task = &mut Task {
-            call: call.again(),
-            partition: request.partition(&self.keyspace),
-            consistency: Consistency::default(),
-            view: &self.view(),
-            client: &mut || None,
-        };
+
         // If this fails, the next review finds the claims again.
-        self.decide(task, (request, Role::Decision), None);
+        self.ask_group(call, request, Consistency::default(), None);
     }
 }
 

@@ -53,8 +53,8 @@ pub struct Draft {
     pub(crate) is_discarded: bool,
     pub(crate) is_repeated: bool,
     pub(crate) may_overfill: bool,
-    /// Whether the group runs the turn, and so lends the drafts of partitions.
-    pub(crate) is_of_group: bool,
+    /// Whether a group of one runs the turn, which commits it to the copies when it ends.
+    pub(crate) is_alone: bool,
     /// Whether the program has added data.
     pub(crate) adds: bool,
     /// What it publishes once it has taken effect.
@@ -123,9 +123,9 @@ impl Draft {
         self.messages = messages;
     }
 
-    /// Whether its writes appear in the copies later, when the group has committed them.
-    pub fn is_of_group(&self) -> bool {
-        self.is_of_group
+    /// Whether its writes appear in the copies when it ends, and not when the log has brought them.
+    pub fn commits_at_once(&self) -> bool {
+        self.is_alone
     }
 
     /// Whether a plain write has changed what `own`, a draft of `copy`, has written, or replicas may
@@ -167,7 +167,8 @@ impl Draft {
         }
         // A script that has taken a job does not expect that it cannot put it elsewhere.
         if let Some(Reply::Failed(error)) = &reply
-            && (error.awaits_upgrade() || error.is_about_length() && self.writes > 0)
+            && error.is_about_length()
+            && self.writes > 0
         {
             self.failure = Some(error.clone());
         }

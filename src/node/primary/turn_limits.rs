@@ -2,7 +2,6 @@
 
 use netdb_core::codec::{self, ENCODED_BYTES_MAX};
 use netdb_core::object::VALUE_BYTES_MAX;
-use netdb_core::protocol::PeerProtocol;
 use netdb_store::exchange::Push;
 
 /// Bytes that a turn may always write. With the concurrent versions of their rows they fit a frame
@@ -41,11 +40,8 @@ impl TurnLimits {
         message_bytes: VALUE_BYTES_MAX,
     };
 
-    /// The bounds on a node with so many bytes for its clients, whose members all speak `protocol`.
-    pub fn of(protocol: PeerProtocol, client_memory: usize) -> Self {
-        if protocol < PeerProtocol::WIDE_FRAMES {
-            return Self::LEAST;
-        }
+    /// The bounds on a node with so many bytes for its clients.
+    pub fn of(client_memory: usize) -> Self {
         let share = (client_memory / MEMORY_PART).min(BYTES_MAX);
         Self {
             written_bytes: share.max(Self::LEAST.written_bytes),
@@ -67,18 +63,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn they_follow_the_memory_once_all_members_take_wide_frames() {
-        let (old, new) = (PeerProtocol::OLDEST, PeerProtocol::NEWEST);
-        assert_eq!(TurnLimits::of(old, usize::MAX), TurnLimits::LEAST);
-        assert_eq!(TurnLimits::of(new, 160_000_000), TurnLimits::LEAST);
-        assert_eq!(TurnLimits::of(new, 600_000_000).written_bytes, 100_000_000);
-        assert_eq!(TurnLimits::of(new, 12 << 30).written_bytes, 2 << 30);
-        assert_eq!(TurnLimits::of(new, usize::MAX).message_bytes, BYTES_MAX);
+    fn they_follow_the_memory() {
+        assert_eq!(TurnLimits::of(160_000_000), TurnLimits::LEAST);
+        assert_eq!(TurnLimits::of(600_000_000).written_bytes, 100_000_000);
+        assert_eq!(TurnLimits::of(12 << 30).written_bytes, 2 << 30);
+        assert_eq!(TurnLimits::of(usize::MAX).message_bytes, BYTES_MAX);
     }
 
     #[test]
     fn no_memory_allows_an_entry_that_cannot_be_sent() {
-        let most = TurnLimits::of(PeerProtocol::NEWEST, usize::MAX);
+        let most = TurnLimits::of(usize::MAX);
         assert!(most.fit_entry([].iter(), BYTES_MAX));
         assert!(!most.fit_entry([].iter(), ENCODED_BYTES_MAX));
         assert!(!TurnLimits::LEAST.fit_entry([].iter(), BYTES_MAX));

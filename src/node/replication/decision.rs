@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use netdb_core::clock::DotSet;
-use netdb_core::consistency::Consistency;
 use netdb_core::object::{CollectionKind, Ticket};
 use netdb_core::placement::PartitionId;
 use serde::{Deserialize, Serialize};
@@ -12,7 +11,6 @@ use serde::{Deserialize, Serialize};
 use super::change::Change;
 use super::elements::{CollectionRead, CollectionWrite};
 use super::request::Request;
-use super::term::{Ballot, Decided};
 
 /// The longest turn of a script or transaction on the primary: longer than a script may run, so it
 /// ends only turns that hang.
@@ -26,23 +24,6 @@ pub const CLAIM_OVERDUE_AFTER: Duration = Duration::from_millis(1_500);
 /// A message to or from a primary.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum PrimaryMessage {
-    /// A client's request for the primary. It is answered like any forwarded request.
-    Decide {
-        /// The request's partition.
-        partition: PartitionId,
-        /// Names the request on the sender, whichever primary it asks.
-        id: u64,
-        /// The consistency of the request.
-        consistency: Consistency,
-        /// The request.
-        request: Request,
-        /// Whether an earlier primary was asked and has not answered.
-        is_retry: bool,
-    },
-    /// A step of an election.
-    Ballot(PartitionId, Ballot),
-    /// A decision.
-    Decided(Decided),
     /// Writes that the primary had when it handed out an item: reads through the receiver must
     /// include them from now on.
     Preceding(Vec<(PartitionId, DotSet)>),
@@ -50,21 +31,14 @@ pub enum PrimaryMessage {
     Overdue(Ticket, Vec<Bytes>),
     /// The answer to [`Overdue`](Self::Overdue) if it is not.
     Abandoned(Ticket, Vec<Bytes>),
-    /// No member is too old, not even one that the receiver cannot ask because it is down.
-    InUse,
 }
 
 impl PrimaryMessage {
     /// About how many bytes of keys and values it has.
     pub fn bytes(&self) -> usize {
         match self {
-            Self::Decide { request, .. } => request.bytes(),
-            Self::Decided(decided) => decided.receipt.bytes(),
-            Self::Ballot(_, Ballot::Granted(_, grant)) => {
-                grant.receipts.iter().map(|receipt| receipt.bytes()).sum()
-            }
             Self::Overdue(_, rows) | Self::Abandoned(_, rows) => rows.iter().map(Bytes::len).sum(),
-            Self::Ballot(..) | Self::Preceding(_) | Self::InUse => 0,
+            Self::Preceding(_) => 0,
         }
     }
 }

@@ -104,7 +104,7 @@ pub struct SelfReport {
     pub committed: u64,
     /// Whether it is the primary, and may be silent for long.
     pub is_busy: bool,
-    /// Whether it would enter a new group: it is in none, and knows no member that cannot.
+    /// Whether it would enter a new group: it is in none, and has other members.
     pub is_free: bool,
     /// Whether all partitions have the same owners, by its roster.
     pub is_unsharded: bool,
@@ -172,6 +172,9 @@ pub enum Ruling {
     Returned,
     /// The log no longer reaches back to where it may be.
     Unknown,
+    /// In a group of one: no turn is in its way any more, so it runs on the copy itself.
+    #[serde(skip)]
+    RunAlone,
 }
 
 /// Asks the primary whether it works on the requests of a round.
@@ -224,7 +227,7 @@ pub enum WithinGroup {
     Compared(Vec<(PartitionId, Clock)>),
 }
 
-/// A message about the log of decisions. Since protocol 13.
+/// A message about the log of decisions.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum GroupMessage {
     /// What the sender says of itself.

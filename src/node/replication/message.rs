@@ -219,11 +219,11 @@ pub enum PeerMessage {
     },
     /// A message to or from a primary.
     Primary(Box<PrimaryMessage>),
-    /// A question to the servers of all members, or an answer. Since protocol 13.
+    /// A question to the servers of all members, or an answer.
     Survey(SurveyMessage),
-    /// A message about the log of decisions. Since protocol 13.
+    /// A message about the log of decisions.
     Group(Box<GroupMessage>),
-    /// A question to a member of another region, or its answer. Since protocol 13.
+    /// A question to a member of another region, or its answer.
     Watermark(WatermarkMessage),
 }
 
@@ -297,22 +297,8 @@ impl PeerMessage {
     pub fn forwards(&self) -> Option<(PartitionId, u64)> {
         match self {
             Self::Forward { partition, id, .. } => Some((*partition, *id)),
-            Self::Primary(message) => match **message {
-                PrimaryMessage::Decide { partition, id, .. } => Some((partition, id)),
-                _ => None,
-            },
-            _ => None,
-        }
-    }
 
-    /// The writes, if this message spreads a decision.
-    pub fn decided(&self) -> &[Push] {
-        match self {
-            Self::Primary(message) => match &**message {
-                PrimaryMessage::Decided(decided) => &decided.receipt.pushes,
-                _ => &[],
-            },
-            _ => &[],
+            _ => None,
         }
     }
 

@@ -26,7 +26,7 @@ mod request;
 mod row_limits;
 mod stream;
 mod sync;
-mod term;
+
 mod wait_queue;
 mod waits;
 
@@ -56,7 +56,7 @@ pub use stream::{
     StreamSpan, StreamStep, StreamSummary, StreamTrim, StreamWait, StreamWrite, TrimGoal,
 };
 pub use sync::{FetchTotals, Input, Output, Pull, SyncParams, Synchronizer};
-pub use term::{Ballot, Decided, Grant, Receipt, Term};
+
 pub use wait_queue::{QUEUE_WAIT, QueuePlace, QueueStep};
 pub use waits::{QuorumGoal, QuorumResult, QuorumTracker, Within, extra_time};
 pub(crate) use waits::{RESENDING_TRIPS, SLOWEST_BYTES_PER_SECOND, UNAWAITED};

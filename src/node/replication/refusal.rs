@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use netdb_core::clock::Dot;
-use netdb_core::object::KEY_BYTES_MAX;
 use netdb_store::{NoRoom, StoreError};
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
@@ -16,7 +15,7 @@ use super::stream::StreamRefusal;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, Error)]
 pub enum RequestError {
     /// The key is longer than the limit. Nothing was changed.
-    #[error("key of {length} bytes is too long: at most {limit}{}", for_now(.limit))]
+    #[error("key of {length} bytes is too long: at most {limit}")]
     KeyTooLong {
         /// The key's length in bytes.
         length: usize,
@@ -34,8 +33,7 @@ pub enum RequestError {
     /// The key and the element's name are too long together. Nothing was changed.
     #[error(
         "key and element of {length} bytes together are too long: at most {limit}, with what \
-         stands between them{}",
-        for_now(.limit)
+         stands between them"
     )]
     ElementTooLong {
         /// The length of the row's name in bytes: key, element and separators.
@@ -217,7 +215,7 @@ pub enum RequestError {
         "script or transaction writes or returns too much, or takes too long: divide it, or start the nodes with a larger --client-memory; nothing was changed"
     )]
     TurnTooLarge,
-    /// Too few owners have granted a term in time. Nothing was changed.
+    /// No node gives this error any more. Stored logs of decisions number the later variants after it.
     #[error("partition {0} has no primary: too few of its owners answer; try again in a moment")]
     NoTerm(u16),
     /// Scripts, the removal of a large key, or this node's writes on their way to a far primary have taken too long. Nothing was changed.
@@ -274,15 +272,6 @@ impl RequestError {
         )
     }
 
-    /// Whether a name is too long only because a member may run the previous release.
-    pub(crate) fn awaits_upgrade(&self) -> bool {
-        matches!(
-            self,
-            Self::KeyTooLong { limit, .. } | Self::ElementTooLong { limit, .. }
-                if *limit <= KEY_BYTES_MAX
-        )
-    }
-
     /// Whether a name or a value was too long.
     pub(crate) fn is_about_length(&self) -> bool {
         matches!(
@@ -333,14 +322,6 @@ impl From<&StoreError> for RequestError {
             | StoreError::ForeignContext => Self::Refused(error.to_string()),
             error => Self::Storage(error.to_string()),
         }
-    }
-}
-
-/// What follows a limit of names in an error, if it is that of the previous release.
-fn for_now(limit: &usize) -> &'static str {
-    match *limit <= KEY_BYTES_MAX {
-        true => ", until every member is known to run a release that stores longer ones",
-        false => "",
     }
 }
 

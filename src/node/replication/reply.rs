@@ -102,7 +102,7 @@ pub enum Reply {
     Lives(Vec<FieldLife>),
     /// To `CollectionRead::Stream` and `CollectionWrite::Stream`.
     Stream(Box<StreamResult>),
-    /// Items that were claimed under this ticket have gone back. Only a group says so.
+    /// Items that were claimed under this ticket have gone back.
     GivenBack(Ticket),
 }
 

@@ -1,10 +1,6 @@
-//! How long the names and values of new rows may be, by the node's setting and by what all members
-//! understand.
+//! How long the names and values of new rows may be, by the node's setting.
 
-use netdb_core::object::{
-    ELEMENT_NAME_BYTES_MAX, KEY_BYTES_MAX, Name, ROW_NAME_BYTES_MAX, VALUE_BYTES_MAX,
-};
-use netdb_core::protocol::PeerProtocol;
+use netdb_core::object::{KEY_BYTES_MAX, Name, ROW_NAME_BYTES_MAX, VALUE_BYTES_MAX};
 
 use super::refusal::RequestError;
 
@@ -12,36 +8,24 @@ use super::refusal::RequestError;
 /// otherwise take gigabytes. Any single change of a stream fits, and all fit one message.
 const STEP_NAMES_BYTES_MAX: usize = 3 * ROW_NAME_BYTES_MAX;
 
-/// The limits of new rows on one node at one time, in bytes.
+/// The limits of new rows on one node, in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RowLimits {
-    key: usize,
-    element: usize,
     value: usize,
 }
 
-/// The limits without a setting, among members of this release.
+/// The limits without a setting.
 impl Default for RowLimits {
     fn default() -> Self {
-        Self::of(PeerProtocol::NEWEST, VALUE_BYTES_MAX)
+        Self::of(VALUE_BYTES_MAX)
     }
 }
 
 impl RowLimits {
-    /// The limits of a node that allows values of `value_bytes_max`, among members that all
-    /// understand `protocol`.
-    pub fn of(protocol: PeerProtocol, value_bytes_max: usize) -> Self {
-        match protocol >= PeerProtocol::LARGE_ROWS {
-            true => Self {
-                key: ROW_NAME_BYTES_MAX,
-                element: ROW_NAME_BYTES_MAX,
-                value: value_bytes_max,
-            },
-            false => Self {
-                key: KEY_BYTES_MAX,
-                element: ELEMENT_NAME_BYTES_MAX,
-                value: VALUE_BYTES_MAX,
-            },
+    /// The limits of a node that allows values of `value_bytes_max`.
+    pub fn of(value_bytes_max: usize) -> Self {
+        Self {
+            value: value_bytes_max,
         }
     }
 
@@ -52,10 +36,10 @@ impl RowLimits {
 
     /// Refuses a row with this name and a value of this length.
     pub fn check_row(self, name: &[u8], value_bytes: usize) -> Result<(), RequestError> {
-        if name.len() > self.element && Name::collection_of(name).is_some() {
+        if name.len() > ROW_NAME_BYTES_MAX && Name::collection_of(name).is_some() {
             return self.check_element(name.len(), value_bytes);
         }
-        let (length, limit) = (name.len(), self.key);
+        let (length, limit) = (name.len(), ROW_NAME_BYTES_MAX);
         match length > limit {
             true => Err(RequestError::KeyTooLong { length, limit }),
             false => self.check_value_beside(length, value_bytes),
@@ -64,7 +48,7 @@ impl RowLimits {
 
     /// Refuses an element, by the lengths of its row's name and of its value.
     pub fn check_element(self, length: usize, value_bytes: usize) -> Result<(), RequestError> {
-        let limit = self.element;
+        let limit = ROW_NAME_BYTES_MAX;
         match length > limit {
             true => Err(RequestError::ElementTooLong { length, limit }),
             false => self.check_value_beside(length, value_bytes),
@@ -104,8 +88,6 @@ pub(crate) fn check_step_names(length: usize, count: usize) -> Result<(), Reques
 
 #[cfg(test)]
 mod tests {
-    use netdb_core::object::VALUE_BYTES_CEILING;
-
     use super::*;
 
     #[test]
@@ -121,21 +103,5 @@ mod tests {
         assert!(limits.check_element(ROW_NAME_BYTES_MAX + 1, 0).is_err());
         assert_eq!(check_step_names(ROW_NAME_BYTES_MAX, 2), Ok(()));
         assert!(check_step_names(ROW_NAME_BYTES_MAX, 512).is_err());
-    }
-
-    #[test]
-    fn nothing_large_is_allowed_beside_a_member_of_the_previous_release() {
-        let [old, new] = [PeerProtocol::OLDEST, PeerProtocol::NEWEST]
-            .map(|protocol| RowLimits::of(protocol, VALUE_BYTES_CEILING));
-        let checks = |limits: RowLimits, more: usize| {
-            [
-                limits.check_row(&vec![b'k'; KEY_BYTES_MAX + more], 0),
-                limits.check_element(ELEMENT_NAME_BYTES_MAX + more, 0),
-                limits.check_value(VALUE_BYTES_MAX + more),
-            ]
-        };
-        assert!(checks(old, 0).iter().all(Result::is_ok));
-        assert!(checks(old, 1).iter().all(Result::is_err));
-        assert!(checks(new, 1).iter().all(Result::is_ok));
     }
 }

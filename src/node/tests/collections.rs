@@ -5,9 +5,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use netdb_core::clock::NodeId;
-use netdb_core::object::{CollectionKind, Decimal, ELEMENT_NAME_BYTES_MAX};
+use netdb_core::object::{CollectionKind, Decimal, ROW_NAME_BYTES_MAX};
 use netdb_core::placement::PartitionId;
-use netdb_core::protocol::PeerProtocol;
 use netdb_store::engine::{Engine, Memory};
 use netdb_store::{Options, verify};
 use proptest::collection::vec;
@@ -55,12 +54,16 @@ impl Pair {
         pair
     }
 
-    /// The reply of node `n`. Its messages to the other node are not delivered yet, unless that one
-    /// is the primary.
+    /// The reply of node `n`. Its messages to the other node are not delivered yet, unless the request
+    /// waits for them. The first decision lets the nodes form a group.
     fn ask(&mut self, n: usize, request: Request) -> Reply {
+        self.decides |= request.needs_primary();
         let reply = self.submit(n, request, ALONE);
         reply.unwrap_or_else(|| {
             self.deliver();
+            while self.replies.is_empty() && self.decides {
+                self.wait(100);
+            }
             self.replies.pop().expect("an answer").1
         })
     }
@@ -675,12 +678,10 @@ fn a_member_is_taken_once_while_nodes_see_each_other() {
 
 #[test]
 fn a_member_may_be_taken_twice_where_nodes_do_not_see_each_other() {
-    let mut pair = Pair::new();
+    let mut pair = Pair::new().deciding();
     pair.sadd(0, &["a"]);
     pair.deliver();
-    for node in pair.nodes.iter().flatten() {
-        node.reach(pair.now(), BTreeSet::new(), &mut Vec::new());
-    }
+    (0..2).for_each(|n| pair.reach(n, &[]));
     for n in 0..2 {
         let taken = pair.alter(
             n,
@@ -787,7 +788,7 @@ fn what_is_too_long_or_too_many_is_refused() {
         only: PutMode::All,
     };
     let key = Bytes::from_static(b"key");
-    let long = Bytes::from(vec![b'x'; ELEMENT_NAME_BYTES_MAX]);
+    let long = Bytes::from(vec![b'x'; ROW_NAME_BYTES_MAX]);
     let alter = put(vec![(long, Bytes::new())]);
     let key_too = key.clone();
     let refused = pair.ask(
@@ -1022,54 +1023,22 @@ fn a_long_list_is_deleted_as_a_range() {
 }
 
 #[test]
-fn a_long_member_waits_until_all_members_can_store_it() {
+fn a_field_keeps_its_place() {
     let mut pair = Pair::new();
-    let mut speaks = |protocol, alter| {
-        pair.call(0, |node, now, effects| {
-            node.note_protocols(now, &[(TWO, protocol)].into(), effects);
-        });
-        let (key, kind) = (Bytes::from_static(b"key"), CollectionKind::Set);
-        match pair.ask(0, Request::Alter { key, kind, alter }) {
-            Reply::Altered(altered) => Ok(altered.count),
-            Reply::Failed(error) => Err(error.awaits_upgrade()),
-            other => panic!("{other:?}"),
-        }
-    };
-    let long = Bytes::from(vec![b'x'; ELEMENT_NAME_BYTES_MAX]);
-    let put = CollectionWrite::Put {
-        elements: vec![(long.clone(), Bytes::new())],
-        only: PutMode::All,
-    };
-    assert_eq!(speaks(PeerProtocol::OLDEST, put.clone()), Err(true));
-    assert_eq!(speaks(PeerProtocol::LARGE_ROWS, put), Ok(1));
-    let elements = vec![long];
-    let remove = CollectionWrite::Remove { elements };
-    assert_eq!(speaks(PeerProtocol::OLDEST, remove), Ok(1));
-}
-
-#[test]
-fn a_field_keeps_its_place_once_all_members_can_store_that() {
-    for (protocol, order) in [
-        (PeerProtocol::OLDEST, ["y", "x", "z"]),
-        (PeerProtocol::INSERTION_ORDER, ["z", "y", "x"]),
-    ] {
-        let mut pair = Pair::new();
-        pair.call(0, |node, now, effects| {
-            node.note_protocols(now, &[(TWO, protocol)].into(), effects);
-        });
-        let (key, kind) = (Bytes::from_static(b"key"), CollectionKind::Hash);
-        for names in [&["z", "y", "x"][..], &["z"]] {
-            let field = |name: &&'static str| (Bytes::from(*name), Bytes::new());
-            let (elements, only) = (names.iter().map(field).collect(), PutMode::All);
-            let (key, alter) = (key.clone(), CollectionWrite::Put { elements, only });
-            pair.ask(0, Request::Alter { key, kind, alter });
-        }
-        let ask = CollectionRead::Page { from: 0, count: 9 };
-        let elements = order.map(|name| (name.into(), Bytes::new())).to_vec();
-        let page = Reply::Elements {
-            elements,
-            next: None,
-        };
-        assert_eq!(pair.ask(0, Request::Ask { key, kind, ask }), page);
+    let (key, kind) = (Bytes::from_static(b"key"), CollectionKind::Hash);
+    for names in [&["z", "y", "x"][..], &["z"]] {
+        let field = |name: &&'static str| (Bytes::from(*name), Bytes::new());
+        let (elements, only) = (names.iter().map(field).collect(), PutMode::All);
+        let (key, alter) = (key.clone(), CollectionWrite::Put { elements, only });
+        pair.ask(0, Request::Alter { key, kind, alter });
     }
+    let ask = CollectionRead::Page { from: 0, count: 9 };
+    let elements = ["z", "y", "x"]
+        .map(|name| (name.into(), Bytes::new()))
+        .to_vec();
+    let page = Reply::Elements {
+        elements,
+        next: None,
+    };
+    assert_eq!(pair.ask(0, Request::Ask { key, kind, ask }), page);
 }

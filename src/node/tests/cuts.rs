@@ -18,11 +18,10 @@ fn pair(mutation: Option<InjectedFault>) -> TestCluster {
     let node = |n| {
         let mut params = params(id(n));
         params.options.mutation = mutation;
-        params.member.protocols = [(id(1 - n), netdb_core::protocol::PeerProtocol::NEWEST)].into();
         let engine = remembering(Simulated::new(), &[id(0), id(1)]);
         Data::open(&params, &engine, SmallRng::seed_from_u64(n as u64), at(0)).unwrap()
     };
-    let mut nodes = TestCluster::of([0, 1].map(node), ());
+    let mut nodes = TestCluster::of([0, 1].map(node), ()).deciding();
     nodes.connect(&[0, 1]);
     nodes.pass(7);
     nodes

@@ -7,7 +7,6 @@ use std::time::Duration;
 use netdb_core::clock::{Clock, VersionVector};
 use netdb_core::object::CollectionKind;
 use netdb_core::placement::{PartitionId, SplitRule};
-use netdb_core::protocol::PeerProtocol;
 use netdb_store::engine::Memory;
 use netdb_store::{InjectedFault, Options};
 use rand::SeedableRng;
@@ -59,10 +58,7 @@ impl FiveVoters {
             late: Vec::new(),
         };
         for at in ALL {
-            let others = ids.into_iter().filter(|other| *other != id(at));
-            let linked = others.map(|other| (other, PeerProtocol::NEWEST)).collect();
             five.nodes.call(at, |node, now, effects| {
-                node.note_protocols(now, &linked, effects);
                 node.set_split_rule(now, rule, effects).unwrap();
             });
         }
@@ -99,11 +95,6 @@ impl FiveVoters {
         five
     }
 
-    fn step(&mut self, at: usize) {
-        self.nodes.call(at, Data::step_decisions);
-        self.nodes.call(at, Data::apply_decisions);
-    }
-
     /// So many times, the messages among these nodes travel one way. All others are lost.
     fn hops(&mut self, count: usize, among: &[usize]) {
         for _ in 0..count {
@@ -113,7 +104,7 @@ impl FiveVoters {
                 }
             }
             for at in among {
-                self.step(*at);
+                self.nodes.step(*at);
             }
         }
     }
@@ -130,7 +121,7 @@ impl FiveVoters {
             (node.batch()).submit(now, (request, true), consistency, || at, effects)
         });
         assert_eq!(reply, None);
-        self.step(self.primary);
+        self.nodes.step(self.primary);
     }
 
     fn get(&mut self, at: usize, consistency: Consistency) -> Option<Reply> {
@@ -143,7 +134,7 @@ impl FiveVoters {
         for message in late {
             self.nodes.deliver_one(message);
         }
-        self.step(at);
+        self.nodes.step(at);
     }
 
     /// How many writes the copy of a node has.

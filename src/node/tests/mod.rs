@@ -15,7 +15,7 @@ mod order;
 mod placement;
 mod primary;
 pub(super) mod support;
-mod terms;
 mod transfer;
+mod turns;
 mod update;
 mod waits;

@@ -6,7 +6,6 @@ use bytes::Bytes;
 use netdb_core::clock::NodeId;
 use netdb_core::object::CollectionKind;
 use netdb_core::placement::PartitionId;
-use netdb_core::protocol::PeerProtocol;
 use netdb_store::engine::Memory;
 use rand::SeedableRng;
 use rand::rngs::SmallRng;
@@ -25,7 +24,6 @@ fn cluster(members: usize, replicas: u8) -> TestCluster {
     let open = |me: &NodeId| {
         let mut params = params(*me);
         (params.replicas, params.options.range_rows_min) = (replicas, 100);
-        params.member.protocols = ids.iter().map(|id| (*id, PeerProtocol::NEWEST)).collect();
         let engine = remembering(Memory::new(), &ids);
         Data::open(&params, &engine, SmallRng::seed_from_u64(me.0), at(0)).unwrap()
     };
@@ -35,6 +33,7 @@ fn cluster(members: usize, replicas: u8) -> TestCluster {
     let ids = opened.iter().map(|node| node.view().me).collect();
     let mut nodes = TestCluster::of(opened, ());
     nodes.ids = ids;
+    let mut nodes = nodes.deciding();
     nodes.connect(&Vec::from_iter(0..members));
     nodes.pass(5);
     nodes

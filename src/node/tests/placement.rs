@@ -74,7 +74,6 @@ impl Nodes {
                 generation: 1 + self.elapsed.as_secs(),
                 replace: replace.map(|id| id.to_string()),
                 evict_after: EVICT_AFTER,
-                protocols: std::collections::BTreeMap::new(),
                 former_clusters: Vec::new(),
                 founds_full_copies: false,
             },

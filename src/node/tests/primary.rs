@@ -1,4 +1,4 @@
-//! The primary: which owner it is, which one follows it, and what the forwarding node sees.
+//! Decisions and forwarded requests: which owner runs them, and what the node that asked sees.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use netdb_core::clock::{ActorId, Dot, NodeId};
 use netdb_core::machine::Machine;
-use netdb_core::placement::PartitionId;
+use netdb_core::placement::{PartitionId, SYSTEM, SYSTEM_KEY};
 use netdb_store::engine::{Engine, Memory};
 use rand::SeedableRng;
 use rand::rngs::SmallRng;
@@ -58,6 +58,13 @@ impl Nodes {
         nodes
     }
 
+    /// The same with a group, whose primary is the first owner.
+    fn in_a_group(count: u64) -> Self {
+        let mut nodes = Self::new(count).deciding();
+        nodes.pass_a_round();
+        nodes
+    }
+
     /// Lets all nodes compare themselves with each other.
     fn pass_a_round(&mut self) {
         let loses = self.extra.loses;
@@ -80,18 +87,24 @@ impl Nodes {
         self.deliver_if(|message| !loses(message));
     }
 
+    /// Delivers all messages but those to one node, and returns those.
+    fn hear_without(&mut self, deaf: usize) -> VecDeque<(usize, usize, PeerMessage)> {
+        let mut unheard = VecDeque::new();
+        while let Some(next) = self.queue.pop_front() {
+            if next.1 == deaf {
+                unheard.push_back(next);
+            } else {
+                self.deliver_one(next);
+            }
+        }
+        unheard
+    }
+
     /// The same for as long as a change of the primary takes.
     fn hear_election(&mut self) {
         let loses = self.extra.loses;
         self.hear();
         self.pass_if(Duration::from_millis(500), |message| !loses(message));
-    }
-
-    /// Gives the first owner its term, by a change that writes nothing.
-    fn elect(&mut self) {
-        self.change(0, Change::Take);
-        self.hear();
-        self.replies.clear();
     }
 
     /// Lets more time pass than a request waits for writes or for a primary. No message arrives.
@@ -137,19 +150,49 @@ impl Nodes {
         }
     }
 
-    /// The waiters whose change was made, each with the node that wrote it.
-    fn winners(&self) -> Vec<(usize, usize)> {
-        let won = |(waiter, reply): &(usize, Reply)| match reply {
-            Reply::Changed(changed) if changed.done => Some((
-                *waiter,
-                self.ids
-                    .iter()
-                    .position(|id| *id == changed.dot.unwrap().actor.node)
-                    .unwrap(),
-            )),
-            _ => None,
+    /// The waiters whose change was made.
+    fn winners(&self) -> Vec<usize> {
+        let is_made =
+            |(_, reply): &&(usize, Reply)| matches!(reply, Reply::Changed(changed) if changed.done);
+        self.replies
+            .iter()
+            .filter(is_made)
+            .map(|(waiter, _)| *waiter)
+            .collect()
+    }
+
+    /// The node that has made the last change that was answered.
+    fn last_writer(&self) -> Option<usize> {
+        let writer = self
+            .replies
+            .iter()
+            .rev()
+            .find_map(|(_, reply)| reply.dot())?
+            .actor
+            .node;
+        self.ids.iter().position(|id| *id == writer)
+    }
+
+    /// Requests a change of one of the cluster's own records, which no group decides.
+    fn change_record(&mut self, at: usize, change: Change) {
+        let request = Request::Update {
+            key: [SYSTEM_KEY, b"record"].concat().into(),
+            change,
         };
-        self.replies.iter().filter_map(won).collect()
+        let reply = self.submit(at, request, Consistency::default());
+        self.replies.extend(reply.map(|reply| (at, reply)));
+    }
+
+    /// The same nodes, in the order of the system partition's owners.
+    fn for_records(mut self) -> Self {
+        let order = self.node(0).view().preference(SYSTEM).to_vec();
+        self.nodes.sort_by_key(|node| {
+            order
+                .iter()
+                .position(|id| Some(*id) == node.as_ref().map(|node| node.view().me))
+        });
+        self.ids = order;
+        self
     }
 }
 
@@ -167,7 +210,7 @@ fn is_forward(message: &PeerMessage) -> bool {
 }
 
 fn is_push(message: &PeerMessage) -> bool {
-    matches!(message, PeerMessage::Push { .. }) || !message.decided().is_empty()
+    matches!(message, PeerMessage::Push { .. })
 }
 
 /// The answer of an owner that does not serve.
@@ -182,14 +225,14 @@ fn declined(forward: &PeerMessage) -> PeerMessage {
 
 #[test]
 fn of_callers_on_all_nodes_at_once_one_wins() {
-    let mut nodes = Nodes::new(3);
+    let mut nodes = Nodes::in_a_group(3);
     for (at, value) in [(2, "c"), (1, "b"), (0, "a")] {
         nodes.change(at, claim(value));
     }
     nodes.hear();
     assert_eq!(nodes.replies.len(), 3);
-    // The preferred owner got its own request before the forwarded ones arrived.
-    assert_eq!(nodes.winners(), [(0, 0)]);
+    // The primary got its own request before those of the others arrived.
+    assert_eq!(nodes.winners(), [0]);
     for at in 0..3 {
         assert_eq!(nodes.get(at), Some(Bytes::from_static(b"a")));
     }
@@ -197,7 +240,7 @@ fn of_callers_on_all_nodes_at_once_one_wins() {
 
 #[test]
 fn what_merges_or_depends_on_nothing_is_done_where_it_is_asked() {
-    let mut nodes = Nodes::new(3);
+    let mut nodes = Nodes::in_a_group(3);
     let set = Change::Set {
         value: Bytes::from_static(b"1"),
         ends: SetExpiry::Never,
@@ -213,24 +256,29 @@ fn what_merges_or_depends_on_nothing_is_done_where_it_is_asked() {
         assert!(nodes.intercept(is_forward).is_empty());
     }
     nodes.hear();
-    assert_eq!(nodes.winners(), [(2, 2), (2, 2)]);
+    assert_eq!(nodes.winners(), [2, 2]);
+    assert_eq!(nodes.last_writer(), Some(2));
     let tail = Bytes::from_static(b"0");
     nodes.change(2, Change::Append { tail });
     nodes.hear();
-    assert_eq!(nodes.winners().last(), Some(&(2, 0)));
+    assert_eq!(
+        (nodes.winners().len(), nodes.last_writer()),
+        (3, None),
+        "the group has written"
+    );
     assert_eq!(nodes.get(1), Some(Bytes::from_static(b"20")));
 }
 
 #[test]
 fn the_next_owner_decides_while_the_preferred_is_away() {
-    let mut nodes = Nodes::new(3);
+    let mut nodes = Nodes::new(3).for_records();
     for at in [1, 2] {
         nodes.reach_all_but(at, &[0]);
     }
-    nodes.change(2, claim("c"));
-    nodes.change(1, claim("b"));
+    nodes.change_record(2, claim("c"));
+    nodes.change_record(1, claim("b"));
     nodes.hear();
-    assert_eq!(nodes.winners(), [(1, 1)]);
+    assert_eq!((nodes.winners(), nodes.last_writer()), (vec![1], Some(1)));
 
     // The preferred owner comes back, and is the primary again.
     for at in [1, 2] {
@@ -244,29 +292,28 @@ fn the_next_owner_decides_while_the_preferred_is_away() {
         is_swap: false,
     };
     nodes.pass_a_round();
-    nodes.change(2, set);
+    nodes.change_record(2, set);
     nodes.hear();
-    assert_eq!(nodes.winners(), [(2, 0)]);
+    assert_eq!((nodes.winners(), nodes.last_writer()), (vec![2], Some(0)));
 }
 
 /// No owner before it runs the request. So it runs the request itself, and its client gets a normal
 /// reply.
 #[test]
 fn an_owner_decides_itself_when_those_before_it_do_not() {
-    let mut nodes = Nodes::new(3);
-    nodes.change(2, claim("c"));
+    let mut nodes = Nodes::new(3).for_records();
+    nodes.change_record(2, claim("c"));
     let [(2, 0, forward)] = &nodes.intercept(is_forward)[..] else {
         panic!("{:?}", nodes.queue);
     };
     nodes.queue.push_back((0, 2, declined(forward)));
     nodes.node(1).gate.close("its disk is full");
     nodes.hear_election();
-    assert_eq!(nodes.winners(), [(2, 2)]);
-    assert_eq!(nodes.get(0), Some(Bytes::from_static(b"c")));
+    assert_eq!((nodes.winners(), nodes.last_writer()), (vec![2], Some(2)));
 
     // A request that was not sent has not begun.
     nodes.replies.clear();
-    nodes.change(2, Change::Take);
+    nodes.change_record(2, Change::Take);
     let [(2, 0, forward)] = &nodes.intercept(is_forward)[..] else {
         panic!("{:?}", nodes.queue);
     };
@@ -276,15 +323,14 @@ fn an_owner_decides_itself_when_those_before_it_do_not() {
         .dropped(nodes.now(), nodes.id(0), forward, &mut effects);
     nodes.carry_out(2, effects);
     nodes.hear_election();
-    assert_eq!(nodes.winners(), [(2, 2)]);
-    assert_eq!(nodes.get(0), None);
+    assert_eq!((nodes.winners(), nodes.last_writer()), (vec![2], Some(2)));
 
     // This node also refuses the request, like any other write that it cannot accept.
     nodes.replies.clear();
     for node in nodes.nodes.iter().flatten() {
         node.gate.close("its disk is full");
     }
-    nodes.change(2, claim("d"));
+    nodes.change_record(2, claim("d"));
     nodes.hear_election();
     let [(2, Reply::Failed(RequestError::WritesStopped(_)))] = &nodes.replies[..] else {
         panic!("{:?}", nodes.replies);
@@ -294,8 +340,8 @@ fn an_owner_decides_itself_when_those_before_it_do_not() {
 /// The change may have been made, so no other owner repeats it.
 #[test]
 fn a_decision_of_an_owner_that_fell_silent_is_not_known() {
-    let mut nodes = Nodes::new(3);
-    nodes.change(2, claim("c"));
+    let mut nodes = Nodes::new(3).for_records();
+    nodes.change_record(2, claim("c"));
     assert_eq!(nodes.intercept(is_forward).len(), 1);
     nodes.reach_all_but(2, &[0]);
     nodes.hear_election();
@@ -303,19 +349,18 @@ fn a_decision_of_an_owner_that_fell_silent_is_not_known() {
         panic!("{:?}", nodes.replies);
     };
     nodes.hear();
-    assert_eq!(nodes.get(2), None);
 }
 
 #[test]
 fn who_asked_sees_what_was_decided_when_it_is_told() {
     for asker in [1, 2] {
-        let mut nodes = Nodes::new(3);
+        let mut nodes = Nodes::in_a_group(3);
         nodes.change(asker, claim("mine"));
         while nodes.replies.is_empty() {
             let next = nodes.queue.pop_front().expect("an answer comes");
             nodes.deliver_one(next);
         }
-        assert_eq!(nodes.winners(), [(asker, 0)]);
+        assert_eq!(nodes.winners(), [asker]);
         assert_eq!(nodes.get(asker), Some(Bytes::from_static(b"mine")));
     }
 }
@@ -324,15 +369,10 @@ fn who_asked_sees_what_was_decided_when_it_is_told() {
 /// message first.
 #[test]
 fn a_message_waits_for_the_decision_before_it() {
-    let mut nodes = Nodes::new(3);
-    nodes.elect();
+    let mut nodes = Nodes::in_a_group(3);
     nodes.change(2, claim("mine"));
-    let forward = nodes.intercept(is_forward).remove(0);
-    nodes.deliver_one(forward);
-    let (late, others): (VecDeque<_>, _) = nodes.queue.drain(..).partition(|(_, to, _)| *to == 1);
-    nodes.queue = others;
-    nodes.hear();
-    assert_eq!(nodes.winners(), [(2, 0)]);
+    let late = nodes.hear_without(1);
+    assert_eq!(nodes.winners(), [2]);
 
     let publish = |nodes: &mut Nodes| {
         nodes.call(2, |node, _, effects| {
@@ -354,30 +394,22 @@ fn a_message_waits_for_the_decision_before_it() {
 }
 
 #[test]
-fn a_decision_whose_push_was_lost_is_fetched_at_once() {
-    let mut nodes = Nodes::new(3);
-    nodes.elect();
+fn a_decision_whose_entry_was_lost_is_answered_when_its_node_has_it() {
+    let mut nodes = Nodes::in_a_group(3);
     nodes.change(2, claim("mine"));
-    let forward = nodes.intercept(is_forward).remove(0);
-    nodes.deliver_one(forward);
-    let pushes = nodes.intercept(is_push);
-    assert_eq!(pushes.len(), 2);
-    let of_others = pushes.into_iter().filter(|(_, to, _)| *to != 2);
-    nodes.queue.extend(of_others);
-    nodes.hear();
-    assert_eq!(nodes.winners(), [(2, 0)]);
+    nodes.hear_without(2);
+    assert_eq!(nodes.replies, []);
+    nodes.hear_election();
+    assert_eq!(nodes.winners(), [2]);
     assert_eq!(nodes.get(2), Some(Bytes::from_static(b"mine")));
 }
 
 #[test]
 fn each_owner_says_for_itself_what_its_copy_has() {
     let mut nodes = Nodes::new(3);
-    nodes.elect();
-    nodes.change(0, claim("a"));
-    let pushes = nodes.intercept(is_push);
-    let to_next = pushes.into_iter().filter(|(_, to, _)| *to == 1);
-    nodes.queue.extend(to_next);
-    nodes.hear();
+    let (amount, whole) = (1.into(), true);
+    nodes.change(0, Change::Add { amount, whole });
+    nodes.hear_without(2);
     let Reply::Changed(changed) = nodes.replies.remove(0).1 else {
         panic!("{:?}", nodes.replies);
     };
@@ -422,61 +454,54 @@ fn each_owner_says_for_itself_what_its_copy_has() {
 /// It may have missed changes that another primary made while it was not running.
 #[test]
 fn one_that_has_just_started_leaves_it_to_others_until_it_has_compared_itself() {
-    let mut nodes = Nodes::new(3);
+    let mut nodes = Nodes::new(3).for_records();
     nodes.node(0).anti_entropy.lock().fall_back();
-    nodes.change(0, claim("a"));
-    nodes.change(2, claim("c"));
+    nodes.change_record(0, claim("a"));
+    nodes.change_record(2, claim("c"));
     nodes.hear();
-    let deciders: Vec<usize> = nodes.winners().iter().map(|(_, at)| *at).collect();
-    assert_eq!(deciders, [1]);
+    assert_eq!((nodes.winners().len(), nodes.last_writer()), (1, Some(1)));
     nodes.pass_a_round();
-    nodes.change(2, Change::Take);
+    nodes.change_record(2, Change::Take);
     nodes.hear();
-    assert_eq!(nodes.winners().last(), Some(&(2, 0)));
+    assert_eq!(nodes.last_writer(), Some(0));
 }
 
 /// More than half of the others have these changes, but one of them may lack some.
 #[test]
 fn one_that_has_just_started_compares_itself_with_half_of_the_others() {
-    let mut nodes = Nodes::new(5);
+    let mut nodes = Nodes::new(5).for_records();
     nodes.node(0).anti_entropy.lock().fall_back();
     for (other, primary) in [(1, 1), (2, 0)] {
-        // An owner that has granted a term leaves the partition to its holder for a moment.
-        nodes.elapsed += Duration::from_millis(100);
         let (now, even) = (nodes.now(), Input::Same(nodes.id(other)));
         nodes.node(0).anti_entropy.lock().handle(now, even);
-        nodes.change(
+        nodes.change_record(
             4,
             Change::Append {
                 tail: Bytes::from_static(b"x"),
             },
         );
         nodes.hear();
-        assert_eq!(
-            nodes.winners().pop(),
-            Some((4, primary)),
-            "even with {other}"
-        );
+        assert_eq!(nodes.last_writer(), Some(primary), "even with {other}");
     }
 }
 
 /// It has not found the others yet, and one of them may be the primary.
 #[test]
 fn one_that_has_just_started_refuses_to_decide_until_it_is_sure_to_be_alone() {
-    let mut nodes = Nodes::new(3);
+    let mut nodes = Nodes::new(3).for_records();
     nodes.reach_all_but(0, &[1, 2]);
     nodes.node(0).anti_entropy.lock().fall_back();
-    nodes.change(1, claim("b"));
-    nodes.change(0, claim("a"));
+    nodes.change_record(1, claim("b"));
+    nodes.change_record(0, claim("a"));
     nodes.wait_in_vain();
-    let refused = Reply::Failed(RequestError::Undecided(0));
+    let refused = Reply::Failed(RequestError::Undecided(SYSTEM.0));
     assert_eq!(nodes.replies, [(0, refused.clone())]);
 
     // It has found another owner that has just started too, and that one knows no more.
     nodes.replies.clear();
     nodes.queue.clear();
     nodes.reach_all_but(0, &[2]);
-    nodes.change(0, claim("a"));
+    nodes.change_record(0, claim("a"));
     let [(0, 1, forward)] = &nodes.intercept(is_forward)[..] else {
         panic!("{:?}", nodes.queue);
     };
@@ -488,32 +513,32 @@ fn one_that_has_just_started_refuses_to_decide_until_it_is_sure_to_be_alone() {
     nodes.replies.clear();
     nodes.reach_all_but(0, &[1, 2]);
     nodes.elapsed += Duration::from_secs(10);
-    nodes.change(0, claim("a"));
+    nodes.change_record(0, claim("a"));
     nodes.hear();
-    assert_eq!(nodes.winners(), [(0, 0)]);
+    assert_eq!((nodes.winners(), nodes.last_writer()), (vec![0], Some(0)));
 }
 
 /// The others have found it, but it has not found them.
 #[test]
 fn one_that_has_just_started_decides_alone_only_when_it_is_sure_to_be_alone() {
-    let mut nodes = Nodes::new(3);
+    let mut nodes = Nodes::new(3).for_records();
     nodes.reach_all_but(0, &[1, 2]);
     nodes.node(0).anti_entropy.lock().fall_back();
-    nodes.change(2, claim("c"));
+    nodes.change_record(2, claim("c"));
     nodes.hear();
-    assert_eq!(nodes.winners(), [(2, 1)]);
+    assert_eq!((nodes.winners(), nodes.last_writer()), (vec![2], Some(1)));
 
     // Now the asking node reaches no other owner either.
     nodes.reach_all_but(2, &[1]);
     nodes.replies.clear();
-    nodes.change(2, Change::Take);
+    nodes.change_record(2, Change::Take);
     nodes.hear_election();
-    assert_eq!(nodes.winners(), [(2, 2)]);
+    assert_eq!((nodes.winners(), nodes.last_writer()), (vec![2], Some(2)));
     nodes.replies.clear();
     nodes.pass_a_round();
-    nodes.change(2, claim("d"));
+    nodes.change_record(2, claim("d"));
     nodes.hear();
-    assert_eq!(nodes.winners(), [(2, 0)]);
+    assert_eq!((nodes.winners(), nodes.last_writer()), (vec![2], Some(0)));
 }
 
 /// The second owner lacks the last write when it is asked. If it is told which writes were seen, it
@@ -664,7 +689,7 @@ fn without_seeds(replicas: u8, missing: MissingSeeds) -> Nodes {
     };
     let node = Data::open(&params, &engine, SmallRng::seed_from_u64(1), at(0)).unwrap();
     node.note_seeds(missing);
-    let mut nodes = Nodes::of([node], Owners { loses: |_| false });
+    let mut nodes = Nodes::of([node], Owners { loses: |_| false }).deciding();
     assert!(nodes.call(0, Data::found_provisionally));
     nodes
 }
@@ -675,9 +700,9 @@ fn a_node_whose_seeds_are_silent_decides_only_when_an_operator_says_so() {
     let mut nodes = without_seeds(3, MissingSeeds::Silent);
     nodes.store(0, "plain");
     nodes.change(0, claim("first"));
-    nodes.tick(1_000);
+    nodes.pass(1);
     assert_eq!(nodes.replies, []);
-    nodes.tick(1_000);
+    nodes.pass(1);
     let refused = &nodes.replies[..];
     let is_refused = matches!(refused, [(0, Reply::Failed(RequestError::NoSeed { .. }))]);
     assert!(is_refused, "{refused:?}");
@@ -686,7 +711,7 @@ fn a_node_whose_seeds_are_silent_decides_only_when_an_operator_says_so() {
     nodes.change(0, claim("second"));
     assert!(nodes.node(0).go_on_without_seeds());
     nodes.tick(10);
-    assert_eq!(nodes.winners(), [(0, 0)]);
+    assert_eq!(nodes.winners(), [0]);
     assert!(!nodes.node(0).go_on_without_seeds());
 }
 
@@ -700,7 +725,7 @@ fn the_first_node_of_a_cluster_decides_before_its_seeds_run() {
     for (replicas, missing) in cases {
         let mut nodes = without_seeds(replicas, missing);
         nodes.change(0, claim("first"));
-        assert_eq!(nodes.winners(), [(0, 0)], "{replicas} {missing:?}");
+        assert_eq!(nodes.winners(), [0], "{replicas} {missing:?}");
     }
 }
 
@@ -719,5 +744,5 @@ fn a_strict_decision_waits_for_seeds_that_do_not_run() {
     assert_eq!(nodes.replies, []);
     nodes.call(0, Data::establish);
     nodes.tick(10);
-    assert_eq!(nodes.winners(), [(0, 0)]);
+    assert_eq!(nodes.winners(), [0]);
 }

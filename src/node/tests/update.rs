@@ -1,7 +1,7 @@
 //! Changes of a key on whole nodes: they wait for replicas like any write, and values expire.
 
 use bytes::Bytes;
-use netdb_core::clock::{Dot, NodeId};
+use netdb_core::clock::NodeId;
 use netdb_core::machine::Now;
 use netdb_core::object::VALUE_BYTES_MAX;
 use netdb_core::placement::PartitionId;
@@ -9,12 +9,12 @@ use netdb_store::engine::Memory;
 use rand::SeedableRng;
 use rand::rngs::SmallRng;
 
-use super::support::{START_MS, at, meet, params, remembering};
-use crate::coordinator::change::{Change, Changed, ExpiryCondition, OnlyIf, SetExpiry};
+use super::support::{START_MS, TestCluster, at, meet, params, remembering};
+use crate::coordinator::change::{Change, ExpiryCondition, OnlyIf, SetExpiry};
 use crate::coordinator::request::{Consistency, Reply, Request, RequestError};
-use crate::effect::Call;
-use crate::replication::{ConsistencyLevel, Input, PeerMessage};
-use crate::{Data, Effect, Waiter};
+
+use crate::replication::{ConsistencyLevel, PeerMessage};
+use crate::{Data, Effect};
 
 /// The primary, if both can be reached.
 const ME: NodeId = NodeId(2);
@@ -81,22 +81,6 @@ fn set(value: &'static str, ends: SetExpiry, only_if: OnlyIf) -> Change {
     }
 }
 
-/// The reply to the `n`-th write of a node.
-fn done(node: &Data, n: u64, before: Option<&'static str>, length: usize) -> Reply {
-    let mut dot = None;
-    node.inspect(|partition| {
-        let actor = partition.actor();
-        dot = Some(Dot { actor, n });
-    });
-    Reply::Changed(Changed {
-        done: true,
-        before: before.map(|value| Bytes::from_static(value.as_bytes())),
-        length,
-        sum: None,
-        dot,
-    })
-}
-
 /// Delivers one node's messages to the other. Returns the effects there.
 fn deliver(effects: Vec<Effect>, from: NodeId, to: &Data, now: Now) -> Vec<Effect> {
     let mut answers = Vec::new();
@@ -108,82 +92,31 @@ fn deliver(effects: Vec<Effect>, from: NodeId, to: &Data, now: Now) -> Vec<Effec
     answers
 }
 
-/// The reply of a primary that waited for no replica, which it gives as an effect.
-fn decided(reply: Option<Reply>, effects: &mut Vec<Effect>) -> Option<Reply> {
-    assert_eq!(reply, None);
-    match effects
-        .extract_if(.., |effect| matches!(effect, Effect::Reply { .. }))
-        .next()
-    {
-        Some(Effect::Reply { reply, .. }) => Some(reply),
-        _ => None,
-    }
-}
-
-/// Gives `one` its term, by a change that writes nothing.
-fn elect(one: &Data, two: &Data) {
-    let mut effects = Vec::new();
-    change(
-        one,
-        at(0),
-        ConsistencyLevel::Quorum,
-        Change::Take,
-        &mut effects,
-    );
-    while !effects.is_empty() {
-        effects = deliver(deliver(effects, ME, two, at(0)), PEER, one, at(0));
-    }
-}
-
 #[test]
-fn a_change_takes_effect_at_once_and_is_answered_when_the_replicas_have_it() {
-    let (one, two) = (node(ME, PEER, true), node(PEER, ME, true));
-    // Without this comparison, it would leave the change to the other owner.
-    let call = &mut Call {
-        now: at(0),
-        effects: &mut Vec::new(),
+fn a_change_takes_effect_on_all_replicas_and_keeps_the_expiry() {
+    let mut nodes = TestCluster::of([node(PEER, ME, true), node(ME, PEER, true)], ()).deciding();
+    nodes.deliver();
+    let mut decide = |change| {
+        let request = Request::Update {
+            key: "key".into(),
+            change,
+        };
+        assert_eq!(nodes.submit(0, request, Consistency::default()), None);
+        assert_eq!(nodes.replies, [], "the other replica has not confirmed it");
+        nodes.deliver();
+        match nodes.replies.pop() {
+            Some((_, Reply::Changed(changed))) => (changed.done, changed.before, changed.length),
+            other => panic!("{other:?}"),
+        }
     };
-    one.tell_anti_entropy(call, Input::Same(PEER));
-    elect(&one, &two);
-    let mut effects = Vec::new();
     let first = set("a", SetExpiry::At(START_MS + 500), OnlyIf::Absent);
-    let reply = change(
-        &one,
-        at(0),
-        ConsistencyLevel::Quorum,
-        first.clone(),
-        &mut effects,
-    );
-    assert_eq!(reply, None);
-    assert_eq!(get(&one, at(1)), Some(Bytes::from_static(b"a")));
-    let told = deliver(effects, ME, &two, at(1));
-    let ended = deliver(told, PEER, &one, at(2));
-    let answer = |reply| Effect::Reply {
-        waiter: Waiter::new("client"),
-        reply,
-    };
-    assert_eq!(ended, [answer(done(&one, 1, None, 1))]);
-
-    // A change that writes nothing waits for no replica.
-    assert_eq!(get(&two, at(2)), Some(Bytes::from_static(b"a")));
-    let mut effects = Vec::new();
-    let again = change(&one, at(2), ConsistencyLevel::All, first, &mut effects);
-    let again = decided(again, &mut effects);
-    let Some(Reply::Changed(changed)) = again else {
-        panic!("{again:?}");
-    };
-    assert!(!changed.done && effects.is_empty());
+    assert_eq!(decide(first.clone()), (true, None, 1));
+    assert_eq!(decide(first), (false, Some("a".into()), 1));
     let tail = Bytes::from_static(b"bc");
-    let append = Change::Append { tail };
-    let appended = change(&one, at(3), ConsistencyLevel::One, append, &mut effects);
-    assert_eq!(
-        decided(appended, &mut effects),
-        Some(done(&one, 2, Some("a"), 3))
-    );
-    deliver(effects, ME, &two, at(4));
+    assert_eq!(decide(Change::Append { tail }), (true, Some("a".into()), 3));
 
     // The value keeps its expiry, although the change did not repeat it.
-    for node in [&one, &two] {
+    for node in nodes.nodes.iter().flatten() {
         assert_eq!(get(node, at(499)), Some(Bytes::from_static(b"abc")));
         assert_eq!(count(node, at(499)), 1);
         assert_eq!(get(node, at(500)), None);
@@ -217,17 +150,24 @@ fn a_change_that_may_not_be_made_leaves_everything_as_it_was() {
         offset: VALUE_BYTES_MAX,
         bytes: Bytes::from_static(b"x"),
     };
-    let refused = change(&node, at(0), ConsistencyLevel::One, far, &mut effects);
+    assert_eq!(effects, []);
+    let mut nodes = TestCluster::of([node], ()).deciding();
+    nodes.pass(5);
+    nodes.submit(
+        0,
+        Request::Update {
+            key: "key".into(),
+            change: far,
+        },
+        Consistency::default(),
+    );
     let too_long = RequestError::ValueTooLong {
         length: VALUE_BYTES_MAX + 1,
         limit: VALUE_BYTES_MAX,
     };
-    assert_eq!(
-        decided(refused, &mut effects),
-        Some(Reply::Failed(too_long))
-    );
-    assert_eq!((get(&node, at(0)), effects.len()), (None, 0));
-    assert_eq!(node.stats().dots_live, 0);
+    assert_eq!(nodes.replies, [(0, Reply::Failed(too_long))]);
+    assert_eq!(get(nodes.node(0), at(0)), None);
+    assert_eq!(nodes.node(0).stats().dots_live, 0);
 }
 
 /// Concurrent writes of a value and of an expiry: one of them wins, the same on both nodes.

@@ -230,10 +230,4 @@ pub enum TransferError {
     /// The node is stopping.
     #[error("node is shutting down; use another node")]
     ShuttingDown,
-    /// The backup has a large row, and a member may run the previous release.
-    #[error(
-        "partition {0} of the backup has a name or value that is too long until every member is \
-         known to run a release that stores longer ones"
-    )]
-    AwaitsUpgrade(u16),
 }

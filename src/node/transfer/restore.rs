@@ -10,9 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use netdb_core::clock::NodeId;
 use netdb_core::machine::Now;
-use netdb_core::object::is_large_row;
 use netdb_core::placement::PartitionId;
-use netdb_core::protocol::PeerProtocol;
 use netdb_store::{ApplyError, Partition, Restore, RestoreEnd, Restored};
 
 use super::sessions::Restoring;
@@ -298,18 +296,8 @@ impl Shards {
         payload: &Bytes,
     ) -> Step {
         let id = self.taken(view, partition)?;
-        let mut rows = decode_rows(payload).map_err(|flaw| malformed(partition, &flaw))?;
-        let protocol = view.protocol;
-        if protocol < PeerProtocol::INSERTION_ORDER {
-            for (_, row) in &mut rows {
-                row.versions = row.versions.without_additions();
-            }
-        }
-        if protocol < PeerProtocol::LARGE_ROWS
-            && rows.iter().any(|(name, row)| is_large_row(name, row))
-        {
-            return Err(TransferError::AwaitsUpgrade(partition));
-        }
+        let rows = decode_rows(payload).map_err(|flaw| malformed(partition, &flaw))?;
+
         let restore = staged(restoring, id)?;
         let mut shard = self.known(id).map(|shard| shard.lock());
         let here = shard.as_mut().and_then(|s| s.partitions.get_mut(&id));

@@ -19,13 +19,9 @@ impl View {
         self.primary = primaries.of_all;
         self.stopping = &primaries.stopping & &self.reachable;
         let is_divided = !primaries.of_each.is_empty();
-        self.is_unsharded = self.has_one_set_of_owners
-            && match is_divided {
-                // The groups are about to be united, and scripts wait for that.
-                true => self.members.is_subset(&self.reachable),
-                // A node that joins a cluster with a group holds nothing back: it has not been met yet.
-                false => !self.is_held_back() || self.primary.is_some(),
-            };
+        // Groups of partitions are united when all members can be reached, and scripts wait for that.
+        self.is_unsharded =
+            self.has_one_set_of_owners && (!is_divided || self.members.is_subset(&self.reachable));
         let led_by = |primary: Option<NodeId>, id| {
             let mut owners = placement.current(id).to_vec();
             owners.sort_by_key(|owner| Some(*owner) != primary);

@@ -74,13 +74,9 @@ pub fn rule(mode: &str) -> Option<&'static str> {
              is: decisions --rule each-side"
         }
         "single" => "One member owns all data and decides alone.",
-        "mixed" => {
-            "Each side of a split decides until every member is known to run a release after \
-             e69b8ac0."
-        }
         "forming" => {
-            "Each side of a split decides until this node is in a group, which begins when all \
-             members reach each other."
+            "Decisions wait for the first group, which begins when all members reach each other. \
+             If some are gone for good: decisions --recover"
         }
         _ => return None,
     })

@@ -11,8 +11,7 @@ use crate::Handle;
 /// Where a node finds the cluster's own data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SystemData {
-    /// Nowhere: the node belongs to no cluster yet, or there is no such data and a member last ran
-    /// a release without it.
+    /// Nowhere: the node belongs to no cluster yet.
     Nowhere,
     /// At other members: this node has no whole copy yet.
     Elsewhere,
@@ -58,12 +57,7 @@ impl Handle {
         if data.serves(SYSTEM) {
             return SystemData::Here;
         }
-        // Nodes that joined beside a member without this partition never got a whole copy. Their
-        // clients must not wait for one while that member is away.
-        match data.shards().has_writes(SYSTEM) || data.members_too_old().is_empty() {
-            true => SystemData::Elsewhere,
-            false => SystemData::Nowhere,
-        }
+        SystemData::Elsewhere
     }
 
     /// Whom [`ahead_in_system`](Self::ahead_in_system) would ask now.

@@ -8,7 +8,6 @@ use netdb_config::log::{info, warn};
 use netdb_config::{ClusterConfig, Config, Listen, Storage};
 use netdb_core::clock::NodeId;
 use netdb_core::placement::{Founding, Keyspace, Phase, Roster};
-use netdb_core::protocol::PeerProtocol;
 use netdb_disk::{other_replicas, overview};
 use netdb_node::{MemberParams, remembered};
 
@@ -102,13 +101,8 @@ impl Home {
         self.identity.id = id;
     }
 
-    /// Tells the data plane what the directory knows: this node's machine, its former clusters, and
-    /// the protocols of the other members.
+    /// Tells the data plane what the directory knows: this node's machine and its former clusters.
     pub(crate) fn describe(&self, member: &mut MemberParams) {
-        let members = self.identity.members.iter();
-        member.protocols = members
-            .filter_map(|(id, known)| Some((*id, known.protocol?)))
-            .collect();
         member
             .former_clusters
             .clone_from(&self.identity.former_clusters);
@@ -169,7 +163,6 @@ fn start_as(identity: &mut NodeIdentity, name: &str, addr: SocketAddr) {
     name.clone_into(&mut identity.name);
     let own = MemberContact {
         addr: Some(addr),
-        protocol: Some(PeerProtocol::NEWEST),
         ..MemberContact::new(name)
     };
     identity.members.insert(identity.id, own);

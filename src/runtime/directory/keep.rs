@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use netdb_core::clock::NodeId;
 use netdb_core::placement::{ClusterId, Founding};
-use netdb_core::protocol::PeerProtocol;
+
 use tokio::time::{sleep, timeout};
 
 use super::identity_file::IdentityFile;
@@ -44,10 +44,6 @@ async fn write(core: &Core, file: Arc<IdentityFile>) {
         let contact = MemberContact {
             name: claim.profile.name.clone(),
             addr: process.map(|member| member.identity.addr),
-            protocol: match id == core.profile.id {
-                true => Some(PeerProtocol::NEWEST),
-                false => core.data.protocol_of(id),
-            },
         };
         (id, contact)
     });

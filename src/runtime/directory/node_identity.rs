@@ -60,14 +60,12 @@ pub(crate) struct ClusterSettings {
     pub(crate) hash_seed: u64,
 }
 
-/// The address and protocol of a member.
+/// The name and address of a member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct MemberContact {
     pub(crate) name: String,
     /// The member's last known cluster address.
     pub(crate) addr: Option<SocketAddr>,
-    /// The newest protocol that the member is known to support; none if it was never met.
-    pub(crate) protocol: Option<PeerProtocol>,
 }
 
 /// Why the identity cannot be read.
@@ -140,13 +138,11 @@ impl ClusterSettings {
 }
 
 impl MemberContact {
-    /// A member of which only the name is known. If a release before e69b8ac0 wrote the directory,
-    /// all nodes were stopped, and none of them comes back with that release.
+    /// A member of which only the name is known.
     pub(crate) fn new(name: &str) -> Self {
         Self {
             name: name.to_owned(),
             addr: None,
-            protocol: Some(PeerProtocol::OLDEST),
         }
     }
 }
@@ -180,7 +176,6 @@ struct MemberFields {
     id: String,
     name: String,
     address: Option<SocketAddr>,
-    protocol: Option<u16>,
 }
 
 /// The field that every format has.
@@ -211,7 +206,6 @@ impl NodeIdentity {
             id: id.to_string(),
             name: member.name.clone(),
             address: member.addr,
-            protocol: member.protocol.map(|protocol| protocol.0),
         };
         let fields = toml::to_string(&IdentityToml {
             format: IDENTITY.written,
@@ -260,7 +254,6 @@ impl IdentityToml {
             let contact = MemberContact {
                 name: member.name,
                 addr: member.address,
-                protocol: member.protocol.map(PeerProtocol),
             };
             Some((node_id(&member.id)?, contact))
         });

@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use netdb_config::log::{debug, warn};
 use netdb_core::clock::NodeId;
-use netdb_core::protocol::PeerProtocol;
 use netdb_gossip::membership::Identity;
 use parking_lot::Mutex;
 use rand::RngExt;
@@ -93,8 +92,7 @@ async fn run(core: &Core, introduced: Introduced, cancelled: &CancellationToken)
         peer,
     } = introduced;
     let id = peer.identity.id;
-    let protocol = PeerProtocol::with(PeerProtocol(peer.protocol));
-    let outgoing = Arc::new(Outgoing::new(writer, protocol));
+    let outgoing = Arc::new(Outgoing::new(writer));
     core.links.open(id, &outgoing);
     core.counters.links_opened.one();
     debug!(peer = %id, name = peer.name, addr = %peer.identity.addr, "link up");

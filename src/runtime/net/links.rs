@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use netdb_core::clock::NodeId;
-use netdb_core::protocol::PeerProtocol;
 use netdb_node::replication::PeerMessage;
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::Notify;
@@ -162,12 +161,6 @@ impl Links {
         self.changed.notify_one();
     }
 
-    /// The protocol version of each link that is up.
-    pub(crate) fn protocols(&self) -> BTreeMap<NodeId, PeerProtocol> {
-        let up = self.up.read();
-        up.iter().map(|(id, link)| (*id, link.protocol)).collect()
-    }
-
     /// Whether the link to a peer is up.
     pub(crate) fn is_up(&self, peer: NodeId) -> bool {
         self.up.read().contains_key(&peer)
@@ -185,7 +178,7 @@ mod tests {
     use crate::net::queue::CROWDED_BYTES;
 
     fn open(links: &Links, peer: NodeId) -> Arc<Outgoing> {
-        let outgoing = Arc::new(Outgoing::closed(PeerProtocol::NEWEST));
+        let outgoing = Arc::new(Outgoing::closed());
         links.open(peer, &outgoing);
         outgoing
     }

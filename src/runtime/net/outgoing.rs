@@ -9,7 +9,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use netdb_config::log::warn;
-use netdb_core::protocol::PeerProtocol;
 use netdb_gossip::wire::{BatchPacker, WireError};
 use netdb_node::replication::PeerMessage;
 use tokio::sync::{Mutex, Notify};
@@ -37,8 +36,6 @@ type Persist<'a> = &'a (dyn Fn() + Sync);
 /// The messages and the stream of one peer.
 #[derive(Debug)]
 pub(super) struct Outgoing {
-    /// The protocol version of this link.
-    pub(super) protocol: PeerProtocol,
     pub(super) queue: PeerQueue,
     /// None once the link is down.
     stream: Mutex<Option<LinkWriter>>,
@@ -49,7 +46,7 @@ pub(super) struct Outgoing {
 }
 
 impl Outgoing {
-    pub(super) fn new(writer: FrameWriter, protocol: PeerProtocol) -> Self {
+    pub(super) fn new(writer: FrameWriter) -> Self {
         let heard = Arc::clone(&writer.sink.heard);
         let writing = LinkWriter {
             writer,
@@ -60,14 +57,13 @@ impl Outgoing {
         Self {
             stream: Mutex::new(Some(writing)),
             heard,
-            ..Self::closed(protocol)
+            ..Self::closed()
         }
     }
 
     /// A link that is down already.
-    pub(super) fn closed(protocol: PeerProtocol) -> Self {
+    pub(super) fn closed() -> Self {
         Self {
-            protocol,
             queue: PeerQueue::default(),
             stream: Mutex::default(),
             handed_over: Notify::new(),
@@ -233,7 +229,7 @@ mod tests {
 
     #[tokio::test]
     async fn what_the_flusher_cannot_write_is_for_the_link() {
-        let outgoing = Outgoing::closed(PeerProtocol::NEWEST);
+        let outgoing = Outgoing::closed();
         outgoing.queue.put(PeerMessage::Root(1)).unwrap();
         outgoing.flush_or_hand_over(&|| ());
         outgoing.handed_over.notified().await;

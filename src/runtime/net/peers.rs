@@ -137,13 +137,12 @@ struct Told {
 /// A suspect whose link is up counts as reachable: the link's heartbeat is better evidence than a
 /// lost datagram.
 fn tell(core: &Core, live: &BTreeMap<NodeId, Identity>, gone: BTreeSet<NodeId>, told: &mut Told) {
-    // Taken first, so that `protocols` has the links of these peers.
+    // Taken first, so that the links of these peers count as up.
     let relinked = core.links.take_relinked();
-    let protocols = core.links.protocols();
+
     let active = live.keys().copied();
-    let reachable: BTreeSet<NodeId> = active.filter(|id| protocols.contains_key(id)).collect();
+    let reachable: BTreeSet<NodeId> = active.filter(|id| core.links.is_up(*id)).collect();
     core.act(|now, effects| {
-        core.data.note_protocols(now, &protocols, effects);
         if gone != told.gone {
             told.gone.clone_from(&gone);
             core.data.gone(now, gone, effects);

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use netdb_config::log::{info, warn};
 use netdb_core::clock::NodeId;
 use netdb_core::placement::{PartitionId, RosterError, SplitRule};
-use netdb_core::protocol::PeerProtocol;
+
 use netdb_node::{GroupMember, GroupStatus, RecoverError, View};
 use serde::{Deserialize, Serialize};
 
@@ -21,9 +21,9 @@ pub enum DecisionMode {
     EachSide,
     /// Each side of a split, until the cluster has had three owners.
     FewVoters,
-    /// There is no group, because one member owns all data.
+    /// One member owns all data, and decides by itself.
     Single,
-    /// There is no group, because a member may run a release without groups.
+    /// No node is in this mode any more. Metrics still list it, as 0.2 did.
     Mixed,
     /// This node is in no group yet.
     Forming,
@@ -55,13 +55,11 @@ impl DecisionMode {
     fn of(view: &View, group: Option<&GroupStatus>) -> Self {
         let owners = view.group(PartitionId(0)).size();
         match group {
+            _ if owners == 1 && view.is_unsharded => Self::Single,
             Some(group) if group.needs_majority => Self::Majority,
             Some(_) if view.split_rule == SplitRule::Majority => Self::FewVoters,
             Some(_) => Self::EachSide,
-            None if owners == 0 => Self::Forming,
-            None if view.members.is_empty() => Self::Single,
-            None if view.protocol <= PeerProtocol::OLDEST => Self::Mixed,
-            None if owners == 1 && view.is_unsharded => Self::Single,
+
             None => Self::Forming,
         }
     }

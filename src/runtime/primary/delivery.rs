@@ -93,7 +93,7 @@ impl ItemDelivery {
             node.get_or_insert_with(|| delivery.node.clone());
             delivery.is_delivered = true;
         }
-        // Without a group there is no entry to wait for.
+        // In a group of one there is no entry to wait for.
         if let Some(node) = node.filter(|node| !node.core().data.keeps_order()) {
             send_reports(&node);
         }
@@ -132,10 +132,7 @@ pub(super) fn send_reports(node: &Handle) {
 /// items would be handed out again. While reports fail, so do further pops.
 fn send_report(node: &Handle, report: ClaimReport) {
     let submit = |node: &Handle, report: &ClaimReport| {
-        let data = &node.core().data;
-        let requests = report
-            .requests(data.keeps_order() || data.view().is_single())
-            .into_iter();
+        let requests = report.requests().into_iter();
         let sent = requests.map(|request| node.submit_step(None, report.consistency, request));
         Vec::from_iter(sent.filter(
             |sent| !matches!(sent, Submitted::Ready(reply) if !matches!(reply, Reply::Failed(_))),

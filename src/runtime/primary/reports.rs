@@ -45,10 +45,9 @@ impl ClaimReport {
         }
     }
 
-    /// One request if the primary `may_join` tickets, and otherwise one for each ticket, which any
-    /// release understands.
-    pub(super) fn requests(&self, may_join: bool) -> Vec<Request> {
-        if may_join && self.is_delivered {
+    /// One request for all delivered items, or one for each ticket whose items go back.
+    pub(super) fn requests(&self) -> Vec<Request> {
+        if self.is_delivered {
             return vec![self.request(CollectionWrite::Delivered {
                 claims: self.claims.clone(),
             })];

@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use netdb_core::placement::{SYSTEM, is_system_key};
+use netdb_node::Draft;
 use netdb_node::request::{Reply, Request, RequestError};
-use netdb_node::{Draft, TurnLimits};
 
 use super::open_turn::OpenTurn;
 use super::whole_commits::CommandLock;
@@ -63,11 +63,6 @@ impl Handle {
         *self.core().turn_server.write() = Some(Arc::new(TurnServer { run, commands }));
     }
 
-    /// The bounds of a turn on a node with so many bytes for its clients.
-    pub fn turn_limits(&self, client_memory: usize) -> TurnLimits {
-        TurnLimits::of(self.core().data.view().protocol, client_memory)
-    }
-
     /// Whether requests go to the draft of a turn.
     pub fn is_in_turn(&self) -> bool {
         self.turn().is_some()
@@ -111,7 +106,7 @@ impl Handle {
         }
         let core = self.core();
         let (now, mut effects) = (core.clock.now(), Vec::new());
-        let (rows, commits) = (draft.written_rows(), !draft.is_of_group());
+        let (rows, commits) = (draft.written_rows(), draft.commits_at_once());
         let (long, bytes) = (&core.whole_commits.long, draft.written_bytes());
         let end = || {
             long.expect(bytes);

@@ -1,6 +1,5 @@
 //! Opens the data of a node and puts the node's parts together.
 
-use std::collections::BTreeMap;
 use std::net::UdpSocket;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
@@ -210,7 +209,7 @@ fn data_params(config: &Config, profile: &NodeProfile) -> DataParams {
             generation: 0,
             replace: config.replace.clone(),
             evict_after: Duration::from_millis(config.evict_after_ms),
-            protocols: BTreeMap::new(),
+
             former_clusters: Vec::new(),
             founds_full_copies: profile.founds_full_copies,
         },

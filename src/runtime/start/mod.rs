@@ -228,14 +228,7 @@ fn announce(core: &Core, strays: &[NodeId]) {
         data = profile.data,
         "node started"
     );
-    let members = core.data.members_too_old();
-    if !members.is_empty() {
-        warn!(
-            ?members,
-            "these members last ran a release before e69b8ac0: start them with this release, or \
-             remove them; until then the keys of a script need a common {{tag}}"
-        );
-    }
+
     if !strays.is_empty() {
         warn!(
             ?strays,

@@ -5,6 +5,7 @@ use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use netdb_core::codec;
+use netdb_node::TurnLimits;
 use netdb_node::request::{Reply, Request, RequestError};
 use netdb_resp::Protocol;
 use serde::{Deserialize, Serialize};
@@ -102,7 +103,7 @@ impl TurnProgram {
     ) -> impl Future<Output = Result<TurnAnswer, RequestError>> + use<> {
         let (node, consistency) = (context.node.clone(), context.consistency());
         let session = Arc::clone(&context.session.causal_session);
-        let limits = node.turn_limits(context.shared.client_memory.bytes_max());
+        let limits = TurnLimits::of(context.shared.client_memory.bytes_max());
         let (shared, client) = (context.shared, &context.session.record);
         let limited = self
             .user

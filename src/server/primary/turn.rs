@@ -7,6 +7,7 @@ use std::task::Poll;
 
 use bytes::{Bytes, BytesMut};
 use netdb_core::codec;
+use netdb_node::TurnLimits;
 use netdb_node::request::{Reply, Request, RequestError};
 use netdb_resp::{Protocol, Value};
 use netdb_runtime::{Handle, aside};
@@ -61,7 +62,7 @@ async fn answer(
     session.refusals = refusals;
     session.script_lines = program.is_monitored.then(Arc::default);
     let mut lines: Vec<Vec<String>> = Vec::new();
-    let limits = node.turn_limits(shared.client_memory.bytes_max());
+    let limits = TurnLimits::of(shared.client_memory.bytes_max());
     let turn = node.turn().ok_or(RequestError::Interrupted)?;
     turn.limit(limits);
     let protocol = session.protocol;

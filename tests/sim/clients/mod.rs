@@ -231,8 +231,6 @@ impl World {
         let is_up = self.nodes[node].process.is_some();
         let key = self.history.records[op].operation.key;
         if is_up && self.coordinator(node, key).own != before.own {
-            self.met
-                .insert("conditional write that came back to its own node");
             self.note_served(op, node, before);
         }
     }
@@ -334,7 +332,6 @@ impl World {
             };
             self.decided.insert(dot);
             if dot.actor.node == self.nodes[node].id {
-                self.met.insert("conditional write under a term");
                 self.note_effect(value as usize, dot);
             } else {
                 self.ghost.drafted.insert(dot);

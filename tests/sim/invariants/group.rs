@@ -14,7 +14,7 @@ use crate::world::node::keyspace;
 
 pub fn all_follow_one_primary(world: &World) -> Verdict {
     let count = world.running().count();
-    if !world.plan.profile.has_group || count < 2 {
+    if count < 2 {
         return Ok(());
     }
     let placement = world.placement();

@@ -61,8 +61,7 @@ pub struct Profile {
     pub stream_uses: usize,
     /// Requests to registers, locks, a counter, a bank and a queue.
     pub ledger_uses: usize,
-    /// Whether nodes may form a group. If not, they decide as beside release e69b8ac0.
-    pub has_group: bool,
+
     /// The rule that is set before the weather of a profile with a ledger.
     pub split_rule: SplitRule,
     /// What the decisions of workers, streams and the ledger ask for.
@@ -132,14 +131,6 @@ impl Profile {
         self.ledger_uses > 0
     }
 
-    /// The same profile, in which no seed forms a group.
-    pub fn without_group(self) -> Self {
-        Self {
-            has_group: false,
-            ..self
-        }
-    }
-
     /// Five nodes, 10 % loss, duplication, one partition that heals, one crash with
     /// restart, concurrent puts and deletes.
     pub fn weather() -> Self {
@@ -162,7 +153,7 @@ impl Profile {
             marks_strictly: true,
             stream_uses: 0,
             ledger_uses: 0,
-            has_group: true,
+
             split_rule: SplitRule::EachSide,
             durability: Durability::Always,
             claims_items: true,
@@ -474,10 +465,7 @@ impl Plan {
             profile: profile.clone(),
             steps: Vec::new(),
         };
-        // A quarter of the seeds, odd and even ones, keep the former rules tested.
-        let is_former = matches!(seed % 16, 2 | 3 | 14 | 15);
-        draw.profile.has_group &=
-            profile.is_linearizable() || profile.regions.is_some() || !is_former;
+
         if profile.regions.is_some() {
             draw.geography(seed);
         }

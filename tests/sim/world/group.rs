@@ -48,8 +48,7 @@ impl World {
     /// Has the node take a step at this time, unless it takes one earlier.
     pub fn decide_at(&mut self, node: usize, at: Duration) {
         let life = self.nodes[node].life;
-        let process = self.nodes[node].process.as_mut();
-        let Some(process) = process.filter(|_| self.plan.profile.has_group) else {
+        let Some(process) = &mut self.nodes[node].process else {
             return;
         };
         if process.decides.is_none_or(|earlier| at < earlier) {

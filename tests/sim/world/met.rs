@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use netdb_core::clock::{Dot, NodeId};
 use netdb_core::placement::PartitionId;
 use netdb_node::Note;
-use netdb_node::replication::{Ballot, PeerMessage, PrimaryMessage};
+use netdb_node::replication::{PeerMessage, PrimaryMessage};
 use netdb_store::exchange::FullNext;
 use netdb_store::{Partition, Refusal};
 
@@ -106,14 +106,9 @@ impl World {
                 let twice = running.is_some_and(|(before, twice)| *twice || before == next);
                 self.asked.insert((node, next.partition), (*next, twice));
             }
-            PeerMessage::Primary(message) => self.met.extend(match &**message {
-                PrimaryMessage::Decide { is_retry: true, .. } => {
-                    Some("request that a second primary was asked")
-                }
-                PrimaryMessage::Ballot(_, Ballot::Refused(_)) => Some("term that was refused"),
-                PrimaryMessage::Abandoned(..) => Some("claim that its node gave up"),
-                _ => None,
-            }),
+            PeerMessage::Primary(message) if matches!(**message, PrimaryMessage::Abandoned(..)) => {
+                self.met.insert("claim that its node gave up");
+            }
             PeerMessage::Forwarded { reply: None, .. } => {
                 self.met.insert("forward that was refused");
             }

@@ -262,7 +262,7 @@ impl World {
             self.schedule(self.plan.profile.sync_interval, Event::Sync { node });
         }
         self.schedule(LINK_RETRY, Event::LinkCheck);
-        if self.plan.profile.is_linearizable() && self.plan.profile.has_group {
+        if self.plan.profile.is_linearizable() {
             self.form_group()?;
         }
         Ok(())

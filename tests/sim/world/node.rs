@@ -9,7 +9,6 @@ use std::time::Duration;
 use netdb_core::clock::{Clock, NodeId};
 use netdb_core::machine::{Instant, Machine, Now};
 use netdb_core::placement::{self, KeyPlacement, Keyspace, PartitionId};
-use netdb_core::protocol::PeerProtocol;
 use netdb_gossip::membership::{
     self, ClusterCard, Event, Fingerprint, Identity, Membership, Packet, Params, Sender, State,
 };
@@ -219,7 +218,6 @@ impl Node {
                 generation: self.life,
                 replace: self.replace.map(|id| id.to_string()),
                 evict_after: profile.evict_after,
-                protocols: BTreeMap::new(),
                 former_clusters: Vec::new(),
                 founds_full_copies: false,
             },
@@ -345,18 +343,12 @@ impl Process {
 
     /// The stream to a peer is up or down.
     pub fn link(&mut self, now: Now, peer: NodeId, is_up: bool) -> Actions {
-        let mut effects = Vec::new();
-        match is_up {
-            true => {
-                self.linked.insert(peer);
-                let linked = BTreeMap::from([(peer, PeerProtocol::NEWEST)]);
-                self.data.note_protocols(now, &linked, &mut effects);
-            }
-            false => {
-                self.linked.remove(&peer);
-            }
+        if is_up {
+            self.linked.insert(peer);
+        } else {
+            self.linked.remove(&peer);
         }
-        self.settle(now, effects)
+        self.settle(now, Vec::new())
     }
 
     pub fn dropped(&mut self, now: Now, peer: NodeId, message: &PeerMessage) -> Actions {

@@ -46,7 +46,6 @@ pub(crate) fn params(me: NodeId) -> DataParams {
             generation: 1,
             replace: None,
             evict_after: Duration::MAX,
-            protocols: std::collections::BTreeMap::new(),
             former_clusters: Vec::new(),
             founds_full_copies: false,
         },
@@ -87,6 +86,8 @@ pub(super) struct TestCluster<X = ()> {
     pub(super) expired: Vec<Bytes>,
     /// The turns that have begun.
     pub(super) turns: Vec<u64>,
+    /// Whether the nodes take the steps of their groups by themselves.
+    pub(super) decides: bool,
     pub(super) extra: X,
 }
 
@@ -107,6 +108,7 @@ impl<X> TestCluster<X> {
             notes: Vec::new(),
             expired: Vec::new(),
             turns: Vec::new(),
+            decides: false,
             extra,
         }
     }
@@ -175,6 +177,7 @@ impl<X> TestCluster<X> {
     }
 
     pub(super) fn carry_out(&mut self, at: usize, effects: Vec<Effect>) {
+        let is_woken = effects.contains(&Effect::Decide);
         for effect in effects {
             match effect {
                 Effect::Send { to, message } => {
@@ -192,6 +195,24 @@ impl<X> TestCluster<X> {
                 Effect::Published { .. } | Effect::Survey { .. } => {}
             }
         }
+        if is_woken && self.decides {
+            self.step(at);
+        }
+    }
+
+    /// The groups of a node take a step.
+    pub(super) fn step(&mut self, at: usize) {
+        self.call(at, |node, now, effects| {
+            node.step_decisions(now, effects);
+            node.apply_decisions(now, effects);
+        });
+    }
+
+    /// From now on the nodes take the steps of their groups by themselves.
+    pub(super) fn deciding(mut self) -> Self {
+        self.decides = true;
+        self.tick(0);
+        self
     }
 
     /// What a node has committed is on its disk now.
@@ -235,6 +256,9 @@ impl<X> TestCluster<X> {
         self.elapsed += Duration::from_millis(ms);
         for at in self.running().collect::<Vec<_>>() {
             self.call(at, |node, now, effects| node.handle_timeout(now, effects));
+            if self.decides {
+                self.step(at);
+            }
             self.sync(at);
         }
     }

@@ -16,7 +16,7 @@ use crate::partition::DeltaAnswer;
 
 impl InjectedFault {
     /// Each fault with its counterexample on the protocol page and the rule that it breaks.
-    const CATALOGUE: [(Self, &'static str, &'static str); 60] = [
+    const CATALOGUE: [(Self, &'static str, &'static str); 57] = [
         (Self::ReuseActorAfterCrash, "N01", "R1"),
         (Self::ReuseActorAfterDiskLoss, "N01w", "R1"),
         (Self::PushClaimsItsContext, "N02", "R2"),
@@ -52,11 +52,8 @@ impl InjectedFault {
         (Self::WriteMissesArrivingRows, "N40", "R16"),
         (Self::DeleteClaimsUnseenWrites, "N41", "R14"),
         (Self::DeleteRangeTooEarly, "N42", "R28"),
-        (Self::ConfirmOldTerm, "N43", "R29"),
-        (Self::LeadWithoutMerging, "N44", "R30"),
         (Self::GiveBackWithoutAsking, "N45", "R31"),
         (Self::SkipLateEntries, "N46", "R32"),
-        (Self::ShowUnconfirmedEntries, "N47", "R33"),
         (Self::AnswerBeforeCommit, "N48", "R34"),
         (Self::ApplyBeforeCommit, "N49", "R34"),
         (Self::ApplyWriteByWrite, "N50", "R35"),
@@ -80,11 +77,13 @@ impl InjectedFault {
     ];
 
     /// The faults of partitions that the simulator's keys can show, in the order of the catalogue.
-    /// N61 takes a large set. N15 and the others from N43 on break rules of nodes.
+    /// N61 takes a large set. N15 and the others from N45 on break rules of nodes.
     pub fn all() -> Vec<Self> {
         let faults = Self::CATALOGUE.iter().map(|(fault, _, _)| *fault);
         faults
-            .filter(|fault| *fault != Self::DropUnconfirmedCopy && *fault < Self::ConfirmOldTerm)
+            .filter(|fault| {
+                *fault != Self::DropUnconfirmedCopy && *fault < Self::GiveBackWithoutAsking
+            })
             .collect()
     }
 

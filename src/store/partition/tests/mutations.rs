@@ -54,10 +54,7 @@ fn story(mutation: InjectedFault) -> (&'static str, Story) {
         | InjectedFault::IgnoreRoundTrips
         | InjectedFault::EvictAbsentRegion
         | InjectedFault::AwaitFarOwners
-        | InjectedFault::ConfirmOldTerm
-        | InjectedFault::LeadWithoutMerging
         | InjectedFault::SkipLateEntries
-        | InjectedFault::ShowUnconfirmedEntries
         | InjectedFault::ReadBeforeApplying
         | InjectedFault::MergeAheadOfLog
         | InjectedFault::AnswerBeforeCommit

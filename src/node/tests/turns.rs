@@ -1,13 +1,13 @@
-//! Decisions under terms, turns, and what the taker of an item can read.
+//! Decisions in a group of three and in a group of one: turns, and what the taker of an item can read.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use netdb_core::clock::NodeId;
 use netdb_core::object::CollectionKind;
-use netdb_core::placement::PartitionId;
-use netdb_core::protocol::PeerProtocol;
+use netdb_core::placement::{PartitionId, Profile, SplitRule};
 use netdb_store::engine::{Engine, Simulated};
 use netdb_store::verify;
 use rand::SeedableRng;
@@ -18,7 +18,7 @@ use crate::replication::{
     Change, CollectionRead, CollectionWrite, Consistency, ExpiryCondition, PeerMessage,
     PrimaryMessage, PutMode, Reply, Request, RequestError, Side,
 };
-use crate::{Data, DataParams, Draft, settled};
+use crate::{Data, Draft, settled};
 
 /// Three nodes with their disks, the primary first.
 type Nodes = TestCluster<Vec<Arc<Simulated>>>;
@@ -68,23 +68,23 @@ fn value(text: &'static str) -> Reply {
 
 impl Nodes {
     fn new() -> Self {
-        let mut nodes = Self::starting();
+        let mut nodes = Self::starting(3);
         nodes.connect(&[0, 1, 2]);
         nodes.pass(5);
         nodes
     }
 
-    fn starting() -> Self {
-        Self::configured(|_| {})
+    /// A group of three, and a group of one.
+    fn of_both_sizes() -> [Self; 2] {
+        [Self::new(), Self::starting(1)]
     }
 
-    fn configured(change: impl Fn(&mut DataParams)) -> Self {
-        let ids = [0, 1, 2].map(id);
-        let mut opened = ids.map(|me| {
+    fn starting(count: usize) -> Self {
+        let ids = Vec::from_iter((0..count).map(id));
+        let opened = ids.iter().map(|&me| {
             let mut params = params(me);
             params.keyspace.partitions = 4;
-            params.member.protocols = ids.map(|id| (id, PeerProtocol::NEWEST)).into();
-            change(&mut params);
+
             let disk = Arc::new(Simulated::new());
             disk.put_metadata(&settled(&ids).unwrap()).unwrap();
             let engine: Arc<dyn Engine> = disk.clone();
@@ -93,6 +93,7 @@ impl Nodes {
                 disk,
             )
         });
+        let mut opened = Vec::from_iter(opened);
         let order = opened[0]
             .0
             .view()
@@ -103,7 +104,7 @@ impl Nodes {
         let (opened, disks): (Vec<_>, _) = opened.into_iter().unzip();
         let mut nodes = Self::of(opened, disks);
         nodes.ids = order;
-        nodes
+        nodes.deciding()
     }
 
     fn count(&mut self, at: usize) {
@@ -148,7 +149,10 @@ impl Nodes {
             keys: KEYS.map(Bytes::from).into(),
             program: Bytes::new(),
         };
-        assert_eq!(self.submit(1, run, Consistency::default()), None);
+        assert_eq!(
+            self.submit(self.nodes.len().min(2) - 1, run, Consistency::default()),
+            None
+        );
         self.deliver();
     }
 
@@ -196,19 +200,6 @@ fn the_next_primary_answers_a_retry_without_doing_it_again() {
 }
 
 #[test]
-fn what_only_the_lost_primary_may_know_is_not_repeated() {
-    let mut nodes = Nodes::new();
-    nodes.count(2);
-    nodes.queue.clear();
-    nodes.lose_primary();
-    assert!(matches!(
-        nodes.replies[..],
-        [(2, Reply::Failed(RequestError::OwnerSilent { .. }))]
-    ));
-    nodes.all_keys_are(1, &Reply::Value(None));
-}
-
-#[test]
 fn two_owners_that_only_see_a_third_never_give_the_same_answer() {
     let mut nodes = Nodes::new();
     nodes.reach(0, &[2]);
@@ -218,13 +209,12 @@ fn two_owners_that_only_see_a_third_never_give_the_same_answer() {
         nodes.deliver();
         nodes.pass(3);
     }
-    // The third addition was made under an old term: it counts, but its sum is not answered.
-    assert_eq!(nodes.sums(), [1, 2, 4]);
+    assert_eq!(nodes.sums(), [1, 2, 3, 4]);
 }
 
 #[test]
 fn a_decision_waits_while_its_node_meets_the_others() {
-    let mut nodes = Nodes::starting();
+    let mut nodes = Nodes::starting(3);
     nodes.count(1);
     nodes.tick(100);
     nodes.connect(&[0, 1, 2]);
@@ -235,14 +225,13 @@ fn a_decision_waits_while_its_node_meets_the_others() {
 #[test]
 fn a_handover_fails_no_request() {
     let mut nodes = Nodes::new();
-    nodes.reach(1, &[2]);
     nodes.count(1);
-    nodes.deliver();
+    nodes.call(0, |node, _, effects| node.retire(effects));
     nodes.count(0);
-    nodes.count(1);
-    nodes.deliver();
+    nodes.count(2);
     nodes.pass(1);
-    assert_eq!(nodes.sums(), [1, 2, 3]);
+    assert_eq!(BTreeSet::from_iter(nodes.sums()), [1, 2, 3].into());
+    assert!(nodes.node(0).has_retired());
 }
 
 #[test]
@@ -281,12 +270,22 @@ fn a_pop_is_answered_when_its_node_has_what_was_acknowledged_before() {
     nodes.all_keys_are(2, &value("job"));
 }
 
-/// The pop is answered although nothing was fetched yet.
+/// The last node has missed all keys, and has waited in vain since it was told that its clients may
+/// have seen them.
 fn far_behind() -> Nodes {
-    let mut nodes = popped_while_behind();
+    let mut nodes = Nodes::new();
+    for key in KEYS {
+        nodes.submit(1, put(key, "job"), Consistency::default());
+    }
+    nodes.deliver_without((1, 2));
+    nodes.replies.clear();
+    let mut writes = Vec::new();
+    nodes
+        .node(0)
+        .inspect(|copy| writes.push((copy.id(), copy.of_recent_writers())));
+    nodes.deliver_one((0, 2, PrimaryMessage::Preceding(writes).into()));
     nodes.tick(10);
     nodes.tick(990);
-    assert_eq!(nodes.replies.drain(..).count(), 1);
     nodes
 }
 
@@ -310,67 +309,98 @@ fn a_read_stays_on_a_node_that_has_caught_up_while_it_was_refused() {
 }
 
 #[test]
-fn a_node_that_was_killed_before_it_stored_the_protocols_does_not_count_alone() {
-    let mut nodes = Nodes::configured(|params| params.member.protocols.clear());
+fn decisions_wait_until_a_group_exists() {
+    let mut nodes = Nodes::starting(3);
     nodes.count(2);
+    nodes.pass(1);
+    assert_eq!(nodes.replies, []);
     nodes.all_keys_are(2, &Reply::Value(None));
 }
 
-/// Members of e69b8ac0 that wait for an older one choose a primary for each partition, and ask it
-/// without a term. Another choice here would give a lock to a client of each release.
+/// These clusters come from releases without groups, so their rule is `each-side`.
 #[test]
-fn beside_a_member_that_is_too_old_primaries_are_those_of_the_previous_release() {
-    let old = |params: &mut DataParams| {
-        params.member.protocols.insert(id(2), PeerProtocol(5));
-    };
-    let mut nodes = Nodes::configured(old);
-    let place = |id| nodes.ids.iter().position(|known| *known == id).unwrap();
-    let [one, two] = [0, 1].map(id).map(place);
-    nodes.connect(&[one, two]);
+fn the_members_that_meet_form_a_first_group_without_an_absent_one() {
+    let mut nodes = Nodes::starting(3);
+    nodes.connect(&[1, 2]);
+    nodes.count(2);
+    nodes.pass(5);
+    assert_eq!(nodes.sums(), [1]);
+    nodes.connect(&[0, 1, 2]);
+    nodes.pass(5);
+    nodes.count(0);
+    nodes.pass(1);
+    assert_eq!(nodes.sums(), [1, 2]);
+}
+
+#[test]
+fn where_a_majority_must_decide_a_first_group_waits_for_all_members_or_an_operator() {
+    let mut nodes = Nodes::starting(3);
+    nodes.connect(&[1, 2]);
+    nodes
+        .call(1, |node, now, effects| {
+            node.set_split_rule(now, SplitRule::Majority, effects)
+        })
+        .unwrap();
+    nodes.count(2);
     nodes.pass(10);
-    let view = nodes.node(one).view();
-    assert_eq!(nodes.node(one).members_too_old(), [id(2).to_string()]);
-    for partition in view.placement.keyspace().all() {
-        assert_eq!(
-            view.preference(partition),
-            view.placement.current(partition)
-        );
-    }
+    let refused = std::mem::take(&mut nodes.replies);
+    assert!(
+        matches!(
+            refused[..],
+            [(2, Reply::Failed(RequestError::NoMajority { .. }))]
+        ),
+        "{refused:?}"
+    );
+    nodes.call(1, Data::recover).unwrap();
+    nodes.count(2);
+    nodes.pass(3);
+    assert_eq!(nodes.sums(), [1]);
+}
 
-    let partition = nodes.node(one).keyspace().partition_of(b"jobs");
-    let is_primary = nodes.node(one).primary(nodes.now(), partition) == Some(id(0));
-    let (asker, primary) = if is_primary { (two, one) } else { (one, two) };
-    let forward = PeerMessage::Forward {
-        partition,
-        id: 7,
-        consistency: Consistency::default(),
-        request: pop(),
+#[test]
+fn a_group_of_one_commits_a_turn_once_and_keeps_no_log() {
+    let mut nodes = Nodes::starting(1);
+    nodes.ask_for_turn();
+    let (draft, commits) = (nodes.drafted(), nodes.extra[0].unsynced());
+    nodes.count(0);
+    assert_eq!(nodes.replies, [], "the addition waits for the turn");
+    assert!(nodes.end(draft));
+    assert_eq!(nodes.sums(), [2]);
+    assert_eq!(nodes.extra[0].unsynced(), commits + 2);
+    assert_eq!(nodes.node(0).group_status(), None);
+    assert_eq!(nodes.notes, []);
+}
+
+/// The node that joins owns nothing yet, and may never come back.
+#[test]
+fn a_turn_that_a_second_member_interrupts_takes_effect_once() {
+    let mut nodes = Nodes::starting(1);
+    nodes.ask_for_turn();
+    let draft = nodes.drafted();
+    let mut roster = nodes.node(0).roster();
+    roster
+        .join(id(1), 1, Profile::new(id(1), "second"))
+        .unwrap();
+    let joined = PeerMessage::Roster {
+        founding: None,
+        fingerprint: roster.fingerprint(),
+        records: vec![(id(1), roster.record(id(1)).unwrap().clone())],
+        mutual: false,
     };
-    nodes.queue.push_back((asker, primary, forward));
-    let (mut has_term, mut is_answered) = (false, false);
-    nodes.deliver_if(|message| {
-        has_term |= matches!(message, PeerMessage::Primary(_));
-        is_answered |= matches!(
-            message,
-            PeerMessage::Forwarded {
-                id: 7,
-                reply: Some(_),
-                ..
-            }
-        );
-        true
+    nodes.call(0, |node, now, effects| {
+        node.receive(now, id(1), joined, effects)
     });
-    assert!(has_term && is_answered);
-
-    // A peer's word does not count against what the member said itself, but its return does.
-    nodes.deliver_one((two, one, PrimaryMessage::InUse.into()));
-    assert!(!nodes.node(one).view().is_unsharded);
-    let upgraded = [(id(2), PeerProtocol::NEWEST)].into();
-    nodes.call(one, |node, now, effects| {
-        node.note_protocols(now, &upgraded, effects)
-    });
-    assert!(nodes.node(one).view().is_unsharded);
-    assert!(nodes.node(one).members_too_old().is_empty());
+    assert!(!nodes.end(draft));
+    nodes.tick(10);
+    let draft = nodes.drafted();
+    assert!(nodes.end(draft));
+    assert!(
+        matches!(nodes.replies[..], [(0, Reply::Ran { .. })]),
+        "{:?}",
+        nodes.replies
+    );
+    nodes.all_keys_are(0, &value("1"));
+    assert!(nodes.node(0).group_status().is_some());
 }
 
 #[test]
@@ -384,7 +414,7 @@ fn a_node_that_stays_behind_after_a_pop_has_others_answer_reads() {
 }
 
 #[test]
-fn a_turn_is_one_commit_and_one_message_and_other_decisions_wait_for_it() {
+fn a_turn_is_one_entry_and_one_message_and_other_decisions_wait_for_it() {
     let mut nodes = Nodes::new();
     nodes.ask_for_turn();
     let draft = nodes.drafted();
@@ -394,7 +424,11 @@ fn a_turn_is_one_commit_and_one_message_and_other_decisions_wait_for_it() {
     assert!(nodes.end(draft));
     assert_eq!(nodes.queue.iter().filter(|(_, to, _)| *to == 2).count(), 1);
     nodes.deliver();
-    assert_eq!(commits(&nodes), before.map(|commits| commits + 1));
+    assert_eq!(
+        commits(&nodes),
+        before.map(|commits| commits + 2),
+        "one for the log, and one for all partitions"
+    );
     (0..3).for_each(|at| nodes.all_keys_are(at, &value("1")));
 
     nodes.ask_for_turn();
@@ -408,29 +442,31 @@ fn a_turn_is_one_commit_and_one_message_and_other_decisions_wait_for_it() {
 
 #[test]
 fn a_draft_keeps_its_snapshot_and_runs_again_after_a_plain_write_of_its_rows() {
-    let mut nodes = Nodes::new();
-    nodes.ask_for_turn();
-    let mut draft = nodes.drafted();
-    let listed = |nodes: &Nodes, draft: &mut Draft| {
-        let scan = |partition| Request::Scan {
-            partition,
-            from: 0,
-            count: 100,
+    for mut nodes in Nodes::of_both_sizes() {
+        nodes.ask_for_turn();
+        let mut draft = nodes.drafted();
+        let listed = |nodes: &Nodes, draft: &mut Draft| {
+            let scan = |partition| Request::Scan {
+                partition,
+                from: 0,
+                count: 100,
+            };
+            let reads = nodes.node(0).keyspace().all().map(scan).chain([get("new")]);
+            reads
+                .map(|read| nodes.node(0).submit_draft(nodes.now(), draft, read))
+                .collect::<Vec<_>>()
         };
-        let reads = nodes.node(0).keyspace().all().map(scan).chain([get("new")]);
-        reads
-            .map(|read| nodes.node(0).submit_draft(nodes.now(), draft, read))
-            .collect::<Vec<_>>()
-    };
-    let before = listed(&nodes, &mut draft);
-    nodes.submit(0, put("new", "1"), ALONE);
-    nodes.submit(0, put("a", "10"), ALONE);
-    assert_eq!(listed(&nodes, &mut draft), before);
-    assert!(!nodes.end(draft));
-    nodes.deliver();
-    let draft = nodes.drafted();
-    assert!(nodes.end(draft));
-    assert_eq!(nodes.submit(0, get("a"), ALONE), Some(value("11")));
+        let before = listed(&nodes, &mut draft);
+        nodes.submit(0, put("new", "1"), ALONE);
+        nodes.submit(0, put("a", "10"), ALONE);
+        assert_eq!(listed(&nodes, &mut draft), before);
+        assert!(!nodes.end(draft));
+        nodes.deliver();
+        let draft = nodes.drafted();
+        assert!(nodes.end(draft));
+        nodes.deliver();
+        assert_eq!(nodes.submit(0, get("a"), ALONE), Some(value("11")));
+    }
 }
 
 fn set_field(key: &'static str, field: &'static str) -> Request {
@@ -476,28 +512,29 @@ impl Nodes {
 /// A rate limiter found its key, and added to it after it had expired: that counter never ended.
 #[test]
 fn what_a_turn_adds_to_a_key_that_expires_meanwhile_expires_with_it() {
-    let mut nodes = Nodes::new();
-    let mut draft = nodes.begin_before_expiry();
-    nodes.elapsed += Duration::from_millis(50);
-    // The hybrid clocks of the partitions go on.
-    for key in ["g", "h", "i", "j", "k", "l", "m", "n", "o", "p", "q", "r"] {
-        nodes.store(0, key);
-    }
-    nodes.in_draft(&mut draft, add("a"));
-    nodes.in_draft(&mut draft, set_field("b", "new"));
-    assert_eq!(nodes.in_draft(&mut draft, get("a")), value("8"));
-    assert_eq!(
-        nodes.in_draft(&mut draft, count_fields("b")),
-        Reply::Number(2)
-    );
-    assert!(nodes.end(draft));
-    nodes.deliver();
-    for at in 0..3 {
-        assert_eq!(nodes.submit(at, get("a"), ALONE), Some(Reply::Value(None)));
+    for mut nodes in Nodes::of_both_sizes() {
+        let mut draft = nodes.begin_before_expiry();
+        nodes.elapsed += Duration::from_millis(50);
+        // The hybrid clocks of the partitions go on.
+        for key in ["g", "h", "i", "j", "k", "l", "m", "n", "o", "p", "q", "r"] {
+            nodes.store(0, key);
+        }
+        nodes.in_draft(&mut draft, add("a"));
+        nodes.in_draft(&mut draft, set_field("b", "new"));
+        assert_eq!(nodes.in_draft(&mut draft, get("a")), value("8"));
         assert_eq!(
-            nodes.submit(at, count_fields("b"), ALONE),
-            Some(Reply::Number(0))
+            nodes.in_draft(&mut draft, count_fields("b")),
+            Reply::Number(2)
         );
+        assert!(nodes.end(draft));
+        nodes.deliver();
+        for at in 0..nodes.nodes.len() {
+            assert_eq!(nodes.submit(at, get("a"), ALONE), Some(Reply::Value(None)));
+            assert_eq!(
+                nodes.submit(at, count_fields("b"), ALONE),
+                Some(Reply::Number(0))
+            );
+        }
     }
 }
 
@@ -516,23 +553,24 @@ fn a_turn_runs_again_if_replicas_may_have_removed_what_it_writes_to() {
 #[test]
 fn a_turn_gets_time_for_what_it_writes() {
     for (mebibytes, ends) in [(0, false), (3, true)] {
-        let mut nodes = Nodes::new();
-        nodes.ask_for_turn();
-        let mut draft = nodes.drafted();
-        let write = Request::Put {
-            key: "a".into(),
-            value: vec![0; mebibytes << 20].into(),
-            context: None,
-        };
-        nodes.in_draft(&mut draft, write);
-        nodes.tick(crate::replication::TURN_MAX.as_millis() as u64 + 1_000);
-        assert_eq!(nodes.end(draft), ends);
+        for mut nodes in Nodes::of_both_sizes() {
+            nodes.ask_for_turn();
+            let mut draft = nodes.drafted();
+            let write = Request::Put {
+                key: "a".into(),
+                value: vec![0; mebibytes << 20].into(),
+                context: None,
+            };
+            nodes.in_draft(&mut draft, write);
+            nodes.pass(crate::replication::TURN_MAX.as_secs() + 1);
+            assert_eq!(nodes.end(draft), ends);
+        }
     }
 }
 
 #[test]
 fn a_turn_whose_commit_fails_leaves_no_row_and_no_dot() {
-    let mut nodes = Nodes::new();
+    let mut nodes = Nodes::starting(1);
     nodes.ask_for_turn();
     let draft = nodes.drafted();
     nodes.extra[0].fail(true);
@@ -549,7 +587,6 @@ fn in_a_sharded_cluster_the_primaries_answer_reads_after_a_pop() {
     let open = |me: NodeId| {
         let mut params = params(me);
         (params.keyspace.partitions, params.replicas) = (16, 2);
-        params.member.protocols = ids.map(|id| (id, PeerProtocol::NEWEST)).into();
         Data::open(
             &params,
             &remembering(Simulated::new(), &ids),
@@ -558,7 +595,7 @@ fn in_a_sharded_cluster_the_primaries_answer_reads_after_a_pop() {
         )
         .unwrap()
     };
-    let mut nodes = Nodes::of(ids.map(open), Vec::new());
+    let mut nodes = Nodes::of(ids.map(open), Vec::new()).deciding();
     nodes.connect(&[0, 1, 2]);
     nodes.pass(5);
     let (view, keyspace) = (nodes.node(0).view(), nodes.node(0).keyspace());
