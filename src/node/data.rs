@@ -12,6 +12,10 @@ use arc_swap::ArcSwap;
 use netdb_core::clock::{ActorId, NodeId};
 use netdb_core::machine::{Instant, Machine, Now};
 use netdb_core::placement::{Keyspace, SYSTEM};
+use netdb_replication::{
+    Call, Durability, Effect, Gate, Input, NodeStorage, Ordered, Pacer, Primaries, Rank,
+    SyncParams, Synchronizer, View,
+};
 use netdb_store::engine::Engine;
 use netdb_store::{Changes, ExpirySweep, InjectedFault, Options, Partition, StoreError};
 use rand::rngs::SmallRng;
@@ -28,21 +32,15 @@ use super::consensus::inbox::Inbox;
 use super::coordinator::barrier::Barrier;
 use super::coordinator::known_order::KnownOrder;
 use super::coordinator::wait::Paused;
-use super::durability::storage::NodeStorage;
-use super::durability::write_gate::Gate;
-use super::effect::{Call, Effect};
-use super::lock_order::{Ordered, Rank};
 use super::opening::{open_partitions, stored_state};
 use super::primary::seeds::SeedWatch;
 use super::primary::state::{Primary, Tickets};
 use super::schedule::{HOUSEKEEPING_INTERVAL, Schedule};
 use super::shard::Shard;
 use super::transfer::sessions::Transfers;
-use super::view::{Primaries, View};
 use crate::anti_entropy::install_timer::InstallTimer;
 use crate::anti_entropy::watermarks::Watermarks;
 use crate::eviction::state::Eviction;
-use crate::replication::{Durability, Input, Pacer, SyncParams, Synchronizer};
 use crate::shards::Shards;
 
 /// Settings of [`Data`].
@@ -224,7 +222,7 @@ impl Data {
             return;
         }
         if !view.sees_the_same(&before) {
-            self.schedule.lock().members_changed(call.now.mono);
+            self.schedule.lock().members_changed(call.now().mono);
         }
         if view.wants_group() {
             self.seeds.end();
@@ -265,7 +263,7 @@ impl Data {
 
     /// Does all work that is due.
     pub fn handle_timeout(&self, now: Now, effects: &mut Vec<Effect>) {
-        let call = &mut Call { now, effects };
+        let call = &mut Call::new(now, effects);
         for shard in self.shards.all() {
             let due = shard.lock().expire_waits(call);
             for (id, partition) in due {
@@ -275,10 +273,10 @@ impl Data {
 
         self.tend_waits(call);
         if self.schedule.lock().take_housekeeping(now.mono) {
-            self.transfers.lock().forget_idle(call.now.mono);
+            self.transfers.lock().forget_idle(call.now().mono);
             let view = self.view();
-            let on_duty = self.is_on_duty(call.now, &view);
-            let may_close = self.schedule.lock().is_settled(call.now.mono) && view.is_whole();
+            let on_duty = self.is_on_duty(call.now(), &view);
+            let may_close = self.schedule.lock().is_settled(call.now().mono) && view.is_whole();
             let is_in_step = may_close && self.anti_entropy.lock().is_in_step()
                 || self.options.breaks(InjectedFault::CutOutOfStep);
             // Who deletes to make room must get it at once.
@@ -288,12 +286,12 @@ impl Data {
             let may_cut = is_in_step && has_room;
             for shard in self.shards.all() {
                 let mut shard = shard.lock();
-                shard.keep_house(call.now, &view);
+                shard.keep_house(call.now(), &view);
                 shard.policy.may_cut = may_cut && self.view.load().sees_the_same(&view);
             }
             if self.gate.why_refused(true).is_none() {
                 let removal = ExpirySweep {
-                    wall_ms: call.now.wall_ms,
+                    wall_ms: call.now().wall_ms,
                     written_since_ms: self.expiries_since_ms.load(Ordering::Acquire),
                 };
                 for shard in self.shards.all() {
@@ -313,20 +311,20 @@ impl Data {
             {
                 self.differ(call, peer, late, false);
             }
-            self.look_for_arrivals(call.now);
-            self.schedule.lock().check_place_by(call.now.mono);
+            self.look_for_arrivals(call.now());
+            self.schedule.lock().check_place_by(call.now().mono);
         }
         if self.schedule.lock().take_place_check(now.mono) {
             self.tend_place(call);
         }
         self.take_in(call);
         self.keep_limits(call);
-        let due = self.pacer.lock().take_due(call.now.mono);
+        let due = self.pacer.lock().take_due(call.now().mono);
         for (partition, peer) in due {
             self.ask_on(call, peer, partition);
         }
         let mut sync = self.anti_entropy.lock();
-        sync.handle_timeout(call.now);
+        sync.handle_timeout(call.now());
         self.drain_anti_entropy(call, sync);
     }
 

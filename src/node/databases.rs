@@ -8,15 +8,15 @@ use std::collections::BTreeMap;
 
 use netdb_core::object::{DatabaseOrder, Namespace, value_row};
 use netdb_core::placement::SYSTEM;
+use netdb_replication::{CLEARED_MAX, NamespaceRequest, Reply};
 use netdb_store::KeyCounts;
 
-use super::Data;
 use super::collections::clear::some_of_all;
 use super::coordinator::keys::scan;
 use super::coordinator::known_order::database_order_key;
 use super::coordinator::submit::{Outcome, Task};
 use super::shard::Shard;
-use crate::replication::{CLEARED_MAX, NamespaceRequest, Reply};
+use crate::data::Data;
 use crate::shards::Shards;
 
 impl Data {
@@ -58,7 +58,7 @@ impl Shard {
         namespace: Namespace,
         what: NamespaceRequest,
     ) -> Outcome {
-        let (partition, now) = (self.partition_of(task)?, task.call.now);
+        let (partition, now) = (self.partition_of(task)?, task.call.now());
         Ok(Some(match what {
             NamespaceRequest::Count => Reply::Count(partition.key_count(namespace, now.wall_ms)?),
             NamespaceRequest::Scan { from, count } => scan(partition, namespace, now, from, count)?,

@@ -38,17 +38,17 @@ mod coordinator;
 mod data;
 mod databases;
 mod durability;
-mod effect;
+
 mod eviction;
 #[cfg(any(test, feature = "testing"))]
 #[path = "tests/support/faults.rs"]
 mod faults;
-mod lock_order;
+
 pub mod long_traffic;
 mod opening;
 mod primary;
 mod receive;
-pub mod replication;
+
 mod schedule;
 mod shard;
 mod shards;
@@ -58,8 +58,6 @@ mod stats;
 mod tests;
 pub mod transfer;
 mod tuning;
-mod view;
-mod waiter;
 
 #[cfg(any(test, feature = "testing"))]
 pub use access::{settled, settled_in};
@@ -73,10 +71,6 @@ pub use cluster::regions::RegionError;
 pub use cluster::replacement::member_named;
 pub use cluster::replica_count::ReplicasError;
 pub use collections::streams::{GroupImage, StreamImage, is_stream_element};
-pub use consensus::status::{
-    FoundingReason, GroupMember, GroupNote, GroupStatus, HandoverReason, LossReason, RecoverError,
-    VoterChange,
-};
 pub use coordinator::barrier::Barrier;
 pub use coordinator::batch::ShardBatch;
 pub use coordinator::known_order::database_order_key;
@@ -85,14 +79,19 @@ pub use coordinator::wait::Holder;
 pub use coordinator::{change, request};
 pub use data::{Data, DataParams};
 pub use durability::fsync::FsyncBatch;
-pub use durability::write_gate::Gate;
-pub use effect::{Effect, Note};
-pub use lock_order::{LongWait, wait_for_locks_with};
+pub use netdb_replication as replication;
 pub use primary::draft::Draft;
 pub use primary::seeds::MissingSeeds;
 pub use primary::turn_limits::TurnLimits;
+pub use replication::Gate;
+pub use replication::{Effect, Note};
+pub use replication::{
+    FoundingReason, GroupMember, GroupNote, GroupStatus, HandoverReason, LossReason, RecoverError,
+    VoterChange,
+};
+pub use replication::{Group, View};
+pub use replication::{LongWait, wait_for_locks_with};
+pub use replication::{Requester, Waiter};
 pub use shards::Shards;
 pub use stats::DataStats;
 pub use tuning::Tuning;
-pub use view::{Group, View};
-pub use waiter::{Requester, Waiter};

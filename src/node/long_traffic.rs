@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use netdb_core::machine::Instant;
 
-use crate::replication::SLOWEST_BYTES_PER_SECOND;
+use netdb_replication::SLOWEST_BYTES_PER_SECOND;
 
 /// The most extra time: about what the slowest network takes for the full queue of a link.
 const EXTRA_MAX: Duration = Duration::from_secs(30);

@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use netdb_core::clock::ActorId;
 use netdb_core::placement::PartitionId;
+use netdb_replication::View;
 use netdb_store::engine::Engine;
 use netdb_store::{Changes, Options, Partition, StoreError};
 
 use crate::cluster::persisted_state::PersistedState;
-use crate::view::View;
 
 /// Most locks over which the partitions are divided. More than cores, so that two threads seldom
 /// meet; few enough to visit all of them in each round of housekeeping.

@@ -7,18 +7,17 @@ use netdb_core::invariant;
 use netdb_core::machine::Now;
 use netdb_core::object::Object;
 use netdb_core::placement::{Founding, PartitionId, Record};
+use netdb_replication::{
+    Asker, Call, Consistency, Durability, EarlyRows, Effect, OrderedGuard, PeerMessage, Request,
+};
 use netdb_store::Partition;
 use netdb_store::exchange::{Delta, Digest, FullEnd, FullRows};
 
-use super::Data;
 use super::consensus::inbox::GroupInput;
-use super::coordinator::early::EarlyRows;
 use super::coordinator::route::Role;
 use super::durability::confirmations::ReceivedRange;
-use super::effect::{Asker, Call, Effect};
-use super::lock_order::OrderedGuard;
 use super::shard::{Brought, Pulled, Shard};
-use crate::replication::{Consistency, Durability, PeerMessage, Request};
+use crate::data::Data;
 use crate::shards::Shards;
 
 /// Most pushes applied in one step. That takes less than a millisecond, during which no other
@@ -38,7 +37,7 @@ impl Data {
         messages: impl IntoIterator<Item = PeerMessage>,
         effects: &mut Vec<Effect>,
     ) {
-        let call = &mut Call { now, effects };
+        let call = &mut Call::new(now, effects);
         let mut messages = messages.into_iter().peekable();
         let mut pushes = Vec::new();
         while let Some(message) = messages.next() {
@@ -127,7 +126,7 @@ impl Data {
                 (partition, id),
                 reply.map(|reply| *reply).ok_or(None),
             ),
-            PeerMessage::Seen(seen) => self.seen(call.now.mono, from, seen),
+            PeerMessage::Seen(seen) => self.seen(call.now().mono, from, seen),
             PeerMessage::Primary(message) => self.receive_primary(call, from, *message),
             PeerMessage::Group(message) => {
                 self.inbox.post(call, GroupInput::Message(from, message))
@@ -308,7 +307,7 @@ impl Data {
 
     fn receive_too_far_behind(&self, call: &mut Call<'_>, from: NodeId, (id, asker): Opening) {
         let pulled = self.shards.of_opening(id, asker).map(|mut shard| {
-            shard.need_full(call.now, from, id);
+            shard.need_full(call.now(), from, id);
             Pulled::More(Brought::default())
         });
         self.pulled(call, from, id, pulled);
@@ -316,7 +315,7 @@ impl Data {
 
     fn receive_full_gone(&self, call: &mut Call<'_>, from: NodeId, id: PartitionId, session: u64) {
         let shard = self.shards.known(id);
-        let pulled = shard.and_then(|shard| shard.lock().full_gone(call.now, from, id, session));
+        let pulled = shard.and_then(|shard| shard.lock().full_gone(call.now(), from, id, session));
         self.pulled(call, from, id, pulled);
     }
 
@@ -336,7 +335,7 @@ impl Data {
         drop(shard);
         self.storage.note_commit();
         if arrives {
-            self.look_for_arrivals(call.now);
+            self.look_for_arrivals(call.now());
         }
         self.pulled(call, from, partition, pulled);
     }

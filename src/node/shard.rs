@@ -11,9 +11,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use netdb_core::clock::{NodeId, VersionVector};
 use netdb_core::machine::{Instant, Now};
-use netdb_core::object::Row;
-use netdb_core::object::VALUE_BYTES_MAX;
+use netdb_core::object::{Row, VALUE_BYTES_MAX};
 use netdb_core::placement::PartitionId;
+use netdb_replication::{Call, Durability, Effect, QuorumTracker, UNAWAITED, View, Within};
 use netdb_store::{ExpirySweep, FullSource, Partition, Restored, row_bytes};
 
 use super::anti_entropy::lost_writes::Losses;
@@ -23,11 +23,7 @@ use super::coordinator::forward::Forwards;
 use super::coordinator::quorum::{PendingRead, PendingWrite, read_reply, write_reply};
 use super::coordinator::unapplied::UnappliedEntries;
 use super::durability::confirmations::{Confirmation, ReceivedRange};
-use super::effect::{Call, Effect};
 use super::primary::wait_queues::WaitQueues;
-use super::view::View;
-use crate::replication::UNAWAITED;
-use crate::replication::{Durability, QuorumTracker, Within};
 
 /// A full sync is dropped when its receiver has asked for nothing for this long. That outlasts a
 /// short network outage or a switch restart, so the sync of a large partition can resume.
@@ -233,7 +229,7 @@ impl Shard {
     /// The view changed: waiting requests need no more replicas than can answer now.
     pub(super) fn view_changed(&mut self, call: &mut Call<'_>, view: &View) {
         let confirming = |writing: &PendingWrite| writing.group(view).confirming;
-        let writes = self.writes.lower(call.now.mono, confirming);
+        let writes = self.writes.lower(call.now().mono, confirming);
         call.extend(writes.into_iter().filter_map(write_reply));
         let answering = |read: &PendingRead| {
             let owners = view.group(read.partition).at(read.level).confirming.owners;
@@ -242,9 +238,9 @@ impl Shard {
                 copies: owners,
             }
         };
-        let reads = self.reads.lower(call.now.mono, answering);
+        let reads = self.reads.lower(call.now().mono, answering);
         for read in reads {
-            call.push(read_reply(call.now, read));
+            call.push(read_reply(call.now(), read));
         }
         self.forwards.lost(call, view);
         self.exhausted.clear();
@@ -303,12 +299,12 @@ impl Shard {
 
     /// Ends waits that timed out. Returns the requests for which to ask owners again now.
     pub(super) fn expire_waits(&mut self, call: &mut Call<'_>) -> Vec<(u64, PartitionId)> {
-        let writes = self.writes.expire(call.now.mono);
+        let writes = self.writes.expire(call.now().mono);
         call.extend(writes.into_iter().filter_map(write_reply));
         self.expire_unapplied(call);
-        let reads = self.reads.expire(call.now.mono);
+        let reads = self.reads.expire(call.now().mono);
         for read in reads {
-            call.push(read_reply(call.now, read));
+            call.push(read_reply(call.now(), read));
         }
         if self.wait_queues.expire(call) {
             for copy in self.partitions.values() {
@@ -316,7 +312,7 @@ impl Shard {
             }
         }
         self.forwards.expire(call);
-        self.forwards.due(call.now.mono)
+        self.forwards.due(call.now().mono)
     }
 
     /// Calls the clients that wait for elements of a partition, after it has changed.

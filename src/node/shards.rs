@@ -3,9 +3,9 @@
 //! What needs nothing but the copies is a method of [`Shards`], in the module of its subject.
 
 use netdb_core::placement::{Keyspace, PartitionId};
+use netdb_replication::{Ordered, Rank};
 use netdb_store::Partition;
 
-use crate::lock_order::{Ordered, Rank};
 use crate::shard::Shard;
 
 /// The copies of a node's partitions.

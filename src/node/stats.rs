@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use netdb_core::clock::NodeId;
 use netdb_core::placement::{PartitionId, SYSTEM};
 
-use super::Data;
+use crate::data::Data;
 use crate::shards::Shards;
 
 /// Sums over all partitions.

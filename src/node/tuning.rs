@@ -6,9 +6,9 @@ use std::time::Duration;
 use netdb_core::machine::Now;
 use netdb_core::object::{VALUE_BYTES_CEILING, VALUE_BYTES_MAX};
 use netdb_core::placement::SYSTEM;
+use netdb_replication::{Consistency, RESENDING_TRIPS, RowLimits};
 
-use super::Data;
-use crate::replication::{Consistency, RESENDING_TRIPS, RowLimits};
+use crate::data::Data;
 use crate::shards::Shards;
 
 /// The present values of these settings.

@@ -7,7 +7,15 @@ use super::source::{Source, functions};
 
 /// The crates that use no sockets, no clock and no random source. Only `disk` uses a disk.
 const PURE: &[&str] = &[
-    "core", "resp", "lua", "store", "disk", "gossip", "raft", "node",
+    "core",
+    "resp",
+    "lua",
+    "store",
+    "disk",
+    "gossip",
+    "raft",
+    "replication",
+    "node",
 ];
 
 /// The other folders of `src/`: the edge.
@@ -49,7 +57,6 @@ pub const ROOMS: &[(&str, &[&str])] = &[
         &["gossip::membership", "gossip::timekeeping"],
     ),
     ("node::backup", &[]),
-    ("node::replication", &[]),
 ];
 
 /// The crates whose folders form circles today. An entry without a circle fails the test.

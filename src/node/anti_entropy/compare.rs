@@ -8,16 +8,15 @@ use std::sync::atomic::Ordering;
 use netdb_core::clock::{Clock, NodeId};
 use netdb_core::machine::{Machine, Now};
 use netdb_core::placement::PartitionId;
+use netdb_replication::{
+    Call, Effect, Input, Note, OrderedGuard, Output, PartitionHash, PeerMessage, Synchronizer, View,
+};
 use netdb_store::Partition;
 use xxhash_rust::xxh3::Xxh3Default;
 
-use crate::Data;
-use crate::effect::{Call, Effect, Note};
-use crate::lock_order::OrderedGuard;
-use crate::replication::{Input, Output, PartitionHash, PeerMessage, Synchronizer};
+use crate::data::Data;
 use crate::shard::Pulled;
 use crate::shards::Shards;
-use crate::view::View;
 
 impl Data {
     /// One hash over the roster and over all partitions whose writes both `peer` and this node get,
@@ -126,7 +125,7 @@ impl Data {
             .shards
             .copy_is(partition, |copy| !copy.clock().dominates(seen))
         {
-            self.differ(&mut Call { now, effects }, peer, vec![partition], false);
+            self.differ(&mut Call::new(now, effects), peer, vec![partition], false);
         }
     }
 
@@ -167,7 +166,7 @@ impl Data {
         let next = self
             .pacer
             .lock()
-            .charge(call.now.mono, brought.message_bytes);
+            .charge(call.now().mono, brought.message_bytes);
         self.tell_anti_entropy(
             call,
             Input::Progress {
@@ -179,7 +178,7 @@ impl Data {
         );
         if done {
             self.tell_anti_entropy(call, Input::Done { peer, partition });
-        } else if next <= call.now.mono {
+        } else if next <= call.now().mono {
             self.ask_on(call, peer, partition);
         } else {
             self.pacer.lock().wait((partition, peer), next);
@@ -196,7 +195,7 @@ impl Data {
             return;
         }
         let mut shard = self.shards.of(partition).lock();
-        let question = shard.question(call.now, to, partition);
+        let question = shard.question(call.now(), to, partition);
         if let Some(question) = question {
             call.send(to, question);
         }
@@ -204,7 +203,7 @@ impl Data {
 
     pub(crate) fn tell_anti_entropy(&self, call: &mut Call<'_>, input: Input) {
         let mut sync = self.anti_entropy.lock();
-        sync.handle(call.now, input);
+        sync.handle(call.now(), input);
         self.drain_anti_entropy(call, sync);
     }
 
@@ -246,7 +245,7 @@ impl Data {
                     // data is still missing, this node checks again at its usual pace.
                     let is_to_own = self.local_member.lock().is_to_own();
                     if is_to_own && self.holds_its_share() {
-                        self.schedule.lock().check_place_by(call.now.mono);
+                        self.schedule.lock().check_place_by(call.now().mono);
                     }
                 }
             }

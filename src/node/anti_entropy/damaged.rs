@@ -2,10 +2,10 @@
 
 use netdb_core::clock::{ActorId, NodeId};
 use netdb_core::placement::PartitionId;
+use netdb_replication::{Call, Note};
 use netdb_store::Partition;
 
-use crate::Data;
-use crate::effect::{Call, Note};
+use crate::data::Data;
 use crate::shard::Shard;
 use crate::shards::Shards;
 
@@ -53,7 +53,7 @@ impl Data {
     ) {
         let view = self.view();
         let first = match view.placement.current(id).first() {
-            None if self.schedule.lock().is_settled(call.now.mono) => {
+            None if self.schedule.lock().is_settled(call.now().mono) => {
                 view.placement.target(id).first()
             }
             first => first,

@@ -5,15 +5,13 @@ use std::collections::BTreeSet;
 
 use netdb_core::clock::{ActorId, NodeId};
 use netdb_core::placement::{PartitionId, SYSTEM};
+use netdb_replication::{Call, PeerMessage, View};
 use netdb_store::exchange::Closing;
 
-use crate::Data;
 use crate::consensus::inbox::GroupInput;
-use crate::effect::Call;
-use crate::replication::PeerMessage;
+use crate::data::Data;
 use crate::shard::Shard;
 use crate::shards::Shards;
-use crate::view::View;
 
 impl Data {
     /// Takes the closing of dead actors one step further in every partition. Promises exist only

@@ -6,11 +6,10 @@ use std::time::Duration;
 use netdb_core::clock::NodeId;
 use netdb_core::machine::Now;
 use netdb_core::placement::PartitionId;
+use netdb_replication::{Call, Note, PeerMessage};
 use netdb_store::exchange::{FullEnd, FullNext, FullRequest, FullRows};
 use netdb_store::{Applied, FullChunk, Partition};
 
-use crate::effect::{Call, Note};
-use crate::replication::PeerMessage;
 use crate::shard::{Arriving, Brought, Fetch, Pulled, SOURCE_IDLE, ServedFullSync, Shard};
 
 /// Full syncs that one shard serves at the same time. Each holds a snapshot of one partition, so
@@ -79,13 +78,13 @@ impl Shard {
     /// unreachable source, unless another peer offers a full sync.
     pub(crate) fn ask_again(&mut self, call: &mut Call<'_>, reachable: &BTreeSet<NodeId>) {
         self.abandon(|_, fetch| {
-            fetch.tries >= ASKED_AGAIN_MAX || call.now.mono.since(fetch.asked) >= SOURCE_IDLE
+            fetch.tries >= ASKED_AGAIN_MAX || call.now().mono.since(fetch.asked) >= SOURCE_IDLE
         });
         let mut late = Vec::new();
         for (id, fetch) in &mut self.fetches {
             let is_there = reachable.contains(&fetch.peer);
-            if is_there && call.now.mono.since(fetch.asked) >= ASK_AGAIN_AFTER {
-                fetch.asked = call.now.mono;
+            if is_there && call.now().mono.since(fetch.asked) >= ASK_AGAIN_AFTER {
+                fetch.asked = call.now().mono;
                 fetch.tries += 1;
                 late.push((*id, fetch.peer));
             }
@@ -127,7 +126,7 @@ impl Shard {
     /// Begins to serve a full sync. Over the limit the request is dropped: the asker gives
     /// up its pull after a while and asks again.
     pub(crate) fn serve_full(&mut self, call: &mut Call<'_>, from: NodeId, request: &FullRequest) {
-        let (now, id) = (call.now.mono, request.partition);
+        let (now, id) = (call.now().mono, request.partition);
         let key = (from, id);
         if self.sources.len() >= SOURCES_MAX {
             let is_silent = |source: &ServedFullSync| now.since(source.used) >= SILENT_AFTER;
@@ -176,7 +175,7 @@ impl Shard {
         let Some(served) = running.filter(|served| served.session == next.session) else {
             return call.send(from, gone);
         };
-        served.used = call.now.mono;
+        served.used = call.now().mono;
         match served.source.chunk(next.sequence) {
             Ok(Some(FullChunk::Rows(rows))) => call.send(from, PeerMessage::FullRows(rows)),
             Ok(Some(FullChunk::End(end))) => {
@@ -208,7 +207,7 @@ impl Shard {
             call.refused(from, id, refusal);
             return None;
         }
-        self.fetches.insert(id, Fetch::new(call.now, from));
+        self.fetches.insert(id, Fetch::new(call.now(), from));
         Some(Pulled::More(brought))
     }
 
@@ -223,7 +222,7 @@ impl Shard {
         let partition = self.partitions.get_mut(&id)?;
         let lost = partition.note_lost(&end.clock);
         self.losses.add(peer, id, lost);
-        let wall_ms = call.now.wall_ms;
+        let wall_ms = call.now().wall_ms;
         let applied = noting_end(&mut self.ended, partition, |p| p.apply_full(end, wall_ms));
         if partition.staged().is_none() {
             self.fetches.remove(&id);

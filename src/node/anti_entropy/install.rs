@@ -6,11 +6,10 @@ use std::time::Duration;
 use netdb_core::clock::NodeId;
 use netdb_core::machine::Now;
 use netdb_core::placement::PartitionId;
+use netdb_replication::{Call, Input};
 use netdb_store::{Partition, StoreError, TakenIn};
 
-use crate::Data;
-use crate::effect::Call;
-use crate::replication::Input;
+use crate::data::Data;
 use crate::shard::{Brought, Pulled, Shard};
 
 /// The pause between two time slices.
@@ -41,7 +40,7 @@ impl Shard {
         let nothing = Brought::default();
         let partition = self.partitions.get_mut(&id);
         let partition = partition.ok_or(StoreError::Rebuilding(id))?;
-        let taken = partition.take_in(call.now.wall_ms)?;
+        let taken = partition.take_in(call.now().wall_ms)?;
         self.range_shrunk(call, id);
         let (from, pulled) = match taken {
             TakenIn::Nothing => (None, Some(Pulled::All(nothing))),
@@ -81,11 +80,11 @@ impl Data {
 
     /// Installs some of what has arrived, if it is due.
     pub(crate) fn take_in(&self, call: &mut Call<'_>) {
-        if self.installs.due().is_none_or(|due| due > call.now.mono) {
+        if self.installs.due().is_none_or(|due| due > call.now().mono) {
             return;
         }
         if self.storage.engine().is_crowded() {
-            self.installs.set(Some(call.now.mono + PAUSE));
+            self.installs.set(Some(call.now().mono + PAUSE));
             return;
         }
         if self.gate.why_refused(true).is_some() {
@@ -130,7 +129,7 @@ impl Data {
                             peer,
                             partition: id,
                             keys: 0,
-                            next: call.now.mono,
+                            next: call.now().mono,
                         };
                         self.tell_anti_entropy(call, progress);
                     }
@@ -142,6 +141,6 @@ impl Data {
             }
         }
         // Work that must wait is found again by the next round of housekeeping.
-        self.installs.set(has_more.then(|| call.now.mono + PAUSE));
+        self.installs.set(has_more.then(|| call.now().mono + PAUSE));
     }
 }

@@ -3,9 +3,7 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use netdb_core::machine::Instant;
-
-use crate::effect::{Call, Effect};
-use crate::lock_order::{Ordered, Rank};
+use netdb_replication::{Call, Effect, Ordered, Rank};
 
 pub(crate) struct InstallTimer {
     due: Ordered<Option<Instant>>,
@@ -34,7 +32,7 @@ impl InstallTimer {
     pub(crate) fn start(&self, call: &mut Call<'_>) {
         let mut due = self.due.lock();
         if due.is_none() {
-            *due = Some(call.now.mono);
+            *due = Some(call.now().mono);
             call.push(Effect::TakeIn);
         }
     }

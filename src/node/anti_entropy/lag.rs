@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use netdb_core::clock::NodeId;
 use netdb_core::placement::SYSTEM;
 
-use crate::Data;
+use crate::data::Data;
 
 impl Data {
     /// How many writes each member lacked at the last comparison with it, in all partitions that it

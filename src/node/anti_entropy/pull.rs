@@ -4,12 +4,10 @@ use std::sync::Arc;
 
 use netdb_core::clock::NodeId;
 use netdb_core::placement::PartitionId;
+use netdb_replication::{Call, Durability, Note, PeerMessage, UNAWAITED};
 use netdb_store::exchange::{Delta, Digest};
 use netdb_store::{Applied, DeltaAnswer};
 
-use crate::effect::{Call, Note};
-use crate::replication::UNAWAITED;
-use crate::replication::{Durability, PeerMessage};
 use crate::shard::{Brought, Pulled, Shard};
 
 impl Shard {
@@ -92,7 +90,7 @@ impl Shard {
         let partition = self.partitions.get_mut(&id)?;
         let lost = partition.note_lost_in(&delta.covers);
         self.losses.add(from, id, lost);
-        let applied = partition.apply_delta(delta, call.now.wall_ms);
+        let applied = partition.apply_delta(delta, call.now().wall_ms);
         match call.applied(from, id, applied)? {
             // Only full syncs and backups return this.
             Applied::Arriving => None,

@@ -10,13 +10,10 @@ use std::time::Duration;
 use netdb_core::clock::{Clock, DotSet, NodeId};
 use netdb_core::machine::{Instant, Now};
 use netdb_core::placement::PartitionId;
+use netdb_replication::{Call, Ordered, PeerMessage, Rank, View, WatermarkMessage};
 use netdb_store::Partition;
 
-use crate::effect::Call;
-use crate::lock_order::{Ordered, Rank};
-use crate::replication::{PeerMessage, WatermarkMessage};
 use crate::shards::Shards;
-use crate::view::View;
 
 /// After this time the pushes of a watermark are taken for lost. TCP has sent them again by then.
 const FETCH_AFTER: Duration = Duration::from_millis(1_500);
@@ -109,7 +106,7 @@ impl Watermarks {
         view: &View,
         new_id: impl Fn() -> u64,
     ) -> Vec<(NodeId, Vec<PartitionId>)> {
-        let (now, mut late) = (call.now.mono, Vec::new());
+        let (now, mut late) = (call.now().mono, Vec::new());
         let mut marks = self.0.lock();
         marks.retain(|id, _| view.is_far(*id));
         for peer in view.far_members() {

@@ -10,12 +10,11 @@ use netdb_core::placement::{
     ClusterId, CopyRule, FORMER_IDS_MAX, Founding, Phase, Record, RegionRule, Roster, RosterError,
     SYSTEM, SplitRule,
 };
+use netdb_replication::{Call, ConsistencyLevel, Effect, Note};
 
 use super::local_member::{Intent, LocalMember};
-use crate::Data;
-use crate::effect::{Call, Effect, Note};
+use crate::data::Data;
 use crate::primary::seeds::MissingSeeds;
-use crate::replication::ConsistencyLevel;
 
 /// With fewer replicas each side of a split decides, so a node without its seeds does too.
 const MAJORITY_FROM: u8 = 3;
@@ -135,14 +134,14 @@ impl Data {
     /// of a cluster. Returns whether it founded one.
     pub fn found(&self, now: Now, effects: &mut Vec<Effect>) -> bool {
         let (at_ms, by) = (now.wall_ms, self.me);
-        self.found_as(&mut Call { now, effects }, Founding { at_ms, by })
+        self.found_as(&mut Call::new(now, effects), Founding { at_ms, by })
     }
 
     /// The same for a node that still looks for others: its cluster merges with theirs when they
     /// meet.
     pub fn found_provisionally(&self, now: Now, effects: &mut Vec<Effect>) -> bool {
         let founding = Founding::provisional(now.wall_ms, self.me);
-        self.found_as(&mut Call { now, effects }, founding)
+        self.found_as(&mut Call::new(now, effects), founding)
     }
 
     fn found_as(&self, call: &mut Call<'_>, founding: Founding) -> bool {
@@ -183,7 +182,7 @@ impl Data {
     /// From now on it merges only on purpose.
     pub fn establish(&self, now: Now, effects: &mut Vec<Effect>) {
         if self.local_member.lock().establish() {
-            self.place_changed(&mut Call { now, effects }, &[self.me]);
+            self.place_changed(&mut Call::new(now, effects), &[self.me]);
         }
     }
 

@@ -16,9 +16,7 @@ use std::time::Duration;
 
 use netdb_core::clock::NodeId;
 use netdb_core::machine::Instant;
-
-use crate::lock_order::{Ordered, Rank};
-use crate::view::View;
+use netdb_replication::{Ordered, Rank, View};
 
 /// A member that has not been met.
 #[derive(Debug, Default)]

@@ -11,14 +11,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use netdb_core::clock::{ActorId, Clock, NodeId};
 use netdb_core::placement::{PartitionId, SYSTEM};
+use netdb_replication::{Call, Note, PeerMessage, View};
 
-use crate::Data;
-use crate::data::new_actor;
+use crate::data::{Data, new_actor};
 use crate::durability::confirmations::Confirmation;
-use crate::effect::{Call, Note};
-use crate::replication::PeerMessage;
 use crate::shards::Shards;
-use crate::view::View;
 
 /// Partitions asked about in one round, once per second: each question carries a clock.
 const ASKED_PER_ROUND: usize = 128;
@@ -47,7 +44,7 @@ impl Data {
             let Some((clock, actor)) = self.shards.to_give_up(id) else {
                 continue;
             };
-            let now = call.now.mono;
+            let now = call.now().mono;
             let asked = self
                 .handoff_queries
                 .lock()
@@ -128,7 +125,7 @@ impl Data {
         drop(handoff_queries);
         let leaving = self.local_member.lock().hands_off();
         match leaving {
-            true => self.schedule.lock().check_place_by(call.now.mono),
+            true => self.schedule.lock().check_place_by(call.now().mono),
             false => self.drop_if_held(call, id),
         }
     }

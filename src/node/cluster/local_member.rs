@@ -21,12 +21,11 @@ use netdb_core::machine::Instant;
 use netdb_core::placement::{
     Claim, ClusterId, Keyspace, PartitionId, Phase, Placement, Profile, Roster, RosterError,
 };
+use netdb_replication::{Primaries, View};
 
 use super::member::{CancelError, JoinError, LeaveError, MemberParams, Removal, RemoveError};
 use super::persisted_state::PersistedState;
-
 use super::replacement::{free_seat, has_successors, is_last, may_remove, member_named, word};
-use crate::view::{Primaries, View};
 
 /// Whether this node wants to be a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -184,9 +183,8 @@ impl LocalMember {
             self.placement.clone(),
             self.ahead.as_deref(),
             self.reachable.clone(),
-        );
-
-        view.order_owners(primaries);
+        )
+        .led_by(primaries);
         view.round_trips.clone_from(&self.round_trips);
         view.is_provisional = self.memory.founding.is_some_and(|one| one.is_provisional());
         match self.refuses_writes || self.is_gone() {

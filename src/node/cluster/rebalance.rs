@@ -2,11 +2,11 @@
 
 use netdb_core::machine::Now;
 use netdb_core::placement::PartitionId;
+use netdb_replication::View;
 
 use super::progress::{Progress, RebalanceStep};
-use crate::Data;
-
-use crate::view::View;
+use crate::data::Data;
+use crate::shards::Shards;
 
 impl Data {
     /// How far this node is with the partitions that it has to fetch and to give up.
@@ -49,5 +49,12 @@ impl Data {
             true => RebalanceStep::Nothing,
             false => RebalanceStep::GiveUp,
         }
+    }
+}
+
+impl Shards {
+    /// Whether this node's copy of a partition has ever had a write.
+    pub fn has_writes(&self, id: PartitionId) -> bool {
+        self.copy_is(id, |copy| !copy.clock().is_empty())
     }
 }

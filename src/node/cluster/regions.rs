@@ -6,13 +6,12 @@ use std::time::Duration;
 use netdb_core::clock::NodeId;
 use netdb_core::machine::Now;
 use netdb_core::placement::{PartitionId, RegionRule, Regions, RosterError, VoterRegions};
+use netdb_replication::{Call, Effect, View};
 use netdb_store::InjectedFault;
 use thiserror::Error;
 
 use crate::anti_entropy::watermarks::RegionLag;
 use crate::data::Data;
-use crate::effect::{Call, Effect};
-use crate::view::View;
 
 /// A round trip that has changed by less than this, plus a tenth, is not worth a new view.
 const JITTER: Duration = Duration::from_millis(2);
@@ -59,7 +58,7 @@ impl Data {
         }
         rule.voters = voters.unwrap_or(rule.voters);
         if rule != regions.rule {
-            self.state_regions(&mut Call { now, effects }, rule)?;
+            self.state_regions(&mut Call::new(now, effects), rule)?;
         }
         Ok(())
     }
@@ -136,7 +135,7 @@ impl Data {
         };
         if measured.len() != view.round_trips.len() || !measured.iter().all(is_known) {
             self.local_member.lock().round_trips = measured;
-            self.refresh(&mut Call { now, effects });
+            self.refresh(&mut Call::new(now, effects));
             self.allow_extra_time(Duration::ZERO);
         }
     }

@@ -9,11 +9,11 @@ use netdb_core::machine::Now;
 use netdb_core::placement::{
     CopyRule, REPLICAS_MAX, Replicas, RosterError, SHARDING_COSTS, WHY_FULL_COPIES,
 };
+use netdb_replication::{Call, Effect};
 use thiserror::Error;
 
 use super::local_member::LocalMember;
-use crate::Data;
-use crate::effect::{Call, Effect};
+use crate::data::Data;
 
 /// Why the number of replicas cannot be changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
@@ -143,7 +143,7 @@ impl Data {
     ) -> Result<(), ReplicasError> {
         let changes = self.local_member.lock().change_replicas(next)?;
         if changes {
-            self.place_changed(&mut Call { now, effects }, &[CopyRule::ID, Replicas::ID]);
+            self.place_changed(&mut Call::new(now, effects), &[CopyRule::ID, Replicas::ID]);
         }
         Ok(())
     }
@@ -157,7 +157,7 @@ impl Data {
         if !self.view().placement.copy_rule().yields_to_scripts() {
             return;
         }
-        let call = &mut Call { now, effects };
+        let call = &mut Call::new(now, effects);
         let kept = self.local_member.lock().keep_full_copies();
         if self.stated(call, kept.map(|()| true)) {
             self.place_changed(call, &[CopyRule::ID, Replicas::ID]);
@@ -176,7 +176,7 @@ impl Data {
         effects: &mut Vec<Effect>,
     ) -> Result<(), ReplicasError> {
         self.local_member.lock().accept_sharding(next)?;
-        self.place_changed(&mut Call { now, effects }, &[CopyRule::ID, Replicas::ID]);
+        self.place_changed(&mut Call::new(now, effects), &[CopyRule::ID, Replicas::ID]);
         Ok(())
     }
 
@@ -189,7 +189,7 @@ impl Data {
         let is_stated = changed.is_some_and(|changed| local_member.state_replicas(changed).is_ok());
         drop(local_member);
         if is_stated {
-            self.place_changed(&mut Call { now, effects }, &[Replicas::ID]);
+            self.place_changed(&mut Call::new(now, effects), &[Replicas::ID]);
         }
         is_stated
     }

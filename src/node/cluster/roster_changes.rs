@@ -6,16 +6,14 @@ use std::sync::Arc;
 use netdb_core::clock::NodeId;
 use netdb_core::machine::Now;
 use netdb_core::placement::{Founding, PartitionId, Phase, Record, Roster, RosterError};
+use netdb_replication::{Call, Effect, Input, Note, PeerMessage, View};
 use netdb_store::InjectedFault;
 
 use super::local_member::MemberStep;
 use super::member::{CancelError, JoinError, LeaveError, Removal, RemoveError};
 use super::replacement::replaced;
-use crate::Data;
-use crate::effect::{Call, Effect, Note};
-use crate::replication::{Input, PeerMessage};
+use crate::data::Data;
 use crate::shards::Shards;
-use crate::view::View;
 
 /// Most records in one message: about a megabyte with the longest names.
 const RECORDS_MAX: usize = 4_096;
@@ -26,7 +24,7 @@ const SOURCE_ROUND_MS: u64 = 5_000;
 impl Data {
     /// Sets which nodes can be reached now.
     pub fn reach(&self, now: Now, reachable: BTreeSet<NodeId>, effects: &mut Vec<Effect>) {
-        let call = &mut Call { now, effects };
+        let call = &mut Call::new(now, effects);
         if self.local_member.lock().reach(reachable) {
             self.refresh(call);
             self.meet(call);
@@ -45,7 +43,7 @@ impl Data {
         effects: &mut Vec<Effect>,
     ) -> Result<(), LeaveError> {
         self.local_member.lock().leave(force)?;
-        self.place_changed(&mut Call { now, effects }, &[self.me]);
+        self.place_changed(&mut Call::new(now, effects), &[self.me]);
         Ok(())
     }
 
@@ -55,7 +53,7 @@ impl Data {
     /// See [`CancelError`].
     pub fn cancel_leave(&self, now: Now, effects: &mut Vec<Effect>) -> Result<(), CancelError> {
         self.local_member.lock().cancel_leave()?;
-        self.refresh(&mut Call { now, effects });
+        self.refresh(&mut Call::new(now, effects));
         Ok(())
     }
 
@@ -70,7 +68,7 @@ impl Data {
         removal: Removal,
         effects: &mut Vec<Effect>,
     ) -> Result<(), RemoveError> {
-        let call = &mut Call { now, effects };
+        let call = &mut Call::new(now, effects);
         self.local_member.lock().remove(id, removal)?;
         self.place_changed(call, &[id]);
         if removal.accepts_loss && self.view().members.is_empty() {
@@ -85,10 +83,10 @@ impl Data {
     /// Joining marked all copies here as incomplete. If there never was another member, no node has
     /// more data than this one.
     pub fn disown(&self, now: Now, strays: &[NodeId], effects: &mut Vec<Effect>) {
-        let call = &mut Call { now, effects };
+        let call = &mut Call::new(now, effects);
         for stray in strays {
             // This fails if other members have already removed it.
-            let _ = self.remove(call.now, *stray, Removal::default(), call.effects);
+            let _ = self.remove(call.now(), *stray, Removal::default(), call.effects());
         }
         let roster = self.roster();
         let mut others = roster.records().map(|(id, _)| id);
@@ -219,7 +217,7 @@ impl Data {
         let _one_at_a_time = self.refreshing.lock();
         let view = self.local_member.lock().view(&self.inbox.primaries());
         self.view_changed(call, self.unmet.add_to(view));
-        self.schedule.lock().check_place_by(call.now.mono);
+        self.schedule.lock().check_place_by(call.now().mono);
     }
 
     /// Checks this node's place in the cluster, and does what is due.
@@ -233,9 +231,9 @@ impl Data {
         let evicted = self
             .local_member
             .lock()
-            .overdue(call.now.mono, spares_regions);
+            .overdue(call.now().mono, spares_regions);
         if let Some(member) = evicted
-            && (self.remove(call.now, member, Removal::default(), call.effects)).is_ok()
+            && (self.remove(call.now(), member, Removal::default(), call.effects())).is_ok()
         {
             call.note(Note::Evicted { member });
         }
@@ -263,7 +261,7 @@ impl Data {
             MemberStep::HandOff => self.hand_off(call),
             MemberStep::Depart => self.depart(call),
         }
-        self.look(call.now);
+        self.look(call.now());
         self.fetch_wanted(call);
         self.ask_successors(call);
     }
@@ -287,7 +285,7 @@ impl Data {
     /// owner after another.
     fn fetch_wanted(&self, call: &mut Call<'_>) {
         let view = self.view();
-        let round = call.now.wall_ms / SOURCE_ROUND_MS;
+        let round = call.now().wall_ms / SOURCE_ROUND_MS;
         let mut asked: BTreeMap<NodeId, Vec<PartitionId>> = BTreeMap::new();
         for id in view.partitions() {
             let group = view.group(id);

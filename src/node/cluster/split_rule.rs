@@ -2,10 +2,10 @@
 
 use netdb_core::machine::Now;
 use netdb_core::placement::{RosterError, SplitRule};
+use netdb_replication::{Call, Effect};
 
 use super::local_member::LocalMember;
-use crate::Data;
-use crate::effect::{Call, Effect};
+use crate::data::Data;
 
 impl LocalMember {
     /// States the rule. Returns whether that is news.
@@ -37,7 +37,7 @@ impl Data {
     ) -> Result<(), RosterError> {
         let is_news = self.local_member.lock().set_split_rule(rule)?;
         if is_news {
-            self.place_changed(&mut Call { now, effects }, &[SplitRule::ID]);
+            self.place_changed(&mut Call::new(now, effects), &[SplitRule::ID]);
         }
         Ok(())
     }

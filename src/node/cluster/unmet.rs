@@ -8,12 +8,11 @@ use std::time::Duration;
 
 use netdb_core::clock::NodeId;
 use netdb_core::machine::Now;
+use netdb_replication::{Call, Effect, View};
 
-use crate::Data;
 use crate::coordinator::quorum::KeptWrite;
-use crate::effect::{Call, Effect};
+use crate::data::Data;
 use crate::shard::Shard;
-use crate::view::View;
 
 impl Data {
     /// Sets how long members that this process has not met yet are awaited: see
@@ -29,14 +28,14 @@ impl Data {
     pub fn gone(&self, now: Now, gone: BTreeSet<NodeId>, effects: &mut Vec<Effect>) {
         self.unmet.set_gone(gone);
         if self.unmet.any() {
-            self.refresh(&mut Call { now, effects });
+            self.refresh(&mut Call::new(now, effects));
         }
     }
 
     /// A stream to or from a reachable `peer` is new. The one before may have lost requests or
     /// their answers, so those that still wait for the peer are sent again.
     pub fn relinked(&self, now: Now, peer: NodeId, effects: &mut Vec<Effect>) {
-        self.send_again(&mut Call { now, effects }, peer);
+        self.send_again(&mut Call::new(now, effects), peer);
     }
 
     /// Whether members may be alive, and this process has met none since its start.
@@ -72,7 +71,7 @@ impl Data {
 
     /// Members that have been silent for too long count as failed.
     pub(super) fn give_up_silent(&self, call: &mut Call<'_>) {
-        if self.unmet.give_up_silent(call.now.mono) {
+        if self.unmet.give_up_silent(call.now().mono) {
             self.refresh(call);
         }
     }

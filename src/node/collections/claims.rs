@@ -5,7 +5,7 @@ use netdb_core::object::{CollectionKind, Name, Ticket, end_row};
 use netdb_store::{Partition, Write};
 
 use super::clear::{Writes, rows_of_elements};
-use crate::replication::{CollectionResult, Reply, RequestError, check_elements};
+use netdb_replication::{CollectionResult, Reply, RequestError, check_elements};
 
 /// The writes that end the claims of tickets in some rows of `key`, and the reply.
 pub(super) fn settled(

@@ -12,7 +12,7 @@ use netdb_store::exchange::{NameRange, Push};
 use netdb_store::{EXPIRE_KEYS_MAX, ExpirySweep, Partition, StoreError, VisibleKey, Write};
 
 use super::cut::{StreamCut, is_marked};
-use crate::replication::{ELEMENTS_MAX, RequestError};
+use netdb_replication::{ELEMENTS_MAX, RequestError};
 
 /// Most elements that one request deletes in a draft, so that a decision which replaces them needs no
 /// steps. Other decisions wait meanwhile, for some tens of milliseconds.

@@ -14,7 +14,7 @@ use netdb_core::object::CollectionKind::Stream;
 use netdb_core::object::{Expiry, VersionKind};
 use netdb_store::{Partition, StoreError, Write};
 
-use crate::replication::ELEMENTS_MAX;
+use netdb_replication::ELEMENTS_MAX;
 
 /// Fewer rows are deleted at once, within some tens of milliseconds.
 pub(super) const CUT_ROWS_MIN: u64 = 4 * ELEMENTS_MAX as u64;

@@ -10,7 +10,7 @@ use super::clear::{Writes, placed};
 use super::read::check_values;
 use super::state::CollectionState;
 use crate::coordinator::change::end_may_change;
-use crate::replication::{
+use netdb_replication::{
     ExpiryCondition, FieldFate, FieldResult, FieldWrite, OnlyIf, Reply, RequestError, SetExpiry,
     check_elements,
 };

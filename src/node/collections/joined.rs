@@ -9,10 +9,10 @@ use super::state::CollectionState;
 use super::streams;
 use super::write::set_dot;
 use crate::coordinator::submit::Task;
-use crate::replication::{
+use crate::shard::Shard;
+use netdb_replication::{
     CollectionWrite, NewStreamId, Reply, Request, RequestError, Side, StreamWrite,
 };
-use crate::shard::Shard;
 
 /// Most requests in one step. More would save next to nothing.
 pub(crate) const JOINED_MAX: usize = 64;
@@ -90,7 +90,7 @@ impl Shard {
             }
         }
         let partition = self.partition_of(task)?;
-        let now_ms = partition.judged_at(task.call.now.wall_ms);
+        let now_ms = partition.judged_at(task.call.now().wall_ms);
         let expiry = checked(partition, key, kind, now_ms)?;
         let state = CollectionState::of(partition, (kind, key), expiry, now_ms)?;
         let (writes, mut replies) = match pops.first() {

@@ -10,7 +10,7 @@ use netdb_store::{OrderedView, Write};
 use super::clear::{Writes, lasting};
 use super::ranks::{rank_at, ranks_of, search, visit};
 use super::state::CollectionState;
-use crate::replication::{
+use netdb_replication::{
     ELEMENTS_MAX, KEYS_BYTES_MAX, OrderedResult, OrderedWrite, Reply, RequestError, ScoreCondition,
     Side, Stretch, check_element_row, check_elements,
 };

@@ -9,7 +9,7 @@ use rand::SeedableRng;
 use rand::rngs::SmallRng;
 use rand::seq::index;
 
-use crate::replication::{ELEMENTS_MAX, KEYS_BYTES_MAX, PASSED_AT_ONCE, Reply, Side, Stretch};
+use netdb_replication::{ELEMENTS_MAX, KEYS_BYTES_MAX, PASSED_AT_ONCE, Reply, Side, Stretch};
 
 /// Sort keys that are fetched at first. A search often ends at one of the first items.
 const FETCHED_MIN: u64 = 16;

@@ -20,8 +20,8 @@ use xxhash_rust::xxh3::Xxh3;
 
 use super::ranks;
 use super::streams::StreamView;
-use crate::replication::CollectionRead::{Stream, StreamCopy};
-use crate::replication::{
+use netdb_replication::CollectionRead::{Stream, StreamCopy};
+use netdb_replication::{
     CollectionRead, ELEMENTS_MAX, FieldLife, KEYS_BYTES_MAX, KeySummary, Reply, RequestError, Side,
     check_elements,
 };

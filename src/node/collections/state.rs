@@ -6,7 +6,7 @@ use netdb_store::{Partition, Write};
 
 use super::clear::{Writes, remove_some};
 use super::cut::endless;
-use crate::replication::{ELEMENTS_MAX, RequestError, check_element_row};
+use netdb_replication::{ELEMENTS_MAX, RequestError, check_element_row};
 
 /// The current state of a key whose elements are to be changed.
 pub(super) struct CollectionState<'a> {

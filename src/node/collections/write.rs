@@ -25,12 +25,12 @@ use super::state::CollectionState;
 use super::streams;
 use crate::coordinator::change::{end_may_change, sum};
 use crate::coordinator::submit::{Outcome, Task};
-use crate::replication::{
+use crate::shard::Shard;
+use netdb_replication::{
     CLEARED_MAX, Changed, CollectionResult, CollectionWrite, ELEMENTS_MAX, ExpiryCondition,
     FieldResult, OrderedResult, OrderedWrite, PutMode, Reply, RequestError, Side, check_elements,
     check_step_names,
 };
-use crate::shard::Shard;
 
 /// The writes that a change makes, and its result.
 type Planned = Result<(Writes, CollectionResult), RequestError>;
@@ -50,7 +50,7 @@ impl Shard {
             key,
             kind,
             alter,
-            (task.call.now.wall_ms, self.policy.may_cut),
+            (task.call.now().wall_ms, self.policy.may_cut),
         )?;
         self.write_all(task, writes, |last| {
             set_dot(&mut reply, last);
@@ -106,7 +106,7 @@ impl Shard {
         only_if: ExpiryCondition,
     ) -> Outcome {
         let partition = self.partition_of(task)?;
-        let (writes, done) = ended(partition, key, at_ms, only_if, task.call.now.wall_ms)?;
+        let (writes, done) = ended(partition, key, at_ms, only_if, task.call.now().wall_ms)?;
         self.write_all(task, writes, |dot| {
             Reply::Changed(Changed {
                 done,

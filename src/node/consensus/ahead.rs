@@ -107,7 +107,8 @@ impl DraftsAhead {
         drop(shard);
         let pending = (!has_all).then_some(pending).into_iter().flatten();
         let pending = Vec::from_iter(pending.filter(|push| push.partition == id));
-        (draft.go_ahead(issued.actor, &pending, scene.call.now.wall_ms)).map_err(NoDraft::Store)?;
+        (draft.go_ahead(issued.actor, &pending, scene.call.now().wall_ms))
+            .map_err(NoDraft::Store)?;
         issued.bytes = 0;
         match draft.clock().base(issued.actor) == issued.last.0 {
             true => Ok(draft),

@@ -11,6 +11,7 @@
 use netdb_core::clock::NodeId;
 use netdb_core::placement::PartitionId;
 use netdb_raft::Raft;
+use netdb_replication::{Call, Effect, GroupId, Reply, RequestError};
 use netdb_store::exchange::Push;
 use netdb_store::{Authorship, Partition};
 
@@ -20,11 +21,9 @@ use super::lead::Case;
 use super::scene::Scene;
 use super::scope::GroupScope;
 use super::state::{Consensus, GroupSeat};
-use crate::Data;
 use crate::collections::read::fingerprint;
-use crate::effect::{Call, Effect};
+use crate::data::Data;
 use crate::primary::draft::{ATTEMPTS_MAX, Draft};
-use crate::replication::{GroupId, Reply, RequestError};
 
 impl Data {
     /// Decides a request without a step, if this node is a group of one. Otherwise returns it.
@@ -134,7 +133,7 @@ impl Consensus {
 
 /// Commits the writes of a turn; none if the program must run again.
 fn adopt(scene: &Scene<'_>, draft: &mut Draft) -> Result<Option<Vec<Push>>, RequestError> {
-    let (view, now) = (&scene.view, scene.call.now);
+    let (view, now) = (&scene.view, scene.call.now());
     if draft.is_repeated || !draft.missed.is_empty() || !view.is_alone() {
         return Ok(None);
     }

@@ -9,16 +9,15 @@ use std::time::Duration;
 
 use netdb_core::clock::NodeId;
 use netdb_core::machine::Instant;
+use netdb_replication::{
+    AskingRound, GroupId, LoggedDecision, Petition, Petitions, RESENDING_TRIPS, Reminder, Reply,
+    ReplyTo, RequestError, Ruling, WithinGroup,
+};
 use netdb_store::InjectedFault;
 
 use super::inbox::Wish;
 use super::own_writes::OwnWrites;
 use super::scene::{DECISION_WAIT, Scene};
-use crate::effect::ReplyTo;
-use crate::replication::{
-    AskingRound, GroupId, LoggedDecision, Petition, Petitions, RESENDING_TRIPS, Reminder, Reply,
-    RequestError, Ruling, WithinGroup,
-};
 
 /// Most open requests: several for each client that a node admits.
 const OPEN_MAX: usize = 65_536;

@@ -11,7 +11,7 @@ use netdb_raft::{HardState, LogPosition, Raft};
 use rand::RngExt;
 
 use super::scene::Scene;
-use crate::replication::{Fitness, RESENDING_TRIPS, Resolution, extra_time};
+use netdb_replication::{Fitness, RESENDING_TRIPS, Resolution, extra_time};
 
 /// How long a primary may be silent while a request waits. It is reminded many times meanwhile.
 const PATIENCE: Duration = Duration::from_millis(1_500);

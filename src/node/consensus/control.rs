@@ -3,6 +3,9 @@
 use netdb_core::clock::NodeId;
 use netdb_core::machine::Now;
 use netdb_core::placement::PartitionId;
+use netdb_replication::{
+    Call, Effect, GroupMember, GroupMessage, GroupStatus, Ordered, PeerMessage, RecoverError, View,
+};
 
 use super::electorate::voter_count;
 use super::inbox::Inbox;
@@ -10,13 +13,8 @@ use super::leading::fit_voters;
 use super::presence::Presence;
 use super::scope::GroupScope;
 use super::state::Consensus;
-use super::status::{GroupMember, GroupStatus, RecoverError};
-use crate::Data;
-use crate::effect::{Call, Effect};
-use crate::lock_order::Ordered;
-use crate::replication::{GroupMessage, PeerMessage};
+use crate::data::Data;
 use crate::shard::Shard;
-use crate::view::View;
 
 impl Consensus {
     /// Whether this node knows the primary, and votes if it is to.
@@ -189,7 +187,7 @@ impl Data {
     /// # Errors
     /// See [`RecoverError`].
     pub fn recover(&self, now: Now, effects: &mut Vec<Effect>) -> Result<(), RecoverError> {
-        let call = &mut Call { now, effects };
+        let call = &mut Call::new(now, effects);
         self.recover_groups(call)?;
         self.take_over_home(call);
         Ok(())

@@ -7,6 +7,9 @@ use netdb_core::clock::NodeId;
 use netdb_core::machine::Now;
 use netdb_core::placement::PartitionId;
 use netdb_raft::Raft;
+use netdb_replication::{
+    Call, Consistency, Effect, Reply, Request, RequestError, Resolution, Ruling, TURN_MAX,
+};
 use netdb_store::Partition;
 use rand::Rng;
 
@@ -17,9 +20,7 @@ use super::scene::{DECISION_WAIT, Scene};
 use crate::collections::joined::JOINED_MAX;
 use crate::coordinator::dispatch::replied;
 use crate::coordinator::submit::Task;
-use crate::effect::{Call, Effect};
 use crate::primary::returns::ReturnedClaims;
-use crate::replication::{Consistency, Reply, Request, RequestError, Resolution, Ruling, TURN_MAX};
 use crate::shard::Shard;
 
 /// Nothing more is decided while so many bytes of decisions are not applied: the requests wait, and
@@ -187,16 +188,14 @@ impl Leadership {
                 return None;
             }
         };
-        let now = scene.call.now;
+        let now = scene.call.now();
         let wall_ms =
             (request.key()).map_or(now.wall_ms, |key| draft.time_in_draft(key, now.wall_ms));
         let shard = &mut self.drafts.shard;
         shard.partitions.insert(id, draft);
+        let effects = &mut Vec::new();
         let task = &mut Task {
-            call: Call {
-                now: Now { wall_ms, ..now },
-                effects: &mut Vec::new(),
-            },
+            call: Call::new(Now { wall_ms, ..now }, effects),
             partition: id,
             consistency: Consistency::default(),
             view: &scene.view,

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use netdb_core::machine::Instant;
 use netdb_core::placement::{Keyspace, PartitionId};
 use netdb_raft::{LogPosition, Raft};
+use netdb_replication::{Call, Effect, GroupFate, GroupId, GroupNote, Note, RecoverError};
 use netdb_store::engine::{Engine, EngineError};
 use rand::Rng;
 
@@ -21,10 +22,7 @@ use super::journal::LogWriter;
 use super::presence::Presence;
 use super::scope::GroupScope;
 use super::state::Consensus;
-use super::status::{GroupNote, RecoverError};
-use crate::effect::{Call, Effect, Note};
-use crate::replication::{GroupFate, GroupId};
-use crate::{Data, DataParams};
+use crate::data::{Data, DataParams};
 
 impl Groups {
     /// Reads the logs; the copies of the `incomplete` partitions lack what these say was applied.

@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use netdb_core::clock::NodeId;
 use netdb_core::placement::{Regions, VoterRegions};
 use netdb_raft::Voters;
+use netdb_replication::View;
 
 use super::scope::GroupScope;
 use super::voters::{Prospect, voters_among};
-use crate::view::View;
 
 /// From so many regions on, none has a majority of the voters.
 const REGIONS_TO_SURVIVE_ONE: usize = 3;

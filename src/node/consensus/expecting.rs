@@ -12,7 +12,7 @@ use netdb_raft::Raft;
 
 use super::scene::Scene;
 use crate::coordinator::unapplied::UNAPPLIED_WAIT;
-use crate::replication::{DecisionBatch, Resolution};
+use netdb_replication::{DecisionBatch, Resolution};
 
 /// Whether the primary and one follower are no majority for this entry, so that the follower must be
 /// told of its commit.

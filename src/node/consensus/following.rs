@@ -11,10 +11,9 @@ use netdb_core::clock::{Clock, DotSet, NodeId};
 use netdb_core::machine::Instant;
 use netdb_core::placement::PartitionId;
 use netdb_raft::{Raft, RaftMessage};
+use netdb_replication::{GroupNote, Resolution};
 
 use super::scene::{DECISION_WAIT, Scene};
-use super::status::GroupNote;
-use crate::replication::Resolution;
 
 /// After this time a push that has not arrived is taken for lost, and its write is fetched.
 const FETCH_AFTER: Duration = Duration::from_millis(10);

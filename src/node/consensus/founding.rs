@@ -10,14 +10,15 @@ use std::time::Duration;
 use netdb_core::clock::NodeId;
 use netdb_core::placement::SYSTEM;
 use netdb_raft::Raft;
+use netdb_replication::{
+    Fitness, FoundingReason, GroupFate, GroupId, GroupNote, RecoverError, Resolution, SelfReport,
+};
 use netdb_store::InjectedFault;
 use rand::Rng;
 
 use super::scene::{DECISION_WAIT, Scene};
 use super::standings::FRESH;
 use super::state::{Consensus, GroupSeat};
-use super::status::{FoundingReason, GroupNote, RecoverError};
-use crate::replication::{Fitness, GroupFate, GroupId, Resolution, SelfReport};
 
 /// How long a side looks for the others before it decides by itself, and how long after this process
 /// has started or stood still: its links must come up first. Both end before requests do.

@@ -9,7 +9,7 @@ use netdb_core::machine::Instant;
 use netdb_core::placement::PartitionId;
 
 use super::scene::{Scene, decided_in};
-use crate::replication::{ConsistencyLevel, GroupId, WithinGroup};
+use netdb_replication::{ConsistencyLevel, GroupId, WithinGroup};
 
 /// How long the primary waits for all owners that it reaches, before a majority is enough.
 const PATIENCE: Duration = Duration::from_millis(200);

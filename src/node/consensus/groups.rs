@@ -3,14 +3,13 @@
 use std::sync::Arc;
 
 use netdb_core::placement::PartitionId;
+use netdb_replication::{GroupId, View};
 
 use super::agenda::Agenda;
 use super::inbox::Wish;
 use super::presence::Presence;
 use super::scope::GroupScope;
 use super::state::Consensus;
-use crate::replication::GroupId;
-use crate::view::View;
 
 /// The whole group, and those into which it was divided.
 pub(crate) struct Groups {

@@ -5,13 +5,11 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use netdb_core::clock::{ActorId, NodeId};
 use netdb_core::placement::{Keyspace, PartitionId};
+use netdb_replication::{
+    Call, Consistency, EarlyRows, Effect, GroupMessage, Ordered, Primaries, Rank, ReplyTo, Request,
+};
 
 use super::scope::GroupScope;
-use crate::coordinator::early::EarlyRows;
-use crate::effect::{Call, Effect, ReplyTo};
-use crate::lock_order::{Ordered, Rank};
-use crate::replication::{Consistency, GroupMessage, Request};
-use crate::view::Primaries;
 
 /// Most inputs that wait; further messages are dropped, like those on a full link. Senders keep
 /// within windows that are far smaller.

@@ -15,7 +15,7 @@ use netdb_store::engine::{Engine, EngineError};
 use serde::{Deserialize, Serialize};
 
 use super::scope::GroupScope;
-use crate::replication::{GroupFate, GroupId, Resolution};
+use netdb_replication::{GroupFate, GroupId, Resolution};
 
 /// The number of the record with the state. Each entry has its index for a number.
 const STATE: u64 = 0;

@@ -16,7 +16,7 @@ use super::own_writes::Prerequisites;
 use super::releases::{Release, Releases};
 use super::scene::Scene;
 use crate::collections::joined::joins;
-use crate::replication::{
+use netdb_replication::{
     AskingRound, DecisionBatch, GroupId, LoggedDecision, Petition, Petitions, Reminder, Resolution,
     Ruling,
 };

@@ -8,15 +8,17 @@ use netdb_core::clock::{ActorId, NodeId};
 use netdb_core::machine::Instant;
 use netdb_core::placement::PartitionId;
 use netdb_raft::Raft;
+use netdb_replication::{
+    Fitness, GroupNote, HandoverReason, LossReason, RequestError, Resolution, SelfReport,
+    extra_time,
+};
 use netdb_store::InjectedFault;
 
 use super::electorate::{narrow, voter_count};
 use super::lead::{Leadership, OpenEntry};
 use super::scene::{DECISION_WAIT, Scene};
 use super::state::{Consensus, GroupSeat, PrimaryDuties};
-use super::status::{GroupNote, HandoverReason, LossReason};
 use super::voters::{Prospect, next_voters};
-use crate::replication::{Fitness, RequestError, Resolution, SelfReport, extra_time};
 
 /// A primary that has reached no majority for so long steps down. A reset link is back by then.
 const ALONE_MAX: Duration = Duration::from_secs(1);

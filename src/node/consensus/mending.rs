@@ -12,7 +12,7 @@ use netdb_core::placement::PartitionId;
 
 use super::lead::Leadership;
 use super::scene::{DECISION_WAIT, Scene, decided_in};
-use crate::replication::{GroupId, WithinGroup};
+use netdb_replication::{GroupId, WithinGroup};
 
 /// A primary waits so long for the peer that has torn its copies, which may be waiting for the primary.
 const PRIMARY_WAIT: Duration = Duration::from_secs(1);

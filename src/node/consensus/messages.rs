@@ -5,6 +5,10 @@ use std::sync::atomic::Ordering;
 
 use netdb_core::clock::NodeId;
 use netdb_raft::{LogPosition, RaftMessage};
+use netdb_replication::{
+    Durability, Effect, GroupId, GroupNote, LossReason, PartitionMessage, Resolution, Ruling,
+    SelfReport, WithinGroup,
+};
 use netdb_store::{InjectedFault, LogStore};
 use rand::Rng;
 
@@ -13,12 +17,7 @@ use super::overtaking::answer_fetch;
 use super::presence::{Presence, Upheaval};
 use super::scene::Scene;
 use super::state::Consensus;
-use super::status::{GroupNote, LossReason};
-use crate::Data;
-use crate::effect::Effect;
-use crate::replication::{
-    Durability, GroupId, PartitionMessage, Resolution, Ruling, SelfReport, WithinGroup,
-};
+use crate::data::Data;
 
 /// Most messages that wait for the disk. Raft sends again what is dropped.
 const WITHHELD_MAX: usize = 4_096;

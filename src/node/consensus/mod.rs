@@ -55,7 +55,7 @@ mod scene;
 mod scope;
 mod standings;
 mod state;
-pub(super) mod status;
+
 mod steps;
 mod told;
 mod turns;

@@ -11,11 +11,10 @@ use std::time::Duration;
 use netdb_core::clock::NodeId;
 use netdb_core::machine::Instant;
 use netdb_raft::Raft;
+use netdb_replication::{DecisionBatch, EarlyRows, GroupId, Resolution, WithinGroup};
 use netdb_store::InjectedFault;
 
 use super::scene::{DECISION_WAIT, Scene};
-use crate::coordinator::early::EarlyRows;
-use crate::replication::{DecisionBatch, GroupId, Resolution, WithinGroup};
 
 /// How long rows wait for a log that is on its way, before their sender is asked.
 const LOG_WAIT: Duration = Duration::from_millis(500);

@@ -12,7 +12,7 @@ use netdb_core::placement::PartitionId;
 use netdb_store::InjectedFault;
 
 use super::scene::Scene;
-use crate::replication::Petitions;
+use netdb_replication::Petitions;
 
 /// A write of another owner may have been lost with that owner's disk. It is given up when requests
 /// have been refused for so long.

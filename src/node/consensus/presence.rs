@@ -5,8 +5,7 @@ use std::time::Duration;
 
 use netdb_core::clock::NodeId;
 use netdb_core::machine::Instant;
-
-use crate::view::View;
+use netdb_replication::View;
 
 /// A longer pause between two steps means that the process has stood still.
 const STALL: Duration = Duration::from_secs(1);

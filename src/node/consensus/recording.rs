@@ -15,7 +15,7 @@ use super::releases::Release;
 use super::scene::Scene;
 use super::scope::GroupScope;
 use crate::primary::turn_limits::TurnLimits;
-use crate::replication::{Durability, LoggedDecision, Reply, Resolution, Ruling};
+use netdb_replication::{Durability, LoggedDecision, Reply, Resolution, Ruling};
 
 /// An entry is ended when it has so many bytes.
 const ENTRY_BYTES: usize = 256 * 1024;

@@ -11,16 +11,15 @@ use netdb_core::clock::NodeId;
 use netdb_core::machine::Instant;
 use netdb_core::object::Ticket;
 use netdb_raft::{Follower, Raft};
+use netdb_replication::{
+    AskingRound, ConsistencyLevel, Durability, Effect, GroupId, Reply, RequestError, Resolution,
+    Ruling, WithinGroup,
+};
 
 use super::expecting::is_expected;
 use super::scene::Scene;
 use super::scope::GroupScope;
 use super::told::ToldWrites;
-use crate::effect::Effect;
-use crate::replication::{
-    AskingRound, ConsistencyLevel, Durability, GroupId, Reply, RequestError, Resolution, Ruling,
-    WithinGroup,
-};
 
 /// Most rulings in one message; one that has a whole reply ends it earlier.
 const RULINGS_MAX: usize = 4_096;

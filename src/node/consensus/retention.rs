@@ -6,7 +6,7 @@ use netdb_core::machine::Instant;
 use netdb_raft::Raft;
 
 use super::scene::{DECISION_WAIT, Scene};
-use crate::replication::Resolution;
+use netdb_replication::Resolution;
 
 /// Most bytes of applied entries that a node keeps for members that lack them: some seconds at the
 /// highest rate. Beyond them a member needs a snapshot.

@@ -8,6 +8,9 @@ use std::sync::atomic::Ordering;
 use netdb_core::clock::NodeId;
 use netdb_core::machine::{Instant, Now};
 use netdb_core::placement::PartitionId;
+use netdb_replication::{
+    Call, Effect, GroupFate, GroupId, GroupMessage, PartitionMessage, PeerMessage, View,
+};
 
 use super::groups::{Division, DivisionPhase, Groups};
 use super::inbox::GroupInput;
@@ -16,10 +19,7 @@ use super::retention::LOG_BYTES_MAX;
 use super::scene::Scene;
 use super::scope::GroupScope;
 use super::state::Consensus;
-use crate::Data;
-use crate::effect::{Call, Effect};
-use crate::replication::{GroupFate, GroupId, GroupMessage, PartitionMessage, PeerMessage};
-use crate::view::View;
+use crate::data::Data;
 
 impl Groups {
     /// Lets one group work. None if there is no such group.
@@ -206,8 +206,8 @@ impl Groups {
     }
 
     fn step(&mut self, data: &Data, call: &mut Call<'_>) -> usize {
-        let (has_stalled, view) = (self.presence.advance(call.now.mono), data.view());
-        self.agenda.begin_step(call.now.mono);
+        let (has_stalled, view) = (self.presence.advance(call.now().mono), data.view());
+        self.agenda.begin_step(call.now().mono);
         if has_stalled
             || !self
                 .view
@@ -287,7 +287,7 @@ impl Data {
     ///
     /// Returns the most rows that one of the decisions writes which that call will apply.
     pub fn step_decisions(&self, now: Now, effects: &mut Vec<Effect>) -> usize {
-        let (call, mut groups) = (&mut Call { now, effects }, self.consensus.lock());
+        let (call, mut groups) = (&mut Call::new(now, effects), self.consensus.lock());
         let rows = match groups.presence.is_closed {
             true => 0,
             false => groups.step(self, call),
@@ -299,7 +299,7 @@ impl Data {
 
     /// Applies the decisions that are committed, and answers their clients.
     pub fn apply_decisions(&self, now: Now, effects: &mut Vec<Effect>) {
-        let (call, mut groups) = (&mut Call { now, effects }, self.consensus.lock());
+        let (call, mut groups) = (&mut Call::new(now, effects), self.consensus.lock());
         if !groups.presence.is_closed {
             groups.conclude(self, call);
         }

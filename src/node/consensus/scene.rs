@@ -6,18 +6,16 @@ use std::time::Duration;
 use netdb_core::clock::{Clock, DotSet, NodeId};
 use netdb_core::machine::Instant;
 use netdb_core::placement::PartitionId;
+use netdb_replication::{
+    Call, ConsistencyLevel, Group, GroupId, GroupMessage, GroupNote, Note, PartitionMessage,
+    PeerMessage, SelfReport, View, WithinGroup,
+};
 use netdb_store::{InjectedFault, Partition};
 
 use super::inbox::Wish;
 use super::presence::Presence;
 use super::scope::GroupScope;
-use super::status::GroupNote;
-use crate::Data;
-use crate::effect::{Call, Note};
-use crate::replication::{
-    ConsistencyLevel, GroupId, GroupMessage, PartitionMessage, PeerMessage, SelfReport, WithinGroup,
-};
-use crate::view::{Group, View};
+use crate::data::Data;
 
 /// How long a request waits without a sign that a primary works on it. A failover takes half of it.
 pub(super) const DECISION_WAIT: Duration = Duration::from_secs(5);
@@ -177,7 +175,7 @@ impl Scene<'_> {
 
     /// This node goes on without the entries that were committed until now.
     pub(super) fn miss_entries(&self) {
-        (self.data.primary.lock().returned).miss(self.call.now.wall_ms);
+        (self.data.primary.lock().returned).miss(self.call.now().wall_ms);
     }
 
     /// The clocks of this node's copies of the group's partitions, without the empty ones.

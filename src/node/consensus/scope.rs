@@ -2,9 +2,9 @@
 
 use netdb_core::clock::NodeId;
 use netdb_core::placement::{Keyspace, PartitionId, SYSTEM, SplitRule};
+use netdb_replication::{Group, View};
 
 use super::voters::PINNED_FROM;
-use crate::view::{Group, View};
 
 /// The low bits of a turn's id, which tell its group.
 const TURN_BITS: u64 = u16::MAX as u64;

@@ -9,13 +9,12 @@ use std::time::Duration;
 use netdb_core::clock::NodeId;
 use netdb_core::machine::Instant;
 use netdb_raft::Raft;
+use netdb_replication::{Fitness, GroupFate, GroupNote, LossReason, SelfReport};
 use netdb_store::Partition;
 
 use super::scene::{DECISION_WAIT, Scene};
 use super::scope::GroupScope;
 use super::state::{Consensus, GroupSeat};
-use super::status::{GroupNote, LossReason};
-use crate::replication::{Fitness, GroupFate, SelfReport};
 
 /// A founder goes by what members have said within this time. They are asked several times in it.
 pub(super) const FRESH: Duration = Duration::from_millis(600);

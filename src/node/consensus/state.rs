@@ -6,6 +6,7 @@ use std::time::Duration;
 use netdb_core::clock::NodeId;
 use netdb_core::machine::Instant;
 use netdb_raft::{Raft, Voters};
+use netdb_replication::{Fitness, GroupFate, GroupId, Resolution, SelfReport, View, WithinGroup};
 
 use super::asks::Asks;
 use super::canvass::Canvass;
@@ -19,8 +20,6 @@ use super::overtaking::OvertakingRows;
 use super::retention::Retention;
 use super::scene::Scene;
 use super::scope::GroupScope;
-use crate::replication::{Fitness, GroupFate, GroupId, Resolution, SelfReport, WithinGroup};
-use crate::view::View;
 
 /// A node's part in one log of decisions.
 pub(super) struct Consensus {

@@ -8,6 +8,9 @@ use std::time::Duration;
 use netdb_core::clock::NodeId;
 use netdb_core::machine::Instant;
 use netdb_raft::{Content, LogPosition};
+use netdb_replication::{
+    DecisionBatch, GroupFate, GroupNote, LoggedDecision, LossReason, Reply, Resolution, WithinGroup,
+};
 use netdb_store::{Authorship, StoreError};
 use rand::Rng;
 
@@ -16,10 +19,6 @@ use super::leading::{cost_of_pending, time_for_pending};
 use super::recording::ENTRY_TIME;
 use super::scene::{DECISION_WAIT, Scene};
 use super::state::{Bequest, Consensus, GroupSeat};
-use super::status::{GroupNote, LossReason};
-use crate::replication::{
-    DecisionBatch, GroupFate, LoggedDecision, Reply, Resolution, WithinGroup,
-};
 
 /// The pause between two steps while something waits, and while nothing does.
 const TICK: Duration = Duration::from_millis(10);
@@ -109,7 +108,7 @@ impl Consensus {
         scene.is_stirred |= commit(self) != before;
         // Groups with the same pause wake up together.
         let pause = self.pause(scene).as_micros().max(1);
-        let due = (scene.call.now.mono.elapsed().as_micros() / pause + 1) * pause;
+        let due = (scene.call.now().mono.elapsed().as_micros() / pause + 1) * pause;
         Instant::from_elapsed(Duration::from_micros(due as u64))
     }
 
@@ -190,7 +189,7 @@ impl Consensus {
         }
         for decision in &batch.decisions {
             if let Some(Reply::GivenBack(ticket)) = decision.reply {
-                (data.primary.lock().returned).note(ticket, scene.call.now.wall_ms);
+                (data.primary.lock().returned).note(ticket, scene.call.now().wall_ms);
             }
         }
         data.storage.note_commit();

@@ -8,7 +8,7 @@ use netdb_core::placement::PartitionId;
 
 use super::scene::Scene;
 use super::scope::GroupScope;
-use crate::replication::PrimaryMessage;
+use netdb_replication::PrimaryMessage;
 
 /// For each node that the primary of the whole group has told, the partitions written since.
 #[derive(Default)]

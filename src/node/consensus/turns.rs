@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use netdb_core::placement::PartitionId;
 use netdb_raft::Raft;
+use netdb_replication::{Call, Reply, RequestError, Resolution};
 use netdb_store::exchange::Push;
 use netdb_store::{Partition, StoreError};
 
@@ -16,10 +17,8 @@ use super::recording::Verdict;
 use super::scene::Scene;
 use super::scope::GroupScope;
 use super::state::{Consensus, GroupSeat};
-use crate::Data;
-use crate::effect::Call;
+use crate::data::Data;
 use crate::primary::draft::{ATTEMPTS_MAX, Draft};
-use crate::replication::{Reply, RequestError, Resolution};
 
 type Written = Vec<(Box<Partition>, Vec<Push>)>;
 
@@ -41,7 +40,7 @@ impl Leadership {
                 && (draft.watched.get(&id).into_iter().flatten())
                     .any(|(key, _)| own.has_missed(key));
             let is_backed = scene.data.shards.copy_is(id, |copy| {
-                is_late |= Draft::is_late(copy, &own, scene.call.now);
+                is_late |= Draft::is_late(copy, &own, scene.call.now());
                 copy.backs(&own)
             });
             if !is_backed || is_late && attempts < ATTEMPTS_MAX {

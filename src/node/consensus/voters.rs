@@ -4,8 +4,7 @@ use std::collections::BTreeMap;
 
 use netdb_core::clock::NodeId;
 use netdb_raft::Voters;
-
-use super::status::VoterChange;
+use netdb_replication::VoterChange;
 
 /// Five voters survive the loss of two. More would only make each commit wait for more of them.
 const VOTERS_MAX: usize = 5;

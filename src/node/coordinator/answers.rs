@@ -7,6 +7,7 @@ use std::time::Duration;
 use netdb_core::clock::{DotSet, NodeId};
 use netdb_core::machine::{Instant, Now};
 use netdb_core::placement::PartitionId;
+use netdb_replication::{Call, Effect, Input, Note, PeerMessage, Reply, RequestError, SeenWrites};
 
 use super::barrier::{Barrier, MissingWrites};
 use super::dispatch::replied;
@@ -14,9 +15,7 @@ use super::forward::WAITING_MAX;
 use super::route::{Answer, needs_seen, reads_key};
 use super::submit::Task;
 use super::wait::{Lack, Wanted};
-use crate::Data;
-use crate::effect::{Call, Effect, Note};
-use crate::replication::{Input, PeerMessage, Reply, RequestError, SeenWrites};
+use crate::data::Data;
 use crate::shards::Shards;
 
 /// How long replies wait. A fetch takes less, unless much is missing or the network is cut.
@@ -46,7 +45,7 @@ impl Data {
         let group = view.group(partition);
         // The next owner matters only if this one did not run the request.
         let is_done = matches!(&answer, Ok(reply) if !matches!(reply, Reply::Failed(_)));
-        let is_behind = !is_done && self.is_behind(call.now, group);
+        let is_behind = !is_done && self.is_behind(call.now(), group);
         let lacking = self.note_own_writes(call, from, partition, &answer);
         let mut shard = shard.lock();
         let Some(asked) = shard.forwards.asked(id) else {
@@ -56,14 +55,14 @@ impl Data {
         let reads = !is_done && needs_seen(&asked.request, group);
         let key = asked.request.key().filter(|_| reads).cloned();
         let may_be_torn = reads && reads_key(&asked.request);
-        let mut route = shard.route(call.now, &view, partition, is_behind, (reads, None));
+        let mut route = shard.route(call.now(), &view, partition, is_behind, (reads, None));
         if may_be_torn && route.serves {
             route.untorn = self.untorn_owner(group, partition);
         }
         if route.lack == Lack::Something || route.untorn.is_some() {
             shard.remember_read(partition, key.as_ref());
         }
-        let before = call.effects.len();
+        let before = call.effects().len();
         let mine = shard.forwards.answered(call, route, (from, id), answer);
         if let Some(waiting) = mine {
             let mut client = Some(waiting.client);
@@ -81,7 +80,7 @@ impl Data {
         }
         drop(shard);
         if route.serves && is_done {
-            self.barrier.hold(call.effects, before);
+            self.barrier.hold(call.effects(), before);
         }
         if let Some(from) = from.filter(|_| route.serves && !lacking.is_empty()) {
             self.differ(call, from, lacking, false);
@@ -121,7 +120,7 @@ impl Data {
             if is_lacking {
                 lacking.push(id);
                 if !matches!(reply, Reply::Failed(_)) {
-                    self.depend_on(call.now.mono, from, id, DotSet::from_iter([dot]));
+                    self.depend_on(call.now().mono, from, id, DotSet::from_iter([dot]));
                 }
             }
         }
@@ -164,9 +163,9 @@ impl Data {
         let (mut awaited, mut late) = (self.barrier.awaited.lock(), BTreeSet::new());
         for one in awaited
             .iter_mut()
-            .take_while(|one| one.due <= call.now.mono)
+            .take_while(|one| one.due <= call.now().mono)
         {
-            one.due = call.now.mono + FETCH_AFTER;
+            one.due = call.now().mono + FETCH_AFTER;
             late.insert(one.partition);
         }
         drop(awaited);
@@ -184,7 +183,7 @@ impl Data {
         message: &PeerMessage,
         effects: &mut Vec<Effect>,
     ) {
-        let call = &mut Call { now, effects };
+        let call = &mut Call::new(now, effects);
         if let Some(request) = message.forwards() {
             let busy = RequestError::Busy { limit: WAITING_MAX };
             return self.owner_answered(call, Some(peer), request, Err(Some(busy)));
@@ -222,7 +221,7 @@ impl Barrier {
             let partition = first.partition;
             let mut shard = shards.of(partition).lock();
             let clock = shard.partition(partition).map(|copy| copy.clock());
-            match first.wanted.lack(call.now.mono, clock) {
+            match first.wanted.lack(call.now().mono, clock) {
                 Lack::Nothing => {}
                 Lack::Something if awaited.len() <= AWAITED_MAX => return,
                 _ => {

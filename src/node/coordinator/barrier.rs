@@ -14,10 +14,9 @@ use std::time::Duration;
 use netdb_core::clock::NodeId;
 use netdb_core::machine::Instant;
 use netdb_core::placement::PartitionId;
+use netdb_replication::{Effect, Ordered, Rank};
 
 use super::wait::Wanted;
-use crate::effect::Effect;
-use crate::lock_order::{Ordered, Rank};
 
 /// How long after a pop the primaries of a sharded cluster answer this node's reads. Several rounds
 /// of sync have brought its own copies up to date by then.

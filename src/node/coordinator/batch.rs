@@ -13,18 +13,16 @@ use arc_swap::Guard;
 use netdb_core::invariant;
 use netdb_core::machine::Now;
 use netdb_core::placement::PartitionId;
+use netdb_replication::{
+    Call, Consistency, Effect, OrderedGuard, Reply, ReplyTo, Request, Requester, View,
+};
 use netdb_store::InjectedFault;
 
 use super::dispatch::replied;
 use super::route::Role;
 use super::submit::Task;
-use crate::Data;
-use crate::effect::{Call, Effect, ReplyTo};
-use crate::lock_order::OrderedGuard;
-use crate::replication::{Consistency, Reply, Request};
+use crate::data::Data;
 use crate::shard::Shard;
-use crate::view::View;
-use crate::waiter::Requester;
 
 /// Most requests for which a shard lock is kept. Other threads wait some tens of microseconds then,
 /// and the cost of the lock is small per request.
@@ -114,7 +112,7 @@ impl ShardBatch<'_> {
             consistency.without_regions()
         };
         let task = &mut Task {
-            call: Call { now, effects },
+            call: Call::new(now, effects),
             partition,
             consistency,
             view: &held.view,

@@ -10,11 +10,11 @@ use bytes::{Bytes, BytesMut};
 use netdb_core::object::{BitStep, Decimal, Version, borrowed_value_row};
 
 use super::submit::{Outcome, Task};
-pub use crate::replication::{Change, Changed, ExpiryCondition, OnlyIf, SetExpiry};
 use crate::shard::Shard;
+pub use netdb_replication::{Change, Changed, ExpiryCondition, OnlyIf, SetExpiry};
 use netdb_store::{KnownRow, Write};
 
-use crate::replication::{Reply, RequestError, RowLimits};
+use netdb_replication::{Reply, RequestError, RowLimits};
 
 /// The outcome of a change.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -161,7 +161,7 @@ impl Shard {
         key: Bytes,
         mut change: Change,
     ) -> Outcome {
-        let (partition, wall_ms) = (self.partition_of(task)?, task.call.now.wall_ms);
+        let (partition, wall_ms) = (self.partition_of(task)?, task.call.now().wall_ms);
         let limits = self.row_limits();
         let row = partition.read_row(&borrowed_value_row(&key))?;
         let current = row.versions.value_at(wall_ms);

@@ -10,18 +10,16 @@ use netdb_core::clock::NodeId;
 use netdb_core::machine::Now;
 use netdb_core::object::Namespace;
 use netdb_core::placement::{PartitionId, SYSTEM};
+use netdb_replication::{
+    Asker, Call, Consistency, ConsistencyLevel, Effect, Group, PeerMessage, Reply, ReplyTo,
+    Request, RequestError, Requester, SeenWrites,
+};
 
 use super::route::{Role, Route, needs_seen, reads_key};
 use super::submit::{Outcome, Task};
 use super::wait::Lack;
-use crate::Data;
-use crate::effect::{Asker, Call, Effect, ReplyTo};
-use crate::replication::{
-    Consistency, ConsistencyLevel, PeerMessage, Reply, Request, RequestError, SeenWrites,
-};
+use crate::data::Data;
 use crate::shard::Shard;
-use crate::view::Group;
-use crate::waiter::Requester;
 
 impl Data {
     /// Runs a client's request, or forwards it to an owner of its key. `None`: the reply comes
@@ -45,7 +43,7 @@ impl Data {
         request: Request,
         role: Role,
     ) -> Option<Reply> {
-        let (now, id) = (task.call.now, task.partition);
+        let (now, id) = (task.call.now(), task.partition);
         if request.hands_out() && !task.view.is_unsharded {
             self.barrier.read_at_primaries(now.mono);
         }
@@ -74,7 +72,7 @@ impl Data {
         task: &mut Task<'_>,
         request: Request,
     ) -> Outcome {
-        let (now, id) = (task.call.now, task.partition);
+        let (now, id) = (task.call.now(), task.partition);
         let reads = reads_key(&request);
         let untorn = reads.then(|| self.untorn_owner(task.group(), id)).flatten();
         let is_stale = untorn.is_some() || self.is_stale(task.group(), &request);
@@ -116,7 +114,7 @@ impl Data {
         waiter: impl FnOnce() -> C,
         effects: &mut Vec<Effect>,
     ) -> Option<Reply> {
-        let call = &mut Call { now, effects };
+        let call = &mut Call::new(now, effects);
         let read = match request {
             Request::Progress { .. } => ConsistencyLevel::Quorum,
             _ => ConsistencyLevel::One,
@@ -232,7 +230,7 @@ impl Data {
         }
         let view = self.view();
         let group = view.group(id);
-        let is_behind = role.needs_primary() && self.is_behind(call.now, group);
+        let is_behind = role.needs_primary() && self.is_behind(call.now(), group);
         let mut shard = self.shards.of(id).lock();
         // An owner asks another only if its own copy is no better.
         let is_torn = reads_key(&request)
@@ -241,7 +239,7 @@ impl Data {
                 .is_some_and(|at| Some(at) == self.inbox.primary_of(id));
         let is_behind = is_behind || is_torn || self.is_stale(group, &request);
         let reads = !is_behind && needs_seen(&request, group);
-        let route = shard.route(call.now, &view, id, is_behind, (reads, Some(asker.node)));
+        let route = shard.route(call.now(), &view, id, is_behind, (reads, Some(asker.node)));
         if is_behind || !route.serves {
             return call.push(asker.answer(None));
         }
@@ -270,7 +268,7 @@ impl Data {
             };
             call.send(asker.node, PeerMessage::Seen(seen));
         }
-        let before = call.effects.len();
+        let before = call.effects().len();
         let task = &mut Task {
             call: call.again(),
             partition: id,
@@ -281,7 +279,7 @@ impl Data {
         let reply = replied(self.run(&mut shard, task, request));
         drop(shard);
         // Send the asker's push first, or the reply could arrive before it.
-        if let Some(new) = call.effects.get_mut(before..) {
+        if let Some(new) = call.effects().get_mut(before..) {
             let is_first =
                 |effect: &Effect| matches!(effect, Effect::Send { to, .. } if *to == asker.node);
             new.sort_by_key(|effect| !is_first(effect));

@@ -13,15 +13,15 @@ use std::time::Duration;
 use netdb_core::clock::NodeId;
 use netdb_core::machine::Instant;
 use netdb_core::placement::PartitionId;
+use netdb_replication::{
+    Call, Effect, PeerMessage, Reply, Request, RequestError, SeenWrites, View,
+};
 
 use super::owner_choice::OwnerChoice;
 use super::route::{Answer, PendingForward, Role, Route, reads_key, removes};
 use super::seen::{LACKING_MAX, Seen};
 use super::submit::{Outcome, Task};
 use super::wait::Lack;
-use crate::effect::{Call, Effect};
-use crate::replication::{PeerMessage, Reply, Request, RequestError, SeenWrites};
-use crate::view::View;
 
 /// Requests of one shard that may wait for owners at the same time. Each keeps its key and
 /// value until it is answered.
@@ -135,7 +135,7 @@ impl Forwards {
             return Err(RequestError::Busy { limit: WAITING_MAX });
         }
         if let Some(client) = (task.client)() {
-            let since = task.call.now.mono;
+            let since = task.call.now().mono;
             let waiting = PendingForward {
                 client,
                 partition: task.partition,
@@ -179,7 +179,7 @@ impl Forwards {
             }
             call.send(to, waiting.message(id));
         } else {
-            self.again.insert(id, call.now.mono + AGAIN);
+            self.again.insert(id, call.now().mono + AGAIN);
         }
         self.waiting.insert(id, waiting);
     }
@@ -231,7 +231,7 @@ impl Forwards {
         // Ask the owner to delete some elements of the key or, when they are gone, to run the
         // request. Each step has its own timeout.
         waiting.is_clearing = has_more;
-        waiting.since = call.now.mono;
+        waiting.since = call.now().mono;
         self.ask(call, waiting);
         None
     }
@@ -257,14 +257,14 @@ impl Forwards {
             };
 
             waiting.to = None;
-            self.again.insert(id, call.now.mono);
+            self.again.insert(id, call.now().mono);
             call.push(Effect::TakeIn);
         }
     }
 
     /// Ends waits that timed out.
     pub(crate) fn expire(&mut self, call: &mut Call<'_>) {
-        let (now, timeout) = (call.now.mono, self.timeout);
+        let (now, timeout) = (call.now().mono, self.timeout);
         let is_over =
             |waiting: &PendingForward| now.since(waiting.since) >= timeout + waiting.extra_time();
         for id in self.waiting_where(is_over) {
@@ -277,7 +277,7 @@ impl Forwards {
         all.map(|(id, _)| *id).collect()
     }
 
-    /// When the oldest wait ends, as in [`QuorumTracker`](crate::replication::QuorumTracker), or
+    /// When the oldest wait ends, as in [`QuorumTracker`](netdb_replication::QuorumTracker), or
     /// when an owner is to be asked again, if that is earlier.
     pub(crate) fn deadline(&self) -> Option<Instant> {
         let (_, oldest) = self.waiting.first_key_value()?;
@@ -300,7 +300,7 @@ impl Forwards {
                 self.choice.chosen.remove(&waiting.partition);
             }
             let silent = RequestError::OwnerSilent {
-                waited: call.now.mono.since(waiting.since),
+                waited: call.now().mono.since(waiting.since),
             };
             call.push(waiting.client.reply(Reply::Failed(silent)));
         }
@@ -316,7 +316,7 @@ impl Forwards {
         said: Option<RequestError>,
     ) -> Option<PendingForward> {
         let mut waiting = self.waiting.remove(&id)?;
-        let (partition, waited) = (waiting.partition, call.now.mono.since(waiting.since));
+        let (partition, waited) = (waiting.partition, call.now().mono.since(waiting.since));
         let untorn = (route.untorn).filter(|_| said.is_none() && waited < UNTORN_WAIT);
         let error = if waiting.is_personal {
             said.unwrap_or(RequestError::Rebuilding(partition.0))

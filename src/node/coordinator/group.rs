@@ -2,16 +2,13 @@
 
 use netdb_core::clock::NodeId;
 use netdb_core::placement::{PartitionId, SYSTEM};
+use netdb_replication::{Call, Consistency, EarlyRows, Effect, Group, Reply, ReplyTo, Request};
 use netdb_store::Partition;
 
 use super::dispatch::replied;
-use super::early::EarlyRows;
 use super::submit::Task;
-use crate::Data;
 use crate::consensus::inbox::{GroupInput, Wish};
-use crate::effect::{Call, Effect, ReplyTo};
-use crate::replication::{Consistency, Reply, Request};
-use crate::view::Group;
+use crate::data::Data;
 
 impl Data {
     /// Has the group decide a request.
@@ -83,9 +80,9 @@ impl Data {
             (self.shards.of(partition).lock().forwards).prefer(partition, from);
         }
         self.note_own_writes(call, Some(from), partition, &answer);
-        let before = call.effects.len();
+        let before = call.effects().len();
         call.extend(answer.ok().map(|reply| client.reply(reply)));
-        self.barrier.hold(call.effects, before);
+        self.barrier.hold(call.effects(), before);
     }
 
     /// The owner that answers a read while the copy here is torn: the primary, or the peer whose rows

@@ -3,10 +3,10 @@
 use bytes::Bytes;
 use netdb_core::machine::Now;
 use netdb_core::object::{Namespace, last_beside, shared_key_of};
+use netdb_replication::{KEYS_BYTES_MAX, Reply};
 use netdb_store::{Partition, StoreError};
 
-use crate::Data;
-use crate::replication::{KEYS_BYTES_MAX, Reply};
+use crate::data::Data;
 
 /// Most keys examined for one reply, whatever the client asks for.
 pub(super) const KEYS_MAX: usize = 10_000;

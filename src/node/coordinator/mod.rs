@@ -7,7 +7,7 @@ pub(super) mod barrier;
 pub(super) mod batch;
 pub mod change;
 pub(super) mod dispatch;
-pub(super) mod early;
+
 pub(super) mod forward;
 mod group;
 pub(super) mod keys;
@@ -30,20 +30,20 @@ mod write;
 
 /// Client requests and replies. `replication` defines them, since nodes forward them to each other.
 pub mod request {
-    pub use crate::replication::{
+    pub use netdb_replication::{
         CollectionRead, CollectionResult, CollectionWrite, Consistency, ConsistencyLevel,
         Durability, ELEMENTS_MAX, KEYS_BYTES_MAX, KeySummary, NamespaceRequest, OrderedResult,
         OrderedWrite, PASSED_AT_ONCE, PutMode, Reply, Request, RequestError, RowLimits,
         ScoreCondition, Side, Stretch, check_element_row, check_value,
     };
 
-    pub use crate::replication::{FieldFate, FieldLife, FieldResult, FieldWrite};
+    pub use netdb_replication::{FieldFate, FieldLife, FieldResult, FieldWrite};
 
-    pub use crate::replication::{
+    pub use netdb_replication::{
         ClaimTerms, ConsumerSummary, ConsumerWrite, GroupStart, GroupSummary, GroupWrite,
         NewStreamId, PendingEntry, STREAM_STEP_MAX, StreamEntry, StreamRead, StreamRefusal,
         StreamResult, StreamSpan, StreamStep, StreamSummary, StreamTrim, StreamWait, StreamWrite,
         TrimGoal,
     };
-    pub use crate::replication::{QueuePlace, QueueStep};
+    pub use netdb_replication::{QueuePlace, QueueStep};
 }

@@ -14,14 +14,12 @@
 use bytes::Bytes;
 use netdb_core::clock::Dot;
 use netdb_core::placement::PartitionId;
+use netdb_replication::{Effect, PeerMessage, PrimaryMessage, View};
 use netdb_store::Changes;
 
 use super::barrier::Barrier;
-use crate::Data;
-use crate::effect::Effect;
-use crate::replication::{PeerMessage, PrimaryMessage};
+use crate::data::Data;
 use crate::shards::Shards;
-use crate::view::View;
 
 impl Data {
     /// Sends what a client of this node publishes to every reachable member. The caller must inform

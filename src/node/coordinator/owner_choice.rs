@@ -5,8 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use netdb_core::clock::NodeId;
 use netdb_core::placement::PartitionId;
-
-use crate::view::View;
+use netdb_replication::View;
 
 #[derive(Default)]
 pub(super) struct OwnerChoice {

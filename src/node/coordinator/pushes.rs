@@ -5,45 +5,14 @@ use std::sync::Arc;
 use netdb_core::clock::{ActorId, NodeId};
 use netdb_core::consistency::Durability;
 use netdb_core::placement::PartitionId;
+use netdb_replication::{Call, Effect, PeerMessage, UNAWAITED};
 use netdb_store::Applied;
 use netdb_store::exchange::Push;
 
 use super::quorum::write_reply;
 use crate::data::Data;
 use crate::durability::confirmations::Confirmation;
-use crate::effect::{Call, Effect};
-use crate::replication::PeerMessage;
-use crate::replication::UNAWAITED;
 use crate::shard::Shard;
-use crate::view::Group;
-
-impl Call<'_> {
-    /// Sends one push to every reachable member of `group` that keeps the write, and to its relays.
-    pub(crate) fn push_to(&mut self, group: &Group, id: u64, push: &Arc<Push>, level: Durability) {
-        self.push_to_each(&group.pushed, id, push, level);
-        self.push_to_each(&group.relays, UNAWAITED, push, Durability::Interval);
-    }
-
-    fn push_to_each(
-        &mut self,
-        peers: &[NodeId],
-        id: u64,
-        push: &Arc<Push>,
-        durability: Durability,
-    ) {
-        for peer in peers {
-            let push = push.clone();
-            self.send(
-                *peer,
-                PeerMessage::Push {
-                    id,
-                    push,
-                    durability,
-                },
-            );
-        }
-    }
-}
 
 impl Shard {
     /// Applies writes that a peer pushed (PROTOCOL 3.3), each with its id, all of one partition.
@@ -58,7 +27,7 @@ impl Shard {
             return;
         };
         let writes = pushes.iter().map(|(_, push)| &**push);
-        let applied = here.staging(true, |here| here.apply_pushes(writes, call.now.wall_ms));
+        let applied = here.staging(true, |here| here.apply_pushes(writes, call.now().wall_ms));
         let waits_for_disk = durability == Durability::Always || self.is_behind(partition);
         for ((id, push), applied) in pushes.drain(..).zip(applied) {
             // Only full syncs and backups are `Arriving`.
@@ -142,7 +111,7 @@ impl Data {
     /// Hands the pushes that were taken to the system. If that fails, none of them is confirmed.
     pub(crate) fn flush_pushes(&self, call: &mut Call<'_>) {
         if !self.flush() {
-            call.effects.retain(|effect| {
+            call.effects().retain(|effect| {
                 !matches!(
                     effect,
                     Effect::Send {
@@ -173,7 +142,7 @@ impl Data {
         // A stand-in for an absent owner also confirms, but does not count.
         if group.replicas.contains(&from) || group.guest_primary == Some(from) {
             let is_owner = group.owners.contains(&from);
-            let ended = (shard.writes).answer(call.now.mono, id, from, is_owner);
+            let ended = (shard.writes).answer(call.now().mono, id, from, is_owner);
             call.extend(ended.and_then(write_reply));
         }
     }

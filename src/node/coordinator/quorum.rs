@@ -5,15 +5,12 @@ use std::sync::Arc;
 use netdb_core::machine::Now;
 use netdb_core::object::{Object, Version};
 use netdb_core::placement::PartitionId;
+use netdb_replication::{
+    ConsistencyLevel, Durability, Effect, Group, KeySummary, PeerMessage, QuorumGoal, QuorumResult,
+    Reply, ReplyTo, RequestError, View,
+};
 use netdb_store::exchange::{Push, RangeDelete};
 use parking_lot::Mutex;
-
-use crate::effect::{Effect, ReplyTo};
-use crate::replication::{
-    ConsistencyLevel, Durability, KeySummary, PeerMessage, QuorumGoal, QuorumResult, Reply,
-    RequestError,
-};
-use crate::view::{Group, View};
 
 /// A read that asks several replicas (PROTOCOL 3.7). The reply comes from the merge of their rows.
 /// The merged row is never pushed: it would carry effects without their dots (N33, N34). Replicas

@@ -8,17 +8,17 @@ use std::sync::Arc;
 use netdb_core::clock::Dot;
 use netdb_core::object::behind_elements;
 use netdb_core::placement::PartitionId;
+use netdb_replication::{
+    Call, Durability, PeerMessage, Reply, Request, RequestError, UNAWAITED, View,
+};
 use netdb_store::exchange::NameRange;
 use netdb_store::{Partition, RangeApplied};
 
 use super::quorum::{Awaited, KeptWrite, PendingWrite, own_disk, write_reply};
 use super::submit::{Outcome, Task};
-use crate::Data;
+use crate::data::Data;
 use crate::durability::confirmations::{Confirmation, ReceivedRange};
-use crate::effect::Call;
-use crate::replication::{Durability, PeerMessage, Reply, Request, RequestError, UNAWAITED};
 use crate::shard::{Arriving, Shard, WriteMode};
-use crate::view::View;
 
 /// Each row to remove extends the timeout of a request as much as this many bytes would. That
 /// allows 30,000 rows a second, as on a slow and busy machine.
@@ -71,7 +71,7 @@ impl Shard {
     pub(crate) fn range_shrunk(&mut self, call: &Call<'_>, id: PartitionId) {
         for (confirmation, _) in self.removing.get(&id).into_iter().flatten() {
             if let Confirmation::Own { id, .. } = confirmation {
-                self.writes.prolong(call.now.mono, *id);
+                self.writes.prolong(call.now().mono, *id);
             }
         }
     }
@@ -112,7 +112,8 @@ impl Shard {
             part_of: Awaited::One(client, done),
             kept: kept.clone(),
         };
-        self.writes.wait(task.call.now.mono, number, writing, needs);
+        self.writes
+            .wait(task.call.now().mono, number, writing, needs);
         let confirmation = Confirmation::Own {
             partition: id,
             id: number,
@@ -185,7 +186,7 @@ impl Shard {
                     self.confirm_after_fsync(call, one);
                 }
                 Confirmation::Own { id, .. } => {
-                    let ended = self.writes.confirm(call.now.mono, id);
+                    let ended = self.writes.confirm(call.now().mono, id);
                     call.extend(ended.and_then(write_reply));
                 }
                 Confirmation::Peer(to, message) => call.send(to, message),

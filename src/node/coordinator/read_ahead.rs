@@ -11,15 +11,15 @@ use netdb_core::object::{
     CollectionKind, Name, before_hash, element_row, end_row, value_prefix, value_row,
 };
 use netdb_core::placement::{Keyspace, PartitionId};
+use netdb_replication::{
+    CLEARED_MAX, CollectionRead, CollectionWrite, ELEMENTS_MAX, NamespaceRequest, OrderedWrite,
+    PeerMessage, Request, Side, Stretch,
+};
 use netdb_store::engine::{Index, LONG_NAMES_BYTES_MAX, Reader};
 use netdb_store::rows_in_order;
 
 use super::keys::KEYS_MAX;
-use crate::Data;
-use crate::replication::{
-    CLEARED_MAX, CollectionRead, CollectionWrite, ELEMENTS_MAX, NamespaceRequest, OrderedWrite,
-    PeerMessage, Request, Side, Stretch,
-};
+use crate::data::Data;
 use crate::shards::Shards;
 
 /// What to read ahead in a partition.

@@ -5,12 +5,11 @@ use std::sync::Arc;
 
 use netdb_core::clock::{ActorId, NodeId};
 use netdb_core::placement::PartitionId;
+use netdb_replication::{Call, DecisionBatch, PeerMessage, Reply, RequestError};
 use netdb_store::{InjectedFault, Partition, StoreError};
 
 use super::quorum::read_reply;
 use super::unapplied::ReadPart;
-use crate::effect::Call;
-use crate::replication::{DecisionBatch, PeerMessage, Reply, RequestError};
 use crate::shard::Shard;
 use crate::shards::Shards;
 
@@ -41,7 +40,7 @@ impl Shard {
 
     /// Stops waiting for the entries whose time is over.
     pub(crate) fn expire_unapplied(&mut self, call: &mut Call<'_>) {
-        self.unapplied.expire(call.now.mono);
+        self.unapplied.expire(call.now().mono);
         self.give_free_parts(call);
     }
 
@@ -58,7 +57,7 @@ impl Shard {
     }
 
     fn give_part(&mut self, call: &mut Call<'_>, partition: PartitionId, part: ReadPart) {
-        let now = call.now;
+        let now = call.now();
         match part {
             ReadPart::Own(id, row) => {
                 if let Some(gathering) = self.reads.payload_mut(id) {
@@ -101,7 +100,7 @@ impl Shards {
             if let Some(mut shard) = self.known(id).map(|shard| shard.lock())
                 && shard.partition(id).is_some_and(waits)
             {
-                shard.unapplied.add(call.now.mono, id, batch);
+                shard.unapplied.add(call.now().mono, id, batch);
             }
         }
     }

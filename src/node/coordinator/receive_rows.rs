@@ -4,13 +4,11 @@ use std::sync::Arc;
 
 use netdb_core::clock::NodeId;
 use netdb_core::placement::PartitionId;
+use netdb_replication::{Call, Durability, EarlyRows};
 use netdb_store::exchange::Push;
 
-use super::early::EarlyRows;
-use crate::Data;
 use crate::consensus::inbox::GroupInput;
-use crate::effect::Call;
-use crate::replication::Durability;
+use crate::data::Data;
 
 impl Data {
     /// Takes pushes of one partition. Nearly none has a version of another writer. One with a version

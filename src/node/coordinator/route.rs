@@ -5,14 +5,13 @@ use std::time::Duration;
 use netdb_core::clock::NodeId;
 use netdb_core::machine::{Instant, Now};
 use netdb_core::placement::{PartitionId, SYSTEM};
+use netdb_replication::{
+    Consistency, Group, PeerMessage, QUEUE_WAIT, Reply, ReplyTo, Request, RequestError, View,
+    extra_time,
+};
 
 use super::wait::Lack;
-use crate::effect::ReplyTo;
-use crate::replication::{
-    Consistency, PeerMessage, QUEUE_WAIT, Reply, Request, RequestError, extra_time,
-};
 use crate::shard::Shard;
-use crate::view::{Group, View};
 
 /// Which owner runs a request, and how.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -13,13 +13,11 @@ use bytes::Bytes;
 use netdb_core::clock::{Clock, DotSet, NodeId};
 use netdb_core::machine::Instant;
 use netdb_core::placement::PartitionId;
+use netdb_replication::{Call, SeenWrites, View};
 
 use super::wait::{Lack, Wanted};
-use crate::Data;
-use crate::effect::Call;
-use crate::replication::SeenWrites;
+use crate::data::Data;
 use crate::shard::Shard;
-use crate::view::View;
 
 /// How long an owner may lack seen writes before they are given up: several times longer than
 /// replicas need to notice a difference and to fetch the data.

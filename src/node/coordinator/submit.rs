@@ -5,6 +5,11 @@ use netdb_core::clock::{NodeId, VersionVector};
 use netdb_core::machine::Now;
 use netdb_core::object::{Namespace, Object, value_row};
 use netdb_core::placement::PartitionId;
+use netdb_replication::{
+    Call, CollectionRead, Consistency, ConsistencyLevel, Durability, Group, PeerMessage,
+    QueuePlace, QueueStep, QuorumGoal, QuorumTracker, Reply, ReplyTo, Request, RequestError,
+    StreamWait, View,
+};
 use netdb_store::engine::long_bytes;
 use netdb_store::{KnownRow, Partition, StoreError, VisibleKey, Write};
 
@@ -13,14 +18,8 @@ use super::quorum::{PendingRead, ReadQuery, own_disk, read_reply};
 use super::unapplied::{HELD_PARTS_MAX, ReadPart};
 use crate::collections::read;
 use crate::collections::streams::callable;
-use crate::effect::{Call, ReplyTo};
 use crate::primary::wait_queues::QueueKey;
-use crate::replication::{
-    CollectionRead, Consistency, ConsistencyLevel, Durability, PeerMessage, QueuePlace, QueueStep,
-    QuorumGoal, QuorumTracker, Reply, Request, RequestError, StreamWait,
-};
 use crate::shard::{Shard, WriteMode};
-use crate::view::{Group, View};
 
 /// The reply to a request; `None` if it comes later, as an effect for the client that waits.
 pub(crate) type Outcome = Result<Option<Reply>, RequestError>;
@@ -66,7 +65,7 @@ impl Shard {
 
     /// Runs a client's request on one of its partitions.
     pub(crate) fn submit(&mut self, task: &mut Task<'_>, request: Request) -> Outcome {
-        let now = task.call.now;
+        let now = task.call.now();
         let reply = match request {
             Request::Get { key } => return self.read(task, key, ReadQuery::Value),
             Request::Find { key } => {
@@ -172,10 +171,10 @@ impl Shard {
         let copy = self.partition_of(task)?;
         let (_, key, kind, wait) = &queue;
         let count = match (
-            read::answer(copy, task.call.now, key, *kind, CollectionRead::Count),
+            read::answer(copy, task.call.now(), key, *kind, CollectionRead::Count),
             wait,
         ) {
-            (Ok(_), Some(wait)) => callable(copy, key, wait, task.call.now.wall_ms)?,
+            (Ok(_), Some(wait)) => callable(copy, key, wait, task.call.now().wall_ms)?,
             // The consumers of a stream that was replaced get an error.
             (Err(RequestError::WrongType), Some(wait))
                 if matches!(**wait, StreamWait::Group(_)) =>
@@ -224,7 +223,7 @@ impl Shard {
     }
 
     fn read(&mut self, task: &mut Task<'_>, key: Bytes, question: ReadQuery) -> Outcome {
-        let (now, group) = (task.call.now, task.group());
+        let (now, group) = (task.call.now(), task.group());
         let partition = self.partition_of(task)?;
         if let Some(reply) = read_elements(partition, &key, question, now)? {
             return Ok(Some(reply));
@@ -298,8 +297,8 @@ impl Shard {
         };
         let differs = gathering.local.versions != object.versions;
         gathering.merged = gathering.merged.merge(object);
-        let ended = self.reads.answer(call.now.mono, read, from, true);
-        let now = call.now;
+        let ended = self.reads.answer(call.now().mono, read, from, true);
+        let now = call.now();
         call.extend(ended.map(|ended| read_reply(now, ended)));
         differs
     }

@@ -15,11 +15,9 @@ use netdb_core::clock::{ActorId, NodeId};
 use netdb_core::machine::Instant;
 use netdb_core::object::Object;
 use netdb_core::placement::PartitionId;
+use netdb_replication::{DecisionBatch, ReplyTo};
 use netdb_store::Partition;
 use netdb_store::exchange::Push;
-
-use crate::effect::ReplyTo;
-use crate::replication::DecisionBatch;
 
 /// How long reads wait for one entry. That outlasts the election after a primary was killed, and is
 /// half the default timeout of a read, which must succeed without a majority too.

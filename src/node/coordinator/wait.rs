@@ -14,11 +14,7 @@ use std::time::Duration;
 use netdb_core::clock::{Clock, DotSet, NodeId};
 use netdb_core::machine::Instant;
 use netdb_core::placement::PartitionId;
-
-use crate::effect::Effect;
-use crate::lock_order::{Ordered, Rank};
-use crate::replication::{Reply, RequestError};
-use crate::waiter::Waiter;
+use netdb_replication::{Effect, Ordered, Rank, Reply, RequestError, Waiter};
 
 /// Writes that a copy must get, and until when it may lack them.
 #[derive(Debug, Default)]

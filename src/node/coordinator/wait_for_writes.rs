@@ -5,12 +5,12 @@ use std::time::Duration;
 use netdb_core::clock::DotSet;
 use netdb_core::machine::{Instant, Now};
 use netdb_core::placement::PartitionId;
+use netdb_replication::{
+    Call, ConsistencyLevel, Effect, Reply, ReplyTo, Request, Requester, Waiter,
+};
 
 use super::wait::{CopyWait, Holder, Lack, Wanted};
-use crate::Data;
-use crate::effect::{Call, Effect, ReplyTo};
-use crate::replication::{ConsistencyLevel, Reply, Request};
-use crate::waiter::{Requester, Waiter};
+use crate::data::Data;
 
 /// The first and the longest pause between two questions. It doubles each time: nearly every write
 /// arrives within a round trip; the others wait for sync or for a node.
@@ -44,11 +44,11 @@ impl Data {
             is_here: false,
             paused: self.paused.clone(),
         };
-        self.ask_for_clock(&mut Call { now, effects }, wait);
+        self.ask_for_clock(&mut Call::new(now, effects), wait);
     }
 
     fn ask_for_clock(&self, call: &mut Call<'_>, mut wait: CopyWait) {
-        (wait.asked, wait.is_here) = (call.now.mono, false);
+        (wait.asked, wait.is_here) = (call.now().mono, false);
         let (partition, holder) = (wait.partition, wait.holder);
         let owner = match holder {
             Holder::Serving => None,
@@ -75,11 +75,11 @@ impl Data {
     pub(crate) fn end_waits(&self, call: &mut Call<'_>) {
         self.barrier.release_replies(&self.shards, call);
         self.watermarks
-            .check(call.now.mono, &self.shards, &self.view.load());
+            .check(call.now().mono, &self.shards, &self.view.load());
         for wait in self.paused.take(LOOKED_AT_MAX, |wait| wait.is_here) {
             let shard = self.shards.of(wait.partition).lock();
             let clock = shard.partition(wait.partition).map(|copy| copy.clock());
-            let lack = wait.wanted.lack(call.now.mono, clock);
+            let lack = wait.wanted.lack(call.now().mono, clock);
             drop(shard);
             match lack {
                 Lack::Something => wait.pause(),
@@ -92,7 +92,7 @@ impl Data {
     /// Does what is due for the waits: asks copies again, and fetches writes whose pushes are late.
     pub(crate) fn tend_waits(&self, call: &mut Call<'_>) {
         self.fetch_awaited(call);
-        let now = call.now.mono;
+        let now = call.now().mono;
         for mut wait in self.paused.take(usize::MAX, |wait| wait.due() <= now) {
             if !wait.waiter.has_gone() {
                 wait.pause = (wait.pause * 2).min(PAUSE_MAX);

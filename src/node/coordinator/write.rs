@@ -15,8 +15,8 @@ use super::quorum::{Awaited, KeptWrite, PendingWrite, Several};
 use super::submit::{Outcome, Task, check_room};
 use crate::collections::clear::{Writes, beside_value};
 use crate::durability::confirmations::Confirmation;
-use crate::replication::{QuorumGoal, Reply, RequestError, RowLimits};
 use crate::shard::{Shard, WriteMode};
+use netdb_replication::{QuorumGoal, Reply, RequestError, RowLimits};
 
 /// A row that was written and pushed.
 struct Committed {
@@ -40,7 +40,7 @@ impl Shard {
             partition,
             &key,
             known.context,
-            (task.call.now.wall_ms, self.policy.may_cut),
+            (task.call.now().wall_ms, self.policy.may_cut),
         )?;
         let row = value_row(key);
         let is_private = !matches!(self.mode, WriteMode::Push);
@@ -71,7 +71,7 @@ impl Shard {
             .iter()
             .map(|(row, write)| sent_bytes(row, write))
             .sum();
-        let wall_ms = task.call.now.wall_ms;
+        let wall_ms = task.call.now().wall_ms;
         let mut writes: Vec<_> = writes.into_iter().collect();
         writes.sort_by_key(|(_, write)| write.place());
         let pushes = match (&self.mode, self.partitions.get_mut(&task.partition)) {
@@ -114,7 +114,7 @@ impl Shard {
         known: KnownRow<'_>,
     ) -> Outcome {
         self.row_limits().check_row(&key, write.bytes())?;
-        let (bytes, wall_ms) = (sent_bytes(&key, &write), task.call.now.wall_ms);
+        let (bytes, wall_ms) = (sent_bytes(&key, &write), task.call.now().wall_ms);
         let written = self.commit(task, |copy| copy.write_knowing(key, write, known, wall_ms))?;
         let Some(push) = written else {
             return Ok(Some(done(None)));
@@ -222,7 +222,7 @@ impl Shard {
             part_of,
             kept,
         };
-        self.writes.wait(task.call.now.mono, id, writing, needs);
+        self.writes.wait(task.call.now().mono, id, writing, needs);
         if let Some(primary) = primary {
             self.writes
                 .include(id, primary, task.view.round_trip(primary));

@@ -6,7 +6,7 @@ use netdb_core::clock::NodeId;
 use netdb_core::placement::PartitionId;
 use netdb_store::exchange::RangeDelete;
 
-use crate::replication::{Durability, PeerMessage};
+use netdb_replication::{Durability, PeerMessage};
 
 /// A confirmation to give once the committed data is on the disk.
 #[derive(Debug)]

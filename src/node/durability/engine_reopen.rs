@@ -11,9 +11,8 @@ use netdb_store::engine::Engine;
 use netdb_store::{Partition, StoreError};
 use rand::rngs::SmallRng;
 
-use crate::Data;
 use crate::consensus::inbox::GroupInput;
-use crate::data::new_actor;
+use crate::data::{Data, new_actor};
 use crate::shard::Shard;
 
 impl Data {

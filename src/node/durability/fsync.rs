@@ -8,12 +8,12 @@
 use std::sync::atomic::Ordering;
 
 use netdb_core::machine::Now;
+use netdb_replication::{Call, Effect};
 use netdb_store::InjectedFault;
 
 use super::confirmations::Confirmation;
-use crate::Data;
 use crate::coordinator::quorum::write_reply;
-use crate::effect::{Call, Effect};
+use crate::data::Data;
 use crate::shard::Shard;
 
 /// Most confirmations of one shard that wait for an fsync. Further ones are dropped: then the
@@ -49,7 +49,7 @@ impl Data {
     /// Ends an fsync. If it was `kept`, sends the confirmations that it covers. Otherwise the
     /// writes time out, since the disk may or may not have them.
     pub fn end_fsync(&self, now: Now, syncing: FsyncBatch, kept: bool, effects: &mut Vec<Effect>) {
-        let call = &mut Call { now, effects };
+        let call = &mut Call::new(now, effects);
         self.storage.end_fsync(syncing.number, kept);
         if !kept {
             return;
@@ -65,7 +65,7 @@ impl Data {
                         .of(partition)
                         .lock()
                         .writes
-                        .confirm(call.now.mono, id);
+                        .confirm(call.now().mono, id);
                     call.extend(ended.and_then(write_reply));
                 }
                 Confirmation::Peer(to, message) => call.send(to, message),

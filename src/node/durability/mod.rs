@@ -3,5 +3,3 @@
 pub(super) mod confirmations;
 mod engine_reopen;
 pub(super) mod fsync;
-pub(super) mod storage;
-pub(super) mod write_gate;

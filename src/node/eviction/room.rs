@@ -5,14 +5,12 @@ use std::sync::atomic::Ordering::Relaxed;
 use netdb_core::eviction::DataLimits;
 use netdb_core::machine::Now;
 use netdb_core::object::{DATABASES, Namespace};
+use netdb_replication::{Call, Effect, RequestError, View};
 use netdb_store::{InjectedFault, Partition};
 
 use super::state::{Eviction, Evictor, FullNamespaces};
 use super::usage::{DataUsage, Pressure};
 use crate::data::Data;
-use crate::effect::{Call, Effect};
-use crate::replication::RequestError;
-use crate::view::View;
 
 /// Most samples in one look. They evict more keys than one burst of a client adds.
 const SAMPLES_MAX: usize = 32;
@@ -66,7 +64,7 @@ impl Data {
 
     /// Evicts keys if a limit is near. The caller must hold no shard lock.
     pub fn make_room(&self, now: Now, effects: &mut Vec<Effect>) {
-        self.look_at_limits(&mut Call { now, effects }, true);
+        self.look_at_limits(&mut Call::new(now, effects), true);
     }
 
     /// Evicts keys if a limit is reached, as by the writes of other nodes.
@@ -191,14 +189,14 @@ impl Evictor {
         let namespaces = one.namespaces & evictable;
         let mut excess = one.room.bytes + one.step() + 1 - mark(one);
         let key_bytes = (one.room.bytes / usage.keys(namespaces).max(1)).max(1);
-        call.effects
+        call.effects()
             .reserve((excess.min(one.step()) / key_bytes) as usize * (view.members.len() + 2));
         while excess > 0 && *samples < SAMPLES_MAX && self.unfinished.is_none() {
             *samples += 1;
             let count = excess.div_ceil(key_bytes) as usize;
             let victims = self
                 .hand
-                .choose((data, usage), namespaces, count, call.now.wall_ms);
+                .choose((data, usage), namespaces, count, call.now().wall_ms);
             for keys in victims.chunk_by(|one, other| one.0 == other.0) {
                 let (id, mut shard) = (keys[0].0, data.shards.of(keys[0].0).lock());
                 let before = shard.partition(id).map_or(0, Partition::weight);

@@ -8,9 +8,8 @@ use netdb_core::clock::NodeId;
 use netdb_core::eviction::DataLimits;
 use netdb_core::object::{DATABASES, Namespace};
 use netdb_core::placement::{Keyspace, PartitionId};
+use netdb_replication::{Ordered, Rank};
 use netdb_store::{NamespaceCensus, NoRoom};
-
-use crate::lock_order::{Ordered, Rank};
 
 /// For each namespace that takes no more data, the limit that it has reached.
 pub(super) type FullNamespaces = [Option<NoRoom>; DATABASES as usize];

@@ -6,15 +6,12 @@ use bytes::Bytes;
 use netdb_core::clock::VersionVector;
 use netdb_core::object::{Lapse, value_row};
 use netdb_core::placement::PartitionId;
+use netdb_replication::{Call, Durability, ELEMENTS_MAX, Effect, RequestError, UNAWAITED, View};
 use netdb_store::exchange::Push;
 use netdb_store::{InjectedFault, Partition, StoreError, Write};
 
 use crate::collections::clear::{Writes, beside_value, some_of_many};
-use crate::effect::{Call, Effect};
-use crate::replication::UNAWAITED;
-use crate::replication::{Durability, ELEMENTS_MAX, RequestError};
 use crate::shard::Shard;
-use crate::view::View;
 
 impl Shard {
     /// Deletes the first keys, as many as fit in one commit. Returns the key that was too large for it, if
@@ -26,7 +23,7 @@ impl Shard {
         id: PartitionId,
         keys: impl Iterator<Item = &'a Bytes>,
     ) -> Result<Option<Bytes>, RequestError> {
-        let (group, wall_ms) = (view.group(id), call.now.wall_ms);
+        let (group, wall_ms) = (view.group(id), call.now().wall_ms);
         let copy = self
             .partitions
             .get_mut(&id)

@@ -11,16 +11,14 @@ use netdb_core::clock::NodeId;
 use netdb_core::machine::Instant;
 use netdb_core::object::{Name, Ticket, shared_key_of};
 use netdb_core::placement::PartitionId;
+use netdb_replication::{
+    CLAIM_OVERDUE_AFTER, Call, CollectionWrite, Consistency, ELEMENTS_MAX, PrimaryMessage, Request,
+    View,
+};
 use netdb_store::InjectedFault;
 
-use crate::Data;
-
-use crate::effect::Call;
-use crate::replication::{
-    CLAIM_OVERDUE_AFTER, CollectionWrite, Consistency, ELEMENTS_MAX, PrimaryMessage, Request,
-};
+use crate::data::Data;
 use crate::shards::Shards;
-use crate::view::View;
 
 /// What a primary has seen of a claim. Its own timestamp may be of a wrong clock.
 #[derive(Clone, Copy)]
@@ -62,7 +60,7 @@ impl Data {
         let asks = !self.options.breaks(InjectedFault::GiveBackWithoutAsking);
         let (before, mut seen) = (std::mem::take(&mut primary.claims_seen), BTreeMap::new());
         drop(primary);
-        let now = call.now.mono;
+        let now = call.now().mono;
         let leads = |id: &PartitionId| self.inbox.primary_of(*id) == Some(self.me);
         let is_overdue = |since: Instant| now.since(since) >= CLAIM_OVERDUE_AFTER;
         for id in self.keyspace.all().filter(leads) {
@@ -102,7 +100,7 @@ impl Data {
         match message {
             PrimaryMessage::Preceding(writes) => {
                 for (id, dots) in writes {
-                    self.depend_on(call.now.mono, from, id, dots);
+                    self.depend_on(call.now().mono, from, id, dots);
                 }
             }
             PrimaryMessage::Overdue(ticket, rows) if !self.is_open(ticket) => {

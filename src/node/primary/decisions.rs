@@ -4,12 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use netdb_core::clock::NodeId;
 use netdb_core::placement::PartitionId;
+use netdb_replication::{Call, Ordered};
 use netdb_store::exchange::Push;
 use netdb_store::{Partition, StoreError};
 
-use crate::Data;
-use crate::effect::Call;
-use crate::lock_order::Ordered;
+use crate::data::Data;
 use crate::shards::Shards;
 
 impl Data {
@@ -28,7 +27,7 @@ impl Data {
         let stored = self.shards.with_partitions(&ids, |copies| {
             let own = copies.iter_mut().map(|copy| (of_each[&copy.id()], copy));
             let mut own = Vec::from_iter(own.map(|(pushes, copy)| (&mut **copy, pushes)));
-            let refusals = Partition::apply_decided(&mut own, call.now.wall_ms)?;
+            let refusals = Partition::apply_decided(&mut own, call.now().wall_ms)?;
             for (id, refusal) in &refusals {
                 call.refused(from, *id, *refusal);
             }

@@ -8,15 +8,13 @@ use bytes::Bytes;
 use netdb_core::clock::MAX_DRIFT_MS;
 use netdb_core::machine::Now;
 use netdb_core::placement::PartitionId;
+use netdb_replication::{Call, Consistency, Reply, Request, RequestError, View};
 use netdb_store::Partition;
 
 use super::turn_limits::TurnLimits;
 use crate::coordinator::dispatch::replied;
 use crate::coordinator::submit::Task;
-use crate::effect::Call;
-use crate::replication::{Consistency, Reply, Request, RequestError};
 use crate::shard::Shard;
-use crate::view::View;
 
 /// How often a turn is repeated because plain writes have changed rows that it writes. Then it
 /// replaces them: a key that is written all the time must not keep a script from ending.
@@ -141,11 +139,9 @@ impl Draft {
             Some((copy, key)) => copy.time_in_draft(key, self.wall_ms),
             None => self.wall_ms,
         };
+        let effects = &mut Vec::new();
         let task = &mut Task {
-            call: Call {
-                now: Now { wall_ms, ..now },
-                effects: &mut Vec::new(),
-            },
+            call: Call::new(Now { wall_ms, ..now }, effects),
             partition,
             consistency: Consistency::default(),
             view: &self.view,

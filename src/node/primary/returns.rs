@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 
 use netdb_core::object::Ticket;
 
-use crate::replication::{CLAIM_OVERDUE_AFTER, CollectionWrite, Reply, Request};
+use netdb_replication::{CLAIM_OVERDUE_AFTER, CollectionWrite, Reply, Request};
 
 /// A failed node leaves one ticket for each pop that was under way. This is room for several such
 /// nodes with 10,000 clients each.

@@ -7,9 +7,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use netdb_core::placement::SplitRule;
-
-use crate::replication::ConsistencyLevel;
-use crate::view::View;
+use netdb_replication::{ConsistencyLevel, View};
 
 /// What is known of the seeds that a node was given and has not joined. The worst one counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

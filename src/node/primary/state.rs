@@ -17,7 +17,7 @@ pub(crate) struct Primary {
     #[cfg(any(test, feature = "testing"))]
     pub(crate) observed: Option<
         Vec<(
-            crate::replication::Request,
+            netdb_replication::Request,
             netdb_core::clock::Dot,
             netdb_core::clock::Clock,
         )>,

@@ -15,14 +15,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use netdb_core::machine::Now;
 use netdb_core::placement::PartitionId;
+use netdb_replication::{Call, Effect, Reply, Request, RequestError};
 
 use super::draft::Draft;
-
 use super::turn_limits::TurnLimits;
-use crate::Data;
 use crate::collections::read::fingerprint;
-use crate::effect::{Call, Effect};
-use crate::replication::{Reply, Request, RequestError};
+use crate::data::Data;
 use crate::shard::{Shard, WriteMode};
 
 impl Data {
@@ -114,7 +112,7 @@ impl Data {
         }
         if draft.shard.partition(id).is_none() {
             let effects = &mut Vec::new();
-            self.lend_draft(Call { now, effects }, draft, id)?;
+            self.lend_draft(Call::new(now, effects), draft, id)?;
         }
         if draft.is_discarded || !draft.missed.is_empty() {
             return Err(RequestError::Interrupted);
@@ -139,6 +137,6 @@ impl Data {
             }
             (None, answer) => answer,
         };
-        self.end_turn_in_group(Call { now, effects }, draft, answer)
+        self.end_turn_in_group(Call::new(now, effects), draft, answer)
     }
 }

@@ -17,11 +17,12 @@ use bytes::Bytes;
 use netdb_core::machine::Instant;
 use netdb_core::object::CollectionKind;
 use netdb_core::placement::PartitionId;
+use netdb_replication::{
+    Call, QUEUE_WAIT, QueuePlace, QueueStep, Reply, ReplyTo, RequestError, StreamWait,
+};
 use netdb_store::Partition;
 
 use crate::collections::streams::callable;
-use crate::effect::{Call, ReplyTo};
-use crate::replication::{QUEUE_WAIT, QueuePlace, QueueStep, Reply, RequestError, StreamWait};
 
 /// How long a place is kept after its client was answered: far longer than the pop or the next
 /// question takes. Clients behind one whose node has died wait this long.
@@ -65,7 +66,7 @@ enum QueueStanding {
 impl QueueEntry {
     fn answer(&mut self, call: &mut Call<'_>, is_called: bool) {
         if let Some(client) = self.client.take() {
-            self.until = call.now.mono + PLACE_KEPT;
+            self.until = call.now().mono + PLACE_KEPT;
             if is_called {
                 self.standing = QueueStanding::Called;
             }
@@ -121,7 +122,7 @@ impl WaitQueues {
             Some(_) => (None, QUEUE_WAIT),
             None => (Some(Reply::Exists(is_called)), PLACE_KEPT),
         };
-        let until = call.now.mono + kept;
+        let until = call.now().mono + kept;
         queue.insert(
             place,
             QueueEntry {
@@ -164,12 +165,12 @@ impl WaitQueues {
                 None if elements.rows == 0 => 0,
                 // Popped elements keep their rows until they are delivered. A client that was
                 // called for one of them could take the element of the client before it.
-                None => (copy.expiry(key, call.now.wall_ms))
+                None => (copy.expiry(key, call.now().wall_ms))
                     .and_then(|expiry| copy.count_elements(*kind, key, &expiry))
                     .unwrap_or(elements.rows),
                 Some(_) if self.idle.get(name) == Some(&elements.fingerprint) => 0,
                 Some(wait) => {
-                    let count = callable(copy, key, wait, call.now.wall_ms).unwrap_or(0);
+                    let count = callable(copy, key, wait, call.now().wall_ms).unwrap_or(0);
                     if count == 0 {
                         self.idle.insert(name.clone(), elements.fingerprint);
                     }
@@ -188,7 +189,7 @@ impl WaitQueues {
     /// Answers the clients that have waited long enough, and drops those that have not come back.
     /// Returns whether anything was due.
     pub(crate) fn expire(&mut self, call: &mut Call<'_>) -> bool {
-        let now = call.now.mono;
+        let now = call.now().mono;
         if self.due.is_none_or(|due| now < due) {
             return false;
         }

@@ -17,11 +17,11 @@ use rand::rngs::SmallRng;
 use super::support::{ALONE, START_MS, TestCluster, at, meet, params, remembering};
 use crate::coordinator::change::{Change, Changed, ExpiryCondition, OnlyIf, SetExpiry};
 use crate::coordinator::request::{Consistency, Reply, Request, RequestError};
-use crate::replication::{
+use crate::{Data, DataParams, Effect, Waiter};
+use netdb_replication::{
     CLEARED_MAX, CollectionRead, CollectionResult, CollectionWrite, ConsistencyLevel, ELEMENTS_MAX,
     KEYS_BYTES_MAX, KeySummary, PutMode,
 };
-use crate::{Data, DataParams, Effect, Waiter};
 
 const ONE: NodeId = NodeId(1);
 const TWO: NodeId = NodeId(2);

@@ -8,8 +8,8 @@ use rand::rngs::SmallRng;
 
 use super::support::{at, params, remembering};
 use crate::coordinator::request::{Consistency, Reply, Request, RequestError};
-use crate::replication::{ConsistencyLevel, Durability, PeerMessage};
 use crate::{Data, Effect, Waiter};
+use netdb_replication::{ConsistencyLevel, Durability, PeerMessage};
 
 const ME: NodeId = NodeId(1);
 const PEER: NodeId = NodeId(2);

@@ -8,7 +8,7 @@ use rand::rngs::SmallRng;
 
 use super::support::{ALONE, TestCluster, at, id, params, remembering};
 use crate::Data;
-use crate::replication::{
+use netdb_replication::{
     CollectionRead, CollectionWrite, NewStreamId, Reply, Request, StreamWrite,
 };
 

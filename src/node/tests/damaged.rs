@@ -13,8 +13,8 @@ use rand::rngs::SmallRng;
 
 use super::support::{ALONE, TestCluster, id, params};
 use crate::coordinator::request::{Consistency, Reply, Request, RequestError};
-use crate::replication::PeerMessage;
 use crate::{Data, DataParams, Note, settled};
+use netdb_replication::PeerMessage;
 
 /// Nodes with one partition each.
 type Nodes = TestCluster<OnePartition>;

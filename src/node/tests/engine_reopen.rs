@@ -11,9 +11,9 @@ use rand::rngs::SmallRng;
 
 use super::support::params;
 use crate::coordinator::request::{Consistency, Reply, Request, RequestError};
-use crate::replication::{ConsistencyLevel, Durability, PeerMessage};
 use crate::transfer::{TransferError, TransferRequest};
 use crate::{Data, Effect, Gate, Waiter, settled};
+use netdb_replication::{ConsistencyLevel, Durability, PeerMessage};
 
 const A: NodeId = NodeId(1);
 const B: NodeId = NodeId(2);

@@ -15,8 +15,8 @@ use rand::rngs::SmallRng;
 
 use super::support::{at, params, remembering};
 use crate::coordinator::request::{Consistency, Reply, Request, RequestError};
-use crate::replication::{ConsistencyLevel, PeerMessage};
 use crate::{Data, Effect};
+use netdb_replication::{ConsistencyLevel, PeerMessage};
 
 const ME: NodeId = NodeId(1);
 const OTHERS: [NodeId; 2] = [NodeId(2), NodeId(3)];

@@ -7,17 +7,16 @@ use std::time::Duration;
 use netdb_core::clock::{Clock, VersionVector};
 use netdb_core::object::CollectionKind;
 use netdb_core::placement::{PartitionId, SplitRule};
+use netdb_replication::{
+    Change, CollectionWrite, Consistency, ConsistencyLevel, PeerMessage, PutMode, Reply, Request,
+};
 use netdb_store::engine::Memory;
 use netdb_store::{InjectedFault, Options};
 use rand::SeedableRng;
 use rand::rngs::SmallRng;
 
 use super::support::{ALONE, TestCluster, at, id, params, remembering};
-use crate::change::Change;
 use crate::coordinator::unapplied::UNAPPLIED_WAIT;
-use crate::replication::{
-    CollectionWrite, Consistency, ConsistencyLevel, PeerMessage, PutMode, Reply, Request,
-};
 use crate::{Data, Note};
 
 const ONE: PartitionId = PartitionId(0);

@@ -15,9 +15,9 @@ use rand::rngs::SmallRng;
 
 use super::support::{ALONE, TestCluster, id, params, remembering};
 use crate::coordinator::request::Request;
-use crate::replication::PeerMessage;
 use crate::shard::Brought;
 use crate::{Data, DataParams, Note, settled};
+use netdb_replication::PeerMessage;
 
 const ASKER: usize = 0;
 const SOURCE: usize = 1;

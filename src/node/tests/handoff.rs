@@ -16,8 +16,8 @@ use rand::SeedableRng;
 use rand::rngs::SmallRng;
 
 use super::support::{TestCluster, at, params, remembering};
-use crate::replication::{PeerMessage, Reply, Request};
 use crate::{Data, DataParams, Effect, Note, settled};
+use netdb_replication::{PeerMessage, Reply, Request};
 
 const IDS: [NodeId; 2] = [NodeId(1), NodeId(2)];
 

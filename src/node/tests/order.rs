@@ -12,7 +12,7 @@ use rand::rngs::SmallRng;
 
 use super::support::{ALONE, TestCluster, at, id, params, remembering};
 use crate::Data;
-use crate::replication::{
+use netdb_replication::{
     CollectionWrite, OrderedWrite, PeerMessage, QueuePlace, QueueStep, Reply, Request, Side,
 };
 

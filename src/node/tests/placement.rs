@@ -13,11 +13,11 @@ use rand::rngs::SmallRng;
 
 use super::support::{TestCluster, id, params};
 use crate::coordinator::request::{Consistency, Reply, Request, RequestError};
-use crate::replication::PeerMessage;
 use crate::{
     CancelError, Data, DataParams, JoinError, LeaveError, MemberParams, Note, Removal, RemoveError,
     ReplicasError,
 };
+use netdb_replication::PeerMessage;
 
 const KEYS: usize = 64;
 

@@ -15,8 +15,8 @@ use rand::rngs::SmallRng;
 use super::support::{TestCluster, at, params, remembering};
 use crate::coordinator::change::{Change, OnlyIf, SetExpiry};
 use crate::coordinator::request::{Consistency, Reply, Request, RequestError};
-use crate::replication::{ConsistencyLevel, Input, PeerMessage, SeenWrites};
 use crate::{Data, DataParams, MissingSeeds};
+use netdb_replication::{ConsistencyLevel, Input, PeerMessage, SeenWrites};
 
 const ONE: PartitionId = PartitionId(0);
 

@@ -13,9 +13,9 @@ use rand::rngs::SmallRng;
 
 use super::support::{TestCluster, at, id, params, remembering};
 use crate::coordinator::request::{Consistency, Reply, Request};
-use crate::replication::PeerMessage;
 use crate::transfer::{Layout, TransferError, TransferReply, TransferRequest};
 use crate::{Data, DataParams};
+use netdb_replication::PeerMessage;
 
 /// The client of most tests.
 const CLIENT: u64 = 7;

@@ -14,11 +14,11 @@ use rand::SeedableRng;
 use rand::rngs::SmallRng;
 
 use super::support::{ALONE, START_MS, TestCluster, at, id, params, remembering};
-use crate::replication::{
+use crate::{Data, Draft, settled};
+use netdb_replication::{
     Change, CollectionRead, CollectionWrite, Consistency, ExpiryCondition, PeerMessage,
     PrimaryMessage, PutMode, Reply, Request, RequestError, Side,
 };
-use crate::{Data, Draft, settled};
 
 /// Three nodes with their disks, the primary first.
 type Nodes = TestCluster<Vec<Arc<Simulated>>>;
@@ -562,7 +562,7 @@ fn a_turn_gets_time_for_what_it_writes() {
                 context: None,
             };
             nodes.in_draft(&mut draft, write);
-            nodes.pass(crate::replication::TURN_MAX.as_secs() + 1);
+            nodes.pass(netdb_replication::TURN_MAX.as_secs() + 1);
             assert_eq!(nodes.end(draft), ends);
         }
     }

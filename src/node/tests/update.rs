@@ -13,8 +13,8 @@ use super::support::{START_MS, TestCluster, at, meet, params, remembering};
 use crate::coordinator::change::{Change, ExpiryCondition, OnlyIf, SetExpiry};
 use crate::coordinator::request::{Consistency, Reply, Request, RequestError};
 
-use crate::replication::{ConsistencyLevel, PeerMessage};
 use crate::{Data, Effect};
+use netdb_replication::{ConsistencyLevel, PeerMessage};
 
 /// The primary, if both can be reached.
 const ME: NodeId = NodeId(2);

@@ -11,8 +11,8 @@ use rand::SeedableRng;
 use rand::rngs::SmallRng;
 
 use super::support::{TestCluster, at, id, params, remembering};
-use crate::replication::{PeerMessage, Reply, Request, RequestError};
 use crate::{Data, DataParams, Holder, Requester};
+use netdb_replication::{PeerMessage, Reply, Request, RequestError};
 
 const ONE: PartitionId = PartitionId(0);
 const HAS: Reply = Reply::Exists(true);

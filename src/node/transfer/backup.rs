@@ -14,17 +14,16 @@ use std::collections::BTreeMap;
 use netdb_core::clock::{Clock, NodeId};
 use netdb_core::object::is_large_row;
 use netdb_core::placement::PartitionId;
+use netdb_replication::{Call, View};
 use netdb_store::exchange::FullRequest;
 use netdb_store::{FullChunk, FullSource, Partition, StoreError};
 
 use super::catch_up::{CatchUp, CatchUpQuery};
 use super::sessions::{Backup, Sending};
 use super::{Layout, Origin, Step, TransferError, TransferReply};
-use crate::Data;
 use crate::backup::{FRAME_BYTES_MAX, Ranges, Tail, encode_rows, encode_tail};
-use crate::effect::Call;
+use crate::data::Data;
 use crate::shards::Shards;
-use crate::view::View;
 
 /// Most bytes of a piece with a large row: a frame of the file, less the partition's number.
 const LARGE_PIECE_BYTES_MAX: usize = FRAME_BYTES_MAX - size_of::<u16>();
@@ -36,19 +35,19 @@ const PIECE_BYTES_MAX: usize = 72 * 1024 * 1024 - size_of::<u16>();
 impl Data {
     pub(super) fn begin_backup(&self, call: &mut Call<'_>, client: u64) -> Step {
         let view = self.view();
-        let catch_up = CatchUp::new(call.now.mono, &view.members, &view.reachable);
+        let catch_up = CatchUp::new(call.now().mono, &view.members, &view.reachable);
         let questions = catch_up.questions();
         let backup = Backup {
             catch_up,
             sending: None,
         };
-        let now = call.now.mono;
+        let now = call.now().mono;
         self.transfers.lock().backups.begin(now, client, backup)?;
         self.ask_for_backup(call, questions);
         Ok(TransferReply::Begun(Origin {
             partitions: self.keyspace.partitions,
             hash_seed: self.keyspace.hash_seed,
-            taken_ms: call.now.wall_ms,
+            taken_ms: call.now().wall_ms,
             keys: self.key_count(),
         }))
     }
@@ -63,14 +62,14 @@ impl Data {
     ) -> Step {
         let view = self.view();
         let mut backup = self.transfers.lock().backups.take(client)?;
-        let questions = backup.catch_up.tick(call.now.mono, &view.reachable);
+        let questions = backup.catch_up.tick(call.now().mono, &view.reachable);
         let waiting = backup.catch_up.waiting();
         let done = match waiting.is_empty() {
             true => step(&view, &mut backup),
             false => Ok(TransferReply::CatchingUp(waiting)),
         };
         let backup = done.is_ok().then_some(backup);
-        (self.transfers.lock().backups).back(call.now.mono, client, backup);
+        (self.transfers.lock().backups).back(call.now().mono, client, backup);
         self.ask_for_backup(call, questions);
         done
     }
@@ -85,7 +84,7 @@ impl Data {
         let given: Vec<_> = given.filter(|id| self.shards.gives(&view, *id)).collect();
         let mut transfers = self.transfers.lock();
         let questions =
-            transfers.catching_up(|one| one.compared(call.now.mono, peer, given.iter().copied()));
+            transfers.catching_up(|one| one.compared(call.now().mono, peer, given.iter().copied()));
         drop(transfers);
         self.ask_for_backup(call, questions);
     }
@@ -93,7 +92,7 @@ impl Data {
     /// A pull brought data: everything that `peer` has, or a part of it.
     pub(crate) fn fetched(&self, call: &mut Call<'_>, peer: NodeId, id: PartitionId, all: bool) {
         let mut transfers = self.transfers.lock();
-        let questions = transfers.catching_up(|one| one.fetched(call.now.mono, peer, id, all));
+        let questions = transfers.catching_up(|one| one.fetched(call.now().mono, peer, id, all));
         drop(transfers);
         self.ask_for_backup(call, questions);
     }

@@ -11,17 +11,15 @@ use bytes::Bytes;
 use netdb_core::clock::NodeId;
 use netdb_core::machine::Now;
 use netdb_core::placement::PartitionId;
+use netdb_replication::{Call, Durability, Effect, Input, View};
 use netdb_store::{ApplyError, Partition, Restore, RestoreEnd, Restored};
 
 use super::sessions::Restoring;
 use super::{Step, TransferError, TransferReply, TransferRequest};
-use crate::Data;
 use crate::backup::{Flaw, decode_rows, decode_tail};
-use crate::effect::{Call, Effect};
-use crate::replication::{Durability, Input};
+use crate::data::Data;
 use crate::shard::Shard;
 use crate::shards::Shards;
-use crate::view::View;
 
 /// Shortest time between two reports of new data to the other members.
 const TELL_INTERVAL: Duration = Duration::from_millis(500);
@@ -38,7 +36,7 @@ impl Data {
         request: TransferRequest,
         effects: &mut Vec<Effect>,
     ) -> Result<TransferReply, TransferError> {
-        let call = &mut Call { now, effects };
+        let call = &mut Call::new(now, effects);
         if request.is_change()
             && let Some(why) = self.gate.why_refused(false)
         {
@@ -153,7 +151,7 @@ impl Data {
             Some(end) => {
                 let (_, restore) = restoring.staged.take().unwrap_or_default();
                 shard.restored.remove(&id);
-                shard.restore(id, restore, end, call.now.wall_ms)?
+                shard.restore(id, restore, end, call.now().wall_ms)?
             }
             // There is no result if the copy was dropped meanwhile.
             None => match shard.restored.remove(&id) {
@@ -167,7 +165,7 @@ impl Data {
         drop(shard);
         self.storage.note_commit_at(Durability::Interval);
         let Some(restored) = restored else {
-            self.look_for_arrivals(call.now);
+            self.look_for_arrivals(call.now());
             return Ok(TransferReply::TakingIn);
         };
         restoring.ending = None;
@@ -196,8 +194,8 @@ impl Data {
         }
         let (behind, away): (Vec<_>, Vec<_>) =
             (lacking.into_iter()).partition(|id| view.reachable.contains(id));
-        if call.now.mono.since(restoring.told) >= TELL_INTERVAL {
-            restoring.told = call.now.mono;
+        if call.now().mono.since(restoring.told) >= TELL_INTERVAL {
+            restoring.told = call.now().mono;
             self.tell_of_news(call, &behind);
         }
         TransferReply::Status {

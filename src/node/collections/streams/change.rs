@@ -8,7 +8,7 @@ use super::names::EntryName;
 use super::records::{PendingRecord, StreamRecord};
 use super::view::StreamView;
 use crate::collections::clear::{Writes, lasting};
-use crate::replication::{
+use netdb_replication::{
     RequestError, STREAM_STEP_MAX, StreamResult, check_element_row, check_step_names,
 };
 

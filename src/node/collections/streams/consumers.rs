@@ -9,7 +9,7 @@ use netdb_core::object::StreamId;
 use super::change::StreamChange;
 use super::names::{self, ENTRIES, EntryName};
 use super::records::{ConsumerRecord, GroupRecord, PendingRecord, StreamRecord};
-use crate::replication::{
+use netdb_replication::{
     ClaimTerms, ConsumerWrite, RequestError, STREAM_STEP_MAX, StreamEntry, StreamSpan,
 };
 

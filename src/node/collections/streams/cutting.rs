@@ -7,7 +7,7 @@ use super::names::{self, ENTRIES, GROUPS};
 use super::records::{MALFORMED, StreamHead};
 use crate::collections::clear::{Writes, lasting};
 use crate::collections::cut::{CUT_ROWS_MIN, StreamCut};
-use crate::replication::{ELEMENTS_MAX, RequestError};
+use netdb_replication::{ELEMENTS_MAX, RequestError};
 
 /// Most groups, consumers and pending entries from before a cut: they are written again in its step.
 const REWRITTEN_MAX: usize = ELEMENTS_MAX - 2;

@@ -6,7 +6,7 @@ use netdb_core::object::{StreamFields, StreamId};
 use super::change::StreamChange;
 use super::names::{ENTRIES, EntryName, HEAD};
 use super::records::{EntryRecord, StreamHead, StreamRecord};
-use crate::replication::{
+use netdb_replication::{
     ELEMENTS_MAX, NewStreamId, Reply, RequestError, Side, StreamRefusal, StreamSpan, StreamStep,
     StreamTrim, StreamWrite, TrimGoal,
 };

@@ -6,7 +6,7 @@ use netdb_core::object::StreamId;
 use super::change::StreamChange;
 use super::names::{self, HEAD};
 use super::records::{ConsumerRecord, GroupRecord, StreamHead, StreamRecord};
-use crate::replication::{
+use netdb_replication::{
     ELEMENTS_MAX, GroupStart, GroupWrite, RequestError, Side, StreamRefusal, StreamSpan,
     StreamStep, StreamWrite,
 };

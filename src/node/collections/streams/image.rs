@@ -9,7 +9,7 @@ use super::names::{self, CONSUMERS, ENTRIES, EntryName, GROUPS, HEAD, PENDING};
 use super::records::{
     ConsumerRecord, EntryRecord, GroupRecord, PendingRecord, StreamHead, StreamRecord, decoded,
 };
-use crate::replication::RequestError;
+use netdb_replication::RequestError;
 
 /// Stands for the writers of entries that come from elsewhere.
 const FOREIGN_WRITER: u64 = 0;

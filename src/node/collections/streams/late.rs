@@ -10,7 +10,7 @@ use netdb_store::InjectedFault;
 use super::names::{ENTRIES, EntryName};
 use super::records::{GroupRecord, StreamHead, WriterRecord};
 use super::view::StreamView;
-use crate::replication::{ELEMENTS_MAX, RequestError, StreamSpan};
+use netdb_replication::{ELEMENTS_MAX, RequestError, StreamSpan};
 
 /// Most names that one search reads for each writer. No rows are read for them.
 const SEARCHED_MAX: usize = 2 * ELEMENTS_MAX;

@@ -24,11 +24,11 @@ mod view;
 
 use super::clear::Writes;
 use super::state::CollectionState;
-use crate::replication::{Reply, RequestError, StreamWrite};
 use change::StreamChange;
 pub use image::{GroupImage, StreamImage};
 pub use names::is_stream_element;
 use netdb_core::object::StreamFields;
+use netdb_replication::{Reply, RequestError, StreamWrite};
 pub(crate) use read::callable;
 pub(super) use view::StreamView;
 

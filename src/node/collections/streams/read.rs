@@ -7,7 +7,7 @@ use netdb_store::Partition;
 use super::names::{self, ENTRIES, GROUPS};
 use super::records::{ConsumerRecord, GroupRecord, PendingRecord};
 use super::view::StreamView;
-use crate::replication::{
+use netdb_replication::{
     ConsumerSummary, ELEMENTS_MAX, GroupSummary, PendingEntry, RequestError, STREAM_STEP_MAX, Side,
     StreamEntry, StreamRead, StreamResult, StreamSpan, StreamStep, StreamSummary, StreamWait,
     check_elements,

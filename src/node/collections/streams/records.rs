@@ -9,7 +9,7 @@ use netdb_core::object::{StreamFields, StreamId};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::replication::{RequestError, StreamRefusal};
+use netdb_replication::{RequestError, StreamRefusal};
 
 /// Writers that a stream remembers. Every start of a primary is a new one, and each costs about 40
 /// bytes in every write of the head.

@@ -9,7 +9,7 @@ use netdb_store::{OrderedView, Partition};
 
 use super::names::{self, ENTRIES, EntryName, GROUPS, HEAD, behind};
 use super::records::{EntryRecord, GroupRecord, MALFORMED, StreamHead, StreamRecord, decoded};
-use crate::replication::{
+use netdb_replication::{
     KEYS_BYTES_MAX, RequestError, Side, StreamEntry, StreamRefusal, StreamSpan, StreamSummary,
 };
 

@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 
 use super::streams::keeping;
 use super::*;
-use crate::replication::GroupWrite;
+use netdb_replication::GroupWrite;
 
 /// Enough for trees of four levels. `NETDB_ORDERED_SIZE` asks for another size.
 fn size() -> u64 {

@@ -7,7 +7,7 @@ use rand::{RngExt, SeedableRng};
 use super::streams::keeping;
 use super::*;
 use crate::collections::clear::{beside_value, remove_ended};
-use crate::replication::PutMode;
+use netdb_replication::PutMode;
 
 impl Holder {
     /// A stream of 3,000 entries, a few in each millisecond, with a group and old pending entries.

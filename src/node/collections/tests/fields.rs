@@ -8,7 +8,7 @@ use rand::{RngExt, SeedableRng};
 
 use super::*;
 use crate::collections::sweep::{SweepDuties, Swept};
-use crate::replication::{ExpiryCondition, FieldWrite, OnlyIf, SetExpiry};
+use netdb_replication::{ExpiryCondition, FieldWrite, OnlyIf, SetExpiry};
 
 impl Holder {
     fn set_field(&mut self, name: &Bytes, at_ms: Option<u64>) {

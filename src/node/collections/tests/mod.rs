@@ -22,7 +22,7 @@ use netdb_store::{Applied, Options, Partition, Totals, Write, verify};
 
 use super::read::answer;
 use super::write::altered;
-use crate::replication::{
+use netdb_replication::{
     CollectionRead, CollectionWrite, ELEMENTS_MAX, OrderedResult, OrderedWrite, Reply,
     RequestError, ScoreCondition, Side, Stretch,
 };

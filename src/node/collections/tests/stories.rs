@@ -7,7 +7,7 @@ use netdb_store::{Index, IndexChange, MemoryBudget, Refusal};
 
 use super::*;
 use crate::collections::clear::{cleared, remove_ended};
-use crate::replication::KEYS_BYTES_MAX;
+use netdb_replication::KEYS_BYTES_MAX;
 
 fn pair(kind: CollectionKind) -> [Holder; 2] {
     [1, 2].map(|node| Holder::new(kind, node))

@@ -8,7 +8,7 @@ use rand::{RngExt, SeedableRng};
 
 use super::*;
 use crate::collections::streams::callable;
-use crate::replication::{
+use netdb_replication::{
     ClaimTerms, ConsumerWrite, GroupStart, GroupWrite, NewStreamId, StreamRead, StreamResult,
     StreamSpan, StreamStep, StreamTrim, StreamWait, StreamWrite, TrimGoal,
 };

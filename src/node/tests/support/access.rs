@@ -10,9 +10,9 @@ use netdb_store::exchange::Push;
 
 use crate::cluster::persisted_state::PersistedState;
 use crate::primary::state::Primary;
-use crate::replication::{PeerMessage, Request};
 use crate::shard::Shard;
 use crate::{Data, Effect};
+use netdb_replication::{PeerMessage, Request};
 
 impl Primary {
     pub(crate) fn observe(&mut self, request: &Request, written: Option<(&Push, &Partition)>) {

@@ -1,12 +1,11 @@
 //! The injected faults of a group that take more than a condition. See [`InjectedFault`]; the product
 //! does not contain this file.
 
+use netdb_replication::{Call, LoggedDecision};
 use netdb_store::InjectedFault;
 use netdb_store::exchange::Push;
 
 use crate::Data;
-use crate::effect::Call;
-use crate::replication::LoggedDecision;
 
 impl Data {
     /// N49: merges the writes of a decision as soon as it is made.

@@ -12,19 +12,10 @@ use netdb_core::placement::{Keyspace, Profile};
 use netdb_store::Options;
 use netdb_store::engine::Engine;
 
-use crate::replication::{
+use crate::{Data, DataParams, Effect, MemberParams, Note, settled};
+use netdb_replication::{
     Consistency, ConsistencyLevel, Durability, Input, PeerMessage, Reply, Request, SyncParams,
 };
-use crate::{Data, DataParams, Effect, MemberParams, Note, Requester, Waiter, settled};
-
-impl Requester for &'static str {}
-
-/// The clients of tests are names and numbers.
-impl PartialEq for Waiter {
-    fn eq(&self, other: &Self) -> bool {
-        format!("{self:?}") == format!("{other:?}")
-    }
-}
 
 /// The wall clock at the start of a test, in milliseconds since the Unix epoch.
 pub(super) const START_MS: u64 = 1_000_000;

@@ -1,22 +1,30 @@
 //! Effects: what the caller must do after a call, sends first and then replies.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use netdb_core::clock::NodeId;
+use netdb_core::consistency::Durability;
 use netdb_core::machine::Now;
 use netdb_core::object::Lapse;
 use netdb_core::placement::{PartitionId, Phase, RosterError};
+use netdb_store::exchange::Push;
 use netdb_store::{Applied, Refusal, StoreError};
 
-use super::consensus::status::GroupNote;
-use super::waiter::{Requester, Waiter};
-use crate::replication::{FetchTotals, PeerMessage, Reply, SurveyMessage};
+use crate::group_status::GroupNote;
+use crate::message::{PeerMessage, SurveyMessage};
+use crate::reply::Reply;
+use crate::sync::FetchTotals;
+use crate::view::Group;
+use crate::waiter::{Requester, Waiter};
+use crate::waits::UNAWAITED;
 
 /// Something to do after a call, in order.
 #[derive(Debug)]
-#[cfg_attr(test, derive(PartialEq))]
+#[cfg_attr(feature = "testing", derive(PartialEq))]
 pub enum Effect {
     /// Send this to a peer. If it is dropped, report that
-    /// ([`Data::dropped`](super::Data::dropped)).
+    /// (`Data::dropped`).
     Send {
         /// The peer.
         to: NodeId,
@@ -31,19 +39,19 @@ pub enum Effect {
         reply: Reply,
     },
     /// Force what was committed to disk soon: a client or peer waits for it
-    /// ([`Data::begin_fsync`](super::Data::begin_fsync)).
+    /// (`Data::begin_fsync`).
     FsyncNow,
     /// A large copy or range is to be installed or removed, or a copy is to be
     /// asked again: call `handle_timeout` soon.
     TakeIn,
     /// The request has not taken effect yet: it waits for the group or for writes that were seen.
     Queued,
-    /// Call [`Data::step_decisions`](super::Data::step_decisions) soon.
+    /// Call `Data::step_decisions` soon.
     Decide,
     /// Publish the messages of a script or transaction, whose writes are in effect here.
     Publish(Vec<(Bytes, Bytes)>),
-    /// Run a script or transaction, between [`Data::begin_turn`](super::Data::begin_turn) and
-    /// [`Data::end_turn`](super::Data::end_turn).
+    /// Run a script or transaction, between `Data::begin_turn` and
+    /// `Data::end_turn`.
     Run {
         /// The name of the turn.
         turn: u64,
@@ -182,17 +190,19 @@ pub enum Note {
     },
 }
 
-/// Where a reply goes: to a client of this node, to a node that forwarded the request, or to a wait
-/// that has asked a copy for its clock.
-pub(crate) enum ReplyTo {
+/// Where a reply goes.
+pub enum ReplyTo {
+    /// A client of this node.
     Here(Waiter),
+    /// A node that has forwarded the request.
     Peer(Asker),
+    /// A wait that has asked a copy for its clock.
     Wait(Box<dyn FnOnce(Reply) -> Effect + Send>),
 }
 
 impl ReplyTo {
     /// A client of this node. `waiter` runs only if needed.
-    pub(super) fn here<C: Requester>(waiter: impl FnOnce() -> C) -> impl FnMut() -> Option<Self> {
+    pub fn here<C: Requester>(waiter: impl FnOnce() -> C) -> impl FnMut() -> Option<Self> {
         let mut waiter = Some(waiter);
         move || {
             waiter
@@ -202,7 +212,7 @@ impl ReplyTo {
     }
 
     /// The author of the request's changes, if it is a client of this node that has one.
-    pub(super) fn author(&self) -> Option<u64> {
+    pub fn author(&self) -> Option<u64> {
         match self {
             Self::Here(waiter) => waiter.author(),
             Self::Peer(_) | Self::Wait(_) => None,
@@ -210,7 +220,7 @@ impl ReplyTo {
     }
 
     /// The [lane](Requester::lane) of the request; zero if it has none.
-    pub(super) fn lane(&self) -> u64 {
+    pub fn lane(&self) -> u64 {
         match self {
             Self::Here(waiter) => waiter.lane(),
             Self::Peer(_) | Self::Wait(_) => 0,
@@ -218,7 +228,7 @@ impl ReplyTo {
     }
 
     /// Sends the reply.
-    pub(super) fn reply(self, reply: Reply) -> Effect {
+    pub fn reply(self, reply: Reply) -> Effect {
         match self {
             Self::Here(waiter) => Effect::Reply { waiter, reply },
             Self::Peer(asker) => asker.answer(Some(reply)),
@@ -229,16 +239,18 @@ impl ReplyTo {
 
 /// A node that has forwarded a request.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Asker {
-    pub(super) node: NodeId,
-    pub(super) partition: PartitionId,
+pub struct Asker {
+    /// The node.
+    pub node: NodeId,
+    /// The partition of the request.
+    pub partition: PartitionId,
     /// The request's id at that node.
-    pub(super) id: u64,
+    pub id: u64,
 }
 
 impl Asker {
     /// The answer to a forwarded request; no reply if this node does not serve the partition.
-    pub(super) fn answer(self, reply: Option<Reply>) -> Effect {
+    pub fn answer(self, reply: Option<Reply>) -> Effect {
         Effect::Send {
             to: self.node,
             message: PeerMessage::Forwarded {
@@ -251,38 +263,84 @@ impl Asker {
 }
 
 /// A call to the node: its time, and what its caller must do after it.
-pub(crate) struct Call<'a> {
-    pub(super) now: Now,
-    pub(super) effects: &'a mut Vec<Effect>,
+pub struct Call<'a> {
+    now: Now,
+    effects: &'a mut Vec<Effect>,
 }
 
-impl Call<'_> {
+impl<'a> Call<'a> {
+    /// A call at this time, which adds to these effects.
+    pub fn new(now: Now, effects: &'a mut Vec<Effect>) -> Self {
+        Self { now, effects }
+    }
+
+    /// The time of the call.
+    pub fn now(&self) -> Now {
+        self.now
+    }
+
+    /// The effects so far.
+    pub fn effects(&mut self) -> &mut Vec<Effect> {
+        self.effects
+    }
+
     /// The same call, for a step that needs to own one.
-    pub(super) fn again(&mut self) -> Call<'_> {
+    pub fn again(&mut self) -> Call<'_> {
         Call {
             now: self.now,
             effects: self.effects,
         }
     }
 
-    pub(super) fn push(&mut self, effect: Effect) {
+    /// Adds an effect.
+    pub fn push(&mut self, effect: Effect) {
         self.effects.push(effect);
     }
 
-    pub(super) fn extend(&mut self, effects: impl IntoIterator<Item = Effect>) {
+    /// Adds several effects.
+    pub fn extend(&mut self, effects: impl IntoIterator<Item = Effect>) {
         self.effects.extend(effects);
     }
 
-    pub(super) fn send(&mut self, to: NodeId, message: PeerMessage) {
+    /// Sends a message to a peer.
+    pub fn send(&mut self, to: NodeId, message: PeerMessage) {
         self.push(Effect::Send { to, message });
     }
 
-    pub(super) fn note(&mut self, note: Note) {
+    /// Tells the operator something.
+    pub fn note(&mut self, note: Note) {
         self.push(Effect::Note(note));
     }
 
+    /// Sends one push to every reachable member of `group` that keeps the write, and to its relays.
+    pub fn push_to(&mut self, group: &Group, id: u64, push: &Arc<Push>, level: Durability) {
+        self.push_to_each(&group.pushed, id, push, level);
+        self.push_to_each(&group.relays, UNAWAITED, push, Durability::Interval);
+    }
+
+    /// Sends one push to each of these peers.
+    pub fn push_to_each(
+        &mut self,
+        peers: &[NodeId],
+        id: u64,
+        push: &Arc<Push>,
+        durability: Durability,
+    ) {
+        for peer in peers {
+            let push = push.clone();
+            self.send(
+                *peer,
+                PeerMessage::Push {
+                    id,
+                    push,
+                    durability,
+                },
+            );
+        }
+    }
+
     /// Reports an error of the engine.
-    pub(super) fn storage_failed(&mut self, partition: PartitionId, error: &StoreError) {
+    pub fn storage_failed(&mut self, partition: PartitionId, error: &StoreError) {
         let error = error.to_string();
         self.note(Note::Storage { partition, error });
     }
@@ -291,7 +349,7 @@ impl Call<'_> {
     /// expected after a restart, and pieces out of order after a loss; other refusals are not.
     /// There is no note for late news of a dead actor, which the replicas agreed to refuse, nor for
     /// a copy that comes while another one is being installed.
-    pub(super) fn refused(&mut self, peer: NodeId, partition: PartitionId, refusal: Refusal) {
+    pub fn refused(&mut self, peer: NodeId, partition: PartitionId, refusal: Refusal) {
         if !matches!(refusal, Refusal::Frozen | Refusal::Arriving) {
             self.note(Note::Refused {
                 peer,
@@ -302,7 +360,7 @@ impl Call<'_> {
     }
 
     /// Reports why a peer's data was not applied, if so.
-    pub(super) fn applied(
+    pub fn applied(
         &mut self,
         peer: NodeId,
         partition: PartitionId,

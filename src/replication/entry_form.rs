@@ -14,8 +14,8 @@ use netdb_core::placement::PartitionId;
 use netdb_store::exchange::Push;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
-use super::group::{DecisionBatch, LoggedDecision, Resolution};
-use super::reply::Reply;
+use crate::group::{DecisionBatch, LoggedDecision, Resolution};
+use crate::reply::Reply;
 
 /// Most writes of a partition in a row that leave out their contexts. This bounds how much more
 /// memory than bytes an entry can take.

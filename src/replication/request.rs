@@ -8,10 +8,10 @@ use netdb_core::object::{CollectionKind, Namespace};
 use netdb_core::placement::{Keyspace, PartitionId};
 use serde::{Deserialize, Serialize};
 
-use super::change::Change;
-use super::elements::{CollectionRead, CollectionWrite};
-use super::stream::StreamWait;
-use super::wait_queue::{QueuePlace, QueueStep};
+use crate::change::Change;
+use crate::elements::{CollectionRead, CollectionWrite};
+use crate::stream::StreamWait;
+use crate::wait_queue::{QueuePlace, QueueStep};
 
 /// One operation on a key or a partition.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

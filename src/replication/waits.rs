@@ -17,10 +17,10 @@ use netdb_core::machine::Instant;
 use smallvec::SmallVec;
 
 /// The id of a write for which no one waits, and which is not confirmed.
-pub(crate) const UNAWAITED: u64 = 0;
+pub const UNAWAITED: u64 = 0;
 
 /// The slowest network that is supported for values of many megabytes.
-pub(crate) const SLOWEST_BYTES_PER_SECOND: usize = 8 * 1024 * 1024;
+pub const SLOWEST_BYTES_PER_SECOND: usize = 8 * 1024 * 1024;
 
 /// How long a write waits for a primary that is not needed for its majority. One that takes longer
 /// counts as out of reach until it answers again: a frozen node must not stop all writes.
@@ -28,7 +28,7 @@ const PRIMARY_WAIT_MAX: Duration = Duration::from_millis(250);
 
 /// So many round trips does an answer from another region get beyond the time-out of a LAN: its own,
 /// and those in which TCP sends a lost packet again, twice.
-pub(crate) const RESENDING_TRIPS: u32 = 4;
+pub const RESENDING_TRIPS: u32 = 4;
 
 /// Extra time for a request that sends or fetches this many bytes.
 pub fn extra_time(bytes: usize) -> Duration {
@@ -158,7 +158,7 @@ impl<P> QuorumTracker<P> {
     }
 
     /// Changes the timeout, also for the requests that wait already.
-    pub(crate) fn set_timeout(&mut self, timeout: Duration) {
+    pub fn set_timeout(&mut self, timeout: Duration) {
         self.timeout = timeout;
     }
 
@@ -208,7 +208,7 @@ impl<P> QuorumTracker<P> {
     }
 
     /// Lets the timeout of the wait `id` begin anew, because its work has made progress.
-    pub(crate) fn prolong(&mut self, now: Instant, id: u64) {
+    pub fn prolong(&mut self, now: Instant, id: u64) {
         if let Some(waiting) = self.waiting.get_mut(&id) {
             waiting.renewed = now;
         }

@@ -1,4 +1,6 @@
-//! Replication: how the replicas of a partition reach the same state.
+//! What the parts of a node share: the [`Request`]s of clients, the [`PeerMessage`]s between nodes,
+//! the [`View`] of the cluster, the [`Effect`]s of a call, and the rules by which the replicas of a
+//! partition reach the same state.
 //!
 //! A write is applied on the node that receives it and pushed at once to every reachable replica
 //! ([`PeerMessage::Push`]); [`QuorumTracker`] counts the confirmations. A push may be dropped anywhere:
@@ -13,10 +15,14 @@
 
 mod change;
 mod decision;
+mod early;
+mod effect;
 mod elements;
 mod entry_form;
 mod fields;
 mod group;
+mod group_status;
+mod lock_order;
 mod message;
 mod ordered;
 mod pacer;
@@ -24,8 +30,12 @@ mod refusal;
 mod reply;
 mod request;
 mod row_limits;
+mod storage;
 mod stream;
 mod sync;
+mod view;
+mod waiter;
+mod write_gate;
 
 mod wait_queue;
 mod waits;
@@ -48,7 +58,7 @@ pub use pacer::Pacer;
 pub use refusal::{RequestError, check_elements};
 pub use reply::{KEYS_BYTES_MAX, Reply};
 pub use request::{NamespaceRequest, Request};
-pub(crate) use row_limits::check_step_names;
+pub use row_limits::check_step_names;
 pub use row_limits::{RowLimits, check_element_row, check_value};
 pub use stream::{
     ClaimTerms, ConsumerSummary, ConsumerWrite, GroupStart, GroupSummary, GroupWrite, NewStreamId,
@@ -57,6 +67,17 @@ pub use stream::{
 };
 pub use sync::{FetchTotals, Input, Output, Pull, SyncParams, Synchronizer};
 
+pub use early::EarlyRows;
+pub use effect::{Asker, Call, Effect, Note, ReplyTo};
+pub use group_status::{
+    FoundingReason, GroupMember, GroupNote, GroupStatus, HandoverReason, LossReason, RecoverError,
+    VoterChange,
+};
+pub use lock_order::{LongWait, Ordered, OrderedGuard, Rank, wait_for_locks_with};
+pub use storage::NodeStorage;
+pub use view::{Group, Primaries, View};
 pub use wait_queue::{QUEUE_WAIT, QueuePlace, QueueStep};
+pub use waiter::{Requester, Waiter};
 pub use waits::{QuorumGoal, QuorumResult, QuorumTracker, Within, extra_time};
-pub(crate) use waits::{RESENDING_TRIPS, SLOWEST_BYTES_PER_SECOND, UNAWAITED};
+pub use waits::{RESENDING_TRIPS, SLOWEST_BYTES_PER_SECOND, UNAWAITED};
+pub use write_gate::Gate;

@@ -8,8 +8,8 @@ use netdb_store::{NoRoom, StoreError};
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
-use super::elements::ELEMENTS_MAX;
-use super::stream::StreamRefusal;
+use crate::elements::ELEMENTS_MAX;
+use crate::stream::StreamRefusal;
 
 /// Why a request was not done as asked, and what it has changed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, Error)]
@@ -273,7 +273,7 @@ impl RequestError {
     }
 
     /// Whether a name or a value was too long.
-    pub(crate) fn is_about_length(&self) -> bool {
+    pub fn is_about_length(&self) -> bool {
         matches!(
             self,
             Self::KeyTooLong { .. } | Self::ElementTooLong { .. } | Self::ValueTooLong { .. }

@@ -31,11 +31,12 @@ pub struct View {
     pub reachable: BTreeSet<NodeId>,
     /// Other members that this process has not met since it started and that may be alive.
     pub awaited: BTreeSet<NodeId>,
-    groups: Vec<Group>,
+    /// The replicas of each partition: see [`group`](Self::group).
+    pub groups: Vec<Group>,
     /// Whether this node is leaving and accepts no more writes.
     pub is_departing: bool,
     /// Whether this node is a member and no member is joining or leaving.
-    is_settled: bool,
+    pub is_settled: bool,
 
     /// Whether the cluster still looks for its seeds, and so may turn out to have further members.
     pub is_provisional: bool,
@@ -47,32 +48,34 @@ pub struct View {
     pub primary: Option<NodeId>,
 
     /// The members whose process is about to end.
-    pub(crate) stopping: BTreeSet<NodeId>,
+    pub stopping: BTreeSet<NodeId>,
     /// The members that are leaving, perhaps this node too.
-    pub(crate) leaving: BTreeSet<NodeId>,
+    pub leaving: BTreeSet<NodeId>,
     /// The owners of all partitions while the cluster is not sharded, the primary first.
-    unified: Vec<NodeId>,
+    pub unified: Vec<NodeId>,
     /// The same for each partition whose own group has another primary than the first owner.
-    reordered: BTreeMap<PartitionId, Vec<NodeId>>,
-    pub(crate) has_one_set_of_owners: bool,
+    pub reordered: BTreeMap<PartitionId, Vec<NodeId>>,
+    /// Whether all partitions of clients' keys have the same owners, whichever groups they have.
+    pub has_one_set_of_owners: bool,
     /// The measured round trips to the members of other regions.
-    pub(crate) round_trips: BTreeMap<NodeId, Duration>,
+    pub round_trips: BTreeMap<NodeId, Duration>,
 }
 
 /// The primaries that the groups have, or had last.
 #[derive(Default)]
-pub(crate) struct Primaries {
-    pub(crate) of_all: Option<NodeId>,
+pub struct Primaries {
+    /// That of the group for all partitions.
+    pub of_all: Option<NodeId>,
     /// Empty unless each partition has a group of its own.
-    pub(crate) of_each: Vec<Option<NodeId>>,
+    pub of_each: Vec<Option<NodeId>>,
     /// The members that are handing over because their process is about to end.
-    pub(crate) stopping: BTreeSet<NodeId>,
+    pub stopping: BTreeSet<NodeId>,
 }
 
 impl View {
     /// The view of node `me`, which knows `roster` with this placement and has working streams to
     /// `reachable`. `ahead` is the placement after the node's next change of its own state.
-    pub(super) fn of(
+    pub fn of(
         me: NodeId,
         roster: &Roster,
         placement: Arc<Placement>,
@@ -128,22 +131,22 @@ impl View {
     }
 
     /// Whether decisions are replicated, because there are other members.
-    pub(crate) fn wants_group(&self) -> bool {
+    pub fn wants_group(&self) -> bool {
         !self.members.is_empty()
     }
 
     /// Whether this node is the only member, and so a group of one.
-    pub(crate) fn is_alone(&self) -> bool {
+    pub fn is_alone(&self) -> bool {
         self.members.is_empty() && self.group(SYSTEM).is_owner
     }
 
     /// Whether the actors of this name may be those of a group. Former members cannot be told from one.
-    pub(crate) fn may_be_group(&self, name: NodeId) -> bool {
+    pub fn may_be_group(&self, name: NodeId) -> bool {
         name != self.me && !self.members.contains(&name)
     }
 
     /// The same view, where these members are awaited.
-    pub(super) fn awaiting(mut self, awaited: BTreeSet<NodeId>) -> Self {
+    pub fn awaiting(mut self, awaited: BTreeSet<NodeId>) -> Self {
         if !awaited.is_empty() {
             let is_there = |id: &NodeId| self.reachable.contains(id) || awaited.contains(id);
             let all = self.placement.keyspace().all_and_system();
@@ -152,12 +155,11 @@ impl View {
             }
         }
         self.awaited = awaited;
-        self.narrow_groups();
-        self
+        self.with_near_groups()
     }
 
     /// The view of a node that is leaving for good: it owns nothing and gets no writes.
-    pub(super) fn departing(mut self) -> Self {
+    pub fn departing(mut self) -> Self {
         for group in &mut self.groups {
             (group.is_owner, group.is_replica, group.should_hold) = (false, false, false);
         }
@@ -174,13 +176,13 @@ impl View {
     }
 
     /// The other members that do not get the writes of a partition.
-    pub(super) fn bystanders(&self, partition: PartitionId) -> BTreeSet<NodeId> {
+    pub fn bystanders(&self, partition: PartitionId) -> BTreeSet<NodeId> {
         let replicas = &self.group(partition).replicas;
         self.members.difference(replicas).copied().collect()
     }
 
     /// The partitions that members exchange.
-    pub(super) fn partitions(&self) -> impl Iterator<Item = PartitionId> + Clone + use<> {
+    pub fn partitions(&self) -> impl Iterator<Item = PartitionId> + Clone + use<> {
         self.placement.keyspace().all_and_system()
     }
 
@@ -198,14 +200,14 @@ impl View {
 
     /// Whether the same members are reachable and own the same partitions. It makes no difference
     /// if an awaited member is given up.
-    pub(super) fn sees_the_same(&self, before: &Self) -> bool {
+    pub fn sees_the_same(&self, before: &Self) -> bool {
         self.reachable == before.reachable
             && self.is_departing == before.is_departing
             && self.placement == before.placement
     }
 
     /// Whether groups have the same members, placement and links by both views.
-    pub(crate) fn has_members_of(&self, other: &Self) -> bool {
+    pub fn has_members_of(&self, other: &Self) -> bool {
         std::ptr::eq(self, other)
             || Arc::ptr_eq(&self.placement, &other.placement)
                 && (&self.members, &self.reachable) == (&other.members, &other.reachable)
@@ -213,7 +215,7 @@ impl View {
     }
 
     /// Whether both `peer` and this node get the writes of a partition.
-    pub(super) fn shares(&self, peer: NodeId, partition: PartitionId) -> bool {
+    pub fn shares(&self, peer: NodeId, partition: PartitionId) -> bool {
         let group = self.group(partition);
         group.is_replica && group.replicas.contains(&peer)
     }
@@ -224,7 +226,7 @@ mod tests {
     use netdb_core::placement::{Keyspace, Profile};
 
     use super::*;
-    use crate::replication::{ConsistencyLevel, Within};
+    use crate::{ConsistencyLevel, Within};
 
     const ONE: PartitionId = PartitionId(0);
 

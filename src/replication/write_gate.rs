@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::RwLock;
 
-/// An open or closed gate. The code that may close it shares it with [`Data`](crate::Data).
+/// An open or closed gate. The code that may close it shares it with `Data`.
 #[derive(Debug, Default)]
 pub struct Gate {
     closed: RwLock<Option<Closed>>,
@@ -67,7 +67,7 @@ impl Gate {
     }
 
     /// Whether the gate is closed and will soon open by itself.
-    pub(crate) fn is_paused(&self) -> bool {
+    pub fn is_paused(&self) -> bool {
         let closed = self.closed.read();
         closed.as_ref().is_some_and(|closed| closed.is_pause)
     }
@@ -78,12 +78,12 @@ impl Gate {
     }
 
     /// Notes that data of a peer was dropped.
-    pub(crate) fn miss(&self) {
+    pub fn miss(&self) {
         self.has_missed.store(true, Ordering::Relaxed);
     }
 
     /// Whether other members have data that this node dropped, while the gate is still closed.
-    pub(crate) fn has_missed(&self) -> bool {
+    pub fn has_missed(&self) -> bool {
         self.has_missed.load(Ordering::Relaxed) && self.is_closed()
     }
 }

@@ -11,9 +11,9 @@ use netdb_raft::{Content, LogPosition, RaftMessage, Weighed};
 use netdb_store::exchange::Push;
 use serde::{Deserialize, Serialize};
 
-use super::refusal::RequestError;
-use super::reply::Reply;
-use super::request::Request;
+use crate::refusal::RequestError;
+use crate::reply::Reply;
+use crate::request::Request;
 
 /// About how many bytes a clock or the dots of one partition take.
 const DOTS_BYTES: usize = 128;

@@ -9,7 +9,7 @@ impl View {
     /// Puts each partition's primary first among its owners. If all partitions have the same owners
     /// and no groups of their own, they get the same order: then one member decides all keys, and a
     /// script can use any of them.
-    pub(crate) fn order_owners(&mut self, primaries: &Primaries) {
+    pub fn led_by(mut self, primaries: &Primaries) -> Self {
         let (placement, first) = (self.placement.clone(), PartitionId(0));
         let is_alike = |id| {
             let (owners, model) = (placement.current(id), placement.current(first));
@@ -54,5 +54,6 @@ impl View {
             group.pushed.extend(unpushed);
         }
         self.groups = groups;
+        self
     }
 }

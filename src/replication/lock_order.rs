@@ -42,7 +42,7 @@ fn contend<T>(lock: &Mutex<T>) -> MutexGuard<'_, T> {
 
 /// The order in which a thread takes locks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Rank {
+pub enum Rank {
     /// The right to replace the view.
     View,
     /// The log of decisions, and all else of its group.
@@ -61,13 +61,14 @@ pub(super) enum Rank {
 
 /// A lock with its rank.
 #[derive(Debug)]
-pub(super) struct Ordered<T> {
+pub struct Ordered<T> {
     rank: Rank,
     lock: Mutex<T>,
 }
 
 impl<T> Ordered<T> {
-    pub(super) fn new(rank: Rank, value: T) -> Self {
+    /// A lock of this rank around a value.
+    pub fn new(rank: Rank, value: T) -> Self {
         let lock = Mutex::new(value);
         Self { rank, lock }
     }
@@ -77,13 +78,14 @@ impl<T> Ordered<T> {
     /// # Panics
     /// In debug builds, if the thread holds a lock of the same or a higher rank.
     #[cfg_attr(feature = "testing", track_caller)]
-    pub(super) fn lock(&self) -> OrderedGuard<'_, T> {
+    pub fn lock(&self) -> OrderedGuard<'_, T> {
         let held = HeldRank::note(self.rank);
         let guard = acquire(&self.lock);
         OrderedGuard { guard, _held: held }
     }
 
-    pub(super) fn try_lock(&self) -> Option<OrderedGuard<'_, T>> {
+    /// Takes the lock if it is free.
+    pub fn try_lock(&self) -> Option<OrderedGuard<'_, T>> {
         let guard = self.lock.try_lock()?;
         Some(OrderedGuard {
             guard,
@@ -93,7 +95,7 @@ impl<T> Ordered<T> {
 
     /// Runs `work` under several locks of one rank. All threads take them in the order of their
     /// addresses, which for the elements of one list is their order there.
-    pub(super) fn lock_all<'a, R>(
+    pub fn lock_all<'a, R>(
         locks: impl Iterator<Item = &'a Self>,
         work: impl FnOnce(&mut [MutexGuard<'a, T>]) -> R,
     ) -> R
@@ -110,7 +112,7 @@ impl<T> Ordered<T> {
 }
 
 /// The locked value.
-pub(crate) struct OrderedGuard<'a, T> {
+pub struct OrderedGuard<'a, T> {
     guard: MutexGuard<'a, T>,
     _held: HeldRank,
 }

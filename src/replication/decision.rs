@@ -8,9 +8,9 @@ use netdb_core::object::{CollectionKind, Ticket};
 use netdb_core::placement::PartitionId;
 use serde::{Deserialize, Serialize};
 
-use super::change::Change;
-use super::elements::{CollectionRead, CollectionWrite};
-use super::request::Request;
+use crate::change::Change;
+use crate::elements::{CollectionRead, CollectionWrite};
+use crate::request::Request;
 
 /// The longest turn of a script or transaction on the primary: longer than a script may run, so it
 /// ends only turns that hang.

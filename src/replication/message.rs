@@ -12,11 +12,11 @@ use netdb_store::exchange::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::decision::PrimaryMessage;
-use super::group::GroupMessage;
-use super::reply::Reply;
-use super::request::Request;
-use super::waits::UNAWAITED;
+use crate::decision::PrimaryMessage;
+use crate::group::GroupMessage;
+use crate::reply::Reply;
+use crate::request::Request;
+use crate::waits::UNAWAITED;
 
 /// A hash of the state of one partition on a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

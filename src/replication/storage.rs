@@ -4,16 +4,16 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering, fence};
 
 use crossbeam_utils::CachePadded;
+use netdb_core::consistency::Durability;
 use netdb_store::MemoryRoom;
 use netdb_store::engine::Engine;
 use parking_lot::RwLock;
 
-use crate::replication::{Durability, RequestError};
+use crate::refusal::RequestError;
 
 /// The engine that all partitions share. Its fsyncs are numbered from 1.
-pub(crate) struct NodeStorage {
+pub struct NodeStorage {
     engine: RwLock<Arc<dyn Engine>>,
-    /// The memory limit, if data is kept in memory only.
     room: Option<Arc<MemoryRoom>>,
     durability: RwLock<Durability>,
     /// Whether a write that waits for replicas may have been staged since a flush last failed.
@@ -26,7 +26,8 @@ pub(crate) struct NodeStorage {
 }
 
 impl NodeStorage {
-    pub(crate) fn new(engine: &Arc<dyn Engine>, durability: Durability) -> Self {
+    /// Nothing is committed yet. `durability` is the level of writes without a client.
+    pub fn new(engine: &Arc<dyn Engine>, durability: Durability) -> Self {
         Self {
             engine: RwLock::new(engine.clone()),
             room: engine.room(),
@@ -38,37 +39,43 @@ impl NodeStorage {
         }
     }
 
-    pub(crate) fn engine(&self) -> Arc<dyn Engine> {
+    /// The present engine.
+    pub fn engine(&self) -> Arc<dyn Engine> {
         self.engine.read().clone()
     }
 
-    pub(super) fn replace_engine(&self, engine: Arc<dyn Engine>) {
+    /// Takes the engine that was opened in place of a failed one.
+    pub fn replace_engine(&self, engine: Arc<dyn Engine>) {
         *self.engine.write() = engine;
     }
 
     /// The level of writes that no client of this node has chosen one for.
-    pub(crate) fn durability(&self) -> Durability {
+    pub fn durability(&self) -> Durability {
         *self.durability.read()
     }
 
-    pub(crate) fn set_durability(&self, level: Durability) {
+    /// Changes the [level](Self::durability).
+    pub fn set_durability(&self, level: Durability) {
         *self.durability.write() = level;
     }
 
-    pub(crate) fn is_on_disk(&self) -> bool {
+    /// Whether data outlasts the process.
+    pub fn is_on_disk(&self) -> bool {
         self.room.is_none()
     }
 
-    pub(crate) fn room(&self) -> Option<&MemoryRoom> {
+    /// The memory limit, if data is kept in memory only.
+    pub fn room(&self) -> Option<&MemoryRoom> {
         self.room.as_deref()
     }
 
     /// Fails while data that is only in memory fills its budget.
-    pub(crate) fn check_memory(&self) -> Result<(), RequestError> {
+    pub fn check_memory(&self) -> Result<(), RequestError> {
         Ok(self.room.as_ref().map_or(Ok(()), |room| room.check())?)
     }
 
-    pub(crate) fn note_staged(&self) {
+    /// A write that waits for replicas was staged.
+    pub fn note_staged(&self) {
         if !self.has_staged.load(Ordering::Acquire) {
             self.has_staged.store(true, Ordering::Release);
         }
@@ -76,7 +83,7 @@ impl NodeStorage {
 
     /// Hands staged commits to the system, and returns whether that worked. Calls `lost` if commits
     /// may have been lost since it was last called.
-    pub(super) fn flush(&self, lost: impl FnOnce()) -> bool {
+    pub fn flush(&self, lost: impl FnOnce()) -> bool {
         let is_flushed = self.room.is_some() || self.engine.read().flush().is_ok();
         if !is_flushed && self.has_staged.swap(false, Ordering::AcqRel) {
             lost();
@@ -86,7 +93,7 @@ impl NodeStorage {
 
     /// Notes a commit at this level. Call it after the commit, so that the fsync which it causes
     /// covers that commit.
-    pub(crate) fn note_commit_at(&self, level: Durability) {
+    pub fn note_commit_at(&self, level: Durability) {
         if level == Durability::Os {
             return;
         }
@@ -99,27 +106,29 @@ impl NodeStorage {
     }
 
     /// The same at the [node's level](Self::durability).
-    pub(crate) fn note_commit(&self) {
+    pub fn note_commit(&self) {
         self.note_commit_at(self.durability());
     }
 
     /// Whether commits were noted since the last call.
-    pub(super) fn take_commits(&self) -> bool {
+    pub fn take_commits(&self) -> bool {
         let is_dirty = self.is_dirty.swap(false, Ordering::AcqRel);
         fence(Ordering::SeqCst);
         is_dirty
     }
 
     /// The number of the next fsync. It covers all commits noted before this call.
-    pub(crate) fn next_fsync(&self) -> u64 {
+    pub fn next_fsync(&self) -> u64 {
         self.begun.load(Ordering::Acquire) + 1
     }
 
-    pub(super) fn begin_fsync(&self) -> u64 {
+    /// An fsync begins. Returns its number.
+    pub fn begin_fsync(&self) -> u64 {
         self.begun.fetch_add(1, Ordering::AcqRel) + 1
     }
 
-    pub(super) fn end_fsync(&self, number: u64, is_kept: bool) {
+    /// An fsync has ended. If it failed, another one is needed.
+    pub fn end_fsync(&self, number: u64, is_kept: bool) {
         if is_kept {
             self.kept.fetch_max(number, Ordering::AcqRel);
         } else {
@@ -128,7 +137,7 @@ impl NodeStorage {
     }
 
     /// Whether fsync `number`, or a later one, has succeeded.
-    pub(crate) fn is_kept(&self, number: u64) -> bool {
+    pub fn is_kept(&self, number: u64) -> bool {
         self.kept.load(Ordering::Acquire) >= number
     }
 }

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use netdb_core::object::{StreamFields, StreamId};
 use serde::{Deserialize, Serialize};
 
-use crate::replication::ordered::Side;
+use crate::ordered::Side;
 
 /// The most entries that one write names or hands out. Each changes up to four rows, so a step
 /// blocks its shard as long as one on other collections.

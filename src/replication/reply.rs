@@ -6,12 +6,12 @@ use netdb_core::object::{Object, Score, Ticket, Version};
 use netdb_core::placement::PartitionId;
 use serde::{Deserialize, Serialize};
 
-use super::change::Changed;
-use super::elements::{CollectionResult, KeySummary};
-use super::fields::{FieldLife, FieldResult};
-use super::ordered::OrderedResult;
-use super::refusal::RequestError;
-use super::stream::StreamResult;
+use crate::change::Changed;
+use crate::elements::{CollectionResult, KeySummary};
+use crate::fields::{FieldLife, FieldResult};
+use crate::ordered::OrderedResult;
+use crate::refusal::RequestError;
+use crate::stream::StreamResult;
 
 /// The most bytes of keys in one [`Reply::Keys`], approximately: a quarter of the largest message.
 pub const KEYS_BYTES_MAX: usize = 1024 * 1024;

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use netdb_core::clock::Dot;
 use serde::{Deserialize, Serialize};
 
-use super::change::{ExpiryCondition, OnlyIf, SetExpiry};
+use crate::change::{ExpiryCondition, OnlyIf, SetExpiry};
 
 /// A change of at most [`ELEMENTS_MAX`](super::ELEMENTS_MAX) fields of a hash, one after the other.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

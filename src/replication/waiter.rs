@@ -33,19 +33,21 @@ impl Requester for usize {}
 pub struct Waiter(Box<dyn Requester>);
 
 impl Waiter {
-    pub(super) fn new(client: impl Requester) -> Self {
+    /// Boxes a client.
+    pub fn new(client: impl Requester) -> Self {
         Self(Box::new(client))
     }
 
-    pub(super) fn has_gone(&self) -> bool {
+    /// See [`Requester::has_gone`].
+    pub fn has_gone(&self) -> bool {
         self.0.has_gone()
     }
 
-    pub(super) fn author(&self) -> Option<u64> {
+    pub(crate) fn author(&self) -> Option<u64> {
         self.0.author()
     }
 
-    pub(super) fn lane(&self) -> u64 {
+    pub(crate) fn lane(&self) -> u64 {
         self.0.lane()
     }
 
@@ -53,5 +55,16 @@ impl Waiter {
     pub fn into_client<C: Requester>(self) -> Option<C> {
         let client: Box<dyn Any> = self.0;
         client.downcast().ok().map(|client| *client)
+    }
+}
+
+#[cfg(feature = "testing")]
+impl Requester for &'static str {}
+
+/// The clients of tests are names and numbers.
+#[cfg(feature = "testing")]
+impl PartialEq for Waiter {
+    fn eq(&self, other: &Self) -> bool {
+        format!("{self:?}") == format!("{other:?}")
     }
 }

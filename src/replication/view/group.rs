@@ -3,9 +3,11 @@
 use std::collections::BTreeSet;
 
 use netdb_core::clock::NodeId;
+use netdb_core::consistency::ConsistencyLevel;
 use netdb_core::placement::{PartitionId, Placement, Roster, stand_ins};
 
-use crate::replication::{ConsistencyLevel, RequestError, Within};
+use crate::refusal::RequestError;
+use crate::waits::Within;
 
 /// The replicas of one partition, as this node sees them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -32,16 +34,16 @@ pub struct Group {
     /// now.
     pub confirming: Within,
     /// The primary, if it is another member that is no owner yet, or no more.
-    pub(crate) guest_primary: Option<NodeId>,
+    pub guest_primary: Option<NodeId>,
     /// The part of this group in this node's region, if there are regions.
-    pub(super) near: Option<Box<Group>>,
+    pub near: Option<Box<Group>>,
     /// In such a part: one replica of each other region, which passes a write on there.
-    pub(crate) relays: Vec<NodeId>,
+    pub relays: Vec<NodeId>,
 }
 
 impl Group {
     /// The part in this node's region; all of the group if there are no regions.
-    pub(crate) fn near(&self) -> &Self {
+    pub fn near(&self) -> &Self {
         self.near.as_deref().unwrap_or(self)
     }
 
@@ -73,7 +75,7 @@ impl Group {
     }
 
     /// The member that a plain write must reach before it is acknowledged, unless that is this node.
-    pub(crate) fn primary(&self) -> Option<NodeId> {
+    pub fn primary(&self) -> Option<NodeId> {
         self.guest_primary.or(self.ahead(true).first().copied())
     }
 

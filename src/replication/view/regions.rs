@@ -21,7 +21,7 @@ impl View {
     }
 
     /// The members of other regions.
-    pub(crate) fn far_members(&self) -> BTreeSet<NodeId> {
+    pub fn far_members(&self) -> BTreeSet<NodeId> {
         self.members
             .iter()
             .copied()
@@ -36,20 +36,21 @@ impl View {
     }
 
     /// The longest of all.
-    pub(crate) fn longest_round_trip(&self) -> Duration {
+    pub fn longest_round_trip(&self) -> Duration {
         self.round_trips.values().max().copied().unwrap_or_default()
     }
 
     /// Gives each group its [part in this region](Group::near). The groups must be final.
-    pub(crate) fn narrow_groups(&mut self) {
+    pub(super) fn with_near_groups(mut self) -> Self {
         if !self.has_regions() {
-            return;
+            return self;
         }
         let mut groups = std::mem::take(&mut self.groups);
         for (id, group) in self.partitions().zip(&mut groups) {
             group.near = Some(Box::new(self.near_part(id, group)));
         }
         self.groups = groups;
+        self
     }
 
     fn near_part(&self, id: PartitionId, group: &Group) -> Group {

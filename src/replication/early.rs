@@ -1,14 +1,14 @@
 //! Rows that a peer sends, and that may show a part of a decision before the log brings all of it.
 
 use netdb_core::clock::NodeId;
+use netdb_core::consistency::Durability;
 use netdb_core::placement::PartitionId;
 use netdb_store::Partition;
 use netdb_store::exchange::{Delta, FullEnd, Push};
 
-use crate::replication::Durability;
-
 /// Rows from a peer that can wait for the log.
-pub(crate) enum EarlyRows {
+pub enum EarlyRows {
+    /// The writes that this node lacked.
     Delta(Delta),
     /// The end of a full sync, with which its rows take effect.
     FullEnd(FullEnd),
@@ -17,7 +17,8 @@ pub(crate) enum EarlyRows {
 }
 
 impl EarlyRows {
-    pub(crate) fn partition(&self) -> PartitionId {
+    /// The partition of the rows.
+    pub fn partition(&self) -> PartitionId {
         match self {
             Self::Delta(delta) => delta.partition,
             Self::FullEnd(end) => end.partition,
@@ -26,11 +27,7 @@ impl EarlyRows {
     }
 
     /// Whether they would bring a copy writes that it lacks, of a group whose name `is_group`.
-    pub(super) fn bring_writes_of(
-        &self,
-        is_group: impl Fn(NodeId) -> bool,
-        copy: &Partition,
-    ) -> bool {
+    pub fn bring_writes_of(&self, is_group: impl Fn(NodeId) -> bool, copy: &Partition) -> bool {
         let clock = copy.clock();
         match self {
             Self::Delta(delta) => {

@@ -5,9 +5,9 @@ use netdb_core::clock::Dot;
 use netdb_core::object::{CollectionKind, Decimal, Ticket};
 use serde::{Deserialize, Serialize};
 
-use super::fields::FieldWrite;
-use super::ordered::{OrderedWrite, Side, Stretch};
-use super::stream::{StreamRead, StreamWrite};
+use crate::fields::FieldWrite;
+use crate::ordered::{OrderedWrite, Side, Stretch};
+use crate::stream::{StreamRead, StreamWrite};
 
 /// The most elements that one [`CollectionWrite`] names or removes, and the most that are deleted
 /// with a key in one step. A full step blocks the key's shard for about a millisecond.
@@ -277,7 +277,7 @@ pub struct CollectionResult {
 
 impl CollectionResult {
     /// The result of a write that has added or removed `count` elements, and done nothing else.
-    pub(crate) fn counted(count: u64) -> Self {
+    pub fn counted(count: u64) -> Self {
         Self {
             count,
             done: count > 0,

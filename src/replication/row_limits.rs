@@ -2,7 +2,7 @@
 
 use netdb_core::object::{KEY_BYTES_MAX, Name, ROW_NAME_BYTES_MAX, VALUE_BYTES_MAX};
 
-use super::refusal::RequestError;
+use crate::refusal::RequestError;
 
 /// The most bytes of the names that one step makes. Each repeats its key, so a short request could
 /// otherwise take gigabytes. Any single change of a stream fits, and all fit one message.
@@ -77,7 +77,7 @@ pub fn check_element_row(length: usize) -> Result<(), RequestError> {
 }
 
 /// Refuses a step that would make `count` names of at least `length` bytes each.
-pub(crate) fn check_step_names(length: usize, count: usize) -> Result<(), RequestError> {
+pub fn check_step_names(length: usize, count: usize) -> Result<(), RequestError> {
     match length.saturating_mul(count) > STEP_NAMES_BYTES_MAX {
         true => Err(RequestError::Refused(format!(
             "names of {length} bytes are too long for {count} elements at once: name fewer"
