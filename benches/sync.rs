@@ -233,7 +233,7 @@ impl Pair {
         let peer = self.sides[1 - at].id;
         let reachable = up.then_some(peer).into_iter().collect();
         self.call(at, |side, now, effects| {
-            side.data.reach(now, reachable, effects)
+            side.data.cluster().reach(now, reachable, effects)
         });
     }
 

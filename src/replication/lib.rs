@@ -49,7 +49,8 @@ pub use elements::{
 pub use fields::{FieldFate, FieldLife, FieldResult, FieldWrite};
 pub use group::{
     AskingRound, DecisionBatch, Fitness, GroupFate, GroupId, GroupMessage, LoggedDecision,
-    PartitionMessage, Petition, Petitions, Reminder, Resolution, Ruling, SelfReport, WithinGroup,
+    PartitionMessage, Petition, Petitions, Reminder, Resolution, Ruling, SelfReport,
+    UNAPPLIED_WAIT, WithinGroup,
 };
 pub use message::{PartitionHash, PeerMessage, SeenWrites, SurveyMessage, WatermarkMessage};
 pub use netdb_core::consistency::{Consistency, ConsistencyLevel, Durability};
@@ -59,7 +60,7 @@ pub use refusal::{RequestError, check_elements};
 pub use reply::{KEYS_BYTES_MAX, Reply};
 pub use request::{NamespaceRequest, Request};
 pub use row_limits::check_step_names;
-pub use row_limits::{RowLimits, check_element_row, check_value};
+pub use row_limits::{RowLimits, WritePolicy, check_element_row, check_value};
 pub use stream::{
     ClaimTerms, ConsumerSummary, ConsumerWrite, GroupStart, GroupSummary, GroupWrite, NewStreamId,
     PendingEntry, STREAM_STEP_MAX, StreamEntry, StreamRead, StreamRefusal, StreamResult,

@@ -47,8 +47,7 @@ pub enum Rank {
     View,
     /// The log of decisions, and all else of its group.
     Group,
-    /// The claims that a primary has seen or given back.
-    Primary,
+
     /// State of the node about peers and its own work: one of these at a time.
     Node,
     /// The writes that this node's disk has lost.

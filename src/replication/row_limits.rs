@@ -86,6 +86,15 @@ pub fn check_step_names(length: usize, count: usize) -> Result<(), RequestError>
     }
 }
 
+/// What requests may write to a copy, and to its drafts.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct WritePolicy {
+    /// The longest names and values that the operator allows.
+    pub limits: RowLimits,
+    /// Whether many rows of a stream may be hidden now and deleted later.
+    pub may_cut: bool,
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

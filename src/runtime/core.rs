@@ -203,7 +203,7 @@ impl Core {
     /// Reads rows from a slow disk before their shards are locked.
     pub(super) fn read_ahead(&self, missing: &[Ahead]) {
         if !missing.is_empty() {
-            aside(true, || self.data.read_ahead(missing));
+            aside(true, || self.data.copies().read_ahead(missing));
         }
     }
 

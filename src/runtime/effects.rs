@@ -35,7 +35,7 @@ impl Core {
         let kept = room_after(messages.len());
         effects.reserve(messages.len());
         if self.reads_slowly() {
-            self.read_ahead(&self.data.shards().missing_for_all(messages));
+            self.read_ahead(&self.data.copies().missing_for_all(messages));
         }
         let now = self.clock.now();
         self.near_disk(|| {
@@ -66,7 +66,7 @@ impl Core {
                 Effect::Send { .. } | Effect::Queued | Effect::Decide | Effect::FsyncNow
             );
             if !stays_here && !std::mem::replace(&mut is_flushed, true) {
-                self.data.flush();
+                self.data.copies().flush();
             }
             match effect {
                 Effect::Send { to, message } => self.send(to, message),
@@ -75,7 +75,7 @@ impl Core {
                         continue;
                     };
                     let reply = match reply {
-                        Reply::Failed(error) if self.data.has_met_nobody() => {
+                        Reply::Failed(error) if self.data.cluster().has_met_nobody() => {
                             Reply::Failed(error.while_joining())
                         }
                         reply => reply,
@@ -94,7 +94,7 @@ impl Core {
                 Effect::TakeIn => self.take_in.notify_one(),
                 Effect::Published { channel, payload } => self.deliver(channel, payload),
                 Effect::Expired { key, lapse } => {
-                    let order = self.data.database_order(|| ());
+                    let order = self.data.copies().database_order(|| ());
                     for (channel, payload) in self.listeners.messages_of_expired(order, &key, lapse)
                     {
                         self.publish(&channel, &payload);
@@ -112,7 +112,7 @@ impl Core {
     fn send(&self, to: NodeId, message: PeerMessage) {
         if let Err(message) = self.links.send(to, message) {
             self.counters.dropped(&message);
-            self.act(|now, effects| self.data.dropped(now, to, &message, effects));
+            self.act(|now, effects| self.data.coordinator().dropped(now, to, &message, effects));
         }
     }
 
@@ -230,7 +230,7 @@ pub(super) async fn run_timer(core: Arc<Core>) {
         core.act(|now, effects| {
             let commit = core.whole_commits.long.time_max();
             if let Some(extra) = traffic.add(now.mono, core.links.take_bulky_bytes(), commit) {
-                core.near_disk(|| core.data.allow_extra_time(extra));
+                core.near_disk(|| core.data.copies().allow_extra_time(extra));
             }
             let work = || core.near_disk(|| core.data.handle_timeout(now, effects));
             aside(core.data.is_taking_in(), work);

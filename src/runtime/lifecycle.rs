@@ -51,11 +51,11 @@ const TASKS_WAIT: Duration = Duration::from_secs(5);
 pub(super) async fn ready(core: &Core) -> Result<(), StartError> {
     let has_joined = joined(core).await?;
     loop {
-        if let Some(reason) = core.data.join_error() {
+        if let Some(reason) = core.data.cluster().join_error() {
             return Err(StartError::NotJoined { reason });
         }
         // A new member must fetch its partitions first.
-        if core.data.is_in_place() || core.stopping.is_cancelled() {
+        if core.data.cluster().is_in_place() || core.stopping.is_cancelled() {
             break;
         }
         sleep(LOOK_AGAIN).await;
@@ -65,11 +65,11 @@ pub(super) async fn ready(core: &Core) -> Result<(), StartError> {
     }
     let linked = || !core.data.view().reachable.is_empty();
     if holds_within(LINK_WAIT, linked).await {
-        if !holds_within(SYNC_WAIT, || core.data.is_caught_up()).await {
+        if !holds_within(SYNC_WAIT, || core.data.anti_entropy().is_caught_up()).await {
             warn!("not caught up with any member after {SYNC_WAIT:?}; ready nevertheless");
         }
         // Whoever restarts nodes one by one must not stop the next voter too early.
-        holds_within(GROUP_WAIT, || core.data.is_seated()).await;
+        holds_within(GROUP_WAIT, || core.data.decisions().is_seated()).await;
         // Clients are about to choose expiries by this time.
         if !holds_within(TIME_WAIT, || timekeeping::knows_time(core)).await {
             warn!("no majority of the members has said what time it is; ready nevertheless");
@@ -136,8 +136,8 @@ pub(super) async fn shutdown(core: &Arc<Core>) {
     core.stopping.cancel();
     core.ended
         .get_or_init(|| async {
-            core.act(|_, effects| core.data.retire(effects));
-            holds_within(RETIRE_WAIT, || core.data.has_retired()).await;
+            core.act(|_, effects| core.data.decisions().retire(effects));
+            holds_within(RETIRE_WAIT, || core.data.decisions().has_retired()).await;
             leave(core).await;
             core.stopped.cancel();
             core.tasks.close();
@@ -145,7 +145,7 @@ pub(super) async fn shutdown(core: &Arc<Core>) {
                 warn!(tasks = core.tasks.len(), "some tasks did not end in time");
             }
             core.sum_up_groups();
-            core.data.close_log();
+            core.data.decisions().close_log();
             let engine = core.engine();
             let synced = tokio::task::spawn_blocking(move || {
                 engine.fsync_if_dirty()?;

@@ -15,6 +15,7 @@ const PURE: &[&str] = &[
     "gossip",
     "raft",
     "replication",
+    "decisions",
     "node",
 ];
 

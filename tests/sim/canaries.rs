@@ -94,7 +94,11 @@ impl World {
 
     /// The three nodes of a whole group, its primary first.
     fn cast(&self) -> [usize; 3] {
-        let primary = self.data(0).group_status().and_then(|of| of.primary);
+        let primary = self
+            .data(0)
+            .decisions()
+            .group_status()
+            .and_then(|of| of.primary);
         let primary = self.index_of(primary.expect("a group at rest"));
         [0, 1, 2].map(|offset| (primary + offset) % 3)
     }
@@ -166,7 +170,7 @@ fn a_stale_decision_must_not_undo_acknowledged_ones() {
 fn a_kill_must_not_leave_a_part_of_a_decision() {
     let profiles = with(InjectedFault::ApplyWriteByWrite, quiet());
     notices("no_copy_shows_a_part_of_a_decision", profiles, |world| {
-        let applied = |data: &Data| data.group_status().map(|of| of.applied);
+        let applied = |data: &Data| data.decisions().group_status().map(|of| of.applied);
         let (before, deadline) = (applied(world.data(0)), world.now + Duration::from_secs(1));
         world.call(0, Transfer, 0)?;
         // Each node dies just before the last commit with which it applies the decision.
@@ -342,12 +346,16 @@ fn an_operator_goes_on_without_the_majority() {
         world.call(last, Transfer, 300)?;
         (0..2).for_each(|node| world.step(Fault::Crash { node, disk }));
         world.pass(2 * GIVEN_UP_MS)?;
-        assert!(world.data(last).lacks_primary());
+        assert!(world.data(last).decisions().lacks_primary());
         world.with_data(last, |data, now, effects| {
             data.recover(now, effects).expect("no majority");
         });
         world.pass(FAILOVER_MS)?;
-        assert!(world.running().all(|(_, of)| !of.data.lacks_primary()));
+        assert!(
+            world
+                .running()
+                .all(|(_, of)| !of.data.decisions().lacks_primary())
+        );
         world.call(last, Count, 300)?;
         world.call(last, Transfer, 300)?;
         assert_eq!(world.ledger.acknowledged(), 4);
@@ -421,7 +429,11 @@ fn a_founder_acknowledges_nothing_that_was_not_committed() {
         world.net.leak = SNAPSHOTS_ARE_LOST;
         world.pass(GIVEN_UP_MS)?;
         assert_eq!(
-            world.data(primary).group_status().map(|of| of.epoch),
+            world
+                .data(primary)
+                .decisions()
+                .group_status()
+                .map(|of| of.epoch),
             Some(2)
         );
         assert_eq!(world.ledger.acknowledged(), 0);

@@ -24,7 +24,7 @@ fn key(n: usize) -> Bytes {
 impl World {
     fn limit(&self, node: usize, bytes: u64) {
         let policy = Some(EvictionPolicy::AllKeys(VictimOrder::Lru));
-        self.data(node).limit(DataLimits {
+        self.data(node).eviction().limit(DataLimits {
             maxmemory: Some(bytes),
             policy,
             databases: None,
@@ -45,7 +45,7 @@ impl World {
                 };
                 let reply = data.submit(now, put, level, || 0, effects);
                 assert!(matches!(reply, Some(Reply::Stored(_))), "{reply:?}");
-                data.make_room(now, effects);
+                data.eviction().make_room(now, effects);
             });
             self.pass(2)
         })

@@ -138,6 +138,7 @@ impl World {
     fn lags_ms(&self, node: usize) -> Vec<u128> {
         let lags = self
             .data(node)
+            .anti_entropy()
             .region_lags(self.now_at(node), &self.data(node).view());
         lags.iter().map(|lag| lag.time.as_millis()).collect()
     }
@@ -324,7 +325,7 @@ fn spread_voters_survive_the_home_and_an_operator_replaces_those_at_home() -> Pl
                 .placement()
                 .regions()
                 .is_some_and(|it| it.rule.voters == Home);
-            assert_eq!(world.data(2).lacks_primary(), were_at_home);
+            assert_eq!(world.data(2).decisions().lacks_primary(), were_at_home);
             if were_at_home {
                 world.with_data(2, |data, now, effects| {
                     data.recover(now, effects).expect("no majority")

@@ -88,7 +88,9 @@ impl Table {
     /// Three nodes, of which `a` is the primary.
     fn of_three() -> Self {
         let mut table = Self::of((0..3).map(Node::new).collect());
-        let status = table.data[0].as_ref().and_then(Data::group_status);
+        let status = table.data[0]
+            .as_ref()
+            .and_then(|data| data.decisions().group_status());
         let primary = table.place(status.and_then(|of| of.primary).expect("a primary"));
         table.nodes.swap(0, primary);
         table.data.swap(0, primary);
@@ -107,7 +109,9 @@ impl Table {
         for node in 0..self.nodes.len() {
             let others = running.iter().filter(|id| **id != self.nodes[node].id);
             let others = others.copied().collect();
-            self.call(node, |data, now, effects| data.reach(now, others, effects));
+            self.call(node, |data, now, effects| {
+                data.cluster().reach(now, others, effects)
+            });
         }
     }
 
@@ -175,7 +179,7 @@ impl Table {
             for node in 0..self.nodes.len() {
                 self.call(node, |data, now, effects| {
                     data.handle_timeout(now, effects);
-                    effects.extend((data.decisions_due() <= now.mono).then_some(Effect::Decide));
+                    effects.extend((data.decisions().due() <= now.mono).then_some(Effect::Decide));
                 });
             }
             self.settle();
@@ -218,7 +222,9 @@ impl Table {
                 self.submit(node, on_queue(CollectionWrite::Ordered(push)));
             }
             ("pops", _) => {
-                let ticket = self.data[node].as_ref().map(Data::open_ticket);
+                let ticket = self.data[node]
+                    .as_ref()
+                    .map(|data| data.decisions().claims().open_ticket());
                 self.popped = ticket.map(|ticket| (ticket, Vec::new()));
                 let (side, count) = (Side::First, 1);
                 let take = CollectionWrite::Take {
@@ -334,7 +340,7 @@ fn at(elapsed: Duration) -> Now {
 
 /// Disks take no time here.
 fn fsync(data: &Data, now: Now, effects: &mut Vec<Effect>) {
-    if let Some(syncing) = data.begin_fsync() {
+    if let Some(syncing) = data.copies().begin_fsync() {
         data.end_fsync(now, syncing, true, effects);
     }
 }

@@ -2,12 +2,279 @@
 //! recovery of data that a disk has lost.
 
 mod compare;
-mod damaged;
 mod dead_actors;
-mod full_sync;
 mod install;
-pub(super) mod install_timer;
-mod lag;
-pub(super) mod lost_writes;
 mod pull;
-pub(super) mod watermarks;
+mod watermarks;
+
+use std::num::NonZeroU64;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use netdb_core::clock::{Clock, NodeId};
+use netdb_core::machine::{Instant, Machine, Now};
+use netdb_core::placement::PartitionId;
+use netdb_replication::{
+    Call, Effect, Input, Note, Ordered, OrderedGuard, Output, Pacer, Rank, SyncParams,
+    Synchronizer, View, WatermarkMessage,
+};
+use rand::rngs::SmallRng;
+use rand::{Rng, SeedableRng};
+
+use self::dead_actors::tell_closing;
+use self::watermarks::Watermarks;
+use crate::copies::Copies;
+use crate::shard::lost_writes::Losses;
+use crate::shard::sync::digest_of;
+
+pub use watermarks::RegionLag;
+
+/// What anti-entropy has found, for the parts of the node that are built on it.
+pub(crate) enum SyncEvent {
+    /// A peer knows the roster with this fingerprint.
+    KnowsRoster(NodeId, u64),
+    /// A peer has said that these partitions differ.
+    Compared(NodeId, Vec<PartitionId>),
+    /// So many bytes of a partition have come from a peer: all that the peer has, or a part of it.
+    Fetched {
+        peer: NodeId,
+        partition: PartitionId,
+        bytes: u64,
+        is_all: bool,
+    },
+    /// All that differed from some peer has been fetched.
+    Finished,
+}
+
+/// Compares the copies with those of peers, and fetches what they lack.
+pub struct AntiEntropy {
+    copies: Arc<Copies>,
+    synchronizer: Ordered<Synchronizer>,
+    pacer: Ordered<Pacer>,
+    watermarks: Watermarks,
+    losses: Ordered<Losses>,
+    /// Bytes of keys and values that syncs have fetched since the start.
+    fetched_bytes: AtomicU64,
+    /// The node takes these in the call that has caused them, or in its next one.
+    events: Ordered<Vec<SyncEvent>>,
+    /// For the ids of watermarks.
+    rng: Ordered<SmallRng>,
+}
+
+impl AntiEntropy {
+    pub(crate) fn new(
+        copies: Arc<Copies>,
+        params: SyncParams,
+        rate: NonZeroU64,
+        mut rng: SmallRng,
+        now: Now,
+    ) -> Self {
+        let synchronizer = Synchronizer::new(params, SmallRng::seed_from_u64(rng.next_u64()), now);
+        Self {
+            copies,
+            synchronizer: Ordered::new(Rank::Node, synchronizer),
+            pacer: Ordered::new(Rank::Node, Pacer::new(rate)),
+            watermarks: Watermarks::new(),
+            losses: Ordered::new(Rank::Losses, Losses::default()),
+            fetched_bytes: AtomicU64::new(0),
+            events: Ordered::new(Rank::Detail, Vec::new()),
+            rng: Ordered::new(Rank::Detail, rng),
+        }
+    }
+
+    pub(crate) fn tune(&self, now: Now, interval: Duration, rate: NonZeroU64) {
+        self.synchronizer.lock().set_interval(now, interval);
+        self.pacer.lock().set_rate(rate);
+    }
+
+    pub(crate) fn take_events(&self) -> Vec<SyncEvent> {
+        std::mem::take(&mut self.events.lock())
+    }
+
+    fn report(&self, event: SyncEvent) {
+        self.events.lock().push(event);
+    }
+
+    /// Acts on a new view.
+    pub(crate) fn follow(&self, call: &mut Call<'_>, view: &View) {
+        self.pacer
+            .lock()
+            .retain(|peer| view.reachable.contains(&peer));
+        self.synchronizer.lock().set_far(view.far_members());
+        self.handle(call, Input::Reachable(view.reachable.clone()));
+    }
+
+    /// Goes on with the pulls and comparisons that are due.
+    pub(crate) fn handle_timeout(&self, call: &mut Call<'_>) {
+        let due = self.pacer.lock().take_due(call.now().mono);
+        for (partition, peer) in due {
+            self.ask_on(call, peer, partition);
+        }
+        let mut sync = self.synchronizer.lock();
+        sync.handle_timeout(call.now());
+        self.drain(call, sync);
+    }
+
+    pub(crate) fn poll_timeout(&self) -> Option<Instant> {
+        let paced = self.pacer.lock().deadline();
+        self.synchronizer
+            .lock()
+            .poll_timeout()
+            .into_iter()
+            .chain(paced)
+            .min()
+    }
+
+    /// Reports lost writes, asks far members for watermarks, and looks for copies to install.
+    pub(crate) fn keep_house(&self, call: &mut Call<'_>, view: &View) {
+        self.tell_of_losses(call);
+        for (peer, late) in self
+            .watermarks
+            .ask(call, &self.copies, view, || self.rng.lock().next_u64())
+        {
+            self.differ(call, peer, late, false);
+        }
+        self.look_for_arrivals(call.now());
+    }
+
+    /// Reports writes of this node that its disk has lost.
+    fn tell_of_losses(&self, call: &mut Call<'_>) {
+        let mut losses = self.losses.lock();
+        for shard in self.copies.shards() {
+            losses.join(shard.lock().sync.take_losses());
+        }
+        for (peer, loss) in losses.take_settled() {
+            call.note(Note::OwnWritesLost {
+                peer,
+                partitions: loss.partitions.len() as u64,
+                writes: loss.writes,
+            });
+        }
+    }
+
+    /// Whether this node, since its start, has at some time had everything that some peer had.
+    pub fn is_caught_up(&self) -> bool {
+        self.synchronizer.lock().is_caught_up()
+    }
+
+    /// Whether this node has what all members have written, except for their last moments.
+    pub(crate) fn is_in_step(&self) -> bool {
+        self.synchronizer.lock().is_in_step()
+    }
+
+    /// With how many of these peers this node has been in sync since it started or last lost data.
+    pub(crate) fn count_even(&self, peers: &[NodeId]) -> usize {
+        let sync = self.synchronizer.lock();
+        peers
+            .iter()
+            .filter(|peer| sync.has_been_even_with(**peer))
+            .count()
+    }
+
+    /// This node may have lost data, so it counts as in sync with nobody.
+    pub(crate) fn fall_back(&self) {
+        self.synchronizer.lock().fall_back();
+    }
+
+    /// How many partitions are being fetched or wait for that, and how many bytes were fetched.
+    pub(crate) fn totals(&self) -> (u64, u64) {
+        (
+            self.synchronizer.lock().backlog() as u64,
+            self.fetched_bytes.load(Ordering::Relaxed),
+        )
+    }
+
+    /// The lag behind each region, by its number.
+    pub fn region_lags(&self, now: Now, view: &View) -> Vec<RegionLag> {
+        self.watermarks.lags(now, view)
+    }
+
+    pub(crate) fn receive_watermark(
+        &self,
+        call: &mut Call<'_>,
+        from: NodeId,
+        message: WatermarkMessage,
+    ) {
+        self.watermarks
+            .receive(call, &self.copies, &self.copies.view(), from, message);
+    }
+
+    /// Writes have arrived, with which this node may have reached a watermark.
+    pub(crate) fn check_watermarks(&self, now: Instant) {
+        self.watermarks
+            .check(now, &self.copies, &self.copies.current_view());
+    }
+
+    /// Fetches from `peer` if this copy lacks anything of `seen`, the clock of the peer's copy.
+    pub fn fetch_if_behind(
+        &self,
+        now: Now,
+        peer: NodeId,
+        partition: PartitionId,
+        seen: &Clock,
+        effects: &mut Vec<Effect>,
+    ) {
+        if self
+            .copies
+            .copy_is(partition, |copy| !copy.clock().dominates(seen))
+        {
+            self.differ(&mut Call::new(now, effects), peer, vec![partition], false);
+        }
+    }
+
+    pub(crate) fn differ(
+        &self,
+        call: &mut Call<'_>,
+        peer: NodeId,
+        mut partitions: Vec<PartitionId>,
+        mutual: bool,
+    ) {
+        // A node fetches only partitions that it should hold.
+        let view = self.copies.view();
+        partitions.retain(|id| view.group(*id).should_hold);
+        let input = Input::Differ {
+            peer,
+            partitions,
+            mutual,
+        };
+        self.handle(call, input);
+    }
+
+    pub(crate) fn handle(&self, call: &mut Call<'_>, input: Input) {
+        let mut sync = self.synchronizer.lock();
+        sync.handle(call.now(), input);
+        self.drain(call, sync);
+    }
+
+    /// Turns the synchroniser's outputs into messages, after releasing its lock.
+    fn drain(&self, call: &mut Call<'_>, mut sync: OrderedGuard<'_, Synchronizer>) {
+        let outputs: Vec<Output> = std::iter::from_fn(|| sync.poll_output()).collect();
+        drop(sync);
+        let view = self.copies.view();
+        for output in outputs {
+            match output {
+                Output::Compare(to) => self.compare_with(call, to),
+                // Data could not be stored now. The pull is given up after a while.
+                Output::Pull(_) if self.copies.gate().is_closed() => {}
+                // The partition was assigned to other members while its pull waited.
+                Output::Pull(pull) if !view.group(pull.partition).should_hold => {
+                    let (peer, partition) = (pull.peer, pull.partition);
+                    self.handle(call, Input::Done { peer, partition });
+                }
+                Output::Pull(pull) => {
+                    self.on_copy(pull.partition, |_, copy| {
+                        if let Some(question) = digest_of(copy, pull.mutual) {
+                            call.send(pull.peer, question);
+                        }
+                        tell_closing(call, pull.peer, copy);
+                    });
+                }
+                Output::Finished(peer, tally) => {
+                    call.note(Note::Synced { peer, tally });
+                    self.report(SyncEvent::Finished);
+                }
+            }
+        }
+    }
+}

@@ -1,104 +1,219 @@
-//! Digests and deltas, exchanged when the clocks of two copies differ (PROTOCOL 3.4).
+//! The messages of a pull: one node asks with its digest, and gets a delta or a full sync.
 
-use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
-use netdb_core::clock::NodeId;
+use netdb_core::clock::{ActorId, NodeId};
 use netdb_core::placement::PartitionId;
-use netdb_replication::{Call, Durability, Note, PeerMessage, UNAWAITED};
-use netdb_store::exchange::{Delta, Digest};
-use netdb_store::{Applied, DeltaAnswer};
+use netdb_replication::{Call, Input};
+use netdb_store::Partition;
+use netdb_store::exchange::{Delta, Digest, FullEnd, FullNext, FullRequest, FullRows};
 
-use crate::shard::{Brought, Pulled, Shard};
+use super::dead_actors::tell_closing;
+use super::{AntiEntropy, SyncEvent};
+use crate::shard::sync::{Brought, Pulled, ShardSync, settle};
 
-impl Shard {
-    /// This node's digest of a partition, as a question to a peer; none while the copy here has
-    /// rows that its clock does not cover yet.
-    pub(super) fn ask(&self, id: PartitionId, mutual: bool) -> Option<PeerMessage> {
-        let partition = self.partitions.get(&id).filter(|p| !p.is_arriving())?;
-        Some(PeerMessage::Digest {
-            digest: partition.digest(),
-            fingerprint: partition.half_fingerprint(),
-            mutual,
-        })
+impl AntiEntropy {
+    /// Runs `work` on the copy of a partition that a peer named, if there is such a partition.
+    pub(super) fn on_copy<T>(
+        &self,
+        id: PartitionId,
+        work: impl FnOnce(&mut ShardSync, &mut Partition) -> T,
+    ) -> Option<T> {
+        let shard = &mut *self.copies.known(id)?.lock();
+        Some(work(&mut shard.sync, shard.partitions.get_mut(&id)?))
     }
 
-    /// Answers a peer's digest (PROTOCOL 3.4). Returns whether this node lacks something
-    /// that the peer has.
+    /// Takes an answer to the digest that the actor `asker` has sent, unless the partition was opened again since.
+    fn on_answer(
+        &self,
+        call: &mut Call<'_>,
+        from: NodeId,
+        id: PartitionId,
+        asker: ActorId,
+        work: impl FnOnce(&mut Call<'_>, &mut ShardSync, &mut Partition) -> Pulled,
+    ) {
+        let pulled = self.on_copy(id, |sync, copy| {
+            (copy.actor() == asker).then(|| work(call, sync, copy))
+        });
+        self.pulled(call, from, id, pulled.flatten());
+    }
+
     pub(crate) fn answer_digest(
-        &mut self,
+        &self,
         call: &mut Call<'_>,
         from: NodeId,
         digest: &Digest,
         fingerprint: u32,
-    ) -> bool {
-        let has_lost_nothing = self.has_lost_nothing;
-        let Some(partition) = self.partitions.get_mut(&digest.partition) else {
-            return false;
-        };
-        let (id, asker) = (digest.partition, digest.asker);
-        if !partition.is_arriving()
-            && digest.clock == *partition.clock()
-            && fingerprint != partition.half_fingerprint()
-        {
-            call.note(Note::Diverged {
-                peer: from,
-                partition: id,
-            });
+        mutual: bool,
+    ) {
+        let is_behind = self.on_copy(digest.partition, |sync, copy| {
+            let is_behind = sync.answer_digest(call, from, copy, digest, fingerprint);
+            tell_closing(call, from, copy);
+            is_behind
+        });
+        if is_behind == Some(true) && mutual {
+            self.differ(call, from, vec![digest.partition], false);
         }
-        let lost = partition.note_lost(&digest.clock);
-        self.losses.add(from, id, lost);
-        partition.note_opening(from, asker);
-        partition.note_digest(from, &digest.clock);
-        let message = match partition.delta(digest) {
-            DeltaAnswer::Nothing => PeerMessage::CaughtUp {
-                partition: id,
-                asker,
-            },
-            DeltaAnswer::Unsure => PeerMessage::Unsure {
-                partition: id,
-                asker,
-                is_all: has_lost_nothing
-                    && partition.is_rebuilding()
-                    && !partition.is_arriving()
-                    && digest.clock.dominates(partition.clock()),
-            },
-            DeltaAnswer::Delta(delta) => PeerMessage::Delta(delta),
-            DeltaAnswer::Range(deletion) => PeerMessage::RangeDelete {
-                id: UNAWAITED,
-                deletion: Arc::new(deletion),
-                durability: Durability::Interval,
-            },
-            DeltaAnswer::Full => PeerMessage::TooFarBehind {
-                partition: id,
-                asker,
-            },
-        };
-        call.send(from, message);
-        let behind = !partition.clock().dominates(&digest.clock);
-        self.tell_closing(call, from, id);
-        behind
     }
 
-    /// Applies what a peer sent in answer to a digest.
-    pub(crate) fn delta(
-        &mut self,
+    pub(crate) fn serve_full(&self, call: &mut Call<'_>, from: NodeId, request: &FullRequest) {
+        self.on_copy(request.partition, |sync, copy| {
+            sync.serve_full(call, from, copy, request)
+        });
+    }
+
+    pub(crate) fn serve_next(&self, call: &mut Call<'_>, from: NodeId, next: &FullNext) {
+        self.on_copy(next.partition, |sync, _| sync.serve_next(call, from, next));
+    }
+
+    pub(crate) fn take_delta(&self, call: &mut Call<'_>, from: NodeId, delta: Delta) {
+        let id = delta.partition;
+        let pulled = self.on_copy(id, |sync, copy| sync.delta(call, from, copy, delta));
+        self.copies.storage().note_commit();
+        self.pulled(call, from, id, pulled.flatten());
+    }
+
+    pub(crate) fn receive_caught_up(
+        &self,
         call: &mut Call<'_>,
         from: NodeId,
-        delta: Delta,
-    ) -> Option<Pulled> {
-        let (id, more, brought) = (delta.partition, delta.more, Brought::of(&delta.rows));
-        let partition = self.partitions.get_mut(&id)?;
-        let lost = partition.note_lost_in(&delta.covers);
-        self.losses.add(from, id, lost);
-        let applied = partition.apply_delta(delta, call.now().wall_ms);
-        match call.applied(from, id, applied)? {
-            // Only full syncs and backups return this.
-            Applied::Arriving => None,
-            _ if more => Some(Pulled::More(brought)),
-            _ => {
-                self.compared_to_the_end(call, from, id);
-                Some(Pulled::All(brought))
+        id: PartitionId,
+        asker: ActorId,
+    ) {
+        self.on_answer(call, from, id, asker, |call, sync, copy| {
+            sync.compared_to_the_end(call, from, copy);
+            Pulled::All(Brought::default())
+        });
+    }
+
+    /// The peer has no newer data, and its copy is incomplete. With `is_all` it never had more.
+    ///
+    /// When all members have said so, nobody has more: the first owner marks its copy as complete. If
+    /// there is no owner, because the owners removed each other and joined again, the first future owner
+    /// does it once its view is stable. If a damaged copy was set aside, that may hold more data, so an
+    /// operator must decide.
+    pub(crate) fn receive_unsure(
+        &self,
+        call: &mut Call<'_>,
+        from: NodeId,
+        id: PartitionId,
+        asker: ActorId,
+        is_all: bool,
+    ) {
+        let view = self.copies.view();
+        let first = match view.placement.current(id).first() {
+            None if self.copies.is_settled(call.now().mono) => view.placement.target(id).first(),
+            first => first,
+        };
+        self.on_answer(call, from, id, asker, |call, sync, copy| {
+            if is_all && sync.note_exhausted(from, copy, &view.members) && first == Some(&view.me) {
+                settle(call, copy);
             }
+            sync.give_up_full(from, copy);
+            Pulled::All(Brought::default())
+        });
+    }
+
+    pub(crate) fn receive_too_far_behind(
+        &self,
+        call: &mut Call<'_>,
+        from: NodeId,
+        id: PartitionId,
+        asker: ActorId,
+    ) {
+        self.on_answer(call, from, id, asker, |call, sync, copy| {
+            sync.need_full(call.now(), from, copy);
+            Pulled::More(Brought::default())
+        });
+    }
+
+    pub(crate) fn receive_full_gone(
+        &self,
+        call: &mut Call<'_>,
+        from: NodeId,
+        id: PartitionId,
+        session: u64,
+    ) {
+        let pulled = self.on_copy(id, |sync, copy| {
+            sync.full_gone(call.now(), from, copy, session)
+        });
+        self.pulled(call, from, id, pulled.flatten());
+    }
+
+    pub(crate) fn receive_full_rows(&self, call: &mut Call<'_>, from: NodeId, rows: FullRows) {
+        let id = rows.partition;
+        let pulled = self.on_copy(id, |sync, copy| sync.full_rows(call, from, copy, rows));
+        self.pulled(call, from, id, pulled.flatten());
+    }
+
+    pub(crate) fn take_full_end(&self, call: &mut Call<'_>, from: NodeId, end: FullEnd) {
+        let id = end.partition;
+        let taken = self.on_copy(id, |sync, copy| {
+            (sync.full_end(call, from, copy, end), sync.arriving_from(id))
+        });
+        let Some((pulled, arriving)) = taken else {
+            return;
+        };
+        self.copies.storage().note_commit();
+        if arriving.is_some() {
+            self.look_for_arrivals(call.now());
+        }
+        self.pulled(call, from, id, pulled);
+    }
+
+    /// Goes on after an answer to a pull; `pulled` is `None` if it does not belong to the running one.
+    pub(crate) fn pulled(
+        &self,
+        call: &mut Call<'_>,
+        peer: NodeId,
+        partition: PartitionId,
+        pulled: Option<Pulled>,
+    ) {
+        let (brought, done) = match pulled {
+            Some(Pulled::More(brought)) => (brought, false),
+            Some(Pulled::All(brought)) => (brought, true),
+            None => return,
+        };
+
+        self.fetched_bytes
+            .fetch_add(brought.bytes, Ordering::Relaxed);
+        let next = self
+            .pacer
+            .lock()
+            .charge(call.now().mono, brought.message_bytes);
+        self.handle(
+            call,
+            Input::Progress {
+                peer,
+                partition,
+                keys: brought.keys,
+                next,
+            },
+        );
+        if done {
+            self.handle(call, Input::Done { peer, partition });
+        } else if next <= call.now().mono {
+            self.ask_on(call, peer, partition);
+        } else {
+            self.pacer.lock().wait((partition, peer), next);
+            self.on_copy(partition, |sync, _| sync.postpone(partition, next));
+        }
+        self.report(SyncEvent::Fetched {
+            peer,
+            partition,
+            bytes: brought.bytes,
+            is_all: done,
+        });
+    }
+
+    /// Asks for the next piece of a running pull.
+    pub(crate) fn ask_on(&self, call: &mut Call<'_>, to: NodeId, partition: PartitionId) {
+        if self.copies.gate().is_closed() {
+            return;
+        }
+        let question = self.on_copy(partition, |sync, copy| sync.question(call.now(), to, copy));
+        if let Some(question) = question.flatten() {
+            call.send(to, question);
         }
     }
 }

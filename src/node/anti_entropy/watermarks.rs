@@ -13,7 +13,7 @@ use netdb_core::placement::PartitionId;
 use netdb_replication::{Call, Ordered, PeerMessage, Rank, View, WatermarkMessage};
 use netdb_store::Partition;
 
-use crate::shards::Shards;
+use crate::copies::Copies;
 
 /// After this time the pushes of a watermark are taken for lost. TCP has sent them again by then.
 const FETCH_AFTER: Duration = Duration::from_millis(1_500);
@@ -102,7 +102,7 @@ impl Watermarks {
     pub(crate) fn ask(
         &self,
         call: &mut Call<'_>,
-        shards: &Shards,
+        copies: &Copies,
         view: &View,
         new_id: impl Fn() -> u64,
     ) -> Vec<(NodeId, Vec<PartitionId>)> {
@@ -137,7 +137,7 @@ impl Watermarks {
                 (None, Some(waited)) if waited < ANSWER_WAIT => {}
                 (Some(_), Some(waited)) if waited < FETCH_AFTER => {}
                 (Some(lacking), Some(waited)) if waited < WRITES_WAIT => {
-                    lacking.retain(|(id, dots)| shards.lacks_writes(view, *id, dots));
+                    lacking.retain(|(id, dots)| lacks_writes(copies, view, *id, dots));
                     late.push((peer, lacking.iter().map(|(id, _)| *id).collect()));
                 }
                 _ => {
@@ -160,7 +160,7 @@ impl Watermarks {
     pub(crate) fn receive(
         &self,
         call: &mut Call<'_>,
-        shards: &Shards,
+        copies: &Copies,
         view: &View,
         from: NodeId,
         message: WatermarkMessage,
@@ -171,7 +171,7 @@ impl Watermarks {
             WatermarkMessage::Question { id, after } => {
                 let follows = member.answered.replace(id) == after && after.is_some();
                 let mut writes = Vec::new();
-                for shard in shards.all() {
+                for shard in copies.shards() {
                     for copy in shard
                         .lock()
                         .partitions()
@@ -201,7 +201,7 @@ impl Watermarks {
     }
 
     /// Notes the watermarks that this node has reached. It looks at one partition of each other one.
-    pub(crate) fn check(&self, now: Instant, shards: &Shards, view: &View) {
+    pub(crate) fn check(&self, now: Instant, copies: &Copies, view: &View) {
         if !view.has_regions() {
             return;
         }
@@ -215,7 +215,7 @@ impl Watermarks {
                 continue;
             };
             while lacking
-                .pop_if(|(id, dots)| !shards.lacks_writes(view, *id, dots))
+                .pop_if(|(id, dots)| !lacks_writes(copies, view, *id, dots))
                 .is_some()
             {}
             if lacking.is_empty() {
@@ -238,8 +238,6 @@ fn made_here(view: &View, copy: &Partition) -> DotSet {
     dots
 }
 
-impl Shards {
-    fn lacks_writes(&self, view: &View, id: PartitionId, dots: &DotSet) -> bool {
-        view.group(id).should_hold && self.copy_is(id, |copy| !copy.clock().covers(dots))
-    }
+fn lacks_writes(copies: &Copies, view: &View, id: PartitionId, dots: &DotSet) -> bool {
+    view.group(id).should_hold && copies.copy_is(id, |copy| !copy.clock().covers(dots))
 }

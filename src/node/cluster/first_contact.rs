@@ -20,7 +20,7 @@ use netdb_replication::{Ordered, Rank, View};
 
 /// A member that has not been met.
 #[derive(Debug, Default)]
-pub(super) struct Unmet {
+pub(crate) struct Unmet {
     /// Since when this node waits for it; set when the time is next checked.
     since: Option<Instant>,
     /// Whether a message has come from it.
@@ -31,18 +31,18 @@ pub(super) struct Unmet {
 #[derive(Debug, Default)]
 pub(crate) struct FirstContact {
     /// How long a member may stay silent. Zero: no member is awaited.
-    pub(super) silence_max: Duration,
-    pub(super) unmet: BTreeMap<NodeId, Unmet>,
+    silence_max: Duration,
+    unmet: BTreeMap<NodeId, Unmet>,
     /// Members that were met, or were silent for too long. From then on, only their reachability
     /// counts.
     settled: BTreeSet<NodeId>,
     /// Nodes that membership reports as failed or stopped.
-    pub(super) gone: BTreeSet<NodeId>,
+    gone: BTreeSet<NodeId>,
 }
 
 impl FirstContact {
     /// Sets the other members.
-    pub(super) fn members_are(&mut self, members: &BTreeSet<NodeId>) {
+    pub(crate) fn members_are(&mut self, members: &BTreeSet<NodeId>) {
         self.unmet.retain(|id, _| members.contains(id));
         self.settled.retain(|id| members.contains(id));
         if self.silence_max.is_zero() {
@@ -54,20 +54,20 @@ impl FirstContact {
     }
 
     /// A message has come from a node.
-    pub(super) fn heard(&mut self, from: NodeId) {
+    pub(crate) fn heard(&mut self, from: NodeId) {
         if let Some(unmet) = self.unmet.get_mut(&from) {
             unmet.is_heard = true;
         }
     }
 
     /// Takes the members that have been heard and can be reached now.
-    pub(super) fn take_met(&mut self, reachable: &BTreeSet<NodeId>) -> Vec<NodeId> {
+    pub(crate) fn take_met(&mut self, reachable: &BTreeSet<NodeId>) -> Vec<NodeId> {
         let is_met = |id: &NodeId, unmet: &mut Unmet| unmet.is_heard && reachable.contains(id);
         self.settle(is_met)
     }
 
     /// Takes the members that have been silent for too long.
-    pub(super) fn take_silent(&mut self, now: Instant) -> Vec<NodeId> {
+    pub(crate) fn take_silent(&mut self, now: Instant) -> Vec<NodeId> {
         let silence_max = self.silence_max;
         let is_over = |_: &NodeId, unmet: &mut Unmet| {
             now.since(*unmet.since.get_or_insert(now)) >= silence_max
@@ -83,12 +83,12 @@ impl FirstContact {
     }
 
     /// Whether members may be alive, and this process has met none of them yet.
-    pub(super) fn has_met_nobody(&self) -> bool {
+    pub(crate) fn has_met_nobody(&self) -> bool {
         self.settled.is_empty() && !self.awaited().is_empty()
     }
 
     /// Members that may be alive and have not been met.
-    pub(super) fn awaited(&self) -> BTreeSet<NodeId> {
+    pub(crate) fn awaited(&self) -> BTreeSet<NodeId> {
         let unmet = self.unmet.keys().copied();
         unmet.filter(|id| !self.gone.contains(id)).collect()
     }
@@ -112,33 +112,33 @@ impl UnmetMembers {
         self.any.load(Ordering::Relaxed)
     }
 
-    pub(super) fn are_all(&self) -> bool {
+    pub(crate) fn are_all(&self) -> bool {
         self.any() && self.contact.lock().has_met_nobody()
     }
 
-    pub(super) fn await_for(&self, silence_max: Duration) {
+    pub(crate) fn await_for(&self, silence_max: Duration) {
         self.contact.lock().silence_max = silence_max;
     }
 
-    pub(super) fn set_gone(&self, gone: BTreeSet<NodeId>) {
+    pub(crate) fn set_gone(&self, gone: BTreeSet<NodeId>) {
         self.contact.lock().gone = gone;
     }
 
-    pub(super) fn heard(&self, from: NodeId) {
+    pub(crate) fn heard(&self, from: NodeId) {
         self.contact.lock().heard(from);
     }
 
-    pub(super) fn take_met(&self, reachable: &BTreeSet<NodeId>) -> Vec<NodeId> {
+    pub(crate) fn take_met(&self, reachable: &BTreeSet<NodeId>) -> Vec<NodeId> {
         self.contact.lock().take_met(reachable)
     }
 
     /// Returns whether a member has been silent for too long.
-    pub(super) fn give_up_silent(&self, now: Instant) -> bool {
+    pub(crate) fn give_up_silent(&self, now: Instant) -> bool {
         self.any() && !self.contact.lock().take_silent(now).is_empty()
     }
 
     /// Adds the awaited members to a view.
-    pub(super) fn add_to(&self, view: View) -> View {
+    pub(crate) fn add_to(&self, view: View) -> View {
         let mut contact = self.contact.lock();
         contact.members_are(&view.members);
         self.any.store(!contact.unmet.is_empty(), Ordering::Relaxed);

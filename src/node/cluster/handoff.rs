@@ -13,26 +13,25 @@ use netdb_core::clock::{ActorId, Clock, NodeId};
 use netdb_core::placement::{PartitionId, SYSTEM};
 use netdb_replication::{Call, Note, PeerMessage, View};
 
-use crate::data::{Data, new_actor};
-use crate::durability::confirmations::Confirmation;
-use crate::shards::Shards;
+use super::Cluster;
+use crate::shard::quorum::Confirmation;
 
 /// Partitions asked about in one round, once per second: each question carries a clock.
 const ASKED_PER_ROUND: usize = 128;
 
-impl Data {
+impl Cluster {
     /// The nodes that must have the partition before this node gives up its copy; `None` if it
     /// keeps the copy.
-    pub(super) fn successors(&self, view: &View, id: PartitionId) -> Option<BTreeSet<NodeId>> {
+    pub(crate) fn successors(&self, view: &View, id: PartitionId) -> Option<BTreeSet<NodeId>> {
         let successors = self.local_member.lock().successors(id);
         let group = view.group(id);
         successors.or_else(|| (!group.should_hold).then(|| group.replicas.clone()))
     }
 
     /// Asks the successors about copies that are to be given up.
-    pub(super) fn ask_successors(&self, call: &mut Call<'_>) {
-        let view = self.view();
-        let first = self.handoff_queries.lock().cursor;
+    pub(crate) fn ask_successors(&self, call: &mut Call<'_>) {
+        let view = self.copies.view();
+        let first = self.handoff_queries.lock().cursor();
         let mut questions = 0;
         let all = view.partitions();
         let next = all.clone().skip_while(|id| *id < first);
@@ -41,7 +40,7 @@ impl Data {
             if successors.is_empty() {
                 continue;
             }
-            let Some((clock, actor)) = self.shards.to_give_up(id) else {
+            let Some((clock, actor)) = self.to_give_up(id) else {
                 continue;
             };
             let now = call.now().mono;
@@ -70,7 +69,7 @@ impl Data {
             }
             questions += 1;
             if questions >= ASKED_PER_ROUND {
-                self.handoff_queries.lock().cursor = PartitionId(id.0.saturating_add(1));
+                self.handoff_queries.lock().end_round_at(id);
                 break;
             }
         }
@@ -82,11 +81,12 @@ impl Data {
         call: &mut Call<'_>,
         from: NodeId,
         id: PartitionId,
-        (question, asker): (u64, ActorId),
+        question: u64,
+        asker: ActorId,
         clock: &Clock,
     ) {
-        let view = self.view();
-        let Some(shard) = self.shards.known(id).filter(|_| view.group(id).should_hold) else {
+        let view = self.copies.view();
+        let Some(shard) = self.copies.known(id).filter(|_| view.group(id).should_hold) else {
             return;
         };
         let mut shard = shard.lock();
@@ -100,47 +100,45 @@ impl Data {
                 id: question,
                 to: asker,
             };
-            shard.confirm_after_fsync(call, Confirmation::Peer(from, ack));
+            shard
+                .quorums
+                .confirm_after_fsync(call, Confirmation::Peer(from, ack));
         } else {
             drop(shard);
-            self.differ(call, from, vec![id], false);
+            self.anti_entropy.differ(call, from, vec![id], false);
         }
     }
 
     /// A peer has everything that this node held of a partition when it asked.
     pub(crate) fn held(&self, call: &mut Call<'_>, from: NodeId, id: PartitionId, question: u64) {
-        let Some(successors) = self.successors(&self.view(), id) else {
+        let Some(successors) = self.successors(&self.copies.view(), id) else {
             return;
         };
-        let mut handoff_queries = self.handoff_queries.lock();
-        let asked = handoff_queries.asked.get_mut(&id);
-        let Some(asked) = asked.filter(|asked| asked.id == question) else {
-            return;
-        };
-        asked.confirmed.insert(from);
-        if !successors.is_subset(&asked.confirmed) {
+        if !self
+            .handoff_queries
+            .lock()
+            .confirm(id, question, from, &successors)
+        {
             return;
         }
-        asked.is_met = true;
-        drop(handoff_queries);
         let leaving = self.local_member.lock().hands_off();
         match leaving {
-            true => self.schedule.lock().check_place_by(call.now().mono),
+            true => self.check_place_by(call.now().mono),
             false => self.drop_if_held(call, id),
         }
     }
 
     /// Drops this node's copy of a partition, if it may go.
     fn drop_if_held(&self, call: &mut Call<'_>, id: PartitionId) {
-        let view = self.view();
+        let view = self.copies.view();
         let group = view.group(id);
         // A voter's copy stands for the entries that it has applied.
         if group.should_hold || self.inbox.votes_for(id) {
             return;
         }
-        let mut shard = self.shards.of(id).lock();
+        let mut shard = self.copies.shard_of(id).lock();
         // Replies are addressed to the current actor: a client that waits would get none.
-        if shard.is_awaited(id) {
+        if shard.quorums.is_awaited(id) {
             return;
         }
         let Some(partition) = shard.partitions.get_mut(&id) else {
@@ -151,12 +149,12 @@ impl Data {
         if !is_held && !partition.drops_on_hope() {
             return;
         }
-        let actor = new_actor(self.me, &mut self.rng.lock());
+        let actor = self.copies.new_actor();
         match partition.dropped(actor) {
             Ok(fresh) => {
-                shard.replace_one(fresh);
-                // The answers do not apply to a later copy.
-                self.handoff_queries.lock().asked.remove(&id);
+                **partition = fresh;
+                shard.sync.forget(id);
+                self.handoff_queries.lock().forget_copy(id);
                 call.note(Note::Dropped { partition: id });
             }
             Err(error) => call.storage_failed(id, &error),
@@ -164,20 +162,17 @@ impl Data {
     }
 
     /// Whether there is nothing of a partition to give up, or all successors have it.
-    pub(super) fn is_handed_over(&self, view: &View, id: PartitionId) -> bool {
+    pub(crate) fn is_handed_over(&self, view: &View, id: PartitionId) -> bool {
         let Some(successors) = self.successors(view, id) else {
             return false;
         };
-        let Some((clock, _)) = self.shards.to_give_up(id) else {
+        let Some((clock, _)) = self.to_give_up(id) else {
             return true;
         };
         let handoff_queries = self.handoff_queries.lock();
         match view.is_departing {
             // The copy changes while this node accepts writes: an earlier confirmation will do.
-            false => handoff_queries
-                .asked
-                .get(&id)
-                .is_some_and(|asked| asked.is_met),
+            false => handoff_queries.was_held(id),
             true => handoff_queries.is_held(id, &clock, &successors),
         }
     }
@@ -185,7 +180,7 @@ impl Data {
     /// The members for which this node waits before it gives up copies, and how many partitions
     /// each of them has still to confirm.
     pub fn handoff_waits(&self) -> BTreeMap<NodeId, u64> {
-        let view = self.view();
+        let view = self.copies.view();
         let mut waits = BTreeMap::new();
         for id in view.partitions() {
             let successors = self.successors(&view, id).unwrap_or_default();
@@ -193,9 +188,9 @@ impl Data {
                 continue;
             }
             let handoff_queries = self.handoff_queries.lock();
-            let confirmed = handoff_queries.asked.get(&id).map(|asked| &asked.confirmed);
+
             for successor in successors {
-                if confirmed.is_none_or(|confirmed| !confirmed.contains(&successor)) {
+                if !handoff_queries.has_confirmed(id, successor) {
                     *waits.entry(successor).or_default() += u64::from(id != SYSTEM);
                 }
             }
@@ -209,10 +204,15 @@ impl Data {
 
     /// Leaves in two steps. Once the remaining owners have everything that this node holds, it
     /// accepts no more writes. Once they have the writes that came until then, it departs.
-    pub(super) fn hand_off(&self, call: &mut Call<'_>) {
-        let view = self.view();
+    pub(crate) fn hand_off(&self, call: &mut Call<'_>) {
+        let view = self.copies.view();
         let is_handed_over = |id| self.is_handed_over(&view, id);
-        if self.is_needed_to_vote() || !view.partitions().all(is_handed_over) {
+        let is_needed_to_vote = self
+            .copies
+            .keyspace()
+            .all()
+            .any(|id| self.inbox.votes_for(id));
+        if is_needed_to_vote || !view.partitions().all(is_handed_over) {
             return;
         }
         let closed = self.local_member.lock().refuse_writes();
@@ -221,14 +221,12 @@ impl Data {
             false => self.depart(call),
         }
     }
-}
 
-impl Shards {
     /// The clock and actor of a copy to give up; `None` if there is no data. Its promises about
     /// dead actors do not keep it here: the replicas close these actors only after it is gone, and
     /// have by then everything that it holds of them.
     fn to_give_up(&self, id: PartitionId) -> Option<(Clock, ActorId)> {
-        let shard = self.of(id).lock();
+        let shard = self.copies.shard_of(id).lock();
         let partition = shard.partition(id)?;
         let is_nothing =
             partition.is_rebuilding() && partition.clock().is_empty() && !partition.is_arriving();

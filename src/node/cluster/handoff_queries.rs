@@ -12,24 +12,22 @@ const ASK_AGAIN_AFTER: Duration = Duration::from_secs(1);
 
 /// The last question about one copy.
 #[derive(Debug, Default)]
-pub(super) struct OpenQuery {
-    pub(super) id: u64,
+struct OpenQuery {
+    id: u64,
     /// The clock of the copy.
     clock: Clock,
     at: Option<Instant>,
-    pub(super) confirmed: BTreeSet<NodeId>,
-    /// Whether all successors had the copy at some time since the roster changed.
-    pub(super) is_met: bool,
+    confirmed: BTreeSet<NodeId>,
+    is_met: bool,
 }
 
 /// The questions about copies that are to be given up.
 #[derive(Debug)]
 pub(crate) struct HandoffQueries {
     /// Emptied when the roster changes: the answers no longer count.
-    pub(super) asked: BTreeMap<PartitionId, OpenQuery>,
+    asked: BTreeMap<PartitionId, OpenQuery>,
     next_id: u64,
-    /// The partition with which the next round begins.
-    pub(super) cursor: PartitionId,
+    cursor: PartitionId,
 }
 
 impl HandoffQueries {
@@ -42,12 +40,54 @@ impl HandoffQueries {
     }
 
     /// Forgets all answers, because they no longer count.
-    pub(super) fn forget(&mut self) {
+    pub(crate) fn forget(&mut self) {
         self.asked.clear();
     }
 
+    /// Forgets the answers about one copy, which do not apply to a later one.
+    pub(crate) fn forget_copy(&mut self, id: PartitionId) {
+        self.asked.remove(&id);
+    }
+
+    /// The partition with which the next round begins.
+    pub(crate) fn cursor(&self) -> PartitionId {
+        self.cursor
+    }
+
+    pub(crate) fn end_round_at(&mut self, id: PartitionId) {
+        self.cursor = PartitionId(id.0.saturating_add(1));
+    }
+
+    /// Notes the answer of `from` to a question. Returns whether all `successors` have given theirs.
+    pub(crate) fn confirm(
+        &mut self,
+        id: PartitionId,
+        question: u64,
+        from: NodeId,
+        successors: &BTreeSet<NodeId>,
+    ) -> bool {
+        let Some(asked) = self.asked.get_mut(&id).filter(|asked| asked.id == question) else {
+            return false;
+        };
+        asked.confirmed.insert(from);
+        let is_met = successors.is_subset(&asked.confirmed);
+        asked.is_met |= is_met;
+        is_met
+    }
+
+    /// Whether all successors had the copy at some time since the roster changed.
+    pub(crate) fn was_held(&self, id: PartitionId) -> bool {
+        self.asked.get(&id).is_some_and(|asked| asked.is_met)
+    }
+
+    pub(crate) fn has_confirmed(&self, id: PartitionId, successor: NodeId) -> bool {
+        self.asked
+            .get(&id)
+            .is_some_and(|asked| asked.confirmed.contains(&successor))
+    }
+
     /// Asks about a copy, if it is time. Returns the question's id and the silent successors.
-    pub(super) fn ask(
+    pub(crate) fn ask(
         &mut self,
         now: Instant,
         id: PartitionId,
@@ -70,7 +110,7 @@ impl HandoffQueries {
     }
 
     /// Whether all `successors` have confirmed a copy with this clock.
-    pub(super) fn is_held(
+    pub(crate) fn is_held(
         &self,
         id: PartitionId,
         clock: &Clock,

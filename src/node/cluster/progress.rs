@@ -63,7 +63,7 @@ impl Progress {
 
 /// What is to be done with this node's copy of a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum RebalanceStep {
+pub(crate) enum RebalanceStep {
     /// Fetch it.
     Fetch,
     /// Keep it.
@@ -88,7 +88,7 @@ pub(crate) struct Tracker {
 
 impl Tracker {
     /// Notes the current steps.
-    pub(super) fn look(&mut self, now: Now, steps: Vec<RebalanceStep>) {
+    pub(crate) fn look(&mut self, now: Now, steps: Vec<RebalanceStep>) {
         let is_busy =
             |step: &RebalanceStep| matches!(step, RebalanceStep::Fetch | RebalanceStep::GiveUp);
         let is_over = self.began.is_none() || self.ended.is_some();
@@ -128,10 +128,12 @@ impl Tracker {
         }
     }
 
-    pub(super) fn progress(&self, now: Now, owned: u64) -> Progress {
+    pub(crate) fn progress(&self, now: Now, owned: u64) -> Progress {
         let count = |step| self.steps.iter().filter(|one| **one == step).count() as u64;
         let until = self.ended.unwrap_or(now);
-        let elapsed = (self.began).map(|began| until.mono.since(began.mono).as_millis());
+        let elapsed = self
+            .began
+            .map(|began| until.mono.since(began.mono).as_millis());
         let wall_ms = |at: Option<Now>| at.map_or(0, |at| at.wall_ms);
         Progress {
             owned,

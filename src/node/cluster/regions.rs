@@ -6,12 +6,11 @@ use std::time::Duration;
 use netdb_core::clock::NodeId;
 use netdb_core::machine::Now;
 use netdb_core::placement::{PartitionId, RegionRule, Regions, RosterError, VoterRegions};
-use netdb_replication::{Call, Effect, View};
+use netdb_replication::{Call, Effect};
 use netdb_store::InjectedFault;
 use thiserror::Error;
 
-use crate::anti_entropy::watermarks::RegionLag;
-use crate::data::Data;
+use super::Cluster;
 
 /// A round trip that has changed by less than this, plus a tenth, is not worth a new view.
 const JITTER: Duration = Duration::from_millis(2);
@@ -33,7 +32,7 @@ pub enum RegionError {
     Roster(#[from] RosterError),
 }
 
-impl Data {
+impl Cluster {
     /// Names another home, or says where the voters are. The groups then move by their usual steps.
     ///
     /// # Errors
@@ -45,7 +44,7 @@ impl Data {
         voters: Option<VoterRegions>,
         effects: &mut Vec<Effect>,
     ) -> Result<(), RegionError> {
-        let view = self.view();
+        let view = self.copies.view();
         let regions = view.placement.regions().ok_or(RegionError::NoRegions)?;
         let mut rule = regions.rule;
         if let Some(home) = home {
@@ -63,38 +62,30 @@ impl Data {
         Ok(())
     }
 
-    /// The lag behind each region, by its number.
-    pub fn region_lags(&self, now: Now, view: &View) -> Vec<RegionLag> {
-        self.watermarks.lags(now, view)
-    }
-
     fn reaches_region(&self, regions: &Regions, region: usize) -> bool {
-        let view = self.view();
+        let view = self.copies.view();
         regions
             .members(region)
-            .any(|id| id == self.me || view.reachable.contains(&id))
+            .any(|id| id == self.copies.me() || view.reachable.contains(&id))
     }
 
     fn state_regions(&self, call: &mut Call<'_>, rule: RegionRule) -> Result<(), RosterError> {
-        let mut local_member = self.local_member.lock();
-        local_member.memory.roster.set_region_rule(rule)?;
-        local_member.changed();
-        drop(local_member);
+        self.local_member.lock().set_region_rule(rule)?;
         self.place_changed(call, &[RegionRule::ID]);
         Ok(())
     }
 
     /// Makes this node's region the home, under this rule.
     fn bring_home(&self, call: &mut Call<'_>, rule: impl FnOnce(&str) -> RegionRule) {
-        let rule = rule(self.local_member.lock().params.profile.region());
+        let rule = rule(self.local_member.lock().region());
         let stated = self.state_regions(call, rule);
         self.stated(call, stated.map(|()| true));
     }
 
     /// Lets regions take effect when the last member has named its own. The primary does that, and
     /// stays where it is.
-    pub(super) fn adopt_regions(&self, call: &mut Call<'_>) {
-        let view = self.view();
+    pub(crate) fn adopt_regions(&self, call: &mut Call<'_>) {
+        let view = self.copies.view();
         let are_all_named = || {
             self.local_member
                 .lock()
@@ -103,7 +94,7 @@ impl Data {
                 .all(|(_, claim)| !claim.profile.region().is_empty())
         };
         if !view.has_regions()
-            && view.preference(PartitionId(0)).first() == Some(&self.me)
+            && view.preference(PartitionId(0)).first() == Some(&self.copies.me())
             && are_all_named()
         {
             self.bring_home(call, |own| RegionRule::new(own, false));
@@ -112,7 +103,7 @@ impl Data {
 
     /// An operator has given up the voters. If the whole home is gone, this region takes its place.
     pub(crate) fn take_over_home(&self, call: &mut Call<'_>) {
-        if let Some(regions) = self.view().placement.regions()
+        if let Some(regions) = self.copies.view().placement.regions()
             && !self.reaches_region(regions, Regions::HOME)
         {
             self.bring_home(call, |own| regions.rule.at_home(own));
@@ -126,17 +117,17 @@ impl Data {
         mut measured: BTreeMap<NodeId, Duration>,
         effects: &mut Vec<Effect>,
     ) {
-        let view = self.view();
+        let view = self.copies.view();
         measured.retain(|id, _| {
-            view.is_far(*id) && !self.options.breaks(InjectedFault::IgnoreRoundTrips)
+            view.is_far(*id) && !self.copies.breaks(InjectedFault::IgnoreRoundTrips)
         });
         let is_known = |(id, time): (&NodeId, &Duration)| {
             view.round_trip(*id).abs_diff(*time) < JITTER + *time / 10
         };
         if measured.len() != view.round_trips.len() || !measured.iter().all(is_known) {
-            self.local_member.lock().round_trips = measured;
+            self.local_member.lock().set_round_trips(measured);
             self.refresh(&mut Call::new(now, effects));
-            self.allow_extra_time(Duration::ZERO);
+            self.copies.allow_extra_time(Duration::ZERO);
         }
     }
 }

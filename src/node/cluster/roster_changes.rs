@@ -9,11 +9,10 @@ use netdb_core::placement::{Founding, PartitionId, Phase, Record, Roster, Roster
 use netdb_replication::{Call, Effect, Input, Note, PeerMessage, View};
 use netdb_store::InjectedFault;
 
-use super::local_member::MemberStep;
-use super::member::{CancelError, JoinError, LeaveError, Removal, RemoveError};
-use super::replacement::replaced;
-use crate::data::Data;
-use crate::shards::Shards;
+use super::Cluster;
+use super::member::MemberStep;
+use super::member::params::{CancelError, JoinError, LeaveError, Removal, RemoveError};
+use super::member::replacement::replaced;
 
 /// Most records in one message: about a megabyte with the longest names.
 const RECORDS_MAX: usize = 4_096;
@@ -21,7 +20,7 @@ const RECORDS_MAX: usize = 4_096;
 /// How long this node asks one member for a partition before it asks another one.
 const SOURCE_ROUND_MS: u64 = 5_000;
 
-impl Data {
+impl Cluster {
     /// Sets which nodes can be reached now.
     pub fn reach(&self, now: Now, reachable: BTreeSet<NodeId>, effects: &mut Vec<Effect>) {
         let call = &mut Call::new(now, effects);
@@ -43,7 +42,7 @@ impl Data {
         effects: &mut Vec<Effect>,
     ) -> Result<(), LeaveError> {
         self.local_member.lock().leave(force)?;
-        self.place_changed(&mut Call::new(now, effects), &[self.me]);
+        self.place_changed(&mut Call::new(now, effects), &[self.copies.me()]);
         Ok(())
     }
 
@@ -71,8 +70,8 @@ impl Data {
         let call = &mut Call::new(now, effects);
         self.local_member.lock().remove(id, removal)?;
         self.place_changed(call, &[id]);
-        if removal.accepts_loss && self.view().members.is_empty() {
-            self.shards.settle_for_the_rest(call);
+        if removal.accepts_loss && self.copies.view().members.is_empty() {
+            self.copies.settle_for_the_rest(call);
         }
         Ok(())
     }
@@ -90,16 +89,17 @@ impl Data {
         }
         let roster = self.roster();
         let mut others = roster.records().map(|(id, _)| id);
-        if others.all(|id| id == self.me || Roster::RULES.contains(&id) || strays.contains(&id)) {
-            self.shards.settle_for_the_rest(call);
+        if others
+            .all(|id| id == self.copies.me() || Roster::RULES.contains(&id) || strays.contains(&id))
+        {
+            self.copies.settle_for_the_rest(call);
         }
     }
 
     /// Whether this node has left for good, and another node knows it.
     pub fn is_gone(&self) -> bool {
         let local_member = self.local_member.lock();
-        local_member.is_gone()
-            && (!local_member.told.is_empty() || local_member.roster().is_empty())
+        local_member.is_gone() && local_member.is_known()
     }
 
     /// Whether this node has left for good, even if no other node knows it.
@@ -117,14 +117,14 @@ impl Data {
     pub fn is_in_place(&self) -> bool {
         let (phase, known) = {
             let local_member = self.local_member.lock();
-            (local_member.phase(), local_member.placement.clone())
+            (local_member.phase(), local_member.placement().clone())
         };
-        phase.is_some_and(Phase::is_current) && Arc::ptr_eq(&known, &self.view().placement)
+        phase.is_some_and(Phase::is_current) && Arc::ptr_eq(&known, &self.copies.view().placement)
     }
 
     /// Why this node cannot join, if that is so.
     pub fn join_error(&self) -> Option<JoinError> {
-        self.local_member.lock().join_error
+        self.local_member.lock().join_error()
     }
 
     /// The roster that this node knows.
@@ -143,16 +143,19 @@ impl Data {
         call: &mut Call<'_>,
         from: NodeId,
         founding: Option<Founding>,
-        (fingerprint, records): (u64, &[(NodeId, Record)]),
+        fingerprint: u64,
+        records: &[(NodeId, Record)],
     ) {
         let learned = self.local_member.lock().learn(founding, records);
         let learned = learned.unwrap_or_else(|reason| {
             call.note(Note::RosterRefused { peer: from, reason });
+            // The valid records count all the same.
+            self.refresh(call);
             Default::default()
         });
         if learned.is_older {
             call.note(Note::Merged);
-            self.mark_all(call, true);
+            self.copies.mark_all(call, true);
         }
         if learned.is_news {
             self.place_changed(call, &[]);
@@ -179,12 +182,12 @@ impl Data {
     }
 
     fn roster_message(&self, mut records: Vec<(NodeId, Record)>, mutual: bool) -> PeerMessage {
-        let has_whole = self.shards.any(|partition| !partition.is_rebuilding());
+        let has_whole = self.copies.any(|partition| !partition.is_rebuilding());
         let local_member = self.local_member.lock();
         let withheld = local_member.withheld_rules(has_whole);
         records.retain(|(id, _)| !withheld.contains(id));
         PeerMessage::Roster {
-            founding: local_member.memory.founding.filter(|_| has_whole),
+            founding: local_member.memory().founding.filter(|_| has_whole),
             fingerprint: local_member.roster().fingerprint(),
             records,
             mutual,
@@ -193,7 +196,7 @@ impl Data {
 
     /// The roster has changed here: stores it, sends the records of `stated` to all reachable
     /// peers, and acts on the change.
-    pub(super) fn place_changed(&self, call: &mut Call<'_>, stated: &[NodeId]) {
+    pub(crate) fn place_changed(&self, call: &mut Call<'_>, stated: &[NodeId]) {
         self.handoff_queries.lock().forget();
         self.keep_memory(call);
         let (records, reachable): (Vec<(NodeId, Record)>, Vec<NodeId>) = {
@@ -201,7 +204,7 @@ impl Data {
             let roster = local_member.roster();
             let known = |id: &NodeId| Some((*id, roster.record(*id)?.clone()));
             let records = stated.iter().filter_map(known).collect();
-            (records, local_member.reachable.iter().copied().collect())
+            (records, local_member.reachable().iter().copied().collect())
         };
         if !records.is_empty() {
             for to in reachable {
@@ -212,22 +215,14 @@ impl Data {
         self.refresh(call);
     }
 
-    /// Computes the view again and acts on it.
-    pub(crate) fn refresh(&self, call: &mut Call<'_>) {
-        let _one_at_a_time = self.refreshing.lock();
-        let view = self.local_member.lock().view(&self.inbox.primaries());
-        self.view_changed(call, self.unmet.add_to(view));
-        self.schedule.lock().check_place_by(call.now().mono);
-    }
-
     /// Checks this node's place in the cluster, and does what is due.
-    pub(crate) fn tend_place(&self, call: &mut Call<'_>) {
+    pub(super) fn tend_place(&self, call: &mut Call<'_>) {
         self.give_up_silent(call);
-        if self.gate.is_closed() {
+        if self.copies.gate().is_closed() {
             return;
         }
         self.adopt_regions(call);
-        let spares_regions = !self.options.breaks(InjectedFault::EvictAbsentRegion);
+        let spares_regions = !self.copies.breaks(InjectedFault::EvictAbsentRegion);
         let evicted = self
             .local_member
             .lock()
@@ -241,17 +236,17 @@ impl Data {
         match step {
             MemberStep::None => {}
             MemberStep::Join => {
-                self.mark_all(call, true);
+                self.copies.mark_all(call, true);
                 let joined = self.local_member.lock().join();
                 if self.stated(call, joined) {
-                    self.place_changed(call, &[self.me]);
+                    self.place_changed(call, &[self.copies.me()]);
                     call.note(Note::Phase(Phase::Joining));
                 }
             }
             MemberStep::Activate if !self.holds_its_share() => {}
             MemberStep::Activate => {
-                let mut changed = replaced(self.local_member.lock().roster(), self.me);
-                changed.push(self.me);
+                let mut changed = replaced(self.local_member.lock().roster(), self.copies.me());
+                changed.push(self.copies.me());
                 let stated = self.local_member.lock().activate().map(|()| true);
                 if self.stated(call, stated) {
                     self.place_changed(call, &changed);
@@ -266,16 +261,16 @@ impl Data {
         self.ask_successors(call);
     }
 
-    pub(super) fn depart(&self, call: &mut Call<'_>) {
+    pub(crate) fn depart(&self, call: &mut Call<'_>) {
         let departed = self.local_member.lock().depart().map(|()| true);
         if self.stated(call, departed) {
-            self.place_changed(call, &[self.me]);
+            self.place_changed(call, &[self.copies.me()]);
         }
     }
 
-    pub(super) fn stated(&self, call: &mut Call<'_>, stated: Result<bool, RosterError>) -> bool {
+    pub(crate) fn stated(&self, call: &mut Call<'_>, stated: Result<bool, RosterError>) -> bool {
         stated.unwrap_or_else(|reason| {
-            let peer = self.me;
+            let peer = self.copies.me();
             call.note(Note::RosterRefused { peer, reason });
             false
         })
@@ -284,12 +279,12 @@ impl Data {
     /// Fetches the partitions that this node should hold and does not have completely. It asks one
     /// owner after another.
     fn fetch_wanted(&self, call: &mut Call<'_>) {
-        let view = self.view();
+        let view = self.copies.view();
         let round = call.now().wall_ms / SOURCE_ROUND_MS;
         let mut asked: BTreeMap<NodeId, Vec<PartitionId>> = BTreeMap::new();
         for id in view.partitions() {
             let group = view.group(id);
-            if !group.should_hold || self.shards.is_whole(id) {
+            if !group.should_hold || self.copies.is_whole(id) {
                 continue;
             }
             if let Some(source) = source(&view, id, round.wrapping_add(u64::from(id.0))) {
@@ -302,44 +297,19 @@ impl Data {
                 partitions,
                 mutual: true,
             };
-            self.tell_anti_entropy(call, input);
+            self.anti_entropy.handle(call, input);
         }
     }
 
     /// Whether this node holds everything that it must hold before it may become an owner.
-    pub(crate) fn holds_its_share(&self) -> bool {
+    pub(super) fn holds_its_share(&self) -> bool {
         let to_hold = self.local_member.lock().to_hold();
-        to_hold.into_iter().all(|id| self.shards.is_whole(id))
-    }
-
-    /// Marks all copies as incomplete, or marks those as complete that never had another replica.
-    /// The first is on disk before this returns, since the roster change that follows may survive a
-    /// crash that later batches do not survive.
-    pub(super) fn mark_all(&self, call: &mut Call<'_>, rebuilding: bool) {
-        let mut is_news = false;
-        for shard in self.shards.all() {
-            for (id, partition) in &mut shard.lock().partitions {
-                if !rebuilding && partition.has_had_peers() {
-                    continue;
-                }
-                is_news |= !partition.is_marked(rebuilding);
-                if let Err(error) = partition.set_rebuilding(rebuilding) {
-                    call.storage_failed(*id, &error);
-                }
-            }
-        }
-        if is_news
-            && rebuilding
-            && let Err(error) = self.storage.engine().fsync()
-        {
-            let error = error.to_string();
-            call.note(Note::RosterUnkept { error });
-        }
+        to_hold.into_iter().all(|id| self.copies.is_whole(id))
     }
 
     fn keep_memory(&self, call: &mut Call<'_>) {
-        let note = self.local_member.lock().memory.encode();
-        let engine = self.storage.engine();
+        let note = self.local_member.lock().memory().encode();
+        let engine = self.copies.storage().engine();
         let kept = note.and_then(|note| Ok(engine.put_metadata(&note)?));
         if let Err(error) = kept {
             let error = error.to_string();
@@ -367,10 +337,4 @@ fn source(view: &View, id: PartitionId, round: u64) -> Option<NodeId> {
     }
     let at = round.checked_rem(owners.len() as u64)?;
     owners.get(usize::try_from(at).ok()?).copied()
-}
-
-impl Shards {
-    pub(crate) fn is_whole(&self, id: PartitionId) -> bool {
-        self.copy_is(id, |copy| copy.is_whole())
-    }
 }

@@ -81,7 +81,7 @@ pub(crate) fn some_of_many(
 
 /// The names of all elements of a key but the first `left`. Those are left for the request that
 /// deletes the key, so that it can report that the key existed.
-pub(super) fn all_but_some(
+pub(crate) fn all_but_some(
     partition: &Partition,
     key: &Bytes,
     kind: CollectionKind,
@@ -171,7 +171,7 @@ fn cleared_beside(
     Ok(writes)
 }
 
-pub(super) fn deletes(rows: Vec<Bytes>) -> Writes {
+pub(crate) fn deletes(rows: Vec<Bytes>) -> Writes {
     rows.into_iter().map(|row| (row, Write::Delete)).collect()
 }
 

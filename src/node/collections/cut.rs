@@ -25,13 +25,13 @@ const HIDDEN_MAX: u64 = 2_000_000;
 
 /// A time before which the rows of a stream are hidden.
 #[derive(Clone, Copy)]
-pub(super) struct StreamCut {
+pub(crate) struct StreamCut {
     pub(super) before_ms: u64,
 }
 
 impl StreamCut {
     /// The cut that hides rows of `key` now, if any.
-    pub(super) fn of(partition: &Partition, key: &[u8]) -> Result<Option<Self>, StoreError> {
+    pub(crate) fn of(partition: &Partition, key: &[u8]) -> Result<Option<Self>, StoreError> {
         let before_ms = partition.expiry(key, 0)?.gone_before_ms;
         let cut = Self { before_ms };
         Ok((before_ms > 0 && cut.hidden(partition, key)? > 0).then_some(cut))
@@ -79,7 +79,7 @@ impl StreamCut {
     }
 
     /// At most `count` of the rows that it leaves, and whether there are more.
-    pub(super) fn left(
+    pub(crate) fn left(
         self,
         partition: &Partition,
         key: &[u8],

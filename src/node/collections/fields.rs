@@ -9,7 +9,7 @@ use netdb_store::Write;
 use super::clear::{Writes, placed};
 use super::read::check_values;
 use super::state::CollectionState;
-use crate::coordinator::change::end_may_change;
+use crate::change::end_may_change;
 use netdb_replication::{
     ExpiryCondition, FieldFate, FieldResult, FieldWrite, OnlyIf, Reply, RequestError, SetExpiry,
     check_elements,

@@ -1,16 +1,16 @@
 //! Sets, hashes, lists, sorted sets and streams, under the shard lock of their key.
 
 mod claims;
-pub(super) mod clear;
-mod cut;
+pub(crate) mod clear;
+pub(crate) mod cut;
 mod fields;
-pub(crate) mod joined;
-mod ordered;
+
+pub(crate) mod ordered;
 mod ranks;
-pub(super) mod read;
-mod state;
-pub(super) mod streams;
-pub(super) mod sweep;
+pub(crate) mod read;
+pub(crate) mod state;
+pub(crate) mod streams;
+pub(crate) mod sweep;
 #[cfg(test)]
 mod tests;
-mod write;
+pub(crate) mod write;

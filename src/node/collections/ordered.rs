@@ -16,7 +16,7 @@ use netdb_replication::{
 };
 
 /// One change of a list or a sorted set while it is planned.
-pub(super) struct OrderedChange<'a> {
+pub(crate) struct OrderedChange<'a> {
     state: &'a CollectionState<'a>,
     view: OrderedView<'a>,
     writes: Writes,
@@ -24,7 +24,7 @@ pub(super) struct OrderedChange<'a> {
 }
 
 impl<'a> OrderedChange<'a> {
-    pub(super) fn of(state: &'a CollectionState<'a>) -> Result<Self, RequestError> {
+    pub(crate) fn of(state: &'a CollectionState<'a>) -> Result<Self, RequestError> {
         if !matches!(state.kind, CollectionKind::List | CollectionKind::SortedSet) {
             return Err(RequestError::WrongType);
         }
@@ -136,7 +136,7 @@ impl<'a> OrderedChange<'a> {
     }
 
     /// The writes that claim one element for each of the first tickets, and the replies to these.
-    pub(super) fn claim_each(
+    pub(crate) fn claim_each(
         self,
         side: Side,
         mut tickets: impl ExactSizeIterator<Item = Ticket>,

@@ -49,7 +49,7 @@ type Elements = Vec<(Bytes, Version)>;
 
 /// Fails if the key holds something else than elements of this kind. Returns the expiry of its
 /// elements.
-pub(super) fn checked(
+pub(crate) fn checked(
     partition: &Partition,
     key: &Bytes,
     kind: CollectionKind,

@@ -9,7 +9,7 @@ use super::cut::endless;
 use netdb_replication::{ELEMENTS_MAX, RequestError, check_element_row};
 
 /// The current state of a key whose elements are to be changed.
-pub(super) struct CollectionState<'a> {
+pub(crate) struct CollectionState<'a> {
     pub(super) partition: &'a Partition,
     pub(super) key: &'a Bytes,
     pub(super) kind: CollectionKind,
@@ -22,7 +22,7 @@ pub(super) struct CollectionState<'a> {
 }
 
 impl<'a> CollectionState<'a> {
-    pub(super) fn of(
+    pub(crate) fn of(
         partition: &'a Partition,
         (kind, key): (CollectionKind, &'a Bytes),
         expiry: Expiry,

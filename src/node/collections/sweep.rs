@@ -27,8 +27,8 @@ pub(crate) struct SweepDuties {
 /// What a sweep leaves to be sent, even if it has failed midway.
 #[derive(Default)]
 pub(crate) struct Swept {
-    pub(crate) pushes: Vec<Push>,
-    pub(crate) lapses: Vec<(Bytes, Lapse)>,
+    pushes: Vec<Push>,
+    lapses: Vec<(Bytes, Lapse)>,
 }
 
 impl Swept {
@@ -51,6 +51,11 @@ impl Swept {
         hashes
             .into_iter()
             .try_for_each(|key| self.close_hash(partition, key, removal.wall_ms))
+    }
+
+    /// The deletions to push, and what to tell subscribers.
+    pub(crate) fn into_parts(self) -> (Vec<Push>, Vec<(Bytes, Lapse)>) {
+        (self.pushes, self.lapses)
     }
 
     /// Adds the removed rows that this node reports to `told`.

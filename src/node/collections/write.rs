@@ -10,115 +10,27 @@ use std::collections::btree_map::Entry;
 
 use bytes::Bytes;
 use netdb_core::clock::Dot;
-use netdb_core::object::{BEHIND_ENDS, CollectionKind, Decimal, Score, end_row, value_row};
-use netdb_store::exchange::NameRange;
+use netdb_core::object::{CollectionKind, Decimal, Score, end_row, value_row};
+use netdb_replication::{
+    CollectionResult, CollectionWrite, ExpiryCondition, FieldResult, OrderedResult, OrderedWrite,
+    PutMode, Reply, RequestError, Side, check_elements, check_step_names,
+};
 use netdb_store::{Partition, Write};
 
 use super::claims::settled;
-use super::clear::{
-    Writes, all_but_some, cleared, deletes, placed, removed, some_of_all, some_of_many,
-};
-use super::cut::{StreamCut, endless};
+use super::clear::{Writes, cleared, placed, removed};
+use super::cut::endless;
 use super::ordered::OrderedChange;
 use super::read::{checked, sample};
 use super::state::CollectionState;
 use super::streams;
-use crate::coordinator::change::{end_may_change, sum};
-use crate::coordinator::submit::{Outcome, Task};
-use crate::shard::Shard;
-use netdb_replication::{
-    CLEARED_MAX, Changed, CollectionResult, CollectionWrite, ELEMENTS_MAX, ExpiryCondition,
-    FieldResult, OrderedResult, OrderedWrite, PutMode, Reply, RequestError, Side, check_elements,
-    check_step_names,
-};
+use crate::change::{end_may_change, sum};
 
 /// The writes that a change makes, and its result.
 type Planned = Result<(Writes, CollectionResult), RequestError>;
 
-impl Shard {
-    /// Changes elements of a key.
-    pub(crate) fn alter(
-        &mut self,
-        task: &mut Task<'_>,
-        key: &Bytes,
-        kind: CollectionKind,
-        alter: CollectionWrite,
-    ) -> Outcome {
-        let partition = self.partition_of(task)?;
-        let (writes, mut reply) = altered(
-            partition,
-            key,
-            kind,
-            alter,
-            (task.call.now().wall_ms, self.policy.may_cut),
-        )?;
-        self.write_all(task, writes, |last| {
-            set_dot(&mut reply, last);
-            reply
-        })
-    }
-
-    /// Deletes some elements of a key. The last ones, as many as fit in one step, are left for the
-    /// client's actual request, which reports whether the key existed.
-    pub(crate) fn clear(&mut self, task: &mut Task<'_>, key: &Bytes) -> Outcome {
-        let partition = self.partition_of(task)?;
-        // A range might leave only hidden rows, as if the key had not existed.
-        if let Some(cut) = StreamCut::of(partition, key)?
-            && let (rows, true) = cut.left(partition, key, ELEMENTS_MAX)?
-        {
-            return self.write_all(task, deletes(rows), |_| Reply::Cleared(true));
-        }
-        let mut many = CollectionKind::ALL.into_iter().filter(|kind| {
-            let elements = partition.elements(*kind, key);
-            elements.is_ok_and(|elements| self.is_worth_a_range(task, elements.rows))
-        });
-        if let Some(kind) = many.next() {
-            let range = all_but_some(partition, key, kind, CLEARED_MAX)?;
-            return self.delete_range(task, range, |_| Reply::Cleared(true));
-        }
-        let writes = some_of_many(partition, key, CLEARED_MAX)?;
-        let has_more = !writes.is_empty();
-        self.write_all(task, writes, |_| Reply::Cleared(has_more))
-    }
-
-    /// Deletes some rows of a partition.
-    pub(crate) fn empty(&mut self, task: &mut Task<'_>, after: Option<&[u8]>) -> Outcome {
-        let partition = self.partition_of(task)?;
-        let emptied = |next| move |dot| Reply::Emptied { dot, next };
-        if after.is_none() && self.is_worth_a_range(task, partition.stats().rows as u64) {
-            // The expiry of elements must outlast the elements, so it is deleted afterwards.
-            let range = NameRange {
-                after: Bytes::from_static(BEHIND_ENDS),
-                until: None,
-            };
-            return self.delete_range(task, range, emptied(Some(Bytes::new())));
-        }
-        let (writes, next) = some_of_all(partition, after, CLEARED_MAX)?;
-        self.write_all(task, writes, emptied(next))
-    }
-
-    /// Sets or removes the expiry of a key's elements.
-    pub(crate) fn end_elements(
-        &mut self,
-        task: &mut Task<'_>,
-        key: &Bytes,
-        at_ms: Option<u64>,
-        only_if: ExpiryCondition,
-    ) -> Outcome {
-        let partition = self.partition_of(task)?;
-        let (writes, done) = ended(partition, key, at_ms, only_if, task.call.now().wall_ms)?;
-        self.write_all(task, writes, |dot| {
-            Reply::Changed(Changed {
-                done,
-                dot,
-                ..Changed::default()
-            })
-        })
-    }
-}
-
 /// Gives a reply the last dot of its writes.
-pub(super) fn set_dot(reply: &mut Reply, last: Option<Dot>) {
+pub(crate) fn set_dot(reply: &mut Reply, last: Option<Dot>) {
     if let Reply::Altered(CollectionResult { dot, .. })
     | Reply::Ordered(OrderedResult { dot, .. })
     | Reply::Fields(FieldResult { dot, .. })
@@ -130,7 +42,7 @@ pub(super) fn set_dot(reply: &mut Reply, last: Option<Dot>) {
     }
 }
 
-fn ended(
+pub(crate) fn ended(
     partition: &Partition,
     key: &Bytes,
     at_ms: Option<u64>,
@@ -163,7 +75,7 @@ fn ended(
 }
 
 /// The writes that a change makes, and its reply, which has no dot yet.
-pub(super) fn altered(
+pub(crate) fn altered(
     partition: &Partition,
     key: &Bytes,
     kind: CollectionKind,

@@ -13,16 +13,17 @@ use arc_swap::Guard;
 use netdb_core::invariant;
 use netdb_core::machine::Now;
 use netdb_core::placement::PartitionId;
+use netdb_decisions::{Decisions, Wish};
 use netdb_replication::{
     Call, Consistency, Effect, OrderedGuard, Reply, ReplyTo, Request, Requester, View,
 };
-use netdb_store::InjectedFault;
+use netdb_store::{InjectedFault, Partition};
 
-use super::dispatch::replied;
-use super::route::Role;
-use super::submit::Task;
-use crate::data::Data;
+use super::Coordinator;
+use crate::copies::Copies;
 use crate::shard::Shard;
+use crate::shard::route::Role;
+use crate::shard::task::{Task, replied};
 
 /// Most requests for which a shard lock is kept. Other threads wait some tens of microseconds then,
 /// and the cost of the lock is small per request.
@@ -30,7 +31,8 @@ const REQUESTS_MAX: usize = 32;
 
 /// Consecutive requests of one caller.
 pub struct ShardBatch<'a> {
-    data: &'a Data,
+    coordinator: &'a Coordinator,
+    decisions: &'a Decisions,
     held: Option<LockedShard<'a>>,
     again: Option<Request>,
     /// Whether the caller flushes before any effect leaves the process.
@@ -50,26 +52,24 @@ struct LockedShard<'a> {
 
 impl LockedShard<'_> {
     /// Whether it is the shard of a partition.
-    fn has(&self, data: &Data, partition: PartitionId) -> bool {
-        std::ptr::eq(data.shards.of(self.of), data.shards.of(partition))
+    fn has(&self, copies: &Copies, partition: PartitionId) -> bool {
+        std::ptr::eq(copies.shard_of(self.of), copies.shard_of(partition))
     }
 }
 
-impl Data {
-    /// Begins a batch of requests.
-    pub fn batch(&self) -> ShardBatch<'_> {
-        ShardBatch {
-            data: self,
+impl<'a> ShardBatch<'a> {
+    pub(crate) fn new(coordinator: &'a Coordinator, decisions: &'a Decisions) -> Self {
+        Self {
+            coordinator,
+            decisions,
             held: None,
             again: None,
             is_flushed_later: false,
             has_replied: false,
         }
     }
-}
 
-impl ShardBatch<'_> {
-    /// Runs a request like [`Data::submit`]. Execute the effects only after the next
+    /// Runs a request like [`Node::submit`](crate::Node::submit). Execute the effects only after the next
     /// [release](Self::release). With `wants_primary`, the primary runs it even if any owner could.
     pub fn submit<C: Requester>(
         &mut self,
@@ -79,7 +79,7 @@ impl ShardBatch<'_> {
         waiter: impl FnOnce() -> C,
         effects: &mut Vec<Effect>,
     ) -> Option<Reply> {
-        let partition = asked.0.partition(&self.data.keyspace);
+        let partition = asked.0.partition(&self.coordinator.copies.keyspace());
         self.submit_to(partition, now, asked, consistency, waiter, effects)
     }
 
@@ -93,19 +93,27 @@ impl ShardBatch<'_> {
         waiter: impl FnOnce() -> C,
         effects: &mut Vec<Effect>,
     ) -> Option<Reply> {
-        let data = self.data;
-        invariant!(partition == request.partition(&data.keyspace));
-        let held = self.held.take().filter(|held| held.has(data, partition));
+        let Coordinator {
+            copies,
+            barrier,
+            inbox,
+            ..
+        } = self.coordinator;
+        invariant!(partition == request.partition(&copies.keyspace()));
+        let held = self.held.take().filter(|held| held.has(copies, partition));
         let mut held = held.unwrap_or_else(|| LockedShard {
             of: partition,
-            view: data.view.load(),
-            shard: data.shards.of(partition).lock(),
+            view: copies.current_view(),
+            shard: copies.shard_of(partition).lock(),
             left: REQUESTS_MAX,
         });
-        let may_clear = request.may_clear() && held.shard.has_collections(partition);
+        let may_clear = request.may_clear()
+            && held
+                .shard
+                .partition(partition)
+                .is_some_and(Partition::has_collections);
         self.again = may_clear.then(|| request.clone());
-        let has_regions =
-            held.view.has_regions() && !data.options.breaks(InjectedFault::AwaitFarOwners);
+        let has_regions = held.view.has_regions() && !copies.breaks(InjectedFault::AwaitFarOwners);
         let consistency = if has_regions {
             consistency
         } else {
@@ -116,31 +124,61 @@ impl ShardBatch<'_> {
             partition,
             consistency,
             view: &held.view,
+            may_stage: false,
             client: &mut ReplyTo::here(waiter),
         };
         let role = Role::of(partition, &request, wants_primary);
-        let is_alone = |shard: &Shard| {
-            shard.decides_alone(&held.view, partition, &request) && !data.inbox.has_group()
+        // In a group of one, a decision that no turn is in the way of runs like any other request.
+        let runs_at_once = || {
+            held.view.is_alone()
+                && !inbox.has_group()
+                && !matches!(request, Request::Run { .. })
+                && held
+                    .shard
+                    .partition(partition)
+                    .is_some_and(|copy| !copy.has_draft())
+                && !inbox.seeds().holds_back(&held.view, consistency.write)
         };
-        let awaits_seeds = || data.seeds.holds_back(&held.view, consistency.write);
-        if role.needs_primary() && (!is_alone(&held.shard) || awaits_seeds()) {
+        if role.needs_primary() && !runs_at_once() {
             drop(held.shard);
-            let reply = data.ask_primary(task, request, role);
+            let reply = self.ask_primary(task, request, role);
             self.has_replied |= reply.is_some();
             return reply;
         }
         if (has_regions || !held.view.is_unsharded) && request.is_write() {
-            data.barrier.announce_writes_of(&data.shards, partition);
+            barrier.announce_writes_of(partition);
         }
-        held.shard.may_stage = request.is_write();
-        let reply = replied(data.begin(&mut held.shard, task, request));
-        if std::mem::take(&mut held.shard.may_stage) && reply.is_none() {
-            data.storage.note_staged();
+        task.may_stage = request.is_write();
+        let reply = replied(self.coordinator.begin(&mut held.shard, task, request));
+        if task.may_stage && reply.is_none() {
+            copies.storage().note_staged();
         }
         self.has_replied |= reply.is_some();
         held.left = held.left.saturating_sub(1);
         self.held = Some(held).filter(|held| held.left > 0);
         reply
+    }
+
+    /// Passes a request to the group, or to the first owner that serves, which may be this node.
+    fn ask_primary(&self, task: &mut Task<'_>, request: Request, role: Role) -> Option<Reply> {
+        if request.hands_out() && !task.view.is_unsharded {
+            self.coordinator
+                .barrier
+                .read_at_primaries(task.call.now().mono);
+        }
+        // A shard without any owner in reach is refused at once, for decisions as for all else.
+        let group = task.group();
+        let has_owner = task.view.is_unsharded && group.size() > 0 || group.within_reach() > 0;
+        if role != Role::Decision || !has_owner {
+            return self.coordinator.ask_first_owner(task, request, role);
+        }
+        let wish = Wish {
+            request,
+            consistency: task.consistency,
+            client: (task.client)(),
+        };
+        self.decisions.propose(&mut task.call, wish);
+        None
     }
 
     /// The last request, if elements of its key may have to be deleted first. The caller repeats it
@@ -160,7 +198,7 @@ impl ShardBatch<'_> {
         let held = self
             .held
             .as_ref()
-            .filter(|held| held.has(self.data, partition));
+            .filter(|held| held.has(&self.coordinator.copies, partition));
         held.is_some_and(|held| held.shard.serves(&held.view, partition))
     }
 
@@ -168,11 +206,11 @@ impl ShardBatch<'_> {
     pub fn release(&mut self) {
         self.held = None;
         if std::mem::take(&mut self.has_replied) || !self.is_flushed_later {
-            self.data.flush();
+            self.coordinator.copies.flush();
         }
     }
 
-    /// For a caller that [flushes](Data::flush) before any effect leaves the process, so that the writes
+    /// For a caller that [flushes](Copies::flush) before any effect leaves the process, so that the writes
     /// of many batches share that call.
     pub fn flushed_later(mut self) -> Self {
         self.is_flushed_later = true;

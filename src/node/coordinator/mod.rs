@@ -1,49 +1,442 @@
-//! Client requests: run here if this node owns the key, else by an owner of it. A write is
-//! acknowledged when enough replicas have it.
+//! Client requests: run here, forwarded to an owner of their key, or passed to the group that decides.
+//!
+//! Any owner can run most requests. Requests that depend on the current value and do not merge are
+//! decisions ([`Request::needs_primary`]), and go to the group. Wait queues and the cluster's own
+//! records have no group. The first reachable owner in the preference list runs their requests. The
+//! next owner takes over if that owner does not serve, is silent, or has just started and has not
+//! compared itself with half of the other owners.
 
-pub(super) mod announcements;
 mod answers;
-pub(super) mod barrier;
-pub(super) mod batch;
-pub mod change;
-pub(super) mod dispatch;
+pub(crate) mod batch;
+pub(crate) mod wait;
 
-pub(super) mod forward;
-mod group;
-pub(super) mod keys;
-pub(super) mod known_order;
-mod notifications;
-mod owner_choice;
-mod pushes;
-pub(super) mod quorum;
-pub(super) mod range_delete;
-pub(super) mod read_ahead;
-mod read_parts;
-mod receive_rows;
-pub(super) mod route;
-pub(super) mod seen;
-pub(super) mod submit;
-pub(super) mod unapplied;
-pub(super) mod wait;
-mod wait_for_writes;
-mod write;
+use std::sync::Arc;
 
-/// Client requests and replies. `replication` defines them, since nodes forward them to each other.
-pub mod request {
-    pub use netdb_replication::{
-        CollectionRead, CollectionResult, CollectionWrite, Consistency, ConsistencyLevel,
-        Durability, ELEMENTS_MAX, KEYS_BYTES_MAX, KeySummary, NamespaceRequest, OrderedResult,
-        OrderedWrite, PASSED_AT_ONCE, PutMode, Reply, Request, RequestError, RowLimits,
-        ScoreCondition, Side, Stretch, check_element_row, check_value,
-    };
+use netdb_core::clock::NodeId;
+use netdb_core::machine::{Instant, Now};
+use netdb_core::placement::{PartitionId, SYSTEM};
+use netdb_decisions::{Inbox, Wish};
+use netdb_replication::{
+    Asker, Call, Consistency, ConsistencyLevel, Effect, Group, Ordered, PeerMessage, Reply,
+    ReplyTo, Request, RequestError, Requester, SeenWrites, View,
+};
 
-    pub use netdb_replication::{FieldFate, FieldLife, FieldResult, FieldWrite};
+use self::wait::Paused;
+use crate::anti_entropy::AntiEntropy;
+use crate::barrier::Barrier;
+use crate::copies::Copies;
+use crate::eviction::Eviction;
+use crate::execution::Executor;
+use crate::shard::Shard;
+use crate::shard::route::{Role, Route, needs_seen, reads_key};
+use crate::shard::task::{Outcome, Task, replied};
+use crate::shard::wanted::Lack;
 
-    pub use netdb_replication::{
-        ClaimTerms, ConsumerSummary, ConsumerWrite, GroupStart, GroupSummary, GroupWrite,
-        NewStreamId, PendingEntry, STREAM_STEP_MAX, StreamEntry, StreamRead, StreamRefusal,
-        StreamResult, StreamSpan, StreamStep, StreamSummary, StreamTrim, StreamWait, StreamWrite,
-        TrimGoal,
-    };
-    pub use netdb_replication::{QueuePlace, QueueStep};
+/// Runs the requests of clients here, or forwards them.
+pub struct Coordinator {
+    copies: Arc<Copies>,
+    eviction: Arc<Eviction>,
+    anti_entropy: Arc<AntiEntropy>,
+    barrier: Arc<Barrier>,
+    /// Says who the primaries are, and which copies are torn.
+    inbox: Arc<Inbox>,
+    paused: Paused,
 }
+
+impl Coordinator {
+    pub(crate) fn new(
+        copies: Arc<Copies>,
+        eviction: Arc<Eviction>,
+        anti_entropy: Arc<AntiEntropy>,
+        barrier: Arc<Barrier>,
+        inbox: Arc<Inbox>,
+    ) -> Self {
+        Self {
+            copies,
+            eviction,
+            anti_entropy,
+            barrier,
+            inbox,
+            paused: Paused::new(),
+        }
+    }
+
+    /// Ends the waits that have timed out, and asks owners again.
+    pub(crate) fn handle_timeout(&self, call: &mut Call<'_>) {
+        for shard in self.copies.shards() {
+            let mut locked = shard.lock();
+            let Shard {
+                partitions,
+                quorums,
+                forwards,
+                wait_queues,
+                ..
+            } = &mut *locked;
+            quorums.expire(call, partitions);
+            if wait_queues.expire(call) {
+                partitions
+                    .values()
+                    .for_each(|copy| wait_queues.call(call, copy));
+            }
+            forwards.expire(call);
+            let due = forwards.due(call.now().mono);
+            drop(locked);
+            for (id, partition) in due {
+                self.owner_answered(call, None, (partition, id), Err(None));
+            }
+        }
+        self.barrier.fetch_awaited(call);
+        self.tend_waits(call);
+    }
+
+    pub(crate) fn poll_timeout(&self) -> Option<Instant> {
+        let of_shard = |shard: &Ordered<Shard>| {
+            let shard = shard.lock();
+            [shard.quorums.deadline(), shard.forwards.deadline()]
+        };
+        let waits = self.copies.shards().iter().flat_map(of_shard);
+        waits
+            .chain([self.barrier.due(), self.paused.due()])
+            .flatten()
+            .min()
+    }
+
+    /// The member that clients should use: the primary of the first partition, or else its next owner.
+    pub fn best_member(&self) -> NodeId {
+        let (view, first) = (self.copies.view(), PartitionId(0));
+        let in_region = view.preference(first).iter().filter(|_| view.has_regions());
+        let primaries = [self.inbox.primary_of(first), view.group(first).primary()];
+        let mut candidates = primaries.into_iter().flatten().chain(in_region.copied());
+        let is_near = |id: &NodeId| {
+            *id == self.copies.me() || view.reachable.contains(id) && !view.is_far(*id)
+        };
+        candidates.find(is_near).unwrap_or(self.copies.me())
+    }
+
+    /// Runs a request if this node is the first owner that serves, or else forwards it there.
+    fn ask_first_owner(&self, task: &mut Task<'_>, request: Request, role: Role) -> Option<Reply> {
+        let (now, id) = (task.call.now(), task.partition);
+        let is_behind = self.is_behind(now, task.group());
+        let mut shard = self.copies.shard_of(id).lock();
+        let route = route(&mut shard, now, task.view, id, is_behind, None);
+        replied(if route.serves && route.is_primary() {
+            self.run(&mut shard, task, request)
+        } else {
+            shard.forwards.send(task, route, (request, role))
+        })
+    }
+
+    /// Runs a client's request on its shard, or forwards it to an owner.
+    pub(crate) fn begin(
+        &self,
+        shard: &mut Shard,
+        task: &mut Task<'_>,
+        request: Request,
+    ) -> Outcome {
+        let (now, id) = (task.call.now(), task.partition);
+        let reads = reads_key(&request);
+        let untorn = reads.then(|| self.untorn_owner(task.group(), id)).flatten();
+        let is_stale = untorn.is_some() || self.is_stale(task.group(), &request);
+        let waits = needs_seen(&request, task.group());
+        let route = Route {
+            untorn,
+            ..route(shard, now, task.view, id, is_stale, waits.then_some(None))
+        };
+        if route.lack == Lack::ForTooLong {
+            return Err(RequestError::Lacking(id.0));
+        }
+        let primary = route
+            .ahead()
+            .first()
+            .filter(|_| reads && id != SYSTEM && self.barrier.reads_at_primaries(now.mono))
+            .filter(|primary| !task.view.is_far(**primary));
+        let primary = untorn.as_ref().or(primary);
+        if let Some(primary) = primary {
+            shard.forwards.prefer(id, *primary);
+        }
+        if route.lack == Lack::Something || primary.is_some() {
+            shard
+                .forwards
+                .remember_read(shard.partitions.get(&id).map(Box::as_ref), request.key());
+        }
+        let is_free = !is_stale && primary.is_none() && route.lack == Lack::Nothing;
+        match route.serves && is_free {
+            true => self.run(shard, task, request),
+            false => shard.forwards.send(task, route, (request, Role::Any)),
+        }
+    }
+
+    /// Sends a read-only request to one given owner, which may be this node. The reply tells what
+    /// that owner's copy has. Its clock is a part of a read of several replicas, so that comes after
+    /// the decisions which it has stored.
+    pub fn ask_owner<C: Requester>(
+        &self,
+        now: Now,
+        owner: NodeId,
+        request: Request,
+        waiter: impl FnOnce() -> C,
+        effects: &mut Vec<Effect>,
+    ) -> Option<Reply> {
+        let call = &mut Call::new(now, effects);
+        let read = match request {
+            Request::Progress { .. } => ConsistencyLevel::Quorum,
+            _ => ConsistencyLevel::One,
+        };
+        let client = &mut ReplyTo::here(waiter);
+        self.ask_copy(call, Some(owner), (request, read), client)
+    }
+
+    /// The same at a level of reads. Without an `owner`, it asks the copy that serves this node's
+    /// clients.
+    pub(crate) fn ask_copy(
+        &self,
+        call: &mut Call<'_>,
+        owner: Option<NodeId>,
+        (request, read): (Request, ConsistencyLevel),
+        client: &mut dyn FnMut() -> Option<ReplyTo>,
+    ) -> Option<Reply> {
+        let view = self.copies.view();
+        let partition = request.partition(&self.copies.keyspace());
+        let task = &mut Task {
+            call: call.again(),
+            partition,
+            consistency: Consistency {
+                read,
+                ..Consistency::default()
+            },
+            view: &view,
+            may_stage: false,
+            client,
+        };
+        let mut shard = self.copies.known(partition)?.lock();
+        replied(match owner {
+            None => self.begin(&mut shard, task, request),
+            Some(owner) if owner != self.copies.me() => {
+                shard.forwards.send_to(task, owner, request)
+            }
+            _ if shard.serves(&view, partition) => self.run(&mut shard, task, request),
+            _ => Err(RequestError::Rebuilding(partition.0)),
+        })
+    }
+
+    /// The primary of a partition as this node sees it now; none if no owner can be reached.
+    pub fn primary(&self, now: Now, id: PartitionId) -> Option<NodeId> {
+        let view = self.copies.view();
+        let is_behind = self.is_behind(now, view.group(id));
+        let mut shard = self.copies.known(id)?.lock();
+        let route = route(&mut shard, now, &view, id, is_behind, None);
+        let ahead = route.ahead().first().copied();
+        ahead.or(route.serves.then_some(self.copies.me()))
+    }
+
+    /// Runs a request that is served here.
+    pub(crate) fn run(&self, shard: &mut Shard, task: &mut Task<'_>, request: Request) -> Outcome {
+        if matches!(request, Request::Progress { on_disk: true, .. }) && !self.is_on_disk() {
+            return Err(RequestError::InMemory);
+        }
+        if !request.is_write() {
+            self.copies.note_use(&request);
+            // Each owner may have missed different writes, so read from all.
+            let is_strict = task.consistency.read == ConsistencyLevel::StrictQuorum;
+            if !is_strict && self.has_missed(task.group()) {
+                task.consistency.read = ConsistencyLevel::All;
+            }
+            return Executor::of_copy(shard, task.partition)?.submit(task, request);
+        }
+        self.eviction.admit(&request)?;
+        let mut executor = Executor::of_copy(shard, task.partition)?;
+        let outcome = executor.submit(task, request);
+        let is_removing = executor.finish_write(&mut task.call);
+        self.copies
+            .storage()
+            .note_commit_at(task.consistency.durability);
+        if is_removing {
+            self.copies.installs().start(&mut task.call);
+        }
+        outcome
+    }
+
+    /// A peer forwards a client's request.
+    pub(crate) fn forwarded(
+        &self,
+        call: &mut Call<'_>,
+        asker: Asker,
+        request: Request,
+        consistency: Consistency,
+    ) {
+        let (id, role) = (asker.partition, Role::of(asker.partition, &request, false));
+        if request.partition(&self.copies.keyspace()) != id || role == Role::Decision {
+            return;
+        }
+        let view = self.copies.view();
+        let group = view.group(id);
+        let is_behind = role.needs_primary() && self.is_behind(call.now(), group);
+        let mut shard = self.copies.shard_of(id).lock();
+        // An owner asks another only if its own copy is no better.
+        let is_torn = reads_key(&request)
+            && !group.owners.contains(&asker.node)
+            && (self.untorn_owner(group, id))
+                .is_some_and(|at| Some(at) == self.inbox.primary_of(id));
+        let is_behind = is_behind || is_torn || self.is_stale(group, &request);
+        let reads = !is_behind && needs_seen(&request, group);
+        let route = route(
+            &mut shard,
+            call.now(),
+            &view,
+            id,
+            is_behind,
+            reads.then_some(Some(asker.node)),
+        );
+        if is_behind || !route.serves {
+            return call.push(asker.answer(None));
+        }
+        match route.lack {
+            Lack::Nothing => {}
+            Lack::Something => {
+                drop(shard);
+                call.push(asker.answer(None));
+                return self.barrier.fetch_seen(call, &view, id);
+            }
+            Lack::ForTooLong => {
+                let lacking = Reply::Failed(RequestError::Lacking(id.0));
+                return call.push(asker.answer(Some(lacking)));
+            }
+        }
+        // Read this first: a write made now may never be confirmed.
+        let here = shard.partition(id).zip(request.key());
+        // A wait queue shows nothing.
+        let here = here.filter(|_| !matches!(request, Request::WaitQueue { .. }));
+        let unspread = here.map(|(here, key)| here.unspread(key));
+        if let Some(dots) = unspread.filter(|dots| !dots.is_empty()) {
+            let seen = SeenWrites {
+                partition: id,
+                dots,
+                is_here: true,
+            };
+            call.send(asker.node, PeerMessage::Seen(seen));
+        }
+        let before = call.effects().len();
+        let task = &mut Task {
+            call: call.again(),
+            partition: id,
+            consistency,
+            view: &view,
+            may_stage: false,
+            client: &mut || Some(ReplyTo::Peer(asker)),
+        };
+        let reply = replied(self.run(&mut shard, task, request));
+        drop(shard);
+        // Send the asker's push first, or the reply could arrive before it.
+        if let Some(new) = call.effects().get_mut(before..) {
+            let is_first =
+                |effect: &Effect| matches!(effect, Effect::Send { to, .. } if *to == asker.node);
+            new.sort_by_key(|effect| !is_first(effect));
+        }
+        call.extend(reply.map(|reply| asker.answer(Some(reply))));
+    }
+
+    /// Whether a read should go to another owner because this node missed writes that others have.
+    /// Reads of values stay here: they merge the rows of all owners.
+    pub(crate) fn is_stale(&self, group: &Group, request: &Request) -> bool {
+        !request.is_write() && !request.is_of_value() && self.has_missed(group)
+    }
+
+    /// Whether other owners have writes that this node could not accept.
+    fn has_missed(&self, group: &Group) -> bool {
+        !group.reachable_owners.is_empty() && self.copies.gate().has_missed()
+    }
+
+    /// The owner that answers a read while the copy here is torn: the primary, or the peer whose rows
+    /// have torn it. Without either, this copy does.
+    pub(crate) fn untorn_owner(&self, group: &Group, id: PartitionId) -> Option<NodeId> {
+        let tears = self.inbox.tears_of(id);
+        tears.last().filter(|_| id != SYSTEM)?;
+        let source = tears.source().filter(|_| self.inbox.has_group());
+        let mut owners = self.inbox.primary_of(id).into_iter().chain(source);
+        // A node without a copy asks its own region, whose owners know whether they are torn.
+        let reachable = if group.is_owner {
+            &group.reachable_owners
+        } else {
+            &group.near().reachable_owners
+        };
+        owners.find(|id| reachable.contains(id))
+    }
+
+    /// Runs `work` for a request of a group of one, and answers its client unless that has to wait.
+    pub(crate) fn serve_alone(
+        &self,
+        call: &mut Call<'_>,
+        mut wish: Wish,
+        work: impl FnOnce(&mut Shard, &mut Task<'_>, Request) -> Option<Reply>,
+    ) {
+        let partition = wish.request.partition(&self.copies.keyspace());
+        let task = &mut Task {
+            call: call.again(),
+            partition,
+            consistency: wish.consistency,
+            view: &self.copies.view(),
+            may_stage: false,
+            client: &mut || wish.client.take(),
+        };
+        let reply = work(
+            &mut self.copies.shard_of(partition).lock(),
+            task,
+            wish.request,
+        );
+        call.extend(reply.zip(wish.client).map(|(reply, to)| to.reply(reply)));
+    }
+
+    /// Whether data is stored on a disk; true if the engine cannot tell.
+    fn is_on_disk(&self) -> bool {
+        let space = self.copies.storage().engine().space();
+        !matches!(space, Ok(None))
+    }
+
+    /// Whether this node may lack what another first owner wrote while this node was away: since its
+    /// start, it has not been in sync with half of the other reachable owners. Such writes are
+    /// confirmed by more than half of the owners, so any half includes one that knows them. If no
+    /// owner can be reached, all of them count until the view is stable.
+    pub(crate) fn is_behind(&self, now: Now, group: &Group) -> bool {
+        if self.has_missed(group) {
+            return true;
+        }
+        let others = match group.reachable_owners.is_empty() {
+            true => &group.owners,
+            false => &group.reachable_owners,
+        };
+        if others.is_empty()
+            || group.reachable_owners.is_empty() && self.copies.is_settled(now.mono)
+        {
+            return false;
+        }
+        self.anti_entropy.count_even(others) * 2 < others.len()
+    }
+}
+
+/// This node's role for a request. One that reads or removes a key needs what its clients have `seen`.
+fn route<'a>(
+    shard: &mut Shard,
+    now: Now,
+    view: &'a View,
+    id: PartitionId,
+    is_behind: bool,
+    seen: Option<SeenBy>,
+) -> Route<'a> {
+    let serves = shard.serves(view, id);
+    let needed = seen
+        .filter(|_| serves)
+        .and_then(|peer| Some((peer, shard.partitions.get(&id)?)));
+    let lack = needed.map_or(Lack::Nothing, |(peer, copy)| {
+        shard.forwards.lack(now, peer, copy)
+    });
+    Route {
+        group: view.group(id),
+        serves,
+        is_behind,
+        lack,
+        untorn: None,
+    }
+}
+
+/// The peer whose clients have seen writes; none for the clients of this node.
+type SeenBy = Option<NodeId>;

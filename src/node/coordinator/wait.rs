@@ -1,8 +1,6 @@
 //! The wait until a copy has certain writes, or until a deadline.
 //!
-//! [`Wanted`] is the rule. A reply that must not overtake writes (`barrier`) and a read that must not
-//! go back in time (`seen`) apply it to this node's copy. `wait_for_writes` applies it to any
-//! copy, for quorum reads, tokens and `WAIT`: the copy is asked for its clock, and asked again after a
+//! [`Wanted`] is the rule. This module applies it to any copy, for quorum reads, tokens and `WAIT`: the copy is asked for its clock, and asked again after a
 //! pause while it lacks something. A copy on this node is also looked at whenever messages have
 //! arrived.
 //!
@@ -11,38 +9,16 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use netdb_core::clock::{Clock, DotSet, NodeId};
-use netdb_core::machine::Instant;
+use netdb_core::clock::{DotSet, NodeId};
+use netdb_core::machine::{Instant, Now};
 use netdb_core::placement::PartitionId;
-use netdb_replication::{Effect, Ordered, Rank, Reply, RequestError, Waiter};
+use netdb_replication::{
+    Call, ConsistencyLevel, Effect, Ordered, Rank, Reply, ReplyTo, Request, RequestError,
+    Requester, Waiter,
+};
 
-/// Writes that a copy must get, and until when it may lack them.
-#[derive(Debug, Default)]
-pub(super) struct Wanted {
-    pub(super) dots: DotSet,
-    pub(super) deadline: Option<Instant>,
-}
-
-/// Whether a copy lacks wanted writes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Lack {
-    Nothing,
-    /// Some are missing and may still arrive.
-    Something,
-    /// Some did not arrive in time.
-    ForTooLong,
-}
-
-impl Wanted {
-    /// What a copy with this clock lacks. A copy whose clock is unknown lacks something.
-    pub(super) fn lack(&self, now: Instant, clock: Option<&Clock>) -> Lack {
-        match self.deadline {
-            _ if clock.is_some_and(|clock| clock.covers(&self.dots)) => Lack::Nothing,
-            Some(deadline) if deadline <= now => Lack::ForTooLong,
-            _ => Lack::Something,
-        }
-    }
-}
+use super::Coordinator;
+use crate::shard::wanted::{Lack, Wanted};
 
 /// One copy of a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,17 +32,17 @@ pub enum Holder {
 }
 
 /// A client that waits for a copy. It is either paused, or the receiver of the copy's answer.
-pub(super) struct CopyWait {
-    pub(super) waiter: Waiter,
-    pub(super) partition: PartitionId,
-    pub(super) holder: Holder,
-    pub(super) wanted: Wanted,
+struct CopyWait {
+    waiter: Waiter,
+    partition: PartitionId,
+    holder: Holder,
+    wanted: Wanted,
     /// When the copy was asked last, and the pause after that.
-    pub(super) asked: Instant,
-    pub(super) pause: Duration,
+    asked: Instant,
+    pause: Duration,
     /// Whether the last answer came from a copy on this node, without delay.
-    pub(super) is_here: bool,
-    pub(super) paused: Paused,
+    is_here: bool,
+    paused: Paused,
 }
 
 /// The waits between two questions, in the order of their last answers. Their number is that of the
@@ -85,7 +61,7 @@ impl Paused {
     }
 
     /// Takes the waits for which `is_it` is true out of the last `count`.
-    pub(super) fn take(&self, count: usize, is_it: impl Fn(&CopyWait) -> bool) -> Vec<CopyWait> {
+    fn take(&self, count: usize, is_it: impl Fn(&CopyWait) -> bool) -> Vec<CopyWait> {
         let mut all = self.0.lock();
         let first = all.len().saturating_sub(count);
         all.extract_if(first.., |wait| is_it(wait)).collect()
@@ -93,13 +69,13 @@ impl Paused {
 }
 
 impl CopyWait {
-    pub(super) fn due(&self) -> Instant {
+    pub(crate) fn due(&self) -> Instant {
         let due = self.asked + self.pause;
         self.wanted.deadline.map_or(due, |end| end.min(due))
     }
 
     /// Ends the wait or pauses it, after the copy's answer.
-    pub(super) fn answered(self, answer: Reply) -> Effect {
+    fn answered(self, answer: Reply) -> Effect {
         let clock = match &answer {
             Reply::Progress(clock) => Some(clock),
             _ => None,
@@ -118,7 +94,95 @@ impl CopyWait {
         Effect::Reply { waiter, reply }
     }
 
-    pub(super) fn pause(self) {
+    fn pause(self) {
         self.paused.clone().0.lock().push(self);
+    }
+}
+
+/// The first and the longest pause between two questions. It doubles each time: nearly every write
+/// arrives within a round trip; the others wait for sync or for a node.
+const PAUSE_MIN: Duration = Duration::from_millis(1);
+const PAUSE_MAX: Duration = Duration::from_millis(50);
+
+/// Most waits that are looked at after messages have arrived: the latest ones. The others end after
+/// their pause, so that many waiting clients do not slow down the sync for which they wait.
+const LOOKED_AT_MAX: usize = 64;
+
+impl Coordinator {
+    /// Waits until a copy of a partition has `dots`. The reply is an effect: `Reply::Exists(true)` as
+    /// soon as it has them. The first question at or after the `deadline` is the last one: the reply
+    /// is then `Reply::Exists(false)`, or the error with which the copy has answered. A disk that does
+    /// not exist is an error at once.
+    pub fn wait_for_writes(
+        &self,
+        now: Now,
+        (holder, partition): (Holder, PartitionId),
+        (dots, deadline): (DotSet, Option<Instant>),
+        client: impl Requester,
+        effects: &mut Vec<Effect>,
+    ) {
+        let wait = CopyWait {
+            waiter: Waiter::new(client),
+            partition,
+            holder,
+            wanted: Wanted { dots, deadline },
+            asked: now.mono,
+            pause: PAUSE_MIN,
+            is_here: false,
+            paused: self.paused.clone(),
+        };
+        self.ask_for_clock(&mut Call::new(now, effects), wait);
+    }
+
+    fn ask_for_clock(&self, call: &mut Call<'_>, mut wait: CopyWait) {
+        (wait.asked, wait.is_here) = (call.now().mono, false);
+        let (partition, holder) = (wait.partition, wait.holder);
+        let owner = match holder {
+            Holder::Serving => None,
+            Holder::Owner(owner) | Holder::DiskOf(owner) => Some(owner),
+        };
+        if owner.is_some_and(|id| {
+            id != self.copies.me() && !self.copies.current_view().reachable.contains(&id)
+        }) {
+            return call.push(wait.answered(Reply::Exists(false)));
+        }
+        let on_disk = matches!(holder, Holder::DiskOf(_));
+        let mut wait = Some(wait);
+        let client = &mut || {
+            let wait = wait.take()?;
+            Some(ReplyTo::Wait(Box::new(|answer| wait.answered(answer))))
+        };
+        let request = Request::Progress { partition, on_disk };
+        let answer = self.ask_copy(call, owner, (request, ConsistencyLevel::One), client);
+        if let Some(mut wait) = wait {
+            wait.is_here = matches!(answer, Some(Reply::Progress(_)));
+            call.push(wait.answered(answer.unwrap_or(Reply::Exists(false))));
+        }
+    }
+
+    /// Ends the waits for writes that have just arrived.
+    pub(crate) fn end_waits(&self, call: &mut Call<'_>) {
+        for wait in self.paused.take(LOOKED_AT_MAX, |wait| wait.is_here) {
+            let shard = self.copies.shard_of(wait.partition).lock();
+            let clock = shard.partition(wait.partition).map(|copy| copy.clock());
+            let lack = wait.wanted.lack(call.now().mono, clock);
+            drop(shard);
+            match lack {
+                Lack::Something => wait.pause(),
+                // Another copy may serve the clients by now.
+                _ => self.ask_for_clock(call, wait),
+            }
+        }
+    }
+
+    /// Asks the copies again whose pause is over.
+    pub(crate) fn tend_waits(&self, call: &mut Call<'_>) {
+        let now = call.now().mono;
+        for mut wait in self.paused.take(usize::MAX, |wait| wait.due() <= now) {
+            if !wait.waiter.has_gone() {
+                wait.pause = (wait.pause * 2).min(PAUSE_MAX);
+                self.ask_for_clock(call, wait);
+            }
+        }
     }
 }

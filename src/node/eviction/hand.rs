@@ -10,9 +10,9 @@ use netdb_core::placement::PartitionId;
 use netdb_store::{Partition, StoreError};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::state::EvictionHand;
+use super::EvictionHand;
 use super::usage::DataUsage;
-use crate::data::Data;
+use crate::copies::Copies;
 
 /// The keys that are compared at a time.
 const SAMPLE_KEYS: usize = 384;
@@ -39,15 +39,15 @@ impl EvictionHand {
     /// At most `count` keys of these namespaces, in the order of their partitions.
     pub(super) fn choose(
         &mut self,
-        (data, usage): (&Data, &DataUsage),
+        (copies, usage): (&Copies, &DataUsage),
         namespaces: u16,
         count: usize,
         wall_ms: u64,
     ) -> Vec<(PartitionId, Bytes)> {
-        let (view, partitions) = (data.view(), data.keyspace.partitions);
+        let (view, partitions) = (copies.view(), copies.keyspace().partitions);
         let (mut sample, mut examined, mut passed) = (Vec::with_capacity(SAMPLE_KEYS), 0, 0);
         while sample.len() < SAMPLE_KEYS && examined < EXAMINED_MAX && passed < partitions {
-            let shard = data.shards.of(self.partition).lock();
+            let shard = copies.shard_of(self.partition).lock();
             let copy = shard
                 .partition(self.partition)
                 .filter(|copy| copy.is_whole() && view.group(copy.id()).is_owner);
@@ -70,13 +70,14 @@ impl EvictionHand {
                 .unwrap_or_default();
             examined += found.len().max(1);
             // The rows of values have the names of their keys.
-            data.changes
+            copies
+                .changes()
                 .history
                 .warm(found.iter().map(|name| &name[..]));
             for name in found {
                 let (partition, key) = (copy.id(), shared_key_of(&name));
                 if let Ok(Some(worth)) = worth(
-                    data,
+                    copies,
                     copy,
                     (&name, &key),
                     usage.policies[namespace.index()],
@@ -123,7 +124,7 @@ impl EvictionHand {
 
 /// How much it is worth to keep a key that has a row or collection of this name; none if it must stay.
 fn worth(
-    data: &Data,
+    copies: &Copies,
     copy: &Partition,
     (name, key): (&Bytes, &Bytes),
     policy: EvictionPolicy,
@@ -144,6 +145,6 @@ fn worth(
         Some(VictimOrder::Ttl) => ends_at_ms()?.map(|at_ms| at_ms.saturating_sub(wall_ms)),
         Some(_) if matches!(policy, EvictionPolicy::Volatile(_)) && ends_at_ms()?.is_none() => None,
         Some(VictimOrder::Random) => Some(xxh3_64_with_seed(key, wall_ms) % RANDOM_WORTH_MAX),
-        Some(order) => Some(data.changes.history.worth(key, order)),
+        Some(order) => Some(copies.changes().history.worth(key, order)),
     })
 }

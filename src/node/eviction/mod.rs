@@ -9,6 +9,123 @@
 
 mod hand;
 mod room;
-pub(crate) mod state;
 mod usage;
 mod victims;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+
+use bytes::Bytes;
+use netdb_core::eviction::DataLimits;
+use netdb_core::object::{DATABASES, Namespace};
+use netdb_core::placement::{PartitionId, SYSTEM};
+use netdb_replication::{Ordered, Rank, Request, RequestError};
+use netdb_store::{NamespaceCensus, NoRoom};
+
+use crate::copies::Copies;
+
+/// For each namespace that takes no more data, the limit that it has reached.
+type FullNamespaces = [Option<NoRoom>; DATABASES as usize];
+
+/// The limits of a node's data, and what keeps the data within them.
+pub struct Eviction {
+    copies: Arc<Copies>,
+    evictor: Ordered<Evictor>,
+    /// When [so much is written](netdb_store::Changes::weight), a limit may be near.
+    look_at: AtomicU64,
+    /// When so much is, one may be reached: a client then waits for the thread that evicts.
+    wait_at: AtomicU64,
+    /// Whether the last look has left work.
+    has_work: AtomicBool,
+    is_any_full: AtomicBool,
+    full: Ordered<FullNamespaces>,
+}
+
+/// The state of the one thread that evicts at a time.
+#[derive(Default)]
+struct Evictor {
+    limits: DataLimits,
+    hand: EvictionHand,
+    counted: BTreeMap<PartitionId, NamespaceCensus>,
+    counting: Option<(PartitionId, NamespaceCensus)>,
+    /// A key that is too large for one step, and is partly deleted.
+    unfinished: Option<Bytes>,
+    /// The namespaces in which a whole lap has found nothing to evict, until the next housekeeping.
+    barren: u16,
+}
+
+/// Where the search for keys goes on. It goes round all keys, as the hand of a clock.
+#[derive(Default)]
+struct EvictionHand {
+    partition: PartitionId,
+    namespace: Namespace,
+    cursor: u64,
+    /// The partitions that it has passed since the last eviction.
+    fruitless: u32,
+}
+
+impl Eviction {
+    /// Nodes begin at different partitions, so that they seldom evict the same keys.
+    pub(crate) fn new(copies: Arc<Copies>) -> Self {
+        let partition =
+            PartitionId((copies.me().0 % u64::from(copies.keyspace().partitions)) as u16);
+        let hand = EvictionHand {
+            partition,
+            ..EvictionHand::default()
+        };
+        Self {
+            copies,
+            evictor: Ordered::new(
+                Rank::Node,
+                Evictor {
+                    hand,
+                    ..Evictor::default()
+                },
+            ),
+            look_at: AtomicU64::new(0),
+            wait_at: AtomicU64::new(0),
+            has_work: AtomicBool::new(false),
+            is_any_full: AtomicBool::new(false),
+            full: Ordered::new(Rank::Detail, FullNamespaces::default()),
+        }
+    }
+
+    /// Whether the next timeout should come soon, and may take some milliseconds.
+    pub(crate) fn has_work(&self) -> bool {
+        self.has_work.load(Ordering::Relaxed)
+    }
+
+    /// Refuses a write for which the disk or the memory has no room.
+    pub(crate) fn admit(&self, request: &Request) -> Result<(), RequestError> {
+        if let Some(why) = self.copies.gate().why_refused(!request.adds()) {
+            return Err(RequestError::WritesStopped(why));
+        }
+        if !request.adds() {
+            return Ok(());
+        }
+        match self.check_memory(
+            request
+                .key()
+                .map_or(Namespace::PLAIN, |key| Namespace::of(key)),
+        ) {
+            // The cluster's own records have their own bounds. A full node still needs them: the
+            // script that empties it must be loaded first.
+            Err(_) if request.partition(&self.copies.keyspace()) == SYSTEM => Ok(()),
+            checked => checked,
+        }
+    }
+
+    fn check(&self, namespace: Namespace) -> Result<(), NoRoom> {
+        match self.is_any_full.load(Ordering::Relaxed) {
+            true => self.full.lock()[namespace.index()].map_or(Ok(()), Err),
+            false => Ok(()),
+        }
+    }
+
+    fn refuse(&self, full: FullNamespaces) {
+        *self.full.lock() = full;
+        self.is_any_full
+            .store(full.iter().any(Option::is_some), Ordering::Relaxed);
+    }
+}

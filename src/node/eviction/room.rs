@@ -8,9 +8,10 @@ use netdb_core::object::{DATABASES, Namespace};
 use netdb_replication::{Call, Effect, RequestError, View};
 use netdb_store::{InjectedFault, Partition};
 
-use super::state::{Eviction, Evictor, FullNamespaces};
 use super::usage::{DataUsage, Pressure};
-use crate::data::Data;
+use super::victims::evict;
+use super::{Eviction, Evictor, FullNamespaces};
+use crate::copies::Copies;
 
 /// Most samples in one look. They evict more keys than one burst of a client adds.
 const SAMPLES_MAX: usize = 32;
@@ -21,45 +22,45 @@ const UNSEEN_BYTES_MAX: u64 = 1 << 20;
 /// The dot logs may keep a quarter as much as the data for a member that is away, and at least this much.
 const LOG_BYTES_MIN: u64 = 4 << 20;
 
-impl Data {
+impl Eviction {
     /// Replaces the limits. They hold from the next [look](Self::make_room) on.
     pub fn limit(&self, limits: DataLimits) {
-        let mut evictor = self.eviction.evictor.lock();
+        let mut evictor = self.evictor.lock();
         let applies = |database| {
             let (bytes_max, policy) = limits.of(database);
-            bytes_max.is_some() || policy.order().is_some() && !self.storage.is_on_disk()
+            bytes_max.is_some() || policy.order().is_some() && !self.copies.storage().is_on_disk()
         };
         let is_limited = limits.of_all().is_some() || (0..DATABASES).any(applies);
         (evictor.limits, evictor.barren) = (limits, 0);
-        self.changes.weigh(is_limited);
-        self.eviction.wait_at.store(0, Relaxed);
-        self.eviction.look_at.store(0, Relaxed);
-        self.eviction.has_work.store(is_limited, Relaxed);
+        self.copies.changes().weigh(is_limited);
+        self.wait_at.store(0, Relaxed);
+        self.look_at.store(0, Relaxed);
+        self.has_work.store(is_limited, Relaxed);
         if !is_limited {
             evictor.counting = None;
-            self.changes.history.follow((0, 0), 0);
+            self.copies.changes().history.follow((0, 0), 0);
         }
     }
 
     /// The bytes that count towards the limit of all data, and by namespace those that count towards the
     /// limits of databases. None without a limit.
     pub fn limited_bytes(&self) -> Option<(u64, [u64; DATABASES as usize])> {
-        self.changes.weight()?;
-        let usage = self.eviction.evictor.lock().measure(self);
+        self.copies.changes().weight()?;
+        let usage = self.evictor.lock().measure(&self.copies);
         Some((usage.weight, usage.weights))
     }
 
     /// Fails while a namespace is at a limit, and nothing can be evicted.
     pub fn check_memory(&self, namespace: Namespace) -> Result<(), RequestError> {
-        match self.changes.weight() {
-            Some(_) => Ok(self.eviction.check(namespace)?),
-            None => self.storage.check_memory(),
+        match self.copies.changes().weight() {
+            Some(_) => Ok(self.check(namespace)?),
+            None => self.copies.storage().check_memory(),
         }
     }
 
     /// Whether a client that has written must [make room](Self::make_room).
     pub fn needs_room(&self) -> bool {
-        (self.changes.weight()).is_some_and(|weight| weight >= self.eviction.look_at.load(Relaxed))
+        (self.copies.changes().weight()).is_some_and(|weight| weight >= self.look_at.load(Relaxed))
     }
 
     /// Evicts keys if a limit is near. The caller must hold no shard lock.
@@ -77,17 +78,17 @@ impl Data {
     /// A full cache makes two dots for each write, which the logs would keep for a member that is away.
     /// Beyond a bound that member gets a full sync instead.
     pub(crate) fn keep_house_within_limits(&self, view: &View) {
-        if self.changes.weight().is_none() {
+        if self.copies.changes().weight().is_none() {
             return;
         }
-        let mut evictor = self.eviction.evictor.lock();
+        let mut evictor = self.evictor.lock();
         evictor.barren = 0;
-        self.eviction.look_at.store(0, Relaxed);
+        self.look_at.store(0, Relaxed);
         if view.is_whole() {
             return;
         }
-        let usage = evictor.measure(self);
-        let logged = self.shards.all().iter().map(|shard| {
+        let usage = evictor.measure(&self.copies);
+        let logged = self.copies.shards().iter().map(|shard| {
             shard
                 .lock()
                 .partitions()
@@ -95,7 +96,7 @@ impl Data {
                 .sum::<u64>()
         });
         if logged.sum::<u64>() > LOG_BYTES_MIN.max(usage.weight / 4) {
-            for shard in self.shards.all() {
+            for shard in self.copies.shards() {
                 for (id, copy) in &mut shard.lock().partitions {
                     copy.collect(&(&view.group(*id).replicas & &view.reachable));
                 }
@@ -104,10 +105,10 @@ impl Data {
     }
 
     fn look_at_limits(&self, call: &mut Call<'_>, is_client: bool) {
-        let Eviction {
+        let Self {
             evictor, wait_at, ..
-        } = &self.eviction;
-        let is_urgent = self.changes.weight() >= Some(wait_at.load(Relaxed));
+        } = self;
+        let is_urgent = self.copies.changes().weight() >= Some(wait_at.load(Relaxed));
         let Some(mut evictor) = evictor
             .try_lock()
             .or_else(|| is_urgent.then(|| evictor.lock()))
@@ -115,18 +116,19 @@ impl Data {
             return;
         };
         // Another thread may have made room meanwhile.
-        let Some(written) = self.changes.weight().filter(|_| self.needs_room()) else {
+        let Some(written) = self.copies.changes().weight().filter(|_| self.needs_room()) else {
             return;
         };
-        let may_delete = self.gate.why_refused(true).is_none()
-            && (!self.options.breaks(InjectedFault::EvictOnlyWhole) || self.view().is_whole());
-        let (mut usage, mut samples) = (evictor.measure(self), 0);
+        let may_delete = self.copies.gate().why_refused(true).is_none()
+            && (!self.copies.breaks(InjectedFault::EvictOnlyWhole)
+                || self.copies.view().is_whole());
+        let (mut usage, mut samples) = (evictor.measure(&self.copies), 0);
         while may_delete
             && samples < SAMPLES_MAX
-            && evictor.relieve(call, (self, &usage), is_client, &mut samples)
+            && evictor.relieve(call, (&self.copies, &usage), is_client, &mut samples)
         {
-            self.storage.note_commit();
-            usage = evictor.measure(self);
+            self.copies.storage().note_commit();
+            usage = evictor.measure(&self.copies);
         }
         let has_work = samples >= SAMPLES_MAX || usage.is_partial;
         let (mut full, mut slack, mut left) =
@@ -149,13 +151,10 @@ impl Data {
             slack = slack.min(one.mark(can_evict).saturating_sub(bytes));
             left = left.min(one.room.bytes_max.saturating_sub(bytes));
         }
-        self.eviction.refuse(full);
-        self.eviction
-            .wait_at
-            .store(written.saturating_add(left), Relaxed);
-        self.eviction.has_work.store(has_work, Relaxed);
-        self.eviction
-            .look_at
+        self.refuse(full);
+        self.wait_at.store(written.saturating_add(left), Relaxed);
+        self.has_work.store(has_work, Relaxed);
+        self.look_at
             .store(if has_work { 0 } else { written + slack }, Relaxed);
     }
 }
@@ -165,22 +164,27 @@ impl Evictor {
     fn relieve(
         &mut self,
         call: &mut Call<'_>,
-        (data, usage): (&Data, &DataUsage),
+        (copies, usage): (&Copies, &DataUsage),
         is_client: bool,
         samples: &mut usize,
     ) -> bool {
-        let (view, evictable) = (data.view(), usage.evictable() & !self.barren);
+        let (view, evictable) = (copies.view(), usage.evictable() & !self.barren);
         let mark = |one: &Pressure| one.mark(is_client);
         // Overwrites count as growth, so a look may find half a step of room, and the next one less.
         let is_near = |one: &&Pressure| {
             one.namespaces & evictable != 0 && one.room.bytes + one.step() / 2 >= mark(one)
         };
         if let Some(key) = self.unfinished.take() {
-            let id = data.keyspace.partition_of(&key);
+            let id = copies.keyspace().partition_of(&key);
             *samples += SAMPLES_MAX / 8;
-            self.unfinished = (data.shards.of(id).lock())
-                .evict(call, &view, id, [&key].into_iter())
-                .unwrap_or_default();
+            self.unfinished = evict(
+                &mut copies.shard_of(id).lock(),
+                call,
+                &view,
+                id,
+                [&key].into_iter(),
+            )
+            .unwrap_or_default();
             return true;
         }
         let Some(one) = usage.pressures.iter().find(is_near) else {
@@ -196,13 +200,13 @@ impl Evictor {
             let count = excess.div_ceil(key_bytes) as usize;
             let victims = self
                 .hand
-                .choose((data, usage), namespaces, count, call.now().wall_ms);
+                .choose((copies, usage), namespaces, count, call.now().wall_ms);
             for keys in victims.chunk_by(|one, other| one.0 == other.0) {
-                let (id, mut shard) = (keys[0].0, data.shards.of(keys[0].0).lock());
+                let (id, mut shard) = (keys[0].0, copies.shard_of(keys[0].0).lock());
                 let before = shard.partition(id).map_or(0, Partition::weight);
-                self.unfinished = shard
-                    .evict(call, &view, id, keys.iter().map(|(_, key)| key))
-                    .unwrap_or_default();
+                self.unfinished =
+                    evict(&mut shard, call, &view, id, keys.iter().map(|(_, key)| key))
+                        .unwrap_or_default();
                 if let freed @ 1.. =
                     before.saturating_sub(shard.partition(id).map_or(0, Partition::weight))
                 {
@@ -212,7 +216,7 @@ impl Evictor {
                     break;
                 }
             }
-            if self.hand.fruitless > u32::from(data.keyspace.partitions) {
+            if self.hand.fruitless > u32::from(copies.keyspace().partitions) {
                 (self.barren, self.hand.fruitless) = (self.barren | namespaces, 0);
                 break;
             }

@@ -5,8 +5,8 @@ use netdb_core::object::{DATABASES, Namespace};
 use netdb_core::placement::SYSTEM;
 use netdb_store::{KeyCounts, NoRoom, Partition};
 
-use super::state::Evictor;
-use crate::data::Data;
+use super::Evictor;
+use crate::copies::Copies;
 
 /// Keys go in steps of a hundredth of their limit, but of no more bytes than this: enough to share the
 /// cost of a commit and of a frame, and done within a millisecond.
@@ -73,8 +73,8 @@ impl DataUsage {
 }
 
 impl Evictor {
-    pub(super) fn measure(&mut self, data: &Data) -> DataUsage {
-        let (order, mut usage) = (data.database_order(|| ()), DataUsage::default());
+    pub(super) fn measure(&mut self, copies: &Copies) -> DataUsage {
+        let (order, mut usage) = (copies.database_order(|| ()), DataUsage::default());
         let (mut limited, mut evicting) = (Vec::new(), Vec::new());
         for database in 0..DATABASES {
             let (namespace, (bytes_max, policy)) =
@@ -84,7 +84,7 @@ impl Evictor {
             evicting.extend(policy.order().map(|_| namespace));
         }
         let mut pieces = 0;
-        for shard in data.shards.all() {
+        for shard in copies.shards() {
             self.count_on(&mut pieces);
             for copy in shard.lock().partitions().filter(|copy| copy.id() != SYSTEM) {
                 usage.weight += copy.weight();
@@ -115,7 +115,7 @@ impl Evictor {
             .limits
             .of_all()
             .map(|most| pressure(u16::MAX, usage.weight, most));
-        let memory = data.storage.room().map(|room| Pressure {
+        let memory = copies.storage().room().map(|room| Pressure {
             bytes_ceiling: room.bytes_max().saturating_add(room.bytes_max() / 2),
             ..pressure(u16::MAX, room.bytes(), room.bytes_max())
         });
@@ -123,7 +123,8 @@ impl Evictor {
         let read = usage
             .those(|policy, _| matches!(policy.order(), Some(VictimOrder::Lru | VictimOrder::Lfu)));
         let written = read | usage.those(|policy, _| policy.order() == Some(VictimOrder::Lrm));
-        data.changes
+        copies
+            .changes()
             .history
             .follow((written, read), usage.keys(written));
         usage

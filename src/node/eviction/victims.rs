@@ -13,60 +13,58 @@ use netdb_store::{InjectedFault, Partition, StoreError, Write};
 use crate::collections::clear::{Writes, beside_value, some_of_many};
 use crate::shard::Shard;
 
-impl Shard {
-    /// Deletes the first keys, as many as fit in one commit. Returns the key that was too large for it, if
-    /// any: some of its elements are gone, and the others must follow.
-    pub(super) fn evict<'a>(
-        &mut self,
-        call: &mut Call<'_>,
-        view: &View,
-        id: PartitionId,
-        keys: impl Iterator<Item = &'a Bytes>,
-    ) -> Result<Option<Bytes>, RequestError> {
-        let (group, wall_ms) = (view.group(id), call.now().wall_ms);
-        let copy = self
-            .partitions
-            .get_mut(&id)
-            .ok_or(StoreError::Rebuilding(id))?;
-        copy.meet(&group.replicas, view.is_single());
-        let (mut writes, mut gone, mut unfinished) = (Writes::new(), Vec::new(), None);
-        for key in keys {
-            match beside_value(copy, key, None, (wall_ms, false)) {
-                Err(RequestError::InSteps(_)) => {
-                    writes.append(&mut some_of_many(copy, key, ELEMENTS_MAX)?);
-                    unfinished = Some(key.clone());
-                    break;
-                }
-                elements => writes.extend(elements?.unwrap_or_default()),
-            }
-            writes.insert(value_row(key.clone()), Write::Delete);
-            gone.push(key.clone());
-            if writes.len() >= ELEMENTS_MAX {
+/// Deletes the first keys, as many as fit in one commit. Returns the key that was too large for it, if
+/// any: some of its elements are gone, and the others must follow.
+pub(super) fn evict<'a>(
+    shard: &mut Shard,
+    call: &mut Call<'_>,
+    view: &View,
+    id: PartitionId,
+    keys: impl Iterator<Item = &'a Bytes>,
+) -> Result<Option<Bytes>, RequestError> {
+    let (group, wall_ms) = (view.group(id), call.now().wall_ms);
+    let copy = shard
+        .partitions
+        .get_mut(&id)
+        .ok_or(StoreError::Rebuilding(id))?;
+    copy.meet(&group.replicas, view.is_single());
+    let (mut writes, mut gone, mut unfinished) = (Writes::new(), Vec::new(), None);
+    for key in keys {
+        match beside_value(copy, key, None, (wall_ms, false)) {
+            Err(RequestError::InSteps(_)) => {
+                writes.append(&mut some_of_many(copy, key, ELEMENTS_MAX)?);
+                unfinished = Some(key.clone());
                 break;
             }
+            elements => writes.extend(elements?.unwrap_or_default()),
         }
-        copy.warm(writes.keys().map(|row| &row[..]));
-        let pushes = match copy.breaks(InjectedFault::EvictWinnerOnly) {
-            false => copy.write_all(writes.into_iter(), wall_ms),
-            true => delete_winners(copy, writes, wall_ms),
-        };
-        let pushes = pushes.inspect_err(|error| call.storage_failed(id, error))?;
-        if pushes.is_empty() {
-            return Ok(None);
+        writes.insert(value_row(key.clone()), Write::Delete);
+        gone.push(key.clone());
+        if writes.len() >= ELEMENTS_MAX {
+            break;
         }
-        for push in pushes.into_iter().filter(|_| !group.pushed.is_empty()) {
-            call.push_to(
-                group.near(),
-                UNAWAITED,
-                &Arc::new(push),
-                Durability::Interval,
-            );
-        }
-        let lapse = Lapse::Evicted;
-        call.extend(gone.into_iter().map(|key| Effect::Expired { key, lapse }));
-        self.call_waiting(call, id);
-        Ok(unfinished)
     }
+    copy.warm(writes.keys().map(|row| &row[..]));
+    let pushes = match copy.breaks(InjectedFault::EvictWinnerOnly) {
+        false => copy.write_all(writes.into_iter(), wall_ms),
+        true => delete_winners(copy, writes, wall_ms),
+    };
+    let pushes = pushes.inspect_err(|error| call.storage_failed(id, error))?;
+    if pushes.is_empty() {
+        return Ok(None);
+    }
+    for push in pushes.into_iter().filter(|_| !group.pushed.is_empty()) {
+        call.push_to(
+            group.near(),
+            UNAWAITED,
+            &Arc::new(push),
+            Durability::Interval,
+        );
+    }
+    let lapse = Lapse::Evicted;
+    call.extend(gone.into_iter().map(|key| Effect::Expired { key, lapse }));
+    shard.wait_queues.call(call, copy);
+    Ok(unfinished)
 }
 
 /// N59.

@@ -7,7 +7,7 @@ use rand::SeedableRng;
 use rand::rngs::SmallRng;
 
 use super::support::{at, params, remembering};
-use crate::coordinator::request::{Consistency, Reply, Request};
+use crate::request::{Consistency, Reply, Request};
 use crate::{Data, Effect, Waiter};
 use netdb_replication::{ConsistencyLevel, PeerMessage};
 
@@ -17,7 +17,7 @@ const PEER: NodeId = NodeId(2);
 fn node() -> Data {
     let engine = remembering(Memory::new(), &[ME, PEER]);
     let node = Data::open(&params(ME), &engine, SmallRng::seed_from_u64(1), at(0)).unwrap();
-    node.reach(at(0), [PEER].into(), &mut Vec::new());
+    node.cluster().reach(at(0), [PEER].into(), &mut Vec::new());
     node
 }
 

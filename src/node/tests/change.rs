@@ -6,8 +6,8 @@ use netdb_core::object::{Decimal, VALUE_BYTES_MAX, Version};
 use netdb_store::Write;
 use proptest::prelude::*;
 
-use crate::coordinator::change::{self, Change, Decision, ExpiryCondition, OnlyIf, SetExpiry};
-use crate::coordinator::request::{RequestError, RowLimits};
+use crate::change::{self, Change, Decision, ExpiryCondition, OnlyIf, SetExpiry};
+use crate::request::{RequestError, RowLimits};
 
 const NOW_MS: u64 = 1_000;
 

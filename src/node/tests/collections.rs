@@ -15,8 +15,8 @@ use rand::SeedableRng;
 use rand::rngs::SmallRng;
 
 use super::support::{ALONE, START_MS, TestCluster, at, meet, params, remembering};
-use crate::coordinator::change::{Change, Changed, ExpiryCondition, OnlyIf, SetExpiry};
-use crate::coordinator::request::{Consistency, Reply, Request, RequestError};
+use crate::change::{Change, Changed, ExpiryCondition, OnlyIf, SetExpiry};
+use crate::request::{Consistency, Reply, Request, RequestError};
 use crate::{Data, DataParams, Effect, Waiter};
 use netdb_replication::{
     CLEARED_MAX, CollectionRead, CollectionResult, CollectionWrite, ConsistencyLevel, ELEMENTS_MAX,
@@ -987,7 +987,8 @@ fn what_a_copy_lacks_is_fetched_from_the_owner_that_has_it() {
     );
     let fetch = |pair: &mut Pair, n: usize, owner: NodeId| {
         pair.call(n, |node, now, effects| {
-            node.fetch_if_behind(now, owner, partition, &seen, effects);
+            node.anti_entropy()
+                .fetch_if_behind(now, owner, partition, &seen, effects);
         });
     };
     fetch(&mut pair, 0, TWO);

@@ -7,7 +7,7 @@ use rand::SeedableRng;
 use rand::rngs::SmallRng;
 
 use super::support::{at, params, remembering};
-use crate::coordinator::request::{Consistency, Reply, Request, RequestError};
+use crate::request::{Consistency, Reply, Request, RequestError};
 use crate::{Data, Effect, Waiter};
 use netdb_replication::{ConsistencyLevel, Durability, PeerMessage};
 
@@ -25,7 +25,7 @@ fn opening(me: NodeId, seed: u64) -> Data {
 }
 
 fn sees_peer(node: &Data) {
-    node.reach(at(0), [PEER].into(), &mut Vec::new());
+    node.cluster().reach(at(0), [PEER].into(), &mut Vec::new());
 }
 
 /// The first message among the effects for which `is_it` is true.
@@ -77,7 +77,7 @@ fn dot(node: &Data, n: u64) -> Dot {
 /// Runs an fsync, which succeeds if `kept`. Returns its effects.
 fn sync(node: &Data, kept: bool) -> Vec<Effect> {
     let mut effects = Vec::new();
-    let syncing = node.begin_fsync().expect("something to force");
+    let syncing = node.copies().begin_fsync().expect("something to force");
     node.end_fsync(at(5), syncing, kept, &mut effects);
     effects
 }
@@ -94,7 +94,7 @@ fn a_lone_node_answers_once_its_disk_has_the_write() {
     );
     assert_eq!((reply, effects), (None, vec![Effect::FsyncNow]));
     assert_eq!(sync(&node, true), [stored(&node, 1)]);
-    assert!(node.begin_fsync().is_none(), "nothing is left");
+    assert!(node.copies().begin_fsync().is_none(), "nothing is left");
 }
 
 #[test]
@@ -107,7 +107,7 @@ fn weaker_levels_are_answered_at_once_and_only_one_is_forced_later() {
             (reply, effects),
             (Some(Reply::Stored(dot(&node, 1))), vec![])
         );
-        assert_eq!(node.begin_fsync().is_some(), later, "{level:?}");
+        assert_eq!(node.copies().begin_fsync().is_some(), later, "{level:?}");
     }
 }
 
@@ -137,7 +137,7 @@ fn what_is_committed_during_a_sync_waits_for_the_next() {
         Durability::Always,
         &mut effects,
     );
-    let first = node.begin_fsync().unwrap();
+    let first = node.copies().begin_fsync().unwrap();
     put(
         &node,
         ConsistencyLevel::One,
@@ -162,7 +162,7 @@ fn a_failed_sync_confirms_nothing() {
         &mut effects,
     );
     assert_eq!(sync(&node, false), []);
-    assert!(node.begin_fsync().is_some());
+    assert!(node.copies().begin_fsync().is_some());
     effects.clear();
     node.handle_timeout(at(10_000), &mut effects);
     let failed = effects.iter().find_map(|effect| match effect {

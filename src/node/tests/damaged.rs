@@ -12,7 +12,7 @@ use rand::SeedableRng;
 use rand::rngs::SmallRng;
 
 use super::support::{ALONE, TestCluster, id, params};
-use crate::coordinator::request::{Consistency, Reply, Request, RequestError};
+use crate::request::{Consistency, Reply, Request, RequestError};
 use crate::{Data, DataParams, Note, settled};
 use netdb_replication::PeerMessage;
 
@@ -240,7 +240,7 @@ fn members_that_removed_each_other_own_again_what_they_had() {
         nodes.store(0, key);
     }
     nodes.pass(5);
-    let mut roster = nodes.node(0).roster();
+    let mut roster = nodes.node(0).cluster().roster();
     for at in 0..3 {
         roster.depart(id(at)).unwrap();
     }
@@ -261,14 +261,14 @@ fn members_that_removed_each_other_own_again_what_they_had() {
     }
     nodes.pass(5);
     for at in 0..3 {
-        assert_eq!(nodes.node(at).phase(), None);
+        assert_eq!(nodes.node(at).cluster().phase(), None);
     }
     let mut effects = Vec::new();
-    assert!(nodes.node(0).found(nodes.now(), &mut effects));
+    assert!(nodes.node(0).cluster().found(nodes.now(), &mut effects));
     nodes.carry_out(0, effects);
     nodes.pass(60);
     for at in 0..3 {
-        assert_eq!(nodes.node(at).phase(), Some(Phase::Active));
+        assert_eq!(nodes.node(at).cluster().phase(), Some(Phase::Active));
         assert_eq!(nodes.rebuilding(at), 0);
         let value = Bytes::from_static(b"f");
         assert_eq!(nodes.get(at, "f"), Reply::Value(Some(value)));

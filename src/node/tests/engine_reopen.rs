@@ -10,7 +10,7 @@ use rand::SeedableRng;
 use rand::rngs::SmallRng;
 
 use super::support::params;
-use crate::coordinator::request::{Consistency, Reply, Request, RequestError};
+use crate::request::{Consistency, Reply, Request, RequestError};
 use crate::transfer::{TransferError, TransferRequest};
 use crate::{Data, Effect, Gate, Waiter, settled};
 use netdb_replication::{ConsistencyLevel, Durability, PeerMessage};
@@ -24,10 +24,10 @@ fn node(me: NodeId, disk: &Arc<Simulated>, gate: &Arc<Gate>) -> Node {
     let engine: Arc<dyn Engine> = disk.clone();
     engine.put_metadata(&settled(&[A, B]).unwrap()).unwrap();
     let rng = SmallRng::seed_from_u64(me.0);
-    let node = Data::open(&params(me), &engine, rng, Now::default()).unwrap();
-    let node = node.behind(gate.clone());
+    let node = Data::open_behind(gate.clone(), &params(me), &engine, rng, Now::default()).unwrap();
+
     let peers = [NodeId(3 - me.0)].into();
-    node.reach(Now::default(), peers, &mut Vec::new());
+    node.cluster().reach(Now::default(), peers, &mut Vec::new());
     node
 }
 
@@ -112,7 +112,9 @@ fn a_closed_gate_lets_nothing_in_and_answers() {
         partitions: 1,
         hash_seed: 0,
     };
-    let refused = a.transfer(Now::default(), 1, restore, &mut Vec::new());
+    let refused = a
+        .transfers()
+        .transfer(Now::default(), 1, restore, &mut Vec::new());
     assert!(matches!(refused, Err(TransferError::WritesStopped(_))));
     // The node answers the digest of its peer, but does not ask for data that it cannot store.
     let mut asked = Vec::new();

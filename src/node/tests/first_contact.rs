@@ -14,7 +14,7 @@ use rand::SeedableRng;
 use rand::rngs::SmallRng;
 
 use super::support::{at, params, remembering};
-use crate::coordinator::request::{Consistency, Reply, Request, RequestError};
+use crate::request::{Consistency, Reply, Request, RequestError};
 use crate::{Data, Effect};
 use netdb_replication::{ConsistencyLevel, PeerMessage};
 
@@ -84,7 +84,8 @@ fn a_write_right_after_a_start_waits_for_the_first_member_that_is_met() {
         "nobody can be reached"
     );
     // The member has no stream to this node yet, so it could not confirm a push.
-    node.reach(at(20), [OTHERS[0]].into(), &mut effects);
+    node.cluster()
+        .reach(at(20), [OTHERS[0]].into(), &mut effects);
     assert_eq!(reply(&effects), None);
     node.receive(at(30), OTHERS[0], PeerMessage::Root(0), &mut effects);
     let [id] = pushes(&effects, OTHERS[0])[..] else {
@@ -116,7 +117,8 @@ fn a_read_right_after_a_start_asks_the_first_member_that_is_met() {
     let submitted = node.submit(at(10), read, consistency, || "client", &mut effects);
     assert_eq!(submitted, None);
     assert!(effects.is_empty(), "nobody can be reached: {effects:?}");
-    node.reach(at(20), [OTHERS[0]].into(), &mut effects);
+    node.cluster()
+        .reach(at(20), [OTHERS[0]].into(), &mut effects);
     node.receive(at(30), OTHERS[0], PeerMessage::Root(0), &mut effects);
     let asked = effects.iter().find_map(|effect| match effect {
         Effect::Send {
@@ -141,7 +143,7 @@ fn a_read_right_after_a_start_asks_the_first_member_that_is_met() {
 fn a_member_whose_link_was_reset_gets_the_requests_that_wait_for_it() {
     let node = started();
     let (mut lost, mut again) = (Effects::new(), Effects::new());
-    node.reach(at(0), OTHERS.into(), &mut lost);
+    node.cluster().reach(at(0), OTHERS.into(), &mut lost);
     for peer in OTHERS {
         node.receive(at(0), peer, PeerMessage::Root(0), &mut lost);
     }
@@ -163,7 +165,7 @@ fn a_member_whose_link_was_reset_gets_the_requests_that_wait_for_it() {
     node.receive(at(20), OTHERS[0], pushed.clone(), &mut lost);
 
     for peer in OTHERS {
-        node.relinked(at(30), peer, &mut again);
+        node.cluster().relinked(at(30), peer, &mut again);
     }
     assert!(pushes(&again, OTHERS[0]).is_empty(), "it has confirmed");
     assert_eq!(pushes(&again, OTHERS[1]), [id]);
@@ -213,7 +215,8 @@ fn members_that_are_reported_gone_are_not_waited_for() {
     let node = started();
     let mut effects = Effects::new();
     assert_eq!(put(&node, 0, ConsistencyLevel::Quorum, &mut effects), None);
-    node.gone(at(10), BTreeSet::from(OTHERS), &mut effects);
+    node.cluster()
+        .gone(at(10), BTreeSet::from(OTHERS), &mut effects);
     assert!(
         matches!(reply(&effects), Some(Reply::Stored(_))),
         "{effects:?}"
@@ -230,13 +233,14 @@ fn a_view_never_replaces_a_newer_one() {
         for _ in 0..3 {
             scope.spawn(|| {
                 while !is_over.load(Ordering::Relaxed) {
-                    node.gone(at(0), BTreeSet::new(), &mut Vec::new());
+                    node.cluster().gone(at(0), BTreeSet::new(), &mut Vec::new());
                 }
             });
         }
         let outdated = (0..2_000).filter(|round| {
             let reachable = BTreeSet::from([OTHERS[round % 2]]);
-            node.reach(at(0), reachable.clone(), &mut Vec::new());
+            node.cluster()
+                .reach(at(0), reachable.clone(), &mut Vec::new());
             (0..100).any(|_| node.view().reachable != reachable)
         });
         let outdated = outdated.count();

@@ -9,6 +9,7 @@ use netdb_core::object::CollectionKind;
 use netdb_core::placement::{PartitionId, SplitRule};
 use netdb_replication::{
     Change, CollectionWrite, Consistency, ConsistencyLevel, PeerMessage, PutMode, Reply, Request,
+    UNAPPLIED_WAIT,
 };
 use netdb_store::engine::Memory;
 use netdb_store::{InjectedFault, Options};
@@ -16,7 +17,6 @@ use rand::SeedableRng;
 use rand::rngs::SmallRng;
 
 use super::support::{ALONE, TestCluster, at, id, params, remembering};
-use crate::coordinator::unapplied::UNAPPLIED_WAIT;
 use crate::{Data, Note};
 
 const ONE: PartitionId = PartitionId(0);
@@ -58,12 +58,16 @@ impl FiveVoters {
         };
         for at in ALL {
             five.nodes.call(at, |node, now, effects| {
-                node.set_split_rule(now, rule, effects).unwrap();
+                node.cluster().set_split_rule(now, rule, effects).unwrap();
             });
         }
         five.nodes.connect(&ALL);
         let is_at_rest = |node: &Data| {
-            let members = node.group_status().into_iter().flat_map(|of| of.members);
+            let members = node
+                .decisions()
+                .group_status()
+                .into_iter()
+                .flat_map(|of| of.members);
             members.filter(|member| member.is_voter).count() == ALL.len()
                 && node.torn_partitions().is_empty()
         };
@@ -74,7 +78,13 @@ impl FiveVoters {
         }
         five.nodes.tick(100);
         five.hops(20, &ALL);
-        let primary = five.nodes.node(0).group_status().unwrap().primary;
+        let primary = five
+            .nodes
+            .node(0)
+            .decisions()
+            .group_status()
+            .unwrap()
+            .primary;
         five.primary = ids.iter().position(|id| Some(*id) == primary).unwrap();
         five.followers = ALL.into_iter().filter(|at| *at != five.primary).collect();
         five
@@ -196,7 +206,7 @@ fn a_torn_copy_passes_a_read_on_with_the_writes_that_only_it_has() {
         five.nodes.store(reader, key);
     }
     five.nodes.queue.clear();
-    let tears = five.nodes.node(reader).inbox.tears_of(ONE);
+    let tears = five.nodes.node(reader).decisions().inbox().tears_of(ONE);
     tears.tear(None);
     assert_eq!(five.get(reader, ALONE), None);
     for _ in 0..20 {
@@ -215,7 +225,8 @@ fn a_clock_is_told_after_the_decisions_that_are_stored() {
         let (partition, on_disk) = (ONE, false);
         let request = Request::Progress { partition, on_disk };
         let reply = five.nodes.call(at, |node, now, effects| {
-            node.ask_owner(now, id(owner), request, || at, effects)
+            node.coordinator()
+                .ask_owner(now, id(owner), request, || at, effects)
         });
         assert_eq!(reply, None);
     }

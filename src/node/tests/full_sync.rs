@@ -8,16 +8,16 @@ use bytes::Bytes;
 use netdb_core::machine::Now;
 use netdb_core::object::value_row;
 use netdb_core::placement::PartitionId;
+use netdb_replication::PeerMessage;
 use netdb_store::engine::{Engine, Memory, Simulated};
 use netdb_store::{Options, Partition};
 use rand::SeedableRng;
 use rand::rngs::SmallRng;
 
 use super::support::{ALONE, TestCluster, id, params, remembering};
-use crate::coordinator::request::Request;
-use crate::shard::Brought;
+use crate::request::Request;
+use crate::shard::sync::Brought;
 use crate::{Data, DataParams, Note, settled};
-use netdb_replication::PeerMessage;
 
 const ASKER: usize = 0;
 const SOURCE: usize = 1;
@@ -141,7 +141,7 @@ fn a_lost_message_of_a_full_sync_costs_one_message() {
         pair.connect(&[ASKER, SOURCE]);
         pair.run(10, loses(kind, &[number]));
         assert_eq!(pair.full_synced(), 1);
-        assert_eq!(pair.node(ASKER).key_count(), 100);
+        assert_eq!(pair.node(ASKER).copies().key_count(), 100);
         assert!(pair.extra.rows < 120, "{} rows for 100", pair.extra.rows);
     }
 }
@@ -171,7 +171,7 @@ fn a_slow_source_is_waited_for() {
             begun = Some(pair.extra.requests);
         }
     }
-    assert_eq!(pair.node(ASKER).key_count(), 60);
+    assert_eq!(pair.node(ASKER).copies().key_count(), 60);
     assert_eq!(
         begun,
         Some(pair.extra.requests),
@@ -203,7 +203,7 @@ fn a_full_sync_keeps_to_its_rate() {
         let paid = rate.get() * (pair.elapsed.as_secs() + 1) + 2_000;
         assert!(bytes <= paid, "{bytes} bytes in {:?}", pair.elapsed);
     }
-    assert_eq!(pair.node(ASKER).key_count(), 60);
+    assert_eq!(pair.node(ASKER).copies().key_count(), 60);
     assert_eq!((pair.extra.requests, pair.extra.rows), (1, 60));
     assert!(pieces > 4, "{pieces} pieces");
 }
@@ -248,7 +248,7 @@ fn a_source_that_forgot_says_so() {
     pair.connect(&[ASKER, SOURCE]);
     pair.run(10, |_| true);
     assert!(pair.extra.requests > requests);
-    assert_eq!(pair.node(ASKER).key_count(), 100);
+    assert_eq!(pair.node(ASKER).copies().key_count(), 100);
 }
 
 /// The nodes cannot reach each other for a minute. Then the sync resumes where it was.
@@ -273,7 +273,7 @@ fn a_break_in_the_middle_costs_no_row_twice() {
         "{sent} before, {} in all",
         pair.extra.rows
     );
-    assert_eq!(pair.node(ASKER).key_count(), 100);
+    assert_eq!(pair.node(ASKER).copies().key_count(), 100);
 }
 
 /// Only rows that the asker lacks are sent.
@@ -282,7 +282,7 @@ fn a_full_sync_sends_rows_that_differ() {
     let mut pair = Pair::new(100);
     pair.connect(&[ASKER, SOURCE]);
     pair.run(10, |_| true);
-    assert_eq!(pair.node(ASKER).key_count(), 100);
+    assert_eq!(pair.node(ASKER).copies().key_count(), 100);
     let before = pair.extra.rows;
     // Pushes and deltas are lost until the dot log no longer reaches back far enough.
     for _ in 0..3 {
@@ -314,6 +314,6 @@ fn a_copy_that_cannot_be_taken_in_waits_for_housekeeping() {
     pair.connect(&[ASKER, SOURCE]);
     pair.run(5, |_| true);
     let asker = pair.node(ASKER);
-    assert!(asker.shards.any(Partition::is_arriving));
-    assert_eq!(asker.installs.due(), None);
+    assert!(asker.copies().any(Partition::is_arriving));
+    assert_eq!(asker.copies().installs().due(), None);
 }

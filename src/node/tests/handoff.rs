@@ -169,10 +169,14 @@ fn a_copy_that_is_not_whole_is_not_after_a_loss_of_power_either() {
         };
         data.receive(now(1), IDS[0], message, &mut Vec::new());
         data.handle_timeout(now(2), &mut Vec::new());
-        assert_eq!(data.phase(), Some(Phase::Joining), "new: {is_new}");
+        assert_eq!(
+            data.cluster().phase(),
+            Some(Phase::Joining),
+            "new: {is_new}"
+        );
         disk.crash_losing_tail();
         let data = node(me, &engine, 1);
-        assert_eq!(data.phase(), Some(Phase::Joining));
+        assert_eq!(data.cluster().phase(), Some(Phase::Joining));
         assert!(is_rebuilding(&data), "new: {is_new}");
     }
 }

@@ -12,7 +12,7 @@ use rand::SeedableRng;
 use rand::rngs::SmallRng;
 
 use super::support::{TestCluster, id, params};
-use crate::coordinator::request::{Consistency, Reply, Request, RequestError};
+use crate::request::{Consistency, Reply, Request, RequestError};
 use crate::{
     CancelError, Data, DataParams, JoinError, LeaveError, MemberParams, Note, Removal, RemoveError,
     ReplicasError,
@@ -44,7 +44,7 @@ impl Nodes {
         for at in 0..count {
             nodes.add(None);
             if at == 0 {
-                assert!(nodes.call(0, |node, now, effects| node.found(now, effects)));
+                assert!(nodes.call(0, |node, now, effects| node.cluster().found(now, effects)));
             }
         }
         nodes.pass(20);
@@ -99,11 +99,15 @@ impl Nodes {
     }
 
     fn leave(&mut self, at: usize) -> Result<(), LeaveError> {
-        self.call(at, |node, now, effects| node.leave(now, false, effects))
+        self.call(at, |node, now, effects| {
+            node.cluster().leave(now, false, effects)
+        })
     }
 
     fn cancel_leave(&mut self, at: usize) -> Result<(), CancelError> {
-        self.call(at, |node, now, effects| node.cancel_leave(now, effects))
+        self.call(at, |node, now, effects| {
+            node.cluster().cancel_leave(now, effects)
+        })
     }
 
     fn remove(&mut self, at: usize, on: usize) -> Result<(), RemoveError> {
@@ -116,13 +120,13 @@ impl Nodes {
             accepts_loss,
         };
         self.call(on, |node, now, effects| {
-            node.remove(now, id(at), removal, effects)
+            node.cluster().remove(now, id(at), removal, effects)
         })
     }
 
     fn change_replicas(&mut self, on: usize, count: u8) -> Result<(), ReplicasError> {
         let begun = self.call(on, |node, now, effects| {
-            node.change_replicas(now, count, effects)
+            node.cluster().change_replicas(now, count, effects)
         });
         self.deliver();
         begun
@@ -130,7 +134,7 @@ impl Nodes {
 
     fn keep_full_copies(&mut self, on: usize) {
         self.call(on, |node, now, effects| {
-            node.keep_full_copies(now, effects);
+            node.cluster().keep_full_copies(now, effects);
         });
         self.deliver();
     }
@@ -151,16 +155,16 @@ impl Nodes {
     /// Completes a change of the number of replicas, when no node has anything left to move.
     fn settle_replicas(&mut self) {
         for _ in 0..300 {
-            let to_move = |at: usize| self.node(at).progress(self.now()).to_move();
+            let to_move = |at: usize| self.node(at).cluster().progress(self.now()).to_move();
             if self.running().all(|at| to_move(at) == 0) {
                 break;
             }
             self.tick(100);
             self.deliver();
         }
-        let change = self.node(0).replicas();
+        let change = self.node(0).cluster().replicas();
         assert!(self.call(0, |node, now, effects| {
-            node.settle_replicas(now, change, effects)
+            node.cluster().settle_replicas(now, change, effects)
         }));
         self.deliver();
     }
@@ -200,12 +204,12 @@ impl Nodes {
     /// Checks that all nodes know the same roster and have exactly their own partitions, complete.
     fn assert_settled(&self) {
         let rosters: BTreeSet<u64> = (self.running())
-            .map(|at| self.node(at).roster().fingerprint())
+            .map(|at| self.node(at).cluster().roster().fingerprint())
             .collect();
         assert_eq!(rosters.len(), 1, "one roster");
         for at in self.running() {
             let node = self.node(at);
-            assert_eq!(node.phase(), Some(Phase::Active), "node {at}");
+            assert_eq!(node.cluster().phase(), Some(Phase::Active), "node {at}");
             let view = node.view();
             node.inspect(|partition| {
                 let owns = view.group(partition.id()).is_owner;
@@ -247,17 +251,17 @@ fn a_member_that_leaves_hands_over_first() {
         // The leaving node serves, itself or through others, until it has left.
         nodes.assert_all("one");
     }
-    assert!(nodes.node(1).is_gone());
+    assert!(nodes.node(1).cluster().is_gone());
     nodes.kill(1);
     nodes.pass(5);
     nodes.assert_settled();
     nodes.assert_all("one");
-    assert_eq!(nodes.node(0).roster().len(), 2);
+    assert_eq!(nodes.node(0).cluster().roster().len(), 2);
 
     // The last member has no successor.
     assert_eq!(nodes.leave(0), Ok(()));
     nodes.pass(20);
-    assert!(nodes.node(0).is_gone());
+    assert!(nodes.node(0).cluster().is_gone());
     nodes.kill(0);
     assert_eq!(nodes.leave(2), Err(LeaveError::LastMember));
     nodes.assert_all("one");
@@ -276,7 +280,7 @@ fn members_that_leave_at_once_do_not_wait_for_each_other() {
         nodes.assert_all("one");
     }
     for at in [1, 2, 4] {
-        assert!(nodes.node(at).is_gone(), "node {at}");
+        assert!(nodes.node(at).cluster().is_gone(), "node {at}");
         nodes.kill(at);
     }
     nodes.pass(5);
@@ -288,9 +292,9 @@ fn members_that_leave_at_once_do_not_wait_for_each_other() {
         assert_eq!(nodes.leave(at), Ok(()));
     }
     nodes.pass(30);
-    let gone = [0, 3, 5].map(|at| nodes.node(at).is_gone());
+    let gone = [0, 3, 5].map(|at| nodes.node(at).cluster().is_gone());
     assert_eq!(gone, [true, true, false]);
-    assert_eq!(nodes.node(5).phase(), Some(Phase::Active));
+    assert_eq!(nodes.node(5).cluster().phase(), Some(Phase::Active));
     nodes.assert_all("one");
 }
 
@@ -319,13 +323,13 @@ fn a_joining_member_that_leaves_hands_over_what_it_has() {
     assert_eq!(nodes.remove(3, 0), Ok(()));
     nodes.pass(20);
     nodes.start(3, None);
-    while nodes.node(3).phase() != Some(Phase::Joining) {
+    while nodes.node(3).cluster().phase() != Some(Phase::Joining) {
         nodes.tick(100);
         nodes.deliver();
     }
     assert_eq!(nodes.leave(3), Ok(()));
     nodes.pass(20);
-    assert!(nodes.node(3).is_gone());
+    assert!(nodes.node(3).cluster().is_gone());
     nodes.kill(3);
     nodes.pass(5);
     nodes.assert_settled();
@@ -345,7 +349,7 @@ fn one_that_joins_and_goes_holds_nobody_up_who_leaves() {
     let mut nodes = Nodes::settled(5);
     nodes.put_all("one");
     nodes.add(None);
-    while nodes.node(5).phase() != Some(Phase::Joining) {
+    while nodes.node(5).cluster().phase() != Some(Phase::Joining) {
         nodes.tick(100);
         nodes.deliver();
     }
@@ -355,7 +359,7 @@ fn one_that_joins_and_goes_holds_nobody_up_who_leaves() {
     }
     nodes.pass(30);
     for at in [1, 2, 5] {
-        assert!(nodes.node(at).is_gone(), "node {at}");
+        assert!(nodes.node(at).cluster().is_gone(), "node {at}");
         nodes.kill(at);
     }
     nodes.pass(5);
@@ -369,7 +373,7 @@ fn one_that_died_while_it_joined_holds_nobody_up_who_leaves() {
     let mut nodes = Nodes::settled(5);
     nodes.put_all("one");
     nodes.add(None);
-    while nodes.node(5).phase() != Some(Phase::Joining) {
+    while nodes.node(5).cluster().phase() != Some(Phase::Joining) {
         nodes.tick(100);
         nodes.deliver();
     }
@@ -379,14 +383,14 @@ fn one_that_died_while_it_joined_holds_nobody_up_who_leaves() {
     }
     nodes.pass(30);
     for at in [1, 2] {
-        assert!(nodes.node(at).is_gone(), "node {at}");
+        assert!(nodes.node(at).cluster().is_gone(), "node {at}");
         nodes.kill(at);
     }
     nodes.start(5, None);
     nodes.pass(20);
     nodes.assert_settled();
     nodes.assert_all("one");
-    assert_eq!(nodes.node(0).roster().len(), 4);
+    assert_eq!(nodes.node(0).cluster().roster().len(), 4);
 }
 
 #[test]
@@ -397,14 +401,14 @@ fn a_member_that_leaves_says_whom_it_waits_for_and_may_stay() {
     nodes.kill(2);
     assert_eq!(nodes.leave(1), Ok(()));
     nodes.pass(10);
-    assert!(!nodes.node(1).has_departed());
-    let waits = nodes.node(1).handoff_waits();
+    assert!(!nodes.node(1).cluster().has_departed());
+    let waits = nodes.node(1).cluster().handoff_waits();
     assert_eq!(waits.keys().copied().collect::<Vec<_>>(), [id(2)]);
-    assert!(nodes.node(0).handoff_waits().is_empty());
+    assert!(nodes.node(0).cluster().handoff_waits().is_empty());
     assert_eq!(nodes.cancel_leave(1), Ok(()));
     nodes.pass(2);
-    assert_eq!(nodes.node(1).phase(), Some(Phase::Active));
-    assert!(nodes.node(1).handoff_waits().is_empty());
+    assert_eq!(nodes.node(1).cluster().phase(), Some(Phase::Active));
+    assert!(nodes.node(1).cluster().handoff_waits().is_empty());
     nodes.start(2, None);
     nodes.pass(20);
     nodes.assert_settled();
@@ -425,7 +429,7 @@ fn the_last_living_member_that_leaves_may_remove_a_dead_one_and_stays() {
     nodes.pass(10);
     assert_eq!(nodes.remove(1, 0), Ok(()));
     nodes.pass(10);
-    assert_eq!(nodes.node(0).phase(), Some(Phase::Active));
+    assert_eq!(nodes.node(0).cluster().phase(), Some(Phase::Active));
     nodes.assert_all("one");
 }
 
@@ -438,7 +442,8 @@ fn what_the_only_owner_acknowledges_outlives_it_once_others_join() {
         for _ in 0..joining {
             nodes.add(None);
         }
-        let is_joining = |at: usize, nodes: &Nodes| nodes.node(at).phase() == Some(Phase::Joining);
+        let is_joining =
+            |at: usize, nodes: &Nodes| nodes.node(at).cluster().phase() == Some(Phase::Joining);
         while !(1..=joining).all(|at| is_joining(at, &nodes)) {
             nodes.tick(100);
             // The others learn the roster, but get no data of the founder.
@@ -493,11 +498,14 @@ fn one_that_left_unheard_hears_that_others_know() {
     nodes.nodes.splice(0..0, [None, None]);
     nodes.connect_all();
     let mut effects = Vec::new();
-    let left = nodes.node(2).leave(nodes.now(), true, &mut effects);
+    let left = nodes
+        .node(2)
+        .cluster()
+        .leave(nodes.now(), true, &mut effects);
     assert_eq!(left, Ok(()));
     nodes.carry_out(2, effects);
     nodes.pass(1);
-    assert!(nodes.node(2).has_departed() && !nodes.node(2).is_gone());
+    assert!(nodes.node(2).cluster().has_departed() && !nodes.node(2).cluster().is_gone());
 
     let left = nodes.nodes[2].take();
     for (at, other) in others.into_iter().enumerate() {
@@ -507,11 +515,11 @@ fn one_that_left_unheard_hears_that_others_know() {
     assert_eq!(nodes.remove(2, 0), Ok(()));
     nodes.pass(5);
     nodes.nodes[2] = left;
-    let roster = |nodes: &Nodes, at: usize| nodes.node(at).roster().fingerprint();
+    let roster = |nodes: &Nodes, at: usize| nodes.node(at).cluster().roster().fingerprint();
     assert_eq!(roster(&nodes, 0), roster(&nodes, 2), "in the same words");
     nodes.connect_all();
     nodes.pass(5);
-    assert!(nodes.node(2).is_gone());
+    assert!(nodes.node(2).cluster().is_gone());
 }
 
 #[test]
@@ -521,7 +529,7 @@ fn a_dead_member_keeps_its_place_until_it_is_removed() {
     assert_eq!(nodes.remove(3, 0), Err(RemoveError::Alive));
     nodes.kill(3);
     nodes.pass(20);
-    assert_eq!(nodes.node(0).roster().len(), 4, "nothing moves");
+    assert_eq!(nodes.node(0).cluster().roster().len(), 4, "nothing moves");
     nodes.put_all("two");
     assert_eq!(nodes.remove(3, 0), Ok(()));
     nodes.pass(20);
@@ -541,7 +549,7 @@ fn one_that_is_away_for_too_long_is_removed_by_one_of_a_majority() {
     nodes.put_all("one");
     nodes.kill(2);
     nodes.pass(EVICT_AFTER.as_secs() - 5);
-    assert_eq!(nodes.node(0).roster().len(), 4);
+    assert_eq!(nodes.node(0).cluster().roster().len(), 4);
     nodes.pass(30);
     assert_eq!(
         nodes.met(|note| *note == Note::Evicted { member: id(2) }),
@@ -553,7 +561,7 @@ fn one_that_is_away_for_too_long_is_removed_by_one_of_a_majority() {
     nodes.kill(0);
     nodes.kill(1);
     nodes.pass(2 * EVICT_AFTER.as_secs());
-    assert_eq!(nodes.node(3).roster().len(), 3);
+    assert_eq!(nodes.node(3).cluster().roster().len(), 3);
 }
 
 #[test]
@@ -583,12 +591,15 @@ fn a_new_node_takes_a_dead_ones_place_and_nothing_else_moves() {
     let before: Vec<_> = (0..5).map(|at| owned(&nodes, at)).collect();
     nodes.add(Some(id(4)));
     nodes.pass(5);
-    assert_eq!(nodes.node(5).join_error(), Some(JoinError::ReplacedAlive));
+    assert_eq!(
+        nodes.node(5).cluster().join_error(),
+        Some(JoinError::ReplacedAlive)
+    );
     nodes.kill(4);
     nodes.pass(30);
     nodes.assert_settled();
     nodes.assert_all("one");
-    assert!(nodes.node(0).roster().member(id(4)).is_none());
+    assert!(nodes.node(0).cluster().roster().member(id(4)).is_none());
     assert_eq!(owned(&nodes, 5), before[4]);
     for (at, before) in before.iter().enumerate().take(4) {
         assert_eq!(owned(&nodes, at), *before, "node {at}");
@@ -596,7 +607,7 @@ fn a_new_node_takes_a_dead_ones_place_and_nothing_else_moves() {
     nodes.add(Some(NodeId(77)));
     nodes.pass(5);
     assert_eq!(
-        nodes.node(6).join_error(),
+        nodes.node(6).cluster().join_error(),
         Some(JoinError::NothingToReplace)
     );
 }
@@ -610,7 +621,7 @@ fn two_clusters_that_meet_become_one_and_lose_nothing() {
     let older: Vec<_> = (0..at).map(|at| nodes.nodes[at].take()).collect();
     nodes.start(at, None);
     let mut effects = Vec::new();
-    assert!(nodes.node(at).found(nodes.now(), &mut effects));
+    assert!(nodes.node(at).cluster().found(nodes.now(), &mut effects));
     nodes.carry_out(at, effects);
     let put = Request::Put {
         key: Bytes::from_static(b"younger"),
@@ -731,7 +742,7 @@ fn a_change_of_the_number_of_replicas_is_taken_back() {
     nodes.pass(20);
     nodes.assert_settled();
     nodes.assert_all("one");
-    assert!(!nodes.node(1).replicas().is_changing());
+    assert!(!nodes.node(1).cluster().replicas().is_changing());
 }
 
 #[test]
@@ -748,7 +759,7 @@ fn a_cluster_grows_with_full_copies_until_sharding_is_accepted() {
         assert_eq!(nodes.change_replicas(3, count), refused);
     }
     let accepted = nodes.call(3, |node, now, effects| {
-        node.accept_sharding(now, 2, effects)
+        node.cluster().accept_sharding(now, 2, effects)
     });
     assert_eq!(accepted, Ok(()));
     nodes.deliver();
@@ -766,7 +777,7 @@ fn full_copies_take_back_a_lowering_and_include_a_member_that_is_joining() {
     nodes.add(None);
     nodes.keep_full_copies(1);
     nodes.assert_copies(CopyRule::FullCopies, 3);
-    assert!(!nodes.node(0).replicas().is_changing());
+    assert!(!nodes.node(0).cluster().replicas().is_changing());
     nodes.assert_all("one");
 }
 
@@ -775,20 +786,26 @@ fn a_lone_node_does_not_bring_its_rules_into_a_cluster() {
     let mut nodes = Nodes::settled(3);
     assert_eq!(nodes.node(2).view().split_rule, SplitRule::Majority);
     let set = nodes.call(1, |node, now, effects| {
-        node.set_split_rule(now, SplitRule::EachSide, effects)
+        node.cluster()
+            .set_split_rule(now, SplitRule::EachSide, effects)
     });
     assert_eq!(set, Ok(()));
     nodes.deliver();
     nodes.add(None);
     assert!(nodes.call(3, |node, now, effects| {
-        node.found_provisionally(now, effects)
+        node.cluster().found_provisionally(now, effects)
     }));
-    nodes.call(3, |node, now, effects| node.keep_full_copies(now, effects));
-    assert_eq!(nodes.node(3).roster().copy_rule(), CopyRule::FullCopies);
+    nodes.call(3, |node, now, effects| {
+        node.cluster().keep_full_copies(now, effects)
+    });
+    assert_eq!(
+        nodes.node(3).cluster().roster().copy_rule(),
+        CopyRule::FullCopies
+    );
     // The lone node has changed its rule more often, so its fact would win a plain merge.
     for rule in [SplitRule::EachSide, SplitRule::Majority] {
         let set = nodes.call(3, |node, now, effects| {
-            node.set_split_rule(now, rule, effects)
+            node.cluster().set_split_rule(now, rule, effects)
         });
         assert_eq!(set, Ok(()));
     }

@@ -6,17 +6,16 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use netdb_core::clock::{ActorId, Dot, NodeId};
-use netdb_core::machine::Machine;
 use netdb_core::placement::{PartitionId, SYSTEM, SYSTEM_KEY};
+use netdb_replication::{Call, ConsistencyLevel, Input, PeerMessage, SeenWrites};
 use netdb_store::engine::{Engine, Memory};
 use rand::SeedableRng;
 use rand::rngs::SmallRng;
 
 use super::support::{TestCluster, at, params, remembering};
-use crate::coordinator::change::{Change, OnlyIf, SetExpiry};
-use crate::coordinator::request::{Consistency, Reply, Request, RequestError};
+use crate::change::{Change, OnlyIf, SetExpiry};
+use crate::request::{Consistency, Reply, Request, RequestError};
 use crate::{Data, DataParams, MissingSeeds};
-use netdb_replication::{ConsistencyLevel, Input, PeerMessage, SeenWrites};
 
 const ONE: PartitionId = PartitionId(0);
 
@@ -307,7 +306,7 @@ fn an_owner_decides_itself_when_those_before_it_do_not() {
         panic!("{:?}", nodes.queue);
     };
     nodes.queue.push_back((0, 2, declined(forward)));
-    nodes.node(1).gate.close("its disk is full");
+    nodes.node(1).copies().gate().close("its disk is full");
     nodes.hear_election();
     assert_eq!((nodes.winners(), nodes.last_writer()), (vec![2], Some(2)));
 
@@ -320,6 +319,7 @@ fn an_owner_decides_itself_when_those_before_it_do_not() {
     let mut effects = Vec::new();
     nodes
         .node(2)
+        .coordinator()
         .dropped(nodes.now(), nodes.id(0), forward, &mut effects);
     nodes.carry_out(2, effects);
     nodes.hear_election();
@@ -328,7 +328,7 @@ fn an_owner_decides_itself_when_those_before_it_do_not() {
     // This node also refuses the request, like any other write that it cannot accept.
     nodes.replies.clear();
     for node in nodes.nodes.iter().flatten() {
-        node.gate.close("its disk is full");
+        node.copies().gate().close("its disk is full");
     }
     nodes.change_record(2, claim("d"));
     nodes.hear_election();
@@ -376,17 +376,18 @@ fn a_message_waits_for_the_decision_before_it() {
 
     let publish = |nodes: &mut Nodes| {
         nodes.call(2, |node, _, effects| {
-            node.publish(&"changed".into(), &"key".into(), effects);
+            node.barrier()
+                .publish(&"changed".into(), &"key".into(), effects);
         });
     };
     publish(&mut nodes);
     nodes.hear();
-    assert_eq!(nodes.node(0).barrier.end(), None);
-    let writes = nodes.node(1).barrier.end().expect("it lacks the write");
-    assert!(!nodes.node(1).barrier.has_passed(writes));
+    assert_eq!(nodes.node(0).barrier().end(), None);
+    let writes = nodes.node(1).barrier().end().expect("it lacks the write");
+    assert!(!nodes.node(1).barrier().has_passed(writes));
     nodes.queue = late;
     nodes.hear();
-    assert!(nodes.node(1).barrier.has_passed(writes));
+    assert!(nodes.node(1).barrier().has_passed(writes));
     assert_eq!(nodes.get(1), Some(Bytes::from_static(b"mine")));
 
     publish(&mut nodes);
@@ -419,9 +420,11 @@ fn each_owner_says_for_itself_what_its_copy_has() {
     for (owner, has_it) in [(0, true), (1, true), (2, false)] {
         let (now, id) = (nodes.now(), nodes.id(owner));
         let mut effects = Vec::new();
-        let reply = nodes
-            .node(1)
-            .ask_owner(now, id, progress(false), || 7, &mut effects);
+        let reply =
+            nodes
+                .node(1)
+                .coordinator()
+                .ask_owner(now, id, progress(false), || 7, &mut effects);
         nodes.carry_out(1, effects);
         nodes.replies.extend(reply.map(|reply| (7, reply)));
         nodes.hear();
@@ -436,18 +439,27 @@ fn each_owner_says_for_itself_what_its_copy_has() {
     let mut effects = Vec::new();
     let reply = nodes
         .node(1)
+        .coordinator()
         .ask_owner(now, id, progress(false), || 7, &mut effects);
     assert_eq!(reply, None);
-    assert_eq!(nodes.node(1).primary(now, ONE), Some(nodes.id(0)));
+    assert_eq!(
+        nodes.node(1).coordinator().primary(now, ONE),
+        Some(nodes.id(0))
+    );
     nodes.reach_all_but(1, &[2]);
     let silent = nodes.replies.pop();
     let is_silence = |reply| matches!(reply, Reply::Failed(RequestError::OwnerSilent { .. }));
     assert!(silent.is_some_and(|(waiter, reply)| waiter == 7 && is_silence(reply)));
     nodes.reach_all_but(1, &[0, 2]);
-    assert_eq!(nodes.node(1).primary(now, ONE), Some(nodes.id(1)));
-    let reply = nodes
-        .node(1)
-        .ask_owner(now, nodes.id(1), progress(true), || 7, &mut effects);
+    assert_eq!(
+        nodes.node(1).coordinator().primary(now, ONE),
+        Some(nodes.id(1))
+    );
+    let reply =
+        nodes
+            .node(1)
+            .coordinator()
+            .ask_owner(now, nodes.id(1), progress(true), || 7, &mut effects);
     assert_eq!(reply, Some(Reply::Failed(RequestError::InMemory)));
 }
 
@@ -455,7 +467,7 @@ fn each_owner_says_for_itself_what_its_copy_has() {
 #[test]
 fn one_that_has_just_started_leaves_it_to_others_until_it_has_compared_itself() {
     let mut nodes = Nodes::new(3).for_records();
-    nodes.node(0).anti_entropy.lock().fall_back();
+    nodes.node(0).anti_entropy().fall_back();
     nodes.change_record(0, claim("a"));
     nodes.change_record(2, claim("c"));
     nodes.hear();
@@ -470,10 +482,13 @@ fn one_that_has_just_started_leaves_it_to_others_until_it_has_compared_itself() 
 #[test]
 fn one_that_has_just_started_compares_itself_with_half_of_the_others() {
     let mut nodes = Nodes::new(5).for_records();
-    nodes.node(0).anti_entropy.lock().fall_back();
+    nodes.node(0).anti_entropy().fall_back();
     for (other, primary) in [(1, 1), (2, 0)] {
         let (now, even) = (nodes.now(), Input::Same(nodes.id(other)));
-        nodes.node(0).anti_entropy.lock().handle(now, even);
+        nodes
+            .node(0)
+            .anti_entropy()
+            .handle(&mut Call::new(now, &mut Vec::new()), even);
         nodes.change_record(
             4,
             Change::Append {
@@ -490,7 +505,7 @@ fn one_that_has_just_started_compares_itself_with_half_of_the_others() {
 fn one_that_has_just_started_refuses_to_decide_until_it_is_sure_to_be_alone() {
     let mut nodes = Nodes::new(3).for_records();
     nodes.reach_all_but(0, &[1, 2]);
-    nodes.node(0).anti_entropy.lock().fall_back();
+    nodes.node(0).anti_entropy().fall_back();
     nodes.change_record(1, claim("b"));
     nodes.change_record(0, claim("a"));
     nodes.wait_in_vain();
@@ -523,7 +538,7 @@ fn one_that_has_just_started_refuses_to_decide_until_it_is_sure_to_be_alone() {
 fn one_that_has_just_started_decides_alone_only_when_it_is_sure_to_be_alone() {
     let mut nodes = Nodes::new(3).for_records();
     nodes.reach_all_but(0, &[1, 2]);
-    nodes.node(0).anti_entropy.lock().fall_back();
+    nodes.node(0).anti_entropy().fall_back();
     nodes.change_record(2, claim("c"));
     nodes.hear();
     assert_eq!((nodes.winners(), nodes.last_writer()), (vec![2], Some(1)));
@@ -601,13 +616,21 @@ fn reads_do_not_go_back_when_their_node_stops_being_an_owner() {
     nodes.store(0, "key");
     nodes.queue.clear();
     // As after a split, in which all replicas on this side had the write.
-    for copy in nodes.node(0).shards.of(ONE).lock().partitions.values_mut() {
+    for copy in nodes
+        .node(0)
+        .copies()
+        .shard_of(ONE)
+        .lock()
+        .partitions
+        .values_mut()
+    {
         copy.collect(&Default::default());
     }
     let owner = nodes.ids[0];
     nodes
         .call(1, |node, now, effects| {
-            node.remove(now, owner, Default::default(), effects)
+            node.cluster()
+                .remove(now, owner, Default::default(), effects)
         })
         .unwrap();
     nodes.deliver_if(|message| matches!(message, PeerMessage::Roster { .. }));
@@ -658,7 +681,10 @@ fn owners_that_all_lack_what_was_seen_say_so() {
         dots: [lost].into_iter().collect(),
         is_here: true,
     };
-    nodes.node(0).seen(nodes.now().mono, NodeId(9), seen);
+    nodes
+        .node(0)
+        .barrier()
+        .seen(nodes.now().mono, NodeId(9), seen);
     nodes.wait_in_vain();
     let read = |nodes: &mut Nodes| {
         let key = Bytes::from_static(b"key");
@@ -688,9 +714,11 @@ fn without_seeds(replicas: u8, missing: MissingSeeds) -> Nodes {
         ..params(NodeId(1))
     };
     let node = Data::open(&params, &engine, SmallRng::seed_from_u64(1), at(0)).unwrap();
-    node.note_seeds(missing);
+    node.cluster().note_seeds(missing);
     let mut nodes = Nodes::of([node], Owners { loses: |_| false }).deciding();
-    assert!(nodes.call(0, Data::found_provisionally));
+    assert!(nodes.call(0, |node, now, effects| {
+        node.cluster().found_provisionally(now, effects)
+    }));
     nodes
 }
 
@@ -709,10 +737,10 @@ fn a_node_whose_seeds_are_silent_decides_only_when_an_operator_says_so() {
     assert_eq!(nodes.get(0), None);
 
     nodes.change(0, claim("second"));
-    assert!(nodes.node(0).go_on_without_seeds());
+    assert!(nodes.node(0).cluster().go_on_without_seeds());
     nodes.tick(10);
     assert_eq!(nodes.winners(), [0]);
-    assert!(!nodes.node(0).go_on_without_seeds());
+    assert!(!nodes.node(0).cluster().go_on_without_seeds());
 }
 
 #[test]
@@ -742,7 +770,9 @@ fn a_strict_decision_waits_for_seeds_that_do_not_run() {
     };
     assert_eq!(nodes.submit(0, request, strict), None);
     assert_eq!(nodes.replies, []);
-    nodes.call(0, Data::establish);
+    nodes.call(0, |node, now, effects| {
+        node.cluster().establish(now, effects)
+    });
     nodes.tick(10);
     assert_eq!(nodes.winners(), [0]);
 }

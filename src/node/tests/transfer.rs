@@ -12,7 +12,7 @@ use rand::SeedableRng;
 use rand::rngs::SmallRng;
 
 use super::support::{TestCluster, at, id, params, remembering};
-use crate::coordinator::request::{Consistency, Reply, Request};
+use crate::request::{Consistency, Reply, Request};
 use crate::transfer::{Layout, TransferError, TransferReply, TransferRequest};
 use crate::{Data, DataParams};
 use netdb_replication::PeerMessage;
@@ -98,7 +98,7 @@ impl Pair {
         request: TransferRequest,
     ) -> Result<TransferReply, TransferError> {
         self.call(at, |node, now, effects| {
-            node.transfer(now, client, request, effects)
+            node.transfers().transfer(now, client, request, effects)
         })
     }
 
@@ -370,7 +370,7 @@ fn sessions_are_few_and_end_with_their_clients() {
     begin(&mut pair, 2).unwrap();
     let busy = begin(&mut pair, 3).unwrap_err();
     assert!(matches!(busy, TransferError::Busy { .. }), "{busy}");
-    pair.node(0).forget_transfers(1);
+    pair.node(0).transfers().forget_transfers(1);
     begin(&mut pair, 3).unwrap();
 
     pair.ask(0, 1, BEGIN).unwrap();
@@ -379,8 +379,7 @@ fn sessions_are_few_and_end_with_their_clients() {
     pair.ask(0, 3, TransferRequest::LayoutOfBackup).unwrap();
     pair.wait(Duration::from_secs(20), true);
     // All clients are forgotten, except the one that has sent a request.
-    assert_eq!(pair.node(0).transfers.lock().backups.len(), 1);
-    assert_eq!(pair.node(0).transfers.lock().restores.len(), 0);
+    assert_eq!(pair.node(0).transfers().counts(), (1, 0));
     for (client, request) in [
         (2, TransferRequest::LayoutOfBackup),
         (1, TransferRequest::RestoreStatus),
@@ -396,16 +395,16 @@ fn while_the_disk_does_not_keep_up_a_restore_waits() {
     source.put_unheard(0, "key");
     let (pieces, _) = source.backup(0, true);
     let mut pair = Pair::new();
-    let gate = pair.node(0).gate.clone();
+
     for request in pieces.into_iter().map(step) {
-        gate.pause("its disk is slow");
+        pair.node(0).copies().gate().pause("its disk is slow");
         // Longer than a silent client is remembered.
         for _ in 0..3 {
             let asked = pair.ask(0, CLIENT, request.clone());
             assert_eq!(asked, Ok(TransferReply::NotYet(request.clone())));
             pair.wait(Duration::from_secs(50), true);
         }
-        gate.open();
+        pair.node(0).copies().gate().open();
         pair.ask(0, CLIENT, request).unwrap();
     }
     assert_eq!(pair.keys(0), ["key"]);

@@ -159,16 +159,19 @@ impl Nodes {
     /// A draft in which one was added to all keys.
     fn drafted(&mut self) -> Draft {
         let turn = self.turns.pop().expect("a turn");
-        let mut draft = self.node(0).begin_turn(self.now(), turn);
+        let mut draft = self.node(0).decisions().begin_turn(self.now(), turn);
         for key in KEYS {
-            self.node(0).submit_draft(self.now(), &mut draft, add(key));
+            self.node(0)
+                .decisions()
+                .submit_draft(self.now(), &mut draft, add(key));
         }
         draft
     }
 
     fn end(&mut self, draft: Draft) -> bool {
         self.call(0, |node, now, effects| {
-            node.end_turn(now, draft, Ok(Bytes::new()), effects)
+            node.decisions()
+                .end_turn(now, draft, Ok(Bytes::new()), effects)
         })
     }
 
@@ -226,12 +229,12 @@ fn a_decision_waits_while_its_node_meets_the_others() {
 fn a_handover_fails_no_request() {
     let mut nodes = Nodes::new();
     nodes.count(1);
-    nodes.call(0, |node, _, effects| node.retire(effects));
+    nodes.call(0, |node, _, effects| node.decisions().retire(effects));
     nodes.count(0);
     nodes.count(2);
     nodes.pass(1);
     assert_eq!(BTreeSet::from_iter(nodes.sums()), [1, 2, 3].into());
-    assert!(nodes.node(0).has_retired());
+    assert!(nodes.node(0).decisions().has_retired());
 }
 
 #[test]
@@ -338,7 +341,8 @@ fn where_a_majority_must_decide_a_first_group_waits_for_all_members_or_an_operat
     nodes.connect(&[1, 2]);
     nodes
         .call(1, |node, now, effects| {
-            node.set_split_rule(now, SplitRule::Majority, effects)
+            node.cluster()
+                .set_split_rule(now, SplitRule::Majority, effects)
         })
         .unwrap();
     nodes.count(2);
@@ -367,7 +371,7 @@ fn a_group_of_one_commits_a_turn_once_and_keeps_no_log() {
     assert!(nodes.end(draft));
     assert_eq!(nodes.sums(), [2]);
     assert_eq!(nodes.extra[0].unsynced(), commits + 2);
-    assert_eq!(nodes.node(0).group_status(), None);
+    assert_eq!(nodes.node(0).decisions().group_status(), None);
     assert_eq!(nodes.notes, []);
 }
 
@@ -377,7 +381,7 @@ fn a_turn_that_a_second_member_interrupts_takes_effect_once() {
     let mut nodes = Nodes::starting(1);
     nodes.ask_for_turn();
     let draft = nodes.drafted();
-    let mut roster = nodes.node(0).roster();
+    let mut roster = nodes.node(0).cluster().roster();
     roster
         .join(id(1), 1, Profile::new(id(1), "second"))
         .unwrap();
@@ -400,7 +404,7 @@ fn a_turn_that_a_second_member_interrupts_takes_effect_once() {
         nodes.replies
     );
     nodes.all_keys_are(0, &value("1"));
-    assert!(nodes.node(0).group_status().is_some());
+    assert!(nodes.node(0).decisions().group_status().is_some());
 }
 
 #[test]
@@ -453,7 +457,12 @@ fn a_draft_keeps_its_snapshot_and_runs_again_after_a_plain_write_of_its_rows() {
             };
             let reads = nodes.node(0).keyspace().all().map(scan).chain([get("new")]);
             reads
-                .map(|read| nodes.node(0).submit_draft(nodes.now(), draft, read))
+                .map(|read| {
+                    nodes
+                        .node(0)
+                        .decisions()
+                        .submit_draft(nodes.now(), draft, read)
+                })
                 .collect::<Vec<_>>()
         };
         let before = listed(&nodes, &mut draft);
@@ -501,11 +510,13 @@ impl Nodes {
         self.deliver();
         self.ask_for_turn();
         let turn = self.turns.pop().expect("a turn");
-        self.node(0).begin_turn(self.now(), turn)
+        self.node(0).decisions().begin_turn(self.now(), turn)
     }
 
     fn in_draft(&self, draft: &mut Draft, request: Request) -> Reply {
-        self.node(0).submit_draft(self.now(), draft, request)
+        self.node(0)
+            .decisions()
+            .submit_draft(self.now(), draft, request)
     }
 }
 

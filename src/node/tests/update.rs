@@ -10,8 +10,8 @@ use rand::SeedableRng;
 use rand::rngs::SmallRng;
 
 use super::support::{START_MS, TestCluster, at, meet, params, remembering};
-use crate::coordinator::change::{Change, ExpiryCondition, OnlyIf, SetExpiry};
-use crate::coordinator::request::{Consistency, Reply, Request, RequestError};
+use crate::change::{Change, ExpiryCondition, OnlyIf, SetExpiry};
+use crate::request::{Consistency, Reply, Request, RequestError};
 
 use crate::{Data, Effect};
 use netdb_replication::{ConsistencyLevel, PeerMessage};
@@ -27,7 +27,7 @@ fn node(me: NodeId, peer: NodeId, reachable: bool) -> Data {
     let node = Data::open(&params(me), &engine, rng, at(0)).unwrap();
     meet(&node, peer);
     let reachable = reachable.then_some(peer).into_iter().collect();
-    node.reach(at(0), reachable, &mut Vec::new());
+    node.cluster().reach(at(0), reachable, &mut Vec::new());
     node
 }
 

@@ -50,7 +50,13 @@ fn after_a_write(replicas: u8) -> (TestCluster, DotSet) {
 fn wait(nodes: &mut TestCluster, at: usize, holder: Holder, dots: &DotSet, ms: Option<u64>) {
     nodes.call(at, |node, now, effects| {
         let deadline = ms.map(|ms| now.mono + Duration::from_millis(ms));
-        node.wait_for_writes(now, (holder, ONE), (dots.clone(), deadline), at, effects);
+        node.coordinator().wait_for_writes(
+            now,
+            (holder, ONE),
+            (dots.clone(), deadline),
+            at,
+            effects,
+        );
     });
 }
 
@@ -87,7 +93,7 @@ fn a_wait_for_the_own_copy_ends_with_the_push_and_sends_nothing() {
     assert_eq!(nodes.queue.len(), pushes);
     nodes.deliver();
     assert_eq!(nodes.replies, [(0, HAS), (1, HAS)]);
-    assert_eq!(nodes.node(1).paused.due(), None);
+    assert_eq!(nodes.node(1).coordinator().poll_timeout(), None);
 }
 
 #[test]
@@ -181,7 +187,8 @@ fn a_wait_ends_when_its_client_has_gone() {
     let (has_gone, copy) = (Arc::<AtomicBool>::default(), Holder::Owner(nodes.ids[1]));
     nodes.call(0, |node, now, effects| {
         let client = Leaving(has_gone.clone());
-        node.wait_for_writes(now, (copy, ONE), (dots, None), client, effects);
+        node.coordinator()
+            .wait_for_writes(now, (copy, ONE), (dots, None), client, effects);
     });
     assert!(pass_without_sync(&mut nodes, 100) > 1);
     has_gone.store(true, Ordering::Relaxed);

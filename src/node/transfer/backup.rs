@@ -20,10 +20,8 @@ use netdb_store::{FullChunk, FullSource, Partition, StoreError};
 
 use super::catch_up::{CatchUp, CatchUpQuery};
 use super::sessions::{Backup, Sending};
-use super::{Layout, Origin, Step, TransferError, TransferReply};
+use super::{Layout, Origin, Step, TransferError, TransferReply, Transfers};
 use crate::backup::{FRAME_BYTES_MAX, Ranges, Tail, encode_rows, encode_tail};
-use crate::data::Data;
-use crate::shards::Shards;
 
 /// Most bytes of a piece with a large row: a frame of the file, less the partition's number.
 const LARGE_PIECE_BYTES_MAX: usize = FRAME_BYTES_MAX - size_of::<u16>();
@@ -32,9 +30,9 @@ const LARGE_PIECE_BYTES_MAX: usize = FRAME_BYTES_MAX - size_of::<u16>();
 /// in a restore. A longer row has several values, which a node soon merges.
 const PIECE_BYTES_MAX: usize = 72 * 1024 * 1024 - size_of::<u16>();
 
-impl Data {
-    pub(super) fn begin_backup(&self, call: &mut Call<'_>, client: u64) -> Step {
-        let view = self.view();
+impl Transfers {
+    pub(crate) fn begin_backup(&self, call: &mut Call<'_>, client: u64) -> Step {
+        let view = self.copies.view();
         let catch_up = CatchUp::new(call.now().mono, &view.members, &view.reachable);
         let questions = catch_up.questions();
         let backup = Backup {
@@ -42,26 +40,26 @@ impl Data {
             sending: None,
         };
         let now = call.now().mono;
-        self.transfers.lock().backups.begin(now, client, backup)?;
+        self.backups.lock().begin(now, client, backup)?;
         self.ask_for_backup(call, questions);
         Ok(TransferReply::Begun(Origin {
-            partitions: self.keyspace.partitions,
-            hash_seed: self.keyspace.hash_seed,
+            partitions: self.copies.keyspace().partitions,
+            hash_seed: self.copies.keyspace().hash_seed,
             taken_ms: call.now().wall_ms,
-            keys: self.key_count(),
+            keys: self.copies.key_count(),
         }))
     }
 
     /// Runs a step of the client's backup, once this node has caught up. A failed step ends the
     /// backup.
-    pub(super) fn with_backup(
+    pub(crate) fn with_backup(
         &self,
         call: &mut Call<'_>,
         client: u64,
         step: impl FnOnce(&View, &mut Backup) -> Step,
     ) -> Step {
-        let view = self.view();
-        let mut backup = self.transfers.lock().backups.take(client)?;
+        let view = self.copies.view();
+        let mut backup = self.backups.lock().take(client)?;
         let questions = backup.catch_up.tick(call.now().mono, &view.reachable);
         let waiting = backup.catch_up.waiting();
         let done = match waiting.is_empty() {
@@ -69,65 +67,51 @@ impl Data {
             false => Ok(TransferReply::CatchingUp(waiting)),
         };
         let backup = done.is_ok().then_some(backup);
-        (self.transfers.lock().backups).back(call.now().mono, client, backup);
+        self.backups.lock().back(call.now().mono, client, backup);
         self.ask_for_backup(call, questions);
         done
     }
 
     /// A peer reported which partitions differ, in answer to this node's root hash.
     pub(crate) fn compared(&self, call: &mut Call<'_>, peer: NodeId, differing: &[PartitionId]) {
-        if self.transfers.lock().backups.is_empty() {
+        if self.backups.lock().is_empty() {
             return;
         }
-        let view = self.view();
+        let view = self.copies.view();
         let given = differing.iter().copied();
-        let given: Vec<_> = given.filter(|id| self.shards.gives(&view, *id)).collect();
-        let mut transfers = self.transfers.lock();
-        let questions =
-            transfers.catching_up(|one| one.compared(call.now().mono, peer, given.iter().copied()));
-        drop(transfers);
+        let given: Vec<_> = given.filter(|id| self.gives(&view, *id)).collect();
+        let questions = self
+            .backups
+            .lock()
+            .catching_up(|one| one.compared(call.now().mono, peer, given.iter().copied()));
+
         self.ask_for_backup(call, questions);
     }
 
     /// A pull brought data: everything that `peer` has, or a part of it.
     pub(crate) fn fetched(&self, call: &mut Call<'_>, peer: NodeId, id: PartitionId, all: bool) {
-        let mut transfers = self.transfers.lock();
-        let questions = transfers.catching_up(|one| one.fetched(call.now().mono, peer, id, all));
-        drop(transfers);
+        let questions = self
+            .backups
+            .lock()
+            .catching_up(|one| one.fetched(call.now().mono, peer, id, all));
+
         self.ask_for_backup(call, questions);
     }
 
     fn ask_for_backup(&self, call: &mut Call<'_>, questions: Vec<CatchUpQuery>) {
         for question in questions {
             match question {
-                CatchUpQuery::Compare(peer) => self.compare_with(call, peer),
-                CatchUpQuery::Fetch(peer, ids) => self.differ(call, peer, ids, false),
+                CatchUpQuery::Compare(peer) => self.anti_entropy.compare_with(call, peer),
+                CatchUpQuery::Fetch(peer, ids) => self.anti_entropy.differ(call, peer, ids, false),
             }
         }
     }
-}
 
-fn unreadable(error: StoreError) -> TransferError {
-    TransferError::Storage(error.to_string())
-}
-
-fn bounded(id: PartitionId, payload: Vec<u8>, limit: usize) -> Result<Vec<u8>, TransferError> {
-    match payload.len() > limit {
-        true => Err(TransferError::TooLarge {
-            partition: id.0,
-            bytes: payload.len(),
-            limit,
-        }),
-        false => Ok(payload),
-    }
-}
-
-impl Shards {
     /// Which members serve which partitions. This node serves those for which `serves` is true.
-    pub(super) fn layout(&self, view: &View, serves: impl Fn(PartitionId) -> bool) -> Layout {
-        let here = self.keyspace.all().filter(|id| serves(*id));
+    pub(crate) fn layout(&self, view: &View, serves: impl Fn(PartitionId) -> bool) -> Layout {
+        let here = self.copies.keyspace().all().filter(|id| serves(*id));
         let mut owned: BTreeMap<NodeId, Ranges> = BTreeMap::new();
-        for id in self.keyspace.all() {
+        for id in self.copies.keyspace().all() {
             for owner in view.placement.current(id) {
                 owned.entry(*owner).or_default().0.insert(id.0);
             }
@@ -139,18 +123,18 @@ impl Shards {
     }
 
     /// Whether this node gives a partition to backups.
-    pub(super) fn gives(&self, view: &View, id: PartitionId) -> bool {
-        view.group(id).is_owner && self.is_whole(id)
+    pub(crate) fn gives(&self, view: &View, id: PartitionId) -> bool {
+        view.group(id).is_owner && self.copies.is_whole(id)
     }
 
     /// The next piece of a partition.
-    pub(super) fn piece(&self, view: &View, backup: &mut Backup, id: PartitionId) -> Step {
+    pub(crate) fn piece(&self, view: &View, backup: &mut Backup, id: PartitionId) -> Step {
         if !self.gives(view, id) {
             return Err(TransferError::NotServed(id.0));
         }
         let unheard = backup.catch_up.unheard();
         let running = backup.sending.take();
-        let is_arriving = || self.copy_is(id, Partition::is_arriving);
+        let is_arriving = || self.copies.copy_is(id, Partition::is_arriving);
         let mut sending = match running.filter(|sending| sending.partition == id) {
             Some(sending) => sending,
             // While a copy is being installed, its rows and its clock do not match.
@@ -199,7 +183,7 @@ impl Shards {
 
     /// The full sync that an asker without any data would get.
     fn snapshot(&self, id: PartitionId) -> Result<FullSource, TransferError> {
-        let shard = self.of(id).lock();
+        let shard = self.copies.shard_of(id).lock();
         let partition = shard.partition(id);
         let partition = partition.ok_or(TransferError::NoPartition(id.0))?;
         let request = FullRequest {
@@ -208,5 +192,20 @@ impl Shards {
             clock: Clock::new(),
         };
         partition.full_source(&request, 0).map_err(unreadable)
+    }
+}
+
+fn unreadable(error: StoreError) -> TransferError {
+    TransferError::Storage(error.to_string())
+}
+
+fn bounded(id: PartitionId, payload: Vec<u8>, limit: usize) -> Result<Vec<u8>, TransferError> {
+    match payload.len() > limit {
+        true => Err(TransferError::TooLarge {
+            partition: id.0,
+            bytes: payload.len(),
+            limit,
+        }),
+        false => Ok(payload),
     }
 }

@@ -28,7 +28,7 @@ const ASK_AGAIN_AFTER: Duration = Duration::from_secs(1);
 
 /// A question to a peer.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum CatchUpQuery {
+pub(crate) enum CatchUpQuery {
     /// What differs?
     Compare(NodeId),
     /// What do you have of these that I lack?
@@ -46,7 +46,7 @@ enum PeerProgress {
 
 /// Waits until this node has everything that its peers had when this was created.
 #[derive(Debug)]
-pub(super) struct CatchUp {
+pub(crate) struct CatchUp {
     /// The peers that are not done.
     peers: BTreeMap<NodeId, PeerProgress>,
     /// Peers that were given up.
@@ -58,7 +58,7 @@ pub(super) struct CatchUp {
 
 impl CatchUp {
     /// Begins with `reachable` of `members`; ask the [`questions`](Self::questions).
-    pub(super) fn new(
+    pub(crate) fn new(
         now: Instant,
         members: &BTreeSet<NodeId>,
         reachable: &BTreeSet<NodeId>,
@@ -75,17 +75,17 @@ impl CatchUp {
     }
 
     /// The peers that are not done.
-    pub(super) fn waiting(&self) -> Vec<NodeId> {
+    pub(crate) fn waiting(&self) -> Vec<NodeId> {
         self.peers.keys().copied().collect()
     }
 
     /// The peers that may have data which this node lacks.
-    pub(super) fn unheard(&self) -> &BTreeSet<NodeId> {
+    pub(crate) fn unheard(&self) -> &BTreeSet<NodeId> {
         &self.unheard
     }
 
     /// The questions for all peers that are not done.
-    pub(super) fn questions(&self) -> Vec<CatchUpQuery> {
+    pub(crate) fn questions(&self) -> Vec<CatchUpQuery> {
         let questions = self.peers.iter().map(|(peer, step)| match step {
             PeerProgress::Comparing(_) => CatchUpQuery::Compare(*peer),
             PeerProgress::Fetching(left) => {
@@ -96,7 +96,7 @@ impl CatchUp {
     }
 
     /// `peer` reported which partitions differ.
-    pub(super) fn compared(
+    pub(crate) fn compared(
         &mut self,
         now: Instant,
         peer: NodeId,
@@ -121,7 +121,7 @@ impl CatchUp {
     }
 
     /// Data of a partition came from `peer`: `all` that it had, or a part of it.
-    pub(super) fn fetched(
+    pub(crate) fn fetched(
         &mut self,
         now: Instant,
         peer: NodeId,
@@ -148,7 +148,7 @@ impl CatchUp {
     }
 
     /// Gives up peers that are unreachable or silent. Returns the questions to repeat.
-    pub(super) fn tick(&mut self, now: Instant, reachable: &BTreeSet<NodeId>) -> Vec<CatchUpQuery> {
+    pub(crate) fn tick(&mut self, now: Instant, reachable: &BTreeSet<NodeId>) -> Vec<CatchUpQuery> {
         let stalled = now.since(self.moved) >= STALLED_AFTER;
         let is_lost = |peer: &NodeId, _: &mut PeerProgress| stalled || !reachable.contains(peer);
         let lost = self.peers.extract_if(.., is_lost);

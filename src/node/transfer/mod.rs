@@ -9,18 +9,67 @@
 mod backup;
 mod catch_up;
 mod restore;
-pub(super) mod sessions;
+mod sessions;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use netdb_core::clock::NodeId;
+use netdb_core::machine::Instant;
 use netdb_core::placement::PartitionId;
+use netdb_replication::{Ordered, Rank};
 use netdb_store::{Refusal, Restored};
 use thiserror::Error;
 
+use self::sessions::{BACKUPS_MAX, Backup, RESTORES_MAX, Restoring, Running};
+use crate::anti_entropy::AntiEntropy;
 use crate::backup::Ranges;
+use crate::copies::Copies;
+
+/// The backups and restores that run on a node.
+pub struct Transfers {
+    copies: Arc<Copies>,
+    anti_entropy: Arc<AntiEntropy>,
+    backups: Ordered<Running<Backup>>,
+    restores: Ordered<Running<Restoring>>,
+}
+
+impl Transfers {
+    pub(crate) fn new(copies: Arc<Copies>, anti_entropy: Arc<AntiEntropy>) -> Self {
+        Self {
+            copies,
+            anti_entropy,
+            backups: Ordered::new(Rank::Node, Running::new("backup", BACKUPS_MAX)),
+            restores: Ordered::new(Rank::Node, Running::new("restore", RESTORES_MAX)),
+        }
+    }
+
+    /// The client is gone: drops its backup and its restore.
+    pub fn forget_transfers(&self, client: u64) {
+        self.backups.lock().forget(client);
+        self.restores.lock().forget(client);
+    }
+
+    /// Forgets clients that have fallen silent.
+    pub(crate) fn forget_idle(&self, now: Instant) {
+        self.backups.lock().forget_idle(now);
+        self.restores.lock().forget_idle(now);
+    }
+
+    /// Ends all backups and restores.
+    pub(crate) fn forget_all(&self) {
+        self.backups.lock().clear();
+        self.restores.lock().clear();
+    }
+
+    /// How many backups and restores run.
+    #[cfg(test)]
+    pub(crate) fn counts(&self) -> (usize, usize) {
+        let backups = self.backups.lock().len();
+        (backups, self.restores.lock().len())
+    }
+}
 
 /// One step of a backup or a restore.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -67,7 +116,7 @@ pub enum TransferRequest {
 
 impl TransferRequest {
     /// Whether this request changes data, or begins a change.
-    pub(super) fn is_change(&self) -> bool {
+    pub(crate) fn is_change(&self) -> bool {
         matches!(
             self,
             Self::BeginRestore { .. } | Self::RestoreRows { .. } | Self::RestoreEnd { .. }

@@ -15,16 +15,13 @@ use netdb_replication::{Call, Durability, Effect, Input, View};
 use netdb_store::{ApplyError, Partition, Restore, RestoreEnd, Restored};
 
 use super::sessions::Restoring;
-use super::{Step, TransferError, TransferReply, TransferRequest};
+use super::{Step, TransferError, TransferReply, TransferRequest, Transfers};
 use crate::backup::{Flaw, decode_rows, decode_tail};
-use crate::data::Data;
-use crate::shard::Shard;
-use crate::shards::Shards;
 
 /// Shortest time between two reports of new data to the other members.
 const TELL_INTERVAL: Duration = Duration::from_millis(500);
 
-impl Data {
+impl Transfers {
     /// Runs one step of a client's backup or restore.
     ///
     /// # Errors
@@ -38,9 +35,9 @@ impl Data {
     ) -> Result<TransferReply, TransferError> {
         let call = &mut Call::new(now, effects);
         if request.is_change()
-            && let Some(why) = self.gate.why_refused(false)
+            && let Some(why) = self.copies.gate().why_refused(false)
         {
-            return match (&request, self.gate.is_paused()) {
+            return match (&request, self.copies.gate().is_paused()) {
                 (_, false) => Err(TransferError::WritesStopped(why)),
                 (TransferRequest::BeginRestore { .. }, true) => Ok(TransferReply::NotYet(request)),
                 // This keeps the waiting client from being forgotten.
@@ -50,12 +47,12 @@ impl Data {
         match request {
             TransferRequest::BeginBackup => self.begin_backup(call, client),
             TransferRequest::LayoutOfBackup => self.with_backup(call, client, |view, _| {
-                let layout = self.shards.layout(view, |id| self.shards.gives(view, id));
+                let layout = self.layout(view, |id| self.gives(view, id));
                 Ok(TransferReply::Layout(layout))
             }),
             TransferRequest::NextPiece { partition } => {
                 self.with_backup(call, client, |view, backup| {
-                    self.shards.piece(view, backup, PartitionId(partition))
+                    self.piece(view, backup, PartitionId(partition))
                 })
             }
             TransferRequest::BeginRestore {
@@ -76,49 +73,39 @@ impl Data {
     ) -> Step {
         match step {
             TransferRequest::RestoreRows { partition, payload } => {
-                self.shards
-                    .restore_rows(&self.view(), restoring, partition, &payload)
+                self.restore_rows(&self.copies.view(), restoring, partition, &payload)
             }
             TransferRequest::RestoreEnd { partition, payload } => {
-                self.shards
-                    .restore_end(&self.view(), restoring, partition, &payload)?;
+                self.restore_end(&self.copies.view(), restoring, partition, &payload)?;
                 self.restore_rest(call, restoring)
             }
             TransferRequest::RestoreRest => self.restore_rest(call, restoring),
             TransferRequest::RestoreStatus => Ok(self.restore_status(call, restoring)),
             // `LayoutOfRestore`: the others do not come here.
             _ => {
-                let view = self.view();
-                let layout = self.shards.layout(&view, |id| self.shards.takes(&view, id));
+                let view = self.copies.view();
+                let layout = self.layout(&view, |id| self.takes(&view, id));
                 Ok(TransferReply::Layout(layout))
             }
         }
     }
 
-    /// The client is gone: drops its backup and its restore.
-    pub fn forget_transfers(&self, client: u64) {
-        let mut transfers = self.transfers.lock();
-        transfers.backups.forget(client);
-        transfers.restores.forget(client);
-    }
-
     fn begin_restore(&self, now: Now, client: u64, partitions: u16, hash_seed: u64) -> Step {
-        let ours = self.keyspace;
+        let ours = self.copies.keyspace();
         same("partitions", ours.partitions.into(), partitions.into())?;
         same("hash seed", ours.hash_seed, hash_seed)?;
         // This node may not know yet which dead actors the others have agreed to refuse. If it
         // accepted their writes, replicas would differ for good. They agree only while all members
         // are reachable and hold everything, so any peer with which this node was in sync knows.
         // Partitions that it got later are not restored before they are complete.
-        if !self.is_caught_up() && !self.view().reachable.is_empty() {
+        if !self.anti_entropy.is_caught_up() && !self.copies.view().reachable.is_empty() {
             return Err(TransferError::NotCaughtUp);
         }
         let restoring = Restoring {
             told: now.mono,
             ..Restoring::default()
         };
-        let mut transfers = self.transfers.lock();
-        transfers.restores.begin(now.mono, client, restoring)?;
+        self.restores.lock().begin(now.mono, client, restoring)?;
         Ok(TransferReply::Ready)
     }
 
@@ -130,10 +117,10 @@ impl Data {
         client: u64,
         step: impl FnOnce(&mut Restoring) -> Step,
     ) -> Step {
-        let mut restoring = self.transfers.lock().restores.take(client)?;
+        let mut restoring = self.restores.lock().take(client)?;
         let done = step(&mut restoring);
         let restoring = done.is_ok().then_some(restoring);
-        (self.transfers.lock().restores).back(now.mono, client, restoring);
+        self.restores.lock().back(now.mono, client, restoring);
         done
     }
 
@@ -143,18 +130,26 @@ impl Data {
         let ending = restoring.ending.as_mut();
         let (id, end) = ending.ok_or(TransferError::NotBegun { what: "restore" })?;
         let id = *id;
-        let mut shard = self.shards.of(id).lock();
+        let mut shard = self.copies.shard_of(id).lock();
         if shard.partition(id).is_some_and(Partition::is_arriving) {
             return Ok(TransferReply::TakingIn);
         }
         let restored = match end.take() {
             Some(end) => {
                 let (_, restore) = restoring.staged.take().unwrap_or_default();
-                shard.restored.remove(&id);
-                shard.restore(id, restore, end, call.now().wall_ms)?
+                shard.sync.take_restored(id);
+                apply(
+                    shard
+                        .partitions
+                        .get_mut(&id)
+                        .ok_or(TransferError::NoPartition(id.0))?,
+                    restore,
+                    end,
+                    call.now().wall_ms,
+                )?
             }
             // There is no result if the copy was dropped meanwhile.
-            None => match shard.restored.remove(&id) {
+            None => match shard.sync.take_restored(id) {
                 Some(restored) => Some(restored),
                 None => return Err(TransferError::NotServed(id.0)),
             },
@@ -163,24 +158,24 @@ impl Data {
             .partition(id)
             .map(|partition| partition.clock().clone());
         drop(shard);
-        self.storage.note_commit_at(Durability::Interval);
+        self.copies.storage().note_commit_at(Durability::Interval);
         let Some(restored) = restored else {
-            self.look_for_arrivals(call.now());
+            self.anti_entropy.look_for_arrivals(call.now());
             return Ok(TransferReply::TakingIn);
         };
         restoring.ending = None;
-        restoring.synced_by = self.storage.next_fsync();
+        restoring.synced_by = self.copies.storage().next_fsync();
         restoring.clocks.extend(clock.map(|clock| (id, clock)));
-        let view = self.view();
+        let view = self.copies.view();
         self.tell_of_news(call, &view.group(id).replicas);
         Ok(TransferReply::Restored(restored))
     }
 
     fn restore_status(&self, call: &mut Call<'_>, restoring: &mut Restoring) -> TransferReply {
-        let view = self.view();
+        let view = self.copies.view();
         let mut lacking: BTreeSet<NodeId> = BTreeSet::new();
         for (id, clock) in &restoring.clocks {
-            let shard = self.shards.of(*id).lock();
+            let shard = self.copies.shard_of(*id).lock();
             let Some(partition) = shard.partition(*id) else {
                 continue;
             };
@@ -199,7 +194,7 @@ impl Data {
             self.tell_of_news(call, &behind);
         }
         TransferReply::Status {
-            on_disk: self.storage.is_kept(restoring.synced_by),
+            on_disk: self.copies.storage().is_kept(restoring.synced_by),
             behind,
             away,
         }
@@ -208,8 +203,65 @@ impl Data {
     /// Lets this node compare with these peers soon.
     fn tell_of_news<'a>(&self, call: &mut Call<'_>, peers: impl IntoIterator<Item = &'a NodeId>) {
         for peer in peers {
-            self.tell_anti_entropy(call, Input::PushDropped(*peer));
+            self.anti_entropy.handle(call, Input::PushDropped(*peer));
         }
+    }
+
+    /// Whether this node accepts a partition of a restore: it is an owner, and has a complete copy
+    /// unless no other owner can be reached.
+    fn takes(&self, view: &View, id: PartitionId) -> bool {
+        let group = view.group(id);
+        group.is_owner && (group.reachable_owners.is_empty() || self.copies.is_whole(id))
+    }
+
+    /// The id of a partition that this node accepts.
+    fn taken(&self, view: &View, partition: u16) -> Result<PartitionId, TransferError> {
+        let id = PartitionId(partition);
+        self.copies
+            .known(id)
+            .ok_or(TransferError::NoPartition(partition))?;
+        match self.takes(view, id) {
+            true => Ok(id),
+            false => Err(TransferError::NotServed(partition)),
+        }
+    }
+
+    fn restore_rows(
+        &self,
+        view: &View,
+        restoring: &mut Restoring,
+        partition: u16,
+        payload: &Bytes,
+    ) -> Step {
+        let id = self.taken(view, partition)?;
+        let rows = decode_rows(payload).map_err(|flaw| malformed(partition, &flaw))?;
+
+        let restore = staged(restoring, id)?;
+        let mut shard = self.copies.known(id).map(|shard| shard.lock());
+        let here = shard.as_mut().and_then(|s| s.partitions.get_mut(&id));
+        let here = here.ok_or(TransferError::NoPartition(partition))?;
+        let done = here.stage_restore(restore, rows);
+        done.map_err(|refusal| TransferError::Refused { partition, refusal })?;
+        Ok(TransferReply::Ready)
+    }
+
+    fn restore_end(
+        &self,
+        view: &View,
+        restoring: &mut Restoring,
+        partition: u16,
+        payload: &Bytes,
+    ) -> Result<(), TransferError> {
+        let id = self.taken(view, partition)?;
+        let tail = decode_tail(payload).map_err(|flaw| malformed(partition, &flaw))?;
+        staged(restoring, id)?;
+        let end = RestoreEnd {
+            clock: tail.clock,
+            rows: tail.rows,
+            versions: tail.versions,
+        };
+        restoring.ending = Some((id, Some(end)));
+        Ok(())
     }
 }
 
@@ -245,82 +297,20 @@ fn malformed(partition: u16, flaw: &Flaw) -> TransferError {
     }
 }
 
-impl Shard {
-    /// Applies the backup of a partition; `None` if that has only begun.
-    fn restore(
-        &mut self,
-        id: PartitionId,
-        restore: Restore,
-        end: RestoreEnd,
-        wall_ms: u64,
-    ) -> Result<Option<Restored>, TransferError> {
-        let partition = self.partitions.get_mut(&id);
-        let partition = partition.ok_or(TransferError::NoPartition(id.0))?;
-        let restored = partition.apply_restore(restore, end, wall_ms);
-        restored.map_err(|error| match error {
-            ApplyError::Refused(refusal) => TransferError::Refused {
-                partition: id.0,
-                refusal,
-            },
-            ApplyError::Store(error) => TransferError::Storage(error.to_string()),
-        })
-    }
-}
-
-impl Shards {
-    /// Whether this node accepts a partition of a restore: it is an owner, and has a complete copy
-    /// unless no other owner can be reached.
-    fn takes(&self, view: &View, id: PartitionId) -> bool {
-        let group = view.group(id);
-        group.is_owner && (group.reachable_owners.is_empty() || self.is_whole(id))
-    }
-
-    /// The id of a partition that this node accepts.
-    fn taken(&self, view: &View, partition: u16) -> Result<PartitionId, TransferError> {
-        let id = PartitionId(partition);
-        self.known(id)
-            .ok_or(TransferError::NoPartition(partition))?;
-        match self.takes(view, id) {
-            true => Ok(id),
-            false => Err(TransferError::NotServed(partition)),
-        }
-    }
-
-    fn restore_rows(
-        &self,
-        view: &View,
-        restoring: &mut Restoring,
-        partition: u16,
-        payload: &Bytes,
-    ) -> Step {
-        let id = self.taken(view, partition)?;
-        let rows = decode_rows(payload).map_err(|flaw| malformed(partition, &flaw))?;
-
-        let restore = staged(restoring, id)?;
-        let mut shard = self.known(id).map(|shard| shard.lock());
-        let here = shard.as_mut().and_then(|s| s.partitions.get_mut(&id));
-        let here = here.ok_or(TransferError::NoPartition(partition))?;
-        let done = here.stage_restore(restore, rows);
-        done.map_err(|refusal| TransferError::Refused { partition, refusal })?;
-        Ok(TransferReply::Ready)
-    }
-
-    fn restore_end(
-        &self,
-        view: &View,
-        restoring: &mut Restoring,
-        partition: u16,
-        payload: &Bytes,
-    ) -> Result<(), TransferError> {
-        let id = self.taken(view, partition)?;
-        let tail = decode_tail(payload).map_err(|flaw| malformed(partition, &flaw))?;
-        staged(restoring, id)?;
-        let end = RestoreEnd {
-            clock: tail.clock,
-            rows: tail.rows,
-            versions: tail.versions,
-        };
-        restoring.ending = Some((id, Some(end)));
-        Ok(())
-    }
+/// Applies the backup of a partition; `None` if that has only begun.
+fn apply(
+    partition: &mut Partition,
+    restore: Restore,
+    end: RestoreEnd,
+    wall_ms: u64,
+) -> Result<Option<Restored>, TransferError> {
+    let id = partition.id();
+    let restored = partition.apply_restore(restore, end, wall_ms);
+    restored.map_err(|error| match error {
+        ApplyError::Refused(refusal) => TransferError::Refused {
+            partition: id.0,
+            refusal,
+        },
+        ApplyError::Store(error) => TransferError::Storage(error.to_string()),
+    })
 }

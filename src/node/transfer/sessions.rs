@@ -13,10 +13,10 @@ use super::catch_up::{CatchUp, CatchUpQuery};
 
 /// Backups that run at the same time. Each holds a snapshot of one partition. `catch_up` relies on
 /// this limit.
-const BACKUPS_MAX: usize = 2;
+pub(super) const BACKUPS_MAX: usize = 2;
 
 /// Restores that run at the same time. Each stages one partition after another.
-const RESTORES_MAX: usize = 1;
+pub(super) const RESTORES_MAX: usize = 1;
 
 /// A client that asks for nothing for this long is forgotten. Longer than a busy disk makes a
 /// client wait.
@@ -25,33 +25,33 @@ const IDLE_MAX: Duration = Duration::from_secs(60);
 /// A running backup.
 #[derive(Debug)]
 pub(crate) struct Backup {
-    pub(super) catch_up: CatchUp,
-    pub(super) sending: Option<Sending>,
+    pub(crate) catch_up: CatchUp,
+    pub(crate) sending: Option<Sending>,
 }
 
 /// The partition that is being sent.
 #[derive(Debug)]
-pub(super) struct Sending {
-    pub(super) partition: PartitionId,
-    pub(super) source: FullSource,
+pub(crate) struct Sending {
+    pub(crate) partition: PartitionId,
+    pub(crate) source: FullSource,
     /// The number of its next piece.
-    pub(super) sequence: u32,
+    pub(crate) sequence: u32,
 }
 
 /// A running restore.
 #[derive(Debug, Default)]
 pub(crate) struct Restoring {
     /// The partition that is being received.
-    pub(super) staged: Option<(PartitionId, Restore)>,
+    pub(crate) staged: Option<(PartitionId, Restore)>,
     /// The partition that was received completely and is being installed, with its end until that
     /// has begun.
-    pub(super) ending: Option<(PartitionId, Option<RestoreEnd>)>,
+    pub(crate) ending: Option<(PartitionId, Option<RestoreEnd>)>,
     /// The clock of each restored partition, right after its restore.
-    pub(super) clocks: BTreeMap<PartitionId, Clock>,
+    pub(crate) clocks: BTreeMap<PartitionId, Clock>,
     /// The number of the fsync that covers everything restored.
-    pub(super) synced_by: u64,
+    pub(crate) synced_by: u64,
     /// When the other members were last told that there is new data.
-    pub(super) told: Instant,
+    pub(crate) told: Instant,
 }
 
 #[derive(Debug)]
@@ -70,7 +70,7 @@ pub(crate) struct Running<T> {
 }
 
 impl<T> Running<T> {
-    fn new(what: &'static str, limit: usize) -> Self {
+    pub(super) fn new(what: &'static str, limit: usize) -> Self {
         Self {
             what,
             limit,
@@ -79,7 +79,7 @@ impl<T> Running<T> {
     }
 
     /// Begins one, and replaces the client's last one.
-    pub(super) fn begin(
+    pub(crate) fn begin(
         &mut self,
         now: Instant,
         client: u64,
@@ -97,7 +97,7 @@ impl<T> Running<T> {
     }
 
     /// Takes out the client's state, to use it without a lock; return it with [`back`](Self::back).
-    pub(super) fn take(&mut self, client: u64) -> Result<T, TransferError> {
+    pub(crate) fn take(&mut self, client: u64) -> Result<T, TransferError> {
         let slot = self.slots.get_mut(&client);
         let state = slot.and_then(|slot| slot.state.take());
         state.ok_or(TransferError::NotBegun { what: self.what })
@@ -105,7 +105,7 @@ impl<T> Running<T> {
 
     /// Returns the client's state, unless it was forgotten meanwhile. Without a state, the client is
     /// forgotten now.
-    pub(super) fn back(&mut self, now: Instant, client: u64, state: Option<T>) {
+    pub(crate) fn back(&mut self, now: Instant, client: u64, state: Option<T>) {
         if state.is_none() {
             self.slots.remove(&client);
         } else if let Some(slot) = self.slots.get_mut(&client) {
@@ -114,15 +114,19 @@ impl<T> Running<T> {
     }
 
     /// Forgets the client's state.
-    pub(super) fn forget(&mut self, client: u64) {
+    pub(crate) fn forget(&mut self, client: u64) {
         self.slots.remove(&client);
     }
 
-    pub(super) fn is_empty(&self) -> bool {
+    pub(super) fn clear(&mut self) {
+        self.slots.clear();
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
         self.slots.is_empty()
     }
 
-    fn forget_idle(&mut self, now: Instant) {
+    pub(super) fn forget_idle(&mut self, now: Instant) {
         self.slots.retain(|_, slot| now.since(slot.used) < IDLE_MAX);
     }
 
@@ -132,35 +136,13 @@ impl<T> Running<T> {
     }
 }
 
-/// The running backups and restores.
-#[derive(Debug)]
-pub(crate) struct Transfers {
-    pub(crate) backups: Running<Backup>,
-    pub(crate) restores: Running<Restoring>,
-}
-
-impl Default for Transfers {
-    fn default() -> Self {
-        Self {
-            backups: Running::new("backup", BACKUPS_MAX),
-            restores: Running::new("restore", RESTORES_MAX),
-        }
-    }
-}
-
-impl Transfers {
-    /// Forgets clients that have fallen silent.
-    pub(crate) fn forget_idle(&mut self, now: Instant) {
-        self.backups.forget_idle(now);
-        self.restores.forget_idle(now);
-    }
-
+impl Running<Backup> {
     /// Tells all running backups of an answer. Returns their next questions.
-    pub(super) fn catching_up(
+    pub(crate) fn catching_up(
         &mut self,
         mut tell: impl FnMut(&mut CatchUp) -> Option<CatchUpQuery>,
     ) -> Vec<CatchUpQuery> {
-        let slots = self.backups.slots.values_mut();
+        let slots = self.slots.values_mut();
         let backups = slots.filter_map(|slot| slot.state.as_mut());
         backups
             .filter_map(|backup| tell(&mut backup.catch_up))

@@ -33,6 +33,8 @@ pub struct View {
     pub awaited: BTreeSet<NodeId>,
     /// The replicas of each partition: see [`group`](Self::group).
     pub groups: Vec<Group>,
+    /// The fingerprint of the roster from which the view was made.
+    pub roster_fingerprint: u64,
     /// Whether this node is leaving and accepts no more writes.
     pub is_departing: bool,
     /// Whether this node is a member and no member is joining or leaving.
@@ -102,6 +104,7 @@ impl View {
             awaited: BTreeSet::new(),
             groups,
             placement,
+            roster_fingerprint: roster.fingerprint(),
             is_departing: false,
             is_settled,
 

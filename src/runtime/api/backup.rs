@@ -28,7 +28,11 @@ impl Handle {
         if core.stopping.is_cancelled() {
             return Err(TransferError::ShuttingDown);
         }
-        core.act(|now, effects| core.data.transfer(now, client, request, effects))
+        core.act(|now, effects| {
+            core.data
+                .transfers()
+                .transfer(now, client, request, effects)
+        })
     }
 
     /// Forgets the backups and restores that `client` has begun and not ended.
@@ -37,6 +41,6 @@ impl Handle {
         if let Some(stand_in) = &self.stand_in {
             stand_in.forgotten(client);
         }
-        self.core().data.forget_transfers(client);
+        self.core().data.transfers().forget_transfers(client);
     }
 }

@@ -141,7 +141,7 @@ impl RequestBatch<'_> {
         let core = self.node.core();
         if core.reads_slowly() {
             self.release();
-            core.read_ahead(&core.data.shards().missing_for(&request));
+            core.read_ahead(&core.data.copies().missing_for(&request));
         }
         self.begin(session, consistency, request)
     }

@@ -25,7 +25,11 @@ impl Handle {
         let left = deadline.map(|end| end.saturating_duration_since(Instant::now()));
         core.act(|now, effects| {
             let wanted = (dots, left.map(|left| now.mono + left));
-            core.near_disk(|| (core.data).wait_for_writes(now, copy, wanted, client, effects));
+            core.near_disk(|| {
+                (core.data)
+                    .coordinator()
+                    .wait_for_writes(now, copy, wanted, client, effects)
+            });
         });
         match receiver.try_recv() {
             Ok(reply) => Submitted::Ready(reply),

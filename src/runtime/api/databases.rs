@@ -20,7 +20,7 @@ impl Handle {
 
     /// The same for a caller with a request batch, which is seldom asked to `release` it.
     pub fn database_order_in_batch(&self, release: impl FnOnce()) -> DatabaseOrder {
-        self.core().data.database_order(release)
+        self.core().data.copies().database_order(release)
     }
 
     /// The namespace of the Rust API: that of database 0.
@@ -37,7 +37,7 @@ impl Handle {
     /// For each database with keys on this node: how many, and how many expiry times.
     pub fn database_sizes(&self) -> BTreeMap<u8, (u64, u64)> {
         let order = self.database_order();
-        let sizes = self.core().data.shards().namespace_sizes().into_iter();
+        let sizes = self.core().data.copies().namespace_sizes().into_iter();
         sizes
             .map(|(namespace, size)| (order.database(namespace), (size.keys, size.ending)))
             .collect()
@@ -47,7 +47,7 @@ impl Handle {
     pub async fn learn_database_order(&self) -> Result<(), RequestError> {
         if self.system_data() == SystemData::Elsewhere {
             let heard = self.stored_database_order(ConsistencyLevel::One).await?;
-            self.core().data.read_database_order(heard);
+            self.core().data.copies().read_database_order(heard);
         }
         Ok(())
     }

@@ -10,7 +10,7 @@ use crate::system::background::aside;
 impl Handle {
     /// Replaces the limits of this node's data.
     pub fn limit_data(&self, limits: DataLimits) {
-        self.core().data.limit(limits);
+        self.core().data.eviction().limit(limits);
         self.make_room();
     }
 
@@ -18,7 +18,7 @@ impl Handle {
     /// databases. None without a limit.
     pub fn limited_bytes(&self) -> Option<(u64, Vec<u64>)> {
         let (core, order) = (self.core(), self.database_order());
-        let (all, each) = core.near_disk(|| core.data.limited_bytes())?;
+        let (all, each) = core.near_disk(|| core.data.eviction().limited_bytes())?;
         Some((
             all,
             (0..DATABASES)
@@ -30,10 +30,10 @@ impl Handle {
     /// Evicts keys if a limit is near.
     pub(super) fn make_room(&self) {
         let core = self.core();
-        if core.data.needs_room() {
+        if core.data.eviction().needs_room() {
             core.act(|now, effects| {
                 aside(core.reads_slowly(), || {
-                    core.near_disk(|| core.data.make_room(now, effects))
+                    core.near_disk(|| core.data.eviction().make_room(now, effects))
                 })
             });
         }

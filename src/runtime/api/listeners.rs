@@ -150,18 +150,18 @@ impl Handle {
     /// [`follow_changes`](Self::follow_changes) is on.
     #[doc(hidden)]
     pub fn listen_changes(&self, listener: ChangeListener) {
-        self.core().data.changes().listen(listener);
+        self.core().data.copies().changes().listen(listener);
     }
 
     /// Switches the reports of changed keys on or off.
     #[doc(hidden)]
     pub fn follow_changes(&self, is_wanted: bool) {
-        self.core().data.changes().want(is_wanted);
+        self.core().data.copies().changes().want(is_wanted);
     }
 
     /// Whether this node gets every write of the key, from any client.
     #[doc(hidden)]
     pub fn has_copy(&self, key: &[u8]) -> bool {
-        self.core().data.has_copy(key)
+        self.core().data.copies().has_copy(key)
     }
 }

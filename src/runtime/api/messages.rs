@@ -12,7 +12,7 @@ impl Core {
     pub(crate) fn publish(&self, channel: &Bytes, payload: &Bytes) -> usize {
         let told = self.listeners.tell(channel, payload);
         let _sending = self.message_order.send_alone();
-        self.act(|_, effects| self.data.publish(channel, payload, effects));
+        self.act(|_, effects| self.data.barrier().publish(channel, payload, effects));
         told
     }
 

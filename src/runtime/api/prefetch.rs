@@ -122,7 +122,7 @@ impl Prefetcher {
     fn read(&self, state: &Arc<PrefetchState>) {
         while let Some((key, left)) = state.take() {
             let began = Instant::now();
-            let Some(bytes) = self.node.core().data.shards().prefetch(key) else {
+            let Some(bytes) = self.node.core().data.copies().prefetch(key) else {
                 continue;
             };
             if state.bytes.fetch_add(bytes, Ordering::Relaxed) + bytes > BYTES_MAX {

@@ -80,9 +80,9 @@ impl Handle {
             asked.spawn(async move { (owner, answer.await) });
         }
         let data = &self.core().data;
-        let is_served_here = data.serves(partition);
+        let is_served_here = data.copies().serves(partition);
         let others = needed.saturating_sub(is_served_here.into());
-        let own = (is_served_here && others > 0 && data.shards().has_unapplied(partition))
+        let own = (is_served_here && others > 0 && data.copies().has_unapplied(partition))
             .then(|| self.ask_progress(data.view().me, partition).wait());
         let (mut answered, mut dots) = (0, DotSet::new());
         while answered < others {
@@ -91,7 +91,9 @@ impl Handle {
                     if is_served_here {
                         let core = self.core();
                         core.act(|now, effects| {
-                            (core.data).fetch_if_behind(now, owner, partition, &clock, effects)
+                            (core.data)
+                                .anti_entropy()
+                                .fetch_if_behind(now, owner, partition, &clock, effects)
                         });
                     }
                     dots.join(&clock.minus(&Clock::new()));

@@ -54,7 +54,7 @@ impl Handle {
         if view.group(SYSTEM).size() == 0 {
             return SystemData::Nowhere;
         }
-        if data.serves(SYSTEM) {
+        if data.copies().serves(SYSTEM) {
             return SystemData::Here;
         }
         SystemData::Elsewhere
@@ -92,20 +92,20 @@ impl Handle {
 
     /// Whether this node's cluster merges with no other by itself.
     pub fn is_established(&self) -> bool {
-        let (founding, _) = self.core().data.founding();
+        let (founding, _) = self.core().data.cluster().founding();
         !founding.is_some_and(|founding| founding.is_provisional())
     }
 
     /// Whether this node founded the cluster that it is in.
     pub fn is_founder(&self) -> bool {
-        let (founding, _) = self.core().data.founding();
+        let (founding, _) = self.core().data.cluster().founding();
         founding.is_some_and(|founding| founding.by == self.core().profile.id)
     }
 
     /// Tells `listener` of every change of the cluster's own data that comes to this node. Earlier
     /// listeners stay.
     pub fn listen_system(&self, listener: ChangeListener) {
-        let changes = self.core().data.system_changes();
+        let changes = self.core().data.copies().system_changes();
         changes.listen_too(listener);
         changes.want(true);
     }

@@ -179,8 +179,11 @@ impl Handle {
             receiver = Some(waiting);
             core.waiters.waiter(Recipient::One(sender), None, false)
         };
-        let reply =
-            core.act(|now, effects| core.data.ask_owner(now, owner, request, waiter, effects));
+        let reply = core.act(|now, effects| {
+            core.data
+                .coordinator()
+                .ask_owner(now, owner, request, waiter, effects)
+        });
         Submitted::of(reply, receiver)
     }
 

@@ -38,7 +38,11 @@ pub(crate) async fn keep(core: Arc<Core>) {
 
 /// Writes the members and the cluster into the file, if they have changed.
 async fn write(core: &Core, file: Arc<IdentityFile>) {
-    let (cluster, roster, processes) = (core.data.founding(), core.data.roster(), core.roster());
+    let (cluster, roster, processes) = (
+        core.data.cluster().founding(),
+        core.data.cluster().roster(),
+        core.roster(),
+    );
     let members = roster.members().map(|(id, claim)| {
         let process = processes.members.get(&id);
         let contact = MemberContact {

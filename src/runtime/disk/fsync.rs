@@ -91,7 +91,7 @@ fn fsync(core: &Core) -> bool {
         return false;
     }
     let now_ms = core.clock.now().wall_ms;
-    let Some(syncing) = core.data.begin_fsync() else {
+    let Some(syncing) = core.data.copies().begin_fsync() else {
         // Writes at `Durability::Os` cause no fsync.
         if core.engine().unsynced() == 0 {
             core.store.disk.saved(now_ms);

@@ -38,9 +38,9 @@ pub(crate) async fn run(core: Arc<Core>) {
     let mut alone_since = began;
     let mut told = ClusterCard::default();
     let mut full_copies = None;
-    while !core.data.is_gone() && !core.stopping.is_cancelled() {
+    while !core.data.cluster().is_gone() && !core.stopping.is_cancelled() {
         tell_cluster(&core, &mut told).await;
-        if core.data.phase().is_none() {
+        if core.data.cluster().phase().is_none() {
             match is_time(&core, alone_since.elapsed()) {
                 true => found(&core, true),
                 false => sleep(LOOK_AGAIN).await,
@@ -61,7 +61,7 @@ pub(crate) async fn run(core: Arc<Core>) {
         replica_count::tell_of_full_copies(&core, &mut full_copies);
         let is_provisional = told.founding.is_some_and(|one| one.is_provisional());
         if is_provisional && (core.found_seeds() || began.elapsed() >= PROVISIONAL_MAX) {
-            core.act(|now, effects| core.data.establish(now, effects));
+            core.act(|now, effects| core.data.cluster().establish(now, effects));
             info!("the cluster is established: it merges with no other by itself");
             continue;
         }
@@ -73,8 +73,8 @@ pub(crate) async fn run(core: Arc<Core>) {
 /// Founds a cluster, unless this node knows of one.
 pub(crate) fn found(core: &Core, is_provisional: bool) {
     let founded = core.act(|now, effects| match is_provisional {
-        true => core.data.found_provisionally(now, effects),
-        false => core.data.found(now, effects),
+        true => core.data.cluster().found_provisionally(now, effects),
+        false => core.data.cluster().found(now, effects),
     });
     if founded {
         let name = &core.profile.name;
@@ -84,12 +84,12 @@ pub(crate) fn found(core: &Core, is_provisional: bool) {
 
 /// Tells membership which cluster this node is in, if that has changed.
 async fn tell_cluster(core: &Core, told: &mut ClusterCard) {
-    let (founding, former) = core.data.founding();
+    let (founding, former) = core.data.cluster().founding();
     let card = ClusterCard {
         founding,
         former,
         last_start: core.store.last_start,
-        replicas: Some(core.data.replicas()),
+        replicas: Some(core.data.cluster().replicas()),
     };
     if card != *told {
         // This fails only if the membership task has ended.

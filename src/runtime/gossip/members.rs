@@ -57,7 +57,7 @@ pub(crate) fn note_parted(core: &Core) {
     for member in gone {
         parted.insert(member.identity.id, *member);
     }
-    parted.retain(|id, _| core.data.is_member(*id));
+    parted.retain(|id, _| core.data.cluster().is_member(*id));
 }
 
 /// A snapshot of what is known of the members, from all sources.
@@ -77,7 +77,7 @@ pub(crate) struct MemberSources<'a> {
 impl<'a> MemberSources<'a> {
     pub(crate) fn of(core: &'a Core) -> Self {
         let view = core.data.view();
-        let (roster, members) = (core.data.roster(), core.roster());
+        let (roster, members) = (core.data.cluster().roster(), core.roster());
         let mut forgotten = core.parted.lock().clone();
         forgotten.retain(|id, _| !members.members.contains_key(id) && roster.member(*id).is_some());
         Self {
@@ -214,7 +214,7 @@ impl<'a> MemberSources<'a> {
 /// This node's own progress, as it is published in its node facts, and the placement it refers to.
 pub(super) fn own_progress(core: &Core) -> (SeatProgress, (u64, u64)) {
     let view = core.data.view();
-    let progress = core.data.progress(core.clock.now());
+    let progress = core.data.cluster().progress(core.clock.now());
     let seat = SeatProgress {
         to_move: progress.to_move(),
         moved: progress.moved(),

@@ -228,7 +228,7 @@ impl MembershipTask {
             if let Ok(payload) = refusal.encode() {
                 self.outbox.send(from, &payload);
             }
-        } else if self.core.data.is_member(hello.identity.id) {
+        } else if self.core.data.cluster().is_member(hello.identity.id) {
             self.core.formation.note_caller(hello.identity.addr);
         }
     }

@@ -22,7 +22,7 @@ pub(super) fn log(event: &Event, core: &Arc<Core>) {
             *member,
         ))),
         Event::Recovered(member) => note_member(core, member, "member recovered"),
-        Event::Left(member) if core.data.is_member(member.identity.id) => {
+        Event::Left(member) if core.data.cluster().is_member(member.identity.id) => {
             note_member(core, member, "member stopped");
         }
         Event::Left(member) => note_member(core, member, "member left"),

@@ -58,6 +58,7 @@ impl Core {
     pub(crate) fn awaits_seeds(&self) -> bool {
         let named = self.seeds.lock().named.len();
         self.data
+            .cluster()
             .founding()
             .0
             .is_some_and(|one| one.is_provisional())
@@ -99,7 +100,7 @@ impl Core {
 pub(crate) async fn run(core: Arc<Core>) {
     let (mut pause, mut warning_due) = (WARN_PAUSE.0, Instant::now());
     if !core.missing_seeds().is_empty() {
-        core.data.note_seeds(MissingSeeds::Silent);
+        core.data.cluster().note_seeds(MissingSeeds::Silent);
     }
     sleep(LOOK_WAIT).await;
     while !core.stopping.is_cancelled() && core.roster().active_others().next().is_none() {
@@ -120,7 +121,7 @@ pub(crate) async fn run(core: Arc<Core>) {
                 warn!(seed, reason, "joined nobody: this node serves alone");
             }
         }
-        core.data.note_seeds(worst);
+        core.data.cluster().note_seeds(worst);
         if warns {
             (warning_due, pause) = (Instant::now() + pause, (pause * 2).min(WARN_PAUSE.1));
         }

@@ -63,6 +63,7 @@ pub(crate) async fn run(core: Arc<Core>) {
         let is_alone = core.roster().active_others().next().is_none()
             && core
                 .data
+                .cluster()
                 .founding()
                 .0
                 .is_none_or(|one| one.is_provisional());

@@ -31,7 +31,7 @@ impl Timekeeping {
     pub(crate) fn new(core: Arc<Core>, outbox: Arc<Outbox>, session: u64) -> Self {
         let keeper = Timekeeper::new(core.profile.id, session, core.clock.system());
         // Nothing expired is removed until the members' clocks are known.
-        core.data.remove_expired_since(u64::MAX);
+        core.data.copies().remove_expired_since(u64::MAX);
         Self {
             core,
             outbox,
@@ -88,7 +88,7 @@ impl Timekeeping {
         let now = self.core.clock.system().mono;
         // Before the time changes, so that nothing is removed according to a doubtful time.
         let since_ms = self.keeper.expiries_since_ms(now);
-        self.core.data.remove_expired_since(since_ms);
+        self.core.data.copies().remove_expired_since(since_ms);
         self.core.clock.set_offset(self.keeper.offset_ms());
         *self.core.clocks.lock() = Clocks {
             agreement: self.keeper.agreement(),

@@ -119,7 +119,7 @@ async fn serve(
     beat.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut heard = Instant::now();
     let mut beats = 0_u64;
-    let persist = || _ = core.data.flush();
+    let persist = || _ = core.data.copies().flush();
     loop {
         tokio::select! {
             biased;

@@ -22,6 +22,6 @@ pub(crate) async fn run(core: Arc<Core>) {
 /// Writes what waits, as far as that takes no time.
 pub(crate) fn write_queued(core: &Core) {
     for outgoing in core.links.take_queued() {
-        outgoing.flush_or_hand_over(&|| _ = core.data.flush());
+        outgoing.flush_or_hand_over(&|| _ = core.data.copies().flush());
     }
 }

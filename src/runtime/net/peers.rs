@@ -145,15 +145,15 @@ fn tell(core: &Core, live: &BTreeMap<NodeId, Identity>, gone: BTreeSet<NodeId>, 
     core.act(|now, effects| {
         if gone != told.gone {
             told.gone.clone_from(&gone);
-            core.data.gone(now, gone, effects);
+            core.data.cluster().gone(now, gone, effects);
         }
         if reachable != told.reachable {
             debug!(reachable = reachable.len(), "other nodes can be reached");
             told.reachable.clone_from(&reachable);
-            core.data.reach(now, reachable, effects);
+            core.data.cluster().reach(now, reachable, effects);
         }
         for peer in relinked.intersection(&told.reachable) {
-            core.data.relinked(now, *peer, effects);
+            core.data.cluster().relinked(now, *peer, effects);
         }
     });
 }

@@ -53,7 +53,7 @@ impl Handle {
         let seen = MemberSources::of(core);
         let keyspace = seen.placement.keyspace();
         let partition = keyspace.partition_of(key);
-        let primary = core.data.primary(core.clock.now(), partition);
+        let primary = core.data.coordinator().primary(core.clock.now(), partition);
         let view = core.data.view();
         let mut owners: Vec<_> = seen.placement.recipients(partition).collect();
         let preferred = view.preference(partition);
@@ -79,20 +79,20 @@ impl Handle {
                     }
                 })
                 .collect(),
-            serves: core.data.serves(partition),
+            serves: core.data.copies().serves(partition),
         }
     }
 
     /// The progress of the present change of the roster, if there is one.
     pub fn rebalance(&self) -> RebalanceView {
         let core = self.core();
-        let progress = core.data.progress(core.clock.now());
+        let progress = core.data.cluster().progress(core.clock.now());
         let seen = MemberSources::of(core);
         let copies = Plan::between(&seen.placement, &seen.placement).copies();
         let members = seen.seats();
         let whole = together(&members);
         RebalanceView {
-            phase: core.data.phase().map_or("none", phase_word),
+            phase: core.data.cluster().phase().map_or("none", phase_word),
             own: progress,
             copies,
             to_move: whole.to_move,
@@ -111,7 +111,7 @@ impl Handle {
     /// See [`LeaveError`].
     pub fn leave(&self, force: bool) -> Result<(), LeaveError> {
         let core = self.core();
-        core.act(|now, effects| core.data.leave(now, force, effects))
+        core.act(|now, effects| core.data.cluster().leave(now, force, effects))
     }
 
     /// Waits until this node has left for good and another member knows it, or no member can be
@@ -119,7 +119,7 @@ impl Handle {
     pub async fn left(&self) {
         let data = &self.core().data;
         let mut departed = None;
-        while !data.is_gone() {
+        while !data.cluster().is_gone() {
             let waited = departed.map_or(Duration::ZERO, |at: Instant| at.elapsed());
             if waited >= TELL_WAIT {
                 warn!(
@@ -127,7 +127,7 @@ impl Handle {
                 );
                 return;
             }
-            if departed.is_none() && data.has_departed() {
+            if departed.is_none() && data.cluster().has_departed() {
                 departed = Some(Instant::now());
             }
             sleep(LOOK_AGAIN).await;
@@ -137,7 +137,7 @@ impl Handle {
     /// Waits until a node that has begun to leave stays after all: the leave was
     /// [cancelled](Self::cancel_leave), or no other member owns data.
     pub async fn stays(&self) {
-        while self.core().data.phase() != Some(Phase::Active) {
+        while self.core().data.cluster().phase() != Some(Phase::Active) {
             sleep(LOOK_AGAIN).await;
         }
     }
@@ -162,18 +162,18 @@ impl Handle {
 
     fn remove_as(&self, name: &str, accepts_loss: bool) -> Result<(), RemoveError> {
         let core = self.core();
-        let id = member_named(&core.data.roster(), name)?;
+        let id = member_named(&core.data.cluster().roster(), name)?;
         let removal = Removal {
             is_alive: core.roster().is_active(id),
             accepts_loss,
         };
-        core.act(|now, effects| core.data.remove(now, id, removal, effects))
+        core.act(|now, effects| core.data.cluster().remove(now, id, removal, effects))
     }
 }
 
 /// The members that must confirm their copies before this node gives up its own.
 fn waits_for(seen: &MemberSources<'_>) -> Vec<HandoffWait> {
-    let waits = seen.core.data.handoff_waits().into_iter();
+    let waits = seen.core.data.cluster().handoff_waits().into_iter();
     let mut waits: Vec<HandoffWait> = waits
         .map(|(id, partitions)| HandoffWait {
             name: seen.name(id),
@@ -217,7 +217,7 @@ fn together(members: &[SeatView]) -> SeatProgress {
 impl Operator<'_> {
     /// How many writes each member lacked at the last comparison with it, if there was one.
     pub fn lags(&self) -> BTreeMap<NodeId, u64> {
-        self.core.data.lags()
+        self.core.data.copies().lags()
     }
 
     /// Cancels a [`leave`](crate::Handle::leave): the node stays a member, and keeps its data.
@@ -226,7 +226,7 @@ impl Operator<'_> {
     /// See [`CancelError`].
     pub fn cancel_leave(&self) -> Result<(), CancelError> {
         let core = self.core;
-        core.act(|now, effects| core.data.cancel_leave(now, effects))
+        core.act(|now, effects| core.data.cluster().cancel_leave(now, effects))
     }
 }
 

@@ -227,7 +227,7 @@ impl Operator<'_> {
     pub fn decisions(&self) -> DecisionsView {
         let core = self.core;
         let (view, seen) = (core.data.view(), MemberSources::of(core));
-        let divided = core.data.partition_groups();
+        let divided = core.data.decisions().partition_groups();
         let displaced = divided.iter().filter(|(partition, group)| {
             let first = view.placement.current(*partition).first();
             group.primary.is_some() && group.primary.as_ref() != first
@@ -236,7 +236,12 @@ impl Operator<'_> {
         let divided = divided.into_iter().map(|(id, group)| (Some(id), group));
         let mut groups: BTreeMap<_, _> = divided.collect();
         if groups.is_empty() {
-            groups.extend(core.data.group_status().map(|group| (None, group)));
+            groups.extend(
+                core.data
+                    .decisions()
+                    .group_status()
+                    .map(|group| (None, group)),
+            );
         }
         let mut ids = view.members.clone();
         ids.insert(view.me);
@@ -261,7 +266,7 @@ impl Operator<'_> {
     /// This node is no member yet, or the roster is full.
     pub fn set_split_rule(&self, rule: SplitRule) -> Result<(), RosterError> {
         let core = self.core;
-        core.act(|now, effects| core.data.set_split_rule(now, rule, effects))?;
+        core.act(|now, effects| core.data.cluster().set_split_rule(now, rule, effects))?;
         info!(%rule, "an operator has set who decides while the cluster is split");
         Ok(())
     }
@@ -272,7 +277,7 @@ impl Operator<'_> {
     /// See [`RecoverError`].
     pub fn recover_decisions(&self) -> Result<(), RecoverError> {
         let core = self.core;
-        if core.data.go_on_without_seeds() {
+        if core.data.cluster().go_on_without_seeds() {
             warn!("deciding alone from now on, although no seed was joined");
             return Ok(());
         }

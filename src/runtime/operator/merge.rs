@@ -85,7 +85,7 @@ impl Operator<'_> {
                     return Err(format!("the cluster there has the id {other}"));
                 }
                 info!(cluster = %other, "merging with another cluster, as told");
-                core.data.merge_with(other);
+                core.data.cluster().merge_with(other);
                 Ok(())
             }
             _ => Err("no other cluster has answered there yet; ask without an id first".to_owned()),
@@ -120,12 +120,12 @@ impl Operator<'_> {
 
     /// Whether this node is in no established cluster, and has never held a client's key.
     pub fn is_blank(&self) -> bool {
-        self.core.data.is_blank()
+        self.core.data.cluster().is_blank()
     }
 
     /// Ends the time in which this node's cluster merges with any other cluster that it meets.
     pub fn establish(&self) {
         let core = self.core;
-        core.act(|now, effects| core.data.establish(now, effects));
+        core.act(|now, effects| core.data.cluster().establish(now, effects));
     }
 }

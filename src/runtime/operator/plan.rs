@@ -49,7 +49,7 @@ impl Handle {
     /// See [`ReplicasError::OutOfRange`].
     pub fn plan_replicas(&self, count: u8) -> Result<PlanView, ReplicasError> {
         let seen = MemberSources::of(self.core());
-        let now = self.core().data.replicas();
+        let now = self.core().data.cluster().replicas();
         let changed = now.towards(count).ok_or(ReplicasError::OutOfRange)?;
         let mut after = seen.roster.clone();
         after.set_replicas(changed)?;
@@ -70,7 +70,7 @@ fn plan_view(
     let planned = Placement::of(after, keyspace, replicas);
     let plan = Plan::between(&seen.placement, &planned);
     let stats = core.data.stats();
-    let held = core.data.progress(core.clock.now()).held.max(1);
+    let held = core.data.cluster().progress(core.clock.now()).held.max(1);
     let mut members: Vec<PlannedMember> = (plan.nodes.iter())
         .map(|(id, tally)| PlannedMember {
             name: names.get(id).cloned().unwrap_or_else(|| seen.name(*id)),

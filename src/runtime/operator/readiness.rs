@@ -39,13 +39,13 @@ pub enum NotReady {
 impl Handle {
     /// The member that clients should use: the primary if this node reaches it.
     pub fn best_member(&self) -> NodeId {
-        self.core().data.best_member()
+        self.core().data.coordinator().best_member()
     }
 
     /// Whether a field of a hash on this node has an expiry time.
     pub fn has_expiring_fields(&self) -> bool {
         self.core()
-            .near_disk(|| self.core().data.shards().has_expiring_fields())
+            .near_disk(|| self.core().data.copies().has_expiring_fields())
     }
 
     /// Whether clients should use this node now. [`ready`](Self::ready) waits for more: that a node
@@ -56,10 +56,11 @@ impl Handle {
     pub fn readiness(&self) -> Result<(), NotReady> {
         let core = self.core();
         let members = core.roster();
-        let is_in_place = core.data.is_in_place();
+        let is_in_place = core.data.cluster().is_in_place();
         // One seed may have refused a node that joined by another.
-        let has_failed_to_join = || members.refused.is_some() || core.data.join_error().is_some();
-        let reason = match core.data.phase() {
+        let has_failed_to_join =
+            || members.refused.is_some() || core.data.cluster().join_error().is_some();
+        let reason = match core.data.cluster().phase() {
             _ if core.stopping.is_cancelled() => NotReady::Stopping,
             Some(Phase::Leaving) => NotReady::Leaving,
             _ if members.name_conflict.is_some() => NotReady::Refused,

@@ -55,7 +55,7 @@ impl Core {
         if rule.is_some() {
             let measured = self.clocks.lock().round_trips.clone();
             self.act(|now, effects| {
-                self.near_disk(|| self.data.note_round_trips(now, measured, effects))
+                self.near_disk(|| self.data.cluster().note_round_trips(now, measured, effects))
             });
         }
     }
@@ -72,7 +72,10 @@ impl Core {
             .preference(PartitionId(0))
             .first()
             .and_then(|id| regions.of(*id));
-        let lags = self.data.region_lags(self.clock.now(), &view);
+        let lags = self
+            .data
+            .anti_entropy()
+            .region_lags(self.clock.now(), &view);
         lags.get(deciding.unwrap_or(Regions::HOME))
             .is_some_and(|lag| !lag.is_known || lag.time > Duration::from_millis(most_ms))
     }
@@ -103,7 +106,10 @@ impl Operator<'_> {
                 ..RegionsView::default()
             };
         };
-        let lags = core.data.region_lags(core.clock.now(), &view);
+        let lags = core
+            .data
+            .anti_entropy()
+            .region_lags(core.clock.now(), &view);
         let all = regions
             .names()
             .iter()
@@ -144,7 +150,7 @@ impl Operator<'_> {
         voters: Option<VoterRegions>,
     ) -> Result<(), RegionError> {
         let core = self.core;
-        core.act(|now, effects| core.data.set_regions(now, home, voters, effects))?;
+        core.act(|now, effects| core.data.cluster().set_regions(now, home, voters, effects))?;
         info!(
             home,
             voters = voters.map(VoterRegions::word),

@@ -69,11 +69,11 @@ pub(crate) fn tell_of_full_copies(core: &Core, told: &mut Option<(CopyRule, usiz
 /// members check this, and come to the same result.
 pub(crate) fn settle(core: &Core) {
     // Read before the members' progress, which may still refer to an earlier change.
-    let change = core.data.replicas();
+    let change = core.data.cluster().replicas();
     if !change.is_changing() || !MemberSources::of(core).seats().iter().all(is_ready) {
         return;
     }
-    if core.act(|now, effects| core.data.settle_replicas(now, change, effects)) {
+    if core.act(|now, effects| core.data.cluster().settle_replicas(now, change, effects)) {
         let (before, replicas) = (change.count, change.next);
         info!(before, replicas, "the number of replicas has changed");
     }
@@ -90,7 +90,7 @@ fn is_ready(seat: &SeatView) -> bool {
 /// The settings by which this node recognises members of its cluster.
 pub(crate) fn fingerprint(core: &Core) -> Fingerprint {
     Fingerprint {
-        replicas: core.data.replicas().count,
+        replicas: core.data.cluster().replicas().count,
         ..core.profile.fingerprint.clone()
     }
 }
@@ -99,7 +99,7 @@ impl Operator<'_> {
     /// The number of replicas of each partition, and the progress of a change of it.
     pub fn replicas(&self) -> ReplicasView {
         let core = self.core;
-        let replicas = core.data.replicas();
+        let replicas = core.data.cluster().replicas();
         let seats = match replicas.is_changing() {
             true => MemberSources::of(core).seats(),
             false => Vec::new(),
@@ -134,13 +134,13 @@ impl Operator<'_> {
     /// See [`ReplicasError`].
     pub fn change_replicas(&self, count: u8) -> Result<(), ReplicasError> {
         let core = self.core;
-        core.act(|now, effects| core.data.change_replicas(now, count, effects))
+        core.act(|now, effects| core.data.cluster().change_replicas(now, count, effects))
     }
 
     /// See [`Data::keep_full_copies`](netdb_node::Data::keep_full_copies).
     pub fn keep_full_copies(&self) {
         let core = self.core;
-        core.act(|now, effects| core.data.keep_full_copies(now, effects));
+        core.act(|now, effects| core.data.cluster().keep_full_copies(now, effects));
     }
 
     /// What decides the number of replicas.
@@ -161,6 +161,6 @@ impl Operator<'_> {
     /// See [`ReplicasError`].
     pub fn accept_sharding(&self, count: u8) -> Result<(), ReplicasError> {
         let core = self.core;
-        core.act(|now, effects| core.data.accept_sharding(now, count, effects))
+        core.act(|now, effects| core.data.cluster().accept_sharding(now, count, effects))
     }
 }

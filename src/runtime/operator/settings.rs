@@ -197,7 +197,7 @@ impl Handle {
     /// How long the names and values of new rows may be now.
     pub fn row_limits(&self) -> RowLimits {
         let core = self.core();
-        core.near_disk(|| core.data.row_limits())
+        core.near_disk(|| core.data.copies().row_limits())
     }
 
     /// Takes over those of `new` that are a part of [`Tuning`], and the length of values.
@@ -226,7 +226,7 @@ impl Handle {
             .store(pack(consistency), Ordering::Relaxed);
         core.near_disk(|| core.data.tune(core.clock.now(), &tuning));
         if let Some(bytes) = new.argument_max {
-            core.near_disk(|| core.data.shards().allow_values(value_bytes_within(bytes)));
+            core.near_disk(|| core.data.copies().allow_values(value_bytes_within(bytes)));
         }
     }
 }

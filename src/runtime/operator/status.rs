@@ -41,7 +41,7 @@ pub(crate) fn status(core: &Core) -> Status {
     ];
     counters.extend(core.counters.iter());
     counters.extend(roster.counters.iter().copied());
-    let founding = core.data.founding().0;
+    let founding = core.data.cluster().founding().0;
     Status {
         name: profile.name.clone(),
         id: profile.id,

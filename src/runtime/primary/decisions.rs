@@ -16,7 +16,7 @@ use crate::net::flush::write_queued;
 pub(crate) async fn run(core: Arc<Core>) {
     let (data, node) = (&core.data, Handle::new(core.clone()));
     loop {
-        let due = core.clock.when(core.near_disk(|| data.decisions_due()));
+        let due = core.clock.when(core.near_disk(|| data.decisions().due()));
         let reports_due = async {
             core.reports.begun.notified().await;
             tokio::time::sleep(REPORTS_WAIT).await;
@@ -55,7 +55,7 @@ impl Handle {
         if self.stand_in.as_ref().is_some_and(|of| of.keeps_order()) {
             return true;
         }
-        self.core().data.keeps_order()
+        self.core().data.decisions().keeps_order()
     }
 
     /// Whether the requests that one session submits for these two partitions are decided in their
@@ -65,7 +65,7 @@ impl Handle {
         if let Some(of) = self.stand_in.as_ref().filter(|of| of.keeps_order()) {
             return one == other || !of.is_sharded();
         }
-        self.core().data.keeps_order_between(one, other)
+        self.core().data.decisions().keeps_order_between(one, other)
     }
 
     /// Whether no primary runs a program with all these stored keys, because the cluster is sharded.
@@ -79,6 +79,10 @@ impl Handle {
 
     /// Whether a group decides for a partition, and this node knows no primary of it.
     pub fn lacks_primary_of(&self, partition: PartitionId) -> bool {
-        self.core().data.lacks_primary_of(partition)
+        self.core()
+            .data
+            .decisions()
+            .inbox()
+            .lacks_primary(partition)
     }
 }

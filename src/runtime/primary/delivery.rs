@@ -43,7 +43,7 @@ impl Handle {
             consistency,
             key,
             kind,
-            ticket: self.core().data.open_ticket(),
+            ticket: self.core().data.decisions().claims().open_ticket(),
             rows: Vec::new(),
             is_delivered: false,
             began: self.core().clock.now(),
@@ -66,7 +66,7 @@ impl ItemDelivery {
     pub async fn is_given_back(&self) -> Result<bool, RequestError> {
         let (core, began_ms) = (self.node.core(), self.began.wall_ms);
         let is_late = core.clock.now().mono.since(self.began.mono) >= CLAIM_OVERDUE_AFTER / 2;
-        if !is_late || self.rows.is_empty() || !core.data.keeps_order() {
+        if !is_late || self.rows.is_empty() || !core.data.decisions().keeps_order() {
             return Ok(false);
         }
         let (ticket, rows) = (self.ticket, self.rows.clone());
@@ -94,7 +94,7 @@ impl ItemDelivery {
             delivery.is_delivered = true;
         }
         // In a group of one there is no entry to wait for.
-        if let Some(node) = node.filter(|node| !node.core().data.keeps_order()) {
+        if let Some(node) = node.filter(|node| !node.core().data.decisions().keeps_order()) {
             send_reports(&node);
         }
     }
@@ -104,7 +104,7 @@ impl Drop for ItemDelivery {
     fn drop(&mut self) {
         let core = self.node.core();
         if self.rows.is_empty() {
-            return core.data.close_ticket(self.ticket);
+            return core.data.decisions().claims().close_ticket(self.ticket);
         }
         let report = ClaimReport {
             key: std::mem::take(&mut self.key),
@@ -140,7 +140,7 @@ fn send_report(node: &Handle, report: ClaimReport) {
     };
     let close = |node: &Handle, report: ClaimReport| {
         for (_, ticket) in report.claims {
-            node.core().data.close_ticket(ticket);
+            node.core().data.decisions().claims().close_ticket(ticket);
         }
     };
     let mut open = submit(node, &report);

@@ -20,13 +20,15 @@ pub(crate) type TurnWork = Pin<Box<dyn Future<Output = ()> + Send>>;
 impl Core {
     /// Has the server run a program. Without a server, the asker tries the next owner.
     pub(crate) fn begin_turn(&self, turn: u64, program: Bytes) {
-        let draft = self.data.begin_turn(self.clock.now(), turn);
+        let draft = self.data.decisions().begin_turn(self.clock.now(), turn);
         let server = self.turn_server.read().clone();
         match server {
             Some(server) => (server.run)(draft, program),
             None => {
                 let refusal = Err(RequestError::ShuttingDown);
-                self.act(|now, effects| self.data.end_turn(now, draft, refusal, effects));
+                self.act(|now, effects| {
+                    self.data.decisions().end_turn(now, draft, refusal, effects)
+                });
             }
         }
     }
@@ -79,6 +81,7 @@ impl Handle {
         }
         let submit = |draft: &mut Draft| {
             core.data
+                .decisions()
                 .submit_draft(core.clock.now(), draft, request.clone())
         };
         let reply = core.near_disk(|| turn.with_draft(submit));
@@ -89,6 +92,7 @@ impl Handle {
     pub fn check_memory(&self, database: u8) -> Result<(), RequestError> {
         self.core()
             .data
+            .eviction()
             .check_memory(self.database_order().namespace(database))
     }
 
@@ -110,7 +114,11 @@ impl Handle {
         let (long, bytes) = (&core.whole_commits.long, draft.written_bytes());
         let end = || {
             long.expect(bytes);
-            let end = || core.data.end_turn(now, draft, answer, &mut effects);
+            let end = || {
+                core.data
+                    .decisions()
+                    .end_turn(now, draft, answer, &mut effects)
+            };
             long.during(bytes, || core.near_disk(end))
         };
         match commits && rows > 0 {

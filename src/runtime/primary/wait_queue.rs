@@ -74,7 +74,11 @@ impl InQueue {
         let mut asked = Vec::new();
         for (at, seat) in self.seats.iter_mut().enumerate() {
             // What is on its way to this copy is for the clients that came before.
-            let is_empty = || (node.core().data).lacks_key(&seat.key.stored(node), node.wall_ms());
+            let is_empty = || {
+                (node.core().data)
+                    .copies()
+                    .lacks_key(&seat.key.stored(node), node.wall_ms())
+            };
             if seat.is_crowded && is_empty() {
                 seat.summons = Some(node.share_place(&seat.key, place));
             } else {

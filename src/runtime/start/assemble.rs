@@ -159,10 +159,15 @@ fn open_store(
     let engine = Arc::new(FailStopEngine::new(engine, disk.clone()));
     engine.look();
     let shared: Arc<dyn Engine> = engine.clone();
-    let mut data = Data::open(&params, &shared, rand::make_rng(), clock.now())
-        .map_err(|error| StartError::Storage(error.to_string()))?
-        .behind(disk.gate.clone());
-    data.shards()
+    let mut data = Data::open_behind(
+        disk.gate.clone(),
+        &params,
+        &shared,
+        rand::make_rng(),
+        clock.now(),
+    )
+    .map_err(|error| StartError::Storage(error.to_string()))?;
+    data.copies()
         .allow_values(value_bytes_within(config.argument_max));
     let stored = directory.as_deref().map(storage::engine_directory);
     if let Some(boot) = stored.as_deref().and_then(boot_of) {
@@ -173,7 +178,7 @@ fn open_store(
         data = data.beside_a_quarantine();
     }
     let took_ms = whole_ms(began.elapsed());
-    let keys = data.key_count();
+    let keys = data.copies().key_count();
     info!(data = profile.data, keys, took_ms, "data opened");
     let store = Store {
         is_in_memory: engine.room().is_some(),

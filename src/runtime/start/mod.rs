@@ -234,7 +234,7 @@ fn announce(core: &Core, strays: &[NodeId]) {
             ?strays,
             "this node has been started as another member before, which is removed"
         );
-        core.act(|now, effects| core.data.disown(now, strays, effects));
+        core.act(|now, effects| core.data.cluster().disown(now, strays, effects));
     }
 }
 

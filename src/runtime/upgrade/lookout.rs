@@ -26,7 +26,7 @@ const INQUIRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// Answers the inquiry of a node. Returns why the stream ends.
 pub(crate) async fn answer(core: &Core, mut asker: Introduced) -> StreamError {
-    let (roster, card) = (core.data.roster(), card(core));
+    let (roster, card) = (core.data.cluster().roster(), card(core));
     let is_established = card.founding.is_some_and(|one| !one.is_provisional());
     let answer = NodeAnswer {
         first_id: (!roster.is_empty()).then(|| first_id(core, &roster, &asker.peer.name)),
@@ -92,7 +92,10 @@ async fn find_older(core: &Core) -> Option<InquiryReply> {
 /// provisional cluster does not, because the cluster of its seeds may be an older one.
 fn has_formed(core: &Core) -> bool {
     if !core.formation.is_formed() {
-        let (founding, roster) = (core.data.founding().0, core.data.roster());
+        let (founding, roster) = (
+            core.data.cluster().founding().0,
+            core.data.cluster().roster(),
+        );
         let owners = || (roster.members()).filter(|(_, claim)| claim.phase.is_current());
         let here = owners().filter(|(id, _)| *id == core.profile.id || core.links.is_up(*id));
         if founding.is_some_and(|one| !one.is_provisional()) && 2 * here.count() > owners().count()
@@ -110,7 +113,7 @@ fn form(core: &Core) {
 }
 
 fn card(core: &Core) -> ClusterCard {
-    let (founding, former) = core.data.founding();
+    let (founding, former) = core.data.cluster().founding();
     ClusterCard {
         founding,
         former,

@@ -164,7 +164,9 @@ fn stored(data: &Data, now: Now, profile: &Profile, (name, kind): Queue) -> Opti
         kind,
         ask,
     };
-    let reply = data.ask_owner(now, data.view().me, request, || 0, &mut Vec::new());
+    let reply = data
+        .coordinator()
+        .ask_owner(now, data.view().me, request, || 0, &mut Vec::new());
     let reply = reply.filter(|reply| !matches!(reply, Reply::Failed(_)))?;
     Some(items(&reply))
 }
@@ -182,7 +184,7 @@ impl World {
     /// not have found the others yet, and are a cluster of their own until then.
     pub fn takes_clients(&self, node: usize) -> bool {
         self.nodes[node].process.as_ref().is_some_and(|process| {
-            let (founding, _) = process.data.founding();
+            let (founding, _) = process.data.cluster().founding();
             founding.is_some_and(|founding| !founding.is_provisional())
                 && !process.data.view().members.is_empty()
         })
@@ -200,7 +202,7 @@ impl World {
         };
         let id = self.jobs.all.len();
         let claims = matches!(work, Work::Pop(_)) && self.plan.profile.claims_items;
-        let ticket = claims.then(|| process.data.open_ticket());
+        let ticket = claims.then(|| process.data.decisions().claims().open_ticket());
         self.jobs.open.extend(claims.then_some(id));
         let life = self.nodes[node].life;
         self.jobs.all.push(Job {
@@ -292,7 +294,7 @@ impl World {
                 if let Some((ticket, process)) =
                     job.ticket.zip(self.nodes[job.node].process.as_ref())
                 {
-                    process.data.close_ticket(ticket);
+                    process.data.decisions().claims().close_ticket(ticket);
                 }
             }
             (_, Reply::Ordered(_), _) => drop(self.jobs.acknowledged.insert(id as u64)),
@@ -365,9 +367,14 @@ impl World {
     /// A script takes an item, and goes on after a while.
     pub fn begin_script(&mut self, node: usize, turn: u64, program: &[u8]) {
         let data = &self.nodes[node].process.as_ref().expect("it runs").data;
-        let mut draft = data.begin_turn(self.now_at(node), turn);
+        let mut draft = data.decisions().begin_turn(self.now_at(node), turn);
         let take = take(&self.plan.profile, WAITING, None);
-        let item = items(&data.submit_draft(self.now_at(node), &mut draft, take)).pop();
+        let item = items(
+            &data
+                .decisions()
+                .submit_draft(self.now_at(node), &mut draft, take),
+        )
+        .pop();
         self.jobs
             .turns
             .insert((node, turn), (decode(program) as usize, draft, item));
@@ -382,12 +389,15 @@ impl World {
             return;
         };
         if let Some(item) = item {
-            process
-                .data
-                .submit_draft(now, &mut draft, add(&self.plan.profile, ACTIVE, item));
+            process.data.decisions().submit_draft(
+                now,
+                &mut draft,
+                add(&self.plan.profile, ACTIVE, item),
+            );
         }
         match process
             .data
+            .decisions()
             .end_turn(now, draft, Ok(Bytes::new()), &mut effects)
         {
             true => self

@@ -122,7 +122,7 @@ impl World {
         }
         let since_ms = time.expiries_since_ms(now.mono);
         let outputs: Vec<Output> = std::iter::from_fn(|| time.poll_output()).collect();
-        process.data.remove_expired_since(since_ms);
+        process.data.copies().remove_expired_since(since_ms);
         for output in outputs {
             match output {
                 Output::Send { to, message } => self.send_time(index, to, message),

@@ -186,7 +186,7 @@ impl World {
         let (object, step) = self.ledger.calls()[waiter - IDS.start].operation;
         let data = &self.nodes[node].process.as_ref().expect("it runs").data;
         let now = self.now_at(node);
-        let mut draft = data.begin_turn(now, turn);
+        let mut draft = data.decisions().begin_turn(now, turn);
         let keys = Keys::of(object, self.plan.profile.may_be_sharded);
         let script = Script {
             data,
@@ -208,7 +208,7 @@ impl World {
             && self.still_runs(node, life)
         {
             self.with_data(node, |data, now, effects| {
-                data.end_turn(now, draft, Ok(answer), effects);
+                data.decisions().end_turn(now, draft, Ok(answer), effects);
             });
         }
     }

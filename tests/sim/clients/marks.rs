@@ -230,6 +230,7 @@ impl World {
                 };
                 process
                     .data
+                    .coordinator()
                     .ask_owner(then, node.id, request, || 0, &mut Vec::new())
                     .expect("an owner")
             };

@@ -74,7 +74,9 @@ impl Keys {
 
     fn in_copy(&self, data: &Data, now: Now, name: &str) -> Option<i64> {
         let (key, me) = (self.key(name), data.view().me);
-        let reply = data.ask_owner(now, me, Request::Get { key }, || 0, &mut vec![])?;
+        let reply =
+            data.coordinator()
+                .ask_owner(now, me, Request::Get { key }, || 0, &mut vec![])?;
         numbers(&reply).first().copied()
     }
 
@@ -292,6 +294,11 @@ impl Script<'_> {
     }
 
     fn call(&mut self, request: Request) -> Vec<i64> {
-        numbers(&self.data.submit_draft(self.now, self.draft, request))
+        numbers(
+            &self
+                .data
+                .decisions()
+                .submit_draft(self.now, self.draft, request),
+        )
     }
 }

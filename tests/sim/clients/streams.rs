@@ -194,7 +194,13 @@ impl World {
             .filter(|_| !self.stream.asked.is_empty());
         while let Some(((_, process), step)) = first.zip(result.rest.take()) {
             let (data, now) = (&process.data, self.now_at(0));
-            match data.ask_owner(now, data.view().me, request(step), || 0, &mut Vec::new()) {
+            match data.coordinator().ask_owner(
+                now,
+                data.view().me,
+                request(step),
+                || 0,
+                &mut Vec::new(),
+            ) {
                 Some(Reply::Stream(more)) => result.extend(*more),
                 other => panic!("{other:?}"),
             }

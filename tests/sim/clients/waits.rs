@@ -38,7 +38,13 @@ impl World {
         let copy = (Holder::Owner(self.nodes[other].id), partition);
         self.act(node, |process, now| {
             let (wanted, mut effects) = ((DotSet::from_iter([dot]), Some(deadline)), Vec::new());
-            (process.data).wait_for_writes(now, copy, wanted, IDS.start + id, &mut effects);
+            (process.data).coordinator().wait_for_writes(
+                now,
+                copy,
+                wanted,
+                IDS.start + id,
+                &mut effects,
+            );
             process.settle(now, effects)
         });
     }

@@ -27,14 +27,14 @@ pub fn all_follow_one_primary(world: &World) -> Verdict {
     let mut groups = vec![Vec::new(); expected.len()];
     for (node, process) in world.running() {
         let data = &process.data;
-        let whole = data.group_status().map(|status| (None, status));
-        let parts = data.partition_groups().into_iter();
+        let whole = data.decisions().group_status().map(|status| (None, status));
+        let parts = data.decisions().partition_groups().into_iter();
         let seen = Vec::from_iter(
             whole
                 .into_iter()
                 .chain(parts.map(|(id, of)| (Some(id), of))),
         );
-        if !seen.iter().map(|(id, _)| id).eq(&expected) || !data.is_seated() {
+        if !seen.iter().map(|(id, _)| id).eq(&expected) || !data.decisions().is_seated() {
             return Err(format!(
                 "{} is not seated in {expected:?}: {seen:?}",
                 node.id

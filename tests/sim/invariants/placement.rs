@@ -12,7 +12,7 @@ use crate::world::node::keyspace;
 pub fn rosters_agree(world: &World) -> Verdict {
     let newest = world.newest_roster();
     for (node, process) in world.running() {
-        if process.data.roster() != newest {
+        if process.data.cluster().roster() != newest {
             return Err(format!("{} does not know all of {newest:?}", node.id));
         }
     }

@@ -32,7 +32,12 @@ impl World {
                 voters,
             } => self.with_data(node, |data, now, effects| {
                 // It is refused while that region is out of reach.
-                let _ = data.set_regions(now, Some(&region_name(region)), Some(voters), effects);
+                let _ = data.cluster().set_regions(
+                    now,
+                    Some(&region_name(region)),
+                    Some(voters),
+                    effects,
+                );
             }),
             Fault::LoseRegion(region) => {
                 self.met.insert("region that was lost");
@@ -89,7 +94,7 @@ impl World {
     fn leave(&mut self, node: usize) {
         self.met.insert("graceful leave");
         self.nodes[node].leaving = true;
-        self.with_data(node, |data, _, effects| data.retire(effects));
+        self.with_data(node, |data, _, effects| data.decisions().retire(effects));
         self.act(node, |process, now| process.membership(now, Input::Leave));
         let life = self.nodes[node].life;
         self.schedule(LEAVE_WAIT, Event::Stop { node, life });

@@ -71,7 +71,7 @@ impl World {
             return;
         };
         process.restless = process.decides.map_or(0, |_| process.restless + 1);
-        let due = process.data.decisions_due().elapsed();
+        let due = process.data.decisions().due().elapsed();
         if process.restless > RESTLESS_MAX {
             self.fail("no_task_spins", format!("that of node {node}"));
         }
@@ -100,7 +100,9 @@ impl World {
                 Ok(()) if knows_rule => break,
                 Ok(()) => {
                     self.with_data(0, |data, now, effects| {
-                        data.set_split_rule(now, rule, effects).expect("a member");
+                        data.cluster()
+                            .set_split_rule(now, rule, effects)
+                            .expect("a member");
                     });
                     String::from("not all know the rule")
                 }

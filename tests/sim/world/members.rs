@@ -29,7 +29,7 @@ impl World {
         let Some(process) = &self.nodes[node].process else {
             return;
         };
-        if self.nodes[node].leaving || process.data.phase().is_none() {
+        if self.nodes[node].leaving || process.data.cluster().phase().is_none() {
             return;
         }
         if self.plan.profile.is_linearizable() && !self.has_three_besides(node) {
@@ -39,7 +39,11 @@ impl World {
         self.nodes[node].departing = Some(force);
         self.act(node, |process, now| {
             let mut effects = Vec::new();
-            begun = process.data.leave(now, force, &mut effects).is_ok();
+            begun = process
+                .data
+                .cluster()
+                .leave(now, force, &mut effects)
+                .is_ok();
             process.settle(now, effects)
         });
         if !begun {
@@ -65,7 +69,10 @@ impl World {
                 accepts_loss: false,
             };
             let data = &process.data;
-            removed = data.remove(now, id, removal, &mut effects).is_ok();
+            removed = data
+                .cluster()
+                .remove(now, id, removal, &mut effects)
+                .is_ok();
             process.settle(now, effects)
         });
         if removed {
@@ -106,7 +113,8 @@ impl World {
     fn check_system_copy(&mut self, index: usize) {
         let node = &self.nodes[index];
         let lacks = node.process.as_ref().is_some_and(|process| {
-            process.data.phase() == Some(Phase::Active) && !process.data.serves(SYSTEM)
+            process.data.cluster().phase() == Some(Phase::Active)
+                && !process.data.copies().serves(SYSTEM)
         });
         if lacks {
             let what = format!("{} became active without it", node.id);
@@ -118,7 +126,10 @@ impl World {
         let holds = !self.dots_on_disk(node).is_empty();
         let now = &mut self.nodes[node];
         let interrupted = std::mem::take(&mut now.interrupted);
-        let roster = now.process.as_ref().map(|process| process.data.roster());
+        let roster = now
+            .process
+            .as_ref()
+            .map(|process| process.data.cluster().roster());
         let claim = roster.as_ref().and_then(|roster| roster.member(now.id));
         let seat = claim.map(|claim| claim.profile.seat);
         let replaces = now.replace.is_some() && seat.is_some_and(|seat| seat != now.id);
@@ -138,7 +149,7 @@ impl World {
     fn see_stay(&mut self, node: usize) {
         let id = self.nodes[node].id;
         let process = self.nodes[node].process.as_ref();
-        let roster = process.map(|process| process.data.roster());
+        let roster = process.map(|process| process.data.cluster().roster());
         if let Some(claim) = roster.as_ref().and_then(|roster| roster.member(id)) {
             self.nodes[node].stay = claim.incarnation;
             self.nodes[node].departed = false;
@@ -151,7 +162,7 @@ impl World {
         let Some(process) = &self.nodes[by].process else {
             return;
         };
-        let roster = process.data.roster();
+        let roster = process.data.cluster().roster();
         for index in 0..self.nodes.len() {
             let node = &mut self.nodes[index];
             let departure = roster.record(node.id).and_then(|record| record.departure);
@@ -176,7 +187,7 @@ impl World {
         let it = &self.nodes[node];
         let Some(process) = &it.process else { return };
         if let Some(force) = it.departing
-            && process.data.phase().is_none()
+            && process.data.cluster().phase().is_none()
         {
             let lost = self.only_on(node, self.dots_on_disk(node));
             let removed = self.nodes[node].departed;
@@ -194,7 +205,7 @@ impl World {
             self.destroy(&lost, false);
         }
         let it = &self.nodes[node];
-        let is_gone = |process: &crate::world::node::Process| process.data.is_gone();
+        let is_gone = |process: &crate::world::node::Process| process.data.cluster().is_gone();
         if it.has_left && it.process.as_ref().is_some_and(is_gone) {
             self.nodes[node].has_left = false;
             self.nodes[node].leaving = true;
@@ -259,7 +270,7 @@ impl World {
         self.met.insert("all that was left of a partition");
         let has = self.dots_on_disk(node);
         let process = self.nodes[node].process.as_ref().expect("a running node");
-        let roster = process.data.roster();
+        let roster = process.data.cluster().roster();
         for other in (0..self.nodes.len()).filter(|other| *other != node) {
             let is_gone = roster.member(self.nodes[other].id).is_none();
             if !self.nodes[other].counts() || is_gone && self.nodes[other].life > 0 {
@@ -287,7 +298,7 @@ impl World {
         let Some(process) = &self.nodes[node].process else {
             return;
         };
-        let joining = process.data.phase() == Some(Phase::Joining);
+        let joining = process.data.cluster().phase() == Some(Phase::Joining);
         self.nodes[node].interrupted |= joining && !self.dots_on_disk(node).is_empty();
     }
 
@@ -295,7 +306,7 @@ impl World {
     pub fn newest_roster(&self) -> Roster {
         let mut newest = Roster::default();
         for (_, process) in self.running() {
-            for (id, record) in process.data.roster().records() {
+            for (id, record) in process.data.cluster().roster().records() {
                 let _ = newest.learn(id, record);
             }
         }
@@ -319,8 +330,8 @@ impl World {
     pub fn see_rosters(&mut self) {
         let prints: std::collections::BTreeSet<u64> = self
             .running()
-            .filter(|(_, process)| process.data.phase().is_some())
-            .map(|(_, process)| process.data.roster().fingerprint())
+            .filter(|(_, process)| process.data.cluster().phase().is_some())
+            .map(|(_, process)| process.data.cluster().roster().fingerprint())
             .collect();
         match (prints.len() > 1, self.rosters_differ_since) {
             (false, _) => self.rosters_differ_since = None,
@@ -336,7 +347,10 @@ impl World {
     pub fn let_join(&mut self) {
         for index in 0..self.nodes.len() {
             let node = &mut self.nodes[index];
-            let stuck = node.process.as_ref().and_then(|p| p.data.join_error());
+            let stuck = node
+                .process
+                .as_ref()
+                .and_then(|p| p.data.cluster().join_error());
             if stuck.is_some() {
                 node.replace = None;
                 self.crash(index, Disk::Kept);

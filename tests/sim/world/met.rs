@@ -158,7 +158,7 @@ impl World {
         let Some(process) = &self.nodes[node].process else {
             return;
         };
-        if !process.data.is_caught_up() {
+        if !process.data.anti_entropy().is_caught_up() {
             self.met.insert("crash of a node that was catching up");
         }
         let mut staged = false;

@@ -684,7 +684,7 @@ impl World {
         let Some(process) = &self.nodes[node].process else {
             return;
         };
-        let syncing = process.data.begin_fsync();
+        let syncing = process.data.copies().begin_fsync();
         self.nodes[node].fsync();
         let Some(syncing) = syncing else { return };
         self.act(node, |process, now| {

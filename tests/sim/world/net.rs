@@ -164,7 +164,7 @@ impl World {
             process.membership.set_round_trips(trips.clone());
         }
         self.with_data(node, |data, now, effects| {
-            data.note_round_trips(now, trips, effects)
+            data.cluster().note_round_trips(now, trips, effects)
         });
     }
 

@@ -190,7 +190,7 @@ impl Node {
         let time = Timekeeper::new(self.id, self.life << 32, now);
         let time = profile.agreeing.then_some(time);
         if time.is_some() {
-            data.remove_expired_since(u64::MAX);
+            data.copies().remove_expired_since(u64::MAX);
         }
         let data = data.awaiting_members(wait_max).in_boot(self.boot);
         self.process = Some(Process {
@@ -240,7 +240,7 @@ impl Node {
     /// Ends the process in order.
     pub fn stop(&mut self) {
         if let Some(process) = &self.process {
-            process.data.close_log();
+            process.data.decisions().close_log();
         }
         self.fsync();
         self.process = None;
@@ -353,7 +353,9 @@ impl Process {
 
     pub fn dropped(&mut self, now: Now, peer: NodeId, message: &PeerMessage) -> Actions {
         let mut effects = Vec::new();
-        self.data.dropped(now, peer, message, &mut effects);
+        self.data
+            .coordinator()
+            .dropped(now, peer, message, &mut effects);
         self.settle(now, effects)
     }
 
@@ -363,20 +365,20 @@ impl Process {
         let gone = self.gone();
         if gone != self.gone {
             self.gone.clone_from(&gone);
-            self.data.gone(now, gone, &mut effects);
+            self.data.cluster().gone(now, gone, &mut effects);
         }
         let reachable = self.reachable();
         self.met.extend(&reachable);
-        self.data.reach(now, reachable, &mut effects);
+        self.data.cluster().reach(now, reachable, &mut effects);
         if self.should_found(now) {
-            self.data.found_provisionally(now, &mut effects);
+            self.data.cluster().found_provisionally(now, &mut effects);
         }
-        let (founding, former) = self.data.founding();
+        let (founding, former) = self.data.cluster().founding();
         let card = ClusterCard {
             founding,
             former,
             last_start: 0,
-            replicas: Some(self.data.replicas()),
+            replicas: Some(self.data.cluster().replicas()),
         };
         if card != self.card {
             self.card = card.clone();
@@ -417,7 +419,7 @@ impl Process {
     /// Whether this node should found a cluster: it has waited long enough for one to join, and
     /// every reachable node has a higher id.
     fn should_found(&self, now: Now) -> bool {
-        self.data.phase().is_none()
+        self.data.cluster().phase().is_none()
             && now.mono.since(self.began) >= FOUND_AFTER
             && self
                 .reachable()

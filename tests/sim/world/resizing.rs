@@ -11,8 +11,11 @@ impl World {
         let mut is_begun = false;
         self.act(node, |process, now| {
             let mut effects = Vec::new();
-            let changed = process.data.change_replicas(now, count, &mut effects);
-            is_begun = changed.is_ok() && process.data.replicas().is_changing();
+            let changed = process
+                .data
+                .cluster()
+                .change_replicas(now, count, &mut effects);
+            is_begun = changed.is_ok() && process.data.cluster().replicas().is_changing();
             process.settle(now, effects)
         });
         if is_begun {
@@ -32,8 +35,13 @@ impl World {
             let process = self.nodes[index].process.as_ref();
             process.is_some_and(|process| {
                 process.data.view().placement.fingerprint() == placement.fingerprint()
-                    && process.data.phase() == Some(Phase::Active)
-                    && process.data.progress(self.now_at(index)).to_move() == 0
+                    && process.data.cluster().phase() == Some(Phase::Active)
+                    && process
+                        .data
+                        .cluster()
+                        .progress(self.now_at(index))
+                        .to_move()
+                        == 0
             })
         };
         let members: Vec<usize> = roster.members().map(|(id, _)| self.index_of(id)).collect();
@@ -47,7 +55,10 @@ impl World {
         let mut is_settled = false;
         self.act(node, |process, now| {
             let mut effects = Vec::new();
-            is_settled = process.data.settle_replicas(now, change, &mut effects);
+            is_settled = process
+                .data
+                .cluster()
+                .settle_replicas(now, change, &mut effects);
             process.settle(now, effects)
         });
         if is_settled {

@@ -56,7 +56,7 @@ impl StreamChange<'_> {
     }
 
     /// Adds entries under new ids, and returns the result of each.
-    pub(super) fn add_each(
+    pub(crate) fn add_each(
         &mut self,
         entries: &[&StreamFields],
     ) -> Result<Vec<Reply>, RequestError> {

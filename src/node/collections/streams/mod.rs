@@ -59,7 +59,7 @@ pub(super) fn plan(
 }
 
 /// The writes that add entries under new ids, and the reply for each.
-pub(super) fn add_each(
+pub(crate) fn add_each(
     state: &CollectionState<'_>,
     entries: &[&StreamFields],
 ) -> Result<(Writes, Vec<Reply>), RequestError> {

@@ -56,7 +56,12 @@ impl Holder {
         swept
             .sweep(&mut self.partition, &self.wall_ms.into(), duties)
             .unwrap();
-        swept.lapses.into_iter().map(|(_, lapse)| lapse).collect()
+        swept
+            .into_parts()
+            .1
+            .into_iter()
+            .map(|(_, lapse)| lapse)
+            .collect()
     }
 
     fn stored_rows(&self) -> u64 {

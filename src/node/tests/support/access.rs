@@ -5,46 +5,22 @@ use std::error::Error;
 use netdb_core::clock::{Clock, Dot, NodeId};
 use netdb_core::machine::Now;
 use netdb_core::placement::{Founding, PartitionId, Phase, Profile, RegionRule, Roster, SYSTEM};
-use netdb_store::Partition;
-use netdb_store::exchange::Push;
-
-use crate::cluster::persisted_state::PersistedState;
-use crate::primary::state::Primary;
-use crate::shard::Shard;
-use crate::{Data, Effect};
 use netdb_replication::{PeerMessage, Request};
+use netdb_store::Partition;
 
-impl Primary {
-    pub(crate) fn observe(&mut self, request: &Request, written: Option<(&Push, &Partition)>) {
-        if let Some((observed, (push, copy))) = self.observed.as_mut().zip(written) {
-            observed.push((request.clone(), push.dot, copy.clock_to_be()));
-        }
-    }
-}
+use crate::cluster::member::persisted_state::PersistedState;
+use crate::{Data, Effect};
 
 impl Data {
-    /// Notes a decision of the group, which may never be committed.
-    pub(crate) fn observe_decision(&self, request: &Request, pushes: &[Push], drafts: &Shard) {
-        let last = pushes
-            .last()
-            .filter(|_| !matches!(request, Request::Run { .. }));
-        let draft = last.and_then(|push| drafts.partition(push.partition));
-        self.primary.lock().observe(request, last.zip(draft));
-    }
-
     /// The requests that this node has decided with a write since the last call, each with its dot
     /// and the clock after it.
     pub fn take_decisions(&self) -> Vec<(Request, Dot, Clock)> {
-        self.primary
-            .lock()
-            .observed
-            .replace(Vec::new())
-            .unwrap_or_default()
+        self.decisions().inbox().take_decisions()
     }
 
     /// Calls `inspect` with every partition of clients' keys, in order of shards.
     pub fn inspect(&self, mut inspect: impl FnMut(&Partition)) {
-        for shard in self.shards.all() {
+        for shard in self.copies().shards() {
             let shard = shard.lock();
             let partitions = shard.partitions().filter(|one| one.id() != SYSTEM);
             partitions.for_each(&mut inspect);
@@ -53,23 +29,23 @@ impl Data {
 
     /// The same with the system partition.
     pub fn inspect_system(&self, inspect: impl FnMut(&Partition)) {
-        let shard = self.shards.of(SYSTEM).lock();
+        let shard = self.copies().shard_of(SYSTEM).lock();
         shard.partition(SYSTEM).into_iter().for_each(inspect);
     }
 
     /// Whether this node's own copy of a key is whole and not torn.
     pub fn has_untorn_copy_of(&self, key: &[u8]) -> bool {
-        let id = self.keyspace.partition_of(key);
+        let id = self.keyspace().partition_of(key);
         self.view().group(id).is_owner
-            && self.inbox.tears_of(id).last().is_none()
-            && self.shards.copy_is(id, Partition::is_whole)
+            && self.decisions().inbox().tears_of(id).last().is_none()
+            && self.copies().copy_is(id, Partition::is_whole)
     }
 
     /// The partitions of this node whose copies it takes for torn.
     pub fn torn_partitions(&self) -> Vec<PartitionId> {
         let view = self.view();
-        let is_torn = |id: &PartitionId| self.inbox.tears_of(*id).last().is_some();
-        let owned = self.keyspace.all().filter(|id| view.group(*id).is_owner);
+        let is_torn = |id: &PartitionId| self.decisions().inbox().tears_of(*id).last().is_some();
+        let owned = self.keyspace().all().filter(|id| view.group(*id).is_owner);
         owned.filter(is_torn).collect()
     }
 

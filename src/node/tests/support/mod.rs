@@ -7,15 +7,15 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use netdb_core::clock::NodeId;
-use netdb_core::machine::{Instant, Machine, Now};
+use netdb_core::machine::{Instant, Now};
 use netdb_core::placement::{Keyspace, Profile};
+use netdb_replication::{
+    Call, Consistency, ConsistencyLevel, Durability, Input, PeerMessage, Reply, Request, SyncParams,
+};
 use netdb_store::Options;
 use netdb_store::engine::Engine;
 
 use crate::{Data, DataParams, Effect, MemberParams, Note, settled};
-use netdb_replication::{
-    Consistency, ConsistencyLevel, Durability, Input, PeerMessage, Reply, Request, SyncParams,
-};
 
 /// The wall clock at the start of a test, in milliseconds since the Unix epoch.
 pub(super) const START_MS: u64 = 1_000_000;
@@ -52,8 +52,9 @@ pub(crate) fn params(me: NodeId) -> DataParams {
 
 /// `node` reaches `peer` and finds itself in sync: it no longer counts as just started.
 pub(super) fn meet(node: &Data, peer: NodeId) {
-    node.reach(at(0), [peer].into(), &mut Vec::new());
-    node.anti_entropy.lock().handle(at(0), Input::Same(peer));
+    node.cluster().reach(at(0), [peer].into(), &mut Vec::new());
+    node.anti_entropy()
+        .handle(&mut Call::new(at(0), &mut Vec::new()), Input::Same(peer));
 }
 
 /// The engine of a node that has always been in a cluster of these members.
@@ -157,7 +158,9 @@ impl<X> TestCluster<X> {
     pub(super) fn reach(&mut self, at: usize, others: &[usize]) {
         let others = others.iter().filter(|other| **other != at);
         let reachable = others.map(|other| self.ids[*other]).collect();
-        self.call(at, |node, now, effects| node.reach(now, reachable, effects));
+        self.call(at, |node, now, effects| {
+            node.cluster().reach(now, reachable, effects)
+        });
     }
 
     /// Lets these nodes reach each other.
@@ -208,7 +211,7 @@ impl<X> TestCluster<X> {
 
     /// What a node has committed is on its disk now.
     fn sync(&mut self, at: usize) {
-        if let Some(syncing) = self.node(at).begin_fsync() {
+        if let Some(syncing) = self.node(at).copies().begin_fsync() {
             self.call(at, |node, now, effects| {
                 node.end_fsync(now, syncing, true, effects);
             });
@@ -237,7 +240,7 @@ impl<X> TestCluster<X> {
             });
         } else if self.nodes[from].is_some() {
             self.call(from, |node, now, effects| {
-                node.dropped(now, receiver, &message, effects);
+                node.coordinator().dropped(now, receiver, &message, effects);
             });
         }
     }

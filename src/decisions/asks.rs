@@ -1,0 +1,382 @@
+//! The requests of this node's clients, from when they come until they have their one answer.
+//!
+//! They are sent in the order of their numbers, and all anew, in the next *round*, to a new primary
+//! or when something was lost. A primary runs a request that was sent before only if its log, which
+//! must reach back far enough, does not have it.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use netdb_core::clock::NodeId;
+use netdb_core::machine::Instant;
+use netdb_replication::{
+    AskingRound, GroupId, LoggedDecision, Petition, Petitions, RESENDING_TRIPS, Reminder, Reply,
+    ReplyTo, RequestError, Ruling, WithinGroup,
+};
+use netdb_store::InjectedFault;
+
+use super::inbox::Wish;
+use super::own_writes::OwnWrites;
+use super::scene::{DECISION_WAIT, Scene};
+
+/// Most open requests: several for each client that a node admits.
+const OPEN_MAX: usize = 65_536;
+
+/// No further request is sent while so many bytes are unanswered. This bounds the primary's queue.
+const UNANSWERED_BYTES_MAX: usize = 32 * 1024 * 1024;
+
+/// A message is ended when its requests have so many bytes.
+const MESSAGE_BYTES: usize = 1024 * 1024;
+
+/// How long a reply that is in the log waits while this node applies nothing. Then it is asked for.
+const LOG_WAIT: Duration = Duration::from_secs(1);
+
+/// The round trips of a failover: to give the primary up, to vote twice, to gather and to commit.
+const FAILOVER_TRIPS: u32 = RESENDING_TRIPS + 6;
+
+struct OpenAsk {
+    wish: Wish,
+    came: Instant,
+    /// How often it was sent without being returned.
+    exposure: u32,
+    /// No entry up to this one has it.
+    since: u64,
+    /// Its reply, once this node has applied it.
+    decided: Option<Reply>,
+    /// Whether it was sent in this round, and has no ruling.
+    is_unanswered: bool,
+    /// Whether it may be answered as soon as this node has applied it.
+    is_released: bool,
+}
+
+/// The primary that is asked, and how far this node has its log.
+#[derive(Clone, Copy)]
+pub(crate) struct Addressee {
+    pub(crate) group: GroupId,
+    pub(crate) primary: NodeId,
+    pub(crate) term: u64,
+    /// The last entry that is known to be committed.
+    pub(crate) committed: u64,
+    /// Whether this node gets no log, can store nothing, or waits for a snapshot.
+    pub(crate) is_behind: bool,
+}
+
+/// The open requests, by the numbers of their tickets.
+pub(crate) struct Asks {
+    open: BTreeMap<u64, OpenAsk>,
+    last_number: u64,
+    round: AskingRound,
+    /// The term in which this round is asked; none if the next round is to begin.
+    term: Option<u64>,
+    /// The last number that was sent in this round, or zero.
+    sent: u64,
+    unanswered_bytes: usize,
+    /// This node has applied each entry after the first of these, up to the second.
+    seen: (u64, u64),
+    /// When the primary last showed that it works, was last reminded, and an entry was last applied.
+    served: Instant,
+    reminded: Instant,
+    applied: Instant,
+    /// Whether this round asks for whole replies, and whether the next one should.
+    is_behind: bool,
+    is_late: bool,
+    own_writes: OwnWrites,
+}
+
+impl Asks {
+    /// `first` is random, so that no ticket of an earlier process recurs.
+    pub(crate) fn new(first: u64, start: u64) -> Self {
+        Self {
+            open: BTreeMap::new(),
+            last_number: (first >> 1).max(1),
+            round: AskingRound { start, number: 0 },
+            term: None,
+            sent: 0,
+            unanswered_bytes: 0,
+            seen: (0, 0),
+            served: Instant::ZERO,
+            reminded: Instant::ZERO,
+            applied: Instant::ZERO,
+            is_behind: false,
+            is_late: false,
+            own_writes: OwnWrites::default(),
+        }
+    }
+
+    /// An earlier process has applied the entries up to this one.
+    pub(crate) fn begin_after(&mut self, applied: u64) {
+        self.seen = (applied, applied);
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.open.len()
+    }
+
+    /// Whether a request may be with a primary.
+    pub(crate) fn is_any_exposed(&self) -> bool {
+        self.open.values().any(|ask| ask.exposure > 0)
+    }
+
+    /// When the oldest request came, and how many bytes wait for an answer; none if none does.
+    pub(crate) fn unanswered(&self) -> Option<(Instant, usize)> {
+        let (_, oldest) = self.open.first_key_value()?;
+        (self.sent > 0).then_some((oldest.came, self.unanswered_bytes))
+    }
+
+    pub(crate) fn add(&mut self, scene: &mut Scene<'_>, wish: Wish) {
+        if self.open.len() >= OPEN_MAX {
+            let busy = Reply::Failed(RequestError::Busy { limit: OPEN_MAX });
+            return scene.call().extend(wish.client.map(|to| to.reply(busy)));
+        }
+        self.last_number += 1;
+        let ask = OpenAsk {
+            wish,
+            came: scene.awake(),
+            exposure: 0,
+            since: 0,
+            decided: None,
+            is_unanswered: false,
+            is_released: false,
+        };
+        self.open.insert(self.last_number, ask);
+    }
+
+    /// Sends the requests that the primary has not got in this round, as far as there is room.
+    pub(crate) fn send(&mut self, scene: &mut Scene<'_>, to: Addressee) {
+        if self.term != Some(to.term) || to.is_behind && !self.is_behind {
+            self.begin_round(scene, to);
+        }
+        loop {
+            let (after, mut petitions, mut bytes) = (self.sent, Vec::new(), 0);
+            for (number, ask) in self.open.range_mut(after + 1..) {
+                if bytes >= MESSAGE_BYTES || self.unanswered_bytes >= UNANSWERED_BYTES_MAX {
+                    break;
+                }
+                if ask.exposure == 0 {
+                    ask.since = to.committed;
+                } else if ask.decided.is_none() && ask.since >= self.seen.0 {
+                    ask.since = ask.since.max(self.seen.1);
+                }
+                petitions.push(Petition {
+                    number: *number,
+                    since: (ask.exposure > 0).then_some(ask.since),
+                    lane: ask.wish.client.as_ref().map_or(0, ReplyTo::lane),
+                    consistency: ask.wish.consistency,
+                    request: ask.wish.request.clone(),
+                });
+                (ask.exposure, ask.is_unanswered) = (ask.exposure.saturating_add(1), true);
+                bytes += ask.wish.request.bytes();
+                self.unanswered_bytes += ask.wish.request.bytes();
+                self.sent = *number;
+            }
+            if petitions.is_empty() {
+                return;
+            }
+            let petitions = Petitions {
+                term: to.term,
+                round: self.round,
+                after,
+                is_behind: self.is_behind || self.is_late,
+                own_writes: self.own_writes.untold(scene, to.primary, self.sent),
+                petitions,
+            };
+            scene.send(to.primary, to.group, WithinGroup::Ask(petitions));
+        }
+    }
+
+    fn begin_round(&mut self, scene: &mut Scene<'_>, to: Addressee) {
+        self.answer_decided(scene);
+        self.round.number += 1;
+        self.own_writes.begin_round();
+        (self.term, self.sent, self.unanswered_bytes) = (Some(to.term), 0, 0);
+        self.is_behind = to.is_behind;
+        for ask in self.open.values_mut() {
+            (ask.is_unanswered, ask.is_released) = (false, false);
+        }
+    }
+
+    /// Answers the requests that have taken effect, without waiting for a ruling.
+    fn answer_decided(&mut self, scene: &mut Scene<'_>) {
+        let decided = self.open.iter().filter(|(_, ask)| ask.decided.is_some());
+        for number in decided.map(|(number, _)| *number).collect::<Vec<_>>() {
+            self.finish(scene, number, None);
+        }
+    }
+
+    /// Reminds the primary of old requests.
+    pub(crate) fn remind(&mut self, scene: &mut Scene<'_>, to: Addressee) {
+        self.is_late &= self.seen.1 < to.committed;
+        self.is_behind &= to.is_behind;
+        if !scene.every(scene.beat(), &mut self.reminded)
+            || scene.breaks(InjectedFault::NeverRemind)
+        {
+            return;
+        }
+        let oldest = self.open.range(..=self.sent).next();
+        let Some((number, ask)) =
+            oldest.filter(|(_, ask)| scene.has_passed(scene.beat(), ask.came))
+        else {
+            return;
+        };
+        if !ask.is_released {
+            let (round, oldest, last) = (self.round, *number, self.sent);
+            let reminder = Reminder {
+                round,
+                oldest,
+                last,
+            };
+            scene.send(to.primary, to.group, WithinGroup::Remind(reminder));
+        } else if scene.has_passed(LOG_WAIT, self.applied.max(self.served)) {
+            (self.is_late, self.term) = (true, None);
+        }
+    }
+
+    /// The primary's answer to a reminder. Its earlier messages have arrived, or are lost.
+    pub(crate) fn reminded(&mut self, now: Instant, of: Reminder, has_all: bool, works: bool) {
+        if of.round != self.round {
+            return;
+        }
+        let is_open = (self.open.get(&of.oldest)).is_some_and(|ask| !ask.is_released);
+        match has_all && (works || !is_open) {
+            true => self.served = now,
+            false => self.term = None,
+        }
+    }
+
+    pub(crate) fn rule(
+        &mut self,
+        scene: &mut Scene<'_>,
+        from: NodeId,
+        (number, round, ruling): (u64, AskingRound, Ruling),
+    ) {
+        let Some(ask) = self.open.get_mut(&number) else {
+            return;
+        };
+        let is_awaited = round == self.round && std::mem::take(&mut ask.is_unanswered);
+        if is_awaited {
+            self.unanswered_bytes -= ask.wish.request.bytes();
+        }
+        if matches!(ruling, Ruling::InLog | Ruling::Replied(_)) && ask.exposure == 1 {
+            self.own_writes.ran(number);
+        }
+        match ruling {
+            Ruling::InLog if ask.decided.is_some() => self.finish(scene, number, None),
+            Ruling::InLog => ask.is_released = true,
+            Ruling::Replied(reply) => {
+                if let Some(wish) = self.withdraw(number) {
+                    scene
+                        .replica()
+                        .reply_behind_writes(scene.call(), from, wish, *reply);
+                }
+            }
+            _ if !is_awaited => return,
+            Ruling::RunAlone => {
+                if let Some(wish) = self.withdraw(number) {
+                    scene.replica().run_alone(scene.call(), wish);
+                }
+            }
+            Ruling::Refused(error) => {
+                if matches!(*error, RequestError::PrimaryBusy { .. })
+                    && self.own_writes.refused(scene)
+                {
+                    self.term = None;
+                }
+                self.finish(scene, number, Some(*error));
+            }
+            Ruling::Returned => {
+                ask.exposure = ask.exposure.saturating_sub(1);
+                return;
+            }
+            Ruling::Unknown => self.finish(scene, number, None),
+        }
+        self.served = scene.awake();
+    }
+
+    /// The client for which this node has asked under a number, if it has an [author].
+    ///
+    /// [author]: netdb_store::Authorship
+    pub(crate) fn author(&self, number: u64) -> Option<u64> {
+        self.open.get(&number)?.wish.client.as_ref()?.author()
+    }
+
+    /// This node has applied a decision for one of its clients.
+    pub(crate) fn decided(&mut self, scene: &mut Scene<'_>, decision: &LoggedDecision) {
+        let number = decision.ticket.number;
+        let Some(ask) = self.open.get_mut(&number) else {
+            return;
+        };
+        ask.decided.clone_from(&decision.reply);
+        if decision.reply.is_none() {
+            // It must not count as one that the log does not have.
+            self.seen.0 = self.seen.0.max(self.seen.1);
+        } else if ask.is_released {
+            self.finish(scene, number, None);
+        }
+    }
+
+    /// This node has applied the entry with this index.
+    pub(crate) fn applied(&mut self, now: Instant, index: u64) {
+        if index != self.seen.1 + 1 {
+            self.seen.0 = self.seen.0.max(index.saturating_sub(1));
+        }
+        (self.seen.1, self.applied) = (index, now);
+    }
+
+    /// The last entry could not be applied after all, so it may have a request that seems undecided.
+    pub(crate) fn miss_entry(&mut self) {
+        self.seen.0 = self.seen.1;
+    }
+
+    /// Fails the requests that have waited for `patience` without a sign of the primary.
+    pub(crate) fn expire(&mut self, scene: &mut Scene<'_>, patience: Duration) {
+        let wait = DECISION_WAIT.max(patience) + scene.facts().round_trip * FAILOVER_TRIPS;
+        while let Some((number, ask)) = self.open.first_key_value()
+            && scene.has_passed(wait, ask.came.max(self.served))
+        {
+            self.finish(scene, *number, None);
+        }
+    }
+
+    /// This node leaves the group, whose last entry it `has_applied` or not. Returns the requests that
+    /// are to be asked again elsewhere; those that may have taken effect fail.
+    pub(crate) fn leave(&mut self, scene: &mut Scene<'_>, has_applied: bool) -> Vec<Wish> {
+        self.answer_decided(scene);
+        let mut again = Vec::new();
+        while let Some((number, ask)) = self.open.first_key_value() {
+            let is_void = ask.exposure == 0 || has_applied && ask.since >= self.seen.0;
+            match is_void || ask.wish.request.may_repeat() {
+                true => again.extend(self.withdraw(*number)),
+                false => self.finish(scene, *number, None),
+            }
+        }
+        (self.term, self.sent, self.seen) = (None, 0, (0, 0));
+        again
+    }
+
+    /// Takes a request out, for a group of one that answers it by itself.
+    pub(crate) fn withdraw(&mut self, number: u64) -> Option<Wish> {
+        self.take(number).map(|ask| ask.wish)
+    }
+
+    fn take(&mut self, number: u64) -> Option<OpenAsk> {
+        let ask = self.open.remove(&number)?;
+        if ask.is_unanswered {
+            self.unanswered_bytes -= ask.wish.request.bytes();
+        }
+        Some(ask)
+    }
+
+    /// Answers with the primary's refusal, with the reply from the log, or with what is known.
+    fn finish(&mut self, scene: &mut Scene<'_>, number: u64, refusal: Option<RequestError>) {
+        let Some(ask) = self.take(number) else { return };
+        let waited = scene.awake().since(ask.came);
+        let failure = || match ask.exposure == 0 || !ask.wish.request.is_write() {
+            true => Reply::Failed(RequestError::NoMajority { waited }),
+            false => Reply::Failed(RequestError::OwnerSilent { waited }),
+        };
+        let reply = (refusal.map(Reply::Failed).or(ask.decided)).unwrap_or_else(failure);
+        scene
+            .call()
+            .extend(ask.wish.client.map(|to| to.reply(reply)));
+    }
+}

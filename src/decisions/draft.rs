@@ -1,0 +1,403 @@
+//! The private state of a turn: drafts of the partitions that its program uses.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use netdb_core::clock::MAX_DRIFT_MS;
+use netdb_core::machine::Now;
+use netdb_core::placement::PartitionId;
+use netdb_replication::{Call, Effect, Reply, Request, RequestError, View, WritePolicy};
+use netdb_store::exchange::Push;
+use netdb_store::{Partition, StoreError};
+
+use super::turn_limits::TurnLimits;
+use crate::replica::{DraftRun, Replica};
+
+/// How often a turn is repeated because plain writes have changed rows that it writes. Then it
+/// replaces them: a key that is written all the time must not keep a script from ending.
+pub(crate) const ATTEMPTS_MAX: u32 = 8;
+
+/// For how long after a key has expired a turn may still commit writes to it; later it runs again.
+/// Replicas keep the key twice as long, so the writes find it there.
+const EXPIRED_MAX_MS: u64 = MAX_DRIFT_MS / 2;
+
+/// A turn gets a second more for each so many bytes that it writes. That is 4,000 small writes, as
+/// on a slow and busy machine.
+const BYTES_PER_EARNED_SECOND: usize = 1024 * 1024;
+
+/// The private state of a turn.
+pub struct Draft {
+    turn: u64,
+    wall_ms: u64,
+    /// How many earlier turns of its program were in vain.
+    attempts: u32,
+    /// The first key of the request.
+    anchor: Option<Bytes>,
+    view: Arc<View>,
+    /// The drafts of the partitions that the program has used.
+    partitions: BTreeMap<PartitionId, (Box<Partition>, WritePolicy)>,
+    /// The fingerprints that the program has read.
+    watched: BTreeMap<PartitionId, Vec<(Bytes, Reply)>>,
+    /// The partitions that the program could not have.
+    missed: BTreeSet<PartitionId>,
+    /// Why the turn cannot succeed.
+    failure: Option<RequestError>,
+    limits: TurnLimits,
+    bytes: usize,
+    writes: usize,
+    is_spread: bool,
+    is_discarded: bool,
+    is_repeated: bool,
+    may_overfill: bool,
+    /// Whether a group of one runs the turn, which commits it to the copies when it ends.
+    is_alone: bool,
+    /// Whether the program has added data.
+    adds: bool,
+    /// What it publishes once it has taken effect.
+    messages: Vec<(Bytes, Bytes)>,
+}
+
+/// What the primary knows of a turn when the turn begins.
+#[derive(Default)]
+pub(crate) struct TurnStart {
+    pub(crate) anchor: Option<Bytes>,
+    pub(crate) attempts: u32,
+    pub(crate) is_alone: bool,
+}
+
+impl Draft {
+    pub(crate) fn new(turn: u64, start: TurnStart, view: Arc<View>, now: Now) -> Self {
+        Self {
+            turn,
+            wall_ms: now.wall_ms,
+            is_alone: start.is_alone,
+            anchor: start.anchor,
+            attempts: start.attempts,
+            view,
+            partitions: BTreeMap::new(),
+            watched: BTreeMap::new(),
+            missed: BTreeSet::new(),
+            failure: None,
+            limits: TurnLimits::LEAST,
+            bytes: 0,
+            writes: 0,
+            is_spread: false,
+            is_discarded: false,
+            is_repeated: false,
+            may_overfill: false,
+            adds: false,
+            messages: Vec::new(),
+        }
+    }
+
+    pub(crate) fn turn(&self) -> u64 {
+        self.turn
+    }
+
+    /// The time at which the turn stands, in milliseconds since the Unix epoch.
+    pub fn wall_ms(&self) -> u64 {
+        self.wall_ms
+    }
+
+    /// How many writes of rows the program has made.
+    pub fn written_rows(&self) -> usize {
+        self.writes
+    }
+
+    /// About how many bytes these writes have.
+    pub fn written_bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// The time that its writes may take. Only the rest can show that a script runs away.
+    pub(crate) fn earned(&self) -> Duration {
+        Duration::from_secs((self.bytes / BYTES_PER_EARNED_SECOND) as u64)
+    }
+
+    /// Whether the program has used keys that lie together only while all members have all data.
+    pub fn is_spread(&self) -> bool {
+        self.is_spread
+    }
+
+    /// Why the turn cannot succeed, whatever its program does from here on.
+    pub fn failure(&self) -> Option<&RequestError> {
+        self.failure.as_ref()
+    }
+
+    /// Replaces the least bounds, with which a draft begins.
+    pub fn allow(&mut self, limits: TurnLimits) {
+        self.limits = limits;
+    }
+
+    /// Drops the writes made so far, and refuses later ones: a killed script may be in a command.
+    pub fn discard(&mut self) {
+        self.partitions.clear();
+        (self.bytes, self.writes, self.is_discarded) = (0, 0, true);
+    }
+
+    /// Has the program run again in another turn, whatever this one answers.
+    pub fn repeat(&mut self) {
+        self.is_repeated = true;
+    }
+
+    /// Whether its program has not had to be repeated.
+    pub fn is_first_attempt(&self) -> bool {
+        self.attempts == 0
+    }
+
+    /// Says whether the next writes are taken although the memory for data is full.
+    pub fn allow_overfill(&mut self, is_allowed: bool) {
+        self.may_overfill = is_allowed;
+    }
+
+    /// Has these messages published if the turn takes effect.
+    pub fn publish(&mut self, messages: Vec<(Bytes, Bytes)>) {
+        self.messages = messages;
+    }
+
+    /// Whether its writes appear in the copies when it ends, and not when the log has brought them.
+    pub fn commits_at_once(&self) -> bool {
+        self.is_alone
+    }
+
+    /// Whether a plain write has changed what `own`, a draft of `copy`, has written, or replicas may
+    /// have removed that because it has expired.
+    fn is_late(copy: &Partition, own: &Partition, now: Now) -> bool {
+        let until_ms = now.wall_ms.saturating_sub(EXPIRED_MAX_MS);
+        own.is_overtaken() || copy.has_expired_under(own, until_ms).unwrap_or(true)
+    }
+
+    /// Fails if the turn may not run this request.
+    pub(crate) fn admit(
+        &mut self,
+        replica: &dyn Replica,
+        request: &Request,
+    ) -> Result<(), RequestError> {
+        if self.view.is_unsharded && self.anchor.is_none() {
+            self.anchor = request.key().cloned();
+        }
+        let (keyspace, keys) = (
+            self.view.placement.keyspace(),
+            self.anchor.as_ref().zip(request.key()),
+        );
+        if !self.is_spread && !keys.is_some_and(|(anchor, key)| keyspace.lie_together(anchor, key))
+        {
+            if self.view.is_unsharded {
+                self.is_spread = true;
+            } else {
+                self.failure = Some(RequestError::Apart);
+            }
+        }
+        replica.note_use(request);
+        if request.is_write()
+            && let Err(error) = replica.admit(request)
+            && !(self.may_overfill && matches!(error, RequestError::OutOfMemory { .. }))
+        {
+            self.failure = Some(error);
+        }
+        self.failure.clone().map_or(Ok(()), Err)
+    }
+
+    pub(crate) fn has(&self, id: PartitionId) -> bool {
+        self.partitions.contains_key(&id)
+    }
+
+    /// Takes the draft of a partition, or notes that the turn cannot have one now.
+    pub(crate) fn include(&mut self, id: PartitionId, lent: Option<(Box<Partition>, WritePolicy)>) {
+        match lent {
+            Some(lent) => drop(self.partitions.insert(id, lent)),
+            None => drop(self.missed.insert(id)),
+        }
+    }
+
+    /// Runs a request on a partition that was [included](Self::include).
+    pub(crate) fn run(
+        &mut self,
+        replica: &dyn Replica,
+        now: Now,
+        id: PartitionId,
+        request: Request,
+    ) -> Reply {
+        let goes_on = !self.is_discarded && self.missed.is_empty();
+        let Some((draft, policy)) = self.partitions.get_mut(&id).filter(|_| goes_on) else {
+            return Reply::Failed(RequestError::Interrupted);
+        };
+        if let Request::Fingerprint { key } = request {
+            let reply = replica.fingerprint(draft, now, &key);
+            self.watched
+                .entry(id)
+                .or_default()
+                .push((key, reply.clone()));
+            return reply;
+        }
+        let before = draft.drafted_size();
+        self.adds |= request.adds();
+        let now = Now {
+            wall_ms: self.wall_ms,
+            ..now
+        };
+        let reply = replica.execute(
+            DraftRun {
+                draft,
+                policy: *policy,
+                view: &self.view,
+                now,
+            },
+            request,
+        );
+        let after = draft.drafted_size();
+        self.writes += after.0 - before.0;
+        self.bytes += after.1 - before.1;
+        if self.bytes > self.limits.written_bytes {
+            self.failure = Some(RequestError::TurnTooLarge);
+        }
+        // A script that has taken a job does not expect that it cannot put it elsewhere.
+        if let Reply::Failed(error) = &reply
+            && error.is_about_length()
+            && self.writes > 0
+        {
+            self.failure = Some(error.clone());
+        }
+        reply
+    }
+
+    /// The program's answer, or why the turn fails all the same.
+    pub(crate) fn judge(
+        &mut self,
+        answer: Result<Bytes, RequestError>,
+    ) -> Result<Bytes, RequestError> {
+        match (self.failure.take(), answer) {
+            (Some(error), _) => Err(error),
+            (None, Ok(answer)) if answer.len() > self.limits.message_bytes => {
+                Err(RequestError::TurnTooLarge)
+            }
+            (None, answer) => answer,
+        }
+    }
+
+    /// The partitions that the program could not have.
+    pub(crate) fn take_missed(&mut self) -> BTreeSet<PartitionId> {
+        std::mem::take(&mut self.missed)
+    }
+
+    /// The writes and the reply of the turn, for an entry of the log; none if the program must run again.
+    /// `redraft` gives a fresh draft for the writes of a last attempt that a plain write has overtaken.
+    pub(crate) fn conclude(
+        &mut self,
+        replica: &dyn Replica,
+        now: Now,
+        answer: Bytes,
+        mut redraft: impl FnMut(PartitionId) -> Result<Option<Box<Partition>>, StoreError>,
+    ) -> Result<Option<Verdict>, RequestError> {
+        if self.is_repeated || !self.missed.is_empty() {
+            return Ok(None);
+        }
+        let mut drafts = Vec::new();
+        for (id, (mut own, _)) in std::mem::take(&mut self.partitions) {
+            let mut is_late = self.watched_in(id).any(|(key, _)| own.has_missed(key));
+            let is_backed = replica.copy_is(id, |copy| {
+                is_late |= Self::is_late(copy, &own, now);
+                copy.backs(&own)
+            });
+            if !is_backed || is_late && self.attempts < ATTEMPTS_MAX {
+                return Ok(None);
+            }
+            if !is_late {
+                let pushes = own.take_drafted();
+                drafts.push((own, pushes));
+                continue;
+            }
+            let Some(mut fresh) = redraft(id)? else {
+                return Ok(None);
+            };
+            let pushes = fresh.repeat(own)?;
+            drafts.push((fresh, pushes));
+        }
+        if !self
+            .limits
+            .fit_entry(drafts.iter().flat_map(|(_, pushes)| pushes), answer.len())
+        {
+            return Err(RequestError::TurnTooLarge);
+        }
+        let reply = ran(
+            answer,
+            drafts.iter().filter_map(|(_, pushes)| pushes.last()),
+        );
+        Ok(Some(Verdict {
+            drafts,
+            reply,
+            adds: self.adds,
+            messages: std::mem::take(&mut self.messages),
+        }))
+    }
+
+    /// Commits the writes to the copies of a group of one, and has the messages published. Returns the
+    /// reply; none if the program must run again.
+    pub(crate) fn commit(
+        &mut self,
+        replica: &dyn Replica,
+        call: &mut Call<'_>,
+        answer: Bytes,
+    ) -> Result<Option<Reply>, StoreError> {
+        let (view, now, mut adopted) = (replica.view(), call.now(), None);
+        if self.is_repeated || !self.missed.is_empty() || !view.is_alone() {
+            return Ok(None);
+        }
+        replica.lock_copies(&self.partitions.keys().copied().collect(), &mut |copies| {
+            let is_valid = |copy: &Partition| {
+                let is_current = |(own, _): &(Box<Partition>, _)| {
+                    copy.backs(own)
+                        && (self.attempts >= ATTEMPTS_MAX || !Self::is_late(copy, own, now))
+                };
+                let is_unchanged =
+                    |(key, before): &(Bytes, Reply)| replica.fingerprint(copy, now, key) == *before;
+                self.partitions.get(&copy.id()).is_some_and(is_current)
+                    && self.watched_in(copy.id()).all(is_unchanged)
+            };
+            if copies.iter().all(|copy| is_valid(copy)) {
+                let drafted = copies.iter_mut().filter_map(|copy| {
+                    copy.meet(&view.group(copy.id()).replicas, view.is_single());
+                    copy.allow_later_formats(true);
+                    let (own, _) = self.partitions.remove(&copy.id())?;
+                    Some((&mut **copy, own))
+                });
+                adopted = Some(Partition::adopt(drafted.collect(), now.wall_ms));
+            }
+        });
+        let Some(pushes) = adopted.transpose()? else {
+            return Ok(None);
+        };
+        if !self.messages.is_empty() {
+            call.push(Effect::Publish(std::mem::take(&mut self.messages)));
+        }
+        Ok(Some(ran(answer, pushes.iter())))
+    }
+
+    /// The fingerprints that must still hold in a partition. A turn without writes needs none to.
+    fn watched_in(&self, id: PartitionId) -> impl Iterator<Item = &(Bytes, Reply)> {
+        self.watched
+            .get(&id)
+            .filter(|_| self.bytes > 0)
+            .into_iter()
+            .flatten()
+    }
+}
+
+/// The reply to a program that has made these writes.
+fn ran<'a>(answer: Bytes, pushes: impl Iterator<Item = &'a Push>) -> Reply {
+    let last = BTreeMap::from_iter(pushes.map(|push| (push.partition, push.dot)));
+    Reply::Ran {
+        answer,
+        dots: last.into_iter().collect(),
+    }
+}
+
+/// What a request has done.
+pub(crate) struct Verdict {
+    pub(crate) drafts: Vec<(Box<Partition>, Vec<Push>)>,
+    pub(crate) reply: Reply,
+    pub(crate) adds: bool,
+    pub(crate) messages: Vec<(Bytes, Bytes)>,
+}

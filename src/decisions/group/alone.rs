@@ -1,0 +1,72 @@
+//! The group of one: a node without other members.
+//!
+//! Its requests take the same way to the primary as those of any group, and wait in the same queue.
+//! But its only voter is a majority, so a decision is committed as soon as it is made. The writes
+//! therefore go straight to the copies, as the node's own, and the log stays empty and in memory.
+//! A request that no turn is in the way of does not even come here: it runs under the shard lock.
+//!
+//! No other node ever hears of this group. It ends when a second member appears, and so it cannot
+//! displace the group of a cluster that this node finds later.
+
+use netdb_core::clock::NodeId;
+use netdb_raft::Raft;
+use netdb_replication::GroupId;
+
+use super::{Consensus, GroupSeat};
+use crate::inbox::Wish;
+use crate::scene::Scene;
+
+impl Consensus {
+    /// Whether this node is a group of one.
+    pub(crate) fn is_alone(&self) -> bool {
+        self.seat.as_ref().is_some_and(|seat| seat.is_alone)
+    }
+
+    /// This node's seat in a group that others may know of.
+    pub(super) fn shared_seat(&self) -> Option<&GroupSeat> {
+        self.seat.as_ref().filter(|seat| !seat.is_alone)
+    }
+
+    /// Becomes a group of one, and its primary.
+    pub(crate) fn found_alone(&mut self, scene: &mut Scene<'_>) {
+        let mut raft = Raft::founding(scene.me(), 0, false);
+        raft.campaign();
+        let opening = raft.mark_written();
+        raft.mark_stored(opening);
+        while raft.next_to_apply().is_some() {
+            raft.mark_applied();
+        }
+        let id = GroupId {
+            epoch: 0,
+            name: NodeId::default(),
+        };
+        let seat = self.seat.insert(GroupSeat::new(id, scene.scope(), raft));
+        seat.is_alone = true;
+        scene.set_alone(true);
+        scene.stir();
+        seat.follow_raft(scene);
+    }
+
+    /// Runs the requests that are next, and answers them.
+    pub(crate) fn decide_alone(&mut self, scene: &mut Scene<'_>) {
+        let Some(seat) = &mut self.seat else { return };
+        seat.decide(scene);
+        if let Some(lead) = &mut seat.lead {
+            lead.send_rulings(scene);
+        }
+        self.hear_itself(scene);
+    }
+
+    /// Decides a request without a step.
+    pub(crate) fn propose_alone(&mut self, scene: &mut Scene<'_>, wish: Wish) {
+        self.propose(scene, wish);
+        self.ask(scene);
+        self.go_on_alone(scene);
+    }
+
+    /// Decides between two steps. Only a step tries a parked request again.
+    pub(super) fn go_on_alone(&mut self, scene: &mut Scene<'_>) {
+        self.decide_alone(scene);
+        scene.stir_if(self.leadership().is_some_and(|(lead, _)| lead.has_parked()));
+    }
+}

@@ -1,0 +1,161 @@
+//! When a node gives up its primary, stands for election, and helps another to stand.
+//!
+//! An idle primary sends nothing. It is given up when the link to it closes, or a request gets no
+//! answer. A node that is content with its primary answers no pre-vote.
+
+use std::time::Duration;
+
+use netdb_core::clock::NodeId;
+use netdb_core::machine::Instant;
+use netdb_raft::{HardState, LogPosition, Raft};
+use netdb_replication::{Fitness, RESENDING_TRIPS, Resolution, extra_time};
+
+use crate::scene::Scene;
+
+/// How long a primary may be silent while a request waits. It is reminded many times meanwhile.
+const PATIENCE: Duration = Duration::from_millis(1_500);
+
+/// The same if it has said that it is busy. Its link closes long before if its process stands still.
+const PATIENCE_IF_BUSY: Duration = Duration::from_secs(60);
+
+/// The pause between two pre-votes, and between the first ones of two voters.
+const PRE_VOTE_PAUSE: Duration = Duration::from_millis(30);
+
+/// How long an election may take, with its two fsyncs. Each that fails doubles this, some times.
+const ELECTION_TIME: Duration = Duration::from_millis(300);
+const DOUBLINGS_MAX: u32 = 3;
+
+/// For this time after a primary was lost, voters let the preferred candidate go first. It may be
+/// unable to win, so afterwards chance decides.
+const ORDERLY_FOR: Duration = Duration::from_millis(500);
+
+/// The timers of elections.
+#[derive(Default)]
+pub(crate) struct Canvass {
+    /// When the primary last sent something, and whether it said that it is busy.
+    heard: Instant,
+    is_busy: bool,
+    /// Since when no primary is known.
+    vacant_since: Option<Instant>,
+    /// Whether the last one was given up for its silence.
+    insists: bool,
+    next: Instant,
+    /// The term and vote when they were last looked at, and how often they have changed in vain.
+    ballot: (u64, Option<NodeId>),
+    elections: u32,
+}
+
+impl Canvass {
+    pub(crate) fn heard(&mut self, now: Instant, is_busy: Option<bool>) {
+        (self.heard, self.is_busy) = (now, is_busy.unwrap_or(self.is_busy));
+    }
+
+    /// The primary is given up for its silence.
+    pub(crate) fn insist(&mut self) {
+        self.insists = true;
+    }
+
+    pub(crate) fn insists(&self) -> bool {
+        self.insists
+    }
+
+    /// How long the primary may be silent, while it has so many bytes of requests to work on.
+    pub(crate) fn patience(&self, bytes: usize) -> Duration {
+        let patience = if self.is_busy {
+            PATIENCE_IF_BUSY
+        } else {
+            PATIENCE
+        };
+        patience + extra_time(bytes)
+    }
+
+    /// Whether the primary has been silent for too long since `since`.
+    pub(crate) fn is_silent(
+        &self,
+        scene: &Scene<'_>,
+        primary: NodeId,
+        since: Instant,
+        bytes: usize,
+    ) -> bool {
+        let way = scene.view().round_trip(primary) * RESENDING_TRIPS;
+        scene.has_passed(self.patience(bytes) + way, since.max(self.heard))
+    }
+
+    /// For how long no primary has been known.
+    pub(crate) fn vacancy(&self, scene: &Scene<'_>) -> Option<Duration> {
+        self.vacant_since.map(|since| scene.awake().since(since))
+    }
+
+    /// Whether to answer the pre-vote of a candidate whose log ends at `last`.
+    pub(crate) fn admits(
+        &mut self,
+        scene: &Scene<'_>,
+        raft: &Raft<Resolution>,
+        (from, last): (NodeId, LogPosition),
+        insists: bool,
+    ) -> bool {
+        if let Some(primary) = raft.leader() {
+            return primary != scene.me()
+                && insists
+                && self.is_silent(scene, primary, Instant::ZERO, 0);
+        }
+        if self
+            .vacancy(scene)
+            .is_some_and(|time| time >= ORDERLY_FOR * scene.slowness())
+        {
+            return true;
+        }
+        let own = raft.log().last();
+        let goes_first = raft.is_pre_candidate() && last == own && scene.prefers(scene.me(), from);
+        if !goes_first && last >= own {
+            self.next = self
+                .next
+                .max(scene.awake() + ELECTION_TIME * scene.slowness() / 2);
+        }
+        !goes_first
+    }
+
+    /// Stands if that is due.
+    pub(crate) fn go_on(
+        &mut self,
+        scene: &Scene<'_>,
+        raft: &mut Raft<Resolution>,
+        fitness: Fitness,
+    ) {
+        let HardState { term, vote, .. } = raft.hard();
+        let has_changed = std::mem::replace(&mut self.ballot, (term, vote)) != (term, vote);
+        if raft.leader().is_some() {
+            (self.vacant_since, self.insists, self.elections) = (None, false, 0);
+            return;
+        }
+        if self.vacant_since.is_none() {
+            (self.vacant_since, self.is_busy) = (Some(scene.awake()), false);
+            let voters = raft.log().voters().nodes.keys();
+            let before = voters.filter(|id| {
+                scene.prefers(**id, scene.me()) && scene.view().reachable.contains(id)
+            });
+            let reluctance = ELECTION_TIME * u32::from(fitness < Fitness::Fit);
+            self.next = self.next.max(
+                scene.awake()
+                    + (PRE_VOTE_PAUSE * before.count() as u32 + reluctance) * scene.slowness(),
+            );
+        }
+
+        if has_changed && vote.is_some() {
+            self.next = scene.awake()
+                + scene.jitter(ELECTION_TIME * scene.slowness() * (1 << self.elections));
+            self.elections = (self.elections + 1).min(DOUBLINGS_MAX);
+        } else if self.next <= scene.awake() && scene.gate().why_refused(true).is_none() {
+            let is_orderly = self
+                .vacancy(scene)
+                .is_some_and(|time| time < ORDERLY_FOR * scene.slowness());
+            let pause = if is_orderly {
+                PRE_VOTE_PAUSE
+            } else {
+                ELECTION_TIME / 2
+            };
+            self.next = scene.awake() + scene.jitter(pause * scene.slowness());
+            raft.campaign();
+        }
+    }
+}

@@ -1,0 +1,235 @@
+//! The log of decisions on the disk. It shares the engine's journal with the data, so whatever a
+//! crash leaves of the log, it also leaves the writes that were applied before.
+
+use std::collections::VecDeque;
+use std::ops::Range;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use netdb_core::clock::NodeId;
+use netdb_core::codec;
+use netdb_core::formats::DECISIONS;
+use netdb_raft::{HardState, LogBase, LogEntry, LogPosition, Raft, RaftLog};
+use netdb_replication::{GroupFate, GroupId, Resolution};
+use netdb_store::LogStore;
+use netdb_store::engine::{Engine, EngineError};
+use serde::{Deserialize, Serialize};
+
+use crate::scope::GroupScope;
+
+/// The number of the record with the state. Each entry has its index for a number.
+const STATE: u64 = 0;
+
+/// When a later start may be sure that the log has all that this node has acknowledged.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum LogTrust {
+    /// In any case: each entry is forced to the disk, or the node has stopped in order.
+    Always,
+    /// If the machine has not lost its power since.
+    InBoot(u64),
+    Never,
+}
+
+/// What must be on the disk before the node speaks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Pledges {
+    pub(crate) latest: Option<(GroupId, GroupFate)>,
+    pub(crate) seat: Option<(GroupId, HardState)>,
+    pub(crate) trust: LogTrust,
+}
+
+/// The record of the state: format, pledges, the base of the log, and the last applied entry. In the
+/// log of a partition, the group that was divided follows.
+type StateRecord = (u8, Pledges, LogBase, u64);
+
+/// What a node finds on its disk.
+pub(crate) struct Recalled {
+    pub(crate) pledges: Pledges,
+    pub(crate) raft: Option<Raft<Resolution>>,
+}
+
+/// What is written, and what of that waits for an fsync.
+pub(crate) struct LogWriter {
+    /// None for a node in memory.
+    store: Option<LogStore>,
+    /// The group that was divided, in the log of a partition.
+    parent: Option<GroupId>,
+    pledges: Option<Pledges>,
+    base: LogPosition,
+    /// The numbers of the entries on the disk.
+    kept: Range<u64>,
+    /// The number of each awaited fsync, with the end of the log that it covers.
+    unsynced: VecDeque<(u64, LogPosition)>,
+    /// The fsync that covers the pledges, until it has ended.
+    pledged_by: Option<u64>,
+}
+
+/// What a write has changed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Journaled {
+    Nothing,
+    Entries { is_forced: bool },
+    Pledges,
+}
+
+impl LogWriter {
+    /// A journal without records.
+    pub(crate) fn above(engine: &Arc<dyn Engine>, scope: GroupScope) -> Self {
+        let store = || match scope {
+            GroupScope::Whole => LogStore::above(engine.clone()),
+            GroupScope::Part(id) => LogStore::of_partition(engine.clone(), id),
+        };
+        Self {
+            store: engine.room().is_none().then(store),
+            parent: None,
+            pledges: None,
+            base: LogPosition::default(),
+            kept: 0..0,
+            unsynced: VecDeque::new(),
+            pledged_by: None,
+        }
+    }
+
+    /// Removes the records of all logs.
+    pub(crate) fn clear_all(engine: &Arc<dyn Engine>) -> Result<(), EngineError> {
+        let store = Self::above(engine, GroupScope::Whole).store;
+        store.map_or(Ok(()), |store| store.clear())
+    }
+
+    /// Reads the log.
+    pub(crate) fn read(
+        &mut self,
+        me: NodeId,
+        scope: GroupScope,
+    ) -> Result<Option<Recalled>, EngineError> {
+        let Some(store) = &self.store else {
+            return Ok(None);
+        };
+        let Some(state) = store.read(STATE)? else {
+            return Ok(None);
+        };
+        let format = state.first().map_or(0, |format| u64::from(*format));
+        DECISIONS.check(format).map_err(EngineError::Record)?;
+        let ((_, pledges, base, applied), parent): (StateRecord, _) = match scope {
+            GroupScope::Whole => (decoded(&state)?, None),
+            GroupScope::Part(_) => decoded(&state)?,
+        };
+        let first = base.position.index.saturating_add(1);
+        let mut entries: Vec<LogEntry<Resolution>> = Vec::new();
+        for (expected, (number, entry)) in (first..).zip(store.read_from(first)?) {
+            if number != expected {
+                return Err(EngineError::Damaged("a gap in the log of decisions"));
+            }
+            entries.push(decoded(&entry)?);
+        }
+        self.kept = first..first + entries.len() as u64;
+        (self.parent, self.pledges, self.base) = (parent, Some(pledges), base.position);
+        let raft = |(_, hard)| Raft::new(me, hard, RaftLog::of(base, entries), applied);
+        let raft = pledges.seat.map(raft);
+        Ok(Some(Recalled { pledges, raft }))
+    }
+
+    pub(crate) fn is_on_disk(&self) -> bool {
+        self.store.is_some()
+    }
+
+    pub(crate) fn parent(&self) -> Option<GroupId> {
+        self.parent
+    }
+
+    pub(crate) fn set_parent(&mut self, parent: Option<GroupId>) {
+        self.parent = parent;
+    }
+
+    /// Writes what has changed, in one commit.
+    pub(crate) fn write(
+        &mut self,
+        pledges: Pledges,
+        raft: Option<&Raft<Resolution>>,
+    ) -> Result<Journaled, EngineError> {
+        let no_log = LogBase::default();
+        let base = raft.map_or(&no_log, |raft| raft.log().base());
+        let mut unwritten = raft.into_iter().flat_map(Raft::unwritten).peekable();
+        let is_pledge = self
+            .pledges
+            .map_or(pledges.latest.is_some(), |of| of != pledges);
+        if !is_pledge && self.base == base.position && unwritten.peek().is_none() {
+            return Ok(Journaled::Nothing);
+        }
+        let mut is_forced = false;
+        if let Some(store) = &self.store {
+            let (last, applied) = raft.map_or((0, 0), |of| (of.log().last().index, of.applied()));
+            let state = (DECISIONS.written as u8, pledges, base, applied);
+            let state = match self.parent {
+                None => encoded(&state)?,
+                parent => encoded(&(state, parent))?,
+            };
+            let mut records = vec![(STATE, Some(state))];
+            for (index, entry) in unwritten {
+                is_forced |= Resolution::batch_in(&entry.content).is_some_and(|of| of.is_forced);
+                let bytes = raft.map_or(0, |raft| raft.log().bytes_between(index - 1, index));
+                let mut record = Vec::with_capacity(bytes as usize);
+                codec::encode_into(entry, &mut record)?;
+                records.push((index, Some(record.into())));
+            }
+            let (old, new) = (&self.kept, base.position.index + 1..last + 1);
+            let gone = (old.start..old.end.min(new.start)).chain(new.end.max(old.start)..old.end);
+            records.extend(gone.map(|index| (index, None)));
+            store.write(records)?;
+            self.kept = new;
+        }
+        (self.pledges, self.base) = (Some(pledges), base.position);
+        Ok(match is_pledge {
+            true => Journaled::Pledges,
+            false => Journaled::Entries { is_forced },
+        })
+    }
+
+    /// The log up to `last` is stored when this fsync has ended.
+    pub(crate) fn await_fsync(&mut self, number: u64, last: LogPosition, written: Journaled) {
+        self.unsynced.push_back((number, last));
+        if written == Journaled::Pledges {
+            self.pledged_by = Some(number);
+        }
+    }
+
+    /// The log up to `last` needs no fsync, but has entries that wait for one.
+    pub(crate) fn add_to_last_fsync(&mut self, last: LogPosition) {
+        let number = self.unsynced.back().map(|(number, _)| *number);
+        self.unsynced.extend(number.map(|number| (number, last)));
+    }
+
+    pub(crate) fn awaits_fsync(&self) -> bool {
+        !self.unsynced.is_empty()
+    }
+
+    /// Forgets which entries wait for an fsync, because the log is that of another group now.
+    pub(crate) fn begin_another_log(&mut self) {
+        for (_, last) in &mut self.unsynced {
+            *last = LogPosition::default();
+        }
+    }
+
+    /// The end of the log that the fsyncs for which `is_kept` is true have stored since the last call.
+    pub(crate) fn take_synced(&mut self, is_kept: impl Fn(u64) -> bool) -> Option<LogPosition> {
+        self.pledged_by.take_if(|number| is_kept(*number));
+        let synced = self
+            .unsynced
+            .partition_point(|(number, _)| is_kept(*number));
+        self.unsynced.drain(..synced).next_back().map(|one| one.1)
+    }
+
+    /// Whether these pledges are safe from a loss of power.
+    pub(crate) fn has_pledged(&self, pledges: Pledges) -> bool {
+        self.pledges == Some(pledges) && self.pledged_by.is_none()
+    }
+}
+
+fn encoded(value: &impl Serialize) -> Result<Bytes, EngineError> {
+    Ok(codec::encode(value)?.into())
+}
+
+fn decoded<T: serde::de::DeserializeOwned>(record: &[u8]) -> Result<T, EngineError> {
+    codec::decode::<T, { codec::DECODED_BYTES_MAX }>(record)
+        .map_err(|_| EngineError::Damaged("a record of the log of decisions"))
+}

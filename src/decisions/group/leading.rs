@@ -1,0 +1,341 @@
+//! What the primary does in each step: it decides, sends heartbeats while something is pending, keeps
+//! the voters up to date, and knows when to go.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use bytes::Bytes;
+use netdb_core::clock::{ActorId, NodeId};
+use netdb_core::machine::Instant;
+use netdb_core::placement::PartitionId;
+use netdb_raft::Raft;
+use netdb_replication::{
+    Fitness, GroupNote, HandoverReason, LossReason, RequestError, Resolution, SelfReport,
+};
+
+use super::{Consensus, GroupSeat, PrimaryDuties};
+use crate::draft::Draft;
+use crate::electorate::{narrow, voter_count};
+use crate::leader::{Leadership, Mandate, time_for_pending};
+use crate::scene::Scene;
+use crate::voters::{Prospect, next_voters};
+
+/// A primary that has reached no majority for so long steps down. A reset link is back by then.
+const ALONE_MAX: Duration = Duration::from_secs(1);
+
+/// How long a handover or the end of the group waits for the last decisions, and for the successor.
+const DRAIN_MAX: Duration = Duration::from_secs(1);
+
+/// How long a group that is founded only to be divided admits voters first. The partitions inherit
+/// them, so most need neither a snapshot nor a handover.
+const FORMING_MAX: Duration = Duration::from_secs(2);
+
+/// How long a voter must have reached more members than the primary before it takes over. Links do
+/// not all come up at the same moment.
+const OFFER_STANDS: Duration = Duration::from_secs(1);
+
+/// A voter that is away for so long is replaced, if another owner can vote. Most restarts are quicker.
+const LONG_GONE: Duration = Duration::from_secs(10);
+
+/// A node is admitted when it lacks at most so many bytes of the log: commits will not wait for it.
+const CURRENT_WITHIN_BYTES: u64 = 1024 * 1024;
+
+impl GroupSeat {
+    /// Begins or ends this node's term as Raft says.
+    pub(crate) fn follow_raft(&mut self, scene: &mut Scene<'_>) {
+        let term = (self.raft.leader() == Some(scene.me())).then(|| self.raft.hard().term);
+        if let Some(lead) = self.lead.take_if(|lead| Some(lead.term()) != term) {
+            lead.resign(scene);
+        }
+        if let (Some(term), None) = (term, &self.lead) {
+            self.lead = Some(Leadership::new(scene, self.id, term));
+            self.duties = Default::default();
+        }
+    }
+
+    /// Runs requests, appends their entry, and sends heartbeats while something is pending.
+    pub(crate) fn decide(&mut self, scene: &mut Scene<'_>) {
+        let mandate = Mandate {
+            peers: &self.peers,
+            // A founder is its group's only voter, and must not go on as a minority of the owners.
+            is_strict: self.is_first
+                && self.raft.hard().term <= 1
+                && self.needs_majority(scene.view()),
+            has_voters: !self.has_too_few_voters(scene.view()),
+            is_leaving: self.duties.successor.is_some() || self.duties.ending.is_some(),
+            goes_on: self.superseded.is_none() && !is_outdated(scene),
+        };
+        let Some(lead) = &mut self.lead else { return };
+        let is_busy = lead.go_on(scene, &mut self.raft, &mandate);
+        let is_news = std::mem::replace(&mut self.duties.is_busy, is_busy) != is_busy;
+        if is_news || scene.every(scene.beat(), &mut self.duties.beaten) {
+            self.duties.awaits_followers = self.raft.beat(|_| is_news);
+        }
+    }
+}
+
+impl Consensus {
+    /// Has the log say which of these actors are dead, if this node is the primary.
+    pub(crate) fn retire_actors(
+        &mut self,
+        scene: &Scene<'_>,
+        id: PartitionId,
+        actors: BTreeSet<ActorId>,
+    ) {
+        let goes_on = self
+            .seat
+            .as_ref()
+            .is_some_and(|seat| seat.duties.ending.is_none());
+        if let Some((lead, raft)) = self.leadership().filter(|_| goes_on) {
+            lead.retire_actors(scene, raft, id, actors);
+        }
+    }
+
+    /// Ends a turn. Returns whether its writes are committed or on their way into the log.
+    pub(crate) fn end_turn(
+        &mut self,
+        scene: &mut Scene<'_>,
+        draft: Draft,
+        answer: Result<Bytes, RequestError>,
+    ) -> bool {
+        let Some(GroupSeat {
+            lead: Some(lead),
+            raft,
+            ..
+        }) = &mut self.seat
+        else {
+            return false;
+        };
+        let was_open = lead.has_open_entry();
+        let takes_effect = lead.end_turn(scene, raft, &mut self.asks, draft, answer);
+        if scene.is_alone() {
+            self.go_on_alone(scene);
+        } else if takes_effect && was_open && lead.has_queued() {
+            self.go_on_deciding(scene);
+        } else {
+            scene.stir();
+        }
+        takes_effect
+    }
+
+    /// Begins the next turn of an open entry without a step of the group. The entry's timer brings that.
+    fn go_on_deciding(&mut self, scene: &mut Scene<'_>) {
+        let Some(seat) = &mut self.seat else { return };
+        seat.decide(scene);
+        let goes_on = |lead: &Leadership| lead.has_turn() && lead.has_open_entry();
+        scene.stir_if(
+            !seat.lead.as_ref().is_some_and(goes_on) || seat.raft.unwritten().next().is_some(),
+        );
+    }
+
+    /// Steps down, ends the group, hands over or changes the voters, if any of that is due.
+    pub(crate) fn review_office(&mut self, scene: &mut Scene<'_>) {
+        let Some(seat) = self.seat.as_mut().filter(|seat| !seat.is_alone) else {
+            return;
+        };
+        let needs_majority = seat.needs_majority(scene.view());
+        let GroupSeat { raft, duties, .. } = seat;
+        let Some(lead) = &mut seat.lead else { return };
+        duties.alone_since =
+            (!raft.has_majority()).then(|| duties.alone_since.unwrap_or(scene.awake()));
+        // Followers that work on a large entry confirm it late.
+        let is_alone = |since| scene.has_passed(ALONE_MAX + time_for_pending(raft), since);
+        if lead.is_lost() || duties.alone_since.is_some_and(is_alone) {
+            let (node, reason) = (scene.me(), LossReason::NoMajority);
+            scene.note(GroupNote::PrimaryLost { node, reason });
+            raft.lose_leader();
+            return seat.follow_raft(scene);
+        }
+        // Its decisions count on being the next entry.
+        if lead.has_open_entry() {
+            return;
+        }
+        let is_drained = |since| {
+            !lead.has_turn() && (!lead.has_unanswered() || scene.has_passed(DRAIN_MAX / 2, since))
+        };
+        let is_forming = seat.is_first
+            && scene.scope().is_whole()
+            && scene.view().wants_group()
+            && raft.log().voters().nodes.len() < voter_count(scene.view(), scene.scope())
+            && !scene.has_passed(FORMING_MAX, self.unseated);
+        if seat.superseded.is_some() || is_outdated(scene) && !is_forming {
+            let (since, is_appended) = duties.ending.get_or_insert((scene.awake(), false));
+            if !*is_appended && is_drained(*since) {
+                let goes_on = seat.superseded.is_none() && scene.view().wants_group();
+                let last = match goes_on && scene.scope().is_whole() {
+                    true => Resolution::Divide(first_primaries(scene, raft, &self.standings)),
+                    false => Resolution::End,
+                };
+                *is_appended = raft.propose(last).is_some();
+            }
+            return;
+        }
+        duties.ending.take_if(|(_, is_appended)| !*is_appended);
+        if duties.ending.is_some() {
+            return;
+        }
+        if let Some((to, since, is_asked)) = &mut duties.successor {
+            if lead.has_turn() {
+                *since = scene.awake();
+            }
+            *is_asked = *is_asked || is_drained(*since) && raft.hand_over(*to);
+            if scene.has_passed(DRAIN_MAX * scene.slowness(), *since) {
+                (duties.successor, duties.no_handover_until) =
+                    (None, scene.awake() + 2 * DRAIN_MAX);
+            }
+            return;
+        }
+        let successor = successor(scene, (raft, duties), &self.standings, self.fitness.0);
+        duties
+            .trial
+            .take_if(|(id, _)| successor != Some((*id, HandoverReason::Preferred)));
+        let may_take_over = |(to, reason): &(NodeId, HandoverReason)| {
+            *reason != HandoverReason::Preferred || {
+                // Decisions would wait while the next primary fetched the plain writes, so it must first store an
+                // entry that names them all.
+                let (_, index) = *duties
+                    .trial
+                    .get_or_insert_with(|| (*to, lead.append_trial(scene, raft)));
+                let follower = raft.followers().and_then(|all| all.get(to));
+                follower.is_some_and(|follower| follower.stored >= index)
+            }
+        };
+        if let Some((to, reason)) = successor.filter(may_take_over) {
+            scene.note(GroupNote::HandsOver { to, reason });
+            (duties.successor, duties.trial) = (Some((to, scene.awake(), false)), None);
+        } else if raft.may_change_voters() {
+            let nodes = prospects(scene, raft, &self.standings);
+            let next = next_voters((scene.me(), raft.log().voters()), &nodes, needs_majority);
+            if let Some((voters, node, change)) = next
+                && raft.change_voters(voters)
+            {
+                scene.note(GroupNote::Voter { node, change });
+            }
+        }
+    }
+}
+
+/// Whether the group is to end, or to divide.
+fn is_outdated(scene: &Scene<'_>) -> bool {
+    !scene.is_wanted()
+        || match scene.scope().is_whole() {
+            true => !scene.view().has_one_set_of_owners,
+            false => scene.facts().is_uniting,
+        }
+}
+
+/// For each partition its first owner that could take over, or else this node.
+fn first_primaries(
+    scene: &Scene<'_>,
+    raft: &Raft<Resolution>,
+    standings: &Standings,
+) -> Vec<NodeId> {
+    let fit: Vec<_> = fit_voters(raft, standings).map(|(id, _)| id).collect();
+    let first = |id| {
+        let mut owners = scene.view().placement.current(id).iter().copied();
+        let first = owners.find(|owner| *owner == scene.me() || fit.contains(owner));
+        first.unwrap_or(scene.me())
+    };
+    scene.keyspace().all().map(first).collect()
+}
+
+/// The voter that should take over now, and why.
+fn successor(
+    scene: &Scene<'_>,
+    (raft, duties): (&Raft<Resolution>, &PrimaryDuties),
+    standings: &Standings,
+    fitness: Fitness,
+) -> Option<(NodeId, HandoverReason)> {
+    if scene.awake() < duties.no_handover_until {
+        return None;
+    }
+    let stands = |(_, since, last): &(NodeId, Instant, Instant)| {
+        last.since(*since) >= OFFER_STANDS && !scene.has_passed(OFFER_STANDS / 2, *last)
+    };
+    let offered = duties.offer.filter(stands).map(|(from, ..)| from);
+    let reaches_as_many = |id: &NodeId| {
+        let reach = standings.get(id).map_or(0, |(of, _)| of.reach as usize);
+        reach >= scene.presence().reachable().len()
+    };
+    let reason = |(id, stored): (NodeId, u64)| {
+        let is_preferred = (!scene.scope().is_whole() || scene.is_way_home(id))
+            && scene.facts().may_rebalance
+            && scene.prefers(id, scene.me())
+            && reaches_as_many(&id)
+            && raft.log().bytes_between(stored, raft.commit()) <= CURRENT_WITHIN_BYTES;
+        let reason = match fitness == Fitness::Fit && raft.is_voter() {
+            false => HandoverReason::Unfit,
+            true if offered == Some(id) => HandoverReason::BetterLinked,
+            true if is_preferred => HandoverReason::Preferred,
+            true => return None,
+        };
+        Some((id, stored, reason))
+    };
+    // A choice that followed each acknowledgement would begin a new trial each time.
+    let rank = |(id, stored, reason): &(NodeId, u64, HandoverReason)| match reason {
+        HandoverReason::Preferred => (false, u64::from(duties.trial.is_some_and(|of| of.0 == *id))),
+        _ => (true, *stored),
+    };
+    let is_better = |one: &(NodeId, u64, _), other: &(NodeId, u64, _)| {
+        rank(one) > rank(other) || rank(one) == rank(other) && scene.prefers(one.0, other.0)
+    };
+    let all = fit_voters(raft, standings).filter_map(reason);
+    let best = all.reduce(|best, one| if is_better(&one, &best) { one } else { best });
+    best.map(|(id, _, reason)| (id, reason))
+}
+
+type Standings = BTreeMap<NodeId, (SelfReport, Instant)>;
+
+/// The other voters that could take over, each with the last entry that it has stored.
+pub(crate) fn fit_voters<'a>(
+    raft: &'a Raft<Resolution>,
+    standings: &'a Standings,
+) -> impl Iterator<Item = (NodeId, u64)> + 'a {
+    let followers = raft.followers().into_iter().flatten();
+    followers.filter_map(|(id, follower)| {
+        let is_fit = standings.get(id)?.0.fitness == Fitness::Fit;
+        (is_fit && raft.log().voters().has(*id, follower.incarnation?))
+            .then_some((*id, follower.stored))
+    })
+}
+
+fn prospects(
+    scene: &Scene<'_>,
+    raft: &Raft<Resolution>,
+    standings: &Standings,
+) -> BTreeMap<NodeId, Prospect> {
+    let (away, me) = (scene.presence().away(), scene.me());
+    let owners = scene
+        .view()
+        .placement
+        .current(scene.scope().model(scene.view()));
+    let first = owners.first().filter(|_| !scene.scope().is_whole());
+    let prospect = |id: NodeId| {
+        let follower = raft.followers().and_then(|followers| followers.get(&id));
+        let is_leaving = scene.view().leaving.contains(&id);
+        Prospect {
+            incarnation: follower.and_then(|follower| follower.incarnation),
+            stays: scene.scope().stays(scene.view(), id),
+            is_preferred: first == Some(&id),
+            is_leaving,
+            is_reachable: id == me || scene.view().reachable.contains(&id),
+            is_long_gone: away
+                .get(&id)
+                .is_some_and(|at| scene.has_passed(LONG_GONE, *at)),
+            is_stopping: standings.get(&id).is_some_and(|(of, _)| of.is_stopping),
+            is_current: follower.is_some_and(|follower| {
+                follower.stored >= raft.log().base().position.index
+                    && raft.log().bytes_between(follower.stored, raft.commit())
+                        <= CURRENT_WITHIN_BYTES
+            }),
+            knows_voters: follower.is_some_and(|of| !raft.log().changes_voters_after(of.stored)),
+        }
+    };
+    let peers = raft.followers().into_iter().flat_map(BTreeMap::keys);
+    let all = peers.copied().chain([me]);
+    let mut nodes = all.map(|id| (id, prospect(id))).collect();
+    if let Some(regions) = scene.view().placement.regions() {
+        narrow(regions, (me, raft.log().voters()), &mut nodes);
+    }
+    nodes
+}

@@ -1,0 +1,90 @@
+//! Copies that may show a part of a decision are *torn*, and another owner answers their reads (R40).
+//!
+//! Writes of decisions that arrive by anti-entropy tear them, because these come partition by
+//! partition. So does a start, because nothing on the disk tells. They are mended when they have all
+//! that a peer's untorn copies had, if those had all that they had themselves after the last tear.
+
+use netdb_core::clock::{Clock, DotSet, NodeId};
+use netdb_core::machine::Instant;
+use netdb_core::placement::PartitionId;
+use netdb_replication::{GroupId, WithinGroup};
+
+use crate::leader::Leadership;
+use crate::scene::{DECISION_WAIT, Scene, decided_in};
+
+/// The writes of decisions, by partition.
+type DecidedDots = Vec<(PartitionId, DotSet)>;
+
+/// The way of a group's copies from their last tear to being mended.
+#[derive(Default)]
+pub(crate) struct Mending {
+    /// The number of that tear, when it was noticed, and what the copies had after it.
+    tear: u64,
+    since: Instant,
+    had: Option<DecidedDots>,
+    asked: Option<Instant>,
+    /// What they still lack of a peer's untorn copies.
+    lacking: Option<DecidedDots>,
+}
+
+impl Mending {
+    /// Takes the clocks of a peer's untorn copies.
+    pub(crate) fn hear(&mut self, scene: &Scene<'_>, clocks: &[(PartitionId, Clock)]) {
+        let is_there = |(id, dots): &(PartitionId, DotSet)| {
+            let at = clocks.binary_search_by_key(id, |(id, _)| *id);
+            let theirs = at.ok().and_then(|at| clocks.get(at));
+            theirs.is_some_and(|(_, clock)| clock.covers(dots))
+        };
+        if (self.had.as_ref()).is_some_and(|had| had.iter().all(is_there)) {
+            self.lacking.get_or_insert_with(|| decided(scene, clocks));
+        }
+    }
+
+    /// Mends the copies or asks a peer, in a group with this primary, which may `lead` here.
+    pub(crate) fn go_on(
+        &mut self,
+        scene: &mut Scene<'_>,
+        (group, primary): (GroupId, Option<NodeId>),
+        lead: Option<&Leadership>,
+    ) {
+        let tears = scene.inbox().tears(scene.scope());
+        if !scene.is_insider() {
+            return tears.tear(None);
+        }
+        let Some(tear) = tears.last() else { return };
+        if tear != self.tear {
+            *self = Self::default();
+            (self.tear, self.since) = (tear, scene.awake());
+        }
+        if let Some(lacking) = &mut self.lacking {
+            lacking.retain(|(id, dots)| scene.lacks(*id, |own| own.covers(dots)));
+        }
+        let source = (tears.source()).filter(|id| scene.presence().reachable().contains(id));
+        // The primary has all committed decisions.
+        let is_measure =
+            lead.is_some_and(|lead| lead.has_all_decisions(scene, self.since, source.is_some()));
+        if is_measure || self.lacking.as_ref().is_some_and(Vec::is_empty) {
+            return tears.mend(tear);
+        }
+        let primary = primary.filter(|id| *id != scene.me());
+        // Writes that were heard of and do not come may have been lost with their node.
+        let pause = (self.lacking.as_ref()).map_or(2 * scene.beat(), |_| DECISION_WAIT);
+        if let Some(peer) = primary.or(source)
+            && (self.asked).is_none_or(|at| scene.has_passed(pause, at))
+        {
+            (self.asked, self.lacking) = (Some(scene.awake()), None);
+            (self.had).get_or_insert_with(|| decided(scene, &scene.clocks()));
+            scene.send(peer, group, WithinGroup::Compare);
+        }
+    }
+}
+
+fn decided(scene: &Scene<'_>, clocks: &[(PartitionId, Clock)]) -> DecidedDots {
+    let of_copy = |(id, clock): &(PartitionId, Clock)| {
+        let dots = decided_in(scene.view(), clock);
+        (!dots.is_empty()).then_some((*id, dots))
+    };
+    let held = clocks.iter();
+    let held = held.filter(|(id, _)| scene.view().group(*id).should_hold);
+    held.filter_map(of_copy).collect()
+}

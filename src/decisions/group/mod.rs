@@ -1,0 +1,392 @@
+//! This node's part in one Raft group.
+//!
+//! `founding` says when a group begins and ends, `standings` what the node tells the others of itself,
+//! and `canvass` when it stands for election. `messages` passes inputs on and writes the log
+//! (`journal`), `steps` applies it. A follower stores an entry only when it has the plain writes
+//! before the entry (`following`), and may let reads wait for it (`expecting`). Rows that come by
+//! another way wait for their whole decisions (`overtaking`), or tear the copies (`mending`). The
+//! primary admits voters, hands over and ends the group (`leading`). A node without other members is
+//! a group of one (`alone`).
+
+mod alone;
+mod canvass;
+mod expecting;
+mod following;
+mod founding;
+mod journal;
+mod leading;
+mod mending;
+mod messages;
+mod overtaking;
+mod retention;
+mod standings;
+mod status;
+mod steps;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use netdb_core::clock::NodeId;
+use netdb_core::machine::Instant;
+use netdb_raft::{Raft, Voters};
+use netdb_replication::{
+    Call, EarlyRows, Fitness, GroupFate, GroupId, NodeStorage, Resolution, SelfReport, View,
+    WithinGroup,
+};
+use netdb_store::engine::{Engine, EngineError};
+
+use self::canvass::Canvass;
+use self::expecting::ExpectedEntries;
+use self::following::HeldEntries;
+use self::journal::{Journaled, LogTrust, LogWriter, Pledges};
+use self::mending::Mending;
+use self::overtaking::OvertakingRows;
+use self::retention::Retention;
+use super::asks::Asks;
+use super::electorate::voter_count;
+use super::scene::Scene;
+use super::scope::GroupScope;
+use crate::inbox::Wish;
+use crate::leader::Leadership;
+use crate::presence::Presence;
+use crate::scene::{StepFacts, StepOutput};
+
+pub(crate) use messages::returned;
+pub(crate) use retention::LOG_BYTES_MAX;
+
+/// A node's part in one log of decisions.
+pub(crate) struct Consensus {
+    journal: LogWriter,
+    /// Whether the log that the start has found is sure to be whole, until the first step has acted on that.
+    found_trust: Option<LogTrust>,
+    /// The greatest group that this node has heard of, and what has become of it.
+    latest: Option<(GroupId, GroupFate)>,
+
+    seat: Option<GroupSeat>,
+    /// When it last left a group.
+    unseated: Instant,
+    bequest: Option<Bequest>,
+    /// When an operator has given up the voters that cannot be reached.
+    given_up: Option<Instant>,
+    asks: Asks,
+    /// What reachable members have said of themselves, and when.
+    standings: BTreeMap<NodeId, (SelfReport, Instant)>,
+    /// What this node has told them and when, and when it last asked.
+    told: Option<(SelfReport, Instant)>,
+    questioned: Instant,
+    fitness: (Fitness, Option<Instant>),
+    /// Messages to itself, and those of Raft that wait until the pledges are on the disk.
+    own: Vec<WithinGroup>,
+    withheld: Vec<(NodeId, GroupId, WithinGroup)>,
+    early: OvertakingRows,
+    mending: Mending,
+    expected: ExpectedEntries,
+
+    primary_changes: u64,
+    has_failed_engine: bool,
+}
+
+/// What the groups of the partitions get from the group that this node has seen divide.
+pub(crate) struct Bequest {
+    parent: GroupId,
+    voters: Voters,
+    /// This node's incarnation there.
+    incarnation: u64,
+    primaries: Vec<NodeId>,
+}
+
+/// This node in a group.
+struct GroupSeat {
+    id: GroupId,
+    scope: GroupScope,
+    raft: Raft<Resolution>,
+    /// The other nodes that get the log, and whether each can be reached.
+    peers: BTreeMap<NodeId, bool>,
+    retention: Retention,
+    lead: Option<Leadership>,
+    duties: PrimaryDuties,
+    held: HeldEntries,
+    canvass: Canvass,
+    /// The last entry that any primary has called committed.
+    committed: u64,
+    /// The term and the primary that were logged last, and whether their lack was.
+    noted: (u64, Option<NodeId>),
+    has_noted_lack: bool,
+    /// A primary that waits for this node's clocks, and its term.
+    owes_clocks: Option<(NodeId, u64)>,
+    /// Since when a greater group is known, or the end of this one.
+    superseded: Option<Instant>,
+    /// Whether this node has applied the last entry that the group will ever commit.
+    has_ended: bool,
+    /// Whether this process has founded it while all members were there.
+    is_first: bool,
+    /// Whether it is a [group of one](alone).
+    is_alone: bool,
+}
+
+/// The timers of a primary's duties besides deciding.
+#[derive(Default)]
+struct PrimaryDuties {
+    beaten: Instant,
+    alone_since: Option<Instant>,
+    /// What it has last told its followers.
+    is_busy: bool,
+    awaits_followers: bool,
+    /// The node that is to take over, since when, and whether it was asked.
+    successor: Option<(NodeId, Instant, bool)>,
+    no_handover_until: Instant,
+    /// The voter that is preferred to it, and the entry which that must store before it takes over.
+    trial: Option<(NodeId, u64)>,
+    /// Since when and until when a voter has said that it reaches more members.
+    offer: Option<(NodeId, Instant, Instant)>,
+    /// Since when it is ending the group, and whether the last entry is appended.
+    ending: Option<(Instant, bool)>,
+}
+
+impl GroupSeat {
+    pub(crate) fn new(id: GroupId, scope: GroupScope, raft: Raft<Resolution>) -> Self {
+        Self {
+            id,
+            scope,
+            committed: raft.commit(),
+            raft,
+            peers: BTreeMap::new(),
+            retention: Retention::default(),
+            lead: None,
+            duties: PrimaryDuties::default(),
+            held: HeldEntries::default(),
+            canvass: Canvass::default(),
+            noted: (0, None),
+            has_noted_lack: false,
+            owes_clocks: None,
+            superseded: None,
+            has_ended: false,
+            is_first: false,
+            is_alone: false,
+        }
+    }
+
+    /// Whether no minority may go on.
+    pub(crate) fn needs_majority(&self, view: &View) -> bool {
+        (self.scope).needs_majority(view, self.raft.log().voters().is_pinned)
+    }
+
+    /// Whether it must admit voters before it decides: what a founder commits alone would be lost with
+    /// its disk. A group that an operator has founded is not pinned, and goes on with any.
+    pub(crate) fn has_too_few_voters(&self, view: &View) -> bool {
+        let (voters, owners) = (self.raft.log().voters(), self.scope.owners(view).size());
+        voters.is_pinned
+            && self.needs_majority(view)
+            && voters.nodes.len() <= voter_count(view, self.scope) / 2
+            && owners > 2
+    }
+
+    pub(crate) fn has_log(&self) -> bool {
+        self.raft.log().last().index > 0
+    }
+
+    /// Whether this node may stand, or has a log in which it votes or did before it forgot. That log
+    /// may be the one from which the group must begin again.
+    pub(crate) fn is_needed(&self) -> bool {
+        self.raft.may_stand() || self.raft.is_named()
+    }
+
+    /// Whether this node only asks the primary of a partition.
+    pub(crate) fn is_outsider(&self) -> bool {
+        !self.scope.is_whole() && !self.has_log()
+    }
+}
+
+impl Consensus {
+    /// A node that knows of no group. `random` and the `generation` of its process name its requests.
+    pub(crate) fn new(
+        engine: &Arc<dyn Engine>,
+        scope: GroupScope,
+        random: u64,
+        generation: u64,
+    ) -> Self {
+        Self {
+            journal: LogWriter::above(engine, scope),
+            found_trust: None,
+            latest: None,
+
+            seat: None,
+            unseated: Instant::ZERO,
+            bequest: None,
+            given_up: None,
+            asks: Asks::new(random, generation),
+            standings: BTreeMap::new(),
+            told: None,
+            questioned: Instant::ZERO,
+            fitness: (Fitness::Unable, None),
+            own: Vec::new(),
+            withheld: Vec::new(),
+            early: OvertakingRows::default(),
+            mending: Mending::default(),
+            expected: ExpectedEntries::default(),
+
+            primary_changes: 0,
+            has_failed_engine: false,
+        }
+    }
+
+    /// Goes on with what was on the disk. With a `new_incarnation`, the copies no longer have what
+    /// the log says was applied.
+    pub(crate) fn recall(
+        &mut self,
+        me: NodeId,
+        scope: GroupScope,
+        new_incarnation: Option<u64>,
+    ) -> Result<(), EngineError> {
+        let Some(of) = self.journal.read(me, scope)? else {
+            return Ok(());
+        };
+        (self.found_trust, self.latest) = (Some(of.pledges.trust), of.pledges.latest);
+        let Some(((id, _), mut raft)) = of.pledges.seat.zip(of.raft) else {
+            return Ok(());
+        };
+        if let Some(incarnation) = new_incarnation {
+            raft.forget_all(incarnation);
+        }
+        self.asks.begin_after(raft.applied());
+        self.seat = Some(GroupSeat::new(id, scope, raft));
+        Ok(())
+    }
+
+    /// The group whose partitions have groups of their own.
+    pub(crate) fn divided(&self) -> Option<GroupId> {
+        let (id, fate) = self.latest?;
+        matches!(fate, GroupFate::Divided(_)).then_some(id)
+    }
+
+    pub(crate) fn log_bytes(&self) -> u64 {
+        let seat = self.seat.as_ref();
+        seat.map_or(0, |seat| seat.raft.log().bytes_between(0, u64::MAX))
+    }
+
+    /// The greatest group that this node has heard of, and what has become of it.
+    pub(crate) fn latest(&self) -> Option<(GroupId, GroupFate)> {
+        self.latest
+    }
+
+    /// The group that was divided, if this is the group of a partition.
+    pub(crate) fn parent(&self) -> Option<GroupId> {
+        self.journal.parent()
+    }
+
+    /// Whether this node is in the group, be that a group of one.
+    pub(crate) fn has_seat(&self) -> bool {
+        self.seat.is_some()
+    }
+
+    /// Whether this node is in a group that others may know of.
+    pub(crate) fn has_shared_seat(&self) -> bool {
+        self.shared_seat().is_some()
+    }
+
+    pub(crate) fn may_stand(&self) -> bool {
+        self.shared_seat().is_some_and(|seat| seat.raft.may_stand())
+    }
+
+    /// Whether a request of this node's clients waits for its answer.
+    pub(crate) fn has_open_requests(&self) -> bool {
+        self.asks.len() > 0
+    }
+
+    /// Whether this node is the primary, and about to hand over.
+    pub(crate) fn is_handing_over(&self) -> bool {
+        self.seat.as_ref().is_some_and(|seat| {
+            seat.lead.is_some() && (seat.duties.successor.is_some() || seat.duties.trial.is_some())
+        })
+    }
+
+    /// The longest round trip to a voter or the primary.
+    pub(crate) fn round_trip(&self, view: &View) -> Duration {
+        let nodes = self.seat.iter().flat_map(|seat| {
+            seat.raft
+                .log()
+                .voters()
+                .nodes
+                .keys()
+                .copied()
+                .chain(seat.raft.leader())
+        });
+        nodes
+            .map(|id| view.round_trip(id))
+            .max()
+            .unwrap_or_default()
+    }
+
+    /// The state of the primary, if this node is that.
+    pub(crate) fn leadership(&mut self) -> Option<(&mut Leadership, &mut Raft<Resolution>)> {
+        let seat = self.seat.as_mut()?;
+        Some((seat.lead.as_mut()?, &mut seat.raft))
+    }
+
+    /// Runs `work` with the context of a step.
+    pub(crate) fn work<'a, T>(
+        &mut self,
+        facts: StepFacts<'a>,
+        call: Call<'a>,
+        work: impl FnOnce(&mut Self, &mut Scene<'a>) -> T,
+    ) -> (T, StepOutput) {
+        let mut scene = Scene::new(facts, call, self.is_alone(), std::mem::take(&mut self.own));
+        let result = work(self, &mut scene);
+        let mut output = scene.finish();
+        self.own = std::mem::take(&mut output.own);
+        (result, output)
+    }
+
+    /// Takes a request of a client of this node.
+    pub(crate) fn propose(&mut self, scene: &mut Scene<'_>, wish: Wish) {
+        self.asks.add(scene, wish);
+    }
+
+    /// Leaves the requests of this node's clients to other groups.
+    pub(crate) fn pass_requests_on(&mut self, scene: &mut Scene<'_>) {
+        let strays = self.asks.leave(scene, false);
+        scene.pass_on(strays);
+    }
+
+    /// Holds rows of a peer until the log has brought their decisions.
+    pub(crate) fn hold_rows(&mut self, scene: &Scene<'_>, from: NodeId, rows: Box<EarlyRows>) {
+        self.early.add(from, rows, scene.awake());
+    }
+
+    /// Removes the records of all logs.
+    pub(crate) fn clear_logs(engine: &Arc<dyn Engine>) -> Result<(), EngineError> {
+        LogWriter::clear_all(engine)
+    }
+
+    /// Begins the log anew, in the engine that has replaced a failed one.
+    pub(crate) fn take_engine(&mut self, engine: &Arc<dyn Engine>, scope: GroupScope) {
+        let parent = self.parent();
+        (self.journal, self.has_failed_engine) = (LogWriter::above(engine, scope), false);
+        self.journal.set_parent(parent);
+    }
+
+    /// Writes down that the node stops in order, so that the next start trusts the log.
+    pub(crate) fn close_log(&mut self, storage: &NodeStorage, presence: &Presence) {
+        if !self.has_failed_engine && self.found_trust.is_none() {
+            // If this fails, the next start doubts the log, as after a crash.
+            let _ = self.write_log(self.pledges(storage, presence));
+        }
+    }
+
+    fn write_log(&mut self, pledges: Pledges) -> Result<Journaled, EngineError> {
+        let seat = self.seat.as_ref().filter(|seat| !seat.is_alone);
+        self.journal.write(pledges, seat.map(|seat| &seat.raft))
+    }
+
+    /// What a member has said of itself within this time.
+    pub(crate) fn standing_of(
+        &self,
+        scene: &Scene<'_>,
+        id: NodeId,
+        within: Duration,
+    ) -> Option<&SelfReport> {
+        let (standing, at) = self.standings.get(&id)?;
+        (scene.awake().since(*at) <= within).then_some(standing)
+    }
+}

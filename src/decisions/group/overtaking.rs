@@ -1,0 +1,143 @@
+//! Rows that have overtaken the log (R40).
+//!
+//! A delta or a push may have a part of a decision, so it waits until the log has brought the whole.
+//! If the log does not, the sender is asked for its committed entries, and their decisions are merged
+//! first. If the sender's log lacks them too, the rows are merged and tear the copies.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use netdb_core::clock::NodeId;
+use netdb_core::machine::Instant;
+use netdb_raft::Raft;
+use netdb_replication::{DecisionBatch, EarlyRows, GroupId, Resolution, WithinGroup};
+use netdb_store::InjectedFault;
+
+use crate::scene::{DECISION_WAIT, Scene};
+
+/// How long rows wait for a log that is on its way, before their sender is asked.
+const LOG_WAIT: Duration = Duration::from_millis(500);
+
+/// Rows whose sender does not answer are then dropped, as a link may drop them. Anti-entropy brings
+/// them again.
+const ANSWER_WAIT: Duration = DECISION_WAIT;
+
+/// Most bytes of entries in one answer. The decisions of a larger entry come partition by partition.
+const ANSWER_BYTES_MAX: u64 = 4 * 1024 * 1024;
+
+/// The rows of one sender, each with the time when it came.
+#[derive(Default)]
+struct RowsOfSender {
+    rows: Vec<(Box<EarlyRows>, Instant)>,
+    asked: Option<Instant>,
+    /// So many of the rows came before it said that it has no more entries.
+    beyond_log: usize,
+}
+
+/// Rows that wait for whole decisions. Their time bounds them.
+#[derive(Default)]
+pub(crate) struct OvertakingRows {
+    senders: BTreeMap<NodeId, RowsOfSender>,
+    /// Decisions that were fetched and are not merged yet.
+    fetched: Vec<Arc<DecisionBatch>>,
+    /// The last entry that was fetched.
+    last: Option<(GroupId, u64)>,
+}
+
+impl OvertakingRows {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.senders.is_empty()
+    }
+
+    pub(crate) fn add(&mut self, from: NodeId, rows: Box<EarlyRows>, now: Instant) {
+        self.senders.entry(from).or_default().rows.push((rows, now));
+    }
+
+    pub(crate) fn fetched(&self) -> &[Arc<DecisionBatch>] {
+        &self.fetched
+    }
+
+    pub(crate) fn take_fetched(&mut self) -> Vec<Arc<DecisionBatch>> {
+        std::mem::take(&mut self.fetched)
+    }
+
+    /// A sender has answered with the decisions of its entries up to `last`.
+    pub(crate) fn hear_entries(
+        &mut self,
+        from: NodeId,
+        last: (GroupId, u64),
+        batches: Vec<Arc<DecisionBatch>>,
+    ) {
+        if let Some(sender) = self.senders.get_mut(&from)
+            && self.last.is_none_or(|of| of.0 != last.0 || of.1 < last.1)
+        {
+            (sender.asked, self.last) = (None, Some(last));
+            self.fetched.extend(batches);
+        }
+    }
+
+    /// A sender has no more entries.
+    pub(crate) fn hear_of_none(&mut self, from: NodeId) {
+        if let Some(sender) = self.senders.get_mut(&from) {
+            sender.beyond_log = sender.rows.len();
+        }
+    }
+
+    /// Merges the rows that are no longer ahead of the copies, and asks for what the others lack.
+    /// `log_wait` is the extra time for a log that is on its way; without one, none is. Returns
+    /// whether any rows were merged.
+    pub(crate) fn go_on(
+        &mut self,
+        scene: &mut Scene<'_>,
+        applied: Option<(GroupId, u64)>,
+        log_wait: Option<Duration>,
+    ) -> bool {
+        let (replica, mut has_merged) = (scene.replica(), false);
+        let wait = log_wait.map_or(Duration::ZERO, |extra| LOG_WAIT + extra);
+        let gives_up = scene.breaks(InjectedFault::MergeAheadOfLog);
+        for (from, sender) in &mut self.senders {
+            let beyond_log = std::mem::take(&mut sender.beyond_log);
+            for (at, (rows, since)) in std::mem::take(&mut sender.rows).into_iter().enumerate() {
+                if gives_up && scene.has_passed(wait, since) {
+                    replica.merge_rows(scene.call(), *from, *rows, false);
+                } else if at < beyond_log || !replica.is_ahead_of_log(&rows) {
+                    replica.merge_rows(scene.call(), *from, *rows, true);
+                    has_merged = true;
+                } else if !scene.has_passed(wait + ANSWER_WAIT, since) {
+                    sender.rows.push((rows, since));
+                }
+            }
+            let is_due = |(_, since): &(_, Instant)| scene.has_passed(wait, *since);
+            if let Some((group, applied)) = applied
+                && sender.rows.first().is_some_and(is_due)
+                && (sender.asked).is_none_or(|at| scene.has_passed(2 * scene.beat(), at))
+            {
+                sender.asked = Some(scene.awake());
+                let last = self.last.filter(|(of, _)| *of == group);
+                let after = last.map_or(applied, |(_, last)| last.max(applied));
+                scene.send(*from, group, WithinGroup::Fetch(after));
+            }
+        }
+        self.senders.retain(|_, sender| !sender.rows.is_empty());
+        has_merged
+    }
+}
+
+/// The answer to a node that asks for the committed entries `after` one.
+pub(crate) fn answer_fetch(raft: Option<&Raft<Resolution>>, after: u64) -> WithinGroup {
+    let (mut last, mut batches) = (after, Vec::new());
+    if let Some(raft) = raft.filter(|raft| raft.log().base().position.index <= after) {
+        for (index, entry) in raft.log().after(after) {
+            if index > raft.commit() || raft.log().bytes_between(after, index) > ANSWER_BYTES_MAX {
+                break;
+            }
+            last = index;
+            batches.extend(Resolution::batch_in(&entry.content).cloned());
+        }
+    }
+    match last > after {
+        true => WithinGroup::Fetched(last, batches),
+        false => WithinGroup::Unfetchable,
+    }
+}

@@ -1,0 +1,57 @@
+//! For how long applied entries stay in a log.
+
+use std::time::Duration;
+
+use netdb_core::machine::Instant;
+use netdb_raft::Raft;
+use netdb_replication::Resolution;
+
+use crate::scene::{DECISION_WAIT, Scene};
+
+/// Most bytes of applied entries that a node keeps for members that lack them: some seconds at the
+/// highest rate. Beyond them a member needs a snapshot.
+pub(crate) const LOG_BYTES_MAX: u64 = 64 * 1024 * 1024;
+
+/// Entries are dropped when so many bytes of them are not needed, to spare writes to the disk. The
+/// logs of partitions are many, and each gets less.
+const DROPPED_BYTES_MIN: u64 = 64 * 1024;
+const DROPPED_BYTES_MIN_OF_PARTITION: u64 = 4 * 1024;
+
+/// An outsider has no log in which to find its request after a failover. So the log of a partition
+/// keeps each entry for longer than a request waits.
+const KEPT_FOR_OUTSIDERS: Duration = DECISION_WAIT.saturating_mul(2);
+
+/// The last entry that was applied at two moments of the past, and the later of these.
+#[derive(Default)]
+pub(crate) struct Retention {
+    older: u64,
+    newer: u64,
+    marked: Instant,
+}
+
+impl Retention {
+    /// Drops the entries that nobody needs, and those for which there is no room.
+    pub(crate) fn compact(&mut self, scene: &Scene<'_>, raft: &mut Raft<Resolution>) {
+        if scene.every(KEPT_FOR_OUTSIDERS, &mut self.marked) {
+            self.older = std::mem::replace(&mut self.newer, raft.applied());
+        }
+        let (unneeded, least) = match scene.scope().is_whole() {
+            true => (raft.applied_by_all(), DROPPED_BYTES_MIN),
+            false => (
+                raft.applied_by_all().min(self.older),
+                DROPPED_BYTES_MIN_OF_PARTITION,
+            ),
+        };
+        let log = raft.log();
+        let mut dropped = unneeded.max(log.base().position.index);
+        while log.bytes_between(dropped + 1, raft.applied()) > scene.facts().log_room {
+            dropped += 1;
+        }
+        if log.bytes_between(0, dropped) >= least {
+            // Followers learn from a heartbeat that they can drop them too.
+            let is_last = dropped == log.last().index;
+            raft.compact(dropped);
+            raft.beat(|_| is_last);
+        }
+    }
+}

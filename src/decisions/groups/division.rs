@@ -1,0 +1,176 @@
+//! The groups of single partitions: how they begin, how they end, and how a start finds them.
+//!
+//! When the cluster is sharded, the whole group commits an entry that releases all partitions. Each
+//! node that applies it adopts each partition in a group with the same voters, so no moment has two
+//! groups or none. From there on a partition moves by changes of its voters. When all members have all
+//! data again, these groups commit their ends, and then a whole group is founded.
+
+use netdb_core::machine::Instant;
+use netdb_replication::{Call, Effect, GroupId, GroupNote, Note, RecoverError};
+use netdb_store::Partition;
+use netdb_store::engine::EngineError;
+
+use super::agenda::Agenda;
+use super::{Division, DivisionPhase, Groups};
+use crate::group::Consensus;
+use crate::presence::Presence;
+use crate::scene::GroupResources;
+use crate::scope::GroupScope;
+
+impl Groups {
+    pub(super) fn open(
+        resources: GroupResources,
+        generation: u64,
+        now: Instant,
+    ) -> Result<Self, EngineError> {
+        let (whole, division) = match Self::read(&resources, generation) {
+            Err(error) if error.is_damage() => {
+                Consensus::clear_logs(&resources.replica().storage().engine())?;
+                Self::read(&resources, generation)?
+            }
+            read => read?,
+        };
+        let groups = Self {
+            resources,
+            presence: Presence::new(now),
+            whole,
+            division,
+            generation,
+            view: None,
+            agenda: Agenda::default(),
+            strays: Vec::new(),
+        };
+        let inbox = groups.resources.inbox();
+        inbox.set_has_group(groups.whole.has_seat() || groups.is_divided());
+        inbox.set_divided(groups.is_divided());
+        for (scope, group) in groups.all() {
+            inbox.set_votes(scope, group.may_stand());
+        }
+        Ok(groups)
+    }
+
+    /// Reads the logs. Incomplete copies lack what these say was applied.
+    fn read(
+        resources: &GroupResources,
+        generation: u64,
+    ) -> Result<(Consensus, Option<Division>), EngineError> {
+        let (replica, random) = (resources.replica(), resources.random());
+        let (engine, me) = (replica.storage().engine(), replica.view().me);
+        let read = |scope: GroupScope| {
+            let has_lost_data = match scope {
+                GroupScope::Whole => replica.any_copy(Partition::is_rebuilding),
+                GroupScope::Part(id) => replica.copy_is(id, Partition::is_rebuilding),
+            };
+            let mut group = Consensus::new(&engine, scope, random, generation);
+            group.recall(me, scope, has_lost_data.then(|| random.rotate_left(32)))?;
+            Ok::<_, EngineError>(group)
+        };
+        let mut whole = read(GroupScope::Whole)?;
+        let parts = resources
+            .keyspace()
+            .all()
+            .map(|id| read(GroupScope::Part(id)));
+        let mut groups = parts.collect::<Result<Vec<_>, _>>()?;
+        let parent = groups.iter().filter_map(|of| of.parent()).max();
+        let division = parent.map(|parent| {
+            whole.note_divided(parent);
+            for group in (groups.iter_mut()).filter(|of| of.parent() != Some(parent)) {
+                group.adopt(parent, &whole);
+            }
+            let phase = match whole.divided() == Some(parent) {
+                true => DivisionPhase::Open,
+                false if !groups.iter().all(Consensus::is_over) => DivisionPhase::Ending,
+                false => DivisionPhase::Over,
+            };
+            Division {
+                parent,
+                phase,
+                log_bytes: groups.iter().map(Consensus::log_bytes).sum(),
+                groups,
+            }
+        });
+        Ok((whole, division))
+    }
+
+    /// Begins all logs anew, in the engine that has replaced a failed one.
+    pub(super) fn take_engine(&mut self) {
+        let engine = self.resources.replica().storage().engine();
+        if Consensus::clear_logs(&engine).is_err() {
+            return;
+        }
+        let parts = self.division.iter_mut().flat_map(|of| &mut of.groups);
+        let parts = self
+            .resources
+            .keyspace()
+            .all()
+            .map(GroupScope::Part)
+            .zip(parts);
+        for (scope, group) in parts.chain([(GroupScope::Whole, &mut self.whole)]) {
+            group.take_engine(&engine, scope);
+        }
+    }
+
+    /// Ends the groups of the partitions, or begins them, as the fate of the whole group says.
+    pub(super) fn review_division(&mut self, call: &mut Call<'_>) {
+        let (parent, phase) = (self.whole.divided(), |of: &Self| {
+            of.division.as_ref().map(|of| of.phase)
+        });
+        let before = phase(self);
+        if let Some(division) = &mut self.division {
+            division.phase = match division.phase {
+                DivisionPhase::Open if parent == Some(division.parent) => DivisionPhase::Open,
+                DivisionPhase::Open => DivisionPhase::Ending,
+                DivisionPhase::Ending if !division.groups.iter().all(Consensus::is_over) => {
+                    DivisionPhase::Ending
+                }
+                DivisionPhase::Ending | DivisionPhase::Over => DivisionPhase::Over,
+            };
+        }
+        let is_due = !self.whole.has_seat() && !self.is_divided();
+        let parent = parent.filter(|_| is_due);
+        if let Some(parent) = parent {
+            self.divide(call, parent);
+        }
+        if phase(self) != before || parent.is_some() {
+            self.resources.inbox().set_divided(self.is_divided());
+            self.view = None;
+            call.push(Effect::Decide);
+        }
+    }
+
+    pub(super) fn divide(&mut self, call: &mut Call<'_>, parent: GroupId) {
+        let (engine, random) = (
+            self.resources.replica().storage().engine(),
+            self.resources.random(),
+        );
+        let new = |id| Consensus::new(&engine, GroupScope::Part(id), random, self.generation);
+        let mut groups = (self.division.take()).map_or_else(
+            || self.resources.keyspace().all().map(new).collect(),
+            |of| of.groups,
+        );
+        for group in &mut groups {
+            group.adopt(parent, &self.whole);
+        }
+        self.division = Some(Division {
+            parent,
+            phase: DivisionPhase::Open,
+            groups,
+            log_bytes: 0,
+        });
+        let bequest = self.whole.take_bequest(parent);
+        for id in self.resources.keyspace().all() {
+            self.with(call, GroupScope::Part(id), |group, scene| {
+                group.inherit(scene, id, bequest.as_ref())
+            });
+        }
+        call.note(Note::Group(GroupNote::Divided));
+    }
+
+    /// Gives up the voters that cannot be reached, for all partitions that lack a majority.
+    pub(super) fn recover_parts(&mut self, call: &mut Call<'_>) -> Result<(), RecoverError> {
+        let all = self.resources.keyspace().all();
+        let recover = |id| self.with(call, GroupScope::Part(id), Consensus::recover);
+        let count = all.filter_map(recover).flatten().count();
+        (count > 0).then_some(()).ok_or(RecoverError::HasMajority)
+    }
+}

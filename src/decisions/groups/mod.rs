@@ -1,0 +1,186 @@
+//! All groups of a node: the one for all partitions, and those into which it was divided.
+
+mod agenda;
+mod control;
+mod division;
+mod routing;
+mod turns;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use netdb_core::machine::{Instant, Now};
+use netdb_core::placement::{Keyspace, PartitionId};
+use netdb_replication::{Call, Effect, GroupId, Ordered, Rank, View};
+use netdb_store::Options;
+use netdb_store::engine::EngineError;
+use rand::Rng;
+use rand::rngs::SmallRng;
+
+use self::agenda::Agenda;
+use super::inbox::Wish;
+use super::presence::Presence;
+use super::scope::GroupScope;
+use crate::claims::Claims;
+use crate::group::Consensus;
+use crate::inbox::{GroupInput, Inbox};
+use crate::replica::Replica;
+use crate::scene::GroupResources;
+
+/// Settings of [`Decisions`].
+#[derive(Clone, Copy, Debug)]
+pub struct DecisionParams {
+    /// The number of the node's starts.
+    pub generation: u64,
+    /// The keyspace, and which rule a test has broken.
+    pub options: Options,
+}
+
+/// A node's part in the groups that decide. Many threads may call it.
+pub struct Decisions {
+    keyspace: Keyspace,
+    replica: Arc<dyn Replica>,
+    inbox: Arc<Inbox>,
+    claims: Claims,
+    groups: Ordered<Groups>,
+}
+
+impl Decisions {
+    /// Reads the logs from the engine of `replica`. Damaged logs are dropped: the node then gets
+    /// others from the primaries.
+    ///
+    /// # Errors
+    /// The engine cannot be read.
+    pub fn open(
+        params: DecisionParams,
+        replica: Arc<dyn Replica>,
+        inbox: Arc<Inbox>,
+        mut rng: SmallRng,
+        now: Now,
+    ) -> Result<Self, EngineError> {
+        let DecisionParams {
+            generation,
+            options,
+        } = params;
+        let claims = Claims::new(options, replica.clone(), inbox.clone(), rng.next_u64());
+        let resources = GroupResources::new(options, replica.clone(), inbox.clone(), rng, now);
+        let groups = Ordered::new(Rank::Group, Groups::open(resources, generation, now.mono)?);
+        Ok(Self {
+            keyspace: options.keyspace,
+            replica,
+            inbox,
+            claims,
+            groups,
+        })
+    }
+
+    /// What other threads leave for the groups, and know of them.
+    pub fn inbox(&self) -> &Inbox {
+        &self.inbox
+    }
+
+    /// The items that are between their pop and their client.
+    pub fn claims(&self) -> &Claims {
+        &self.claims
+    }
+
+    /// Has the group decide a request. The reply comes as an effect.
+    pub fn propose(&self, call: &mut Call<'_>, wish: Wish) {
+        call.push(Effect::Queued);
+        let groups = (!self.inbox.has_group()).then(|| self.groups.lock());
+        match groups.filter(|of| of.whole.is_alone() && !of.presence.is_closed()) {
+            Some(mut groups) => drop(groups.with(call, GroupScope::Whole, |group, scene| {
+                group.propose_alone(scene, wish)
+            })),
+            None => self.inbox.post(call, GroupInput::Request(wish)),
+        }
+    }
+
+    /// Takes the requests and messages that have come, decides, and writes and sends the logs. Call it
+    /// after [`Effect::Decide`] and when [it is due](Self::due), carry out the effects, and then call
+    /// [`apply`](Self::apply).
+    ///
+    /// Returns the most rows that one of the decisions writes which that call will apply.
+    pub fn step(&self, call: &mut Call<'_>) -> usize {
+        let mut groups = self.groups.lock();
+        if groups.presence.is_closed() {
+            0
+        } else {
+            groups.step(call)
+        }
+    }
+
+    /// Applies the decisions that are committed, and answers their clients.
+    pub fn apply(&self, call: &mut Call<'_>) {
+        let mut groups = self.groups.lock();
+        if !groups.presence.is_closed() {
+            groups.conclude(call);
+        }
+    }
+
+    /// When [`step`](Self::step) is to be called at the latest.
+    pub fn due(&self) -> Instant {
+        let groups = self.groups.lock();
+        if groups.presence.is_closed() {
+            return Instant::from_elapsed(Duration::from_secs(u32::MAX.into()));
+        }
+        groups.agenda.due().unwrap_or_default()
+    }
+}
+
+/// The whole group, and those into which it was divided.
+struct Groups {
+    resources: GroupResources,
+    presence: Presence,
+    whole: Consensus,
+    division: Option<Division>,
+    /// The generation of this process.
+    generation: u64,
+    /// The view of the last step; none if all groups are to look at the next.
+    view: Option<Arc<View>>,
+    agenda: Agenda,
+    /// Requests that wait to be given to another group.
+    strays: Vec<Wish>,
+}
+
+/// The groups into which one group was divided.
+struct Division {
+    parent: GroupId,
+    phase: DivisionPhase,
+    /// One for each partition. They stay when they are over, because each knows its records.
+    groups: Vec<Consensus>,
+    /// About how many bytes their logs take.
+    log_bytes: u64,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum DivisionPhase {
+    Open,
+    Ending,
+    Over,
+}
+
+impl Groups {
+    fn is_divided(&self) -> bool {
+        (self.division.as_ref()).is_some_and(|of| of.phase != DivisionPhase::Over)
+    }
+
+    /// The groups that this node is in or looks for.
+    fn all(&self) -> impl Iterator<Item = (GroupScope, &Consensus)> {
+        let division = self.division.as_ref().filter(|_| self.is_divided());
+        let parts = (0..).zip(division.into_iter().flat_map(|of| &of.groups));
+        let parts = parts.map(|(id, group)| (GroupScope::Part(PartitionId(id)), group));
+        [(GroupScope::Whole, &self.whole)].into_iter().chain(parts)
+    }
+
+    fn get(&mut self, scope: GroupScope) -> Option<&mut Consensus> {
+        match scope {
+            GroupScope::Whole => Some(&mut self.whole),
+            GroupScope::Part(id) => self.division.as_mut()?.groups.get_mut(usize::from(id.0)),
+        }
+    }
+
+    fn scopes(&self) -> Vec<GroupScope> {
+        self.all().map(|(scope, _)| scope).collect()
+    }
+}

@@ -1,0 +1,257 @@
+//! Which group gets an input, and which ones take a step.
+//!
+//! A group takes a step when it has got something, when its time has come, and when the members have
+//! changed. So a decision costs the same however many groups there are.
+
+use netdb_core::clock::NodeId;
+use netdb_core::placement::PartitionId;
+use netdb_replication::{
+    Call, Effect, GroupFate, GroupId, GroupMessage, PartitionMessage, PeerMessage, View,
+};
+
+use super::{Division, DivisionPhase, Groups};
+use crate::group::{Consensus, LOG_BYTES_MAX, returned};
+use crate::inbox::GroupInput;
+use crate::scene::{Scene, StepFacts};
+use crate::scope::GroupScope;
+
+impl Groups {
+    /// Lets one group work. None if there is no such group.
+    pub(super) fn with<T>(
+        &mut self,
+        call: &mut Call<'_>,
+        scope: GroupScope,
+        work: impl FnOnce(&mut Consensus, &mut Scene<'_>) -> T,
+    ) -> Option<T> {
+        let is_divided = self.is_divided();
+        let is_uniting = (self.division.as_ref()).is_some_and(|of| of.phase != DivisionPhase::Open);
+        let latest = self.whole.latest().map(|(id, _)| id);
+        let is_overtaken = (self.division.as_ref()).is_some_and(|of| latest > Some(of.parent));
+        let (group, log_bytes) = match (scope, &mut self.division) {
+            (GroupScope::Whole, _) => (&mut self.whole, &mut 0),
+            (GroupScope::Part(id), Some(division)) => {
+                let group = division.groups.get_mut(usize::from(id.0))?;
+                (group, &mut division.log_bytes)
+            }
+            (GroupScope::Part(_), None) => return None,
+        };
+        let of_others = log_bytes.saturating_sub(group.log_bytes());
+        let share = LOG_BYTES_MAX / u64::from(self.resources.keyspace().partitions.max(1));
+        let view = &self.resources.replica().view();
+        let round_trip = group.round_trip(view);
+        let facts = StepFacts {
+            resources: &self.resources,
+            view,
+            presence: &self.presence,
+            scope,
+            parent: group.parent(),
+            is_divided,
+            is_uniting,
+            is_overtaken,
+            log_room: LOG_BYTES_MAX.saturating_sub(of_others).max(share),
+            slowness: self.agenda.slowness(round_trip),
+            round_trip,
+            may_rebalance: self.agenda.may_rebalance(scope),
+        };
+        let (result, mut output) = group.work(facts, call.again(), work);
+        *log_bytes = of_others + group.log_bytes();
+        if !scope.is_whole() {
+            self.agenda.watch(scope, group);
+        }
+        self.strays.append(&mut output.strays);
+        if output.is_stirred && self.agenda.stir(scope) {
+            call.push(Effect::Decide);
+        }
+        Some(result)
+    }
+
+    /// Lets one group work, as the beginning of a step of that group.
+    fn hand_to(
+        &mut self,
+        call: &mut Call<'_>,
+        scope: GroupScope,
+        work: impl FnOnce(&mut Consensus, &mut Scene<'_>),
+    ) {
+        if self.with(call, scope, work).is_some() {
+            self.agenda.include(scope);
+        }
+    }
+
+    /// Whether requests are for groups with other members, if only for one that is about to be founded.
+    fn has_group(&self, view: &View) -> bool {
+        self.whole.has_shared_seat() || self.is_divided() || view.wants_group()
+    }
+
+    /// The group that keeps the requests for a partition. Between two groups the whole one does.
+    fn scope_of(&self, id: PartitionId) -> GroupScope {
+        let keeps = |division: &Division| {
+            let group = division.groups.get(usize::from(id.0));
+            group.is_some_and(|of| of.has_seat() || division.phase == DivisionPhase::Open)
+        };
+        match self.division.as_ref().is_some_and(keeps) {
+            true => GroupScope::Part(id),
+            false => GroupScope::Whole,
+        }
+    }
+
+    fn take_input(&mut self, call: &mut Call<'_>, input: GroupInput) {
+        match input {
+            GroupInput::Request(wish) => {
+                let scope = match self.is_divided() {
+                    true => self.scope_of(wish.request.partition(&self.resources.keyspace())),
+                    false => GroupScope::Whole,
+                };
+                self.hand_to(call, scope, |group, scene| group.propose(scene, wish));
+            }
+            GroupInput::Message(from, message) => self.receive(call, from, *message),
+            GroupInput::Early(from, rows) => {
+                let scope = self.scope_of(rows.partition());
+                self.hand_to(call, scope, |group, scene| {
+                    group.hold_rows(scene, from, rows);
+                });
+            }
+            GroupInput::Gaps(id, actors) => {
+                self.hand_to(call, self.scope_of(id), |group, scene| {
+                    group.retire_actors(scene, id, actors);
+                });
+            }
+            GroupInput::EngineFailed => self.lose_engine(call),
+            GroupInput::EngineReopened => {
+                self.lose_engine(call);
+                self.take_engine();
+            }
+        }
+    }
+
+    fn lose_engine(&mut self, call: &mut Call<'_>) {
+        for scope in self.scopes() {
+            self.hand_to(call, scope, Consensus::lose_engine);
+        }
+    }
+
+    fn receive(&mut self, call: &mut Call<'_>, from: NodeId, message: GroupMessage) {
+        let (scope, message) = match message {
+            GroupMessage::Standing(of) => (GroupScope::Whole, PartitionMessage::Standing(of)),
+            GroupMessage::Within(id, of) => (GroupScope::Whole, PartitionMessage::Within(id, of)),
+            GroupMessage::OfPartition {
+                partition,
+                parent,
+                message,
+            } => match (self.division.as_ref()).filter(|of| of.parent == parent) {
+                Some(_) => (GroupScope::Part(partition), message),
+                None => return self.turn_away(call, (from, partition, parent), &message),
+            },
+            GroupMessage::Recover if self.is_divided() => {
+                // The node that the operator has asked tells the result.
+                let _ = self.recover_parts(call);
+                return;
+            }
+            GroupMessage::Recover => return,
+        };
+        self.hand_to(call, scope, |group, scene| group.hear(scene, from, message));
+    }
+
+    /// Answers a message for the part of a group that has not divided here, or is long gone.
+    fn turn_away(
+        &mut self,
+        call: &mut Call<'_>,
+        (from, partition, parent): (NodeId, PartitionId, GroupId),
+        message: &PartitionMessage,
+    ) {
+        if let PartitionMessage::Within(id, message) = message
+            && let Some(returned) = returned(message)
+        {
+            let message = GroupMessage::OfPartition {
+                partition,
+                parent,
+                message: PartitionMessage::Within(*id, returned),
+            };
+            call.send(from, PeerMessage::Group(Box::new(message)));
+        }
+        let is_unseated = !self.whole.has_seat() && !self.is_divided();
+        if is_unseated && self.whole.latest() == Some((parent, GroupFate::Ended)) {
+            // This node has missed the division, and the sender's group may need it to end.
+            self.divide(call, parent);
+        } else if self.whole.divided() != Some(parent) {
+            self.hand_to(call, GroupScope::Whole, |whole, scene| {
+                scene.tell(from, whole.standing(scene, true));
+            });
+        }
+    }
+
+    pub(super) fn step(&mut self, call: &mut Call<'_>) -> usize {
+        let (has_stalled, view) = (
+            self.presence.advance(call.now().mono),
+            self.resources.replica().view(),
+        );
+        self.agenda.begin_step(call.now().mono);
+        if has_stalled
+            || !self
+                .view
+                .as_ref()
+                .is_some_and(|of| of.has_members_of(&view))
+        {
+            let upheaval = self.presence.see(&view, has_stalled);
+            for scope in self.scopes() {
+                self.hand_to(call, scope, |group, scene| group.wake(scene, &upheaval));
+            }
+        }
+        self.view = Some(view);
+        self.resources.inbox().set_awaits_writes(true);
+        for input in self.resources.inbox().take() {
+            self.take_input(call, input);
+        }
+        let stepping = self.agenda.stepping();
+        let step = |scope: &GroupScope| self.with(call, *scope, Consensus::step);
+        let rows = stepping.iter().filter_map(step).max();
+        let work = |scope: &GroupScope| Some(self.get(*scope)?.time_for_work());
+        let work = stepping.iter().filter_map(work).max();
+        self.presence.allow_work(work.unwrap_or_default());
+        rows.unwrap_or(0)
+    }
+
+    pub(super) fn conclude(&mut self, call: &mut Call<'_>) {
+        for scope in self.agenda.end_step() {
+            let due = self.with(call, scope, Consensus::conclude);
+            let is_divided = self.is_divided();
+            let group = match (scope, &mut self.division) {
+                (GroupScope::Whole, _) => Some(&mut self.whole),
+                (GroupScope::Part(id), Some(division)) if is_divided => {
+                    division.groups.get_mut(usize::from(id.0))
+                }
+                (GroupScope::Part(_), _) => None,
+            };
+            if let Some((group, due)) = group.zip(due) {
+                self.agenda.plan(scope, group, due);
+            }
+        }
+        let (writes, fsync) = self.agenda.awaits();
+        self.resources.inbox().set_awaits_writes(writes);
+        self.resources.inbox().set_awaits_fsync(fsync);
+        self.settle(call);
+    }
+
+    /// Acts on groups that have begun or ended, and passes the requests on that they have left.
+    pub(super) fn settle(&mut self, call: &mut Call<'_>) {
+        self.review_division(call);
+        // Requests that were promised their order must not be overtaken under the shard lock.
+        let is_draining = self.resources.inbox().has_group()
+            && (self.whole.has_open_requests()
+                || !self.strays.is_empty()
+                || !self.resources.inbox().is_empty());
+        self.resources
+            .inbox()
+            .set_has_group(is_draining || self.has_group(&self.resources.replica().view()));
+        let is_open = (self.division.as_ref()).is_some_and(|of| of.phase == DivisionPhase::Open);
+        if is_open && !self.whole.has_seat() && self.whole.has_open_requests() {
+            self.with(call, GroupScope::Whole, Consensus::pass_requests_on);
+        }
+        for wish in std::mem::take(&mut self.strays) {
+            let scope = self.scope_of(wish.request.partition(&self.resources.keyspace()));
+            self.with(call, scope, |group, scene| {
+                group.propose(scene, wish);
+                scene.stir();
+            });
+        }
+    }
+}

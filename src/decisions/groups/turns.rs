@@ -1,0 +1,95 @@
+//! Turns: scripts and transactions on the primary.
+//!
+//! The node does not know what a program means. It hands the program to its driver
+//! ([`Effect::Run`]), which makes requests to a [`Draft`] and ends the turn. Other decisions of the
+//! group wait meanwhile; reads and plain writes do not.
+//!
+//! A program may use keys that it has not named. If their partition can have no draft now, the turn
+//! is thrown away and the request waits for that partition too.
+//!
+//! Time stands still in a turn: a key that the program has seen does not expire before its end.
+
+use bytes::Bytes;
+use netdb_core::machine::Now;
+use netdb_replication::{Call, Effect, Reply, Request, RequestError};
+
+use super::{Decisions, Groups};
+use crate::draft::{Draft, TurnStart};
+use crate::leader::Leadership;
+use crate::scope::GroupScope;
+
+impl Decisions {
+    /// The draft for a turn, which [`end_turn`](Self::end_turn) takes back.
+    pub fn begin_turn(&self, now: Now, turn: u64) -> Draft {
+        let mut groups = self.groups.lock();
+        let is_alone = groups.whole.is_alone();
+        let described = groups
+            .leader_of(turn)
+            .and_then(|lead| lead.describe_turn(turn));
+        let start = described.map(|(anchor, attempts)| TurnStart {
+            anchor,
+            attempts,
+            is_alone,
+        });
+        Draft::new(turn, start.unwrap_or_default(), self.replica.view(), now)
+    }
+
+    /// Runs a request of a program. It sees the program's earlier writes, and nobody else does.
+    pub fn submit_draft(&self, now: Now, draft: &mut Draft, request: Request) -> Reply {
+        let (id, turn, before) = (
+            request.partition(&self.keyspace),
+            draft.turn(),
+            draft.earned(),
+        );
+        if let Err(error) = draft.admit(&*self.replica, &request) {
+            return Reply::Failed(error);
+        }
+        if !draft.has(id) {
+            let effects = &mut Vec::new();
+            let lent = self.groups.lock().with(
+                &mut Call::new(now, effects),
+                GroupScope::of_turn(turn),
+                |group, scene| {
+                    let (lead, raft) = group.leadership()?;
+                    lead.lend(scene, raft, turn, id).transpose()
+                },
+            );
+            match lent.flatten().transpose() {
+                Ok(lent) => draft.include(id, lent),
+                Err(error) => return Reply::Failed(error.into()),
+            }
+        }
+        let reply = draft.run(&*self.replica, now, id, request);
+        if draft.earned() > before
+            && let Some(lead) = self.groups.lock().leader_of(turn)
+        {
+            lead.extend_turn(turn, draft.earned().saturating_sub(before));
+        }
+        reply
+    }
+
+    /// Ends a turn with the program's answer. Returns whether its writes take effect; if not, the
+    /// request has failed or gets another turn.
+    pub fn end_turn(
+        &self,
+        now: Now,
+        draft: Draft,
+        answer: Result<Bytes, RequestError>,
+        effects: &mut Vec<Effect>,
+    ) -> bool {
+        let (call, scope) = (
+            &mut Call::new(now, effects),
+            GroupScope::of_turn(draft.turn()),
+        );
+        self.groups.lock().with(call, scope, |group, scene| {
+            group.end_turn(scene, draft, answer)
+        }) == Some(true)
+    }
+}
+
+impl Groups {
+    /// The primary of the group that would have begun this turn, if this node is that.
+    fn leader_of(&mut self, turn: u64) -> Option<&mut Leadership> {
+        Some(self.get(GroupScope::of_turn(turn))?.leadership()?.0)
+    }
+}

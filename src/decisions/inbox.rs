@@ -1,0 +1,339 @@
+//! What other threads leave for the task that works on decisions, and what they need to know of it.
+
+use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+
+use netdb_core::clock::{ActorId, NodeId};
+use netdb_core::placement::{Keyspace, PartitionId};
+use netdb_replication::{
+    Call, Consistency, EarlyRows, Effect, GroupMessage, Ordered, Primaries, Rank, ReplyTo, Request,
+};
+
+use super::scope::GroupScope;
+use crate::seeds::SeedWatch;
+
+/// Most inputs that wait; further messages are dropped, like those on a full link. Senders keep
+/// within windows that are far smaller.
+const INPUTS_MAX: usize = 262_144;
+
+/// A request for the group.
+pub struct Wish {
+    /// The request.
+    pub request: Request,
+    /// What its client asks of replicas and disks.
+    pub consistency: Consistency,
+    /// None if the node asks by itself.
+    pub client: Option<ReplyTo>,
+}
+
+/// Something for the task.
+pub enum GroupInput {
+    /// A request of a client of this node.
+    Request(Wish),
+    /// A message of a peer.
+    Message(NodeId, Box<GroupMessage>),
+    /// Rows of decisions that the log is about to bring whole.
+    Early(NodeId, Box<EarlyRows>),
+    /// Actors of groups that have left gaps in a partition.
+    Gaps(PartitionId, BTreeSet<ActorId>),
+    /// The engine may lose what was not synced.
+    EngineFailed,
+    /// Another engine has taken the place of the failed one.
+    EngineReopened,
+}
+
+/// The inputs, and facts that are read without a lock.
+pub struct Inbox {
+    inputs: Ordered<Vec<GroupInput>>,
+    has_group: AtomicBool,
+    is_divided: AtomicBool,
+    whole: Bulletin,
+    parts: Vec<Bulletin>,
+    /// The members whose process is about to end.
+    stopping: Ordered<BTreeSet<NodeId>>,
+    has_new_primaries: AtomicBool,
+    /// Whether the task is to be woken when writes have arrived, and when an fsync has ended.
+    awaits_writes: AtomicBool,
+    awaits_fsync: AtomicBool,
+    seeds: SeedWatch,
+    /// The decisions that wrote something, once a test asks for them.
+    #[cfg(feature = "testing")]
+    observed: Ordered<Option<Vec<Observed>>>,
+}
+
+/// The facts of one group. A node id of zero stands for none.
+#[derive(Default)]
+struct Bulletin {
+    /// The group's name, while rows with writes of the group wait for its log.
+    awaited: AtomicU64,
+    has_primary: AtomicBool,
+    last_primary: AtomicU64,
+    votes: AtomicBool,
+    tears: Tears,
+}
+
+/// Whether the copies of a group's partitions may show a part of a decision.
+pub struct Tears {
+    count: AtomicU64,
+    mended: AtomicU64,
+
+    source: AtomicU64,
+}
+
+impl Default for Tears {
+    fn default() -> Self {
+        Self {
+            count: AtomicU64::new(1),
+            mended: AtomicU64::new(0),
+            source: AtomicU64::new(0),
+        }
+    }
+}
+
+impl Tears {
+    /// Marks the copies as torn, by the rows of this peer.
+    pub fn tear(&self, source: Option<NodeId>) {
+        (self.source).store(source.unwrap_or_default().0, Ordering::SeqCst);
+        self.count.fetch_add(1, Ordering::SeqCst);
+    }
+
+    /// The number of the last tear, unless it is mended.
+    pub fn last(&self) -> Option<u64> {
+        let count = self.count.load(Ordering::SeqCst);
+        (count != self.mended.load(Ordering::SeqCst)).then_some(count)
+    }
+
+    pub(crate) fn mend(&self, tear: u64) {
+        self.mended.store(tear, Ordering::SeqCst);
+    }
+
+    /// The peer whose rows made the last tear.
+    pub fn source(&self) -> Option<NodeId> {
+        node_in(&self.source)
+    }
+}
+
+fn node_in(cell: &AtomicU64) -> Option<NodeId> {
+    Some(NodeId(cell.load(Ordering::SeqCst))).filter(|node| node.0 != 0)
+}
+
+impl Inbox {
+    /// An empty inbox of a node that is in no group yet.
+    pub fn new(keyspace: Keyspace) -> Self {
+        Self {
+            inputs: Ordered::new(Rank::Detail, Vec::new()),
+            has_group: AtomicBool::new(false),
+            is_divided: AtomicBool::new(false),
+            whole: Bulletin::default(),
+            parts: keyspace.all().map(|_| Bulletin::default()).collect(),
+            stopping: Ordered::new(Rank::Detail, BTreeSet::new()),
+            has_new_primaries: AtomicBool::new(false),
+            awaits_writes: AtomicBool::new(false),
+            awaits_fsync: AtomicBool::new(false),
+            seeds: SeedWatch::default(),
+            #[cfg(feature = "testing")]
+            observed: Ordered::new(Rank::Detail, None),
+        }
+    }
+
+    /// Leaves an input, and has the task woken.
+    pub fn post(&self, call: &mut Call<'_>, input: GroupInput) {
+        self.leave(input);
+        call.push(Effect::Decide);
+    }
+
+    /// Leaves an input for the task's next step.
+    pub fn leave(&self, input: GroupInput) {
+        let mut inputs = self.inputs.lock();
+        let may_drop = matches!(input, GroupInput::Message(..) | GroupInput::Early(..));
+        if inputs.len() < INPUTS_MAX || !may_drop {
+            inputs.push(input);
+        }
+    }
+
+    pub(crate) fn take(&self) -> Vec<GroupInput> {
+        std::mem::take(&mut self.inputs.lock())
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.inputs.lock().is_empty()
+    }
+
+    /// What is known of the seeds that this node has not joined.
+    pub fn seeds(&self) -> &SeedWatch {
+        &self.seeds
+    }
+
+    /// Writes have arrived. Wakes the task if a group waits for writes.
+    pub fn note_writes(&self, call: &mut Call<'_>) {
+        call.extend(
+            self.awaits_writes
+                .load(Ordering::SeqCst)
+                .then_some(Effect::Decide),
+        );
+    }
+
+    /// An fsync has ended. Wakes the task if a group waits for one.
+    pub fn note_fsync(&self, call: &mut Call<'_>) {
+        call.extend(
+            self.awaits_fsync
+                .load(Ordering::SeqCst)
+                .then_some(Effect::Decide),
+        );
+    }
+
+    pub(crate) fn set_awaits_writes(&self, awaits: bool) {
+        self.awaits_writes.store(awaits, Ordering::SeqCst);
+    }
+
+    pub(crate) fn set_awaits_fsync(&self, awaits: bool) {
+        self.awaits_fsync.store(awaits, Ordering::SeqCst);
+    }
+
+    /// Whether groups with other members make the decisions, and not a group of one.
+    pub fn has_group(&self) -> bool {
+        self.has_group.load(Ordering::SeqCst)
+    }
+
+    pub(crate) fn set_has_group(&self, has_group: bool) {
+        self.has_group.store(has_group, Ordering::SeqCst);
+    }
+
+    /// Whether each partition has a group of its own.
+    pub(crate) fn is_divided(&self) -> bool {
+        self.is_divided.load(Ordering::SeqCst)
+    }
+
+    pub(crate) fn set_divided(&self, is_divided: bool) {
+        if self.is_divided() != is_divided {
+            let all = self.parts.iter().chain([&self.whole]);
+            all.for_each(|of| of.tears.tear(None));
+            self.is_divided.store(is_divided, Ordering::SeqCst);
+            self.has_new_primaries.store(true, Ordering::SeqCst);
+        }
+    }
+
+    fn of(&self, scope: GroupScope) -> &Bulletin {
+        match scope {
+            GroupScope::Whole => &self.whole,
+            GroupScope::Part(id) => self.parts.get(usize::from(id.0)).unwrap_or(&self.whole),
+        }
+    }
+
+    fn of_partition(&self, id: PartitionId) -> &Bulletin {
+        match self.is_divided() {
+            true => self.of(GroupScope::Part(id)),
+            false => &self.whole,
+        }
+    }
+
+    /// The name of the group whose log brings the decisions of a partition, while it does so soon.
+    pub fn awaited_group(&self, id: PartitionId) -> Option<NodeId> {
+        node_in(&self.of_partition(id).awaited)
+    }
+
+    pub(crate) fn set_awaited(&self, scope: GroupScope, name: Option<NodeId>) {
+        let name = name.unwrap_or_default().0;
+        self.of(scope).awaited.store(name, Ordering::SeqCst);
+    }
+
+    pub(crate) fn tears(&self, scope: GroupScope) -> &Tears {
+        &self.of(scope).tears
+    }
+
+    /// The tears of the group of a partition.
+    pub fn tears_of(&self, id: PartitionId) -> &Tears {
+        &self.of_partition(id).tears
+    }
+
+    /// The primary that the group of a partition has now.
+    pub fn primary_of(&self, id: PartitionId) -> Option<NodeId> {
+        let of = self.of_partition(id);
+        node_in(&of.last_primary).filter(|_| of.has_primary.load(Ordering::SeqCst))
+    }
+
+    /// Whether this node votes in the group of a partition, or may have to.
+    pub fn votes_for(&self, id: PartitionId) -> bool {
+        let votes = |of: &Bulletin| of.votes.load(Ordering::SeqCst);
+        votes(&self.whole) || votes(self.of(GroupScope::Part(id)))
+    }
+
+    pub(crate) fn set_votes(&self, scope: GroupScope, votes: bool) {
+        self.of(scope).votes.store(votes, Ordering::SeqCst);
+    }
+
+    /// Whether groups decide, and that of this partition has no primary.
+    pub fn lacks_primary(&self, id: PartitionId) -> bool {
+        self.has_group() && !self.of_partition(id).has_primary.load(Ordering::SeqCst)
+    }
+
+    pub(crate) fn set_primary(&self, scope: GroupScope, primary: Option<NodeId>) {
+        let has_primary = &self.of(scope).has_primary;
+        has_primary.store(primary.is_some(), Ordering::SeqCst);
+        if primary.is_some() {
+            self.set_last_primary(scope, primary);
+        }
+    }
+
+    /// This node has left a group.
+    pub(crate) fn forget_primary(&self, scope: GroupScope) {
+        self.set_primary(scope, None);
+        self.set_last_primary(scope, None);
+    }
+
+    fn set_last_primary(&self, scope: GroupScope, primary: Option<NodeId>) {
+        let id = primary.unwrap_or_default().0;
+        if self.of(scope).last_primary.swap(id, Ordering::SeqCst) != id {
+            self.has_new_primaries.store(true, Ordering::SeqCst);
+        }
+    }
+
+    pub(crate) fn set_stopping(&self, id: NodeId, is_stopping: bool) {
+        let is_news = match is_stopping {
+            true => self.stopping.lock().insert(id),
+            false => self.stopping.lock().remove(&id),
+        };
+        self.has_new_primaries.fetch_or(is_news, Ordering::SeqCst);
+    }
+
+    /// Whether [`primaries`](Self::primaries) has changed since the last call.
+    pub fn take_news(&self) -> bool {
+        self.has_new_primaries.swap(false, Ordering::SeqCst)
+    }
+
+    /// The primaries that the groups have, or had last.
+    pub fn primaries(&self) -> Primaries {
+        let parts = self.parts.iter().take_while(|_| self.is_divided());
+        Primaries {
+            stopping: self.stopping.lock().clone(),
+            of_all: node_in(&self.whole.last_primary),
+            of_each: parts.map(|part| node_in(&part.last_primary)).collect(),
+        }
+    }
+}
+
+/// A request that was decided with a write, the dot of that write, and the clock after it.
+#[cfg(feature = "testing")]
+type Observed = (Request, netdb_core::clock::Dot, netdb_core::clock::Clock);
+
+#[cfg(feature = "testing")]
+impl Inbox {
+    /// Notes a decision, which may never be committed.
+    pub(crate) fn observe(
+        &self,
+        request: &Request,
+        draft: &netdb_store::Partition,
+        pushes: &[netdb_store::exchange::Push],
+    ) {
+        if let Some((observed, last)) = self.observed.lock().as_mut().zip(pushes.last())
+            && !matches!(request, Request::Run { .. })
+        {
+            observed.push((request.clone(), last.dot, draft.clock_to_be()));
+        }
+    }
+
+    /// What this node has decided as the primary since the last call.
+    pub fn take_decisions(&self) -> Vec<Observed> {
+        self.observed.lock().replace(Vec::new()).unwrap_or_default()
+    }
+}

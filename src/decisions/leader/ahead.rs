@@ -1,0 +1,125 @@
+//! The primary's drafts of its partitions: its copies, with the decisions that are not committed.
+//! Nothing else sees these decisions.
+//!
+//! Their dots are of an actor that the primary draws for its term. What a log keeps of a term is a
+//! prefix, so a discarded entry leaves no gap, and no dot is issued twice whatever a disk forgets.
+
+use std::collections::BTreeMap;
+
+use netdb_core::clock::{ActorId, NodeId};
+use netdb_core::placement::PartitionId;
+use netdb_replication::WritePolicy;
+use netdb_store::exchange::Push;
+use netdb_store::{Partition, StoreError};
+
+use crate::scene::Scene;
+
+/// A draft keeps all that was written to it. After so many bytes it is made anew, from a copy that
+/// has most of that by then.
+const DRAFTED_BYTES_MAX: usize = 8 * 1024 * 1024;
+
+/// The group's writes to one partition in this term.
+struct Issued {
+    actor: ActorId,
+    /// The number of the last dot, and the index of its entry.
+    last: (u64, u64),
+    /// About how many bytes were written to the present draft.
+    bytes: usize,
+}
+
+/// Why there is no draft.
+pub(crate) enum NoDraft {
+    /// The copy is incomplete, or a large copy or range is being worked off.
+    NotNow,
+    Store(StoreError),
+    /// The copy has lost decisions of this term.
+    Lost,
+}
+
+/// The drafts.
+pub(crate) struct DraftsAhead {
+    group: NodeId,
+    /// The drafts that no turn is using.
+    drafts: BTreeMap<PartitionId, Box<Partition>>,
+    issued: BTreeMap<PartitionId, Issued>,
+}
+
+impl DraftsAhead {
+    pub(crate) fn new(group: NodeId) -> Self {
+        Self {
+            group,
+            drafts: BTreeMap::new(),
+            issued: BTreeMap::new(),
+        }
+    }
+
+    /// Whether this term's writes to a partition are of this actor.
+    pub(crate) fn writes_as(&self, id: PartitionId, actor: ActorId) -> bool {
+        self.issued.get(&id).is_some_and(|of| of.actor == actor)
+    }
+
+    /// Takes a draft that has all plain writes which have arrived, and the `pending` ones.
+    pub(crate) fn take<'a>(
+        &mut self,
+        scene: &Scene<'_>,
+        id: PartitionId,
+        pending: impl Iterator<Item = &'a Push>,
+    ) -> Result<(Box<Partition>, WritePolicy), NoDraft> {
+        if !scene.scope().has(id) {
+            return Err(NoDraft::NotNow);
+        }
+        let (kept, salt) = (self.drafts.remove(&id), scene.random());
+        let taken = scene.replica().with_copy(id, |copy, policy| {
+            if !scene.allows_draft(copy) {
+                return Err(NoDraft::NotNow);
+            }
+            let kept = kept.filter(|draft| copy.backs(draft) && draft.is_up_to_date());
+            let is_new = kept.is_none();
+            Ok((
+                kept.map_or_else(|| copy.draft(salt), Ok)
+                    .map_err(NoDraft::Store)?,
+                policy,
+                is_new,
+            ))
+        });
+        let (mut draft, policy, is_new) = taken.ok_or(NoDraft::NotNow)??;
+        // A group of one writes as the node itself, and nothing is ahead of its copies.
+        if !is_new || scene.is_alone() {
+            return Ok((draft, policy));
+        }
+        let issued = self.issued.entry(id).or_insert_with(|| Issued {
+            actor: scene.new_actor(self.group),
+            last: (0, 0),
+            bytes: 0,
+        });
+        let has_all = draft.clock().base(issued.actor) >= issued.last.0;
+        let pending = (!has_all).then_some(pending).into_iter().flatten();
+        let pending = Vec::from_iter(pending.filter(|push| push.partition == id));
+        (draft.go_ahead(issued.actor, &pending, scene.now().wall_ms)).map_err(NoDraft::Store)?;
+        issued.bytes = 0;
+        let is_whole = draft.clock().base(issued.actor) == issued.last.0;
+        is_whole.then_some((draft, policy)).ok_or(NoDraft::Lost)
+    }
+
+    /// Takes a draft back, whose `pushes` become part of the entry with this index.
+    pub(crate) fn keep(&mut self, draft: Box<Partition>, pushes: &[Push], index: u64) {
+        let Some(issued) = self.issued.get_mut(&draft.id()) else {
+            return;
+        };
+        if let Some(last) = pushes.last() {
+            issued.last = (last.dot.n, index);
+        }
+        let bytes = |push: &Push| size_of::<Push>() + push.key.len() + push.versions.value_bytes();
+        issued.bytes += pushes.iter().map(bytes).sum::<usize>();
+        if issued.bytes < DRAFTED_BYTES_MAX {
+            self.drafts.insert(draft.id(), draft);
+        }
+    }
+
+    /// Drops the drafts that are not ahead once the entries up to `index` are applied. Each write to
+    /// a copy would have to keep the old rows for them.
+    pub(crate) fn drop_up_to(&mut self, index: u64) {
+        let is_ahead = |id: &PartitionId| self.issued.get(id).is_some_and(|of| of.last.1 > index);
+        self.drafts.retain(|id, _| is_ahead(id));
+    }
+}

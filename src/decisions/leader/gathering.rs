@@ -1,0 +1,169 @@
+//! The log lacks the plain writes. So a new primary decides only when it has what a majority of the
+//! owners had (R30), and for the clients of a member only when it has what that member had.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use netdb_core::clock::{Clock, NodeId};
+use netdb_core::machine::Instant;
+use netdb_core::placement::PartitionId;
+use netdb_replication::{ConsistencyLevel, GroupId, WithinGroup};
+
+use crate::scene::{Scene, decided_in};
+
+/// How long the primary waits for all owners that it reaches, before a majority is enough.
+const PATIENCE: Duration = Duration::from_millis(200);
+
+/// How long the requests of a member wait until the primary has that member's writes.
+const MEMBER_WAIT: Duration = Duration::from_secs(2);
+
+/// How long the founder of a first group waits for each owner that it reaches. A majority of all need
+/// not have what the majority of one partition has decided.
+const FOUNDER_WAIT: Duration = Duration::from_secs(10);
+
+/// A member whose writes the primary may lack.
+struct Ungathered {
+    since: Instant,
+    asked: Option<Instant>,
+    /// The clocks that the copies here have not reached; none until the member has sent them.
+    clocks: Option<Vec<(PartitionId, Clock)>>,
+}
+
+impl Ungathered {
+    /// Whether it is known to have writes of decisions that the copies here lack.
+    fn has_decisions(&self, scene: &Scene<'_>) -> bool {
+        self.clocks.iter().flatten().any(|(id, theirs)| {
+            let decided = decided_in(scene.view(), theirs);
+            scene.lacks(*id, |own| own.covers(&decided))
+        })
+    }
+}
+
+/// Whose writes the primary has.
+#[derive(Default)]
+pub(crate) struct Gathering {
+    open: BTreeMap<NodeId, Ungathered>,
+    /// Those that it has reached ever since, and all of this term.
+    gathered: BTreeSet<NodeId>,
+    ever: BTreeSet<NodeId>,
+    is_enough: bool,
+    /// With regions, its own is enough to begin, and requests of a higher level wait for this.
+    has_had_quorum: bool,
+}
+
+impl Gathering {
+    pub(crate) fn is_open(&self) -> bool {
+        !self.open.is_empty()
+    }
+
+    /// Whether writes of decisions are still being fetched.
+    pub(crate) fn lacks_decisions(&self, scene: &Scene<'_>) -> bool {
+        self.open.values().any(|open| open.has_decisions(scene))
+    }
+
+    pub(crate) fn told(&mut self, from: NodeId, clocks: Vec<(PartitionId, Clock)>) {
+        if let Some(open) = self.open.get_mut(&from).filter(|of| of.clocks.is_none()) {
+            (open.clocks, open.asked) = (Some(clocks), None);
+        }
+    }
+
+    /// Asks for clocks and fetches writes. Those of decisions come by the log, once it is applied.
+    pub(crate) fn go_on(
+        &mut self,
+        scene: &mut Scene<'_>,
+        (group, term): (GroupId, u64),
+        (peers, is_applied): (&BTreeMap<NodeId, bool>, bool),
+        is_strict: bool,
+    ) {
+        let is_there = |id: &NodeId| peers.get(id) == Some(&true);
+        self.open.retain(|id, _| is_there(id));
+        self.gathered.retain(is_there);
+        for id in peers.keys().filter(|id| is_there(id)) {
+            if !self.gathered.contains(id) {
+                self.open.entry(*id).or_insert(Ungathered {
+                    since: scene.awake(),
+                    asked: None,
+                    clocks: None,
+                });
+            }
+        }
+        for (id, open) in &mut self.open {
+            let is_due = open
+                .asked
+                .is_none_or(|at| scene.has_passed(scene.beat(), at));
+            match &mut open.clocks {
+                None if is_due => scene.send(*id, group, WithinGroup::Gather(term)),
+                Some(clocks) if is_applied => {
+                    clocks.retain(|(id, theirs)| scene.lacks(*id, |own| own.dominates(theirs)));
+                    if clocks.is_empty() {
+                        self.gathered.insert(*id);
+                        self.ever.insert(*id);
+                    } else if is_due {
+                        scene.fetch(*id, clocks.iter().map(|(id, _)| *id).collect());
+                    }
+                }
+                _ => continue,
+            }
+            open.asked = is_due.then_some(scene.awake()).or(open.asked);
+        }
+        self.open.retain(|id, _| !self.gathered.contains(id));
+        // The decisions before a group's first term are in no log of it, and may be on any member.
+        let patience = match term {
+            _ if is_strict => FOUNDER_WAIT,
+            ..=1 => MEMBER_WAIT,
+            _ => PATIENCE,
+        };
+        let has_waited =
+            |id| (self.open.get(id)).is_none_or(|of| scene.has_passed(patience, of.since));
+        let level = match is_strict {
+            true => ConsistencyLevel::StrictQuorum,
+            false => ConsistencyLevel::LocalQuorum,
+        };
+        // An earlier group's decisions are in no log either, and a later term may still lack them.
+        let has_decisions = |open: &Ungathered| {
+            !scene.has_passed(FOUNDER_WAIT, open.since) && open.has_decisions(scene)
+        };
+        self.is_enough = self.is_enough
+            || self.has(scene, level)
+                && scene.owners().reachable_owners.iter().all(has_waited)
+                && !self.open.values().any(has_decisions);
+        self.has_had_quorum =
+            self.has_had_quorum || self.is_enough && self.has(scene, ConsistencyLevel::Quorum);
+    }
+
+    /// Whether it has had the writes of as many owners as a read of this level asks.
+    fn has(&self, scene: &Scene<'_>, level: ConsistencyLevel) -> bool {
+        let owners = scene.owners().at(level);
+        let gathered = owners.owners.iter().filter(|id| self.ever.contains(id));
+        let reached = owners.within_reach();
+        let needed = match level {
+            ConsistencyLevel::StrictQuorum => owners.size() / 2 + 1,
+            _ => reached.min(owners.size() / 2 + 1),
+        };
+        gathered.count() + usize::from(owners.is_owner) >= needed
+    }
+
+    /// Whether the primary may begin to decide.
+    pub(crate) fn is_enough(&self) -> bool {
+        self.is_enough
+    }
+
+    /// Whether it may decide a request of this node and level. A majority that has sent its clocks
+    /// is in no other group, so a strict quorum holds even where each side may decide.
+    pub(crate) fn allows(&self, scene: &Scene<'_>, asker: NodeId, level: ConsistencyLevel) -> bool {
+        // An outsider's writes are on whichever owner it has reached.
+        let is_outsider = !scene.scope().is_whole()
+            && asker != scene.me()
+            && !scene.owners().replicas.contains(&asker);
+        let mut awaited = self
+            .open
+            .iter()
+            .filter(|(id, _)| is_outsider || **id == asker);
+        awaited.all(|(_, open)| scene.has_passed(MEMBER_WAIT, open.since))
+            && match level {
+                ConsistencyLevel::One | ConsistencyLevel::LocalQuorum => true,
+                ConsistencyLevel::Quorum | ConsistencyLevel::All => self.has_had_quorum,
+                ConsistencyLevel::StrictQuorum => self.has(scene, level),
+            }
+    }
+}

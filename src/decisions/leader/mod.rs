@@ -1,0 +1,478 @@
+//! The primary during its term.
+//!
+//! The primary takes requests (`accept`), and fetches the plain writes of the other owners before its
+//! first decision (`gathering`). It runs one request after the other (`deciding`, `turns`) on drafts
+//! (`ahead`), gathers their writes in entries (`recording`), and answers when enough owners have an
+//! entry (`releases`).
+
+mod ahead;
+mod deciding;
+mod gathering;
+mod recording;
+mod releases;
+mod told;
+mod turns;
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::time::Duration;
+
+use netdb_core::clock::{ActorId, Clock, NodeId};
+use netdb_core::machine::Instant;
+use netdb_core::object::Ticket;
+use netdb_core::placement::PartitionId;
+use netdb_raft::Raft;
+use netdb_replication::{
+    AskingRound, DecisionBatch, GroupId, LoggedDecision, Petition, Petitions, Reminder,
+    RequestError, Resolution, Ruling, extra_time,
+};
+use netdb_store::InjectedFault;
+
+use self::ahead::DraftsAhead;
+use self::gathering::Gathering;
+use self::releases::{Release, Releases};
+use self::told::ToldWrites;
+use super::own_writes::Prerequisites;
+use super::scene::Scene;
+use crate::scene::DECISION_WAIT;
+
+pub(crate) use recording::ENTRY_TIME;
+pub(crate) use releases::commits_late;
+
+/// With so many bytes pending, or a script that has run so long, the primary may be silent for long.
+const BUSY_BYTES: u64 = 1024 * 1024;
+const BUSY_TURN: Duration = Duration::from_millis(100);
+
+/// An entry takes as long to apply as so many times its bytes take on the slowest link: most of its
+/// bytes may be small writes.
+const APPLYING_COST: usize = 8;
+
+/// A primary waits so long for the peer that has torn its copies, which may be waiting for the primary.
+const PRIMARY_WAIT: Duration = Duration::from_secs(1);
+
+/// What the group allows its primary in one step.
+pub(crate) struct Mandate<'a> {
+    /// The other nodes that get the log, and whether each can be reached.
+    pub(crate) peers: &'a BTreeMap<NodeId, bool>,
+    /// Whether the primary must first have the writes of a majority of all owners.
+    pub(crate) is_strict: bool,
+    pub(crate) has_voters: bool,
+    /// Whether the primary is handing over or ending the group, and whether the group is to go on.
+    pub(crate) is_leaving: bool,
+    pub(crate) goes_on: bool,
+}
+
+/// A request that the primary has taken.
+struct Case {
+    ticket: Ticket,
+    round: AskingRound,
+    petition: Petition,
+    /// Whether its node needs the whole reply.
+    is_behind: bool,
+    came: Instant,
+    /// How many of its turns were in vain, and the partitions that they could not have.
+    attempts: u32,
+    missed: BTreeSet<PartitionId>,
+}
+
+/// The script or transaction that runs.
+struct RunningTurn {
+    id: u64,
+    case: Case,
+    began: Instant,
+    /// The time that it has earned by its writes.
+    earned: Duration,
+}
+
+/// The decisions that will be the next entry.
+struct OpenEntry {
+    batch: DecisionBatch,
+    began: Instant,
+    bytes: usize,
+    /// The partitions that they have used; none if a client may go on to read any.
+    used: Option<BTreeSet<PartitionId>>,
+}
+
+impl OpenEntry {
+    pub(crate) fn new(scene: &Scene<'_>, used: Option<BTreeSet<PartitionId>>) -> Self {
+        Self {
+            batch: DecisionBatch::default(),
+            began: scene.awake(),
+            bytes: 0,
+            used,
+        }
+    }
+}
+
+/// The primary.
+pub(crate) struct Leadership {
+    group: GroupId,
+    term: u64,
+    /// For each node that asks, its round and the last number that has arrived in it.
+    arrived: BTreeMap<NodeId, (AskingRound, u64)>,
+    queue: VecDeque<Case>,
+    /// Requests that cannot run now, and the later ones of their lanes.
+    parked: Vec<Case>,
+    unparked: Instant,
+    turn: Option<RunningTurn>,
+    open: Option<OpenEntry>,
+    drafts: DraftsAhead,
+    releases: Releases,
+    told: ToldWrites,
+    gathering: Gathering,
+    prerequisites: Prerequisites,
+    /// The partitions with plain writes that no entry has named.
+    untold: BTreeSet<PartitionId>,
+    /// When nothing was pending, or an entry was applied.
+    advanced: Instant,
+    /// When it last could decide, or was elected.
+    was_ready: Instant,
+    /// Whether its first entry is applied.
+    is_established: bool,
+    is_lost: bool,
+}
+
+impl Leadership {
+    pub(crate) fn new(scene: &Scene<'_>, group: GroupId, term: u64) -> Self {
+        Self {
+            group,
+            term,
+            arrived: BTreeMap::new(),
+            queue: VecDeque::new(),
+            parked: Vec::new(),
+            unparked: scene.awake(),
+            turn: None,
+            open: None,
+            drafts: DraftsAhead::new(group.name),
+            releases: Releases::default(),
+            told: ToldWrites::default(),
+            gathering: Gathering::default(),
+            prerequisites: Prerequisites::default(),
+            untold: scene.scope().partitions(scene.keyspace()).collect(),
+            advanced: scene.awake(),
+            was_ready: scene.awake(),
+            is_established: false,
+            is_lost: false,
+        }
+    }
+
+    /// Whether it goes on when writes have arrived.
+    pub(crate) fn awaits_writes(&self) -> bool {
+        self.gathering.is_open() || !self.parked.is_empty() && !self.prerequisites.is_empty()
+    }
+
+    /// Whether nothing has been applied for so long that requests should fail.
+    pub(crate) fn is_stuck(&self, scene: &Scene<'_>, raft: &Raft<Resolution>) -> bool {
+        scene.has_passed(DECISION_WAIT + time_for_pending(raft), self.advanced)
+    }
+
+    pub(crate) fn term(&self) -> u64 {
+        self.term
+    }
+
+    /// Whether the copies no longer are what the log says.
+    pub(crate) fn is_lost(&self) -> bool {
+        self.is_lost
+    }
+
+    /// Whether decisions were made that will be the next entry.
+    pub(crate) fn has_open_entry(&self) -> bool {
+        self.open.is_some()
+    }
+
+    pub(crate) fn has_turn(&self) -> bool {
+        self.turn.is_some()
+    }
+
+    pub(crate) fn has_queued(&self) -> bool {
+        !self.queue.is_empty()
+    }
+
+    pub(crate) fn has_parked(&self) -> bool {
+        !self.parked.is_empty()
+    }
+
+    /// Whether a decision waits for its reply.
+    pub(crate) fn has_unanswered(&self) -> bool {
+        !self.releases.is_empty()
+    }
+
+    /// Whether this node has enough of the other owners' writes to decide.
+    pub(crate) fn has_gathered(&self) -> bool {
+        self.gathering.is_enough()
+    }
+
+    pub(crate) fn awaits_fsync(&self) -> bool {
+        self.releases.awaits_fsync()
+    }
+
+    /// The time that the running turn has earned by its writes.
+    pub(crate) fn earned(&self) -> Duration {
+        self.turn
+            .as_ref()
+            .map_or(Duration::ZERO, |turn| turn.earned)
+    }
+
+    /// Whether the copies have all committed decisions, although they were torn `since`, perhaps by the
+    /// rows of a peer that can still be reached.
+    pub(crate) fn has_all_decisions(
+        &self,
+        scene: &Scene<'_>,
+        since: Instant,
+        reaches_source: bool,
+    ) -> bool {
+        let wait = match (self.gathering.is_open(), reaches_source) {
+            (true, _) => DECISION_WAIT,
+            (false, true) => PRIMARY_WAIT,
+            (false, false) => Duration::ZERO,
+        };
+        self.is_established
+            && self.gathering.is_enough()
+            && scene.has_passed(wait, since)
+            && !self.gathering.lacks_decisions(scene)
+    }
+
+    /// Takes the clocks of a member's copies.
+    pub(crate) fn hear_clocks(&mut self, from: NodeId, clocks: Vec<(PartitionId, Clock)>) {
+        self.gathering.told(from, clocks);
+    }
+
+    /// What these nodes were told may have been lost with their links.
+    pub(crate) fn forget(&mut self, gone: &BTreeSet<NodeId>) {
+        self.told.forget(gone);
+    }
+
+    /// Runs requests and appends their entry. Returns whether the primary may be silent for long.
+    pub(crate) fn go_on(
+        &mut self,
+        scene: &mut Scene<'_>,
+        raft: &mut Raft<Resolution>,
+        mandate: &Mandate<'_>,
+    ) -> bool {
+        self.is_established = raft.is_established();
+        let known = (mandate.peers, raft.is_established());
+        (self.gathering).go_on(scene, (self.group, self.term), known, mandate.is_strict);
+        let has_majority = raft.has_majority() || scene.breaks(InjectedFault::AnswerBeforeCommit);
+        // Plain writes do not reach a former owner for long.
+        let is_replica = scene.scope().is_whole() || scene.owners().is_replica;
+        let has_data = is_replica && self.gathering.is_enough();
+        let is_ready = raft.is_established() && has_data && mandate.has_voters && has_majority;
+        if is_ready && raft.applied() == raft.log().last().index {
+            self.advanced = scene.awake();
+        }
+        if is_ready {
+            self.was_ready = scene.awake();
+        }
+        let is_stuck = self.is_stuck(scene, raft);
+        let gate = scene.gate();
+        if let Some(why) = gate
+            .why_refused(true)
+            .filter(|_| !gate.is_paused() && !mandate.is_leaving && !scene.is_alone())
+        {
+            for case in std::mem::take(&mut self.queue) {
+                self.refuse(&case, RequestError::WritesStopped(why.clone()));
+            }
+        }
+        if is_ready && !is_stuck && !mandate.is_leaving && mandate.goes_on {
+            self.decide(scene, raft);
+        }
+        self.expire(scene, is_stuck);
+        if self.is_entry_due(scene) {
+            self.propose(scene, raft);
+        }
+        let is_long = |turn: &RunningTurn| scene.has_passed(BUSY_TURN, turn.began);
+        self.turn.as_ref().is_some_and(is_long)
+            || raft.log().bytes_between(raft.applied(), u64::MAX) >= BUSY_BYTES
+    }
+
+    /// Appends an entry that names all plain writes here. Returns its index.
+    pub(crate) fn append_trial(&mut self, scene: &Scene<'_>, raft: &mut Raft<Resolution>) -> u64 {
+        self.open = Some(OpenEntry::new(scene, None));
+        self.propose(scene, raft);
+        raft.log().last().index
+    }
+
+    /// Has the log say which of these actors are dead: all but that of this term.
+    pub(crate) fn retire_actors(
+        &mut self,
+        scene: &Scene<'_>,
+        raft: &mut Raft<Resolution>,
+        id: PartitionId,
+        mut actors: BTreeSet<ActorId>,
+    ) {
+        actors.retain(|actor| !self.drafts.writes_as(id, *actor));
+        if !actors.is_empty() && raft.is_established() {
+            self.propose(scene, raft);
+            raft.propose(Resolution::Retired(id, actors));
+        }
+    }
+
+    /// An entry with these decisions is about to be applied, and those up to `commit` will follow.
+    pub(crate) fn advance(
+        &mut self,
+        scene: &mut Scene<'_>,
+        commit: u64,
+        batch: Option<&DecisionBatch>,
+    ) {
+        self.drafts.drop_up_to(commit);
+        self.advanced = scene.awake();
+        let pushes = batch
+            .iter()
+            .flat_map(|batch| &batch.decisions)
+            .flat_map(|one| &one.pushes);
+        self.told.note_written(pushes.map(|push| push.partition));
+        scene.stir_if(!self.queue.is_empty() || batch.is_none());
+    }
+
+    /// Holds back the replies from the entry with this index on, until its writes are on the disk.
+    pub(crate) fn await_fsync(&mut self, scene: &mut Scene<'_>, index: u64) {
+        self.releases.await_fsync(scene, index);
+    }
+
+    /// Answers the decisions that enough owners have applied.
+    pub(crate) fn answer(
+        &mut self,
+        scene: &mut Scene<'_>,
+        raft: &Raft<Resolution>,
+        needs_majority: bool,
+    ) {
+        self.drafts.drop_up_to(raft.applied());
+        if !self.releases.is_empty() {
+            self.releases
+                .release(scene, raft, &mut self.told, needs_majority);
+        }
+        self.send_rulings(scene);
+    }
+
+    pub(crate) fn send_rulings(&mut self, scene: &mut Scene<'_>) {
+        self.releases.send(scene, self.group);
+    }
+
+    fn cases(&mut self) -> impl Iterator<Item = &mut Case> {
+        let running = self.turn.as_mut().map(|turn| &mut turn.case);
+        (running.into_iter().chain(&mut self.parked)).chain(&mut self.queue)
+    }
+
+    /// Takes the requests of a node, unless earlier ones are missing. One that it has already, in
+    /// its queue or in its log, does not run again.
+    pub(crate) fn accept(
+        &mut self,
+        scene: &Scene<'_>,
+        raft: &Raft<Resolution>,
+        (node, mut asked): (NodeId, Petitions),
+    ) {
+        let follows = raft.followers().is_some_and(|all| all.contains_key(&node));
+        asked.is_behind |= !follows && node != scene.me();
+        let (round, is_behind) = (asked.round, asked.is_behind);
+        let arrived = self.arrived.entry(node).or_default();
+        let is_next = *arrived == (round, asked.after) || arrived.0 < round && asked.after == 0;
+        let Some(last) = asked.petitions.last().filter(|_| is_next) else {
+            return;
+        };
+        *arrived = (round, last.number);
+        self.prerequisites.add(scene.awake(), node, &asked);
+        if let Some(since) = asked.petitions.iter().filter_map(|one| one.since).min()
+            && !scene.breaks(InjectedFault::RepeatWithoutTicket)
+        {
+            self.drop_known(scene, raft, (node, since), &mut asked);
+        }
+        self.queue
+            .extend(asked.petitions.into_iter().map(|petition| Case {
+                ticket: Ticket {
+                    node,
+                    number: petition.number,
+                },
+                round,
+                petition,
+                is_behind,
+                came: scene.awake(),
+                attempts: 0,
+                missed: BTreeSet::new(),
+            }));
+    }
+
+    /// Takes those requests out of `asked` that must not run, and sees to their rulings. All that are
+    /// in this node's log will be committed, unless its term ends.
+    fn drop_known(
+        &mut self,
+        scene: &Scene<'_>,
+        raft: &Raft<Resolution>,
+        (node, since): (NodeId, u64),
+        asked: &mut Petitions,
+    ) {
+        let (round, is_behind, mut known) = (asked.round, asked.is_behind, BTreeSet::new());
+        let again: BTreeSet<u64> = asked.petitions.iter().map(|one| one.number).collect();
+        let is_meant = |ticket: Ticket| ticket.node == node && again.contains(&ticket.number);
+        for case in self.cases().filter(|case| is_meant(case.ticket)) {
+            (case.round, case.is_behind) = (round, is_behind);
+            known.insert(case.ticket.number);
+        }
+        let logged = raft.log().after(since);
+        let logged =
+            logged.filter_map(|(at, entry)| Some((at, &**Resolution::batch_in(&entry.content)?)));
+        let open = (self.open.as_ref()).map(|open| (raft.log().last().index + 1, &open.batch));
+        let mut decided: BTreeMap<u64, (u64, &LoggedDecision)> = BTreeMap::new();
+        for (index, batch) in logged.chain(open) {
+            let meant = batch.decisions.iter().filter(|one| is_meant(one.ticket));
+            decided.extend(meant.map(|one| (one.ticket.number, (index, one))));
+        }
+        let base = raft.log().base().position.index;
+        asked.petitions.retain(|petition| {
+            let number = petition.number;
+            let ticket = Ticket { node, number };
+            let may_be_gone = petition.since.is_some_and(|since| since < base)
+                && !scene.breaks(InjectedFault::RepeatBeyondLog);
+            match decided.get(&number) {
+                _ if known.contains(&number) => {}
+                Some((
+                    index,
+                    LoggedDecision {
+                        reply: Some(reply), ..
+                    },
+                )) => self.releases.add(Release {
+                    index: *index,
+                    ticket,
+                    round,
+                    level: petition.consistency.write,
+                    reply: is_behind.then(|| Box::new(reply.clone())),
+                    messages: Vec::new(),
+                    decided: None,
+                    applied: None,
+                }),
+                None if !may_be_gone || petition.request.may_repeat() => return true,
+                Some(_) | None => self.releases.rule(ticket, round, Ruling::Unknown),
+            }
+            false
+        });
+    }
+
+    /// Whether all requests of a reminder have arrived, and whether the oldest is still in work.
+    pub(crate) fn look_up(&mut self, node: NodeId, of: Reminder) -> (bool, bool) {
+        let has_all = (self.arrived.get(&node)).is_some_and(|at| *at >= (of.round, of.last));
+        let number = of.oldest;
+        let ticket = Ticket { node, number };
+        let works = self.releases.has(ticket) || self.cases().any(|case| case.ticket == ticket);
+        (has_all, works)
+    }
+
+    /// Returns the requests that have not run, for the next primary.
+    pub(crate) fn resign(mut self, scene: &mut Scene<'_>) {
+        let cases = self.cases().map(|case| (case.ticket, case.round));
+        for (ticket, round) in cases.collect::<Vec<_>>() {
+            self.releases.rule(ticket, round, Ruling::Returned);
+        }
+        self.send_rulings(scene);
+    }
+}
+
+/// The time beyond the usual that the last applied entry and the later ones may take.
+pub(crate) fn time_for_pending(raft: &Raft<Resolution>) -> Duration {
+    extra_time(cost_of_pending(raft))
+}
+
+/// The bytes that take that time on the slowest link.
+pub(crate) fn cost_of_pending(raft: &Raft<Resolution>) -> usize {
+    let bytes = raft
+        .log()
+        .bytes_between(raft.applied().saturating_sub(1), u64::MAX);
+    (bytes as usize).saturating_mul(APPLYING_COST)
+}

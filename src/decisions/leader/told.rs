@@ -1,0 +1,50 @@
+//! A node that gets a reply without the log must hear which writes its client may have seen. Later
+//! reads there wait for them, or go to another owner.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use netdb_core::clock::NodeId;
+use netdb_core::placement::PartitionId;
+use netdb_replication::PrimaryMessage;
+
+use crate::scene::Scene;
+use crate::scope::GroupScope;
+
+/// For each node that the primary of the whole group has told, the partitions written since.
+#[derive(Default)]
+pub(crate) struct ToldWrites(BTreeMap<NodeId, BTreeSet<PartitionId>>);
+
+impl ToldWrites {
+    pub(crate) fn note_written(&mut self, ids: impl Iterator<Item = PartitionId> + Clone) {
+        for written in self.0.values_mut() {
+            written.extend(ids.clone());
+        }
+    }
+
+    pub(crate) fn forget(&mut self, nodes: &BTreeSet<NodeId>) {
+        self.0.retain(|id, _| !nodes.contains(id));
+    }
+
+    pub(crate) fn tell(&mut self, scene: &mut Scene<'_>, to: NodeId) {
+        if to == scene.me() {
+            return;
+        }
+        let written = match scene.scope() {
+            GroupScope::Whole => self.0.insert(to, BTreeSet::new()),
+            GroupScope::Part(_) => None,
+        };
+
+        let written =
+            written.unwrap_or_else(|| scene.scope().partitions(scene.keyspace()).collect());
+        let recent = |id| {
+            let dots = scene.replica().recent_writes(id);
+            (!dots.is_empty()).then_some((id, dots))
+        };
+        let writes: Vec<_> = written.into_iter().filter_map(recent).collect();
+        if !writes.is_empty() {
+            scene
+                .call()
+                .send(to, PrimaryMessage::Preceding(writes).into());
+        }
+    }
+}

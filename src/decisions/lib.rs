@@ -1,0 +1,48 @@
+//! Decisions: what must have one answer, such as a pop, a lock or a script, is decided by the primary
+//! of a Raft group. One group decides for all partitions while all owners have all data, and each
+//! partition has a group of its own otherwise. A node without other members is a group of one.
+//!
+//! [`Decisions`] knows the node's data only as a [`Replica`], so it runs without a node in tests.
+//!
+//! The node that a client asks keeps the request under a ticket, and repeats it until it has the one
+//! answer (`asks`). The primary runs requests one after the other, on drafts that are ahead of its
+//! copies by the entries that are not committed (`leader`). A script or transaction runs in a *turn*,
+//! on a [`Draft`] and without any lock. An entry carries the writes of its decisions, with their dots.
+//! Every member stores the entry, and merges these writes into its copies once it is committed
+//! (`group`). The reply comes when enough owners have done so, or have stored the entry and let reads
+//! wait for it. A popped item is only claimed until its client has it ([`Claims`]).
+//!
+//! Requests and messages only go to an [`Inbox`]. One task works them off (`groups`), so all that has
+//! arrived together shares an entry, a write to the disk and a message.
+//!
+//! Invariants: nothing here waits, reads a clock or opens a socket. Nothing of a decision is answered
+//! or merged into a copy before it is committed. The rules, and what they prevent, are in
+//! docs/reference/primary.md.
+
+mod asks;
+mod claims;
+mod draft;
+mod electorate;
+mod group;
+mod groups;
+mod inbox;
+mod leader;
+mod own_writes;
+mod presence;
+mod replica;
+mod returns;
+mod scene;
+mod scope;
+mod seeds;
+#[cfg(test)]
+mod tests;
+mod turn_limits;
+mod voters;
+
+pub use claims::Claims;
+pub use draft::Draft;
+pub use groups::{DecisionParams, Decisions};
+pub use inbox::{GroupInput, Inbox, Tears, Wish};
+pub use replica::{DraftRun, Replica};
+pub use seeds::{MissingSeeds, SeedWatch};
+pub use turn_limits::TurnLimits;

@@ -1,0 +1,183 @@
+//! All that decisions need of a node.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use netdb_core::clock::{DotSet, NodeId, VersionVector};
+use netdb_core::machine::Now;
+use netdb_core::placement::PartitionId;
+use netdb_replication::{
+    Call, DecisionBatch, EarlyRows, Gate, NodeStorage, Reply, Request, RequestError, View,
+    WritePolicy,
+};
+use netdb_store::exchange::Push;
+use netdb_store::{Partition, StoreError};
+
+use crate::inbox::Wish;
+
+/// Where and when a request runs on a draft.
+pub struct DraftRun<'a> {
+    /// The draft of the request's partition.
+    pub draft: &'a mut Partition,
+    /// What requests may write there.
+    pub policy: WritePolicy,
+    /// The view of the cluster.
+    pub view: &'a View,
+    /// The time at which the draft stands.
+    pub now: Now,
+}
+
+/// A node's copies of partitions, and the plain requests around them.
+///
+/// Decisions call it under their own lock, so no method may call [`Decisions`](crate::Decisions).
+/// A method with a default serves reads, messages or plain writes, which a bare store does not have.
+pub trait Replica: Send + Sync {
+    /// The present view of the cluster.
+    fn view(&self) -> Arc<View>;
+
+    /// The engine below the copies, which keeps the logs too.
+    fn storage(&self) -> &NodeStorage;
+
+    /// Whether the engine takes changes.
+    fn gate(&self) -> &Gate;
+
+    /// How long a request waits for replicas.
+    fn timeout(&self) -> Duration;
+
+    /// Runs `work` while the copy of a partition is locked, if there is such a partition.
+    fn lock_copy(&self, id: PartitionId, work: &mut dyn FnMut(&mut Partition, WritePolicy));
+
+    /// Runs `work` while all these copies are locked, so that no read sees a part of it.
+    fn lock_copies(&self, ids: &BTreeSet<PartitionId>, work: &mut dyn FnMut(&mut [&mut Partition]));
+
+    /// Whether `holds` is true for some copy.
+    fn any_copy(&self, holds: fn(&Partition) -> bool) -> bool;
+
+    /// Runs a request on a draft.
+    fn execute(&self, run: DraftRun<'_>, request: Request) -> Reply;
+
+    /// Runs a request in one step with those of the `later` ones that can join it, and returns the
+    /// replies of all that have run. None has run if none can join, or after an error.
+    fn execute_joined<'r>(
+        &self,
+        _run: DraftRun<'_>,
+        _first: &'r Request,
+        _later: &mut dyn Iterator<Item = &'r Request>,
+    ) -> Vec<Reply> {
+        Vec::new()
+    }
+
+    /// The reply to [`Request::Fingerprint`] on a copy or a draft.
+    fn fingerprint(&self, copy: &Partition, now: Now, key: &Bytes) -> Reply;
+
+    /// Merges the writes of decisions into the copies, in one commit.
+    ///
+    /// # Errors
+    /// The store has taken none of the writes.
+    fn merge(&self, call: &mut Call<'_>, pushes: Vec<&Push>) -> Result<(), StoreError>;
+
+    /// Fetches the writes that a peer has and these copies lack.
+    fn fetch(&self, call: &mut Call<'_>, from: NodeId, partitions: Vec<PartitionId>);
+
+    /// Runs a request of a group of one on the copy itself, and answers it.
+    fn run_alone(&self, call: &mut Call<'_>, wish: Wish);
+
+    /// Answers a turn that a group of one has committed to the copies, with writes of so many bytes.
+    fn reply_alone(&self, call: &mut Call<'_>, wish: Wish, _bytes: usize, reply: Reply) {
+        call.extend(wish.client.map(|client| client.reply(reply)));
+    }
+
+    /// Gives a reply of `primary` that has not come by the log, when this node has the writes before it.
+    fn reply_behind_writes(&self, call: &mut Call<'_>, _primary: NodeId, wish: Wish, reply: Reply) {
+        call.extend(wish.client.map(|client| client.reply(reply)));
+    }
+
+    /// Refuses a write for which there is no room.
+    ///
+    /// # Errors
+    /// The disk or the memory is full.
+    fn admit(&self, _request: &Request) -> Result<(), RequestError> {
+        Ok(())
+    }
+
+    /// Notes that a script uses the key of a request, so that eviction spares the key.
+    fn note_use(&self, _request: &Request) {}
+
+    /// Whether a request would find elements that a range has deleted and not yet removed.
+    fn shows_deleted(&self, _view: &View, _id: PartitionId, _request: &Request) -> bool {
+        false
+    }
+
+    /// The partitions that have had plain writes since the last call.
+    fn take_written(&self) -> Vec<PartitionId> {
+        Vec::new()
+    }
+
+    /// The last writes that other owners have made for this node's clients since the last call.
+    fn take_forwarded(&self, _id: PartitionId) -> VersionVector {
+        VersionVector::default()
+    }
+
+    /// Whether a plain write still waits for replicas.
+    fn has_pending_writes(&self) -> bool {
+        false
+    }
+
+    /// The next published message must not overtake the writes that this copy has then.
+    fn announce_writes_of(&self, _id: PartitionId) {}
+
+    /// An entry with writes to these partitions is stored and cannot be applied yet. Reads of several
+    /// replicas wait for it.
+    fn expect_entry(
+        &self,
+        _call: &Call<'_>,
+        _written: &BTreeSet<PartitionId>,
+        _batch: &Arc<DecisionBatch>,
+    ) {
+    }
+
+    /// An [expected](Self::expect_entry) entry was applied or discarded.
+    fn settle_entry(
+        &self,
+        _call: &mut Call<'_>,
+        _written: &BTreeSet<PartitionId>,
+        _batch: &Arc<DecisionBatch>,
+    ) {
+    }
+
+    /// Whether rows of a peer have writes of decisions that the log is about to bring.
+    fn is_ahead_of_log(&self, _rows: &EarlyRows) -> bool {
+        false
+    }
+
+    /// Merges rows that have waited for the log. If `may_tear`, rows with a part of a decision mark
+    /// their copy as torn.
+    fn merge_rows(&self, _call: &mut Call<'_>, _from: NodeId, _rows: EarlyRows, _may_tear: bool) {}
+}
+
+impl dyn Replica + '_ {
+    /// The result of `work` on a copy; none if there is no such partition.
+    pub(crate) fn with_copy<T>(
+        &self,
+        id: PartitionId,
+        work: impl FnOnce(&mut Partition, WritePolicy) -> T,
+    ) -> Option<T> {
+        let (mut work, mut result) = (Some(work), None);
+        self.lock_copy(id, &mut |copy, policy| {
+            result = work.take().map(|work| work(copy, policy))
+        });
+        result
+    }
+
+    pub(crate) fn copy_is(&self, id: PartitionId, holds: impl FnOnce(&Partition) -> bool) -> bool {
+        self.with_copy(id, |copy, _| holds(copy)) == Some(true)
+    }
+
+    /// The writes of the actors that have lately written to a copy.
+    pub(crate) fn recent_writes(&self, id: PartitionId) -> DotSet {
+        self.with_copy(id, |copy, _| copy.of_recent_writers())
+            .unwrap_or_default()
+    }
+}

@@ -1,0 +1,397 @@
+//! All that a step of the group may use besides its own state.
+
+use std::cell::{RefCell, RefMut};
+use std::sync::Arc;
+use std::time::Duration;
+
+use netdb_core::clock::{ActorId, Clock, DotSet, NodeId};
+use netdb_core::machine::{Instant, Now};
+use netdb_core::placement::{Keyspace, PartitionId};
+use netdb_replication::{
+    Call, ConsistencyLevel, Gate, Group, GroupId, GroupMessage, GroupNote, NodeStorage, Note,
+    PartitionMessage, PeerMessage, SelfReport, View, WithinGroup,
+};
+use netdb_store::{InjectedFault, Options, Partition};
+use rand::rngs::SmallRng;
+use rand::{Rng, RngExt};
+
+use super::inbox::Wish;
+use super::presence::Presence;
+use super::scope::GroupScope;
+use crate::inbox::Inbox;
+use crate::replica::Replica;
+use crate::returns::ReturnedClaims;
+
+/// How long a request waits without a sign that a primary works on it. A failover takes half of it.
+pub(crate) const DECISION_WAIT: Duration = Duration::from_secs(5);
+
+/// The pause between two heartbeats, reminders or questions, while an answer is awaited.
+const BEAT: Duration = Duration::from_millis(100);
+
+/// What all groups of a node share.
+pub(crate) struct GroupResources {
+    options: Options,
+    replica: Arc<dyn Replica>,
+    inbox: Arc<Inbox>,
+    rng: RefCell<SmallRng>,
+    returned: RefCell<ReturnedClaims>,
+}
+
+impl GroupResources {
+    pub(crate) fn new(
+        options: Options,
+        replica: Arc<dyn Replica>,
+        inbox: Arc<Inbox>,
+        rng: SmallRng,
+        now: Now,
+    ) -> Self {
+        Self {
+            options,
+            replica,
+            inbox,
+            rng: RefCell::new(rng),
+            returned: RefCell::new(ReturnedClaims::new(now.wall_ms)),
+        }
+    }
+
+    pub(crate) fn keyspace(&self) -> Keyspace {
+        self.options.keyspace
+    }
+
+    pub(crate) fn replica(&self) -> &dyn Replica {
+        &*self.replica
+    }
+
+    pub(crate) fn inbox(&self) -> &Inbox {
+        &self.inbox
+    }
+
+    pub(crate) fn random(&self) -> u64 {
+        self.rng.borrow_mut().next_u64()
+    }
+}
+
+/// What holds for all of a step of one group.
+pub(crate) struct StepFacts<'a> {
+    pub(crate) resources: &'a GroupResources,
+    pub(crate) view: &'a View,
+    pub(crate) presence: &'a Presence,
+    pub(crate) scope: GroupScope,
+    /// The group that was divided, if this one is of a partition.
+    pub(crate) parent: Option<GroupId>,
+    /// Whether this node is in groups of partitions, and whether these are to end.
+    pub(crate) is_divided: bool,
+    pub(crate) is_uniting: bool,
+    /// Whether a later whole group was founded, so that nobody waits for their ends.
+    pub(crate) is_overtaken: bool,
+    /// How many bytes of applied entries the log may keep.
+    pub(crate) log_room: u64,
+    /// By how much the pauses between repeated messages are stretched.
+    pub(crate) slowness: u32,
+    /// The longest round trip to a voter or the primary.
+    pub(crate) round_trip: Duration,
+    /// Whether the primary may begin a handover that can as well be made later.
+    pub(crate) may_rebalance: bool,
+}
+
+/// What a step leaves to be done, besides its effects.
+#[derive(Default)]
+pub(crate) struct StepOutput {
+    /// Messages of this node to itself.
+    pub(crate) own: Vec<WithinGroup>,
+    /// Requests that this group has not decided and never will.
+    pub(crate) strays: Vec<Wish>,
+    /// Whether the group has more to do at once.
+    pub(crate) is_stirred: bool,
+}
+
+/// The facts, the effects and the output of a step of one group.
+pub(crate) struct Scene<'a> {
+    facts: StepFacts<'a>,
+    call: Call<'a>,
+    is_alone: bool,
+    output: StepOutput,
+}
+
+impl<'a> Scene<'a> {
+    /// `own` has the messages to itself that earlier steps have left.
+    pub(crate) fn new(
+        facts: StepFacts<'a>,
+        call: Call<'a>,
+        is_alone: bool,
+        own: Vec<WithinGroup>,
+    ) -> Self {
+        let output = StepOutput {
+            own,
+            ..StepOutput::default()
+        };
+        Self {
+            facts,
+            call,
+            is_alone,
+            output,
+        }
+    }
+
+    pub(crate) fn finish(self) -> StepOutput {
+        self.output
+    }
+
+    pub(crate) fn facts(&self) -> &StepFacts<'a> {
+        &self.facts
+    }
+
+    pub(crate) fn view(&self) -> &'a View {
+        self.facts.view
+    }
+
+    pub(crate) fn presence(&self) -> &'a Presence {
+        self.facts.presence
+    }
+
+    pub(crate) fn scope(&self) -> GroupScope {
+        self.facts.scope
+    }
+
+    pub(crate) fn slowness(&self) -> u32 {
+        self.facts.slowness
+    }
+
+    pub(crate) fn keyspace(&self) -> Keyspace {
+        self.facts.resources.keyspace()
+    }
+
+    pub(crate) fn replica(&self) -> &'a dyn Replica {
+        self.facts.resources.replica()
+    }
+
+    pub(crate) fn inbox(&self) -> &'a Inbox {
+        self.facts.resources.inbox()
+    }
+
+    pub(crate) fn gate(&self) -> &'a Gate {
+        self.replica().gate()
+    }
+
+    pub(crate) fn storage(&self) -> &'a NodeStorage {
+        self.replica().storage()
+    }
+
+    pub(crate) fn returned(&self) -> RefMut<'a, ReturnedClaims> {
+        self.facts.resources.returned.borrow_mut()
+    }
+
+    pub(crate) fn random(&self) -> u64 {
+        self.facts.resources.random()
+    }
+
+    /// Lengthens a pause by up to a half, so that two nodes seldom end theirs at once.
+    pub(crate) fn jitter(&self, pause: Duration) -> Duration {
+        pause.mul_f64(self.facts.resources.rng.borrow_mut().random_range(1.0..1.5))
+    }
+
+    pub(crate) fn now(&self) -> Now {
+        self.call.now()
+    }
+
+    /// See [`Presence::awake`].
+    pub(crate) fn awake(&self) -> Instant {
+        self.presence().awake()
+    }
+
+    pub(crate) fn call(&mut self) -> &mut Call<'a> {
+        &mut self.call
+    }
+
+    /// Whether this node is a group of one.
+    pub(crate) fn is_alone(&self) -> bool {
+        self.is_alone
+    }
+
+    pub(crate) fn set_alone(&mut self, is_alone: bool) {
+        self.is_alone = is_alone;
+    }
+
+    /// Has the group take another step at once.
+    pub(crate) fn stir(&mut self) {
+        self.stir_if(true);
+    }
+
+    pub(crate) fn stir_if(&mut self, has_more: bool) {
+        self.output.is_stirred |= has_more;
+    }
+
+    /// Leaves requests to another group.
+    pub(crate) fn pass_on(&mut self, strays: Vec<Wish>) {
+        self.output.strays.extend(strays);
+    }
+
+    /// The messages that this node has sent to itself since the last call.
+    pub(crate) fn take_own(&mut self) -> Vec<WithinGroup> {
+        std::mem::take(&mut self.output.own)
+    }
+
+    /// A fresh actor of the group with this name.
+    pub(crate) fn new_actor(&self, group: NodeId) -> ActorId {
+        ActorId {
+            node: group,
+            incarnation: self.random(),
+        }
+    }
+
+    pub(crate) fn me(&self) -> NodeId {
+        self.view().me
+    }
+
+    pub(crate) fn owners(&self) -> &'a Group {
+        self.scope().owners(self.view())
+    }
+
+    /// Whether the group fits the members: a group of one as long as there is no other member, and any
+    /// other group as long as there is.
+    pub(crate) fn is_wanted(&self) -> bool {
+        self.view().wants_group() != self.is_alone
+    }
+
+    /// Whether a decision need not wait for this copy. Nobody completes the copy of a group of one, so
+    /// there a decision fails at once.
+    pub(crate) fn allows_draft(&self, copy: &Partition) -> bool {
+        copy.allows_draft() || self.is_alone && !copy.is_arriving()
+    }
+
+    /// Whether decisions of this level must wait for a seed.
+    pub(crate) fn awaits_seeds(&self, level: ConsistencyLevel) -> bool {
+        self.inbox().seeds().holds_back(self.view(), level)
+    }
+
+    /// Whether this node is to get the log. Outsiders of a partition only ask its primary.
+    pub(crate) fn is_insider(&self) -> bool {
+        self.scope().is_whole() || self.owners().should_hold
+    }
+
+    /// Whether the placement prefers one node to another as the primary.
+    pub(crate) fn prefers(&self, one: NodeId, other: NodeId) -> bool {
+        let order = match self.scope() {
+            GroupScope::Whole => &[],
+            GroupScope::Part(id) => self.view().placement.current(id),
+        };
+        let rank = |id| {
+            (
+                self.view().placement.is_abroad(id),
+                order.iter().take_while(|owner| **owner != id).count(),
+                id,
+            )
+        };
+        rank(one) < rank(other)
+    }
+
+    /// Whether a member is in the home region, and this node is not.
+    pub(crate) fn is_way_home(&self, id: NodeId) -> bool {
+        let placement = &self.view().placement;
+        placement.is_abroad(self.me())
+            && !placement.is_abroad(id)
+            && !self.breaks(InjectedFault::IgnoreHome)
+    }
+
+    /// Whether a test has broken this rule.
+    pub(crate) fn breaks(&self, fault: InjectedFault) -> bool {
+        self.facts.resources.options.breaks(fault)
+    }
+
+    /// The pause before a message is repeated.
+    pub(crate) fn beat(&self) -> Duration {
+        BEAT * self.slowness()
+    }
+
+    pub(crate) fn has_passed(&self, time: Duration, since: Instant) -> bool {
+        self.awake().since(since) >= time
+    }
+
+    /// Whether `time` has passed since `last`, which is then set to now.
+    pub(crate) fn every(&self, time: Duration, last: &mut Instant) -> bool {
+        let is_due = self.has_passed(time, *last);
+        if is_due {
+            *last = self.awake();
+        }
+        is_due
+    }
+
+    pub(crate) fn send(&mut self, to: NodeId, group: GroupId, message: WithinGroup) {
+        match to == self.me() {
+            true => self.output.own.push(message),
+            false => self.transmit(to, PartitionMessage::Within(group, message)),
+        }
+    }
+
+    pub(crate) fn tell(&mut self, to: NodeId, standing: SelfReport) {
+        self.transmit(to, PartitionMessage::Standing(standing));
+    }
+
+    /// Sends a message, if the receiver can be reached.
+    fn transmit(&mut self, to: NodeId, message: PartitionMessage) {
+        let message = match (self.scope(), self.facts.parent, message) {
+            (GroupScope::Part(partition), Some(parent), message) => GroupMessage::OfPartition {
+                partition,
+                parent,
+                message,
+            },
+            (.., PartitionMessage::Standing(standing)) => GroupMessage::Standing(standing),
+            (.., PartitionMessage::Within(id, message)) => GroupMessage::Within(id, message),
+        };
+        if self.view().reachable.contains(&to) {
+            self.call.send(to, PeerMessage::Group(Box::new(message)));
+        }
+    }
+
+    pub(crate) fn note(&mut self, note: GroupNote) {
+        match self.scope() {
+            GroupScope::Whole if self.is_alone => {}
+            GroupScope::Whole => self.call.note(Note::Group(note)),
+            GroupScope::Part(id) if self.is_insider() || self.inbox().votes_for(id) => {
+                self.call.note(Note::GroupOf(id, note));
+            }
+            GroupScope::Part(_) => {}
+        }
+    }
+
+    /// This node goes on without the entries that were committed until now.
+    pub(crate) fn miss_entries(&self) {
+        self.returned().miss(self.call.now().wall_ms);
+    }
+
+    /// The clocks of this node's copies of the group's partitions, without the empty ones.
+    pub(crate) fn clocks(&self) -> Vec<(PartitionId, Clock)> {
+        let clock = |id| {
+            self.replica().with_copy(id, |copy, _| {
+                (!copy.clock().is_empty()).then(|| (id, copy.clock().clone()))
+            })?
+        };
+        let all = self.scope().partitions(self.keyspace());
+        all.filter_map(clock).collect()
+    }
+
+    /// Whether this node should have a partition, and its clock there is not as `suffices` asks.
+    pub(crate) fn lacks(&self, id: PartitionId, suffices: impl FnOnce(&Clock) -> bool) -> bool {
+        self.view().group(id).should_hold
+            && self.replica().copy_is(id, |copy| !suffices(copy.clock()))
+    }
+
+    /// Fetches what a peer has of these partitions. Incomplete copies are being fetched anyway.
+    pub(crate) fn fetch(&mut self, from: NodeId, mut partitions: Vec<PartitionId>) {
+        partitions.retain(|id| self.replica().copy_is(*id, Partition::is_whole));
+        if !partitions.is_empty() {
+            self.replica().fetch(&mut self.call, from, partitions);
+        }
+    }
+}
+
+/// The writes of decisions that a clock has.
+pub(crate) fn decided_in(view: &View, clock: &Clock) -> DotSet {
+    let mut dots = DotSet::new();
+    for (actor, runs) in clock.minus(&Clock::new()).actors() {
+        if view.may_be_group(actor.node) {
+            dots.insert_runs(actor, runs);
+        }
+    }
+    dots
+}

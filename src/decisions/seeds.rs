@@ -1,0 +1,56 @@
+//! When a node that has joined none of its seeds must not decide alone.
+//!
+//! Such a node is the first of a new cluster, or a member that has lost its data and would give
+//! locks and numbers again. It cannot know which. If nothing runs at any seed, it takes itself for
+//! the first. If a seed is silent, a cluster may be deciding there right now, so its decisions wait.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use netdb_core::placement::SplitRule;
+use netdb_replication::{ConsistencyLevel, View};
+
+/// What is known of the seeds that a node was given and has not joined. The worst one counts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum MissingSeeds {
+    /// There is no such seed.
+    None,
+    /// No node of this cluster runs there.
+    Absent,
+    /// One may run there, out of reach or frozen.
+    Silent,
+}
+
+/// What is known of the missing seeds, for threads that hold a shard.
+#[derive(Default)]
+pub struct SeedWatch {
+    is_missing: AtomicBool,
+    is_silent: AtomicBool,
+    /// This node has had another member, or an operator has let it go on.
+    is_over: AtomicBool,
+}
+
+impl SeedWatch {
+    /// Whether decisions of this level must wait for a seed.
+    pub fn holds_back(&self, view: &View, level: ConsistencyLevel) -> bool {
+        let cause = match level {
+            ConsistencyLevel::StrictQuorum => &self.is_missing,
+            _ => &self.is_silent,
+        };
+        view.is_provisional
+            && view.members.is_empty()
+            && view.split_rule == SplitRule::Majority
+            && cause.load(Ordering::SeqCst)
+            && !self.is_over.load(Ordering::SeqCst)
+    }
+
+    /// Replaces what is known.
+    pub fn note(&self, missing: MissingSeeds) {
+        (self.is_missing).store(missing != MissingSeeds::None, Ordering::SeqCst);
+        (self.is_silent).store(missing == MissingSeeds::Silent, Ordering::SeqCst);
+    }
+
+    /// From now on no decision waits for a seed.
+    pub fn end(&self) {
+        self.is_over.store(true, Ordering::SeqCst);
+    }
+}

@@ -1,0 +1,248 @@
+//! Read-modify-write of one key: computes its new value from the current one.
+//!
+//! A [`Change`] is evaluated on the last write that this node knows, under the shard lock, so no
+//! other write comes in between on this node. The result is an ordinary write: the other replicas
+//! get the whole value, and of two concurrent writes one wins. So changes that depend on the
+//! current value run on the primary (`dispatch`). Two changes merge instead: concurrent additions
+//! are summed, and a new expiry keeps them ([`VersionKind`](netdb_core::object::VersionKind)).
+
+use bytes::{Bytes, BytesMut};
+use netdb_core::object::{BitStep, Decimal, Version};
+use netdb_replication::{RequestError, RowLimits};
+use netdb_store::Write;
+
+pub use netdb_replication::{Change, Changed, ExpiryCondition, OnlyIf, SetExpiry};
+
+/// The outcome of a change.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Decision {
+    /// The write, if any. A deletion only if there is a value.
+    pub(crate) write: Option<Write>,
+    /// The reply after the write.
+    pub(crate) changed: Changed,
+}
+
+impl Decision {
+    fn nothing(before: Option<Bytes>) -> Self {
+        let length = before.as_ref().map_or(0, Bytes::len);
+        let mut nothing = Self::done(None, before, length);
+        nothing.changed.done = false;
+        nothing
+    }
+
+    /// The value had `before` and has `length` bytes after the `write`.
+    fn done(write: Option<Write>, before: Option<Bytes>, length: usize) -> Self {
+        let changed = Changed {
+            done: true,
+            before,
+            length,
+            ..Changed::default()
+        };
+        Self { write, changed }
+    }
+
+    /// Sets the value, or deletes it if its expiry has passed.
+    fn put(before: Option<Bytes>, value: Bytes, expire_at_ms: Option<u64>, wall_ms: u64) -> Self {
+        if expire_at_ms.is_some_and(|at_ms| at_ms <= wall_ms) {
+            return Self::delete(before);
+        }
+        let length = value.len();
+        let put = Write::Put {
+            value,
+            expire_at_ms,
+        };
+        Self::done(Some(put), before, length)
+    }
+
+    /// Deletes the value.
+    fn delete(before: Option<Bytes>) -> Self {
+        let write = before.is_some().then_some(Write::Delete);
+        Self::done(write, before, 0)
+    }
+
+    /// Changes the expiry and keeps the value.
+    fn end(before: Bytes, expire_at_ms: Option<u64>, wall_ms: u64) -> Self {
+        if expire_at_ms.is_some_and(|at_ms| at_ms <= wall_ms) {
+            return Self::delete(Some(before));
+        }
+        let length = before.len();
+        Self::done(Some(Write::End { expire_at_ms }), Some(before), length)
+    }
+
+    /// Adds `amount` to the value.
+    fn add(before: Option<Bytes>, amount: Decimal, whole: bool) -> Result<Self, RequestError> {
+        let sum = sum(before.as_deref(), amount, whole)?;
+        let add = Write::Add {
+            amount,
+            gone_before_ms: 0,
+        };
+        let mut added = Self::done(Some(add), before, sum.with_text(str::len));
+        added.changed.sum = Some(sum);
+        Ok(added)
+    }
+}
+
+/// The outcome of `change` for a key whose value at `wall_ms` is `current`.
+pub(crate) fn decide(
+    change: Change,
+    current: Option<Version>,
+    wall_ms: u64,
+    limits: RowLimits,
+) -> Result<Decision, RequestError> {
+    let ends_at = current.as_ref().and_then(|version| version.expire_at_ms);
+    let before = current.map(|version| version.value);
+    Ok(match change {
+        Change::Set {
+            value,
+            ends,
+            only_if,
+            is_swap: _,
+        } => {
+            let holds = match only_if {
+                OnlyIf::Always => true,
+                OnlyIf::Absent => before.is_none(),
+                OnlyIf::Present => before.is_some(),
+            };
+            if !holds {
+                return Ok(Decision::nothing(before));
+            }
+            let ends_at = match ends {
+                SetExpiry::Never => None,
+                SetExpiry::Kept => ends_at,
+                SetExpiry::At(at_ms) => Some(at_ms),
+            };
+            Decision::put(before, value, ends_at, wall_ms)
+        }
+        Change::Append { tail } => {
+            let offset = before.as_ref().map_or(0, Bytes::len);
+            let value = overwritten(before.as_ref(), offset, &tail, limits)?;
+            Decision::put(before, value, ends_at, wall_ms)
+        }
+        Change::Overwrite { bytes, .. } if bytes.is_empty() => Decision::nothing(before),
+        Change::Overwrite { offset, bytes } => {
+            let value = overwritten(before.as_ref(), offset, &bytes, limits)?;
+            Decision::put(before, value, ends_at, wall_ms)
+        }
+        Change::Add { amount, whole } => Decision::add(before, amount, whole)?,
+        Change::Bits(steps) => {
+            let before = before.unwrap_or_default();
+            let (value, found) = with_bits(&before, &steps, limits)?;
+            let mut decision = match value == before {
+                true => Decision::nothing(Some(before)),
+                false => Decision::put(None, value, ends_at, wall_ms),
+            };
+            decision.changed.before = Some(found);
+            decision
+        }
+        Change::Take if before.is_none() => Decision::nothing(None),
+        Change::Take => Decision::delete(before),
+        Change::End { at_ms, only_if } => match before {
+            Some(value) if end_may_change(only_if, ends_at, Some(at_ms)) => {
+                Decision::end(value, Some(at_ms), wall_ms)
+            }
+            before => Decision::nothing(before),
+        },
+        Change::Persist => match before {
+            Some(value) if ends_at.is_some() => Decision::end(value, None, wall_ms),
+            before => Decision::nothing(before),
+        },
+    })
+}
+
+/// The sum of `before` and `amount`.
+pub(crate) fn sum(
+    before: Option<&[u8]>,
+    amount: Decimal,
+    whole: bool,
+) -> Result<Decimal, RequestError> {
+    let text = before.unwrap_or(b"0");
+    match whole {
+        true => {
+            let number = integer(text).ok_or(RequestError::NotAnInteger)?;
+            let sum = Decimal::from(number).checked_add(amount);
+            sum.filter(|sum| sum.to_i64().is_some())
+                .ok_or(RequestError::Overflow)
+        }
+        false => {
+            let number = Decimal::parse(text).ok_or(RequestError::NotAFloat)?;
+            number.checked_add(amount).ok_or(RequestError::Infinite)
+        }
+    }
+}
+
+/// A 64-bit integer in its canonical form, the only one that Redis accepts as an integer.
+pub fn integer(text: &[u8]) -> Option<i64> {
+    let digits = text.strip_prefix(b"-").unwrap_or(text);
+    let is_plain = match digits {
+        [b'0', ..] => text == b"0",
+        [first, ..] => first.is_ascii_digit(),
+        [] => false,
+    };
+    let number = std::str::from_utf8(text).ok().filter(|_| is_plain)?;
+    number.parse().ok()
+}
+
+/// Whether the expiry may change from `ends_at` to `at_ms`. It may be removed whenever there is one.
+pub(crate) fn end_may_change(
+    only_if: ExpiryCondition,
+    ends_at: Option<u64>,
+    at_ms: Option<u64>,
+) -> bool {
+    let Some(at_ms) = at_ms else {
+        return ends_at.is_some();
+    };
+    let is_later = ends_at.is_some_and(|now_ms| at_ms > now_ms);
+    let is_earlier = ends_at.is_none_or(|now_ms| at_ms < now_ms);
+    match only_if {
+        ExpiryCondition::Any => true,
+        ExpiryCondition::Endless => ends_at.is_none(),
+        ExpiryCondition::Ending => ends_at.is_some(),
+        ExpiryCondition::Later => is_later,
+        ExpiryCondition::Earlier => is_earlier,
+        ExpiryCondition::EndingEarlier => ends_at.is_some() && is_earlier,
+    }
+}
+
+/// `value` after the steps, and the numbers that they have found. The length is checked before memory
+/// is allocated.
+fn with_bits(
+    value: &[u8],
+    steps: &[BitStep],
+    limits: RowLimits,
+) -> Result<(Bytes, Bytes), RequestError> {
+    let writes = steps.iter().filter(|step| step.writes());
+    let length = writes.fold(value.len(), |length, step| length.max(step.field.reach()));
+    limits.check_value(length)?;
+    let mut whole = BytesMut::with_capacity(length);
+    whole.extend_from_slice(value);
+    whole.resize(length, 0);
+    let found = steps.iter().flat_map(|step| {
+        let found = step.field.read(&whole);
+        if let Some(number) = step.written(found) {
+            step.field.write(&mut whole, number);
+        }
+        found.to_be_bytes()
+    });
+    let found = found.collect();
+    Ok((whole.freeze(), found))
+}
+
+/// `value` with `bytes` written over it at `offset`. The length is checked before memory is
+/// allocated.
+fn overwritten(
+    value: Option<&Bytes>,
+    offset: usize,
+    bytes: &[u8],
+    limits: RowLimits,
+) -> Result<Bytes, RequestError> {
+    let value = value.map_or(&[][..], |value| value.as_ref());
+    let end = offset.saturating_add(bytes.len());
+    let length = end.max(value.len());
+    limits.check_value(length)?;
+    let mut whole = BytesMut::with_capacity(length);
+    whole.extend_from_slice(value.get(..offset).unwrap_or(value));
+    whole.resize(offset, 0);
+    whole.extend_from_slice(bytes);
+    whole.extend_from_slice(value.get(end..).unwrap_or_default());
+    Ok(whole.freeze())
+}

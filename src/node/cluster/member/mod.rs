@@ -1,0 +1,388 @@
+//! This node's membership: the roster that it knows, and its own state there.
+//!
+//! A node is in one of these states, by its own claim in the roster that it knows:
+//!
+//! - *nobody*: it has no claim. It joins as soon as it knows of a member; if it never does, it
+//!   founds a cluster of its own.
+//! - *joining*: it fetches what it will own. When it has all of that, it declares itself `active`.
+//!   If it takes a dead member's seat, the same change lets that member depart.
+//! - *active*: it owns partitions.
+//! - *leaving*: it owns them until the remaining owners have everything that it holds; then it
+//!   departs.
+//!
+//! `founding` describes how a cluster begins, and what happens when two meet.
+
+mod absence;
+mod founding;
+pub(crate) mod params;
+pub(crate) mod persisted_state;
+pub(crate) mod replacement;
+pub(crate) mod rules;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use netdb_core::clock::NodeId;
+use netdb_core::machine::Instant;
+use netdb_core::placement::{
+    Claim, ClusterId, Keyspace, PartitionId, Phase, Placement, Profile, Roster, RosterError,
+};
+use netdb_replication::{Primaries, View};
+
+use self::params::{CancelError, JoinError, LeaveError, MemberParams, Removal, RemoveError};
+use self::persisted_state::PersistedState;
+use self::replacement::{free_seat, has_successors, is_last, may_remove, member_named, word};
+
+/// Whether this node wants to be a member.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Intent {
+    Stay,
+    /// Hand off everything, then leave. With `force`, leave without waiting for that.
+    Leave {
+        force: bool,
+    },
+    Gone,
+}
+
+/// The next step of this node's membership.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum MemberStep {
+    /// Nothing.
+    None,
+    /// Mark all copies as incomplete, then [`LocalMember::join`].
+    Join,
+    /// [`LocalMember::activate`], if this node holds all of [`LocalMember::to_hold`].
+    Activate,
+    /// Ask the remaining owners whether they have everything that this node holds, and
+    /// [`LocalMember::depart`] when they do.
+    HandOff,
+    /// [`LocalMember::depart`].
+    Depart,
+}
+
+/// This node's membership in the cluster.
+pub(crate) struct LocalMember {
+    me: NodeId,
+    keyspace: Keyspace,
+    /// As configured. The roster may say otherwise.
+    replicas: u8,
+    params: MemberParams,
+    intent: Intent,
+    memory: PersistedState,
+    reachable: BTreeSet<NodeId>,
+    placement: Arc<Placement>,
+    /// The placement after this node's next change of its own state.
+    ahead: Option<Arc<Placement>>,
+    join_error: Option<JoinError>,
+    /// Whether this node hands off and accepts no more writes.
+    refuses_writes: bool,
+    /// The peers that know the same roster.
+    told: BTreeSet<NodeId>,
+    /// Since when members have been unreachable, as far as this process has seen.
+    away_since: BTreeMap<NodeId, Instant>,
+    /// The measured round trips to the members of other regions.
+    round_trips: BTreeMap<NodeId, Duration>,
+
+    /// Other ids by which members may know this cluster.
+    former: BTreeSet<ClusterId>,
+}
+
+impl LocalMember {
+    pub(crate) fn new(
+        me: NodeId,
+        keyspace: Keyspace,
+        replicas: u8,
+        params: MemberParams,
+        memory: PersistedState,
+    ) -> Self {
+        let former = params.former_clusters.iter().copied().collect();
+        // An empty placement, until `changed` computes the real one below.
+        let placement = Arc::new(Placement::of(&Roster::default(), keyspace, replicas));
+        let mut local_member = Self {
+            me,
+            keyspace,
+            replicas,
+            params,
+            intent: Intent::Stay,
+            memory,
+            reachable: BTreeSet::new(),
+            placement,
+            ahead: None,
+            join_error: None,
+            refuses_writes: false,
+            told: BTreeSet::new(),
+            away_since: BTreeMap::new(),
+            round_trips: BTreeMap::new(),
+            former,
+        };
+        local_member.changed();
+        local_member
+    }
+
+    pub(crate) fn roster(&self) -> &Roster {
+        &self.memory.roster
+    }
+
+    pub(crate) fn placement(&self) -> &Arc<Placement> {
+        &self.placement
+    }
+
+    pub(crate) fn join_error(&self) -> Option<JoinError> {
+        self.join_error
+    }
+
+    pub(crate) fn reachable(&self) -> &BTreeSet<NodeId> {
+        &self.reachable
+    }
+
+    /// The region that this node was started with.
+    pub(crate) fn region(&self) -> &str {
+        self.params.profile.region()
+    }
+
+    /// What this node is to remember when it restarts.
+    pub(crate) fn memory(&self) -> &PersistedState {
+        &self.memory
+    }
+
+    pub(crate) fn set_evict_after(&mut self, evict_after: Duration) {
+        self.params.evict_after = evict_after;
+    }
+
+    pub(crate) fn set_round_trips(&mut self, round_trips: BTreeMap<NodeId, Duration>) {
+        self.round_trips = round_trips;
+    }
+
+    /// Whether another node knows the same roster, or there is none to tell.
+    pub(crate) fn is_known(&self) -> bool {
+        !self.told.is_empty() || self.roster().is_empty()
+    }
+
+    /// This node's phase; none if it is no member.
+    pub(crate) fn phase(&self) -> Option<Phase> {
+        self.claim().map(|claim| claim.phase)
+    }
+
+    /// Whether this node is joining, and becomes an owner once it holds the data for that.
+    pub(crate) fn is_to_own(&self) -> bool {
+        self.intent == Intent::Stay && self.phase() == Some(Phase::Joining)
+    }
+
+    /// Whether it has left for good.
+    pub(crate) fn is_gone(&self) -> bool {
+        self.intent == Intent::Gone
+    }
+
+    fn claim(&self) -> Option<&Claim> {
+        self.memory.roster.member(self.me)
+    }
+
+    /// Sets which members can be reached. Returns whether that is news.
+    pub(crate) fn reach(&mut self, reachable: BTreeSet<NodeId>) -> bool {
+        let is_news = self.reachable != reachable;
+        self.away_since.retain(|id, _| !reachable.contains(id));
+        self.reachable = reachable;
+        is_news
+    }
+
+    /// `peer` knows a roster with this fingerprint. Returns whether this node knows the same one.
+    pub(crate) fn told(&mut self, peer: NodeId, fingerprint: u64) -> bool {
+        let knows_as_much = fingerprint == self.memory.roster.fingerprint();
+        if knows_as_much {
+            self.told.insert(peer);
+        }
+        knows_as_much
+    }
+
+    /// Whether this node is leaving, and others must get the data that it holds.
+    pub(crate) fn hands_off(&self) -> bool {
+        self.intent == Intent::Leave { force: false } && self.phase().is_some()
+    }
+
+    /// The members to which this node hands off a partition, if it is leaving. None of them is
+    /// leaving too: two that waited for each other would never go. A node that is still joining
+    /// hands off to the current owners, since the other members still expect it to take over its
+    /// future partitions.
+    pub(crate) fn successors(&self, id: PartitionId) -> Option<BTreeSet<NodeId>> {
+        let successors = match self.phase() {
+            Some(Phase::Joining) => self.placement.current(id),
+            _ => self.placement.successors(id),
+        };
+        self.hands_off()
+            .then(|| successors.iter().copied().collect())
+    }
+
+    /// Accepts no more writes. Returns whether that is news.
+    pub(crate) fn refuse_writes(&mut self) -> bool {
+        !std::mem::replace(&mut self.refuses_writes, true)
+    }
+
+    pub(crate) fn view(&self, primaries: &Primaries) -> View {
+        let mut view = View::of(
+            self.me,
+            &self.memory.roster,
+            self.placement.clone(),
+            self.ahead.as_deref(),
+            self.reachable.clone(),
+        )
+        .led_by(primaries);
+        view.round_trips.clone_from(&self.round_trips);
+        view.is_provisional = self.memory.founding.is_some_and(|one| one.is_provisional());
+        match self.refuses_writes || self.is_gone() {
+            true => view.departing(),
+            false => view,
+        }
+    }
+
+    /// The next step of this node's membership.
+    pub(crate) fn step(&mut self) -> MemberStep {
+        match (self.intent, self.phase()) {
+            (Intent::Gone, _) => MemberStep::None,
+            (Intent::Leave { .. }, None) => {
+                self.intent = Intent::Gone;
+                MemberStep::None
+            }
+            (Intent::Leave { force: true }, Some(_)) => MemberStep::Depart,
+            (Intent::Leave { force: false }, Some(_)) if is_last(&self.memory.roster, self.me) => {
+                // This node is leaving, so this cannot fail.
+                let _ = self.cancel_leave();
+                MemberStep::Activate
+            }
+            (Intent::Leave { force: false }, Some(_)) => MemberStep::HandOff,
+            (Intent::Stay, None) if self.memory.roster.is_empty() => MemberStep::None,
+            (Intent::Stay, None) => MemberStep::Join,
+            (Intent::Stay, Some(Phase::Joining | Phase::Leaving)) => MemberStep::Activate,
+            (Intent::Stay, Some(Phase::Active)) => MemberStep::None,
+        }
+    }
+
+    /// Joins the members that this node knows of.
+    pub(crate) fn join(&mut self) -> Result<bool, RosterError> {
+        let replace = self.params.replace.as_deref();
+        let seat = replace.map_or_else(
+            || Ok(free_seat(&self.memory.roster, self.me)),
+            |name| self.seat_of_dead(name),
+        );
+        self.join_error = seat.err();
+        let Ok(seat) = seat else {
+            return Ok(false);
+        };
+        self.state_join(seat)?;
+        self.changed();
+        Ok(true)
+    }
+
+    /// The seat of the member with that name or id, which this node is to replace.
+    fn seat_of_dead(&self, name: &str) -> Result<NodeId, JoinError> {
+        let roster = &self.memory.roster;
+        let replaced = member_named(roster, name)?;
+        if self.reachable.contains(&replaced) {
+            return Err(JoinError::ReplacedAlive);
+        }
+        let claim = roster.member(replaced).ok_or(JoinError::NothingToReplace)?;
+        Ok(claim.profile.seat)
+    }
+
+    /// Becomes an owner, and lets the members depart whose seat this node has taken.
+    pub(crate) fn activate(&mut self) -> Result<(), RosterError> {
+        self.memory.roster = word(&self.memory.roster, self.me)?;
+        self.changed();
+        Ok(())
+    }
+
+    /// Leaves the roster for good.
+    pub(crate) fn depart(&mut self) -> Result<(), RosterError> {
+        self.intent = Intent::Gone;
+        self.memory.roster.depart(self.me)?;
+        self.changed();
+        Ok(())
+    }
+
+    /// Begins to leave.
+    pub(crate) fn leave(&mut self, force: bool) -> Result<(), LeaveError> {
+        let phase = self.phase().ok_or(LeaveError::NotMember)?;
+        if !force && !has_successors(&self.memory.roster, self.me) {
+            return Err(LeaveError::LastMember);
+        }
+        self.intent = Intent::Leave { force };
+        // A joining node owns nothing, but may hold data that no other node has: of another
+        // cluster, or from a time before it was removed.
+        if !force && phase == Phase::Active {
+            // This fails only for lack of counters. Then the node departs by force.
+            let stated = self.memory.roster.advance(self.me, Phase::Leaving);
+            if stated.is_err() {
+                self.intent = Intent::Leave { force: true };
+            }
+        }
+        self.changed();
+        Ok(())
+    }
+
+    /// Cancels leaving, unless this node has departed.
+    pub(crate) fn cancel_leave(&mut self) -> Result<(), CancelError> {
+        match self.intent {
+            Intent::Gone => return Err(CancelError::Departed),
+            Intent::Stay => return Err(CancelError::NotLeaving),
+            Intent::Leave { .. } => self.intent = Intent::Stay,
+        }
+        self.refuses_writes = false;
+        self.changed();
+        Ok(())
+    }
+
+    /// Declares that another member is gone for good.
+    pub(crate) fn remove(&mut self, id: NodeId, removal: Removal) -> Result<(), RemoveError> {
+        may_remove(&self.memory.roster, self.me, id, removal)?;
+        let stated = self.memory.roster.depart(id);
+        stated.map_err(|_| RemoveError::NotMember)?;
+        self.changed();
+        Ok(())
+    }
+
+    /// The partitions that this node must hold before it may become an owner.
+    pub(crate) fn to_hold(&self) -> Vec<PartitionId> {
+        let placement = self.ahead.as_deref().unwrap_or(&self.placement);
+        let all = self.keyspace.all_and_system();
+        all.filter(|id| placement.current(*id).contains(&self.me))
+            .collect()
+    }
+
+    fn state_join(&mut self, seat: NodeId) -> Result<(), RosterError> {
+        let profile = self.profile(seat);
+        (self.memory.roster).join(self.me, self.params.generation, profile)
+    }
+
+    /// How this node describes itself, with this seat.
+    fn profile(&self, seat: NodeId) -> Profile {
+        Profile {
+            seat,
+            ..self.params.profile.clone()
+        }
+    }
+
+    /// Updates what depends on the roster.
+    fn changed(&mut self) {
+        // Each node describes itself, and its description may have changed since it joined.
+        if self.intent == Intent::Stay
+            && let Some(claim) = self.claim()
+        {
+            let profile = self.profile(claim.profile.seat);
+            // This fails only for lack of counters. Then the old description stays.
+            let _ = self.memory.roster.describe(self.me, profile);
+        }
+        let roster = &self.memory.roster;
+        self.placement = Arc::new(Placement::of(roster, self.keyspace, self.replicas));
+        self.told.clear();
+        self.look_ahead();
+    }
+
+    fn look_ahead(&mut self) {
+        let speaks = matches!(self.phase(), Some(Phase::Joining | Phase::Leaving));
+        let roster = (speaks && self.intent == Intent::Stay)
+            .then(|| word(&self.memory.roster, self.me).ok());
+        self.ahead = roster
+            .flatten()
+            .map(|roster| Arc::new(Placement::of(&roster, self.keyspace, self.replicas)));
+    }
+}

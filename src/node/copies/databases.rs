@@ -1,0 +1,98 @@
+//! Numbered databases: which namespace each has.
+//!
+//! The order of the databases is one value in the system partition. Every request needs it, so it
+//! is kept beside the shards, and dropped under the shard lock before the value changes. A member
+//! that has confirmed a swap therefore begins no request in the old order.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use netdb_core::object::{DatabaseOrder, Namespace, SharedOrder, value_row};
+use netdb_core::placement::{SYSTEM, SYSTEM_KEY};
+use netdb_store::{Changes, KeyCounts};
+
+use super::Copies;
+
+impl Copies {
+    /// The order of the databases. `release` must give up any shard lock that the caller holds; it
+    /// is called only if the order has to be read again.
+    pub fn database_order(&self, release: impl FnOnce()) -> DatabaseOrder {
+        self.databases.current.get().unwrap_or_else(|| {
+            release();
+            self.read_database_order(None).unwrap_or_default()
+        })
+    }
+
+    /// Reads the order; none if there has been no swap. An order that was `heard` from another
+    /// member holds until this copy has one.
+    pub fn read_database_order(&self, heard: Option<DatabaseOrder>) -> Option<DatabaseOrder> {
+        let shard = self.shard_of(SYSTEM).lock();
+        let read = shard
+            .partition(SYSTEM)?
+            .value_so_far(&value_row(database_order_key()));
+        let is_read = read.is_ok();
+        let stored = read
+            .ok()
+            .flatten()
+            .and_then(|text| DatabaseOrder::parse(&text));
+        let order = stored.or(heard).or(self.databases.last.get());
+        self.databases.last.set(order);
+        self.databases
+            .current
+            .set(is_read.then(|| order.unwrap_or_default()));
+        order
+    }
+}
+
+impl Copies {
+    /// What this node holds of each namespace that has keys here.
+    pub fn namespace_sizes(&self) -> BTreeMap<Namespace, KeyCounts> {
+        let mut sums: BTreeMap<_, _> = Namespace::all()
+            .map(|one| (one, KeyCounts::default()))
+            .collect();
+        for shard in self.shards() {
+            for partition in shard.lock().partitions().filter(|one| one.id() != SYSTEM) {
+                for (namespace, sum) in &mut sums {
+                    *sum = sum.with(partition.share(*namespace), u64::saturating_add);
+                }
+            }
+        }
+        sums.retain(|_, sum| sum.keys > 0);
+        sums
+    }
+}
+
+/// The key of the order. It has no value before the first swap.
+pub fn database_order_key() -> Bytes {
+    [SYSTEM_KEY, b"databases"].concat().into()
+}
+
+/// What a node knows of the order. It is set only under the lock of the system partition.
+#[derive(Debug, Default)]
+pub(crate) struct KnownOrder {
+    /// None if the stored value may have changed.
+    current: SharedOrder,
+    /// The value that was read last, here or at another member. It holds while this copy has none.
+    last: SharedOrder,
+}
+
+impl KnownOrder {
+    /// Follows the changes of the `system` partition. To `clients`, a swap changes any key.
+    pub(crate) fn following(system: &Changes, clients: &Arc<Changes>) -> Arc<Self> {
+        let known = Arc::<Self>::default();
+        let (order, clients, own) = (
+            Arc::clone(&known),
+            Arc::clone(clients),
+            database_order_key(),
+        );
+        system.listen_too(Box::new(move |key| {
+            order.current.set(None);
+            if key == Some(&own) {
+                clients.all();
+            }
+        }));
+        system.want(true);
+        known
+    }
+}

@@ -1,0 +1,127 @@
+//! What the copies need once a second, and when they are marked as complete or incomplete.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use netdb_core::machine::Now;
+use netdb_replication::{Call, Durability, Effect, Note, UNAWAITED, View};
+use netdb_store::ExpirySweep;
+
+use super::Copies;
+use crate::collections::sweep::{SweepDuties, Swept};
+use crate::shard::sync::settle;
+
+/// Rows of one partition that are rewritten per round because their versions together outgrew
+/// a message: each may take megabytes on every link.
+const COLLAPSED_MAX: usize = 1;
+
+impl Copies {
+    /// Removes expired data only if it was written at `since_ms` or later, in milliseconds since
+    /// the Unix epoch: 0 (the default) for all of it, `u64::MAX` for none.
+    ///
+    /// Call it before [`Now`] jumps, so that nothing is removed because of a doubtful time.
+    pub fn remove_expired_since(&self, since_ms: u64) {
+        self.expiries_since_ms.store(since_ms, Ordering::Release);
+    }
+
+    /// Cleans up memory: removes dot-log rows that every replica has or that are too old, and full syncs
+    /// that no peer asks for any more. Streams may be cut only while this node `is_in_step`.
+    pub(crate) fn keep_house(&self, now: Now, view: &View, is_in_step: bool) {
+        // Who deletes to make room must get it at once.
+        let has_room =
+            self.storage.is_on_disk() && !self.gate.is_closed() && self.changes.weight().is_none();
+        for shard in &self.shards {
+            let mut shard = shard.lock();
+            shard.sync.forget_idle(now.mono);
+            for partition in shard.partitions.values_mut() {
+                partition.allow_later_formats(true);
+                partition.trim();
+                partition.collect(&view.group(partition.id()).replicas);
+                partition.forget(now.mono);
+            }
+            shard.policy.may_cut = is_in_step && has_room && self.view.load().sees_the_same(view);
+        }
+    }
+
+    /// Removes expired values, and repeats overdue requests of full syncs. If this node is `on_duty`, also
+    /// removes expired counters and elements, and rewrites rows that outgrew a message.
+    pub(crate) fn sweep(&self, call: &mut Call<'_>, view: &View, on_duty: bool, is_in_step: bool) {
+        let removal = ExpirySweep {
+            wall_ms: call.now().wall_ms,
+            written_since_ms: self.expiries_since_ms.load(Ordering::Acquire),
+        };
+        for shard in &self.shards {
+            let shard = &mut *shard.lock();
+            shard
+                .sync
+                .ask_again(call, &mut shard.partitions, &view.reachable);
+            for (id, partition) in &mut shard.partitions {
+                let group = view.group(*id);
+                partition.meet(&group.replicas, view.is_single());
+                let duties = SweepDuties {
+                    deletes: group.is_owner && on_duty,
+                    reports: group.is_owner && group.rank == 0,
+                    is_in_step,
+                };
+                let mut swept = Swept::default();
+                let mut done = swept.sweep(partition, &removal, duties);
+                let (mut pushes, lapses) = swept.into_parts();
+                if duties.deletes && done.is_ok() {
+                    done = partition
+                        .collapse(COLLAPSED_MAX)
+                        .map(|more| pushes.extend(more));
+                }
+                call.extend(
+                    lapses
+                        .into_iter()
+                        .map(|(key, lapse)| Effect::Expired { key, lapse }),
+                );
+                for push in pushes.into_iter().map(Arc::new) {
+                    call.push_to(group.near(), UNAWAITED, &push, Durability::Interval);
+                }
+                if let Err(error) = done {
+                    call.storage_failed(*id, &error);
+                }
+            }
+        }
+    }
+
+    /// Marks all copies as incomplete, or marks those as complete that never had another replica.
+    /// The first is on disk before this returns, since the roster change that follows may survive a
+    /// crash that later batches do not survive.
+    pub(crate) fn mark_all(&self, call: &mut Call<'_>, rebuilding: bool) {
+        let mut is_news = false;
+        for shard in self.shards() {
+            for (id, partition) in &mut shard.lock().partitions {
+                if !rebuilding && partition.has_had_peers() {
+                    continue;
+                }
+                is_news |= !partition.is_marked(rebuilding);
+                if let Err(error) = partition.set_rebuilding(rebuilding) {
+                    call.storage_failed(*id, &error);
+                }
+            }
+        }
+        if is_news
+            && rebuilding
+            && let Err(error) = self.storage.engine().fsync()
+        {
+            let error = error.to_string();
+            call.note(Note::RosterUnkept { error });
+        }
+    }
+
+    /// Marks every copy here as complete, because no other member is left: an operator gave up the
+    /// only owner, or there never was another member. With other members, copies are compared first.
+    pub(crate) fn settle_for_the_rest(&self, call: &mut Call<'_>) {
+        for shard in self.shards() {
+            let mut shard = shard.lock();
+            if shard.sync.has_lost_data() {
+                continue;
+            }
+            for partition in shard.partitions.values_mut() {
+                settle(call, partition);
+            }
+        }
+    }
+}

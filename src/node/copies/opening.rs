@@ -1,0 +1,119 @@
+//! What a node reads when it starts.
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+
+use arc_swap::ArcSwap;
+use netdb_core::machine::Now;
+use netdb_core::placement::SYSTEM;
+use netdb_replication::{NodeStorage, Ordered, Rank, View};
+use netdb_store::engine::Engine;
+use netdb_store::{Changes, Partition, StoreError};
+use rand::Rng;
+use rand::rngs::SmallRng;
+
+use super::databases::KnownOrder;
+use super::install_timer::InstallTimer;
+use super::{Copies, CopyParams, new_actor};
+use crate::shard::{Partitions, Shard};
+
+/// Most locks over which the partitions are divided. More than cores, so that two threads seldom
+/// meet; few enough to visit all of them in each round of housekeeping.
+const SHARDS_MAX: usize = 32;
+
+impl Copies {
+    /// Opens every partition of `engine`, each under a fresh actor (PROTOCOL R1). If the node `is_new`
+    /// and so remembers no cluster, its copies count as incomplete.
+    pub(crate) fn open(
+        params: CopyParams,
+        engine: &Arc<dyn Engine>,
+        view: View,
+        is_new: bool,
+        mut rng: SmallRng,
+        now: Now,
+    ) -> Result<Self, StoreError> {
+        let CopyParams {
+            options,
+            timeout,
+            durability,
+            gate,
+        } = params;
+        let [changes, system_changes] = [Arc::<Changes>::default(), Arc::default()];
+        let count = usize::from(options.keyspace.partitions).min(SHARDS_MAX);
+        let mut shards: Vec<_> = (0..count).map(|_| Partitions::new()).collect();
+        for id in options.keyspace.all_and_system() {
+            let told = if id == SYSTEM {
+                &system_changes
+            } else {
+                &changes
+            };
+            let mut partition =
+                Partition::open(id, new_actor(view.me, &mut rng), engine.clone(), options)?
+                    .telling(told.clone());
+            prepare(&mut partition, &view, is_new)?;
+            shards[usize::from(id.0) % count].insert(id, partition.into());
+        }
+        let shard =
+            |partitions| Ordered::new(Rank::Shard, Shard::new(partitions, timeout, rng.next_u64()));
+        Ok(Self {
+            me: view.me,
+            options,
+            shards: shards.into_iter().map(shard).collect(),
+            storage: NodeStorage::new(engine, durability),
+            gate,
+            databases: KnownOrder::following(&system_changes, &changes),
+            changes,
+            system_changes,
+            view: ArcSwap::from_pointee(view),
+            view_since: Ordered::new(Rank::Detail, now.mono),
+            timeout: Ordered::new(Rank::Detail, timeout),
+            installs: InstallTimer::new(now.mono),
+            expiries_since_ms: AtomicU64::new(0),
+            rng: Ordered::new(Rank::Detail, rng),
+        })
+    }
+
+    /// Opens every partition again, each under a fresh actor, on `engine`, which replaces the failed one.
+    /// After an error nothing was changed.
+    ///
+    /// After a failed commit, a partition issues no dot until it is opened again (PROTOCOL R1): its last
+    /// batch may or may not be on the disk. After a failed fsync, that is true for all partitions and
+    /// everything not synced. Peers send what was lost, like any other missing data.
+    pub(crate) fn reopen(
+        &self,
+        engine: &Arc<dyn Engine>,
+        mut rng: SmallRng,
+    ) -> Result<(), StoreError> {
+        let mut fresh: Vec<Vec<Partition>> = Vec::with_capacity(self.shards.len());
+        for shard in &self.shards {
+            let shard = shard.lock();
+            let opened = shard
+                .partitions()
+                .map(|partition| partition.reopened(new_actor(self.me, &mut rng), engine.clone()));
+            fresh.push(opened.collect::<Result<_, _>>()?);
+        }
+        self.storage.replace_engine(engine.clone());
+        for (shard, partitions) in self.shards.iter().zip(fresh) {
+            let mut shard = shard.lock();
+            // Requests that wait for replies to the old partitions time out.
+            shard.quorums.distrust();
+            for partition in partitions {
+                shard.sync.forget(partition.id());
+                shard.partitions.insert(partition.id(), partition.into());
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Readies a partition that was just opened; `is_new` if the node remembers no cluster.
+fn prepare(partition: &mut Partition, view: &View, is_new: bool) -> Result<(), StoreError> {
+    // A repair may have marked a missing partition as complete; mark it incomplete again.
+    let is_missing = partition.clock().is_empty() && !view.group(partition.id()).should_hold;
+    if is_new || is_missing {
+        partition.presume_rebuilding();
+    }
+    // Pack here too: a node that restarts often may never reach its housekeeping.
+    partition.pack()?;
+    Ok(())
+}

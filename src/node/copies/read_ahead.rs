@@ -1,0 +1,319 @@
+//! Reads rows from the disk before a request takes the shard lock.
+//!
+//! Rows that are not in memory are read under the shard lock. On most disks that takes
+//! microseconds. On disks where it takes milliseconds, all other requests of the shard would wait
+//! too. There the rows are first read without the lock. So are those of a pipeline, on any disk.
+
+use std::ops::Bound;
+
+use bytes::Bytes;
+use netdb_core::object::{
+    CollectionKind, Name, before_hash, element_row, end_row, value_prefix, value_row,
+};
+use netdb_core::placement::{Keyspace, PartitionId};
+use netdb_replication::{
+    CLEARED_MAX, CollectionRead, CollectionWrite, ELEMENTS_MAX, NamespaceRequest, OrderedWrite,
+    PeerMessage, Request, Side, Stretch,
+};
+use netdb_store::engine::{Index, LONG_NAMES_BYTES_MAX, Reader};
+use netdb_store::rows_in_order;
+
+use super::Copies;
+use crate::execution::keys::KEYS_MAX;
+
+/// What to read ahead in a partition.
+#[derive(Debug)]
+pub struct Ahead {
+    partition: PartitionId,
+    names: RowNames,
+    /// Whether the rows are read, or only which there are.
+    reads_rows: bool,
+}
+
+#[derive(Debug)]
+enum RowNames {
+    One(Bytes),
+    /// Some in the order of their keys' hashes.
+    ByHash {
+        from: u64,
+        count: usize,
+    },
+    /// Some in their own order.
+    ByName {
+        prefix: Bytes,
+        after: Option<Bytes>,
+        count: usize,
+    },
+    /// Some of a list or a sorted set, counted from one of its ends.
+    ByRank {
+        collection: Bytes,
+        from: Side,
+        skip: u64,
+        count: usize,
+    },
+}
+
+impl Ahead {
+    fn row(partition: PartitionId, name: Bytes) -> Self {
+        Self {
+            partition,
+            names: RowNames::One(name),
+            reads_rows: true,
+        }
+    }
+}
+
+/// What a request reads, as far as that is known before it begins. Members that are picked at
+/// random are not.
+fn read_by(request: &Request, keyspace: &Keyspace) -> Vec<Ahead> {
+    let partition = request.partition(keyspace);
+    let Some(key) = request.key() else {
+        let at_most = |count: &usize| (*count).clamp(1, KEYS_MAX);
+        let names = match request {
+            Request::Scan { from, count, .. }
+            | Request::InNamespace {
+                what: NamespaceRequest::Scan { from, count },
+                ..
+            } => RowNames::ByHash {
+                from: *from,
+                count: at_most(count),
+            },
+            Request::Names {
+                prefix,
+                after,
+                count,
+                ..
+            } => RowNames::ByName {
+                prefix: value_prefix(prefix),
+                after: after.as_deref().map(value_prefix),
+                count: at_most(count),
+            },
+            _ => return Vec::new(),
+        };
+        return vec![Ahead {
+            partition,
+            names,
+            reads_rows: false,
+        }];
+    };
+    read_of_key(request, partition, key)
+}
+
+/// The elements that a request reaches by their ranks: the end that they count from, how many it
+/// passes over, and about how many it reads.
+fn ranks_read_by(request: &Request) -> Option<(CollectionKind, Side, u64, u64)> {
+    match request {
+        Request::Ask {
+            kind,
+            ask:
+                CollectionRead::Range {
+                    stretch: Stretch::Ranks(start, stop),
+                    from,
+                    skip,
+                    count,
+                },
+            ..
+        } => {
+            let start = u64::try_from(*start).ok()?.saturating_add(*skip);
+            let end = u64::try_from(*stop).map_or(u64::MAX, |stop| stop + 1);
+            Some((*kind, *from, start, end.saturating_sub(start).min(*count)))
+        }
+        Request::Alter { kind, alter, .. } => match alter {
+            CollectionWrite::Take { side, count, .. } => Some((*kind, *side, 0, *count as u64)),
+            CollectionWrite::Ordered(OrderedWrite::Push { side, .. }) => Some((*kind, *side, 0, 1)),
+            CollectionWrite::Ordered(OrderedWrite::RemoveEqual {
+                from, skip, count, ..
+            }) => Some((*kind, *from, *skip, *count)),
+            _ => None,
+        },
+        _ => None,
+    }
+}
+
+/// What a request reads of the rows of its key.
+fn read_of_key(request: &Request, partition: PartitionId, key: &Bytes) -> Vec<Ahead> {
+    let elements_of = |kind: CollectionKind, elements: &mut dyn Iterator<Item = &Bytes>| {
+        let collection = kind.collection(key);
+        let rows = elements.map(|element| Ahead::row(partition, element_row(&collection, element)));
+        // Each name repeats the key.
+        rows.take(LONG_NAMES_BYTES_MAX / collection.len())
+            .collect::<Vec<_>>()
+    };
+    let page_of = |kind: CollectionKind, from: u64, count: usize| {
+        let collection = kind.collection(key);
+        Ahead {
+            partition,
+            names: RowNames::ByName {
+                after: Some(before_hash(&collection, from)),
+                prefix: collection,
+                count: count.min(ELEMENTS_MAX),
+            },
+            reads_rows: true,
+        }
+    };
+    let mut reads = match request {
+        Request::Ask { kind, ask, .. } => match ask {
+            CollectionRead::Values { elements } | CollectionRead::Lives(elements) => {
+                elements_of(*kind, &mut elements.iter())
+            }
+            CollectionRead::Page { from, count } => vec![page_of(*kind, *from, *count)],
+            CollectionRead::Rank { member, .. } => elements_of(*kind, &mut [member].into_iter()),
+            _ => Vec::new(),
+        },
+        Request::Alter { kind, alter, .. } => match alter {
+            CollectionWrite::Put { elements, .. } => {
+                elements_of(*kind, &mut elements.iter().map(|(element, _)| element))
+            }
+            CollectionWrite::Remove { elements } => elements_of(*kind, &mut elements.iter()),
+            CollectionWrite::Fields(write) => elements_of(*kind, &mut write.names()),
+            CollectionWrite::Add { element, .. }
+            | CollectionWrite::Ordered(OrderedWrite::Increase {
+                member: element, ..
+            }) => elements_of(*kind, &mut [element].into_iter()),
+            CollectionWrite::Ordered(OrderedWrite::Score { members, .. }) => {
+                elements_of(*kind, &mut members.iter().map(|(member, _)| member))
+            }
+            CollectionWrite::Settle { rows, .. } | CollectionWrite::CountClaims { rows, .. } => {
+                rows.iter()
+                    .map(|row| Ahead::row(partition, row.clone()))
+                    .collect()
+            }
+            CollectionWrite::Delivered { claims } => claims
+                .iter()
+                .map(|(row, _)| Ahead::row(partition, row.clone()))
+                .collect(),
+            CollectionWrite::Pop { .. }
+            | CollectionWrite::Ordered(_)
+            | CollectionWrite::Stream(_)
+            | CollectionWrite::Take { .. } => Vec::new(),
+        },
+        Request::Delete { .. } | Request::Clear { .. } => {
+            (CollectionKind::ALL.map(|kind| page_of(kind, 0, CLEARED_MAX))).into()
+        }
+        _ => Vec::new(),
+    };
+    reads.extend(
+        ranks_read_by(request).map(|(kind, from, skip, count)| Ahead {
+            partition,
+            names: RowNames::ByRank {
+                collection: kind.collection(key),
+                from,
+                skip,
+                count: count.min(ELEMENTS_MAX as u64) as usize,
+            },
+            reads_rows: true,
+        }),
+    );
+    reads.push(Ahead::row(partition, value_row(key.clone())));
+    if matches!(request, Request::Ask { .. } | Request::Alter { .. }) {
+        reads.push(Ahead::row(partition, end_row(key)));
+    }
+    reads
+}
+
+impl Copies {
+    /// Reads rows into memory, or into the engine's cache. Blocks. The request itself will see any
+    /// error.
+    pub fn read_ahead(&self, reads: &[Ahead]) {
+        let engine = self.storage.engine();
+        for read in reads {
+            // A collection has an entry in the index, and no row.
+            let has_row = |name: &Bytes| !matches!(Name::of(name), Name::Collection(_));
+            let names = names_of(engine.reader(), read).into_iter();
+            for name in names.filter(has_row).filter(|_| read.reads_rows) {
+                self.fetch_row(read.partition, name);
+            }
+        }
+    }
+}
+
+/// The names of the rows to read. What goes wrong is left to the request.
+fn names_of(reader: &dyn Reader, read: &Ahead) -> Vec<Bytes> {
+    let partition = read.partition;
+    let names = match &read.names {
+        RowNames::One(name) => Ok(vec![name.clone()]),
+        RowNames::ByHash { from, count } => {
+            let from = Bound::Included((Index::Hash(*from), &b""[..]));
+            let found = reader.indexed(partition, from, Index::Hash(u64::MAX), *count);
+            found.map(|found| found.into_iter().map(|(_, name)| name).collect())
+        }
+        RowNames::ByName {
+            prefix,
+            after,
+            count,
+        } => reader.some_names(partition, prefix, after.as_deref(), *count),
+        RowNames::ByRank {
+            collection,
+            from,
+            skip,
+            count,
+        } => rows_in_order(
+            reader,
+            partition,
+            collection,
+            *from == Side::Last,
+            *skip,
+            *count,
+        ),
+    };
+    names.unwrap_or_default()
+}
+
+impl Copies {
+    /// What `request` reads, without the rows that are in memory.
+    pub fn missing_for(&self, request: &Request) -> Vec<Ahead> {
+        self.missing(read_by(request, &self.keyspace()))
+    }
+
+    /// The same for messages of peers.
+    pub fn missing_for_all(&self, messages: &[PeerMessage]) -> Vec<Ahead> {
+        let mut reads = Vec::new();
+        for message in messages {
+            match message {
+                PeerMessage::Push { push, .. } => {
+                    reads.push(Ahead::row(push.partition, push.key.clone()));
+                }
+                PeerMessage::Read { partition, key, .. } => {
+                    reads.push(Ahead::row(*partition, key.clone()));
+                }
+                PeerMessage::Forward { request, .. } => {
+                    reads.extend(read_by(request, &self.keyspace()))
+                }
+                _ => {}
+            }
+        }
+        self.missing(reads)
+    }
+
+    fn missing(&self, mut reads: Vec<Ahead>) -> Vec<Ahead> {
+        reads.retain_mut(|read| {
+            let id = read.partition;
+            let shard = self.known(id).map(|shard| shard.lock());
+            let partition = shard.as_ref().and_then(|shard| shard.partitions.get(&id));
+            partition.is_some_and(|partition| match &read.names {
+                RowNames::One(name) => !partition.is_at_hand(name),
+                RowNames::ByHash { .. } | RowNames::ByName { .. } | RowNames::ByRank { .. } => {
+                    read.reads_rows |= partition.lists_by_rows();
+                    true
+                }
+            })
+        });
+        reads
+    }
+
+    /// Brings the value of a key into memory. Blocks. If the disk was asked, returns the bytes of
+    /// the value, or 0 without one.
+    pub fn prefetch(&self, key: Bytes) -> Option<usize> {
+        self.fetch_row(self.keyspace().partition_of(&key), value_row(key))
+    }
+
+    /// The same for any row. The shard is not locked while the disk is read.
+    fn fetch_row(&self, id: PartitionId, name: Bytes) -> Option<usize> {
+        let shard = self.shard_of(id);
+        let fetch = shard.lock().partition(id)?.begin_fetch(name)?;
+        // An error is left to the request that needs the row.
+        let row = fetch.read().ok()?;
+        shard.lock().partition(id)?.end_fetch(&fetch, row.as_ref());
+        Some(row.map_or(0, |row| row.versions.value_bytes()))
+    }
+}

@@ -1,0 +1,259 @@
+//! Runs one request on one copy or draft. A write to a copy is committed, pushed to the replicas, and
+//! answered when enough of them have it. A write to a draft stays there.
+
+mod elements;
+pub(crate) mod joined;
+pub(crate) mod keys;
+mod values;
+mod write;
+
+use bytes::Bytes;
+use netdb_core::clock::VersionVector;
+use netdb_core::machine::Now;
+use netdb_core::object::{Namespace, value_row};
+use netdb_core::placement::PartitionId;
+use netdb_replication::{
+    Call, CollectionRead, QueuePlace, QueueStep, Reply, Request, RequestError, StreamWait,
+    WritePolicy,
+};
+use netdb_store::{KnownRow, Partition, StoreError, VisibleKey, Write};
+
+use self::keys::{names, scan};
+use crate::collections::read;
+use crate::collections::streams::callable;
+use crate::shard::Shard;
+use crate::shard::quorum::{Quorums, ReadQuery};
+use crate::shard::removals::RangeRemovals;
+use crate::shard::task::{Outcome, Task};
+use crate::shard::wait_queues::{QueueKey, WaitQueues};
+
+/// A copy or a draft, while a request runs on it.
+pub(crate) struct Executor<'a> {
+    copy: &'a mut Partition,
+    policy: WritePolicy,
+    /// None for a draft, on which nothing waits.
+    waits: Option<CopyWaiters<'a>>,
+}
+
+/// Where the requests of a copy wait.
+struct CopyWaiters<'a> {
+    quorums: &'a mut Quorums,
+    removals: &'a mut RangeRemovals,
+    wait_queues: &'a mut WaitQueues,
+}
+
+impl<'a> Executor<'a> {
+    pub(crate) fn of_copy(shard: &'a mut Shard, id: PartitionId) -> Result<Self, StoreError> {
+        let Shard {
+            partitions,
+            policy,
+            quorums,
+            removals,
+            wait_queues,
+            ..
+        } = shard;
+        let copy = partitions.get_mut(&id).ok_or(StoreError::Rebuilding(id))?;
+        Ok(Self {
+            copy,
+            policy: *policy,
+            waits: Some(CopyWaiters {
+                quorums,
+                removals,
+                wait_queues,
+            }),
+        })
+    }
+
+    pub(crate) fn of_draft(copy: &'a mut Partition, policy: WritePolicy) -> Self {
+        Self {
+            copy,
+            policy,
+            waits: None,
+        }
+    }
+
+    /// The copy, and where its requests wait. A request that must wait cannot run on a draft.
+    fn live(&mut self) -> Result<(&mut Partition, &mut CopyWaiters<'a>), RequestError> {
+        Ok((
+            self.copy,
+            self.waits.as_mut().ok_or(RequestError::Interrupted)?,
+        ))
+    }
+
+    /// Calls the clients that wait for elements, and returns whether rows of a range are to be removed.
+    pub(crate) fn finish_write(self, call: &mut Call<'_>) -> bool {
+        if let Some(waits) = self.waits {
+            waits.wait_queues.call(call, self.copy);
+        }
+        self.copy.is_removing()
+    }
+
+    /// Runs a client's request on one of its partitions.
+    pub(crate) fn submit(&mut self, task: &mut Task<'_>, request: Request) -> Outcome {
+        let now = task.call.now();
+        let reply = match request {
+            Request::Get { key } => return self.read(task, key, ReadQuery::Value),
+            Request::Find { key } => match read_elements(self.copy, &key, ReadQuery::Value, now) {
+                Err(RequestError::WrongType) => Reply::Value(None),
+                _ => return self.read(task, key, ReadQuery::Value),
+            },
+            Request::Lookup { key } => return self.read(task, key, ReadQuery::Version),
+            Request::Exists { key } => return self.read(task, key, ReadQuery::Existence),
+            Request::Inspect { key } => return self.read(task, key, ReadQuery::Object),
+            Request::Describe { key } => return self.read(task, key, ReadQuery::Description),
+            Request::Put {
+                key,
+                value,
+                context,
+            } => return self.put(task, key, value, None, context.as_deref()),
+            Request::Replace {
+                key,
+                value,
+                context,
+                expire_at_ms,
+            } => return self.put(task, key, value, expire_at_ms, Some(&context)),
+            Request::Delete { key, context } => {
+                let context = context.as_deref();
+                // Claimed elements are deleted too, but for clients they were gone already.
+                let was_gone = self.copy.is_all_claimed(&key, now.wall_ms)?;
+                let done = |dot: Option<_>| Reply::Deleted(dot.filter(|_| !was_gone));
+                let known = KnownRow { context, row: None };
+                return self.write_value(task, key, Write::Delete, done, known);
+            }
+            Request::Count { .. } => {
+                let copy = &*self.copy;
+                Reply::Count(copy.key_count(Namespace::PLAIN, now.wall_ms)?)
+            }
+            Request::Scan { from, count, .. } => {
+                scan(self.copy, Namespace::PLAIN, now, from, count)?
+            }
+            Request::Names {
+                prefix,
+                after,
+                count,
+                ..
+            } => names(self.copy, now, &prefix, after, count)?,
+            Request::Progress { on_disk, .. } => match &mut self.waits {
+                Some(waits) => return waits.quorums.tell_clock(task, self.copy, on_disk),
+                None => Reply::Progress(self.copy.clock().clone()),
+            },
+            Request::Update { key, change } => return self.update(task, key, change),
+            Request::Fingerprint { key } => read::fingerprint(self.copy, now, &key)?,
+            Request::Ask { key, kind, ask } => read::answer(self.copy, now, &key, kind, ask)?,
+            Request::Alter { key, kind, alter } => return self.alter(task, &key, kind, alter),
+            Request::WaitQueue {
+                key,
+                kind,
+                place,
+                step,
+                wait,
+            } => return self.step_in_queue(task, (task.partition, key, kind, wait), place, step),
+            // Only the primary runs programs, and none within another.
+            Request::Run { .. } => {
+                return Err(RequestError::Refused(
+                    "a script cannot run within another".into(),
+                ));
+            }
+            Request::Clear { key } => return self.clear(task, &key),
+            Request::InNamespace {
+                namespace, what, ..
+            } => return self.in_namespace(task, namespace, what),
+            Request::Empty { after, .. } => return self.empty(task, after.as_deref()),
+        };
+        Ok(Some(reply))
+    }
+
+    fn put(
+        &mut self,
+        task: &mut Task<'_>,
+        key: Bytes,
+        value: Bytes,
+        expire_at_ms: Option<u64>,
+        context: Option<&VersionVector>,
+    ) -> Outcome {
+        let put = Write::Put {
+            value,
+            expire_at_ms,
+        };
+        let done = |dot: Option<_>| dot.map_or(Reply::Deleted(None), Reply::Stored);
+        self.write_value(task, key, put, done, KnownRow { context, row: None })
+    }
+
+    /// Takes a step for a client that waits for elements.
+    fn step_in_queue(
+        &mut self,
+        task: &mut Task<'_>,
+        queue: QueueKey,
+        place: QueuePlace,
+        step: QueueStep,
+    ) -> Outcome {
+        let (copy, CopyWaiters { wait_queues, .. }) = self.live()?;
+        if step == QueueStep::Leave {
+            wait_queues.leave(&mut task.call, &queue, place);
+            wait_queues.call(&mut task.call, copy);
+            return Ok(Some(Reply::Exists(false)));
+        }
+        let (_, key, kind, wait) = &queue;
+        let count = match (
+            read::answer(copy, task.call.now(), key, *kind, CollectionRead::Count),
+            wait,
+        ) {
+            (Ok(_), Some(wait)) => callable(copy, key, wait, task.call.now().wall_ms)?,
+            // The consumers of a stream that was replaced get an error.
+            (Err(RequestError::WrongType), Some(wait))
+                if matches!(**wait, StreamWait::Group(_)) =>
+            {
+                u64::MAX
+            }
+            (Ok(Reply::Number(count)), None) => count,
+            // As in Redis, a client goes on waiting if its key gets another type.
+            (Err(error), _) if step == QueueStep::Look || error != RequestError::WrongType => {
+                return Err(error);
+            }
+            _ => 0,
+        };
+        let client = || (step == QueueStep::Wait).then(&mut task.client).flatten();
+        let told = wait_queues.join(&mut task.call, (queue, place), (step, count), client)?;
+        if step == QueueStep::Wait && told == Some(Reply::Exists(true)) {
+            wait_queues.call(&mut task.call, copy);
+        }
+        Ok(told)
+    }
+
+    fn read(&mut self, task: &mut Task<'_>, key: Bytes, question: ReadQuery) -> Outcome {
+        let (now, group) = (task.call.now(), task.group());
+        let partition = &*self.copy;
+        if let Some(reply) = read_elements(partition, &key, question, now)? {
+            return Ok(Some(reply));
+        }
+        let key = value_row(key);
+        if self.waits.is_none() || group.needed(task.consistency.read) <= 1 {
+            // The common case clones one value, not the object.
+            return Ok(Some(match question {
+                ReadQuery::Object => Reply::Object(partition.object(&key)?),
+                question => question.answer(partition.read(&key, now.wall_ms)?),
+            }));
+        }
+        let (copy, waits) = self.live()?;
+        waits.quorums.read(task, copy, key, question)
+    }
+}
+
+/// The reply to a read of a value if the key holds a set or hash instead.
+fn read_elements(partition: &Partition, key: &Bytes, question: ReadQuery, now: Now) -> Outcome {
+    // An object is the row of a value: it tells nothing about elements.
+    if matches!(question, ReadQuery::Object) || !partition.has_collections() {
+        return Ok(None);
+    }
+    let Some(VisibleKey::Elements(kind)) = partition.shown(key, now.wall_ms)? else {
+        return Ok(None);
+    };
+    match question {
+        ReadQuery::Existence => Ok(Some(Reply::Exists(true))),
+        ReadQuery::Description => {
+            let held = read::describe(partition, key, kind, now.wall_ms)?;
+            Ok(Some(Reply::Held(Some(held))))
+        }
+        _ => Err(RequestError::WrongType),
+    }
+}

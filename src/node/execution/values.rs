@@ -1,0 +1,107 @@
+//! Changes of a value, and requests about all keys of a database.
+
+use bytes::Bytes;
+use netdb_core::object::{Namespace, borrowed_value_row};
+use netdb_replication::{
+    CLEARED_MAX, Change, Changed, ExpiryCondition, NamespaceRequest, OnlyIf, Reply, RequestError,
+};
+use netdb_store::{KnownRow, Write};
+
+use super::Executor;
+use super::keys::scan;
+use crate::change::{Decision, decide};
+use crate::collections::clear::some_of_all;
+use crate::shard::task::{Outcome, Task};
+
+impl Executor<'_> {
+    /// Evaluates `change` on this node's value of `key` and writes the result, if any, like any
+    /// other write. A change that writes nothing is answered at once.
+    pub(crate) fn update(
+        &mut self,
+        task: &mut Task<'_>,
+        key: Bytes,
+        mut change: Change,
+    ) -> Outcome {
+        let (partition, wall_ms) = (&*self.copy, task.call.now().wall_ms);
+        let limits = self.policy.limits;
+        let row = partition.read_row(&borrowed_value_row(&key))?;
+        let current = row.versions.value_at(wall_ms);
+        let has_elements = current.is_none() && partition.shown_kind(&key, wall_ms)?.is_some();
+        let Decision { write, changed } = match has_elements {
+            false => decide(change, current, wall_ms, limits)?,
+            true => match &mut change {
+                &mut Change::End { at_ms, only_if } => {
+                    return self.end_elements(task, &key, Some(at_ms), only_if);
+                }
+                Change::Persist => {
+                    return self.end_elements(task, &key, None, ExpiryCondition::Any);
+                }
+                Change::Set {
+                    only_if: OnlyIf::Absent,
+                    is_swap: false,
+                    ..
+                } => Decision::default(),
+                // As for a missing key, except that existing rows are always deleted.
+                Change::Set {
+                    only_if,
+                    is_swap: false,
+                    ..
+                } => {
+                    *only_if = OnlyIf::Always;
+                    let mut decision = decide(change, None, wall_ms, limits)?;
+                    decision.write.get_or_insert(Write::Delete);
+                    decision
+                }
+                _ => return Err(RequestError::WrongType),
+            },
+        };
+        match write {
+            Some(write) => {
+                let done = |dot| Reply::Changed(Changed { dot, ..changed });
+                let (context, row) = (None, Some(row));
+                self.write_value(task, key, write, done, KnownRow { context, row })
+            }
+            None => Ok(Some(Reply::Changed(changed))),
+        }
+    }
+
+    /// Runs a request about all keys of a namespace.
+    pub(crate) fn in_namespace(
+        &mut self,
+        task: &mut Task<'_>,
+        namespace: Namespace,
+        what: NamespaceRequest,
+    ) -> Outcome {
+        let (partition, now) = (&*self.copy, task.call.now());
+        Ok(Some(match what {
+            NamespaceRequest::Count => Reply::Count(partition.key_count(namespace, now.wall_ms)?),
+            NamespaceRequest::Scan { from, count } => scan(partition, namespace, now, from, count)?,
+            NamespaceRequest::Empty { after } => {
+                return self.empty_namespace(task, namespace, after.as_deref());
+            }
+        }))
+    }
+
+    /// Deletes the next rows of a namespace.
+    fn empty_namespace(
+        &mut self,
+        task: &mut Task<'_>,
+        namespace: Namespace,
+        after: Option<&[u8]>,
+    ) -> Outcome {
+        let partition = &*self.copy;
+        let stats = partition.stats();
+        // A range deletes only what this copy has now, so later keys of other namespaces stay.
+        if after.is_none()
+            && partition.share(namespace).keys == stats.keys as u64
+            && !partition.is_arriving()
+            && self.is_worth_a_range(task, stats.rows as u64)
+        {
+            return self.empty(task, None);
+        }
+        let (mut writes, next) = some_of_all(partition, after, CLEARED_MAX)?;
+        writes.retain(|row, _| Namespace::of_row(row) == namespace);
+        let next = next.map(|row| namespace.skip_from(row));
+        self.write_all(task, writes, |dot| Reply::Emptied { dot, next })
+    }
+}

@@ -1,0 +1,155 @@
+//! Commits the writes of a request, and pushes them.
+
+use bytes::Bytes;
+use netdb_core::clock::Dot;
+use netdb_core::object::value_row;
+use netdb_replication::{Reply, RequestError};
+use netdb_store::engine::long_bytes;
+use netdb_store::exchange::{NameRange, Push};
+use netdb_store::{KnownRow, Partition, StoreError, Write};
+
+use super::Executor;
+use crate::collections::clear::{Writes, beside_value};
+use crate::shard::task::{Outcome, Task};
+
+impl Executor<'_> {
+    /// Writes the value of a key, or deletes everything that it holds.
+    pub(crate) fn write_value(
+        &mut self,
+        task: &mut Task<'_>,
+        key: Bytes,
+        write: Write,
+        done: impl FnOnce(Option<Dot>) -> Reply,
+        known: KnownRow<'_>,
+    ) -> Outcome {
+        let partition = &*self.copy;
+        let beside = beside_value(
+            partition,
+            &key,
+            known.context,
+            (task.call.now().wall_ms, self.policy.may_cut),
+        )?;
+        let row = value_row(key);
+
+        let Some(mut writes) = beside.or_else(|| self.waits.is_none().then(Writes::new)) else {
+            return self.write(task, row, write, done, known);
+        };
+        writes.insert(row, write);
+        self.write_all(task, writes, done)
+    }
+
+    /// Writes several rows in one step. Replies `done` once enough replicas have all of them.
+    pub(crate) fn write_all(
+        &mut self,
+        task: &mut Task<'_>,
+        mut writes: Writes,
+        done: impl FnOnce(Option<Dot>) -> Reply,
+    ) -> Outcome {
+        if writes.len() <= 1 && (writes.is_empty() || self.waits.is_some()) {
+            return match writes.pop_first() {
+                Some((row, write)) => self.write(task, row, write, done, KnownRow::default()),
+                None => Ok(Some(done(None))),
+            };
+        }
+        for (row, write) in &writes {
+            self.policy.limits.check_row(row, write.bytes())?;
+        }
+        let bytes = writes
+            .iter()
+            .map(|(row, write)| sent_bytes(row, write))
+            .sum();
+        let wall_ms = task.call.now().wall_ms;
+        let mut writes: Vec<_> = writes.into_iter().collect();
+        writes.sort_by_key(|(_, write)| write.place());
+        if self.waits.is_none() {
+            return Ok(Some(done(self.copy.write_draft(writes, wall_ms)?)));
+        }
+        let pushes = self.commit(task, |copy| copy.write_all(writes.into_iter(), wall_ms))?;
+        let done = done(pushes.last().map(|push| push.dot));
+        self.replicate(task, pushes.into_iter(), bytes, done)
+    }
+
+    fn replicate(
+        &mut self,
+        task: &mut Task<'_>,
+        pushes: impl ExactSizeIterator<Item = Push>,
+        bytes: usize,
+        done: Reply,
+    ) -> Outcome {
+        let (copy, waits) = self.live()?;
+        let needs = task.needs(bytes, copy.is_behind());
+        Ok(waits.quorums.replicate(task, pushes, needs, done))
+    }
+
+    /// Writes a row. Replies `done` once enough replicas have it, or at once if there was nothing
+    /// to delete.
+    fn write(
+        &mut self,
+        task: &mut Task<'_>,
+        key: Bytes,
+        write: Write,
+        done: impl FnOnce(Option<Dot>) -> Reply,
+        known: KnownRow<'_>,
+    ) -> Outcome {
+        self.policy.limits.check_row(&key, write.bytes())?;
+        let (bytes, wall_ms) = (sent_bytes(&key, &write), task.call.now().wall_ms);
+        let written = self.commit(task, |copy| copy.write_knowing(key, write, known, wall_ms))?;
+        let Some(push) = written else {
+            return Ok(Some(done(None)));
+        };
+        let done = done(Some(push.dot));
+        self.replicate(task, std::iter::once(push), bytes, done)
+    }
+
+    /// Whether to delete a range of a partition as one write: it has many rows, and every member
+    /// that gets the write is an owner.
+    pub(crate) fn is_worth_a_range(&self, task: &Task<'_>, rows: u64) -> bool {
+        let group = task.group();
+        self.copy.is_worth_a_range(rows)
+            && self.waits.is_some()
+            && task.view.awaited.is_empty()
+            && group.pushed.iter().all(|peer| group.owners.contains(peer))
+    }
+
+    /// Deletes a range as one write, or waits until an earlier range is gone; then replies `done`.
+    pub(crate) fn delete_range(
+        &mut self,
+        task: &mut Task<'_>,
+        range: NameRange,
+        done: impl FnOnce(Option<Dot>) -> Reply,
+    ) -> Outcome {
+        self.prepare_write(task)?;
+        let (copy, waits) = self.live()?;
+        waits
+            .removals
+            .delete_range(task, waits.quorums, copy, range, done)
+    }
+
+    /// Readies the copy for a write, if enough replicas can confirm it.
+    fn prepare_write(&mut self, task: &Task<'_>) -> Result<(), RequestError> {
+        let (group, (copy, waits)) = (task.group(), self.live()?);
+        if let Some(refused) = group.refused(task.consistency.write) {
+            return Err(refused);
+        }
+        waits.quorums.check_room()?;
+        copy.meet(&group.replicas, task.view.is_single());
+        copy.allow_later_formats(true);
+        Ok(())
+    }
+
+    /// Lets `write` write to the partition. If the reply has to wait anyway, the commit is staged.
+    fn commit<T>(
+        &mut self,
+        task: &Task<'_>,
+        write: impl FnOnce(&mut Partition) -> Result<T, StoreError>,
+    ) -> Result<T, RequestError> {
+        let is_staged = task.may_stage && !task.needs(0, false).are_met_alone();
+        self.prepare_write(task)?;
+        Ok(self.copy.staging(is_staged, write)?)
+    }
+}
+
+/// The bytes of a write for which its replicas get more time.
+fn sent_bytes(row: &[u8], write: &Write) -> usize {
+    long_bytes(row.len()) + write.bytes()
+}

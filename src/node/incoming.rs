@@ -1,0 +1,257 @@
+//! The rows that peers send: pushes, range deletions, deltas and full syncs. They are merged at once,
+//! or after the log if they may show a part of a decision.
+
+use std::sync::Arc;
+
+use netdb_core::clock::NodeId;
+use netdb_core::consistency::Durability;
+use netdb_core::placement::{PartitionId, SYSTEM};
+use netdb_decisions::{GroupInput, Inbox};
+use netdb_replication::{Call, EarlyRows, Effect, Ordered, PeerMessage, UNAWAITED};
+use netdb_store::exchange::Push;
+use netdb_store::{Applied, Partition};
+
+use crate::anti_entropy::AntiEntropy;
+use crate::copies::Copies;
+use crate::shard::Shard;
+use crate::shard::quorum::Confirmation;
+use crate::shard::removals::ReceivedRange;
+
+/// Merges the rows of peers into the copies.
+pub(crate) struct IncomingRows {
+    copies: Arc<Copies>,
+    anti_entropy: Arc<AntiEntropy>,
+    inbox: Arc<Inbox>,
+}
+
+impl IncomingRows {
+    pub(crate) fn new(
+        copies: Arc<Copies>,
+        anti_entropy: Arc<AntiEntropy>,
+        inbox: Arc<Inbox>,
+    ) -> Self {
+        Self {
+            copies,
+            anti_entropy,
+            inbox,
+        }
+    }
+
+    /// Takes pushes of one partition. Nearly none has a version of another writer. One with a version
+    /// of a decision that the log has not brought waits for it, and the others pass it.
+    pub(crate) fn receive_pushes(
+        &self,
+        call: &mut Call<'_>,
+        from: NodeId,
+        partition: PartitionId,
+        durability: Durability,
+        pushes: &mut Vec<(u64, Arc<Push>)>,
+    ) {
+        self.relay(call, from, pushes);
+        let has_others = |push: &Push| push.versions.dots().any(|of| of.actor != push.dot.actor);
+        if pushes.iter().any(|(_, push)| has_others(push)) {
+            for (id, push) in std::mem::take(pushes) {
+                let rows = EarlyRows::Push(id, Arc::unwrap_or_clone(push), durability);
+                if self.is_ahead_of_log(&rows) || self.would_tear(&rows) {
+                    self.receive_rows(call, from, rows);
+                } else if let EarlyRows::Push(id, push, _) = rows {
+                    pushes.push((id, push.into()));
+                }
+            }
+        }
+        if !pushes.is_empty() {
+            self.take_pushes(call, from, partition, durability, pushes);
+        }
+    }
+
+    /// Merges rows, or leaves them to the group if they are ahead of its log.
+    pub(crate) fn receive_rows(&self, call: &mut Call<'_>, from: NodeId, rows: EarlyRows) {
+        if self.is_ahead_of_log(&rows) {
+            self.inbox
+                .post(call, GroupInput::Early(from, Box::new(rows)));
+        } else {
+            self.take_rows(call, from, rows);
+        }
+    }
+
+    /// Merges rows into their copy, which they may tear: before, for the readers, and after, for the
+    /// group that looks at the clocks meanwhile.
+    pub(crate) fn take_rows(&self, call: &mut Call<'_>, from: NodeId, rows: EarlyRows) {
+        let tears = (self.would_tear(&rows)).then(|| self.inbox.tears_of(rows.partition()));
+        tears.inspect(|tears| tears.tear(Some(from)));
+        self.merge_rows(call, from, rows);
+        tears.inspect(|tears| tears.tear(Some(from)));
+    }
+
+    /// Merges rows without marking their copy as torn. The write gate may have closed while they waited.
+    pub(crate) fn merge_rows(&self, call: &mut Call<'_>, from: NodeId, rows: EarlyRows) {
+        match rows {
+            EarlyRows::Push(id, push, durability) => {
+                self.take_pushes(
+                    call,
+                    from,
+                    push.partition,
+                    durability,
+                    &mut vec![(id, push.into())],
+                );
+                self.flush_pushes(call);
+            }
+            _ if self.copies.gate().is_closed() => {}
+            EarlyRows::Delta(delta) => self.anti_entropy.take_delta(call, from, delta),
+            EarlyRows::FullEnd(end) => self.anti_entropy.take_full_end(call, from, end),
+        }
+    }
+
+    /// Whether merging these rows would tear their copy.
+    fn would_tear(&self, rows: &EarlyRows) -> bool {
+        let (id, view) = (rows.partition(), self.copies.view());
+        let tears = |copy: &Partition| {
+            matches!(rows, EarlyRows::FullEnd(_)) && !copy.is_whole()
+                || rows.bring_writes_of(|name| view.may_be_group(name), copy)
+        };
+        id != SYSTEM && view.group(id).should_hold && self.copies.copy_is(id, tears)
+    }
+
+    /// Whether rows have writes of decisions that the log is about to bring. They may have only a
+    /// part of one.
+    pub(crate) fn is_ahead_of_log(&self, rows: &EarlyRows) -> bool {
+        let id = rows.partition();
+        let group = self.inbox.awaited_group(id);
+        group.is_some_and(|group| {
+            self.copies
+                .copy_is(id, |copy| rows.bring_writes_of(|name| name == group, copy))
+        })
+    }
+
+    /// Receives a peer's range deletion.
+    pub(crate) fn receive_range(&self, call: &mut Call<'_>, range: ReceivedRange) {
+        if self.copies.gate().why_refused(true).is_some() {
+            return self.copies.gate().miss();
+        }
+        if self.copies.view().is_departing {
+            return;
+        }
+        let (id, durability) = (range.deletion.partition, range.durability);
+        if let Some(mut shard) = self.copies.known(id).map(Ordered::lock) {
+            let Shard {
+                partitions,
+                quorums,
+                removals,
+                ..
+            } = &mut *shard;
+            let removes = partitions
+                .get_mut(&id)
+                .is_some_and(|copy| removals.range_deleted(call, quorums, copy, range));
+            drop(shard);
+            self.copies.storage().note_commit_at(durability);
+            if removes {
+                self.copies.installs().start(call);
+            }
+        }
+    }
+
+    /// Passes on in this region the writes that a far member has made and does not wait for (R51). Only a
+    /// write that comes from its own node is passed on, so none goes round in circles.
+    fn relay(&self, call: &mut Call<'_>, from: NodeId, pushes: &[(u64, Arc<Push>)]) {
+        let view = self.copies.current_view();
+        if !view.is_far(from) {
+            return;
+        }
+        for (id, push) in pushes {
+            if *id == UNAWAITED && push.dot.actor.node == from {
+                call.push_to_each(
+                    &view.group(push.partition).near().pushed,
+                    UNAWAITED,
+                    push,
+                    Durability::Interval,
+                );
+            }
+        }
+    }
+
+    /// Applies pushed writes of one partition, as far as the write gate admits them. They are staged:
+    /// call [`flush_pushes`](Self::flush_pushes) before the effects leave.
+    fn take_pushes(
+        &self,
+        call: &mut Call<'_>,
+        from: NodeId,
+        partition: PartitionId,
+        durability: Durability,
+        pushes: &mut Vec<(u64, Arc<Push>)>,
+    ) {
+        if self.copies.gate().is_closed() {
+            let before = pushes.len();
+            pushes.retain(|(_, push)| {
+                let deletes = push.versions.unclaimed().next().is_none();
+                self.copies.gate().why_refused(deletes).is_none()
+            });
+            if pushes.len() < before {
+                self.copies.gate().miss();
+            }
+            if pushes.is_empty() {
+                return;
+            }
+        }
+        // The successors have exactly what this node holds, so nothing may be added.
+        if self.copies.current_view().is_departing {
+            return;
+        }
+        if let Some(shard) = self.copies.known(partition) {
+            let mut shard = shard.lock();
+            apply_pushes(&mut shard, call, from, partition, durability, pushes);
+            self.copies.note_arrived(call, &mut shard, partition);
+            drop(shard);
+            self.copies.storage().note_commit_at(durability);
+        }
+    }
+
+    /// Hands the pushes that were taken to the system. If that fails, none of them is confirmed.
+    pub(crate) fn flush_pushes(&self, call: &mut Call<'_>) {
+        if !self.copies.flush() {
+            call.effects().retain(|effect| {
+                !matches!(
+                    effect,
+                    Effect::Send {
+                        message: PeerMessage::Pushed { .. },
+                        ..
+                    }
+                )
+            });
+        }
+    }
+}
+
+/// Applies writes that a peer pushed (PROTOCOL 3.3), each with its id, all of one partition.
+fn apply_pushes(
+    shard: &mut Shard,
+    call: &mut Call<'_>,
+    from: NodeId,
+    partition: PartitionId,
+    durability: Durability,
+    pushes: &mut Vec<(u64, Arc<Push>)>,
+) {
+    let Some(here) = shard.partitions.get_mut(&partition) else {
+        return;
+    };
+    let writes = pushes.iter().map(|(_, push)| &**push);
+    let applied = here.staging(true, |here| here.apply_pushes(writes, call.now().wall_ms));
+    let waits_for_disk = durability == Durability::Always || here.is_behind();
+    for ((id, push), applied) in pushes.drain(..).zip(applied) {
+        // Only full syncs and backups are `Arriving`.
+        let applied = call.applied(from, partition, applied);
+        if id == UNAWAITED || !matches!(applied, Some(Applied::New | Applied::Duplicate)) {
+            continue;
+        }
+        let confirmed = PeerMessage::Pushed {
+            partition,
+            id,
+            to: push.dot.actor,
+        };
+        match waits_for_disk {
+            true => shard
+                .quorums
+                .confirm_after_fsync(call, Confirmation::Peer(from, confirmed)),
+            false => call.send(from, confirmed),
+        }
+    }
+}

@@ -1,0 +1,712 @@
+//! A node: its parts, and the passing of inputs and outputs between them.
+
+use std::num::NonZeroU64;
+use std::sync::Arc;
+use std::time::Duration;
+
+use netdb_core::clock::NodeId;
+use netdb_core::invariant;
+use netdb_core::machine::{Instant, Now};
+use netdb_core::placement::{Keyspace, PartitionId, SYSTEM};
+use netdb_decisions::{DecisionParams, Decisions, GroupInput, Inbox};
+use netdb_replication::{
+    Asker, Call, Consistency, Durability, EarlyRows, Effect, Gate, Ordered, PeerMessage, Primaries,
+    PrimaryMessage, Rank, RecoverError, Reply, Request, Requester, SyncParams, View,
+};
+use netdb_store::engine::Engine;
+use netdb_store::{InjectedFault, Options, StoreError};
+use rand::rngs::SmallRng;
+use rand::{Rng, SeedableRng};
+
+use crate::anti_entropy::{AntiEntropy, SyncEvent};
+use crate::barrier::Barrier;
+use crate::cluster::Cluster;
+use crate::cluster::member::LocalMember;
+use crate::cluster::member::params::MemberParams;
+use crate::cluster::member::persisted_state::stored_state;
+use crate::coordinator::Coordinator;
+use crate::coordinator::batch::ShardBatch;
+use crate::copies::durability::FsyncBatch;
+use crate::copies::stats::DataStats;
+use crate::copies::{Copies, CopyParams};
+use crate::eviction::Eviction;
+use crate::incoming::IncomingRows;
+use crate::replica::LocalReplica;
+use crate::shard::removals::ReceivedRange;
+use crate::transfer::Transfers;
+
+/// Interval between two rounds of expiry and dot-log cleanup.
+const HOUSEKEEPING_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Most pushes applied in one step. That takes less than a millisecond, during which no other
+/// request of the shard is served.
+const TOGETHER_MAX: usize = 64;
+
+/// Settings of [`Data`].
+#[derive(Clone, Debug)]
+pub struct DataParams {
+    /// This node's id.
+    pub me: NodeId,
+    /// How this node describes itself to the cluster.
+    pub member: MemberParams,
+    /// How the cluster divides its keys into partitions.
+    pub keyspace: Keyspace,
+    /// Replicas per partition, if there are enough members.
+    pub replicas: u8,
+    /// How long a request waits for replicas.
+    pub timeout: Duration,
+    /// When to compare with which peer.
+    pub sync: SyncParams,
+    /// Most bytes per second that this node fetches from peers to catch up.
+    pub sync_rate: NonZeroU64,
+    /// Durability of data that comes from replicas. Clients choose their own.
+    pub durability: Durability,
+    /// Limits of each partition. Its keyspace is replaced by the one above.
+    pub options: Options,
+}
+
+/// The settings that may change while a node runs. Safety depends on none of them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Tuning {
+    /// The levels of requests that do not choose their own.
+    pub consistency: Consistency,
+    /// How long a request waits for replicas.
+    pub timeout: Duration,
+    /// The time between two rounds of anti-entropy.
+    pub sync_interval: Duration,
+    /// Most bytes per second that this node fetches to catch up.
+    pub sync_rate: NonZeroU64,
+    /// How long a member may be unreachable before it is removed.
+    pub evict_after: Duration,
+}
+
+/// A node's data, and all that the node does with it.
+///
+/// Each part is built only from parts that come before it here, and many threads may call it. They
+/// take locks in the order of [`Rank`].
+pub struct Data {
+    copies: Arc<Copies>,
+    eviction: Arc<Eviction>,
+    anti_entropy: Arc<AntiEntropy>,
+    cluster: Cluster,
+    transfers: Transfers,
+    barrier: Arc<Barrier>,
+    incoming: Arc<IncomingRows>,
+    coordinator: Arc<Coordinator>,
+    decisions: Decisions,
+    housekeeping_due: Ordered<Instant>,
+}
+
+impl Data {
+    /// Opens every partition of `engine`, each under a fresh actor (PROTOCOL R1). If the node
+    /// remembers no cluster, its copies count as incomplete.
+    ///
+    /// # Errors
+    /// The engine's error if a partition cannot be read completely.
+    pub fn open(
+        params: &DataParams,
+        engine: &Arc<dyn Engine>,
+        rng: SmallRng,
+        now: Now,
+    ) -> Result<Self, StoreError> {
+        Self::open_behind(Arc::default(), params, engine, rng, now)
+    }
+
+    /// [Opens](Self::open) a node that accepts changes only while `gate` is open.
+    ///
+    /// # Errors
+    /// The engine's error if a partition cannot be read completely.
+    pub fn open_behind(
+        gate: Arc<Gate>,
+        params: &DataParams,
+        engine: &Arc<dyn Engine>,
+        mut rng: SmallRng,
+        now: Now,
+    ) -> Result<Self, StoreError> {
+        let mut fork = || SmallRng::seed_from_u64(rng.next_u64());
+        let DataParams {
+            me,
+            keyspace,
+            replicas,
+            timeout,
+            durability,
+            ..
+        } = *params;
+        let options = Options {
+            keyspace,
+            ..params.options
+        };
+        let memory = stored_state(&**engine)?;
+        let is_new = memory.is_none();
+        let member = LocalMember::new(
+            me,
+            keyspace,
+            replicas,
+            params.member.clone(),
+            memory.unwrap_or_default(),
+        );
+        let (view, of_copies) = (
+            member.view(&Primaries::default()),
+            CopyParams {
+                options,
+                timeout,
+                durability,
+                gate,
+            },
+        );
+        let copies = Arc::new(Copies::open(of_copies, engine, view, is_new, fork(), now)?);
+        let inbox = Arc::new(Inbox::new(keyspace));
+        let eviction = Arc::new(Eviction::new(copies.clone()));
+        let anti_entropy = Arc::new(AntiEntropy::new(
+            copies.clone(),
+            params.sync.clone(),
+            params.sync_rate,
+            fork(),
+            now,
+        ));
+        let barrier = Arc::new(Barrier::new(copies.clone(), anti_entropy.clone()));
+        let incoming = Arc::new(IncomingRows::new(
+            copies.clone(),
+            anti_entropy.clone(),
+            inbox.clone(),
+        ));
+        let coordinator = Arc::new(Coordinator::new(
+            copies.clone(),
+            eviction.clone(),
+            anti_entropy.clone(),
+            barrier.clone(),
+            inbox.clone(),
+        ));
+        let replica = Arc::new(LocalReplica {
+            copies: copies.clone(),
+            eviction: eviction.clone(),
+            anti_entropy: anti_entropy.clone(),
+            barrier: barrier.clone(),
+            incoming: incoming.clone(),
+            coordinator: coordinator.clone(),
+        });
+        let generation = params.member.generation;
+        Ok(Self {
+            cluster: Cluster::new(
+                member,
+                copies.clone(),
+                anti_entropy.clone(),
+                inbox.clone(),
+                fork().next_u64(),
+                now,
+            ),
+            transfers: Transfers::new(copies.clone(), anti_entropy.clone()),
+            decisions: Decisions::open(
+                DecisionParams {
+                    generation,
+                    options,
+                },
+                replica,
+                inbox,
+                fork(),
+                now,
+            )?,
+            housekeeping_due: Ordered::new(Rank::Detail, now.mono + HOUSEKEEPING_INTERVAL),
+            copies,
+            eviction,
+            anti_entropy,
+            barrier,
+            incoming,
+            coordinator,
+        })
+    }
+
+    /// Says that damaged data was set aside: incomplete copies once held more than they do now.
+    pub fn beside_a_quarantine(self) -> Self {
+        self.copies
+            .shards()
+            .iter()
+            .for_each(|shard| shard.lock().sync.note_lost_data());
+        self
+    }
+
+    /// Sets how long members that this process has not met yet are awaited: see `Params::detection_time`.
+    pub fn awaiting_members(self, silence_max: Duration) -> Self {
+        self.cluster.await_members(silence_max);
+        self
+    }
+
+    /// Names the machine's present boot: see [`Decisions::set_boot`].
+    pub fn in_boot(self, boot: u64) -> Self {
+        self.decisions.set_boot(boot);
+        self
+    }
+
+    /// The copies of partitions.
+    pub fn copies(&self) -> &Copies {
+        &self.copies
+    }
+
+    /// The limits of the data.
+    pub fn eviction(&self) -> &Eviction {
+        &self.eviction
+    }
+
+    /// What keeps the copies equal to those of peers.
+    pub fn anti_entropy(&self) -> &AntiEntropy {
+        &self.anti_entropy
+    }
+
+    /// This node's membership.
+    pub fn cluster(&self) -> &Cluster {
+        &self.cluster
+    }
+
+    /// The backups and restores.
+    pub fn transfers(&self) -> &Transfers {
+        &self.transfers
+    }
+
+    /// What keeps messages behind the writes before them.
+    pub fn barrier(&self) -> &Barrier {
+        &self.barrier
+    }
+
+    /// What runs and forwards plain requests.
+    pub fn coordinator(&self) -> &Coordinator {
+        &self.coordinator
+    }
+
+    /// This node's part in the groups that decide.
+    pub fn decisions(&self) -> &Decisions {
+        &self.decisions
+    }
+
+    /// How the cluster divides its keys into partitions.
+    pub fn keyspace(&self) -> Keyspace {
+        self.copies.keyspace()
+    }
+
+    /// The replicas and reachable members, as membership and the links last reported.
+    pub fn view(&self) -> Arc<View> {
+        self.copies.view()
+    }
+
+    /// Begins a batch of requests.
+    pub fn batch(&self) -> ShardBatch<'_> {
+        ShardBatch::new(&self.coordinator, &self.decisions)
+    }
+
+    /// Runs a client's request, or forwards it to an owner of its key. `None`: the reply comes
+    /// later, as an effect for the waiter that `waiter` makes.
+    pub fn submit<C: Requester>(
+        &self,
+        now: Now,
+        request: Request,
+        consistency: Consistency,
+        waiter: impl FnOnce() -> C,
+        effects: &mut Vec<Effect>,
+    ) -> Option<Reply> {
+        self.batch()
+            .submit(now, (request, false), consistency, waiter, effects)
+    }
+
+    /// Handles a peer's messages in order. Consecutive writes of one partition are applied
+    /// together, and all of them share one system call.
+    pub fn receive_all(
+        &self,
+        now: Now,
+        from: NodeId,
+        messages: impl IntoIterator<Item = PeerMessage>,
+        effects: &mut Vec<Effect>,
+    ) {
+        let call = &mut Call::new(now, effects);
+        let mut messages = messages.into_iter().peekable();
+        let mut pushes = Vec::new();
+        while let Some(message) = messages.next() {
+            let PeerMessage::Push {
+                id,
+                push,
+                durability,
+            } = message
+            else {
+                self.receive_one(call, from, message);
+                self.pass_on_sync_events(call);
+                continue;
+            };
+            let of = (push.partition, durability);
+            pushes.clear();
+            pushes.push((id, push));
+            while pushes.len() < TOGETHER_MAX
+                && let Some(PeerMessage::Push { id, push, .. }) =
+                    messages.next_if(|next| pushed_to(next) == Some(of))
+            {
+                pushes.push((id, push));
+            }
+            self.cluster.heard(call, from);
+            self.incoming
+                .receive_pushes(call, from, of.0, of.1, &mut pushes);
+        }
+        self.incoming.flush_pushes(call);
+        self.end_waits(call);
+        self.decisions.inbox().note_writes(call);
+    }
+
+    /// Passes a message to its part. While the write gate is closed, messages with data to store are
+    /// dropped.
+    fn receive_one(&self, call: &mut Call<'_>, from: NodeId, message: PeerMessage) {
+        let Self {
+            anti_entropy: sync,
+            cluster,
+            coordinator,
+            incoming,
+            ..
+        } = self;
+        if message.is_kept() && self.copies.gate().is_closed() {
+            return;
+        }
+        cluster.heard(call, from);
+        match message {
+            // Requests of clients.
+            PeerMessage::Push { .. } => invariant!(false, "`receive_all` takes the pushes"),
+            PeerMessage::Pushed { partition, id, to } => {
+                coordinator.push_confirmed(call, from, partition, id, to)
+            }
+            PeerMessage::RangeDelete {
+                id,
+                deletion,
+                durability,
+            } => incoming.receive_range(
+                call,
+                ReceivedRange {
+                    from,
+                    id,
+                    durability,
+                    deletion,
+                },
+            ),
+            PeerMessage::Read {
+                partition,
+                id,
+                asker,
+                key,
+            } => coordinator.answer_read(call, from, partition, id, asker, &key),
+            PeerMessage::Known {
+                partition,
+                id,
+                to,
+                object,
+            } => coordinator.receive_known(call, from, partition, id, to, &object),
+            PeerMessage::Forward {
+                partition,
+                id,
+                consistency,
+                request,
+            } => coordinator.forwarded(
+                call,
+                Asker {
+                    node: from,
+                    partition,
+                    id,
+                },
+                request,
+                consistency,
+            ),
+            PeerMessage::Forwarded {
+                partition,
+                id,
+                reply,
+            } => coordinator.owner_answered(
+                call,
+                Some(from),
+                (partition, id),
+                reply.map(|reply| *reply).ok_or(None),
+            ),
+            PeerMessage::Seen(seen) => self.barrier.seen(call.now().mono, from, seen),
+            PeerMessage::Primary(message) => self.receive_primary(call, from, *message),
+            PeerMessage::Group(message) => self
+                .decisions
+                .inbox()
+                .post(call, GroupInput::Message(from, message)),
+            PeerMessage::Survey(message) => call.push(Effect::Survey { from, message }),
+            PeerMessage::Published { channel, payload } => {
+                call.push(Effect::Published { channel, payload })
+            }
+
+            // What differs, and which member holds what.
+            PeerMessage::Watermark(message) => sync.receive_watermark(call, from, message),
+            PeerMessage::Root(root) => sync.answer_root(call, from, root),
+            PeerMessage::Same(root) => sync.same(call, from, root),
+            PeerMessage::Hashes { roster, partitions } => {
+                if !cluster.note_roster_of(from, roster) {
+                    cluster.tell_roster(call, from, true);
+                }
+                sync.compare_hashes(call, from, &partitions);
+            }
+            PeerMessage::Roster {
+                founding,
+                fingerprint,
+                records,
+                mutual,
+            } => {
+                cluster.learn(call, from, founding, fingerprint, &records);
+                if mutual {
+                    cluster.tell_roster(call, from, false);
+                }
+            }
+            PeerMessage::Closing { closing, mutual } => {
+                sync.receive_closing(call, from, closing, mutual)
+            }
+            PeerMessage::HandoffQuery {
+                partition,
+                id,
+                asker,
+                clock,
+            } => cluster.answer_handoff_query(call, from, partition, id, asker, &clock),
+            PeerMessage::HandoffAck { partition, id, to } => {
+                if self.copies.of_opening(partition, to).is_some() {
+                    cluster.held(call, from, partition, id);
+                }
+            }
+
+            // A peer pulls.
+            PeerMessage::Digest {
+                digest,
+                fingerprint,
+                mutual,
+            } => sync.answer_digest(call, from, &digest, fingerprint, mutual),
+            PeerMessage::FullRequest(request) => sync.serve_full(call, from, &request),
+            PeerMessage::FullNext(next) => sync.serve_next(call, from, &next),
+
+            // Answers to the pulls of this node.
+            PeerMessage::Delta(delta) => incoming.receive_rows(call, from, EarlyRows::Delta(delta)),
+            PeerMessage::CaughtUp { partition, asker } => {
+                sync.receive_caught_up(call, from, partition, asker)
+            }
+            PeerMessage::Unsure {
+                partition,
+                asker,
+                is_all,
+            } => sync.receive_unsure(call, from, partition, asker, is_all),
+            PeerMessage::TooFarBehind { partition, asker } => {
+                sync.receive_too_far_behind(call, from, partition, asker)
+            }
+            PeerMessage::FullGone { partition, session } => {
+                sync.receive_full_gone(call, from, partition, session)
+            }
+            PeerMessage::FullRows(rows) => sync.receive_full_rows(call, from, rows),
+            PeerMessage::FullEnd(end) => incoming.receive_rows(call, from, EarlyRows::FullEnd(end)),
+        }
+    }
+
+    fn receive_primary(&self, call: &mut Call<'_>, from: NodeId, message: PrimaryMessage) {
+        let claims = self.decisions.claims();
+        match message {
+            PrimaryMessage::Preceding(writes) => {
+                for (id, dots) in writes {
+                    self.barrier.depend_on(call.now().mono, from, id, dots);
+                }
+            }
+            PrimaryMessage::Overdue(ticket, rows) => {
+                claims.answer_overdue(call, from, ticket, rows)
+            }
+            PrimaryMessage::Abandoned(ticket, rows) => claims.give_back(call, ticket, rows),
+        }
+    }
+
+    /// Tells the parts above anti-entropy what it has found.
+    fn pass_on_sync_events(&self, call: &mut Call<'_>) {
+        for event in self.anti_entropy.take_events() {
+            match event {
+                SyncEvent::KnowsRoster(peer, roster) => {
+                    self.cluster.note_roster_of(peer, roster);
+                }
+                SyncEvent::Compared(peer, differing) => {
+                    self.transfers.compared(call, peer, &differing)
+                }
+                SyncEvent::Fetched {
+                    peer,
+                    partition,
+                    bytes,
+                    is_all,
+                } => {
+                    self.cluster.note_fetched(partition, bytes);
+                    self.transfers.fetched(call, peer, partition, is_all);
+                }
+                SyncEvent::Finished => self.cluster.note_synced(call.now()),
+            }
+        }
+    }
+
+    /// Ends the waits for writes that have just arrived.
+    fn end_waits(&self, call: &mut Call<'_>) {
+        self.barrier.release_replies(call);
+        self.anti_entropy.check_watermarks(call.now().mono);
+        self.coordinator.end_waits(call);
+    }
+
+    /// Does all work that is due.
+    pub fn handle_timeout(&self, now: Now, effects: &mut Vec<Effect>) {
+        let call = &mut Call::new(now, effects);
+        self.coordinator.handle_timeout(call);
+        if *self.housekeeping_due.lock() <= now.mono {
+            *self.housekeeping_due.lock() = now.mono + HOUSEKEEPING_INTERVAL;
+            self.keep_house(call);
+        }
+        self.cluster.handle_timeout(call);
+        self.anti_entropy.take_in(call);
+        self.eviction.keep_limits(call);
+        self.anti_entropy.handle_timeout(call);
+        self.pass_on_sync_events(call);
+    }
+
+    /// When [`handle_timeout`](Self::handle_timeout) has something to do.
+    pub fn poll_timeout(&self) -> Option<Instant> {
+        let housekeeping = *self.housekeeping_due.lock();
+        let at_once = self.eviction.has_work().then(Instant::default);
+        let waits = [
+            self.coordinator.poll_timeout(),
+            self.anti_entropy.poll_timeout(),
+            at_once,
+            self.copies.installs().due(),
+        ];
+        waits
+            .into_iter()
+            .flatten()
+            .chain([housekeeping, self.cluster.poll_timeout()])
+            .min()
+    }
+
+    /// Whether something large is being installed or removed. Then the next
+    /// [time slice](Self::handle_timeout) may take some milliseconds.
+    pub fn is_taking_in(&self) -> bool {
+        self.copies.installs().due().is_some() || self.eviction.has_work()
+    }
+
+    fn keep_house(&self, call: &mut Call<'_>) {
+        let (now, view) = (call.now(), self.view());
+        self.transfers.forget_idle(now.mono);
+        let may_close = self.copies.is_settled(now.mono) && view.is_whole();
+        let is_in_step = may_close && self.anti_entropy.is_in_step()
+            || self.copies.breaks(InjectedFault::CutOutOfStep);
+        self.copies.keep_house(now, &view, is_in_step);
+        if self.copies.gate().why_refused(true).is_none() {
+            self.copies
+                .sweep(call, &view, is_on_duty(now, &view), is_in_step);
+            self.decisions.claims().review(call, &view);
+            let inbox = self.decisions.inbox();
+            for (id, mut actors) in self.anti_entropy.close_dead_actors(call, &view, may_close) {
+                // No node can call an actor of a group its own, so the primary is asked.
+                actors.retain(|actor| !self.cluster.has_record_of(actor.node));
+                if !actors.is_empty() && inbox.has_group() && id != SYSTEM {
+                    inbox.post(call, GroupInput::Gaps(id, actors));
+                }
+            }
+            self.copies.storage().note_commit();
+        }
+        self.eviction.keep_house_within_limits(&view);
+        self.anti_entropy.keep_house(call, &view);
+        self.cluster.check_place_by(now.mono);
+    }
+
+    /// Takes a [step](Decisions::step) of the groups. Carry out the effects, and then call
+    /// [`apply_decisions`](Self::apply_decisions).
+    pub fn step_decisions(&self, now: Now, effects: &mut Vec<Effect>) -> usize {
+        let call = &mut Call::new(now, effects);
+        let rows = self.decisions.step(call);
+        self.follow_primaries(call);
+        rows
+    }
+
+    /// Applies the decisions that are committed, and answers their clients.
+    pub fn apply_decisions(&self, now: Now, effects: &mut Vec<Effect>) {
+        let call = &mut Call::new(now, effects);
+        self.decisions.apply(call);
+        self.pass_on_sync_events(call);
+        self.follow_primaries(call);
+        self.end_waits(call);
+    }
+
+    /// Plain writes wait for the primary, so the view must name it.
+    fn follow_primaries(&self, call: &mut Call<'_>) {
+        if self.decisions.inbox().take_news() {
+            self.cluster.refresh(call);
+        }
+    }
+
+    /// Founds groups of the members that can be reached, because the other voters are gone for good.
+    ///
+    /// # Errors
+    /// See [`RecoverError`].
+    pub fn recover(&self, now: Now, effects: &mut Vec<Effect>) -> Result<(), RecoverError> {
+        let call = &mut Call::new(now, effects);
+        self.decisions.recover(call)?;
+        self.cluster.take_over_home(call);
+        Ok(())
+    }
+
+    /// Ends an [fsync](Copies::begin_fsync). If it was `kept`, sends the confirmations that it covers.
+    pub fn end_fsync(&self, now: Now, syncing: FsyncBatch, kept: bool, effects: &mut Vec<Effect>) {
+        let call = &mut Call::new(now, effects);
+        self.copies.end_fsync(call, syncing, kept);
+        if kept {
+            self.decisions.inbox().note_fsync(call);
+        }
+    }
+
+    /// The engine has failed and may lose everything that was not synced. So no waiting write
+    /// counts this node among the replicas that have it.
+    pub fn distrust(&self) {
+        self.decisions.inbox().leave(GroupInput::EngineFailed);
+        self.copies
+            .shards()
+            .iter()
+            .for_each(|shard| shard.lock().quorums.distrust());
+    }
+
+    /// Opens every partition again, each under a fresh actor, on `engine`, which replaces the
+    /// failed one. Running backups, restores and full syncs end.
+    ///
+    /// # Errors
+    /// If a partition cannot be read completely. Then nothing was changed.
+    pub fn reopen(&self, engine: &Arc<dyn Engine>, rng: SmallRng) -> Result<(), StoreError> {
+        self.copies.reopen(engine, rng)?;
+        self.decisions.inbox().leave(GroupInput::EngineReopened);
+        self.transfers.forget_all();
+        self.anti_entropy.fall_back();
+        Ok(())
+    }
+
+    /// Uses these settings from now on.
+    pub fn tune(&self, now: Now, tuning: &Tuning) {
+        self.copies
+            .storage()
+            .set_durability(tuning.consistency.durability);
+        self.copies.set_timeout(tuning.timeout);
+        self.anti_entropy
+            .tune(now, tuning.sync_interval, tuning.sync_rate);
+        self.cluster.set_evict_after(tuning.evict_after);
+    }
+
+    /// Sums over all partitions.
+    pub fn stats(&self) -> DataStats {
+        let (sync_backlog, fetched_bytes) = self.anti_entropy.totals();
+        DataStats {
+            sync_backlog,
+            fetched_bytes,
+            ..self.copies.stats()
+        }
+    }
+}
+
+/// Replicas alternate at work that any of them can do, so that two seldom do it at once.
+fn is_on_duty(now: Now, view: &View) -> bool {
+    let round = now.wall_ms / HOUSEKEEPING_INTERVAL.as_millis() as u64;
+    let rounds = view.members.len() as u64 + 1;
+    round.wrapping_add(view.me.0).is_multiple_of(rounds)
+}
+
+/// The partition and durability of a pushed write.
+fn pushed_to(message: &PeerMessage) -> Option<(PartitionId, Durability)> {
+    match message {
+        PeerMessage::Push {
+            push, durability, ..
+        } => Some((push.partition, *durability)),
+        _ => None,
+    }
+}

@@ -1,0 +1,262 @@
+//! The node's data as its decisions see it.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use netdb_core::clock::{NodeId, VersionVector};
+use netdb_core::machine::Now;
+use netdb_core::placement::PartitionId;
+use netdb_decisions::{DraftRun, Replica, Wish};
+use netdb_replication::{
+    Call, Consistency, DecisionBatch, EarlyRows, Gate, NodeStorage, Reply, Request, RequestError,
+    View, WritePolicy,
+};
+use netdb_store::exchange::Push;
+use netdb_store::{InjectedFault, Partition, StoreError};
+
+use crate::anti_entropy::AntiEntropy;
+use crate::barrier::Barrier;
+use crate::collections::read::fingerprint;
+use crate::coordinator::Coordinator;
+use crate::copies::Copies;
+use crate::eviction::Eviction;
+use crate::execution::Executor;
+use crate::execution::joined::{JOINED_MAX, joins};
+use crate::incoming::IncomingRows;
+use crate::shard::task::{Task, replied};
+
+/// Serves [`Decisions`](netdb_decisions::Decisions) from the parts of a node.
+pub(crate) struct LocalReplica {
+    pub(crate) copies: Arc<Copies>,
+    pub(crate) eviction: Arc<Eviction>,
+    pub(crate) anti_entropy: Arc<AntiEntropy>,
+    pub(crate) barrier: Arc<Barrier>,
+    pub(crate) incoming: Arc<IncomingRows>,
+    pub(crate) coordinator: Arc<Coordinator>,
+}
+
+impl Replica for LocalReplica {
+    fn view(&self) -> Arc<View> {
+        self.copies.view()
+    }
+
+    fn storage(&self) -> &NodeStorage {
+        self.copies.storage()
+    }
+
+    fn gate(&self) -> &Gate {
+        self.copies.gate()
+    }
+
+    fn timeout(&self) -> Duration {
+        self.copies.timeout()
+    }
+
+    fn lock_copy(&self, id: PartitionId, work: &mut dyn FnMut(&mut Partition, WritePolicy)) {
+        if let Some(shard) = self.copies.known(id) {
+            let shard = &mut *shard.lock();
+            if let Some(copy) = shard.partitions.get_mut(&id) {
+                work(copy, shard.policy);
+            }
+        }
+    }
+
+    fn lock_copies(
+        &self,
+        ids: &BTreeSet<PartitionId>,
+        work: &mut dyn FnMut(&mut [&mut Partition]),
+    ) {
+        self.copies.with_partitions(ids, work);
+    }
+
+    fn any_copy(&self, holds: fn(&Partition) -> bool) -> bool {
+        self.copies.any(holds)
+    }
+
+    fn execute(&self, run: DraftRun<'_>, request: Request) -> Reply {
+        let now = time_for(&run, &request);
+        let outcome = on_draft(run, now, |executor, task| executor.submit(task, request));
+        replied(outcome).unwrap_or(Reply::Failed(RequestError::Interrupted))
+    }
+
+    fn execute_joined<'r>(
+        &self,
+        run: DraftRun<'_>,
+        first: &'r Request,
+        later: &mut dyn Iterator<Item = &'r Request>,
+    ) -> Vec<Reply> {
+        let mut joining = later.take_while(|next| joins(first, next)).peekable();
+        if joining.peek().is_none() {
+            return Vec::new();
+        }
+        let requests = Vec::from_iter([first].into_iter().chain(joining).take(JOINED_MAX));
+        let now = time_for(&run, first);
+        // After an error each request finds it again when it runs by itself.
+        on_draft(run, now, |executor, task| {
+            executor.run_joined(task, &requests)
+        })
+        .unwrap_or_default()
+    }
+
+    fn fingerprint(&self, copy: &Partition, now: Now, key: &Bytes) -> Reply {
+        fingerprint(copy, now, key).unwrap_or_else(Reply::Failed)
+    }
+
+    fn merge(&self, call: &mut Call<'_>, pushes: Vec<&Push>) -> Result<(), StoreError> {
+        self.copies.merge_decided(call, pushes)
+    }
+
+    fn fetch(&self, call: &mut Call<'_>, from: NodeId, partitions: Vec<PartitionId>) {
+        self.anti_entropy.differ(call, from, partitions, false);
+    }
+
+    fn run_alone(&self, call: &mut Call<'_>, wish: Wish) {
+        self.coordinator
+            .serve_alone(call, wish, |shard, task, request| {
+                replied(self.coordinator.run(shard, task, request))
+            });
+    }
+
+    fn reply_alone(&self, call: &mut Call<'_>, wish: Wish, bytes: usize, reply: Reply) {
+        let written = match &reply {
+            Reply::Ran { dots, .. } => dots.as_slice(),
+            _ => &[],
+        };
+        if written.is_empty() {
+            return call.extend(wish.client.map(|client| client.reply(reply)));
+        }
+        for (id, _) in written {
+            self.copies
+                .note_arrived(call, &mut self.copies.shard_of(*id).lock(), *id);
+        }
+        self.storage().note_commit_at(wish.consistency.durability);
+        self.coordinator.serve_alone(call, wish, |shard, task, _| {
+            let needs = task.needs(
+                bytes,
+                shard
+                    .partition(task.partition)
+                    .is_some_and(Partition::is_behind),
+            );
+            shard.quorums.await_disk(task, needs, reply)
+        });
+    }
+
+    fn reply_behind_writes(&self, call: &mut Call<'_>, primary: NodeId, wish: Wish, reply: Reply) {
+        if let Some(client) = wish.client {
+            let partition = wish.request.partition(&self.copies.keyspace());
+            self.barrier
+                .reply_behind_writes(call, primary, partition, client, reply);
+        }
+    }
+
+    fn admit(&self, request: &Request) -> Result<(), RequestError> {
+        self.eviction.admit(request)
+    }
+
+    fn note_use(&self, request: &Request) {
+        self.copies.note_use(request);
+    }
+
+    fn shows_deleted(&self, view: &View, id: PartitionId, request: &Request) -> bool {
+        let shard = self.copies.shard_of(id).lock();
+        shard
+            .partition(id)
+            .is_some_and(|copy| shard.removals.shows_deleted(view, copy, request))
+    }
+
+    fn take_written(&self) -> Vec<PartitionId> {
+        self.copies
+            .changes()
+            .take_written(self.copies.keyspace().partitions)
+    }
+
+    fn take_forwarded(&self, id: PartitionId) -> VersionVector {
+        self.copies
+            .shard_of(id)
+            .lock()
+            .announcements
+            .take_forwarded(id)
+    }
+
+    fn has_pending_writes(&self) -> bool {
+        self.copies
+            .shards()
+            .iter()
+            .any(|shard| shard.lock().quorums.has_writes())
+    }
+
+    fn announce_writes_of(&self, id: PartitionId) {
+        self.barrier.announce_writes_of(id);
+    }
+
+    fn expect_entry(
+        &self,
+        call: &Call<'_>,
+        written: &BTreeSet<PartitionId>,
+        batch: &Arc<DecisionBatch>,
+    ) {
+        for id in written
+            .iter()
+            .filter(|_| !self.copies.breaks(InjectedFault::ReadBeforeApplying))
+        {
+            if let Some(shard) = self.copies.known(*id) {
+                shard
+                    .lock()
+                    .quorums
+                    .expect_entry(call.now().mono, *id, batch);
+            }
+        }
+    }
+
+    fn settle_entry(
+        &self,
+        call: &mut Call<'_>,
+        written: &BTreeSet<PartitionId>,
+        batch: &Arc<DecisionBatch>,
+    ) {
+        for shard in written.iter().filter_map(|id| self.copies.known(*id)) {
+            let shard = &mut *shard.lock();
+            shard.quorums.settle_entry(call, &shard.partitions, batch);
+        }
+    }
+
+    fn is_ahead_of_log(&self, rows: &EarlyRows) -> bool {
+        self.incoming.is_ahead_of_log(rows)
+    }
+
+    fn merge_rows(&self, call: &mut Call<'_>, from: NodeId, rows: EarlyRows, may_tear: bool) {
+        if may_tear {
+            self.incoming.take_rows(call, from, rows);
+        } else {
+            self.incoming.merge_rows(call, from, rows);
+        }
+    }
+}
+
+/// The time at which a request finds its key in a draft.
+fn time_for(run: &DraftRun<'_>, request: &Request) -> Now {
+    let wall_ms = request.key().map_or(run.now.wall_ms, |key| {
+        run.draft.time_in_draft(key, run.now.wall_ms)
+    });
+    Now { wall_ms, ..run.now }
+}
+
+/// Runs `work` on a draft, where nothing is sent and no client waits.
+fn on_draft<T>(
+    run: DraftRun<'_>,
+    now: Now,
+    work: impl FnOnce(&mut Executor<'_>, &mut Task<'_>) -> T,
+) -> T {
+    let effects = &mut Vec::new();
+    let task = &mut Task {
+        call: Call::new(now, effects),
+        partition: run.draft.id(),
+        consistency: Consistency::default(),
+        view: run.view,
+        may_stage: false,
+        client: &mut || None,
+    };
+    work(&mut Executor::of_draft(run.draft, run.policy), task)
+}

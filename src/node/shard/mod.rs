@@ -1,0 +1,81 @@
+//! Some of a node's partitions, with all that waits on them.
+//!
+//! One lock guards a shard. Each call runs to its end without waiting: it reads or commits, and leaves
+//! effects to be executed after the lock is released. Each kind of waiting has a type of its own,
+//! which is given the copies that it needs.
+
+mod announcements;
+pub(crate) mod forward;
+pub(crate) mod lost_writes;
+pub(crate) mod quorum;
+pub(crate) mod removals;
+pub(crate) mod route;
+mod seen;
+pub(crate) mod sync;
+pub(crate) mod task;
+mod unapplied;
+pub(crate) mod wait_queues;
+pub(crate) mod wanted;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use netdb_core::placement::PartitionId;
+use netdb_replication::{View, WritePolicy};
+use netdb_store::Partition;
+
+use self::announcements::Announcements;
+use self::forward::Forwards;
+use self::quorum::Quorums;
+use self::removals::RangeRemovals;
+use self::sync::ShardSync;
+use self::wait_queues::WaitQueues;
+
+/// The copies of a shard.
+pub(crate) type Partitions = BTreeMap<PartitionId, Box<Partition>>;
+
+/// What one lock guards.
+pub(crate) struct Shard {
+    pub(crate) partitions: Partitions,
+    pub(crate) policy: WritePolicy,
+    pub(crate) quorums: Quorums,
+    pub(crate) removals: RangeRemovals,
+    pub(crate) forwards: Forwards,
+    pub(crate) wait_queues: WaitQueues,
+    pub(crate) announcements: Announcements,
+    pub(crate) sync: ShardSync,
+}
+
+impl Shard {
+    /// `first_id` is random, so that late answers to an earlier process match nothing.
+    pub(crate) fn new(partitions: Partitions, timeout: Duration, first_id: u64) -> Self {
+        Self {
+            partitions,
+            policy: WritePolicy::default(),
+            quorums: Quorums::new(timeout),
+            removals: RangeRemovals::default(),
+            forwards: Forwards::new(timeout, first_id),
+            wait_queues: WaitQueues::new(),
+            announcements: Announcements::default(),
+            sync: ShardSync::new(first_id),
+        }
+    }
+
+    pub(crate) fn partition(&self, id: PartitionId) -> Option<&Partition> {
+        self.partitions.get(&id).map(Box::as_ref)
+    }
+
+    pub(crate) fn partitions(&self) -> impl Iterator<Item = &Partition> {
+        self.partitions.values().map(Box::as_ref)
+    }
+
+    /// Whether this node serves client requests for a partition. It does not if it is no owner, or
+    /// if its copy is incomplete and another owner can be reached.
+    pub(crate) fn serves(&self, view: &View, id: PartitionId) -> bool {
+        let group = view.group(id);
+        let is_whole = |partition: &Partition| !partition.is_rebuilding();
+        let partition = self.partition(id);
+        group.is_owner
+            && partition.is_some_and(|p| is_whole(p) || group.reachable_owners.is_empty())
+    }
+}

@@ -1,0 +1,49 @@
+//! A client's request on its way through a node.
+
+use netdb_core::placement::PartitionId;
+use netdb_replication::{
+    Call, Consistency, ConsistencyLevel, Durability, Group, QuorumGoal, Reply, ReplyTo,
+    RequestError, View,
+};
+
+/// The reply to a request; `None` if it comes later, as an effect for the client that waits.
+pub(crate) type Outcome = Result<Option<Reply>, RequestError>;
+
+/// What every step of a client's request needs.
+pub(crate) struct Task<'a> {
+    pub(crate) call: Call<'a>,
+    pub(crate) partition: PartitionId,
+    pub(crate) consistency: Consistency,
+    pub(crate) view: &'a View,
+    /// Whether the caller flushes before it acts on the effects, so that a commit may be staged.
+    pub(crate) may_stage: bool,
+    /// Gives the client, once, if the reply comes later. It is a `dyn` type because each closure
+    /// type would compile the whole path of a request again.
+    pub(crate) client: &'a mut dyn FnMut() -> Option<ReplyTo>,
+}
+
+impl<'a> Task<'a> {
+    /// The replicas of its partition.
+    pub(crate) fn group(&self) -> &'a Group {
+        self.view.group(self.partition)
+    }
+
+    /// What a write of this size waits for. If the disk `is_behind`, this node counts only after
+    /// the next fsync, whatever the client asked for.
+    pub(crate) fn needs(&self, bytes: usize, is_behind: bool) -> QuorumGoal {
+        let level = self.consistency.write;
+        let needed = self.group().needed_for_write(level);
+        QuorumGoal {
+            replicas: needed.owners,
+            copies: needed.copies,
+            strict: level == ConsistencyLevel::StrictQuorum,
+            own: self.consistency.durability != Durability::Always && !is_behind,
+            bytes,
+        }
+    }
+}
+
+/// The reply to give now, if any.
+pub(crate) fn replied(outcome: Outcome) -> Option<Reply> {
+    outcome.unwrap_or_else(|error| Some(Reply::Failed(error)))
+}
