@@ -18,7 +18,7 @@ use netdb_replication::{
 };
 use netdb_store::{InjectedFault, Options};
 
-use crate::inbox::{GroupInput, Inbox, Wish};
+use crate::inbox::{GroupInput, Inbox, Proposal};
 use crate::replica::Replica;
 
 /// What a primary has seen of a claim. Its own timestamp may be of a wrong clock.
@@ -153,12 +153,12 @@ impl Claims {
         let request = Request::Alter { key, kind, alter };
 
         // If this fails, the next review finds the claims again.
-        let wish = Wish {
+        let proposal = Proposal {
             request,
             consistency: Consistency::default(),
             client: None,
         };
-        self.inbox.post(call, GroupInput::Request(wish));
+        self.inbox.post(call, GroupInput::Request(proposal));
     }
 
     /// The rows of the oldest claims.

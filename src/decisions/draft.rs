@@ -290,7 +290,7 @@ impl Draft {
         now: Now,
         answer: Bytes,
         mut redraft: impl FnMut(PartitionId) -> Result<Option<Box<Partition>>, StoreError>,
-    ) -> Result<Option<Verdict>, RequestError> {
+    ) -> Result<Option<Executed>, RequestError> {
         if self.is_repeated || !self.missed.is_empty() {
             return Ok(None);
         }
@@ -325,7 +325,7 @@ impl Draft {
             answer,
             drafts.iter().filter_map(|(_, pushes)| pushes.last()),
         );
-        Ok(Some(Verdict {
+        Ok(Some(Executed {
             drafts,
             reply,
             adds: self.adds,
@@ -395,7 +395,7 @@ fn ran<'a>(answer: Bytes, pushes: impl Iterator<Item = &'a Push>) -> Reply {
 }
 
 /// What a request has done.
-pub(crate) struct Verdict {
+pub(crate) struct Executed {
     pub(crate) drafts: Vec<(Box<Partition>, Vec<Push>)>,
     pub(crate) reply: Reply,
     pub(crate) adds: bool,

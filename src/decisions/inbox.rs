@@ -17,7 +17,7 @@ use crate::seeds::SeedWatch;
 const INPUTS_MAX: usize = 262_144;
 
 /// A request for the group.
-pub struct Wish {
+pub struct Proposal {
     /// The request.
     pub request: Request,
     /// What its client asks of replicas and disks.
@@ -29,7 +29,7 @@ pub struct Wish {
 /// Something for the task.
 pub enum GroupInput {
     /// A request of a client of this node.
-    Request(Wish),
+    Request(Proposal),
     /// A message of a peer.
     Message(NodeId, Box<GroupMessage>),
     /// Rows of decisions that the log is about to bring whole.
@@ -47,8 +47,8 @@ pub struct Inbox {
     inputs: Ordered<Vec<GroupInput>>,
     has_group: AtomicBool,
     is_divided: AtomicBool,
-    whole: Bulletin,
-    parts: Vec<Bulletin>,
+    whole: GroupFlags,
+    parts: Vec<GroupFlags>,
     /// The members whose process is about to end.
     stopping: Ordered<BTreeSet<NodeId>>,
     has_new_primaries: AtomicBool,
@@ -63,7 +63,7 @@ pub struct Inbox {
 
 /// The facts of one group. A node id of zero stands for none.
 #[derive(Default)]
-struct Bulletin {
+struct GroupFlags {
     /// The group's name, while rows with writes of the group wait for its log.
     awaited: AtomicU64,
     has_primary: AtomicBool,
@@ -124,8 +124,8 @@ impl Inbox {
             inputs: Ordered::new(Rank::Detail, Vec::new()),
             has_group: AtomicBool::new(false),
             is_divided: AtomicBool::new(false),
-            whole: Bulletin::default(),
-            parts: keyspace.all().map(|_| Bulletin::default()).collect(),
+            whole: GroupFlags::default(),
+            parts: keyspace.all().map(|_| GroupFlags::default()).collect(),
             stopping: Ordered::new(Rank::Detail, BTreeSet::new()),
             has_new_primaries: AtomicBool::new(false),
             awaits_writes: AtomicBool::new(false),
@@ -213,14 +213,14 @@ impl Inbox {
         }
     }
 
-    fn of(&self, scope: GroupScope) -> &Bulletin {
+    fn of(&self, scope: GroupScope) -> &GroupFlags {
         match scope {
             GroupScope::Whole => &self.whole,
             GroupScope::Part(id) => self.parts.get(usize::from(id.0)).unwrap_or(&self.whole),
         }
     }
 
-    fn of_partition(&self, id: PartitionId) -> &Bulletin {
+    fn of_partition(&self, id: PartitionId) -> &GroupFlags {
         match self.is_divided() {
             true => self.of(GroupScope::Part(id)),
             false => &self.whole,
@@ -254,7 +254,7 @@ impl Inbox {
 
     /// Whether this node votes in the group of a partition, or may have to.
     pub fn votes_for(&self, id: PartitionId) -> bool {
-        let votes = |of: &Bulletin| of.votes.load(Ordering::SeqCst);
+        let votes = |of: &GroupFlags| of.votes.load(Ordering::SeqCst);
         votes(&self.whole) || votes(self.of(GroupScope::Part(id)))
     }
 

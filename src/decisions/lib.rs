@@ -5,7 +5,7 @@
 //! [`Decisions`] knows the node's data only as a [`Replica`], so it runs without a node in tests.
 //!
 //! The node that a client asks keeps the request under a ticket, and repeats it until it has the one
-//! answer (`asks`). The primary runs requests one after the other, on drafts that are ahead of its
+//! answer (`open_proposals`). The primary runs requests one after the other, on drafts that are ahead of its
 //! copies by the entries that are not committed (`leader`). A script or transaction runs in a *turn*,
 //! on a [`Draft`] and without any lock. An entry carries the writes of its decisions, with their dots.
 //! Every member stores the entry, and merges these writes into its copies once it is committed
@@ -19,19 +19,19 @@
 //! or merged into a copy before it is committed. The rules, and what they prevent, are in
 //! docs/reference/primary.md.
 
-mod asks;
 mod claims;
+mod context;
 mod draft;
 mod electorate;
 mod group;
 mod groups;
 mod inbox;
 mod leader;
+mod open_proposals;
 mod own_writes;
 mod presence;
 mod replica;
 mod returns;
-mod scene;
 mod scope;
 mod seeds;
 #[cfg(test)]
@@ -42,7 +42,7 @@ mod voters;
 pub use claims::Claims;
 pub use draft::Draft;
 pub use groups::{DecisionParams, Decisions};
-pub use inbox::{GroupInput, Inbox, Tears, Wish};
+pub use inbox::{GroupInput, Inbox, Proposal, Tears};
 pub use replica::{DraftRun, Replica};
 pub use seeds::{MissingSeeds, SeedWatch};
 pub use turn_limits::TurnLimits;

@@ -11,8 +11,8 @@ use netdb_core::machine::Instant;
 use netdb_core::placement::PartitionId;
 use netdb_store::InjectedFault;
 
-use super::scene::Scene;
-use netdb_replication::Petitions;
+use super::context::StepContext;
+use netdb_replication::SentProposals;
 
 /// A write of another owner may have been lost with that owner's disk. It is given up when requests
 /// have been refused for so long.
@@ -44,21 +44,21 @@ impl OwnWrites {
     /// The writes that `primary` has not been told of, for requests up to the number `last`.
     pub(crate) fn untold(
         &mut self,
-        scene: &Scene<'_>,
+        context: &StepContext<'_>,
         primary: NodeId,
         last: u64,
     ) -> Vec<(PartitionId, Dot)> {
         let mut writes = Vec::new();
-        if !scene.view().has_regions() || scene.breaks(InjectedFault::DecideWithoutOwnWrites) {
+        if !context.view().has_regions() || context.breaks(InjectedFault::DecideWithoutOwnWrites) {
             return writes;
         }
-        for id in scene.scope().partitions(scene.keyspace()) {
-            for (actor, n) in scene.replica().take_forwarded(id).iter() {
+        for id in context.scope().partitions(context.keyspace()) {
+            for (actor, n) in context.replica().take_forwarded(id).iter() {
                 raise(&mut self.forwarded, id, Dot { actor, n });
                 self.forwarded_before = last;
             }
-            if primary != scene.me() {
-                writes.extend(scene.replica().with_copy(id, |copy, _| {
+            if primary != context.me() {
+                writes.extend(context.replica().with_copy(id, |copy, _| {
                     let (actor, n) = (copy.actor(), copy.clock().base(copy.actor()));
                     (id, Dot { actor, n })
                 }));
@@ -83,10 +83,10 @@ impl OwnWrites {
 
     /// A request has waited in vain. Returns whether to begin a round, which names only the writes that
     /// this node still knows of.
-    pub(crate) fn refused(&mut self, scene: &Scene<'_>) -> bool {
-        if scene.has_passed(
+    pub(crate) fn refused(&mut self, context: &StepContext<'_>) -> bool {
+        if context.has_passed(
             FORWARDED_WAIT,
-            *self.refused_since.get_or_insert(scene.awake()),
+            *self.refused_since.get_or_insert(context.awake()),
         ) {
             self.forwarded.clear();
         }
@@ -118,7 +118,7 @@ impl Prerequisites {
     }
 
     /// Takes the writes that the next requests of a node name.
-    pub(crate) fn add(&mut self, now: Instant, node: NodeId, asked: &Petitions) {
+    pub(crate) fn add(&mut self, now: Instant, node: NodeId, asked: &SentProposals) {
         if asked.after == 0 {
             self.0.remove(&node);
         }
@@ -147,20 +147,20 @@ impl Prerequisites {
     }
 
     /// Forgets the writes that have come, and fetches late ones. Returns whether a wait has ended.
-    pub(crate) fn go_on(&mut self, scene: &mut Scene<'_>) -> bool {
+    pub(crate) fn go_on(&mut self, context: &mut StepContext<'_>) -> bool {
         let mut has_ended = false;
         for wait in self.0.values_mut().flatten() {
             wait.writes
-                .retain(|(id, actor), n| scene.lacks(*id, |own| own.base(*actor) >= *n));
+                .retain(|(id, actor), n| context.lacks(*id, |own| own.base(*actor) >= *n));
             has_ended |= wait.writes.is_empty();
-            if wait.fetch_at <= scene.awake() {
-                wait.fetch_at = scene.awake() + scene.beat();
+            if wait.fetch_at <= context.awake() {
+                wait.fetch_at = context.awake() + context.beat();
                 let mut late: BTreeMap<NodeId, Vec<PartitionId>> = BTreeMap::new();
                 for (id, actor) in wait.writes.keys() {
                     late.entry(actor.node).or_default().push(*id);
                 }
                 late.into_iter()
-                    .for_each(|(writer, ids)| scene.fetch(writer, ids));
+                    .for_each(|(writer, ids)| context.fetch(writer, ids));
             }
         }
         self.0.retain(|_, waits| {

@@ -27,7 +27,7 @@ pub(crate) struct Presence {
 
 /// What has happened to a process since its last step.
 #[derive(Default)]
-pub(crate) struct Upheaval {
+pub(crate) struct PeerChanges {
     pub(crate) has_stalled: bool,
     pub(crate) gone: BTreeSet<NodeId>,
     pub(crate) came: BTreeSet<NodeId>,
@@ -107,12 +107,12 @@ impl Presence {
     }
 
     /// Follows a new view.
-    pub(crate) fn see(&mut self, view: &View, has_stalled: bool) -> Upheaval {
+    pub(crate) fn see(&mut self, view: &View, has_stalled: bool) -> PeerChanges {
         let before = std::mem::replace(&mut self.reachable, &view.members & &view.reachable);
         let away = view.members.difference(&self.reachable);
         let since = |id: &NodeId| (*id, self.away.get(id).copied().unwrap_or(self.awake));
         self.away = away.map(since).collect();
-        Upheaval {
+        PeerChanges {
             has_stalled,
             gone: &before - &self.reachable,
             came: &self.reachable - &before,

@@ -15,7 +15,7 @@ use netdb_replication::{
 use netdb_store::exchange::Push;
 use netdb_store::{Partition, StoreError};
 
-use crate::inbox::Wish;
+use crate::inbox::Proposal;
 
 /// Where and when a request runs on a draft.
 pub struct DraftRun<'a> {
@@ -82,16 +82,22 @@ pub trait Replica: Send + Sync {
     fn fetch(&self, call: &mut Call<'_>, from: NodeId, partitions: Vec<PartitionId>);
 
     /// Runs a request of a group of one on the copy itself, and answers it.
-    fn run_alone(&self, call: &mut Call<'_>, wish: Wish);
+    fn run_alone(&self, call: &mut Call<'_>, proposal: Proposal);
 
     /// Answers a turn that a group of one has committed to the copies, with writes of so many bytes.
-    fn reply_alone(&self, call: &mut Call<'_>, wish: Wish, _bytes: usize, reply: Reply) {
-        call.extend(wish.client.map(|client| client.reply(reply)));
+    fn reply_alone(&self, call: &mut Call<'_>, proposal: Proposal, _bytes: usize, reply: Reply) {
+        call.extend(proposal.client.map(|client| client.reply(reply)));
     }
 
     /// Gives a reply of `primary` that has not come by the log, when this node has the writes before it.
-    fn reply_behind_writes(&self, call: &mut Call<'_>, _primary: NodeId, wish: Wish, reply: Reply) {
-        call.extend(wish.client.map(|client| client.reply(reply)));
+    fn reply_behind_writes(
+        &self,
+        call: &mut Call<'_>,
+        _primary: NodeId,
+        proposal: Proposal,
+        reply: Reply,
+    ) {
+        call.extend(proposal.client.map(|client| client.reply(reply)));
     }
 
     /// Refuses a write for which there is no room.

@@ -2,7 +2,7 @@
 
 use netdb_core::clock::NodeId;
 use netdb_core::placement::{Keyspace, PartitionId, SYSTEM, SplitRule};
-use netdb_replication::{Group, View};
+use netdb_replication::{ReplicaSet, View};
 
 use super::voters::PINNED_FROM;
 
@@ -43,7 +43,7 @@ impl GroupScope {
         }
     }
 
-    pub(crate) fn owners(self, view: &View) -> &Group {
+    pub(crate) fn owners(self, view: &View) -> &ReplicaSet {
         view.group(self.model(view))
     }
 

@@ -71,8 +71,8 @@ pub use netdb_decisions::{Decisions, Draft, MissingSeeds, TurnLimits};
 pub use netdb_replication as replication;
 pub use node::{Data, DataParams, Tuning};
 pub use replication::{
-    Effect, FoundingReason, Gate, Group, GroupMember, GroupNote, GroupStatus, HandoverReason,
-    LongWait, LossReason, Note, RecoverError, Requester, View, VoterChange, Waiter,
+    Effect, FoundingReason, Gate, GroupMember, GroupNote, GroupStatus, HandoverReason, LongWait,
+    LossReason, Note, RecoverError, ReplicaSet, Requester, View, VoterChange, Waiter,
     wait_for_locks_with,
 };
 

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use netdb_core::clock::{NodeId, VersionVector};
 use netdb_core::machine::Now;
 use netdb_core::placement::PartitionId;
-use netdb_decisions::{DraftRun, Replica, Wish};
+use netdb_decisions::{DraftRun, Proposal, Replica};
 use netdb_replication::{
     Call, Consistency, DecisionBatch, EarlyRows, Gate, NodeStorage, Reply, Request, RequestError,
     View, WritePolicy,
@@ -112,40 +112,48 @@ impl Replica for LocalReplica {
         self.anti_entropy.differ(call, from, partitions, false);
     }
 
-    fn run_alone(&self, call: &mut Call<'_>, wish: Wish) {
+    fn run_alone(&self, call: &mut Call<'_>, proposal: Proposal) {
         self.coordinator
-            .serve_alone(call, wish, |shard, task, request| {
+            .serve_alone(call, proposal, |shard, task, request| {
                 replied(self.coordinator.run(shard, task, request))
             });
     }
 
-    fn reply_alone(&self, call: &mut Call<'_>, wish: Wish, bytes: usize, reply: Reply) {
+    fn reply_alone(&self, call: &mut Call<'_>, proposal: Proposal, bytes: usize, reply: Reply) {
         let written = match &reply {
             Reply::Ran { dots, .. } => dots.as_slice(),
             _ => &[],
         };
         if written.is_empty() {
-            return call.extend(wish.client.map(|client| client.reply(reply)));
+            return call.extend(proposal.client.map(|client| client.reply(reply)));
         }
         for (id, _) in written {
             self.copies
                 .note_arrived(call, &mut self.copies.shard_of(*id).lock(), *id);
         }
-        self.storage().note_commit_at(wish.consistency.durability);
-        self.coordinator.serve_alone(call, wish, |shard, task, _| {
-            let needs = task.needs(
-                bytes,
-                shard
-                    .partition(task.partition)
-                    .is_some_and(Partition::is_behind),
-            );
-            shard.quorums.await_disk(task, needs, reply)
-        });
+        self.storage()
+            .note_commit_at(proposal.consistency.durability);
+        self.coordinator
+            .serve_alone(call, proposal, |shard, task, _| {
+                let needs = task.needs(
+                    bytes,
+                    shard
+                        .partition(task.partition)
+                        .is_some_and(Partition::is_behind),
+                );
+                shard.quorums.await_disk(task, needs, reply)
+            });
     }
 
-    fn reply_behind_writes(&self, call: &mut Call<'_>, primary: NodeId, wish: Wish, reply: Reply) {
-        if let Some(client) = wish.client {
-            let partition = wish.request.partition(&self.copies.keyspace());
+    fn reply_behind_writes(
+        &self,
+        call: &mut Call<'_>,
+        primary: NodeId,
+        proposal: Proposal,
+        reply: Reply,
+    ) {
+        if let Some(client) = proposal.client {
+            let partition = proposal.request.partition(&self.copies.keyspace());
             self.barrier
                 .reply_behind_writes(call, primary, partition, client, reply);
         }

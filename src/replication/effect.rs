@@ -15,7 +15,7 @@ use crate::group_status::GroupNote;
 use crate::message::{PeerMessage, SurveyMessage};
 use crate::reply::Reply;
 use crate::sync::FetchTotals;
-use crate::view::Group;
+use crate::view::ReplicaSet;
 use crate::waiter::{Requester, Waiter};
 use crate::waits::UNAWAITED;
 
@@ -313,7 +313,7 @@ impl<'a> Call<'a> {
     }
 
     /// Sends one push to every reachable member of `group` that keeps the write, and to its relays.
-    pub fn push_to(&mut self, group: &Group, id: u64, push: &Arc<Push>, level: Durability) {
+    pub fn push_to(&mut self, group: &ReplicaSet, id: u64, push: &Arc<Push>, level: Durability) {
         self.push_to_each(&group.pushed, id, push, level);
         self.push_to_each(&group.relays, UNAWAITED, push, Durability::Interval);
     }

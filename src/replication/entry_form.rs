@@ -14,16 +14,16 @@ use netdb_core::placement::PartitionId;
 use netdb_store::exchange::Push;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
-use crate::group::{DecisionBatch, LoggedDecision, Resolution};
+use crate::group::{DecisionBatch, EntryPayload, LoggedDecision};
 use crate::reply::Reply;
 
 /// Most writes of a partition in a row that leave out their contexts. This bounds how much more
 /// memory than bytes an entry can take.
 const FOLLOWING_MAX: u32 = 64;
 
-/// A [`Resolution`]. `B` is the type of its decisions.
+/// A [`EntryPayload`]. `B` is the type of its decisions.
 #[derive(Serialize, Deserialize)]
-enum WireResolution<'a, B> {
+enum WirePayload<'a, B> {
     /// Only read: format 1 of the log.
     DecidedInFull(Arc<DecisionBatch>),
     End,
@@ -136,29 +136,27 @@ fn completed(wire: OwnedBatch) -> Option<DecisionBatch> {
     })
 }
 
-impl Serialize for Resolution {
+impl Serialize for EntryPayload {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let wire = match self {
-            Self::Decided(batch) => WireResolution::Decided(shortened(batch)),
-            Self::End => WireResolution::End,
-            Self::Divide(primaries) => WireResolution::Divide(primaries.into()),
-            Self::Retired(id, actors) => WireResolution::Retired(*id, Cow::Borrowed(actors)),
+            Self::Decided(batch) => WirePayload::Decided(shortened(batch)),
+            Self::End => WirePayload::End,
+            Self::Divide(primaries) => WirePayload::Divide(primaries.into()),
+            Self::Retired(id, actors) => WirePayload::Retired(*id, Cow::Borrowed(actors)),
         };
         wire.serialize(serializer)
     }
 }
 
-impl<'de> Deserialize<'de> for Resolution {
+impl<'de> Deserialize<'de> for EntryPayload {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let misfit = || de::Error::custom("the writes of an entry do not fit together");
-        Ok(match WireResolution::deserialize(deserializer)? {
-            WireResolution::DecidedInFull(batch) => Self::Decided(batch),
-            WireResolution::Decided(wire) => {
-                Self::Decided(completed(wire).ok_or_else(misfit)?.into())
-            }
-            WireResolution::End => Self::End,
-            WireResolution::Divide(primaries) => Self::Divide(primaries.into_owned()),
-            WireResolution::Retired(id, actors) => Self::Retired(id, actors.into_owned()),
+        Ok(match WirePayload::deserialize(deserializer)? {
+            WirePayload::DecidedInFull(batch) => Self::Decided(batch),
+            WirePayload::Decided(wire) => Self::Decided(completed(wire).ok_or_else(misfit)?.into()),
+            WirePayload::End => Self::End,
+            WirePayload::Divide(primaries) => Self::Divide(primaries.into_owned()),
+            WirePayload::Retired(id, actors) => Self::Retired(id, actors.into_owned()),
         })
     }
 }
@@ -220,15 +218,15 @@ mod tests {
             decisions in vec(vec(any::<(bool, u8)>(), 0..90), 0..6),
             (at, byte) in any::<(prop::sample::Index, u8)>(),
         ) {
-            let entry = Resolution::Decided(batch_of(&decisions));
+            let entry = EntryPayload::Decided(batch_of(&decisions));
             let full = codec::encode(&(0_u8, batch_of(&decisions))).unwrap();
             let mut short = codec::encode(&entry).unwrap();
             prop_assert!(full.len() < 3_000 || short.len() < full.len() / 2);
             for bytes in [&full, &short] {
-                prop_assert_eq!(&codec::decode_message::<Resolution>(bytes).unwrap(), &entry);
+                prop_assert_eq!(&codec::decode_message::<EntryPayload>(bytes).unwrap(), &entry);
             }
             *at.get_mut(&mut short) = byte;
-            let _ = codec::decode_message::<Resolution>(&short);
+            let _ = codec::decode_message::<EntryPayload>(&short);
         }
     }
 }

@@ -65,7 +65,7 @@ pub struct DecisionBatch {
 
 /// What an entry of the log says.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Resolution {
+pub enum EntryPayload {
     /// These decisions take effect.
     Decided(Arc<DecisionBatch>),
     /// The group decides nothing after this.
@@ -130,7 +130,7 @@ pub struct AskingRound {
 
 /// A client's request on its way to the primary.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Petition {
+pub struct SentProposal {
     /// The number of its ticket.
     pub number: u64,
     /// If it may have been appended before: no entry up to this one has it.
@@ -145,7 +145,7 @@ pub struct Petition {
 
 /// Requests for the primary of a term.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Petitions {
+pub struct SentProposals {
     /// The term.
     pub term: u64,
     /// The round of the sender.
@@ -157,12 +157,12 @@ pub struct Petitions {
     /// With regions: these requests and later ones must see the writes of each actor up to these.
     pub own_writes: Vec<(PartitionId, Dot)>,
     /// The requests, with rising numbers.
-    pub petitions: Vec<Petition>,
+    pub proposals: Vec<SentProposal>,
 }
 
 /// What has become of a request.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub enum Ruling {
+pub enum ProposalResult {
     /// It has taken effect, and its reply is in the log.
     InLog,
     /// It has taken effect with this reply.
@@ -178,12 +178,12 @@ pub enum Ruling {
     RunAlone,
 }
 
-/// Asks the primary whether it works on the requests of a round.
+/// OpenProposals the primary whether it works on the requests of a round.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Reminder {
     /// The round.
     pub round: AskingRound,
-    /// The first number that has no ruling.
+    /// The first number that has no result.
     pub oldest: u64,
     /// The last number that was sent.
     pub last: u64,
@@ -195,23 +195,23 @@ pub enum WithinGroup {
     /// A step of Raft.
     Raft {
         /// The step.
-        message: RaftMessage<Resolution>,
+        message: RaftMessage<EntryPayload>,
         /// From the primary: it may be silent for long, because of a large script or entry.
         is_busy: bool,
         /// From a candidate: its primary can be reached, but does not answer.
         insists: bool,
     },
     /// A snapshot of Raft, with the clocks that the receiver's copies must reach first.
-    Snapshot(RaftMessage<Resolution>, Vec<(PartitionId, Clock)>),
+    Snapshot(RaftMessage<EntryPayload>, Vec<(PartitionId, Clock)>),
     /// The primary of this term asks for the clocks of the receiver's copies.
     Gather(u64),
     /// The answer.
     Clocks(u64, Vec<(PartitionId, Clock)>),
     /// Requests.
-    Ask(Petitions),
+    Ask(SentProposals),
     /// What has become of requests, each with its number and the round in which it came.
-    Rulings(Vec<(u64, AskingRound, Ruling)>),
-    /// Requests have had no ruling for a while.
+    Results(Vec<(u64, AskingRound, ProposalResult)>),
+    /// Requests have had no result for a while.
     Remind(Reminder),
     /// The answer: whether all have arrived, and whether the oldest is still in work.
     Reminded(Reminder, bool, bool),
@@ -273,7 +273,7 @@ impl DecisionBatch {
     }
 }
 
-impl Resolution {
+impl EntryPayload {
     /// The decisions of an entry, if it has any.
     pub fn batch_in(content: &Content<Self>) -> Option<&Arc<DecisionBatch>> {
         match content {
@@ -283,7 +283,7 @@ impl Resolution {
     }
 }
 
-impl Weighed for Resolution {
+impl Weighed for EntryPayload {
     fn bytes(&self) -> usize {
         let Self::Decided(batch) = self else { return 0 };
         batch.bytes()
@@ -314,7 +314,7 @@ impl GroupMessage {
                 ..
             } => (append.entries.iter())
                 .map(|entry| match &entry.content {
-                    Content::Data(resolution) => resolution.bytes(),
+                    Content::Data(payload) => payload.bytes(),
                     Content::Opening | Content::Voters(_) => 0,
                 })
                 .sum(),
@@ -322,12 +322,12 @@ impl GroupMessage {
             | WithinGroup::Clocks(_, clocks)
             | WithinGroup::Compared(clocks) => clocks.len() * DOTS_BYTES,
             WithinGroup::Fetched(_, batches) => batches.iter().map(|batch| batch.bytes()).sum(),
-            WithinGroup::Ask(asked) => (asked.petitions.iter())
-                .map(|petition| size_of::<Petition>() + petition.request.bytes())
+            WithinGroup::Ask(asked) => (asked.proposals.iter())
+                .map(|proposal| size_of::<SentProposal>() + proposal.request.bytes())
                 .sum(),
-            WithinGroup::Rulings(rulings) => (rulings.iter())
-                .map(|(.., ruling)| match ruling {
-                    Ruling::Replied(reply) => reply.bytes(),
+            WithinGroup::Results(results) => (results.iter())
+                .map(|(.., result)| match result {
+                    ProposalResult::Replied(reply) => reply.bytes(),
                     _ => 0,
                 })
                 .sum(),

@@ -48,9 +48,9 @@ pub use elements::{
 };
 pub use fields::{FieldFate, FieldLife, FieldResult, FieldWrite};
 pub use group::{
-    AskingRound, DecisionBatch, Fitness, GroupFate, GroupId, GroupMessage, LoggedDecision,
-    PartitionMessage, Petition, Petitions, Reminder, Resolution, Ruling, SelfReport,
-    UNAPPLIED_WAIT, WithinGroup,
+    AskingRound, DecisionBatch, EntryPayload, Fitness, GroupFate, GroupId, GroupMessage,
+    LoggedDecision, PartitionMessage, ProposalResult, Reminder, SelfReport, SentProposal,
+    SentProposals, UNAPPLIED_WAIT, WithinGroup,
 };
 pub use message::{PartitionHash, PeerMessage, SeenWrites, SurveyMessage, WatermarkMessage};
 pub use netdb_core::consistency::{Consistency, ConsistencyLevel, Durability};
@@ -76,7 +76,7 @@ pub use group_status::{
 };
 pub use lock_order::{LongWait, Ordered, OrderedGuard, Rank, wait_for_locks_with};
 pub use storage::NodeStorage;
-pub use view::{Group, Primaries, View};
+pub use view::{Primaries, ReplicaSet, View};
 pub use wait_queue::{QUEUE_WAIT, QueuePlace, QueueStep};
 pub use waiter::{Requester, Waiter};
 pub use waits::{QuorumGoal, QuorumResult, QuorumTracker, Within, extra_time};

@@ -132,7 +132,7 @@ impl World {
 
 /// From now on no node hears what has become of its requests.
 const RULINGS_ARE_LOST: Option<Leak> = Some(Leak(None, |message| {
-    matches!(within_group(message), Some(WithinGroup::Rulings(_)))
+    matches!(within_group(message), Some(WithinGroup::Results(_)))
 }));
 
 /// From now on a new group can admit no voter.

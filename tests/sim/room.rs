@@ -14,8 +14,8 @@ use netdb_core::object::{CollectionKind, Ticket};
 use netdb_core::transcript;
 use netdb_node::change::Change;
 use netdb_node::replication::{
-    CollectionWrite, Consistency, OrderedWrite, PeerMessage, Reply, Request, Resolution, Ruling,
-    Side, WithinGroup,
+    CollectionWrite, Consistency, EntryPayload, OrderedWrite, PeerMessage, ProposalResult, Reply,
+    Request, Side, WithinGroup,
 };
 use netdb_node::{Data, Effect, GroupNote, Note};
 use netdb_raft::{Append, AppendResult, RaftMessage};
@@ -25,7 +25,7 @@ use rand::rngs::SmallRng;
 
 use crate::plan::Profile;
 use crate::world::group::within_group;
-use crate::world::node::{Node, keyspace};
+use crate::world::node::{Host, keyspace};
 
 const NAMES: [&str; 4] = ["a", "b", "c", "d"];
 const QUEUE: &str = "jobs";
@@ -43,7 +43,7 @@ const ROUNDS_MAX: usize = 10_000;
 
 /// Nodes with three replicas of each partition.
 struct Table {
-    nodes: Vec<Node>,
+    nodes: Vec<Host>,
     /// None for a node that was killed.
     data: Vec<Option<Data>>,
     elapsed: Duration,
@@ -61,14 +61,14 @@ struct Table {
 
 impl Table {
     /// Starts these nodes, and lets them form their groups.
-    fn of(mut nodes: Vec<Node>) -> Self {
+    fn of(mut nodes: Vec<Host>) -> Self {
         let ids = Vec::from_iter(nodes.iter().map(|node| node.id));
 
         let (profile, rng) = (Profile::decisions(3), &mut SmallRng::seed_from_u64(0));
         nodes
             .iter_mut()
             .for_each(|node| node.remember(&ids, &profile));
-        let open = |node: &Node| Some(node.open(at(Duration::ZERO), &profile, rng).in_boot(0));
+        let open = |node: &Host| Some(node.open(at(Duration::ZERO), &profile, rng).in_boot(0));
         let mut table = Self {
             data: nodes.iter().map(open).collect(),
             nodes,
@@ -87,7 +87,7 @@ impl Table {
 
     /// Three nodes, of which `a` is the primary.
     fn of_three() -> Self {
-        let mut table = Self::of((0..3).map(Node::new).collect());
+        let mut table = Self::of((0..3).map(Host::new).collect());
         let status = table.data[0]
             .as_ref()
             .and_then(|data| data.decisions().group_status());
@@ -265,7 +265,7 @@ impl Table {
 
     fn words(&mut self, message: &WithinGroup) -> String {
         let parts: Vec<String> = match message {
-            WithinGroup::Ask(asked) => (asked.petitions.iter())
+            WithinGroup::Ask(asked) => (asked.proposals.iter())
                 .map(|one| match (self.ticket(one.number), one.since) {
                     (ticket, None) => format!("decide {ticket}"),
                     (ticket, Some(since)) => {
@@ -273,10 +273,12 @@ impl Table {
                     }
                 })
                 .collect(),
-            WithinGroup::Rulings(rulings) => (rulings.iter())
+            WithinGroup::Results(rulings) => (rulings.iter())
                 .map(|(number, _, ruling)| match (self.ticket(*number), ruling) {
-                    (ticket, Ruling::InLog) => format!("{ticket} is done, its reply is in the log"),
-                    (ticket, Ruling::Replied(reply)) => {
+                    (ticket, ProposalResult::InLog) => {
+                        format!("{ticket} is done, its reply is in the log")
+                    }
+                    (ticket, ProposalResult::Replied(reply)) => {
                         format!("{ticket} is done: {}", reply_words(reply))
                     }
                     (ticket, other) => format!("{ticket}: {other:?}"),
@@ -292,7 +294,7 @@ impl Table {
         parts.join("; ")
     }
 
-    fn raft_words(&mut self, message: &RaftMessage<Resolution>) -> String {
+    fn raft_words(&mut self, message: &RaftMessage<EntryPayload>) -> String {
         match message {
             RaftMessage::PreVote { term, last } => {
                 format!(
@@ -314,11 +316,11 @@ impl Table {
         }
     }
 
-    fn entries(&mut self, append: &Append<Resolution>) -> String {
+    fn entries(&mut self, append: &Append<EntryPayload>) -> String {
         let mut parts = Vec::new();
         for (index, entry) in (append.previous.index + 1..).zip(&append.entries) {
             let mut part = format!("entry {index}");
-            let batch = Resolution::batch_in(&entry.content);
+            let batch = EntryPayload::batch_in(&entry.content);
             for decision in batch.iter().flat_map(|batch| &batch.decisions) {
                 let (ticket, writes) = (self.ticket(decision.ticket.number), decision.pushes.len());
                 let reply = decision.reply.as_ref().map(reply_words).unwrap_or_default();
@@ -386,7 +388,7 @@ const SAMPLES: [(&str, usize); 4] = [
 ];
 
 /// The logs of a node: that of the whole group, and one for each partition.
-fn logs(node: &Node) -> Vec<LogStore> {
+fn logs(node: &Host) -> Vec<LogStore> {
     let part = |id| LogStore::of_partition(node.engine.clone(), id);
     let whole = LogStore::above(node.engine.clone());
     [whole]
@@ -403,7 +405,7 @@ fn sample(name: &str) -> PathBuf {
 
 /// The logs end with a count, which no copy has: their nodes were killed before they applied it.
 fn takes_effect(name: &str, nodes: usize) {
-    let nodes: Vec<Node> = (0..nodes).map(Node::new).collect();
+    let nodes: Vec<Host> = (0..nodes).map(Host::new).collect();
     for line in fs::read_to_string(sample(name)).expect("a sample").lines() {
         let (place, hex) = line.rsplit_once(' ').expect("a record");
         let place = Vec::from_iter(place.split(' ').map(|it| it.parse::<usize>().unwrap()));
@@ -432,7 +434,7 @@ fn record_the_logs() {
         .into_iter()
         .filter(|(name, _)| !sample(name).exists())
     {
-        let mut table = Table::of((0..nodes).map(Node::new).collect());
+        let mut table = Table::of((0..nodes).map(Host::new).collect());
         table.submit(0, count());
         let mut text = String::new();
         for (at, node) in table.nodes.iter().enumerate() {

@@ -12,11 +12,11 @@ use netdb_core::clock::NodeId;
 use netdb_raft::Raft;
 use netdb_replication::GroupId;
 
-use super::{Consensus, GroupSeat};
-use crate::inbox::Wish;
-use crate::scene::Scene;
+use super::{GroupSeat, RaftGroup};
+use crate::context::StepContext;
+use crate::inbox::Proposal;
 
-impl Consensus {
+impl RaftGroup {
     /// Whether this node is a group of one.
     pub(crate) fn is_alone(&self) -> bool {
         self.seat.as_ref().is_some_and(|seat| seat.is_alone)
@@ -28,8 +28,8 @@ impl Consensus {
     }
 
     /// Becomes a group of one, and its primary.
-    pub(crate) fn found_alone(&mut self, scene: &mut Scene<'_>) {
-        let mut raft = Raft::founding(scene.me(), 0, false);
+    pub(crate) fn found_alone(&mut self, context: &mut StepContext<'_>) {
+        let mut raft = Raft::founding(context.me(), 0, false);
         raft.campaign();
         let opening = raft.mark_written();
         raft.mark_stored(opening);
@@ -40,33 +40,33 @@ impl Consensus {
             epoch: 0,
             name: NodeId::default(),
         };
-        let seat = self.seat.insert(GroupSeat::new(id, scene.scope(), raft));
+        let seat = self.seat.insert(GroupSeat::new(id, context.scope(), raft));
         seat.is_alone = true;
-        scene.set_alone(true);
-        scene.stir();
-        seat.follow_raft(scene);
+        context.set_alone(true);
+        context.stir();
+        seat.follow_raft(context);
     }
 
     /// Runs the requests that are next, and answers them.
-    pub(crate) fn decide_alone(&mut self, scene: &mut Scene<'_>) {
+    pub(crate) fn decide_alone(&mut self, context: &mut StepContext<'_>) {
         let Some(seat) = &mut self.seat else { return };
-        seat.decide(scene);
+        seat.decide(context);
         if let Some(lead) = &mut seat.lead {
-            lead.send_rulings(scene);
+            lead.send_results(context);
         }
-        self.hear_itself(scene);
+        self.hear_itself(context);
     }
 
     /// Decides a request without a step.
-    pub(crate) fn propose_alone(&mut self, scene: &mut Scene<'_>, wish: Wish) {
-        self.propose(scene, wish);
-        self.ask(scene);
-        self.go_on_alone(scene);
+    pub(crate) fn propose_alone(&mut self, context: &mut StepContext<'_>, proposal: Proposal) {
+        self.propose(context, proposal);
+        self.ask(context);
+        self.go_on_alone(context);
     }
 
     /// Decides between two steps. Only a step tries a parked request again.
-    pub(super) fn go_on_alone(&mut self, scene: &mut Scene<'_>) {
-        self.decide_alone(scene);
-        scene.stir_if(self.leadership().is_some_and(|(lead, _)| lead.has_parked()));
+    pub(super) fn go_on_alone(&mut self, context: &mut StepContext<'_>) {
+        self.decide_alone(context);
+        context.stir_if(self.leadership().is_some_and(|(lead, _)| lead.has_parked()));
     }
 }

@@ -8,10 +8,10 @@ use std::sync::Arc;
 
 use netdb_core::placement::PartitionId;
 use netdb_raft::Raft;
-use netdb_replication::{DecisionBatch, Resolution};
+use netdb_replication::{DecisionBatch, EntryPayload};
 
+use crate::context::StepContext;
 use crate::leader::commits_late;
-use crate::scene::Scene;
 
 struct ExpectedEntry {
     index: u64,
@@ -27,16 +27,21 @@ pub(crate) struct ExpectedEntries(Vec<ExpectedEntry>);
 impl ExpectedEntries {
     /// Tells the copies of the entries that were applied or discarded, and of new ones. Call it after
     /// applying, and before the primary hears what is stored.
-    pub(crate) fn follow(&mut self, scene: &mut Scene<'_>, raft: Option<&Raft<Resolution>>) {
+    pub(crate) fn follow(
+        &mut self,
+        context: &mut StepContext<'_>,
+        raft: Option<&Raft<EntryPayload>>,
+    ) {
         let is_open = |one: &ExpectedEntry| {
             let raft = raft.filter(|raft| one.index > raft.applied());
-            let batch = raft.and_then(|of| Resolution::batch_in(&of.log().get(one.index)?.content));
+            let batch =
+                raft.and_then(|of| EntryPayload::batch_in(&of.log().get(one.index)?.content));
             batch.is_some_and(|batch| Arc::ptr_eq(batch, &one.batch))
         };
         for one in self.0.extract_if(.., |one| !is_open(one)) {
-            scene
+            context
                 .replica()
-                .settle_entry(scene.call(), &one.written, &one.batch);
+                .settle_entry(context.call(), &one.written, &one.batch);
         }
         // A primary counts itself only for what it has applied.
         let Some(raft) = raft.filter(|raft| raft.followers().is_none()) else {
@@ -44,14 +49,16 @@ impl ExpectedEntries {
         };
         let told = self.0.last().map_or(raft.applied(), |last| last.index);
         for (index, entry) in raft.log().after(told) {
-            let batch = Resolution::batch_in(&entry.content);
+            let batch = EntryPayload::batch_in(&entry.content);
             let Some(batch) = batch.filter(|_| commits_late(raft, index)).cloned() else {
                 continue;
             };
             let mut written = BTreeSet::new();
             let pushes = batch.decisions.iter().flat_map(|one| &one.pushes);
             written.extend(pushes.map(|push| push.partition));
-            scene.replica().expect_entry(scene.call(), &written, &batch);
+            context
+                .replica()
+                .expect_entry(context.call(), &written, &batch);
             self.0.push(ExpectedEntry {
                 index,
                 batch,

@@ -11,9 +11,9 @@ use netdb_core::clock::{Clock, DotSet, NodeId};
 use netdb_core::machine::Instant;
 use netdb_core::placement::PartitionId;
 use netdb_raft::{Raft, RaftMessage};
-use netdb_replication::{GroupNote, Resolution};
+use netdb_replication::{EntryPayload, GroupNote};
 
-use crate::scene::{DECISION_WAIT, Scene};
+use crate::context::{DECISION_WAIT, StepContext};
 
 /// After this time a push that has not arrived is taken for lost, and its write is fetched.
 const FETCH_AFTER: Duration = Duration::from_millis(10);
@@ -26,7 +26,7 @@ const LOST_AFTER: Duration = DECISION_WAIT;
 const HELD_MAX: Duration = Duration::from_secs(10);
 
 struct HeldBack {
-    message: RaftMessage<Resolution>,
+    message: RaftMessage<EntryPayload>,
     /// For a snapshot, the clocks that the copies here have not reached.
     clocks: Vec<(PartitionId, Clock)>,
 }
@@ -61,7 +61,7 @@ impl HeldEntries {
     pub(crate) fn add(
         &mut self,
         of: (NodeId, u64),
-        message: RaftMessage<Resolution>,
+        message: RaftMessage<EntryPayload>,
         clocks: Vec<(PartitionId, Clock)>,
     ) {
         if std::mem::replace(&mut self.of, of) != of {
@@ -80,43 +80,43 @@ impl HeldEntries {
     }
 
     /// Passes on what may be stored now, and fetches what the next message lacks.
-    pub(crate) fn pass_on(&mut self, scene: &mut Scene<'_>, raft: &mut Raft<Resolution>) {
+    pub(crate) fn pass_on(&mut self, context: &mut StepContext<'_>, raft: &mut Raft<EntryPayload>) {
         let (primary, term) = self.of;
         if term != raft.hard().term {
             return self.clear();
         }
         while let Some(first) = self.messages.front_mut() {
-            if !scene.is_insider() && matches!(first.message, RaftMessage::Install { .. }) {
+            if !context.is_insider() && matches!(first.message, RaftMessage::Install { .. }) {
                 return;
             }
             // An outsider stores nothing, and the primary must hear that it has no log.
-            let is_outsider = !scene.is_insider() && raft.log().last().index == 0;
-            let lacking = first.lacking(scene, self.first_awaited);
+            let is_outsider = !context.is_insider() && raft.log().last().index == 0;
+            let lacking = first.lacking(context, self.first_awaited);
             let Some(lacking) = lacking.filter(|_| !is_outsider) else {
                 if let Some(first) = self.messages.pop_front() {
                     if matches!(first.message, RaftMessage::Install { .. }) {
-                        scene.miss_entries();
+                        context.miss_entries();
                     }
                     raft.receive(primary, first.message);
                 }
                 self.waits = None;
                 continue;
             };
-            let (since, fetched) = self.waits.get_or_insert((scene.awake(), None));
-            if scene.has_passed(HELD_MAX, *since) {
+            let (since, fetched) = self.waits.get_or_insert((context.awake(), None));
+            if context.has_passed(HELD_MAX, *since) {
                 return self.clear();
             }
-            if scene.has_passed(LOST_AFTER, *since) && first.clocks.is_empty() {
+            if context.has_passed(LOST_AFTER, *since) && first.clocks.is_empty() {
                 self.first_awaited = term;
             }
-            if scene.has_passed(FETCH_AFTER + scene.view().round_trip(primary) / 2, *since)
-                && fetched.is_none_or(|at| scene.has_passed(scene.beat(), at))
+            if context.has_passed(FETCH_AFTER + context.view().round_trip(primary) / 2, *since)
+                && fetched.is_none_or(|at| context.has_passed(context.beat(), at))
             {
-                if fetched.replace(scene.awake()).is_none() && !first.clocks.is_empty() {
-                    scene.note(GroupNote::CatchesUp);
-                    scene.inbox().tears(scene.scope()).tear(Some(primary));
+                if fetched.replace(context.awake()).is_none() && !first.clocks.is_empty() {
+                    context.note(GroupNote::CatchesUp);
+                    context.inbox().tears(context.scope()).tear(Some(primary));
                 }
-                scene.fetch(primary, lacking);
+                context.fetch(primary, lacking);
             }
             return;
         }
@@ -125,27 +125,31 @@ impl HeldEntries {
 
 impl HeldBack {
     /// The partitions for which it waits; none if it may be stored.
-    fn lacking(&mut self, scene: &Scene<'_>, first_awaited: u64) -> Option<Vec<PartitionId>> {
-        (self.clocks).retain(|(id, theirs)| scene.lacks(*id, |own| own.dominates(theirs)));
+    fn lacking(
+        &mut self,
+        context: &StepContext<'_>,
+        first_awaited: u64,
+    ) -> Option<Vec<PartitionId>> {
+        (self.clocks).retain(|(id, theirs)| context.lacks(*id, |own| own.dominates(theirs)));
         let mut lacking: Vec<_> = self.clocks.iter().map(|(id, _)| *id).collect();
         let mut adds = false;
         if let RaftMessage::Append(append) = &self.message {
             for entry in &append.entries {
-                let Some(batch) = Resolution::batch_in(&entry.content) else {
+                let Some(batch) = EntryPayload::batch_in(&entry.content) else {
                     continue;
                 };
                 adds |= batch.adds;
                 let lacks = |(id, dots): &&(_, DotSet)| {
-                    entry.term >= first_awaited && scene.lacks(*id, |own| own.covers(dots))
+                    entry.term >= first_awaited && context.lacks(*id, |own| own.covers(dots))
                 };
                 lacking.extend(batch.preceding.iter().filter(lacks).map(|(id, _)| *id));
             }
         }
-        let gate = scene.gate();
+        let gate = context.gate();
         if gate.is_closed() && gate.why_refused(!adds).is_some() {
             gate.miss();
             return Some(Vec::new());
         }
-        (!lacking.is_empty() || scene.view().is_departing).then_some(lacking)
+        (!lacking.is_empty() || context.view().is_departing).then_some(lacking)
     }
 }

@@ -10,7 +10,7 @@ use netdb_core::clock::NodeId;
 use netdb_core::codec;
 use netdb_core::formats::DECISIONS;
 use netdb_raft::{HardState, LogBase, LogEntry, LogPosition, Raft, RaftLog};
-use netdb_replication::{GroupFate, GroupId, Resolution};
+use netdb_replication::{EntryPayload, GroupFate, GroupId};
 use netdb_store::LogStore;
 use netdb_store::engine::{Engine, EngineError};
 use serde::{Deserialize, Serialize};
@@ -45,7 +45,7 @@ type StateRecord = (u8, Pledges, LogBase, u64);
 /// What a node finds on its disk.
 pub(crate) struct Recalled {
     pub(crate) pledges: Pledges,
-    pub(crate) raft: Option<Raft<Resolution>>,
+    pub(crate) raft: Option<Raft<EntryPayload>>,
 }
 
 /// What is written, and what of that waits for an fsync.
@@ -115,7 +115,7 @@ impl LogWriter {
             GroupScope::Part(_) => decoded(&state)?,
         };
         let first = base.position.index.saturating_add(1);
-        let mut entries: Vec<LogEntry<Resolution>> = Vec::new();
+        let mut entries: Vec<LogEntry<EntryPayload>> = Vec::new();
         for (expected, (number, entry)) in (first..).zip(store.read_from(first)?) {
             if number != expected {
                 return Err(EngineError::Damaged("a gap in the log of decisions"));
@@ -145,7 +145,7 @@ impl LogWriter {
     pub(crate) fn write(
         &mut self,
         pledges: Pledges,
-        raft: Option<&Raft<Resolution>>,
+        raft: Option<&Raft<EntryPayload>>,
     ) -> Result<Journaled, EngineError> {
         let no_log = LogBase::default();
         let base = raft.map_or(&no_log, |raft| raft.log().base());
@@ -166,7 +166,7 @@ impl LogWriter {
             };
             let mut records = vec![(STATE, Some(state))];
             for (index, entry) in unwritten {
-                is_forced |= Resolution::batch_in(&entry.content).is_some_and(|of| of.is_forced);
+                is_forced |= EntryPayload::batch_in(&entry.content).is_some_and(|of| of.is_forced);
                 let bytes = raft.map_or(0, |raft| raft.log().bytes_between(index - 1, index));
                 let mut record = Vec::with_capacity(bytes as usize);
                 codec::encode_into(entry, &mut record)?;

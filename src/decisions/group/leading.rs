@@ -10,14 +10,14 @@ use netdb_core::machine::Instant;
 use netdb_core::placement::PartitionId;
 use netdb_raft::Raft;
 use netdb_replication::{
-    Fitness, GroupNote, HandoverReason, LossReason, RequestError, Resolution, SelfReport,
+    EntryPayload, Fitness, GroupNote, HandoverReason, LossReason, RequestError, SelfReport,
 };
 
-use super::{Consensus, GroupSeat, PrimaryDuties};
+use super::{GroupSeat, PrimaryDuties, RaftGroup};
+use crate::context::StepContext;
 use crate::draft::Draft;
 use crate::electorate::{narrow, voter_count};
 use crate::leader::{Leadership, Mandate, time_for_pending};
-use crate::scene::Scene;
 use crate::voters::{Prospect, next_voters};
 
 /// A primary that has reached no majority for so long steps down. A reset link is back by then.
@@ -42,43 +42,43 @@ const CURRENT_WITHIN_BYTES: u64 = 1024 * 1024;
 
 impl GroupSeat {
     /// Begins or ends this node's term as Raft says.
-    pub(crate) fn follow_raft(&mut self, scene: &mut Scene<'_>) {
-        let term = (self.raft.leader() == Some(scene.me())).then(|| self.raft.hard().term);
+    pub(crate) fn follow_raft(&mut self, context: &mut StepContext<'_>) {
+        let term = (self.raft.leader() == Some(context.me())).then(|| self.raft.hard().term);
         if let Some(lead) = self.lead.take_if(|lead| Some(lead.term()) != term) {
-            lead.resign(scene);
+            lead.resign(context);
         }
         if let (Some(term), None) = (term, &self.lead) {
-            self.lead = Some(Leadership::new(scene, self.id, term));
+            self.lead = Some(Leadership::new(context, self.id, term));
             self.duties = Default::default();
         }
     }
 
     /// Runs requests, appends their entry, and sends heartbeats while something is pending.
-    pub(crate) fn decide(&mut self, scene: &mut Scene<'_>) {
+    pub(crate) fn decide(&mut self, context: &mut StepContext<'_>) {
         let mandate = Mandate {
             peers: &self.peers,
             // A founder is its group's only voter, and must not go on as a minority of the owners.
             is_strict: self.is_first
                 && self.raft.hard().term <= 1
-                && self.needs_majority(scene.view()),
-            has_voters: !self.has_too_few_voters(scene.view()),
+                && self.needs_majority(context.view()),
+            has_voters: !self.has_too_few_voters(context.view()),
             is_leaving: self.duties.successor.is_some() || self.duties.ending.is_some(),
-            goes_on: self.superseded.is_none() && !is_outdated(scene),
+            goes_on: self.superseded.is_none() && !is_outdated(context),
         };
         let Some(lead) = &mut self.lead else { return };
-        let is_busy = lead.go_on(scene, &mut self.raft, &mandate);
+        let is_busy = lead.go_on(context, &mut self.raft, &mandate);
         let is_news = std::mem::replace(&mut self.duties.is_busy, is_busy) != is_busy;
-        if is_news || scene.every(scene.beat(), &mut self.duties.beaten) {
+        if is_news || context.every(context.beat(), &mut self.duties.beaten) {
             self.duties.awaits_followers = self.raft.beat(|_| is_news);
         }
     }
 }
 
-impl Consensus {
+impl RaftGroup {
     /// Has the log say which of these actors are dead, if this node is the primary.
     pub(crate) fn retire_actors(
         &mut self,
-        scene: &Scene<'_>,
+        context: &StepContext<'_>,
         id: PartitionId,
         actors: BTreeSet<ActorId>,
     ) {
@@ -87,14 +87,14 @@ impl Consensus {
             .as_ref()
             .is_some_and(|seat| seat.duties.ending.is_none());
         if let Some((lead, raft)) = self.leadership().filter(|_| goes_on) {
-            lead.retire_actors(scene, raft, id, actors);
+            lead.retire_actors(context, raft, id, actors);
         }
     }
 
     /// Ends a turn. Returns whether its writes are committed or on their way into the log.
     pub(crate) fn end_turn(
         &mut self,
-        scene: &mut Scene<'_>,
+        context: &mut StepContext<'_>,
         draft: Draft,
         answer: Result<Bytes, RequestError>,
     ) -> bool {
@@ -107,64 +107,64 @@ impl Consensus {
             return false;
         };
         let was_open = lead.has_open_entry();
-        let takes_effect = lead.end_turn(scene, raft, &mut self.asks, draft, answer);
-        if scene.is_alone() {
-            self.go_on_alone(scene);
+        let takes_effect = lead.end_turn(context, raft, &mut self.asks, draft, answer);
+        if context.is_alone() {
+            self.go_on_alone(context);
         } else if takes_effect && was_open && lead.has_queued() {
-            self.go_on_deciding(scene);
+            self.go_on_deciding(context);
         } else {
-            scene.stir();
+            context.stir();
         }
         takes_effect
     }
 
     /// Begins the next turn of an open entry without a step of the group. The entry's timer brings that.
-    fn go_on_deciding(&mut self, scene: &mut Scene<'_>) {
+    fn go_on_deciding(&mut self, context: &mut StepContext<'_>) {
         let Some(seat) = &mut self.seat else { return };
-        seat.decide(scene);
+        seat.decide(context);
         let goes_on = |lead: &Leadership| lead.has_turn() && lead.has_open_entry();
-        scene.stir_if(
+        context.stir_if(
             !seat.lead.as_ref().is_some_and(goes_on) || seat.raft.unwritten().next().is_some(),
         );
     }
 
     /// Steps down, ends the group, hands over or changes the voters, if any of that is due.
-    pub(crate) fn review_office(&mut self, scene: &mut Scene<'_>) {
+    pub(crate) fn review_office(&mut self, context: &mut StepContext<'_>) {
         let Some(seat) = self.seat.as_mut().filter(|seat| !seat.is_alone) else {
             return;
         };
-        let needs_majority = seat.needs_majority(scene.view());
+        let needs_majority = seat.needs_majority(context.view());
         let GroupSeat { raft, duties, .. } = seat;
         let Some(lead) = &mut seat.lead else { return };
         duties.alone_since =
-            (!raft.has_majority()).then(|| duties.alone_since.unwrap_or(scene.awake()));
+            (!raft.has_majority()).then(|| duties.alone_since.unwrap_or(context.awake()));
         // Followers that work on a large entry confirm it late.
-        let is_alone = |since| scene.has_passed(ALONE_MAX + time_for_pending(raft), since);
+        let is_alone = |since| context.has_passed(ALONE_MAX + time_for_pending(raft), since);
         if lead.is_lost() || duties.alone_since.is_some_and(is_alone) {
-            let (node, reason) = (scene.me(), LossReason::NoMajority);
-            scene.note(GroupNote::PrimaryLost { node, reason });
+            let (node, reason) = (context.me(), LossReason::NoMajority);
+            context.note(GroupNote::PrimaryLost { node, reason });
             raft.lose_leader();
-            return seat.follow_raft(scene);
+            return seat.follow_raft(context);
         }
         // Its decisions count on being the next entry.
         if lead.has_open_entry() {
             return;
         }
         let is_drained = |since| {
-            !lead.has_turn() && (!lead.has_unanswered() || scene.has_passed(DRAIN_MAX / 2, since))
+            !lead.has_turn() && (!lead.has_unanswered() || context.has_passed(DRAIN_MAX / 2, since))
         };
         let is_forming = seat.is_first
-            && scene.scope().is_whole()
-            && scene.view().wants_group()
-            && raft.log().voters().nodes.len() < voter_count(scene.view(), scene.scope())
-            && !scene.has_passed(FORMING_MAX, self.unseated);
-        if seat.superseded.is_some() || is_outdated(scene) && !is_forming {
-            let (since, is_appended) = duties.ending.get_or_insert((scene.awake(), false));
+            && context.scope().is_whole()
+            && context.view().wants_group()
+            && raft.log().voters().nodes.len() < voter_count(context.view(), context.scope())
+            && !context.has_passed(FORMING_MAX, self.unseated);
+        if seat.superseded.is_some() || is_outdated(context) && !is_forming {
+            let (since, is_appended) = duties.ending.get_or_insert((context.awake(), false));
             if !*is_appended && is_drained(*since) {
-                let goes_on = seat.superseded.is_none() && scene.view().wants_group();
-                let last = match goes_on && scene.scope().is_whole() {
-                    true => Resolution::Divide(first_primaries(scene, raft, &self.standings)),
-                    false => Resolution::End,
+                let goes_on = seat.superseded.is_none() && context.view().wants_group();
+                let last = match goes_on && context.scope().is_whole() {
+                    true => EntryPayload::Divide(first_primaries(context, raft, &self.standings)),
+                    false => EntryPayload::End,
                 };
                 *is_appended = raft.propose(last).is_some();
             }
@@ -176,16 +176,16 @@ impl Consensus {
         }
         if let Some((to, since, is_asked)) = &mut duties.successor {
             if lead.has_turn() {
-                *since = scene.awake();
+                *since = context.awake();
             }
             *is_asked = *is_asked || is_drained(*since) && raft.hand_over(*to);
-            if scene.has_passed(DRAIN_MAX * scene.slowness(), *since) {
+            if context.has_passed(DRAIN_MAX * context.slowness(), *since) {
                 (duties.successor, duties.no_handover_until) =
-                    (None, scene.awake() + 2 * DRAIN_MAX);
+                    (None, context.awake() + 2 * DRAIN_MAX);
             }
             return;
         }
-        let successor = successor(scene, (raft, duties), &self.standings, self.fitness.0);
+        let successor = successor(context, (raft, duties), &self.standings, self.fitness.0);
         duties
             .trial
             .take_if(|(id, _)| successor != Some((*id, HandoverReason::Preferred)));
@@ -195,72 +195,72 @@ impl Consensus {
                 // entry that names them all.
                 let (_, index) = *duties
                     .trial
-                    .get_or_insert_with(|| (*to, lead.append_trial(scene, raft)));
+                    .get_or_insert_with(|| (*to, lead.append_trial(context, raft)));
                 let follower = raft.followers().and_then(|all| all.get(to));
                 follower.is_some_and(|follower| follower.stored >= index)
             }
         };
         if let Some((to, reason)) = successor.filter(may_take_over) {
-            scene.note(GroupNote::HandsOver { to, reason });
-            (duties.successor, duties.trial) = (Some((to, scene.awake(), false)), None);
+            context.note(GroupNote::HandsOver { to, reason });
+            (duties.successor, duties.trial) = (Some((to, context.awake(), false)), None);
         } else if raft.may_change_voters() {
-            let nodes = prospects(scene, raft, &self.standings);
-            let next = next_voters((scene.me(), raft.log().voters()), &nodes, needs_majority);
+            let nodes = prospects(context, raft, &self.standings);
+            let next = next_voters((context.me(), raft.log().voters()), &nodes, needs_majority);
             if let Some((voters, node, change)) = next
                 && raft.change_voters(voters)
             {
-                scene.note(GroupNote::Voter { node, change });
+                context.note(GroupNote::Voter { node, change });
             }
         }
     }
 }
 
 /// Whether the group is to end, or to divide.
-fn is_outdated(scene: &Scene<'_>) -> bool {
-    !scene.is_wanted()
-        || match scene.scope().is_whole() {
-            true => !scene.view().has_one_set_of_owners,
-            false => scene.facts().is_uniting,
+fn is_outdated(context: &StepContext<'_>) -> bool {
+    !context.is_wanted()
+        || match context.scope().is_whole() {
+            true => !context.view().has_one_set_of_owners,
+            false => context.facts().is_uniting,
         }
 }
 
 /// For each partition its first owner that could take over, or else this node.
 fn first_primaries(
-    scene: &Scene<'_>,
-    raft: &Raft<Resolution>,
+    context: &StepContext<'_>,
+    raft: &Raft<EntryPayload>,
     standings: &Standings,
 ) -> Vec<NodeId> {
     let fit: Vec<_> = fit_voters(raft, standings).map(|(id, _)| id).collect();
     let first = |id| {
-        let mut owners = scene.view().placement.current(id).iter().copied();
-        let first = owners.find(|owner| *owner == scene.me() || fit.contains(owner));
-        first.unwrap_or(scene.me())
+        let mut owners = context.view().placement.current(id).iter().copied();
+        let first = owners.find(|owner| *owner == context.me() || fit.contains(owner));
+        first.unwrap_or(context.me())
     };
-    scene.keyspace().all().map(first).collect()
+    context.keyspace().all().map(first).collect()
 }
 
 /// The voter that should take over now, and why.
 fn successor(
-    scene: &Scene<'_>,
-    (raft, duties): (&Raft<Resolution>, &PrimaryDuties),
+    context: &StepContext<'_>,
+    (raft, duties): (&Raft<EntryPayload>, &PrimaryDuties),
     standings: &Standings,
     fitness: Fitness,
 ) -> Option<(NodeId, HandoverReason)> {
-    if scene.awake() < duties.no_handover_until {
+    if context.awake() < duties.no_handover_until {
         return None;
     }
     let stands = |(_, since, last): &(NodeId, Instant, Instant)| {
-        last.since(*since) >= OFFER_STANDS && !scene.has_passed(OFFER_STANDS / 2, *last)
+        last.since(*since) >= OFFER_STANDS && !context.has_passed(OFFER_STANDS / 2, *last)
     };
     let offered = duties.offer.filter(stands).map(|(from, ..)| from);
     let reaches_as_many = |id: &NodeId| {
         let reach = standings.get(id).map_or(0, |(of, _)| of.reach as usize);
-        reach >= scene.presence().reachable().len()
+        reach >= context.presence().reachable().len()
     };
     let reason = |(id, stored): (NodeId, u64)| {
-        let is_preferred = (!scene.scope().is_whole() || scene.is_way_home(id))
-            && scene.facts().may_rebalance
-            && scene.prefers(id, scene.me())
+        let is_preferred = (!context.scope().is_whole() || context.is_way_home(id))
+            && context.facts().may_rebalance
+            && context.prefers(id, context.me())
             && reaches_as_many(&id)
             && raft.log().bytes_between(stored, raft.commit()) <= CURRENT_WITHIN_BYTES;
         let reason = match fitness == Fitness::Fit && raft.is_voter() {
@@ -277,7 +277,7 @@ fn successor(
         _ => (true, *stored),
     };
     let is_better = |one: &(NodeId, u64, _), other: &(NodeId, u64, _)| {
-        rank(one) > rank(other) || rank(one) == rank(other) && scene.prefers(one.0, other.0)
+        rank(one) > rank(other) || rank(one) == rank(other) && context.prefers(one.0, other.0)
     };
     let all = fit_voters(raft, standings).filter_map(reason);
     let best = all.reduce(|best, one| if is_better(&one, &best) { one } else { best });
@@ -288,7 +288,7 @@ type Standings = BTreeMap<NodeId, (SelfReport, Instant)>;
 
 /// The other voters that could take over, each with the last entry that it has stored.
 pub(crate) fn fit_voters<'a>(
-    raft: &'a Raft<Resolution>,
+    raft: &'a Raft<EntryPayload>,
     standings: &'a Standings,
 ) -> impl Iterator<Item = (NodeId, u64)> + 'a {
     let followers = raft.followers().into_iter().flatten();
@@ -300,28 +300,28 @@ pub(crate) fn fit_voters<'a>(
 }
 
 fn prospects(
-    scene: &Scene<'_>,
-    raft: &Raft<Resolution>,
+    context: &StepContext<'_>,
+    raft: &Raft<EntryPayload>,
     standings: &Standings,
 ) -> BTreeMap<NodeId, Prospect> {
-    let (away, me) = (scene.presence().away(), scene.me());
-    let owners = scene
+    let (away, me) = (context.presence().away(), context.me());
+    let owners = context
         .view()
         .placement
-        .current(scene.scope().model(scene.view()));
-    let first = owners.first().filter(|_| !scene.scope().is_whole());
+        .current(context.scope().model(context.view()));
+    let first = owners.first().filter(|_| !context.scope().is_whole());
     let prospect = |id: NodeId| {
         let follower = raft.followers().and_then(|followers| followers.get(&id));
-        let is_leaving = scene.view().leaving.contains(&id);
+        let is_leaving = context.view().leaving.contains(&id);
         Prospect {
             incarnation: follower.and_then(|follower| follower.incarnation),
-            stays: scene.scope().stays(scene.view(), id),
+            stays: context.scope().stays(context.view(), id),
             is_preferred: first == Some(&id),
             is_leaving,
-            is_reachable: id == me || scene.view().reachable.contains(&id),
+            is_reachable: id == me || context.view().reachable.contains(&id),
             is_long_gone: away
                 .get(&id)
-                .is_some_and(|at| scene.has_passed(LONG_GONE, *at)),
+                .is_some_and(|at| context.has_passed(LONG_GONE, *at)),
             is_stopping: standings.get(&id).is_some_and(|(of, _)| of.is_stopping),
             is_current: follower.is_some_and(|follower| {
                 follower.stored >= raft.log().base().position.index
@@ -334,7 +334,7 @@ fn prospects(
     let peers = raft.followers().into_iter().flat_map(BTreeMap::keys);
     let all = peers.copied().chain([me]);
     let mut nodes = all.map(|id| (id, prospect(id))).collect();
-    if let Some(regions) = scene.view().placement.regions() {
+    if let Some(regions) = context.view().placement.regions() {
         narrow(regions, (me, raft.log().voters()), &mut nodes);
     }
     nodes

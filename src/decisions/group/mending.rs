@@ -9,8 +9,8 @@ use netdb_core::machine::Instant;
 use netdb_core::placement::PartitionId;
 use netdb_replication::{GroupId, WithinGroup};
 
+use crate::context::{DECISION_WAIT, StepContext, decided_in};
 use crate::leader::Leadership;
-use crate::scene::{DECISION_WAIT, Scene, decided_in};
 
 /// The writes of decisions, by partition.
 type DecidedDots = Vec<(PartitionId, DotSet)>;
@@ -29,62 +29,62 @@ pub(crate) struct Mending {
 
 impl Mending {
     /// Takes the clocks of a peer's untorn copies.
-    pub(crate) fn hear(&mut self, scene: &Scene<'_>, clocks: &[(PartitionId, Clock)]) {
+    pub(crate) fn hear(&mut self, context: &StepContext<'_>, clocks: &[(PartitionId, Clock)]) {
         let is_there = |(id, dots): &(PartitionId, DotSet)| {
             let at = clocks.binary_search_by_key(id, |(id, _)| *id);
             let theirs = at.ok().and_then(|at| clocks.get(at));
             theirs.is_some_and(|(_, clock)| clock.covers(dots))
         };
         if (self.had.as_ref()).is_some_and(|had| had.iter().all(is_there)) {
-            self.lacking.get_or_insert_with(|| decided(scene, clocks));
+            self.lacking.get_or_insert_with(|| decided(context, clocks));
         }
     }
 
     /// Mends the copies or asks a peer, in a group with this primary, which may `lead` here.
     pub(crate) fn go_on(
         &mut self,
-        scene: &mut Scene<'_>,
+        context: &mut StepContext<'_>,
         (group, primary): (GroupId, Option<NodeId>),
         lead: Option<&Leadership>,
     ) {
-        let tears = scene.inbox().tears(scene.scope());
-        if !scene.is_insider() {
+        let tears = context.inbox().tears(context.scope());
+        if !context.is_insider() {
             return tears.tear(None);
         }
         let Some(tear) = tears.last() else { return };
         if tear != self.tear {
             *self = Self::default();
-            (self.tear, self.since) = (tear, scene.awake());
+            (self.tear, self.since) = (tear, context.awake());
         }
         if let Some(lacking) = &mut self.lacking {
-            lacking.retain(|(id, dots)| scene.lacks(*id, |own| own.covers(dots)));
+            lacking.retain(|(id, dots)| context.lacks(*id, |own| own.covers(dots)));
         }
-        let source = (tears.source()).filter(|id| scene.presence().reachable().contains(id));
+        let source = (tears.source()).filter(|id| context.presence().reachable().contains(id));
         // The primary has all committed decisions.
         let is_measure =
-            lead.is_some_and(|lead| lead.has_all_decisions(scene, self.since, source.is_some()));
+            lead.is_some_and(|lead| lead.has_all_decisions(context, self.since, source.is_some()));
         if is_measure || self.lacking.as_ref().is_some_and(Vec::is_empty) {
             return tears.mend(tear);
         }
-        let primary = primary.filter(|id| *id != scene.me());
+        let primary = primary.filter(|id| *id != context.me());
         // Writes that were heard of and do not come may have been lost with their node.
-        let pause = (self.lacking.as_ref()).map_or(2 * scene.beat(), |_| DECISION_WAIT);
+        let pause = (self.lacking.as_ref()).map_or(2 * context.beat(), |_| DECISION_WAIT);
         if let Some(peer) = primary.or(source)
-            && (self.asked).is_none_or(|at| scene.has_passed(pause, at))
+            && (self.asked).is_none_or(|at| context.has_passed(pause, at))
         {
-            (self.asked, self.lacking) = (Some(scene.awake()), None);
-            (self.had).get_or_insert_with(|| decided(scene, &scene.clocks()));
-            scene.send(peer, group, WithinGroup::Compare);
+            (self.asked, self.lacking) = (Some(context.awake()), None);
+            (self.had).get_or_insert_with(|| decided(context, &context.clocks()));
+            context.send(peer, group, WithinGroup::Compare);
         }
     }
 }
 
-fn decided(scene: &Scene<'_>, clocks: &[(PartitionId, Clock)]) -> DecidedDots {
+fn decided(context: &StepContext<'_>, clocks: &[(PartitionId, Clock)]) -> DecidedDots {
     let of_copy = |(id, clock): &(PartitionId, Clock)| {
-        let dots = decided_in(scene.view(), clock);
+        let dots = decided_in(context.view(), clock);
         (!dots.is_empty()).then_some((*id, dots))
     };
     let held = clocks.iter();
-    let held = held.filter(|(id, _)| scene.view().group(*id).should_hold);
+    let held = held.filter(|(id, _)| context.view().group(*id).should_hold);
     held.filter_map(of_copy).collect()
 }

@@ -5,21 +5,21 @@ use std::collections::BTreeMap;
 use netdb_core::clock::NodeId;
 use netdb_raft::{LogPosition, RaftMessage};
 use netdb_replication::{
-    Durability, Effect, GroupId, GroupNote, LossReason, NodeStorage, PartitionMessage, Resolution,
-    Ruling, SelfReport, WithinGroup,
+    Durability, Effect, EntryPayload, GroupId, GroupNote, LossReason, NodeStorage,
+    PartitionMessage, ProposalResult, SelfReport, WithinGroup,
 };
 use netdb_store::{InjectedFault, LogStore};
 
-use super::Consensus;
+use super::RaftGroup;
 use super::journal::{Journaled, LogTrust, Pledges};
 use super::overtaking::answer_fetch;
-use crate::presence::{Presence, Upheaval};
-use crate::scene::Scene;
+use crate::context::StepContext;
+use crate::presence::{PeerChanges, Presence};
 
 /// Most messages that wait for the disk. Raft sends again what is dropped.
 const WITHHELD_MAX: usize = 4_096;
 
-impl Consensus {
+impl RaftGroup {
     pub(super) fn pledges(&self, storage: &NodeStorage, presence: &Presence) -> Pledges {
         let is_forced = presence.is_closed() || storage.durability() == Durability::Always;
         Pledges {
@@ -32,42 +32,47 @@ impl Consensus {
         }
     }
 
-    pub(crate) fn hear(&mut self, scene: &mut Scene<'_>, from: NodeId, message: PartitionMessage) {
+    pub(crate) fn hear(
+        &mut self,
+        context: &mut StepContext<'_>,
+        from: NodeId,
+        message: PartitionMessage,
+    ) {
         match message {
-            PartitionMessage::Standing(standing) if scene.view().members.contains(&from) => {
-                self.hear_standing(scene, from, standing);
+            PartitionMessage::Standing(standing) if context.view().members.contains(&from) => {
+                self.hear_standing(context, from, standing);
             }
             PartitionMessage::Standing(_) => {}
-            PartitionMessage::Within(id, message) => self.receive(scene, (from, id), message),
+            PartitionMessage::Within(id, message) => self.receive(context, (from, id), message),
         }
     }
 
     /// The engine may have lost entries, and writes that were applied.
-    pub(crate) fn lose_engine(&mut self, scene: &mut Scene<'_>) {
+    pub(crate) fn lose_engine(&mut self, context: &mut StepContext<'_>) {
         if std::mem::replace(&mut self.has_failed_engine, true) {
             return;
         }
         self.withheld.clear();
-        scene.inbox().tears(scene.scope()).tear(None);
-        (self.fitness.1, self.bequest) = (None, None);
+        context.inbox().tears(context.scope()).tear(None);
+        (self.fitness.1, self.split_state) = (None, None);
         if let Some(seat) = self.seat.as_mut().filter(|seat| !seat.is_alone) {
-            let incarnation = scene.random();
+            let incarnation = context.random();
             seat.raft.forget_all(incarnation);
             seat.held.clear();
-            seat.follow_raft(scene);
-            scene.note(GroupNote::Forgot);
+            seat.follow_raft(context);
+            context.note(GroupNote::Forgot);
         }
     }
 
     /// Has the log go to all members; that of a partition to its replicas, and to those that have it
     /// still, until they have learned that they no longer vote.
-    pub(crate) fn review_peers(&mut self, scene: &Scene<'_>) {
+    pub(crate) fn review_peers(&mut self, context: &StepContext<'_>) {
         let Some(seat) = self.seat.as_mut().filter(|seat| !seat.is_alone) else {
             return;
         };
-        let (members, reachable) = (&scene.view().members, scene.presence().reachable());
+        let (members, reachable) = (&context.view().members, context.presence().reachable());
         let with_reach = |id: &NodeId| (*id, reachable.contains(id));
-        let peers: BTreeMap<NodeId, bool> = if scene.scope().is_whole() {
+        let peers: BTreeMap<NodeId, bool> = if context.scope().is_whole() {
             if members
                 .iter()
                 .map(with_reach)
@@ -80,7 +85,12 @@ impl Consensus {
             let has_log = |(_, (of, _)): &(_, &(SelfReport, _))| of.last.index > 0;
             let holders = self.standings.iter().filter(has_log).map(|(id, _)| id);
             let voters = seat.raft.log().voters().nodes.keys();
-            let all = scene.owners().replicas.iter().chain(voters).chain(holders);
+            let all = context
+                .owners()
+                .replicas
+                .iter()
+                .chain(voters)
+                .chain(holders);
             all.filter(|id| members.contains(id))
                 .map(with_reach)
                 .collect()
@@ -92,77 +102,82 @@ impl Consensus {
     }
 
     /// Acts on the start of the process, on its stall, and on members that have come and gone.
-    pub(crate) fn wake(&mut self, scene: &mut Scene<'_>, upheaval: &Upheaval) {
+    pub(crate) fn wake(&mut self, context: &mut StepContext<'_>, peer_changes: &PeerChanges) {
         let found_trust = self.found_trust.take();
-        self.standings.retain(|id, _| !upheaval.gone.contains(id));
+        self.standings
+            .retain(|id, _| !peer_changes.gone.contains(id));
         self.fitness.1 = None;
-        self.review_fitness(scene);
-        self.review_peers(scene);
+        self.review_fitness(context);
+        self.review_peers(context);
         if let Some(seat) = &mut self.seat {
             if let Some(trust) = found_trust
                 && trust != LogTrust::Always
-                && Some(trust) != scene.presence().boot().map(LogTrust::InBoot)
-                && !scene.breaks(InjectedFault::KeepVoteAfterLoss)
+                && Some(trust) != context.presence().boot().map(LogTrust::InBoot)
+                && !context.breaks(InjectedFault::KeepVoteAfterLoss)
             {
-                seat.raft.forget(scene.random());
-                scene.note(GroupNote::Forgot);
+                seat.raft.forget(context.random());
+                context.note(GroupNote::Forgot);
             }
             if let Some(lead) = &mut seat.lead {
-                lead.forget(&upheaval.gone);
+                lead.forget(&peer_changes.gone);
             }
             // After a stall another primary may have been elected.
             match seat.lead {
-                Some(_) if upheaval.has_stalled => seat.raft.doubt(),
+                Some(_) if peer_changes.has_stalled => seat.raft.doubt(),
                 // That of a partition tells all members.
-                None if upheaval.has_stalled
+                None if peer_changes.has_stalled
                     && seat.held.is_empty()
-                    && scene.scope().is_whole() =>
+                    && context.scope().is_whole() =>
                 {
                     seat.raft.lose_leader();
                 }
                 _ => {}
             }
-            if let Some(node) = seat.raft.leader().filter(|id| upheaval.gone.contains(id)) {
+            if let Some(node) = seat
+                .raft
+                .leader()
+                .filter(|id| peer_changes.gone.contains(id))
+            {
                 let reason = LossReason::Unreachable;
-                scene.note(GroupNote::PrimaryLost { node, reason });
+                context.note(GroupNote::PrimaryLost { node, reason });
                 seat.raft.lose_leader();
                 seat.held.clear();
             }
         }
-        self.greet(scene, &upheaval.came);
+        self.greet(context, &peer_changes.came);
     }
 
-    pub(crate) fn hear_own_rulings(&mut self, scene: &mut Scene<'_>) {
-        for message in scene.take_own() {
-            if let WithinGroup::Rulings(rulings) = message {
-                let me = scene.me();
-                rulings
+    pub(crate) fn hear_own_results(&mut self, context: &mut StepContext<'_>) {
+        for message in context.take_own() {
+            if let WithinGroup::Results(results) = message {
+                let me = context.me();
+                results
                     .into_iter()
-                    .for_each(|ruling| self.asks.rule(scene, me, ruling));
+                    .for_each(|result| self.asks.rule(context, me, result));
             }
         }
     }
 
     /// Handles what this node has sent to itself.
-    pub(crate) fn hear_itself(&mut self, scene: &mut Scene<'_>) {
+    pub(crate) fn hear_itself(&mut self, context: &mut StepContext<'_>) {
         while let Some(id) = self.seat.as_ref().map(|seat| seat.id)
-            && let own = scene.take_own()
+            && let own = context.take_own()
             && !own.is_empty()
         {
             for message in own {
-                self.receive(scene, (scene.me(), id), message);
+                self.receive(context, (context.me(), id), message);
             }
         }
     }
 
     fn receive(
         &mut self,
-        scene: &mut Scene<'_>,
+        context: &mut StepContext<'_>,
         (from, id): (NodeId, GroupId),
         message: WithinGroup,
     ) {
         // The last words of a primary whose link has closed must not make it the primary again.
-        if from != scene.me() && !scene.view().reachable.contains(&from) {
+        if from != context.me() && !context.view().reachable.contains(&from) {
             return;
         }
         match message {
@@ -170,31 +185,31 @@ impl Consensus {
             WithinGroup::Fetch(after) => {
                 let seat = self.seat.as_ref().filter(|seat| seat.id == id);
                 let answer = answer_fetch(seat.map(|seat| &seat.raft), after);
-                scene.send(from, id, answer);
+                context.send(from, id, answer);
             }
             WithinGroup::Fetched(last, batches) => {
                 self.early.hear_entries(from, (id, last), batches);
             }
             WithinGroup::Unfetchable => self.early.hear_of_none(from),
-            WithinGroup::Compare if scene.inbox().tears(scene.scope()).last().is_some() => {}
-            WithinGroup::Compare => scene.send(from, id, WithinGroup::Compared(scene.clocks())),
-            WithinGroup::Compared(clocks) => self.mending.hear(scene, &clocks),
-            other => self.receive_in_seat(scene, (from, id), other),
+            WithinGroup::Compare if context.inbox().tears(context.scope()).last().is_some() => {}
+            WithinGroup::Compare => context.send(from, id, WithinGroup::Compared(context.clocks())),
+            WithinGroup::Compared(clocks) => self.mending.hear(context, &clocks),
+            other => self.receive_in_seat(context, (from, id), other),
         }
     }
 
     fn receive_in_seat(
         &mut self,
-        scene: &mut Scene<'_>,
+        context: &mut StepContext<'_>,
         (from, id): (NodeId, GroupId),
         message: WithinGroup,
     ) {
-        let own = self.standing(scene, true);
+        let own = self.standing(context, true);
         let Some(seat) = self.seat.as_mut().filter(|seat| seat.id == id) else {
-            return turn_away(scene, (from, id), &message, own);
+            return turn_away(context, (from, id), &message, own);
         };
         if seat.raft.leader() == Some(from) {
-            seat.canvass.heard(scene.awake(), None);
+            seat.election_timer.heard(context.awake(), None);
         }
         match (message, &mut seat.lead) {
             (
@@ -205,53 +220,54 @@ impl Consensus {
                 },
                 _,
             ) => {
-                self.receive_raft(scene, from, message, (is_busy, insists));
+                self.receive_raft(context, from, message, (is_busy, insists));
             }
             (WithinGroup::Snapshot(message, clocks), _) => {
                 let is_present = |term: &u64| seat.raft.hear_leader(from, *term);
                 if let Some(term) = message.term().filter(is_present) {
-                    seat.canvass.heard(scene.awake(), None);
-                    match scene.is_insider() {
+                    seat.election_timer.heard(context.awake(), None);
+                    match context.is_insider() {
                         true => seat.held.add((from, term), message, clocks),
-                        false if seat.has_log() => seat.give_up_log(scene),
+                        false if seat.has_log() => seat.give_up_log(context),
                         // The primary takes this node for one that has the log.
-                        false => scene.tell(from, own),
+                        false => context.tell(from, own),
                     }
                 }
-                seat.follow_raft(scene);
+                seat.follow_raft(context);
             }
             (WithinGroup::Gather(term), _) => {
                 if seat.raft.hear_leader(from, term) {
-                    seat.canvass.heard(scene.awake(), None);
+                    seat.election_timer.heard(context.awake(), None);
                     seat.owes_clocks = Some((from, term));
                 }
-                seat.follow_raft(scene);
+                seat.follow_raft(context);
             }
             (WithinGroup::Clocks(term, clocks), Some(lead)) if lead.term() == term => {
                 lead.hear_clocks(from, clocks);
             }
             (WithinGroup::Ask(asked), Some(lead)) if lead.term() == asked.term => {
-                lead.accept(scene, &seat.raft, (from, asked));
+                lead.accept(context, &seat.raft, (from, asked));
             }
             (message @ (WithinGroup::Ask(_) | WithinGroup::Remind(_)), None)
             | (message @ WithinGroup::Ask(_), Some(_)) => {
-                turn_away(scene, (from, id), &message, own)
+                turn_away(context, (from, id), &message, own)
             }
             (WithinGroup::Remind(reminder), Some(lead)) => {
-                // Rulings must not come after the news that their request is no longer in work.
-                lead.send_rulings(scene);
+                // Results must not come after the news that their request is no longer in work.
+                lead.send_results(context);
                 let (has_all, works) = lead.look_up(from, reminder);
-                if !lead.is_stuck(scene, &seat.raft) {
-                    scene.send(from, id, WithinGroup::Reminded(reminder, has_all, works));
+                if !lead.is_stuck(context, &seat.raft) {
+                    context.send(from, id, WithinGroup::Reminded(reminder, has_all, works));
                 }
                 seat.raft.beat(|id| id == from && !has_all);
             }
             (WithinGroup::Reminded(reminder, has_all, works), _) => {
-                self.asks.reminded(scene.awake(), reminder, has_all, works);
+                self.asks
+                    .reminded(context.awake(), reminder, has_all, works);
             }
-            (WithinGroup::Rulings(rulings), _) => {
-                for ruling in rulings {
-                    self.asks.rule(scene, from, ruling);
+            (WithinGroup::Results(results), _) => {
+                for result in results {
+                    self.asks.rule(context, from, result);
                 }
             }
             (WithinGroup::Clocks(..), _) => {}
@@ -263,9 +279,9 @@ impl Consensus {
 
     fn receive_raft(
         &mut self,
-        scene: &mut Scene<'_>,
+        context: &mut StepContext<'_>,
         from: NodeId,
-        message: RaftMessage<Resolution>,
+        message: RaftMessage<EntryPayload>,
         (is_busy, insists): (bool, bool),
     ) {
         let Some(seat) = &mut self.seat else { return };
@@ -275,15 +291,15 @@ impl Consensus {
                     seat.raft.lose_leader();
                 }
                 if seat
-                    .canvass
-                    .admits(scene, &seat.raft, (from, *last), insists)
+                    .election_timer
+                    .admits(context, &seat.raft, (from, *last), insists)
                 {
                     seat.raft.receive(from, message);
                 }
             }
             RaftMessage::Append(append) => {
                 if seat.raft.hear_leader(from, append.term) {
-                    seat.canvass.heard(scene.awake(), Some(is_busy));
+                    seat.election_timer.heard(context.awake(), Some(is_busy));
                     seat.committed = seat.committed.max(append.commit);
                     if !self.has_failed_engine {
                         seat.held.add((from, append.term), message, Vec::new());
@@ -294,29 +310,31 @@ impl Consensus {
             RaftMessage::Install { .. } => {}
             _ => seat.raft.receive(from, message),
         }
-        seat.follow_raft(scene);
+        seat.follow_raft(context);
     }
 
     /// Writes the log, and sends the messages of Raft that the disk allows.
-    pub(crate) fn persist_and_send(&mut self, scene: &mut Scene<'_>) {
-        let pledges = self.pledges(scene.storage(), scene.presence());
-        if !self.has_failed_engine && scene.gate().why_refused(true).is_none() {
+    pub(crate) fn persist_and_send(&mut self, context: &mut StepContext<'_>) {
+        let pledges = self.pledges(context.storage(), context.presence());
+        if !self.has_failed_engine && context.gate().why_refused(true).is_none() {
             match self.write_log(pledges) {
-                Ok(written) => self.note_written(scene, written, pledges.trust),
+                Ok(written) => self.note_written(context, written, pledges.trust),
                 Err(error) => {
-                    scene.call().storage_failed(LogStore::PLACE, &error.into());
-                    self.lose_engine(scene);
+                    context
+                        .call()
+                        .storage_failed(LogStore::PLACE, &error.into());
+                    self.lose_engine(context);
                 }
             }
         }
         let Some(seat) = &mut self.seat else { return };
         for (to, message) in seat.raft.take_messages() {
             let message = match message {
-                RaftMessage::Install { .. } => WithinGroup::Snapshot(message, scene.clocks()),
+                RaftMessage::Install { .. } => WithinGroup::Snapshot(message, context.clocks()),
                 message => WithinGroup::Raft {
                     message,
                     is_busy: seat.lead.is_some() && seat.duties.is_busy,
-                    insists: seat.canvass.insists(),
+                    insists: seat.election_timer.insists(),
                 },
             };
             if self.withheld.len() < WITHHELD_MAX {
@@ -327,34 +345,34 @@ impl Consensus {
             self.withheld.clear();
         } else if self.journal.has_pledged(pledges) {
             for (to, id, message) in self.withheld.drain(..) {
-                scene.send(to, id, message);
+                context.send(to, id, message);
             }
         }
     }
 
     /// What was written counts as stored now, or after the next fsync.
-    fn note_written(&mut self, scene: &mut Scene<'_>, written: Journaled, trust: LogTrust) {
+    fn note_written(&mut self, context: &mut StepContext<'_>, written: Journaled, trust: LogTrust) {
         let mut stored = self
             .journal
-            .take_synced(|number| scene.storage().is_kept(number));
+            .take_synced(|number| context.storage().is_kept(number));
         if written != Journaled::Nothing {
             let last =
                 (self.seat.as_mut()).map_or(LogPosition::default(), |of| of.raft.mark_written());
             let needs_fsync = written != Journaled::Entries { is_forced: false }
                 || trust == LogTrust::Always
-                || scene.storage().engine().is_behind();
+                || context.storage().engine().is_behind();
             // Later entries do not count before earlier ones.
             if !needs_fsync && self.journal.awaits_fsync() {
                 self.journal.add_to_last_fsync(last);
-                scene.storage().note_commit();
+                context.storage().note_commit();
             } else if needs_fsync && self.journal.is_on_disk() {
-                scene.inbox().set_awaits_fsync(true);
+                context.inbox().set_awaits_fsync(true);
                 self.journal
-                    .await_fsync(scene.storage().next_fsync(), last, written);
-                scene.storage().note_commit_at(Durability::Always);
-                scene.call().push(Effect::FsyncNow);
+                    .await_fsync(context.storage().next_fsync(), last, written);
+                context.storage().note_commit_at(Durability::Always);
+                context.call().push(Effect::FsyncNow);
             } else {
-                scene.storage().note_commit();
+                context.storage().note_commit();
                 stored = Some(last);
             }
         }
@@ -366,15 +384,15 @@ impl Consensus {
 
 /// Answers a message for a group that this node is not in, or for a primary that it is not.
 fn turn_away(
-    scene: &mut Scene<'_>,
+    context: &mut StepContext<'_>,
     (from, id): (NodeId, GroupId),
     message: &WithinGroup,
     own: SelfReport,
 ) {
     if let Some(returned) = returned(message) {
-        scene.send(from, id, returned);
+        context.send(from, id, returned);
     }
-    scene.tell(from, own);
+    context.tell(from, own);
 }
 
 /// The answer to requests that this node will not decide.
@@ -382,7 +400,7 @@ pub(crate) fn returned(message: &WithinGroup) -> Option<WithinGroup> {
     let WithinGroup::Ask(asked) = message else {
         return None;
     };
-    let returned = asked.petitions.iter();
-    let returned = returned.map(|one| (one.number, asked.round, Ruling::Returned));
-    Some(WithinGroup::Rulings(returned.collect()))
+    let returned = asked.proposals.iter();
+    let returned = returned.map(|one| (one.number, asked.round, ProposalResult::Returned));
+    Some(WithinGroup::Results(returned.collect()))
 }

@@ -1,7 +1,7 @@
 //! This node's part in one Raft group.
 //!
 //! `founding` says when a group begins and ends, `standings` what the node tells the others of itself,
-//! and `canvass` when it stands for election. `messages` passes inputs on and writes the log
+//! and `election_timer` when it stands for election. `messages` passes inputs on and writes the log
 //! (`journal`), `steps` applies it. A follower stores an entry only when it has the plain writes
 //! before the entry (`following`), and may let reads wait for it (`expecting`). Rows that come by
 //! another way wait for their whole decisions (`overtaking`), or tear the copies (`mending`). The
@@ -9,7 +9,7 @@
 //! a group of one (`alone`).
 
 mod alone;
-mod canvass;
+mod election_timer;
 mod expecting;
 mod following;
 mod founding;
@@ -31,32 +31,32 @@ use netdb_core::clock::NodeId;
 use netdb_core::machine::Instant;
 use netdb_raft::{Raft, Voters};
 use netdb_replication::{
-    Call, EarlyRows, Fitness, GroupFate, GroupId, NodeStorage, Resolution, SelfReport, View,
+    Call, EarlyRows, EntryPayload, Fitness, GroupFate, GroupId, NodeStorage, SelfReport, View,
     WithinGroup,
 };
 use netdb_store::engine::{Engine, EngineError};
 
-use self::canvass::Canvass;
+use self::election_timer::ElectionTimer;
 use self::expecting::ExpectedEntries;
 use self::following::HeldEntries;
 use self::journal::{Journaled, LogTrust, LogWriter, Pledges};
 use self::mending::Mending;
 use self::overtaking::OvertakingRows;
 use self::retention::Retention;
-use super::asks::Asks;
+use super::context::StepContext;
 use super::electorate::voter_count;
-use super::scene::Scene;
+use super::open_proposals::OpenProposals;
 use super::scope::GroupScope;
-use crate::inbox::Wish;
+use crate::context::{StepFacts, StepOutput};
+use crate::inbox::Proposal;
 use crate::leader::Leadership;
 use crate::presence::Presence;
-use crate::scene::{StepFacts, StepOutput};
 
 pub(crate) use messages::returned;
 pub(crate) use retention::LOG_BYTES_MAX;
 
 /// A node's part in one log of decisions.
-pub(crate) struct Consensus {
+pub(crate) struct RaftGroup {
     journal: LogWriter,
     /// Whether the log that the start has found is sure to be whole, until the first step has acted on that.
     found_trust: Option<LogTrust>,
@@ -66,10 +66,10 @@ pub(crate) struct Consensus {
     seat: Option<GroupSeat>,
     /// When it last left a group.
     unseated: Instant,
-    bequest: Option<Bequest>,
+    split_state: Option<SplitState>,
     /// When an operator has given up the voters that cannot be reached.
     given_up: Option<Instant>,
-    asks: Asks,
+    asks: OpenProposals,
     /// What reachable members have said of themselves, and when.
     standings: BTreeMap<NodeId, (SelfReport, Instant)>,
     /// What this node has told them and when, and when it last asked.
@@ -88,7 +88,7 @@ pub(crate) struct Consensus {
 }
 
 /// What the groups of the partitions get from the group that this node has seen divide.
-pub(crate) struct Bequest {
+pub(crate) struct SplitState {
     parent: GroupId,
     voters: Voters,
     /// This node's incarnation there.
@@ -100,14 +100,14 @@ pub(crate) struct Bequest {
 struct GroupSeat {
     id: GroupId,
     scope: GroupScope,
-    raft: Raft<Resolution>,
+    raft: Raft<EntryPayload>,
     /// The other nodes that get the log, and whether each can be reached.
     peers: BTreeMap<NodeId, bool>,
     retention: Retention,
     lead: Option<Leadership>,
     duties: PrimaryDuties,
     held: HeldEntries,
-    canvass: Canvass,
+    election_timer: ElectionTimer,
     /// The last entry that any primary has called committed.
     committed: u64,
     /// The term and the primary that were logged last, and whether their lack was.
@@ -145,7 +145,7 @@ struct PrimaryDuties {
 }
 
 impl GroupSeat {
-    pub(crate) fn new(id: GroupId, scope: GroupScope, raft: Raft<Resolution>) -> Self {
+    pub(crate) fn new(id: GroupId, scope: GroupScope, raft: Raft<EntryPayload>) -> Self {
         Self {
             id,
             scope,
@@ -156,7 +156,7 @@ impl GroupSeat {
             lead: None,
             duties: PrimaryDuties::default(),
             held: HeldEntries::default(),
-            canvass: Canvass::default(),
+            election_timer: ElectionTimer::default(),
             noted: (0, None),
             has_noted_lack: false,
             owes_clocks: None,
@@ -198,7 +198,7 @@ impl GroupSeat {
     }
 }
 
-impl Consensus {
+impl RaftGroup {
     /// A node that knows of no group. `random` and the `generation` of its process name its requests.
     pub(crate) fn new(
         engine: &Arc<dyn Engine>,
@@ -213,9 +213,9 @@ impl Consensus {
 
             seat: None,
             unseated: Instant::ZERO,
-            bequest: None,
+            split_state: None,
             given_up: None,
-            asks: Asks::new(random, generation),
+            asks: OpenProposals::new(random, generation),
             standings: BTreeMap::new(),
             told: None,
             questioned: Instant::ZERO,
@@ -319,7 +319,7 @@ impl Consensus {
     }
 
     /// The state of the primary, if this node is that.
-    pub(crate) fn leadership(&mut self) -> Option<(&mut Leadership, &mut Raft<Resolution>)> {
+    pub(crate) fn leadership(&mut self) -> Option<(&mut Leadership, &mut Raft<EntryPayload>)> {
         let seat = self.seat.as_mut()?;
         Some((seat.lead.as_mut()?, &mut seat.raft))
     }
@@ -329,29 +329,35 @@ impl Consensus {
         &mut self,
         facts: StepFacts<'a>,
         call: Call<'a>,
-        work: impl FnOnce(&mut Self, &mut Scene<'a>) -> T,
+        work: impl FnOnce(&mut Self, &mut StepContext<'a>) -> T,
     ) -> (T, StepOutput) {
-        let mut scene = Scene::new(facts, call, self.is_alone(), std::mem::take(&mut self.own));
-        let result = work(self, &mut scene);
-        let mut output = scene.finish();
+        let mut context =
+            StepContext::new(facts, call, self.is_alone(), std::mem::take(&mut self.own));
+        let result = work(self, &mut context);
+        let mut output = context.finish();
         self.own = std::mem::take(&mut output.own);
         (result, output)
     }
 
     /// Takes a request of a client of this node.
-    pub(crate) fn propose(&mut self, scene: &mut Scene<'_>, wish: Wish) {
-        self.asks.add(scene, wish);
+    pub(crate) fn propose(&mut self, context: &mut StepContext<'_>, proposal: Proposal) {
+        self.asks.add(context, proposal);
     }
 
     /// Leaves the requests of this node's clients to other groups.
-    pub(crate) fn pass_requests_on(&mut self, scene: &mut Scene<'_>) {
-        let strays = self.asks.leave(scene, false);
-        scene.pass_on(strays);
+    pub(crate) fn pass_requests_on(&mut self, context: &mut StepContext<'_>) {
+        let strays = self.asks.leave(context, false);
+        context.pass_on(strays);
     }
 
     /// Holds rows of a peer until the log has brought their decisions.
-    pub(crate) fn hold_rows(&mut self, scene: &Scene<'_>, from: NodeId, rows: Box<EarlyRows>) {
-        self.early.add(from, rows, scene.awake());
+    pub(crate) fn hold_rows(
+        &mut self,
+        context: &StepContext<'_>,
+        from: NodeId,
+        rows: Box<EarlyRows>,
+    ) {
+        self.early.add(from, rows, context.awake());
     }
 
     /// Removes the records of all logs.
@@ -382,11 +388,11 @@ impl Consensus {
     /// What a member has said of itself within this time.
     pub(crate) fn standing_of(
         &self,
-        scene: &Scene<'_>,
+        context: &StepContext<'_>,
         id: NodeId,
         within: Duration,
     ) -> Option<&SelfReport> {
         let (standing, at) = self.standings.get(&id)?;
-        (scene.awake().since(*at) <= within).then_some(standing)
+        (context.awake().since(*at) <= within).then_some(standing)
     }
 }

@@ -11,10 +11,10 @@ use std::time::Duration;
 use netdb_core::clock::NodeId;
 use netdb_core::machine::Instant;
 use netdb_raft::Raft;
-use netdb_replication::{DecisionBatch, EarlyRows, GroupId, Resolution, WithinGroup};
+use netdb_replication::{DecisionBatch, EarlyRows, EntryPayload, GroupId, WithinGroup};
 use netdb_store::InjectedFault;
 
-use crate::scene::{DECISION_WAIT, Scene};
+use crate::context::{DECISION_WAIT, StepContext};
 
 /// How long rows wait for a log that is on its way, before their sender is asked.
 const LOG_WAIT: Duration = Duration::from_millis(500);
@@ -89,34 +89,34 @@ impl OvertakingRows {
     /// whether any rows were merged.
     pub(crate) fn go_on(
         &mut self,
-        scene: &mut Scene<'_>,
+        context: &mut StepContext<'_>,
         applied: Option<(GroupId, u64)>,
         log_wait: Option<Duration>,
     ) -> bool {
-        let (replica, mut has_merged) = (scene.replica(), false);
+        let (replica, mut has_merged) = (context.replica(), false);
         let wait = log_wait.map_or(Duration::ZERO, |extra| LOG_WAIT + extra);
-        let gives_up = scene.breaks(InjectedFault::MergeAheadOfLog);
+        let gives_up = context.breaks(InjectedFault::MergeAheadOfLog);
         for (from, sender) in &mut self.senders {
             let beyond_log = std::mem::take(&mut sender.beyond_log);
             for (at, (rows, since)) in std::mem::take(&mut sender.rows).into_iter().enumerate() {
-                if gives_up && scene.has_passed(wait, since) {
-                    replica.merge_rows(scene.call(), *from, *rows, false);
+                if gives_up && context.has_passed(wait, since) {
+                    replica.merge_rows(context.call(), *from, *rows, false);
                 } else if at < beyond_log || !replica.is_ahead_of_log(&rows) {
-                    replica.merge_rows(scene.call(), *from, *rows, true);
+                    replica.merge_rows(context.call(), *from, *rows, true);
                     has_merged = true;
-                } else if !scene.has_passed(wait + ANSWER_WAIT, since) {
+                } else if !context.has_passed(wait + ANSWER_WAIT, since) {
                     sender.rows.push((rows, since));
                 }
             }
-            let is_due = |(_, since): &(_, Instant)| scene.has_passed(wait, *since);
+            let is_due = |(_, since): &(_, Instant)| context.has_passed(wait, *since);
             if let Some((group, applied)) = applied
                 && sender.rows.first().is_some_and(is_due)
-                && (sender.asked).is_none_or(|at| scene.has_passed(2 * scene.beat(), at))
+                && (sender.asked).is_none_or(|at| context.has_passed(2 * context.beat(), at))
             {
-                sender.asked = Some(scene.awake());
+                sender.asked = Some(context.awake());
                 let last = self.last.filter(|(of, _)| *of == group);
                 let after = last.map_or(applied, |(_, last)| last.max(applied));
-                scene.send(*from, group, WithinGroup::Fetch(after));
+                context.send(*from, group, WithinGroup::Fetch(after));
             }
         }
         self.senders.retain(|_, sender| !sender.rows.is_empty());
@@ -125,7 +125,7 @@ impl OvertakingRows {
 }
 
 /// The answer to a node that asks for the committed entries `after` one.
-pub(crate) fn answer_fetch(raft: Option<&Raft<Resolution>>, after: u64) -> WithinGroup {
+pub(crate) fn answer_fetch(raft: Option<&Raft<EntryPayload>>, after: u64) -> WithinGroup {
     let (mut last, mut batches) = (after, Vec::new());
     if let Some(raft) = raft.filter(|raft| raft.log().base().position.index <= after) {
         for (index, entry) in raft.log().after(after) {
@@ -133,7 +133,7 @@ pub(crate) fn answer_fetch(raft: Option<&Raft<Resolution>>, after: u64) -> Withi
                 break;
             }
             last = index;
-            batches.extend(Resolution::batch_in(&entry.content).cloned());
+            batches.extend(EntryPayload::batch_in(&entry.content).cloned());
         }
     }
     match last > after {

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use netdb_core::machine::Instant;
 use netdb_raft::Raft;
-use netdb_replication::Resolution;
+use netdb_replication::EntryPayload;
 
-use crate::scene::{DECISION_WAIT, Scene};
+use crate::context::{DECISION_WAIT, StepContext};
 
 /// Most bytes of applied entries that a node keeps for members that lack them: some seconds at the
 /// highest rate. Beyond them a member needs a snapshot.
@@ -31,11 +31,11 @@ pub(crate) struct Retention {
 
 impl Retention {
     /// Drops the entries that nobody needs, and those for which there is no room.
-    pub(crate) fn compact(&mut self, scene: &Scene<'_>, raft: &mut Raft<Resolution>) {
-        if scene.every(KEPT_FOR_OUTSIDERS, &mut self.marked) {
+    pub(crate) fn compact(&mut self, context: &StepContext<'_>, raft: &mut Raft<EntryPayload>) {
+        if context.every(KEPT_FOR_OUTSIDERS, &mut self.marked) {
             self.older = std::mem::replace(&mut self.newer, raft.applied());
         }
-        let (unneeded, least) = match scene.scope().is_whole() {
+        let (unneeded, least) = match context.scope().is_whole() {
             true => (raft.applied_by_all(), DROPPED_BYTES_MIN),
             false => (
                 raft.applied_by_all().min(self.older),
@@ -44,7 +44,7 @@ impl Retention {
         };
         let log = raft.log();
         let mut dropped = unneeded.max(log.base().position.index);
-        while log.bytes_between(dropped + 1, raft.applied()) > scene.facts().log_room {
+        while log.bytes_between(dropped + 1, raft.applied()) > context.facts().log_room {
             dropped += 1;
         }
         if log.bytes_between(0, dropped) >= least {

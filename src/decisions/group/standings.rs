@@ -12,8 +12,8 @@ use netdb_raft::Raft;
 use netdb_replication::{Fitness, GroupFate, GroupNote, LossReason, SelfReport};
 use netdb_store::Partition;
 
-use super::{Consensus, GroupSeat};
-use crate::scene::{DECISION_WAIT, Scene};
+use super::{GroupSeat, RaftGroup};
+use crate::context::{DECISION_WAIT, StepContext};
 use crate::scope::GroupScope;
 
 /// A founder goes by what members have said within this time. They are asked several times in it.
@@ -29,8 +29,8 @@ const PROGRESS_BYTES_MAX: u64 = 1024 * 1024;
 /// How often a node looks whether its copies are whole.
 const FITNESS_KEPT: Duration = Duration::from_millis(100);
 
-impl Consensus {
-    pub(crate) fn standing(&self, scene: &Scene<'_>, is_question: bool) -> SelfReport {
+impl RaftGroup {
+    pub(crate) fn standing(&self, context: &StepContext<'_>, is_question: bool) -> SelfReport {
         let seat = self.shared_seat();
         let raft = seat.map(|seat| &seat.raft);
         SelfReport {
@@ -41,70 +41,75 @@ impl Consensus {
             last: raft.map(|raft| raft.log().last()).unwrap_or_default(),
             committed: raft.map_or(0, Raft::commit),
             is_busy: seat.is_some_and(|seat| seat.lead.is_some() && seat.duties.is_busy),
-            is_free: self.seat.is_none() && scene.view().wants_group() && !self.is_held_up(scene),
-            is_unsharded: scene.view().has_one_set_of_owners,
+            is_free: self.seat.is_none()
+                && context.view().wants_group()
+                && !self.is_held_up(context),
+            is_unsharded: context.view().has_one_set_of_owners,
             fitness: self.fitness.0,
-            is_stopping: scene.presence().is_stopping(),
-            reach: scene.presence().reachable().len() as u32,
+            is_stopping: context.presence().is_stopping(),
+            reach: context.presence().reachable().len() as u32,
             is_question,
         }
     }
 
-    pub(crate) fn review_fitness(&mut self, scene: &Scene<'_>) {
-        if (self.fitness.1).is_some_and(|at| !scene.has_passed(FITNESS_KEPT, at)) {
+    pub(crate) fn review_fitness(&mut self, context: &StepContext<'_>) {
+        if (self.fitness.1).is_some_and(|at| !context.has_passed(FITNESS_KEPT, at)) {
             return;
         }
-        let view = scene.view();
-        let stores = !self.has_failed_engine && scene.gate().why_refused(true).is_none();
-        let (has_part, lacks_data) = match scene.scope() {
+        let view = context.view();
+        let stores = !self.has_failed_engine && context.gate().why_refused(true).is_none();
+        let (has_part, lacks_data) = match context.scope() {
             GroupScope::Whole => (
-                scene.owners().is_owner,
+                context.owners().is_owner,
                 view.wants_group()
                     && view.has_one_set_of_owners
-                    && scene.replica().any_copy(Partition::is_rebuilding),
+                    && context.replica().any_copy(Partition::is_rebuilding),
             ),
             GroupScope::Part(id) => (
-                scene.owners().is_owner || self.seat.as_ref().is_some_and(GroupSeat::is_needed),
-                scene.is_insider() && scene.replica().copy_is(id, Partition::is_rebuilding),
+                context.owners().is_owner || self.seat.as_ref().is_some_and(GroupSeat::is_needed),
+                context.is_insider() && context.replica().copy_is(id, Partition::is_rebuilding),
             ),
         };
-        let is_going = scene.presence().is_stopping() || !scene.scope().stays(view, view.me);
-        let fitness = if !has_part || !stores && !scene.gate().is_paused() {
+        let is_going = context.presence().is_stopping() || !context.scope().stays(view, view.me);
+        let fitness = if !has_part || !stores && !context.gate().is_paused() {
             Fitness::Unable
-        } else if is_going || lacks_data || scene.gate().is_closed() && !scene.gate().is_paused() {
+        } else if is_going
+            || lacks_data
+            || context.gate().is_closed() && !context.gate().is_paused()
+        {
             Fitness::Reluctant
         } else {
             Fitness::Fit
         };
-        self.fitness = (fitness, Some(scene.awake()));
+        self.fitness = (fitness, Some(context.awake()));
     }
 
     /// Whether a member is told of all changes here.
-    fn is_near(&self, scene: &Scene<'_>, id: NodeId) -> bool {
+    fn is_near(&self, context: &StepContext<'_>, id: NodeId) -> bool {
         let is_peer = |seat: &GroupSeat| {
             let is_known = seat.peers.contains_key(&id) || seat.raft.leader() == Some(id);
-            is_known && (seat.has_log() || scene.is_insider() || seat.raft.leader() == Some(id))
+            is_known && (seat.has_log() || context.is_insider() || seat.raft.leader() == Some(id))
         };
-        scene.scope().is_whole() || self.seat.as_ref().is_none_or(is_peer)
+        context.scope().is_whole() || self.seat.as_ref().is_none_or(is_peer)
     }
 
     /// Tells members that can be reached again.
-    pub(crate) fn greet(&self, scene: &mut Scene<'_>, came: &BTreeSet<NodeId>) {
-        let standing = self.standing(scene, true);
+    pub(crate) fn greet(&self, context: &mut StepContext<'_>, came: &BTreeSet<NodeId>) {
+        let standing = self.standing(context, true);
         for id in came {
-            if standing.primary == Some(scene.me()) || self.is_near(scene, *id) {
-                scene.tell(*id, standing);
+            if standing.primary == Some(context.me()) || self.is_near(context, *id) {
+                context.tell(*id, standing);
             }
         }
     }
 
     /// Whether those who are near, and whether all members, are to be told of the present standing.
-    fn is_news(&self, scene: &Scene<'_>, now: &SelfReport) -> (bool, bool) {
+    fn is_news(&self, context: &StepContext<'_>, now: &SelfReport) -> (bool, bool) {
         let Some((told, at)) = &self.told else {
-            return (true, now.primary == Some(scene.me()));
+            return (true, now.primary == Some(context.me()));
         };
         let gist = |of: &SelfReport| {
-            let place = match scene.scope() {
+            let place = match context.scope() {
                 GroupScope::Whole => (of.is_free, of.is_unsharded, 0),
                 GroupScope::Part(_) if of.last.index > 0 => (true, false, of.reach),
                 GroupScope::Part(_) => (false, false, 0),
@@ -112,14 +117,14 @@ impl Consensus {
             (of.latest, of.seat, of.fitness, of.is_stopping, place)
         };
         let office = |of: &SelfReport| {
-            (of.primary == Some(scene.me())).then_some((of.latest, of.term, of.is_busy))
+            (of.primary == Some(context.me())).then_some((of.latest, of.term, of.is_busy))
         };
         let has_advanced = self.seat.as_ref().is_some_and(|seat| {
             let bytes = seat.raft.log().bytes_between(told.committed, now.committed);
-            let is_due = bytes >= PROGRESS_BYTES_MAX || scene.has_passed(SLOW_BEAT, *at);
+            let is_due = bytes >= PROGRESS_BYTES_MAX || context.has_passed(SLOW_BEAT, *at);
             seat.lead.is_some() && told.committed < now.committed && is_due
         });
-        let is_for_all = !scene.scope().is_whole()
+        let is_for_all = !context.scope().is_whole()
             && (office(told) != office(now)
                 || has_advanced
                 || office(now).is_some() && gist(told) != gist(now));
@@ -127,94 +132,94 @@ impl Consensus {
     }
 
     /// Tells the members of a change, and asks them while a primary or a group is lacking.
-    pub(crate) fn tell_standing(&mut self, scene: &mut Scene<'_>) {
-        let mut standing = self.standing(scene, false);
-        let (is_news, is_for_all) = self.is_news(scene, &standing);
+    pub(crate) fn tell_standing(&mut self, context: &mut StepContext<'_>) {
+        let mut standing = self.standing(context, false);
+        let (is_news, is_for_all) = self.is_news(context, &standing);
         if is_news || is_for_all {
-            self.told = Some((standing, scene.awake()));
+            self.told = Some((standing, context.awake()));
         }
-        let vacancy = (self.seat.as_ref()).map(|seat| seat.canvass.vacancy(scene));
+        let vacancy = (self.seat.as_ref()).map(|seat| seat.election_timer.vacancy(context));
         let seeks = match &self.seat {
             Some(seat) => seat.raft.leader().is_none(),
             None if self.divided().is_some() => {
-                scene.view().has_one_set_of_owners && scene.presence().reaches_all()
+                context.view().has_one_set_of_owners && context.presence().reaches_all()
             }
-            None => self.lacks_group(scene),
+            None => self.lacks_group(context),
         };
         let vacancy = vacancy.flatten().unwrap_or_default();
         let is_concerned = self.asks.len() > 0 || standing.fitness > Fitness::Unable;
         let is_urgent = self.asks.len() > 0
-            || self.is_given_up(scene)
+            || self.is_given_up(context)
             || is_concerned && vacancy < DECISION_WAIT;
-        let pause = match scene.scope() {
-            GroupScope::Whole => scene.beat(),
-            GroupScope::Part(_) if seeks && is_urgent => SLOW_BEAT.min(3 * scene.beat()),
-            GroupScope::Part(_) => SLOW_BEAT * scene.slowness(),
+        let pause = match context.scope() {
+            GroupScope::Whole => context.beat(),
+            GroupScope::Part(_) if seeks && is_urgent => SLOW_BEAT.min(3 * context.beat()),
+            GroupScope::Part(_) => SLOW_BEAT * context.slowness(),
         };
         // The next primary of a partition is about to tell all members by itself.
         let is_early =
-            !scene.scope().is_whole() && self.seat.is_some() && seeks && vacancy < scene.beat();
-        let is_due = !is_early && scene.every(pause, &mut self.questioned);
+            !context.scope().is_whole() && self.seat.is_some() && seeks && vacancy < context.beat();
+        let is_due = !is_early && context.every(pause, &mut self.questioned);
         if !is_due && !is_news && !is_for_all {
             return;
         }
         // A founder must hear of all members. An outsider's roster may name other replicas.
-        let is_lost = |seat: &GroupSeat| !self.reaches_majority(scene, seat);
+        let is_lost = |seat: &GroupSeat| !self.reaches_majority(context, seat);
         let asks_all =
             vacancy >= FRESH / 2 && is_concerned && self.seat.as_ref().is_some_and(is_lost);
-        let leads = standing.primary == Some(scene.me());
+        let leads = standing.primary == Some(context.me());
         let gathers = leads || self.divided().is_some();
-        let leads_part = leads && !scene.scope().is_whole();
+        let leads_part = leads && !context.scope().is_whole();
         // One lost message must keep neither a primary in its office nor a former owner in the group.
         let is_going = match leads {
             true => standing.fitness < Fitness::Fit,
-            false => standing.last.index > 0 && !scene.is_insider(),
+            false => standing.last.index > 0 && !context.is_insider(),
         };
         // Nor may it keep the primary from learning that a voter has forgotten.
         let has_forgotten = |seat: &GroupSeat| seat.is_needed() && !seat.raft.may_stand();
         let is_going = is_going || self.seat.as_ref().is_some_and(has_forgotten);
-        for id in scene.presence().reachable() {
-            let is_near = self.is_near(scene, *id);
-            let may_know = is_near || asks_all || scene.owners().replicas.contains(id);
+        for id in context.presence().reachable() {
+            let is_near = self.is_near(context, *id);
+            let may_know = is_near || asks_all || context.owners().replicas.contains(id);
             let is_unknown = match self.standings.get(id) {
                 // An outsider may have missed the news of this term, and this node the news that a
                 // preferred owner can serve.
                 Some((of, _)) => {
-                    leads_part && (of.term < standing.term || scene.prefers(*id, scene.me()))
-                        || leads && scene.is_way_home(*id)
+                    leads_part && (of.term < standing.term || context.prefers(*id, context.me()))
+                        || leads && context.is_way_home(*id)
                 }
                 None => gathers,
             };
             standing.is_question =
                 is_due && (seeks && may_know || is_unknown || is_going && is_near);
             if standing.is_question || is_for_all || is_news && is_near && self.latest.is_some() {
-                scene.tell(*id, standing);
+                context.tell(*id, standing);
             }
         }
     }
 
     pub(crate) fn hear_standing(
         &mut self,
-        scene: &mut Scene<'_>,
+        context: &mut StepContext<'_>,
         from: NodeId,
         theirs: SelfReport,
     ) {
-        self.standings.insert(from, (theirs, scene.awake()));
-        if scene.scope().is_whole() {
-            scene.inbox().set_stopping(from, theirs.is_stopping);
+        self.standings.insert(from, (theirs, context.awake()));
+        if context.scope().is_whole() {
+            context.inbox().set_stopping(from, theirs.is_stopping);
         }
         let is_news = theirs.latest > self.latest;
         self.latest = self.latest.max(theirs.latest);
         let is_outdated = theirs.latest < self.latest;
         let told = (self.seat.as_mut())
-            .and_then(|seat| seat.hear_standing(scene, from, &theirs, (is_news, is_outdated)));
+            .and_then(|seat| seat.hear_standing(context, from, &theirs, (is_news, is_outdated)));
         if theirs.is_question || is_outdated {
-            scene.tell(from, self.standing(scene, false));
+            context.tell(from, self.standing(context, false));
         }
         if let Some(primary) = told {
             // Nothing else would show an outsider that its primary has stepped down.
             let is_outsider = self.seat.as_ref().is_some_and(GroupSeat::is_outsider);
-            scene.tell(primary, self.standing(scene, is_outsider));
+            context.tell(primary, self.standing(context, is_outsider));
         }
     }
 }
@@ -224,7 +229,7 @@ impl GroupSeat {
     /// the primary if that should hear from this node.
     fn hear_standing(
         &mut self,
-        scene: &mut Scene<'_>,
+        context: &mut StepContext<'_>,
         from: NodeId,
         theirs: &SelfReport,
         (is_news, is_outdated): (bool, bool),
@@ -238,9 +243,10 @@ impl GroupSeat {
         }
         if is_ours && self.is_outsider() {
             self.committed = self.committed.max(theirs.committed);
-            let is_there = scene.presence().reachable().contains(&from);
+            let is_there = context.presence().reachable().contains(&from);
             if leads && is_there && self.raft.hear_leader(from, theirs.term) {
-                self.canvass.heard(scene.awake(), Some(theirs.is_busy));
+                self.election_timer
+                    .heard(context.awake(), Some(theirs.is_busy));
             }
         }
         let primary = self.raft.leader()?;
@@ -248,20 +254,22 @@ impl GroupSeat {
             // The entry that ends the group may be here, and is applied first.
             if is_ours || is_outdated || self.superseded.is_some() || self.is_outsider() {
                 let (node, reason) = (from, LossReason::SteppedDown);
-                scene.note(GroupNote::PrimaryLost { node, reason });
+                context.note(GroupNote::PrimaryLost { node, reason });
                 self.raft.lose_leader();
             }
-        } else if primary == scene.me() {
+        } else if primary == context.me() {
             let admitted = self.raft.log().voters().nodes.get(&from).copied();
             let has_forgotten = admitted.is_some_and(|of| theirs.seat != Some((self.id, of)));
             (self.raft).beat(|id| id == from && is_ours && (seeks || has_forgotten));
             let (offer, votes) = (&mut self.duties.offer, admitted.is_some());
-            if is_ours && votes && theirs.reach as usize > scene.presence().reachable().len() {
+            if is_ours && votes && theirs.reach as usize > context.presence().reachable().len() {
                 let is_same = |(by, _, last): &(NodeId, Instant, Instant)| {
-                    *by == from && !scene.has_passed(FRESH, *last)
+                    *by == from && !context.has_passed(FRESH, *last)
                 };
-                let since = offer.filter(is_same).map_or(scene.awake(), |offer| offer.1);
-                *offer = Some((from, since, scene.awake()));
+                let since = offer
+                    .filter(is_same)
+                    .map_or(context.awake(), |offer| offer.1);
+                *offer = Some((from, since, context.awake()));
             }
         } else if primary != from && (is_ours && seeks || is_news) {
             // The primary may not reach that member, and learns of it from this node.

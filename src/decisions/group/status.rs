@@ -3,14 +3,14 @@
 use netdb_core::clock::NodeId;
 use netdb_replication::{GroupMember, GroupStatus, View};
 
-use super::Consensus;
+use super::RaftGroup;
 use super::leading::fit_voters;
 use crate::electorate::voter_count;
 use crate::inbox::Inbox;
 use crate::presence::Presence;
 use crate::scope::GroupScope;
 
-impl Consensus {
+impl RaftGroup {
     /// Whether this node knows the primary, and votes if it is to.
     pub(crate) fn is_seated(&self, view: &View) -> bool {
         let Some(seat) = self.shared_seat() else {

@@ -9,15 +9,16 @@ use netdb_core::clock::NodeId;
 use netdb_core::machine::Instant;
 use netdb_raft::{Content, LogPosition};
 use netdb_replication::{
-    DecisionBatch, GroupFate, GroupNote, LoggedDecision, LossReason, Reply, Resolution, WithinGroup,
+    DecisionBatch, EntryPayload, GroupFate, GroupNote, LoggedDecision, LossReason, Reply,
+    WithinGroup,
 };
 use netdb_store::exchange::Push;
 use netdb_store::{Authorship, InjectedFault, StoreError};
 
-use super::{Bequest, Consensus, GroupSeat};
-use crate::asks::Addressee;
+use super::{GroupSeat, RaftGroup, SplitState};
+use crate::context::{DECISION_WAIT, StepContext};
 use crate::leader::{ENTRY_TIME, Leadership, cost_of_pending, time_for_pending};
-use crate::scene::{DECISION_WAIT, Scene};
+use crate::open_proposals::Addressee;
 
 /// The pause between two steps while something waits, and while nothing does.
 const TICK: Duration = Duration::from_millis(10);
@@ -28,107 +29,113 @@ const APPLIED_BYTES_MAX: u64 = 4 * 1024 * 1024;
 
 impl GroupSeat {
     /// Goes on as an outsider. That is always safe, because the next log begins with a new incarnation.
-    pub(crate) fn give_up_log(&mut self, scene: &Scene<'_>) {
+    pub(crate) fn give_up_log(&mut self, context: &StepContext<'_>) {
         if self.has_log() {
             let (primary, term) = (self.raft.leader(), self.raft.hard().term);
-            self.raft.forget_all(scene.random());
+            self.raft.forget_all(context.random());
             primary.map(|primary| self.raft.hear_leader(primary, term));
         }
         self.held.clear();
     }
 }
 
-impl Consensus {
+impl RaftGroup {
     /// The first step. Returns the most rows that one decision writes which the second will apply.
-    pub(crate) fn step(&mut self, scene: &mut Scene<'_>) -> usize {
-        self.review_fitness(scene);
-        self.review_peers(scene);
+    pub(crate) fn step(&mut self, context: &mut StepContext<'_>) -> usize {
+        self.review_fitness(context);
+        self.review_peers(context);
         if let Some(seat) = &mut self.seat {
             // A copy that this node should not hold is not fetched for a snapshot.
             let is_done = !seat.raft.may_stand() && seat.lead.is_none() && seat.has_log();
-            if !scene.is_insider() && (is_done || seat.held.has_snapshot()) {
-                seat.give_up_log(scene);
+            if !context.is_insider() && (is_done || seat.held.has_snapshot()) {
+                seat.give_up_log(context);
             }
-            seat.held.pass_on(scene, &mut seat.raft);
-            if let Some(node) = seat.raft.leader().filter(|id| *id != scene.me())
+            seat.held.pass_on(context, &mut seat.raft);
+            if let Some(node) = seat.raft.leader().filter(|id| *id != context.me())
                 && let Some((since, bytes)) = self.asks.unanswered()
-                && (seat.canvass).is_silent(scene, node, since, bytes + cost_of_pending(&seat.raft))
+                && (seat.election_timer).is_silent(
+                    context,
+                    node,
+                    since,
+                    bytes + cost_of_pending(&seat.raft),
+                )
             {
                 let reason = LossReason::Silent;
-                scene.note(GroupNote::PrimaryLost { node, reason });
+                context.note(GroupNote::PrimaryLost { node, reason });
                 seat.raft.lose_leader();
-                seat.canvass.insist();
+                seat.election_timer.insist();
             }
-            seat.canvass.go_on(scene, &mut seat.raft, self.fitness.0);
-            seat.follow_raft(scene);
+            seat.election_timer
+                .go_on(context, &mut seat.raft, self.fitness.0);
+            seat.follow_raft(context);
         }
-        self.ask(scene);
-        if scene.is_alone() {
-            self.decide_alone(scene);
+        self.ask(context);
+        if context.is_alone() {
+            self.decide_alone(context);
         } else if let Some(seat) = &mut self.seat {
-            seat.decide(scene);
+            seat.decide(context);
         }
-        self.review_office(scene);
-        self.persist_and_send(scene);
-        self.hear_itself(scene);
-        self.note_primary(scene);
+        self.review_office(context);
+        self.persist_and_send(context);
+        self.hear_itself(context);
+        self.note_primary(context);
         let raft = self.seat.as_ref().map(|seat| &seat.raft);
         let entries = raft.into_iter().flat_map(|raft| {
             let entries = raft.log().after(raft.applied());
             entries.take_while(|(index, _)| *index <= raft.commit())
         });
-        let batches = entries.filter_map(|(_, entry)| Resolution::batch_in(&entry.content));
+        let batches = entries.filter_map(|(_, entry)| EntryPayload::batch_in(&entry.content));
         let batches = batches.chain(self.early.fetched());
         let decisions = batches.flat_map(|batch| &batch.decisions);
         decisions.map(|one| one.pushes.len()).max().unwrap_or(0)
     }
 
     /// The second step. Returns when the next is due, unless something comes.
-    pub(crate) fn conclude(&mut self, scene: &mut Scene<'_>) -> Instant {
+    pub(crate) fn conclude(&mut self, context: &mut StepContext<'_>) -> Instant {
         let commit = |of: &Self| of.seat.as_ref().map(|seat| seat.raft.commit());
         let before = commit(self);
-        self.apply(scene);
-        (self.expected).follow(scene, self.seat.as_ref().map(|seat| &seat.raft));
-        self.answer(scene);
-        self.release_early(scene);
+        self.apply(context);
+        (self.expected).follow(context, self.seat.as_ref().map(|seat| &seat.raft));
+        self.answer(context);
+        self.release_early(context);
         if let Some(seat) = &self.seat {
-            (self.mending).go_on(scene, (seat.id, seat.raft.leader()), seat.lead.as_ref());
+            (self.mending).go_on(context, (seat.id, seat.raft.leader()), seat.lead.as_ref());
         }
-        self.persist_and_send(scene);
-        self.review_seat(scene);
-        self.tell_standing(scene);
+        self.persist_and_send(context);
+        self.review_seat(context);
+        self.tell_standing(context);
         // A group without a primary may need even a voter that has forgotten, to begin again.
         let is_needed = |seat: &GroupSeat| {
             seat.raft.may_stand()
-                || (scene.is_insider() || seat.is_needed()) && seat.raft.leader().is_none()
+                || (context.is_insider() || seat.is_needed()) && seat.raft.leader().is_none()
         };
         let votes = self.shared_seat().is_some_and(is_needed);
-        scene.inbox().set_votes(scene.scope(), votes);
-        scene.stir_if(commit(self) != before);
+        context.inbox().set_votes(context.scope(), votes);
+        context.stir_if(commit(self) != before);
         // Groups with the same pause wake up together.
-        let pause = self.pause(scene).as_micros().max(1);
-        let due = (scene.now().mono.elapsed().as_micros() / pause + 1) * pause;
+        let pause = self.pause(context).as_micros().max(1);
+        let due = (context.now().mono.elapsed().as_micros() / pause + 1) * pause;
         Instant::from_elapsed(Duration::from_micros(due as u64))
     }
 
     /// Sends this node's requests, and fails those that have waited for too long.
-    pub(crate) fn ask(&mut self, scene: &mut Scene<'_>) {
+    pub(crate) fn ask(&mut self, context: &mut StepContext<'_>) {
         let Some(seat) = &self.seat else {
-            return self.asks.expire(scene, Duration::ZERO);
+            return self.asks.expire(context, Duration::ZERO);
         };
-        let is_there = |id: &NodeId| *id == scene.me() || scene.view().reachable.contains(id);
-        let is_ending = scene.facts().is_uniting && !scene.scope().is_whole();
-        let goes_on = scene.is_wanted() && seat.superseded.is_none() && !is_ending;
+        let is_there = |id: &NodeId| *id == context.me() || context.view().reachable.contains(id);
+        let is_ending = context.facts().is_uniting && !context.scope().is_whole();
+        let goes_on = context.is_wanted() && seat.superseded.is_none() && !is_ending;
         let Some(primary) = seat.raft.leader().filter(|id| goes_on && is_there(id)) else {
             // Requests that have waited long for a busy primary get the time of a failover too.
-            if (seat.canvass.vacancy(scene)).is_none_or(|time| time >= DECISION_WAIT / 2) {
-                self.asks.expire(scene, Duration::ZERO);
+            if (seat.election_timer.vacancy(context)).is_none_or(|time| time >= DECISION_WAIT / 2) {
+                self.asks.expire(context, Duration::ZERO);
             }
             return;
         };
         let cannot_store = self.has_failed_engine
-            || scene.view().is_departing
-            || scene.gate().has_missed() && !scene.gate().is_paused();
+            || context.view().is_departing
+            || context.gate().has_missed() && !context.gate().is_paused();
         let to = Addressee {
             group: seat.id,
             primary,
@@ -138,33 +145,34 @@ impl Consensus {
         };
         let bytes = self.asks.unanswered().map_or(0, |(_, bytes)| bytes);
         let bytes = bytes + cost_of_pending(&seat.raft);
-        self.asks.expire(scene, seat.canvass.patience(bytes));
-        self.asks.send(scene, to);
-        self.asks.remind(scene, to);
-        self.hear_itself(scene);
+        self.asks
+            .expire(context, seat.election_timer.patience(bytes));
+        self.asks.send(context, to);
+        self.asks.remind(context, to);
+        self.hear_itself(context);
     }
 
-    fn note_primary(&mut self, scene: &mut Scene<'_>) {
+    fn note_primary(&mut self, context: &mut StepContext<'_>) {
         let Some(seat) = &mut self.seat else { return };
         let (term, primary) = (seat.raft.hard().term, seat.raft.leader());
-        scene.inbox().set_primary(scene.scope(), primary);
+        context.inbox().set_primary(context.scope(), primary);
         if let Some(node) = primary {
             let is_back = std::mem::take(&mut seat.has_noted_lack);
             let is_new = std::mem::replace(&mut seat.noted, (term, primary)) != (term, primary);
             self.primary_changes += u64::from(is_new && !seat.is_alone);
             if is_new || is_back {
-                scene.note(GroupNote::Primary { node, term });
+                context.note(GroupNote::Primary { node, term });
             }
-        } else if seat.canvass.vacancy(scene) >= Some(DECISION_WAIT)
+        } else if seat.election_timer.vacancy(context) >= Some(DECISION_WAIT)
             && !std::mem::replace(&mut seat.has_noted_lack, true)
         {
-            scene.note(GroupNote::NoMajority);
+            context.note(GroupNote::NoMajority);
         }
     }
 
     /// Merges the writes of a committed entry into the copies. Returns whether the engine took them.
-    pub(crate) fn merge_batch(&self, scene: &mut Scene<'_>, batch: &DecisionBatch) -> bool {
-        let (me, view) = (scene.me(), scene.view());
+    pub(crate) fn merge_batch(&self, context: &mut StepContext<'_>, batch: &DecisionBatch) -> bool {
+        let (me, view) = (context.me(), context.view());
         let votes = self.seat.as_ref().is_some_and(GroupSeat::is_needed);
         let author = |one: &LoggedDecision| {
             (one.ticket.node == me).then(|| self.asks.author(one.ticket.number))?
@@ -173,124 +181,128 @@ impl Consensus {
             .decisions
             .chunk_by(|one, next| author(one) == author(next))
         {
-            if scene.breaks(InjectedFault::ApplyWriteByWrite) {
-                merge_singly(scene, run);
+            if context.breaks(InjectedFault::ApplyWriteByWrite) {
+                merge_singly(context, run);
                 continue;
             }
             let _authorship = Authorship::of(run.first().and_then(author));
             let pushes = run.iter().flat_map(|one| &one.pushes);
             let pushes = pushes.filter(|push| votes || view.group(push.partition).should_hold);
             // After another error the copy is damaged and is fetched again, with these writes.
-            let merged = scene.replica().merge(scene.call(), pushes.collect());
+            let merged = context.replica().merge(context.call(), pushes.collect());
             if matches!(merged, Err(StoreError::Engine(_) | StoreError::Poisoned(_))) {
                 return false;
             }
         }
         for decision in &batch.decisions {
             if let Some(Reply::GivenBack(ticket)) = decision.reply {
-                scene.returned().note(ticket, scene.now().wall_ms);
+                context.returned().note(ticket, context.now().wall_ms);
             }
         }
-        scene.storage().note_commit();
+        context.storage().note_commit();
         true
     }
 
     /// Merges the writes of a committed entry, and tells this node's requests among its decisions.
-    pub(crate) fn apply_batch(&mut self, scene: &mut Scene<'_>, batch: &DecisionBatch) -> bool {
-        let me = scene.me();
-        if !self.merge_batch(scene, batch) {
+    pub(crate) fn apply_batch(
+        &mut self,
+        context: &mut StepContext<'_>,
+        batch: &DecisionBatch,
+    ) -> bool {
+        let me = context.me();
+        if !self.merge_batch(context, batch) {
             return false;
         }
         for decision in batch.decisions.iter().filter(|one| one.ticket.node == me) {
             for push in &decision.pushes {
-                scene.replica().announce_writes_of(push.partition);
+                context.replica().announce_writes_of(push.partition);
             }
-            self.asks.decided(scene, decision);
+            self.asks.decided(context, decision);
         }
         true
     }
 
-    fn apply(&mut self, scene: &mut Scene<'_>) {
+    fn apply(&mut self, context: &mut StepContext<'_>) {
         let first = self.seat.as_ref().map_or(0, |seat| seat.raft.applied());
         while let Some(seat) = self.seat.as_mut().filter(|seat| !seat.has_ended)
             && let Some((index, entry)) = seat.raft.next_to_apply()
-            && scene.gate().why_refused(true).is_none()
+            && context.gate().why_refused(true).is_none()
         {
             if seat.raft.log().bytes_between(first, index - 1) >= APPLIED_BYTES_MAX {
-                scene.stir();
+                context.stir();
                 return;
             }
-            seat.has_ended = entry.content == Content::Data(Resolution::End);
-            if let Content::Data(Resolution::Divide(primaries)) = &entry.content {
+            seat.has_ended = entry.content == Content::Data(EntryPayload::End);
+            if let Content::Data(EntryPayload::Divide(primaries)) = &entry.content {
                 let (term, parent) = (entry.term, seat.id);
                 let fate = GroupFate::Divided(LogPosition { term, index });
                 (self.latest, seat.has_ended) = (self.latest.max(Some((parent, fate))), true);
-                self.bequest = Some(Bequest {
+                self.split_state = Some(SplitState {
                     parent,
                     voters: seat.raft.log().voters_at(index).clone(),
                     incarnation: seat.raft.hard().incarnation,
                     primaries: primaries.clone(),
                 });
             }
-            if let Content::Data(Resolution::Retired(id, actors)) = &entry.content {
-                scene
+            if let Content::Data(EntryPayload::Retired(id, actors)) = &entry.content {
+                context
                     .replica()
                     .with_copy(*id, |copy, _| copy.note_retired(actors));
             }
-            let batch = Resolution::batch_in(&entry.content).cloned();
+            let batch = EntryPayload::batch_in(&entry.content).cloned();
             if let Some(lead) = &mut seat.lead {
-                lead.advance(scene, seat.raft.commit(), batch.as_deref());
+                lead.advance(context, seat.raft.commit(), batch.as_deref());
             }
             let is_forced = batch.as_ref().is_some_and(|batch| batch.is_forced);
-            self.asks.applied(scene.awake(), index);
-            if batch.is_some_and(|batch| !self.apply_batch(scene, &batch)) {
+            self.asks.applied(context.awake(), index);
+            if batch.is_some_and(|batch| !self.apply_batch(context, &batch)) {
                 self.asks.miss_entry();
-                return self.lose_engine(scene);
+                return self.lose_engine(context);
             }
             if let Some(seat) = &mut self.seat {
                 seat.raft.mark_applied();
                 // After a loss of power a side may found a group, for which all give up their logs.
                 let must_outlast_log =
-                    is_forced && self.journal.is_on_disk() && !seat.needs_majority(scene.view());
+                    is_forced && self.journal.is_on_disk() && !seat.needs_majority(context.view());
                 if let Some(lead) = seat.lead.as_mut().filter(|_| must_outlast_log) {
-                    lead.await_fsync(scene, index);
+                    lead.await_fsync(context, index);
                 }
             }
         }
     }
 
     /// Answers clients and the primary, and drops the entries that nobody needs.
-    fn answer(&mut self, scene: &mut Scene<'_>) {
+    fn answer(&mut self, context: &mut StepContext<'_>) {
         let Some(seat) = &mut self.seat else { return };
-        let needs_majority = seat.needs_majority(scene.view());
+        let needs_majority = seat.needs_majority(context.view());
         let raft = &mut seat.raft;
         if let Some(lead) = &mut seat.lead {
-            lead.answer(scene, raft, needs_majority);
+            lead.answer(context, raft, needs_majority);
         }
         raft.acknowledge();
         if let Some((to, term)) = seat.owes_clocks.take() {
-            scene.send(to, seat.id, WithinGroup::Clocks(term, scene.clocks()));
+            context.send(to, seat.id, WithinGroup::Clocks(term, context.clocks()));
         }
-        seat.retention.compact(scene, raft);
-        self.hear_itself(scene);
+        seat.retention.compact(context, raft);
+        self.hear_itself(context);
     }
 
     /// Merges the decisions that were fetched, and the rows that wait no longer. While writes are
     /// fetched for an entry, these may be among them.
-    fn release_early(&mut self, scene: &mut Scene<'_>) {
+    fn release_early(&mut self, context: &mut StepContext<'_>) {
         for batch in self.early.take_fetched() {
-            let can_store = !self.has_failed_engine && !scene.gate().is_closed();
-            if can_store && !self.merge_batch(scene, &batch) {
-                self.lose_engine(scene);
+            let can_store = !self.has_failed_engine && !context.gate().is_closed();
+            if can_store && !self.merge_batch(context, &batch) {
+                self.lose_engine(context);
             }
         }
         // Reads go elsewhere while the data for a snapshot is fetched.
         let holds = |seat: &&GroupSeat| {
             let is_catching_up = seat.held.is_fetching() && seat.held.has_snapshot();
-            !is_catching_up && !seat.is_outsider() && scene.view().wants_group()
+            !is_catching_up && !seat.is_outsider() && context.view().wants_group()
         };
         let seat = self.seat.as_ref().filter(holds);
-        (scene.inbox()).set_awaited(scene.scope(), seat.map(|seat| seat.id.name));
+        (context.inbox()).set_awaited(context.scope(), seat.map(|seat| seat.id.name));
         if self.early.is_empty() {
             return;
         }
@@ -298,8 +310,8 @@ impl Consensus {
             |seat: &&GroupSeat| seat.raft.leader().is_some() && !seat.held.is_fetching();
         let log_wait = seat.filter(is_coming).map(|_| self.time_for_work());
         let applied = seat.map(|seat| (seat.id, seat.raft.applied()));
-        if self.early.go_on(scene, applied, log_wait) {
-            scene.stir_if(self.awaits_writes());
+        if self.early.go_on(context, applied, log_wait) {
+            context.stir_if(self.awaits_writes());
         }
     }
 
@@ -336,7 +348,7 @@ impl Consensus {
         })
     }
 
-    fn pause(&self, scene: &Scene<'_>) -> Duration {
+    fn pause(&self, context: &StepContext<'_>) -> Duration {
         let Some(seat) = &self.seat else {
             return if self.asks.len() > 0 { TICK } else { IDLE_TICK };
         };
@@ -350,13 +362,13 @@ impl Consensus {
                 || seat.duties.ending.is_some()
         });
         let is_vacant = seat
-            .canvass
-            .vacancy(scene)
+            .election_timer
+            .vacancy(context)
             .is_some_and(|time| time < DECISION_WAIT && !seat.is_outsider());
         if lead.is_some_and(|lead| lead.has_open_entry()) {
             ENTRY_TIME
         } else if awaits || is_busy || is_vacant || self.asks.len() > 0 || !self.early.is_empty() {
-            TICK * scene.slowness()
+            TICK * context.slowness()
         } else if seat.raft.leader().is_none() || lead.is_some() && seat.duties.awaits_followers {
             IDLE_TICK / 2
         } else {
@@ -366,15 +378,15 @@ impl Consensus {
 }
 
 /// N50: merges each write in a commit of its own, unless the decision has begun to be applied.
-fn merge_singly(scene: &mut Scene<'_>, decisions: &[LoggedDecision]) {
-    let replica = scene.replica();
+fn merge_singly(context: &mut StepContext<'_>, decisions: &[LoggedDecision]) {
+    let replica = context.replica();
     let is_here = |push: &Push| replica.copy_is(push.partition, |of| of.clock().contains(push.dot));
     for decision in decisions
         .iter()
         .filter(|one| !one.pushes.iter().any(is_here))
     {
         for push in &decision.pushes {
-            let _ = replica.merge(scene.call(), vec![push]);
+            let _ = replica.merge(context.call(), vec![push]);
         }
     }
 }

@@ -4,7 +4,7 @@ use netdb_core::placement::PartitionId;
 use netdb_replication::{Call, Effect, GroupMessage, GroupStatus, PeerMessage, RecoverError};
 
 use super::{Decisions, DivisionPhase};
-use crate::group::Consensus;
+use crate::group::RaftGroup;
 use crate::scope::GroupScope;
 
 impl Decisions {
@@ -94,7 +94,7 @@ impl Decisions {
             }
             return Ok(());
         }
-        let recovered = groups.with(call, GroupScope::Whole, Consensus::recover);
+        let recovered = groups.with(call, GroupScope::Whole, RaftGroup::recover);
         groups.settle(call);
         recovered.unwrap_or(Err(RecoverError::NoGroup))
     }
@@ -114,7 +114,7 @@ impl Decisions {
             self.replica.view(),
             self.keyspace.all().zip(groups.all().skip(1)),
         );
-        let status = |group: &Consensus| group.status(&view, &self.inbox);
+        let status = |group: &RaftGroup| group.status(&view, &self.inbox);
         (parts.filter_map(|(id, (_, group))| Some((id, status(group)?)))).collect()
     }
 }

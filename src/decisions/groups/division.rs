@@ -12,9 +12,9 @@ use netdb_store::engine::EngineError;
 
 use super::agenda::Agenda;
 use super::{Division, DivisionPhase, Groups};
-use crate::group::Consensus;
+use crate::context::GroupResources;
+use crate::group::RaftGroup;
 use crate::presence::Presence;
-use crate::scene::GroupResources;
 use crate::scope::GroupScope;
 
 impl Groups {
@@ -25,7 +25,7 @@ impl Groups {
     ) -> Result<Self, EngineError> {
         let (whole, division) = match Self::read(&resources, generation) {
             Err(error) if error.is_damage() => {
-                Consensus::clear_logs(&resources.replica().storage().engine())?;
+                RaftGroup::clear_logs(&resources.replica().storage().engine())?;
                 Self::read(&resources, generation)?
             }
             read => read?,
@@ -53,7 +53,7 @@ impl Groups {
     fn read(
         resources: &GroupResources,
         generation: u64,
-    ) -> Result<(Consensus, Option<Division>), EngineError> {
+    ) -> Result<(RaftGroup, Option<Division>), EngineError> {
         let (replica, random) = (resources.replica(), resources.random());
         let (engine, me) = (replica.storage().engine(), replica.view().me);
         let read = |scope: GroupScope| {
@@ -61,7 +61,7 @@ impl Groups {
                 GroupScope::Whole => replica.any_copy(Partition::is_rebuilding),
                 GroupScope::Part(id) => replica.copy_is(id, Partition::is_rebuilding),
             };
-            let mut group = Consensus::new(&engine, scope, random, generation);
+            let mut group = RaftGroup::new(&engine, scope, random, generation);
             group.recall(me, scope, has_lost_data.then(|| random.rotate_left(32)))?;
             Ok::<_, EngineError>(group)
         };
@@ -79,13 +79,13 @@ impl Groups {
             }
             let phase = match whole.divided() == Some(parent) {
                 true => DivisionPhase::Open,
-                false if !groups.iter().all(Consensus::is_over) => DivisionPhase::Ending,
+                false if !groups.iter().all(RaftGroup::is_over) => DivisionPhase::Ending,
                 false => DivisionPhase::Over,
             };
             Division {
                 parent,
                 phase,
-                log_bytes: groups.iter().map(Consensus::log_bytes).sum(),
+                log_bytes: groups.iter().map(RaftGroup::log_bytes).sum(),
                 groups,
             }
         });
@@ -95,7 +95,7 @@ impl Groups {
     /// Begins all logs anew, in the engine that has replaced a failed one.
     pub(super) fn take_engine(&mut self) {
         let engine = self.resources.replica().storage().engine();
-        if Consensus::clear_logs(&engine).is_err() {
+        if RaftGroup::clear_logs(&engine).is_err() {
             return;
         }
         let parts = self.division.iter_mut().flat_map(|of| &mut of.groups);
@@ -120,7 +120,7 @@ impl Groups {
             division.phase = match division.phase {
                 DivisionPhase::Open if parent == Some(division.parent) => DivisionPhase::Open,
                 DivisionPhase::Open => DivisionPhase::Ending,
-                DivisionPhase::Ending if !division.groups.iter().all(Consensus::is_over) => {
+                DivisionPhase::Ending if !division.groups.iter().all(RaftGroup::is_over) => {
                     DivisionPhase::Ending
                 }
                 DivisionPhase::Ending | DivisionPhase::Over => DivisionPhase::Over,
@@ -143,7 +143,7 @@ impl Groups {
             self.resources.replica().storage().engine(),
             self.resources.random(),
         );
-        let new = |id| Consensus::new(&engine, GroupScope::Part(id), random, self.generation);
+        let new = |id| RaftGroup::new(&engine, GroupScope::Part(id), random, self.generation);
         let mut groups = (self.division.take()).map_or_else(
             || self.resources.keyspace().all().map(new).collect(),
             |of| of.groups,
@@ -157,10 +157,10 @@ impl Groups {
             groups,
             log_bytes: 0,
         });
-        let bequest = self.whole.take_bequest(parent);
+        let split_state = self.whole.take_split_state(parent);
         for id in self.resources.keyspace().all() {
-            self.with(call, GroupScope::Part(id), |group, scene| {
-                group.inherit(scene, id, bequest.as_ref())
+            self.with(call, GroupScope::Part(id), |group, context| {
+                group.inherit(context, id, split_state.as_ref())
             });
         }
         call.note(Note::Group(GroupNote::Divided));
@@ -169,7 +169,7 @@ impl Groups {
     /// Gives up the voters that cannot be reached, for all partitions that lack a majority.
     pub(super) fn recover_parts(&mut self, call: &mut Call<'_>) -> Result<(), RecoverError> {
         let all = self.resources.keyspace().all();
-        let recover = |id| self.with(call, GroupScope::Part(id), Consensus::recover);
+        let recover = |id| self.with(call, GroupScope::Part(id), RaftGroup::recover);
         let count = all.filter_map(recover).flatten().count();
         (count > 0).then_some(()).ok_or(RecoverError::HasMajority)
     }

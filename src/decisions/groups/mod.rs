@@ -18,14 +18,14 @@ use rand::Rng;
 use rand::rngs::SmallRng;
 
 use self::agenda::Agenda;
-use super::inbox::Wish;
+use super::inbox::Proposal;
 use super::presence::Presence;
 use super::scope::GroupScope;
 use crate::claims::Claims;
-use crate::group::Consensus;
+use crate::context::GroupResources;
+use crate::group::RaftGroup;
 use crate::inbox::{GroupInput, Inbox};
 use crate::replica::Replica;
-use crate::scene::GroupResources;
 
 /// Settings of [`Decisions`].
 #[derive(Clone, Copy, Debug)]
@@ -85,14 +85,14 @@ impl Decisions {
     }
 
     /// Has the group decide a request. The reply comes as an effect.
-    pub fn propose(&self, call: &mut Call<'_>, wish: Wish) {
+    pub fn propose(&self, call: &mut Call<'_>, proposal: Proposal) {
         call.push(Effect::Queued);
         let groups = (!self.inbox.has_group()).then(|| self.groups.lock());
         match groups.filter(|of| of.whole.is_alone() && !of.presence.is_closed()) {
-            Some(mut groups) => drop(groups.with(call, GroupScope::Whole, |group, scene| {
-                group.propose_alone(scene, wish)
+            Some(mut groups) => drop(groups.with(call, GroupScope::Whole, |group, context| {
+                group.propose_alone(context, proposal)
             })),
-            None => self.inbox.post(call, GroupInput::Request(wish)),
+            None => self.inbox.post(call, GroupInput::Request(proposal)),
         }
     }
 
@@ -132,7 +132,7 @@ impl Decisions {
 struct Groups {
     resources: GroupResources,
     presence: Presence,
-    whole: Consensus,
+    whole: RaftGroup,
     division: Option<Division>,
     /// The generation of this process.
     generation: u64,
@@ -140,7 +140,7 @@ struct Groups {
     view: Option<Arc<View>>,
     agenda: Agenda,
     /// Requests that wait to be given to another group.
-    strays: Vec<Wish>,
+    strays: Vec<Proposal>,
 }
 
 /// The groups into which one group was divided.
@@ -148,7 +148,7 @@ struct Division {
     parent: GroupId,
     phase: DivisionPhase,
     /// One for each partition. They stay when they are over, because each knows its records.
-    groups: Vec<Consensus>,
+    groups: Vec<RaftGroup>,
     /// About how many bytes their logs take.
     log_bytes: u64,
 }
@@ -166,14 +166,14 @@ impl Groups {
     }
 
     /// The groups that this node is in or looks for.
-    fn all(&self) -> impl Iterator<Item = (GroupScope, &Consensus)> {
+    fn all(&self) -> impl Iterator<Item = (GroupScope, &RaftGroup)> {
         let division = self.division.as_ref().filter(|_| self.is_divided());
         let parts = (0..).zip(division.into_iter().flat_map(|of| &of.groups));
         let parts = parts.map(|(id, group)| (GroupScope::Part(PartitionId(id)), group));
         [(GroupScope::Whole, &self.whole)].into_iter().chain(parts)
     }
 
-    fn get(&mut self, scope: GroupScope) -> Option<&mut Consensus> {
+    fn get(&mut self, scope: GroupScope) -> Option<&mut RaftGroup> {
         match scope {
             GroupScope::Whole => Some(&mut self.whole),
             GroupScope::Part(id) => self.division.as_mut()?.groups.get_mut(usize::from(id.0)),

@@ -10,9 +10,9 @@ use netdb_replication::{
 };
 
 use super::{Division, DivisionPhase, Groups};
-use crate::group::{Consensus, LOG_BYTES_MAX, returned};
+use crate::context::{StepContext, StepFacts};
+use crate::group::{LOG_BYTES_MAX, RaftGroup, returned};
 use crate::inbox::GroupInput;
-use crate::scene::{Scene, StepFacts};
 use crate::scope::GroupScope;
 
 impl Groups {
@@ -21,7 +21,7 @@ impl Groups {
         &mut self,
         call: &mut Call<'_>,
         scope: GroupScope,
-        work: impl FnOnce(&mut Consensus, &mut Scene<'_>) -> T,
+        work: impl FnOnce(&mut RaftGroup, &mut StepContext<'_>) -> T,
     ) -> Option<T> {
         let is_divided = self.is_divided();
         let is_uniting = (self.division.as_ref()).is_some_and(|of| of.phase != DivisionPhase::Open);
@@ -70,7 +70,7 @@ impl Groups {
         &mut self,
         call: &mut Call<'_>,
         scope: GroupScope,
-        work: impl FnOnce(&mut Consensus, &mut Scene<'_>),
+        work: impl FnOnce(&mut RaftGroup, &mut StepContext<'_>),
     ) {
         if self.with(call, scope, work).is_some() {
             self.agenda.include(scope);
@@ -96,23 +96,25 @@ impl Groups {
 
     fn take_input(&mut self, call: &mut Call<'_>, input: GroupInput) {
         match input {
-            GroupInput::Request(wish) => {
+            GroupInput::Request(proposal) => {
                 let scope = match self.is_divided() {
-                    true => self.scope_of(wish.request.partition(&self.resources.keyspace())),
+                    true => self.scope_of(proposal.request.partition(&self.resources.keyspace())),
                     false => GroupScope::Whole,
                 };
-                self.hand_to(call, scope, |group, scene| group.propose(scene, wish));
+                self.hand_to(call, scope, |group, context| {
+                    group.propose(context, proposal)
+                });
             }
             GroupInput::Message(from, message) => self.receive(call, from, *message),
             GroupInput::Early(from, rows) => {
                 let scope = self.scope_of(rows.partition());
-                self.hand_to(call, scope, |group, scene| {
-                    group.hold_rows(scene, from, rows);
+                self.hand_to(call, scope, |group, context| {
+                    group.hold_rows(context, from, rows);
                 });
             }
             GroupInput::Gaps(id, actors) => {
-                self.hand_to(call, self.scope_of(id), |group, scene| {
-                    group.retire_actors(scene, id, actors);
+                self.hand_to(call, self.scope_of(id), |group, context| {
+                    group.retire_actors(context, id, actors);
                 });
             }
             GroupInput::EngineFailed => self.lose_engine(call),
@@ -125,7 +127,7 @@ impl Groups {
 
     fn lose_engine(&mut self, call: &mut Call<'_>) {
         for scope in self.scopes() {
-            self.hand_to(call, scope, Consensus::lose_engine);
+            self.hand_to(call, scope, RaftGroup::lose_engine);
         }
     }
 
@@ -148,7 +150,9 @@ impl Groups {
             }
             GroupMessage::Recover => return,
         };
-        self.hand_to(call, scope, |group, scene| group.hear(scene, from, message));
+        self.hand_to(call, scope, |group, context| {
+            group.hear(context, from, message)
+        });
     }
 
     /// Answers a message for the part of a group that has not divided here, or is long gone.
@@ -173,8 +177,8 @@ impl Groups {
             // This node has missed the division, and the sender's group may need it to end.
             self.divide(call, parent);
         } else if self.whole.divided() != Some(parent) {
-            self.hand_to(call, GroupScope::Whole, |whole, scene| {
-                scene.tell(from, whole.standing(scene, true));
+            self.hand_to(call, GroupScope::Whole, |whole, context| {
+                context.tell(from, whole.standing(context, true));
             });
         }
     }
@@ -191,9 +195,11 @@ impl Groups {
                 .as_ref()
                 .is_some_and(|of| of.has_members_of(&view))
         {
-            let upheaval = self.presence.see(&view, has_stalled);
+            let peer_changes = self.presence.see(&view, has_stalled);
             for scope in self.scopes() {
-                self.hand_to(call, scope, |group, scene| group.wake(scene, &upheaval));
+                self.hand_to(call, scope, |group, context| {
+                    group.wake(context, &peer_changes)
+                });
             }
         }
         self.view = Some(view);
@@ -202,7 +208,7 @@ impl Groups {
             self.take_input(call, input);
         }
         let stepping = self.agenda.stepping();
-        let step = |scope: &GroupScope| self.with(call, *scope, Consensus::step);
+        let step = |scope: &GroupScope| self.with(call, *scope, RaftGroup::step);
         let rows = stepping.iter().filter_map(step).max();
         let work = |scope: &GroupScope| Some(self.get(*scope)?.time_for_work());
         let work = stepping.iter().filter_map(work).max();
@@ -212,7 +218,7 @@ impl Groups {
 
     pub(super) fn conclude(&mut self, call: &mut Call<'_>) {
         for scope in self.agenda.end_step() {
-            let due = self.with(call, scope, Consensus::conclude);
+            let due = self.with(call, scope, RaftGroup::conclude);
             let is_divided = self.is_divided();
             let group = match (scope, &mut self.division) {
                 (GroupScope::Whole, _) => Some(&mut self.whole),
@@ -244,13 +250,13 @@ impl Groups {
             .set_has_group(is_draining || self.has_group(&self.resources.replica().view()));
         let is_open = (self.division.as_ref()).is_some_and(|of| of.phase == DivisionPhase::Open);
         if is_open && !self.whole.has_seat() && self.whole.has_open_requests() {
-            self.with(call, GroupScope::Whole, Consensus::pass_requests_on);
+            self.with(call, GroupScope::Whole, RaftGroup::pass_requests_on);
         }
-        for wish in std::mem::take(&mut self.strays) {
-            let scope = self.scope_of(wish.request.partition(&self.resources.keyspace()));
-            self.with(call, scope, |group, scene| {
-                group.propose(scene, wish);
-                scene.stir();
+        for proposal in std::mem::take(&mut self.strays) {
+            let scope = self.scope_of(proposal.request.partition(&self.resources.keyspace()));
+            self.with(call, scope, |group, context| {
+                group.propose(context, proposal);
+                context.stir();
             });
         }
     }

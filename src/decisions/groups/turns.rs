@@ -49,9 +49,9 @@ impl Decisions {
             let lent = self.groups.lock().with(
                 &mut Call::new(now, effects),
                 GroupScope::of_turn(turn),
-                |group, scene| {
+                |group, context| {
                     let (lead, raft) = group.leadership()?;
-                    lead.lend(scene, raft, turn, id).transpose()
+                    lead.lend(context, raft, turn, id).transpose()
                 },
             );
             match lent.flatten().transpose() {
@@ -81,8 +81,8 @@ impl Decisions {
             &mut Call::new(now, effects),
             GroupScope::of_turn(draft.turn()),
         );
-        self.groups.lock().with(call, scope, |group, scene| {
-            group.end_turn(scene, draft, answer)
+        self.groups.lock().with(call, scope, |group, context| {
+            group.end_turn(context, draft, answer)
         }) == Some(true)
     }
 }

@@ -12,7 +12,7 @@ use netdb_replication::WritePolicy;
 use netdb_store::exchange::Push;
 use netdb_store::{Partition, StoreError};
 
-use crate::scene::Scene;
+use crate::context::StepContext;
 
 /// A draft keeps all that was written to it. After so many bytes it is made anew, from a copy that
 /// has most of that by then.
@@ -61,16 +61,16 @@ impl DraftsAhead {
     /// Takes a draft that has all plain writes which have arrived, and the `pending` ones.
     pub(crate) fn take<'a>(
         &mut self,
-        scene: &Scene<'_>,
+        context: &StepContext<'_>,
         id: PartitionId,
         pending: impl Iterator<Item = &'a Push>,
     ) -> Result<(Box<Partition>, WritePolicy), NoDraft> {
-        if !scene.scope().has(id) {
+        if !context.scope().has(id) {
             return Err(NoDraft::NotNow);
         }
-        let (kept, salt) = (self.drafts.remove(&id), scene.random());
-        let taken = scene.replica().with_copy(id, |copy, policy| {
-            if !scene.allows_draft(copy) {
+        let (kept, salt) = (self.drafts.remove(&id), context.random());
+        let taken = context.replica().with_copy(id, |copy, policy| {
+            if !context.allows_draft(copy) {
                 return Err(NoDraft::NotNow);
             }
             let kept = kept.filter(|draft| copy.backs(draft) && draft.is_up_to_date());
@@ -84,18 +84,18 @@ impl DraftsAhead {
         });
         let (mut draft, policy, is_new) = taken.ok_or(NoDraft::NotNow)??;
         // A group of one writes as the node itself, and nothing is ahead of its copies.
-        if !is_new || scene.is_alone() {
+        if !is_new || context.is_alone() {
             return Ok((draft, policy));
         }
         let issued = self.issued.entry(id).or_insert_with(|| Issued {
-            actor: scene.new_actor(self.group),
+            actor: context.new_actor(self.group),
             last: (0, 0),
             bytes: 0,
         });
         let has_all = draft.clock().base(issued.actor) >= issued.last.0;
         let pending = (!has_all).then_some(pending).into_iter().flatten();
         let pending = Vec::from_iter(pending.filter(|push| push.partition == id));
-        (draft.go_ahead(issued.actor, &pending, scene.now().wall_ms)).map_err(NoDraft::Store)?;
+        (draft.go_ahead(issued.actor, &pending, context.now().wall_ms)).map_err(NoDraft::Store)?;
         issued.bytes = 0;
         let is_whole = draft.clock().base(issued.actor) == issued.last.0;
         is_whole.then_some((draft, policy)).ok_or(NoDraft::Lost)

@@ -9,7 +9,7 @@ use netdb_core::machine::Instant;
 use netdb_core::placement::PartitionId;
 use netdb_replication::{ConsistencyLevel, GroupId, WithinGroup};
 
-use crate::scene::{Scene, decided_in};
+use crate::context::{StepContext, decided_in};
 
 /// How long the primary waits for all owners that it reaches, before a majority is enough.
 const PATIENCE: Duration = Duration::from_millis(200);
@@ -31,10 +31,10 @@ struct Ungathered {
 
 impl Ungathered {
     /// Whether it is known to have writes of decisions that the copies here lack.
-    fn has_decisions(&self, scene: &Scene<'_>) -> bool {
+    fn has_decisions(&self, context: &StepContext<'_>) -> bool {
         self.clocks.iter().flatten().any(|(id, theirs)| {
-            let decided = decided_in(scene.view(), theirs);
-            scene.lacks(*id, |own| own.covers(&decided))
+            let decided = decided_in(context.view(), theirs);
+            context.lacks(*id, |own| own.covers(&decided))
         })
     }
 }
@@ -57,8 +57,8 @@ impl Gathering {
     }
 
     /// Whether writes of decisions are still being fetched.
-    pub(crate) fn lacks_decisions(&self, scene: &Scene<'_>) -> bool {
-        self.open.values().any(|open| open.has_decisions(scene))
+    pub(crate) fn lacks_decisions(&self, context: &StepContext<'_>) -> bool {
+        self.open.values().any(|open| open.has_decisions(context))
     }
 
     pub(crate) fn told(&mut self, from: NodeId, clocks: Vec<(PartitionId, Clock)>) {
@@ -67,10 +67,10 @@ impl Gathering {
         }
     }
 
-    /// Asks for clocks and fetches writes. Those of decisions come by the log, once it is applied.
+    /// OpenProposals for clocks and fetches writes. Those of decisions come by the log, once it is applied.
     pub(crate) fn go_on(
         &mut self,
-        scene: &mut Scene<'_>,
+        context: &mut StepContext<'_>,
         (group, term): (GroupId, u64),
         (peers, is_applied): (&BTreeMap<NodeId, bool>, bool),
         is_strict: bool,
@@ -81,7 +81,7 @@ impl Gathering {
         for id in peers.keys().filter(|id| is_there(id)) {
             if !self.gathered.contains(id) {
                 self.open.entry(*id).or_insert(Ungathered {
-                    since: scene.awake(),
+                    since: context.awake(),
                     asked: None,
                     clocks: None,
                 });
@@ -90,21 +90,21 @@ impl Gathering {
         for (id, open) in &mut self.open {
             let is_due = open
                 .asked
-                .is_none_or(|at| scene.has_passed(scene.beat(), at));
+                .is_none_or(|at| context.has_passed(context.beat(), at));
             match &mut open.clocks {
-                None if is_due => scene.send(*id, group, WithinGroup::Gather(term)),
+                None if is_due => context.send(*id, group, WithinGroup::Gather(term)),
                 Some(clocks) if is_applied => {
-                    clocks.retain(|(id, theirs)| scene.lacks(*id, |own| own.dominates(theirs)));
+                    clocks.retain(|(id, theirs)| context.lacks(*id, |own| own.dominates(theirs)));
                     if clocks.is_empty() {
                         self.gathered.insert(*id);
                         self.ever.insert(*id);
                     } else if is_due {
-                        scene.fetch(*id, clocks.iter().map(|(id, _)| *id).collect());
+                        context.fetch(*id, clocks.iter().map(|(id, _)| *id).collect());
                     }
                 }
                 _ => continue,
             }
-            open.asked = is_due.then_some(scene.awake()).or(open.asked);
+            open.asked = is_due.then_some(context.awake()).or(open.asked);
         }
         self.open.retain(|id, _| !self.gathered.contains(id));
         // The decisions before a group's first term are in no log of it, and may be on any member.
@@ -114,26 +114,26 @@ impl Gathering {
             _ => PATIENCE,
         };
         let has_waited =
-            |id| (self.open.get(id)).is_none_or(|of| scene.has_passed(patience, of.since));
+            |id| (self.open.get(id)).is_none_or(|of| context.has_passed(patience, of.since));
         let level = match is_strict {
             true => ConsistencyLevel::StrictQuorum,
             false => ConsistencyLevel::LocalQuorum,
         };
         // An earlier group's decisions are in no log either, and a later term may still lack them.
         let has_decisions = |open: &Ungathered| {
-            !scene.has_passed(FOUNDER_WAIT, open.since) && open.has_decisions(scene)
+            !context.has_passed(FOUNDER_WAIT, open.since) && open.has_decisions(context)
         };
         self.is_enough = self.is_enough
-            || self.has(scene, level)
-                && scene.owners().reachable_owners.iter().all(has_waited)
+            || self.has(context, level)
+                && context.owners().reachable_owners.iter().all(has_waited)
                 && !self.open.values().any(has_decisions);
         self.has_had_quorum =
-            self.has_had_quorum || self.is_enough && self.has(scene, ConsistencyLevel::Quorum);
+            self.has_had_quorum || self.is_enough && self.has(context, ConsistencyLevel::Quorum);
     }
 
     /// Whether it has had the writes of as many owners as a read of this level asks.
-    fn has(&self, scene: &Scene<'_>, level: ConsistencyLevel) -> bool {
-        let owners = scene.owners().at(level);
+    fn has(&self, context: &StepContext<'_>, level: ConsistencyLevel) -> bool {
+        let owners = context.owners().at(level);
         let gathered = owners.owners.iter().filter(|id| self.ever.contains(id));
         let reached = owners.within_reach();
         let needed = match level {
@@ -150,20 +150,25 @@ impl Gathering {
 
     /// Whether it may decide a request of this node and level. A majority that has sent its clocks
     /// is in no other group, so a strict quorum holds even where each side may decide.
-    pub(crate) fn allows(&self, scene: &Scene<'_>, asker: NodeId, level: ConsistencyLevel) -> bool {
+    pub(crate) fn allows(
+        &self,
+        context: &StepContext<'_>,
+        asker: NodeId,
+        level: ConsistencyLevel,
+    ) -> bool {
         // An outsider's writes are on whichever owner it has reached.
-        let is_outsider = !scene.scope().is_whole()
-            && asker != scene.me()
-            && !scene.owners().replicas.contains(&asker);
+        let is_outsider = !context.scope().is_whole()
+            && asker != context.me()
+            && !context.owners().replicas.contains(&asker);
         let mut awaited = self
             .open
             .iter()
             .filter(|(id, _)| is_outsider || **id == asker);
-        awaited.all(|(_, open)| scene.has_passed(MEMBER_WAIT, open.since))
+        awaited.all(|(_, open)| context.has_passed(MEMBER_WAIT, open.since))
             && match level {
                 ConsistencyLevel::One | ConsistencyLevel::LocalQuorum => true,
                 ConsistencyLevel::Quorum | ConsistencyLevel::All => self.has_had_quorum,
-                ConsistencyLevel::StrictQuorum => self.has(scene, level),
+                ConsistencyLevel::StrictQuorum => self.has(context, level),
             }
     }
 }

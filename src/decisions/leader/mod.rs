@@ -22,8 +22,8 @@ use netdb_core::object::Ticket;
 use netdb_core::placement::PartitionId;
 use netdb_raft::Raft;
 use netdb_replication::{
-    AskingRound, DecisionBatch, GroupId, LoggedDecision, Petition, Petitions, Reminder,
-    RequestError, Resolution, Ruling, extra_time,
+    AskingRound, DecisionBatch, EntryPayload, GroupId, LoggedDecision, ProposalResult, Reminder,
+    RequestError, SentProposal, SentProposals, extra_time,
 };
 use netdb_store::InjectedFault;
 
@@ -31,9 +31,9 @@ use self::ahead::DraftsAhead;
 use self::gathering::Gathering;
 use self::releases::{Release, Releases};
 use self::told::ToldWrites;
+use super::context::StepContext;
 use super::own_writes::Prerequisites;
-use super::scene::Scene;
-use crate::scene::DECISION_WAIT;
+use crate::context::DECISION_WAIT;
 
 pub(crate) use recording::ENTRY_TIME;
 pub(crate) use releases::commits_late;
@@ -62,10 +62,10 @@ pub(crate) struct Mandate<'a> {
 }
 
 /// A request that the primary has taken.
-struct Case {
+struct QueuedProposal {
     ticket: Ticket,
     round: AskingRound,
-    petition: Petition,
+    proposal: SentProposal,
     /// Whether its node needs the whole reply.
     is_behind: bool,
     came: Instant,
@@ -77,7 +77,7 @@ struct Case {
 /// The script or transaction that runs.
 struct RunningTurn {
     id: u64,
-    case: Case,
+    queued: QueuedProposal,
     began: Instant,
     /// The time that it has earned by its writes.
     earned: Duration,
@@ -93,10 +93,10 @@ struct OpenEntry {
 }
 
 impl OpenEntry {
-    pub(crate) fn new(scene: &Scene<'_>, used: Option<BTreeSet<PartitionId>>) -> Self {
+    pub(crate) fn new(context: &StepContext<'_>, used: Option<BTreeSet<PartitionId>>) -> Self {
         Self {
             batch: DecisionBatch::default(),
-            began: scene.awake(),
+            began: context.awake(),
             bytes: 0,
             used,
         }
@@ -109,9 +109,9 @@ pub(crate) struct Leadership {
     term: u64,
     /// For each node that asks, its round and the last number that has arrived in it.
     arrived: BTreeMap<NodeId, (AskingRound, u64)>,
-    queue: VecDeque<Case>,
+    queue: VecDeque<QueuedProposal>,
     /// Requests that cannot run now, and the later ones of their lanes.
-    parked: Vec<Case>,
+    parked: Vec<QueuedProposal>,
     unparked: Instant,
     turn: Option<RunningTurn>,
     open: Option<OpenEntry>,
@@ -132,14 +132,14 @@ pub(crate) struct Leadership {
 }
 
 impl Leadership {
-    pub(crate) fn new(scene: &Scene<'_>, group: GroupId, term: u64) -> Self {
+    pub(crate) fn new(context: &StepContext<'_>, group: GroupId, term: u64) -> Self {
         Self {
             group,
             term,
             arrived: BTreeMap::new(),
             queue: VecDeque::new(),
             parked: Vec::new(),
-            unparked: scene.awake(),
+            unparked: context.awake(),
             turn: None,
             open: None,
             drafts: DraftsAhead::new(group.name),
@@ -147,9 +147,9 @@ impl Leadership {
             told: ToldWrites::default(),
             gathering: Gathering::default(),
             prerequisites: Prerequisites::default(),
-            untold: scene.scope().partitions(scene.keyspace()).collect(),
-            advanced: scene.awake(),
-            was_ready: scene.awake(),
+            untold: context.scope().partitions(context.keyspace()).collect(),
+            advanced: context.awake(),
+            was_ready: context.awake(),
             is_established: false,
             is_lost: false,
         }
@@ -161,8 +161,8 @@ impl Leadership {
     }
 
     /// Whether nothing has been applied for so long that requests should fail.
-    pub(crate) fn is_stuck(&self, scene: &Scene<'_>, raft: &Raft<Resolution>) -> bool {
-        scene.has_passed(DECISION_WAIT + time_for_pending(raft), self.advanced)
+    pub(crate) fn is_stuck(&self, context: &StepContext<'_>, raft: &Raft<EntryPayload>) -> bool {
+        context.has_passed(DECISION_WAIT + time_for_pending(raft), self.advanced)
     }
 
     pub(crate) fn term(&self) -> u64 {
@@ -216,7 +216,7 @@ impl Leadership {
     /// rows of a peer that can still be reached.
     pub(crate) fn has_all_decisions(
         &self,
-        scene: &Scene<'_>,
+        context: &StepContext<'_>,
         since: Instant,
         reaches_source: bool,
     ) -> bool {
@@ -227,8 +227,8 @@ impl Leadership {
         };
         self.is_established
             && self.gathering.is_enough()
-            && scene.has_passed(wait, since)
-            && !self.gathering.lacks_decisions(scene)
+            && context.has_passed(wait, since)
+            && !self.gathering.lacks_decisions(context)
     }
 
     /// Takes the clocks of a member's copies.
@@ -244,111 +244,115 @@ impl Leadership {
     /// Runs requests and appends their entry. Returns whether the primary may be silent for long.
     pub(crate) fn go_on(
         &mut self,
-        scene: &mut Scene<'_>,
-        raft: &mut Raft<Resolution>,
+        context: &mut StepContext<'_>,
+        raft: &mut Raft<EntryPayload>,
         mandate: &Mandate<'_>,
     ) -> bool {
         self.is_established = raft.is_established();
         let known = (mandate.peers, raft.is_established());
-        (self.gathering).go_on(scene, (self.group, self.term), known, mandate.is_strict);
-        let has_majority = raft.has_majority() || scene.breaks(InjectedFault::AnswerBeforeCommit);
+        (self.gathering).go_on(context, (self.group, self.term), known, mandate.is_strict);
+        let has_majority = raft.has_majority() || context.breaks(InjectedFault::AnswerBeforeCommit);
         // Plain writes do not reach a former owner for long.
-        let is_replica = scene.scope().is_whole() || scene.owners().is_replica;
+        let is_replica = context.scope().is_whole() || context.owners().is_replica;
         let has_data = is_replica && self.gathering.is_enough();
         let is_ready = raft.is_established() && has_data && mandate.has_voters && has_majority;
         if is_ready && raft.applied() == raft.log().last().index {
-            self.advanced = scene.awake();
+            self.advanced = context.awake();
         }
         if is_ready {
-            self.was_ready = scene.awake();
+            self.was_ready = context.awake();
         }
-        let is_stuck = self.is_stuck(scene, raft);
-        let gate = scene.gate();
+        let is_stuck = self.is_stuck(context, raft);
+        let gate = context.gate();
         if let Some(why) = gate
             .why_refused(true)
-            .filter(|_| !gate.is_paused() && !mandate.is_leaving && !scene.is_alone())
+            .filter(|_| !gate.is_paused() && !mandate.is_leaving && !context.is_alone())
         {
-            for case in std::mem::take(&mut self.queue) {
-                self.refuse(&case, RequestError::WritesStopped(why.clone()));
+            for queued in std::mem::take(&mut self.queue) {
+                self.refuse(&queued, RequestError::WritesStopped(why.clone()));
             }
         }
         if is_ready && !is_stuck && !mandate.is_leaving && mandate.goes_on {
-            self.decide(scene, raft);
+            self.decide(context, raft);
         }
-        self.expire(scene, is_stuck);
-        if self.is_entry_due(scene) {
-            self.propose(scene, raft);
+        self.expire(context, is_stuck);
+        if self.is_entry_due(context) {
+            self.propose(context, raft);
         }
-        let is_long = |turn: &RunningTurn| scene.has_passed(BUSY_TURN, turn.began);
+        let is_long = |turn: &RunningTurn| context.has_passed(BUSY_TURN, turn.began);
         self.turn.as_ref().is_some_and(is_long)
             || raft.log().bytes_between(raft.applied(), u64::MAX) >= BUSY_BYTES
     }
 
     /// Appends an entry that names all plain writes here. Returns its index.
-    pub(crate) fn append_trial(&mut self, scene: &Scene<'_>, raft: &mut Raft<Resolution>) -> u64 {
-        self.open = Some(OpenEntry::new(scene, None));
-        self.propose(scene, raft);
+    pub(crate) fn append_trial(
+        &mut self,
+        context: &StepContext<'_>,
+        raft: &mut Raft<EntryPayload>,
+    ) -> u64 {
+        self.open = Some(OpenEntry::new(context, None));
+        self.propose(context, raft);
         raft.log().last().index
     }
 
     /// Has the log say which of these actors are dead: all but that of this term.
     pub(crate) fn retire_actors(
         &mut self,
-        scene: &Scene<'_>,
-        raft: &mut Raft<Resolution>,
+        context: &StepContext<'_>,
+        raft: &mut Raft<EntryPayload>,
         id: PartitionId,
         mut actors: BTreeSet<ActorId>,
     ) {
         actors.retain(|actor| !self.drafts.writes_as(id, *actor));
         if !actors.is_empty() && raft.is_established() {
-            self.propose(scene, raft);
-            raft.propose(Resolution::Retired(id, actors));
+            self.propose(context, raft);
+            raft.propose(EntryPayload::Retired(id, actors));
         }
     }
 
     /// An entry with these decisions is about to be applied, and those up to `commit` will follow.
     pub(crate) fn advance(
         &mut self,
-        scene: &mut Scene<'_>,
+        context: &mut StepContext<'_>,
         commit: u64,
         batch: Option<&DecisionBatch>,
     ) {
         self.drafts.drop_up_to(commit);
-        self.advanced = scene.awake();
+        self.advanced = context.awake();
         let pushes = batch
             .iter()
             .flat_map(|batch| &batch.decisions)
             .flat_map(|one| &one.pushes);
         self.told.note_written(pushes.map(|push| push.partition));
-        scene.stir_if(!self.queue.is_empty() || batch.is_none());
+        context.stir_if(!self.queue.is_empty() || batch.is_none());
     }
 
     /// Holds back the replies from the entry with this index on, until its writes are on the disk.
-    pub(crate) fn await_fsync(&mut self, scene: &mut Scene<'_>, index: u64) {
-        self.releases.await_fsync(scene, index);
+    pub(crate) fn await_fsync(&mut self, context: &mut StepContext<'_>, index: u64) {
+        self.releases.await_fsync(context, index);
     }
 
     /// Answers the decisions that enough owners have applied.
     pub(crate) fn answer(
         &mut self,
-        scene: &mut Scene<'_>,
-        raft: &Raft<Resolution>,
+        context: &mut StepContext<'_>,
+        raft: &Raft<EntryPayload>,
         needs_majority: bool,
     ) {
         self.drafts.drop_up_to(raft.applied());
         if !self.releases.is_empty() {
             self.releases
-                .release(scene, raft, &mut self.told, needs_majority);
+                .release(context, raft, &mut self.told, needs_majority);
         }
-        self.send_rulings(scene);
+        self.send_results(context);
     }
 
-    pub(crate) fn send_rulings(&mut self, scene: &mut Scene<'_>) {
-        self.releases.send(scene, self.group);
+    pub(crate) fn send_results(&mut self, context: &mut StepContext<'_>) {
+        self.releases.send(context, self.group);
     }
 
-    fn cases(&mut self) -> impl Iterator<Item = &mut Case> {
-        let running = self.turn.as_mut().map(|turn| &mut turn.case);
+    fn proposals(&mut self) -> impl Iterator<Item = &mut QueuedProposal> {
+        let running = self.turn.as_mut().map(|turn| &mut turn.queued);
         (running.into_iter().chain(&mut self.parked)).chain(&mut self.queue)
     }
 
@@ -356,59 +360,59 @@ impl Leadership {
     /// its queue or in its log, does not run again.
     pub(crate) fn accept(
         &mut self,
-        scene: &Scene<'_>,
-        raft: &Raft<Resolution>,
-        (node, mut asked): (NodeId, Petitions),
+        context: &StepContext<'_>,
+        raft: &Raft<EntryPayload>,
+        (node, mut asked): (NodeId, SentProposals),
     ) {
         let follows = raft.followers().is_some_and(|all| all.contains_key(&node));
-        asked.is_behind |= !follows && node != scene.me();
+        asked.is_behind |= !follows && node != context.me();
         let (round, is_behind) = (asked.round, asked.is_behind);
         let arrived = self.arrived.entry(node).or_default();
         let is_next = *arrived == (round, asked.after) || arrived.0 < round && asked.after == 0;
-        let Some(last) = asked.petitions.last().filter(|_| is_next) else {
+        let Some(last) = asked.proposals.last().filter(|_| is_next) else {
             return;
         };
         *arrived = (round, last.number);
-        self.prerequisites.add(scene.awake(), node, &asked);
-        if let Some(since) = asked.petitions.iter().filter_map(|one| one.since).min()
-            && !scene.breaks(InjectedFault::RepeatWithoutTicket)
+        self.prerequisites.add(context.awake(), node, &asked);
+        if let Some(since) = asked.proposals.iter().filter_map(|one| one.since).min()
+            && !context.breaks(InjectedFault::RepeatWithoutTicket)
         {
-            self.drop_known(scene, raft, (node, since), &mut asked);
+            self.drop_known(context, raft, (node, since), &mut asked);
         }
         self.queue
-            .extend(asked.petitions.into_iter().map(|petition| Case {
+            .extend(asked.proposals.into_iter().map(|proposal| QueuedProposal {
                 ticket: Ticket {
                     node,
-                    number: petition.number,
+                    number: proposal.number,
                 },
                 round,
-                petition,
+                proposal,
                 is_behind,
-                came: scene.awake(),
+                came: context.awake(),
                 attempts: 0,
                 missed: BTreeSet::new(),
             }));
     }
 
-    /// Takes those requests out of `asked` that must not run, and sees to their rulings. All that are
+    /// Takes those requests out of `asked` that must not run, and sees to their results. All that are
     /// in this node's log will be committed, unless its term ends.
     fn drop_known(
         &mut self,
-        scene: &Scene<'_>,
-        raft: &Raft<Resolution>,
+        context: &StepContext<'_>,
+        raft: &Raft<EntryPayload>,
         (node, since): (NodeId, u64),
-        asked: &mut Petitions,
+        asked: &mut SentProposals,
     ) {
         let (round, is_behind, mut known) = (asked.round, asked.is_behind, BTreeSet::new());
-        let again: BTreeSet<u64> = asked.petitions.iter().map(|one| one.number).collect();
+        let again: BTreeSet<u64> = asked.proposals.iter().map(|one| one.number).collect();
         let is_meant = |ticket: Ticket| ticket.node == node && again.contains(&ticket.number);
-        for case in self.cases().filter(|case| is_meant(case.ticket)) {
-            (case.round, case.is_behind) = (round, is_behind);
-            known.insert(case.ticket.number);
+        for queued in self.proposals().filter(|queued| is_meant(queued.ticket)) {
+            (queued.round, queued.is_behind) = (round, is_behind);
+            known.insert(queued.ticket.number);
         }
         let logged = raft.log().after(since);
         let logged =
-            logged.filter_map(|(at, entry)| Some((at, &**Resolution::batch_in(&entry.content)?)));
+            logged.filter_map(|(at, entry)| Some((at, &**EntryPayload::batch_in(&entry.content)?)));
         let open = (self.open.as_ref()).map(|open| (raft.log().last().index + 1, &open.batch));
         let mut decided: BTreeMap<u64, (u64, &LoggedDecision)> = BTreeMap::new();
         for (index, batch) in logged.chain(open) {
@@ -416,11 +420,11 @@ impl Leadership {
             decided.extend(meant.map(|one| (one.ticket.number, (index, one))));
         }
         let base = raft.log().base().position.index;
-        asked.petitions.retain(|petition| {
-            let number = petition.number;
+        asked.proposals.retain(|proposal| {
+            let number = proposal.number;
             let ticket = Ticket { node, number };
-            let may_be_gone = petition.since.is_some_and(|since| since < base)
-                && !scene.breaks(InjectedFault::RepeatBeyondLog);
+            let may_be_gone = proposal.since.is_some_and(|since| since < base)
+                && !context.breaks(InjectedFault::RepeatBeyondLog);
             match decided.get(&number) {
                 _ if known.contains(&number) => {}
                 Some((
@@ -432,14 +436,14 @@ impl Leadership {
                     index: *index,
                     ticket,
                     round,
-                    level: petition.consistency.write,
+                    level: proposal.consistency.write,
                     reply: is_behind.then(|| Box::new(reply.clone())),
                     messages: Vec::new(),
                     decided: None,
                     applied: None,
                 }),
-                None if !may_be_gone || petition.request.may_repeat() => return true,
-                Some(_) | None => self.releases.rule(ticket, round, Ruling::Unknown),
+                None if !may_be_gone || proposal.request.may_repeat() => return true,
+                Some(_) | None => self.releases.rule(ticket, round, ProposalResult::Unknown),
             }
             false
         });
@@ -450,27 +454,28 @@ impl Leadership {
         let has_all = (self.arrived.get(&node)).is_some_and(|at| *at >= (of.round, of.last));
         let number = of.oldest;
         let ticket = Ticket { node, number };
-        let works = self.releases.has(ticket) || self.cases().any(|case| case.ticket == ticket);
+        let works =
+            self.releases.has(ticket) || self.proposals().any(|queued| queued.ticket == ticket);
         (has_all, works)
     }
 
     /// Returns the requests that have not run, for the next primary.
-    pub(crate) fn resign(mut self, scene: &mut Scene<'_>) {
-        let cases = self.cases().map(|case| (case.ticket, case.round));
-        for (ticket, round) in cases.collect::<Vec<_>>() {
-            self.releases.rule(ticket, round, Ruling::Returned);
+    pub(crate) fn resign(mut self, context: &mut StepContext<'_>) {
+        let proposals = self.proposals().map(|queued| (queued.ticket, queued.round));
+        for (ticket, round) in proposals.collect::<Vec<_>>() {
+            self.releases.rule(ticket, round, ProposalResult::Returned);
         }
-        self.send_rulings(scene);
+        self.send_results(context);
     }
 }
 
 /// The time beyond the usual that the last applied entry and the later ones may take.
-pub(crate) fn time_for_pending(raft: &Raft<Resolution>) -> Duration {
+pub(crate) fn time_for_pending(raft: &Raft<EntryPayload>) -> Duration {
     extra_time(cost_of_pending(raft))
 }
 
 /// The bytes that take that time on the slowest link.
-pub(crate) fn cost_of_pending(raft: &Raft<Resolution>) -> usize {
+pub(crate) fn cost_of_pending(raft: &Raft<EntryPayload>) -> usize {
     let bytes = raft
         .log()
         .bytes_between(raft.applied().saturating_sub(1), u64::MAX);

@@ -7,14 +7,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use netdb_core::clock::DotSet;
 use netdb_raft::Raft;
-use netdb_replication::{Durability, LoggedDecision, Reply, Resolution, Ruling};
+use netdb_replication::{Durability, EntryPayload, LoggedDecision, ProposalResult, Reply};
 use netdb_store::InjectedFault;
 use netdb_store::exchange::Push;
 
 use super::releases::Release;
-use super::{Case, Leadership, OpenEntry};
-use crate::draft::Verdict;
-use crate::scene::Scene;
+use super::{Leadership, OpenEntry, QueuedProposal};
+use crate::context::StepContext;
+use crate::draft::Executed;
 use crate::scope::GroupScope;
 use crate::turn_limits::TurnLimits;
 
@@ -37,23 +37,23 @@ impl Leadership {
     /// those of the first.
     pub(super) fn record(
         &mut self,
-        scene: &mut Scene<'_>,
-        raft: &mut Raft<Resolution>,
-        case: Case,
-        verdict: Verdict,
-        joined: Vec<(Case, Reply)>,
+        context: &mut StepContext<'_>,
+        raft: &mut Raft<EntryPayload>,
+        queued: QueuedProposal,
+        executed: Executed,
+        joined: Vec<(QueuedProposal, Reply)>,
     ) {
         let index = raft.log().last().index + 1;
         let open = self
             .open
-            .get_or_insert_with(|| OpenEntry::new(scene, Some(BTreeSet::new())));
-        let (request, consistency) = (&case.petition.request, case.petition.consistency);
+            .get_or_insert_with(|| OpenEntry::new(context, Some(BTreeSet::new())));
+        let (request, consistency) = (&queued.proposal.request, queued.proposal.consistency);
         open.used
             .take_if(|_| request.hands_out() || !request.is_write());
         let mut pushes = Vec::new();
-        for (draft, mut own) in verdict.drafts {
+        for (draft, mut own) in executed.drafts {
             #[cfg(feature = "testing")]
-            scene.inbox().observe(request, &draft, &own);
+            context.inbox().observe(request, &draft, &own);
             if let Some(used) = &mut open.used {
                 used.insert(draft.id());
             }
@@ -63,18 +63,20 @@ impl Leadership {
                 false => pushes.append(&mut own),
             }
         }
-        if scene.breaks(InjectedFault::ApplyBeforeCommit) {
-            let _ = scene.replica().merge(scene.call(), pushes.iter().collect());
+        if context.breaks(InjectedFault::ApplyBeforeCommit) {
+            let _ = context
+                .replica()
+                .merge(context.call(), pushes.iter().collect());
         }
         let has_writes = !pushes.is_empty();
-        open.batch.adds |= verdict.adds;
+        open.batch.adds |= executed.adds;
         open.batch.is_forced |= has_writes && consistency.durability == Durability::Always;
-        let mut effects = (pushes, verdict.messages);
-        for (case, reply) in [(case, verdict.reply)].into_iter().chain(joined) {
+        let mut effects = (pushes, executed.messages);
+        for (queued, reply) in [(queued, executed.reply)].into_iter().chain(joined) {
             self.enter(
-                scene,
+                context,
                 (index, has_writes),
-                (&case, reply),
+                (&queued, reply),
                 std::mem::take(&mut effects),
             );
         }
@@ -83,25 +85,25 @@ impl Leadership {
             .as_ref()
             .is_some_and(|open| open.bytes >= ENTRY_BYTES)
         {
-            self.propose(scene, raft);
+            self.propose(context, raft);
         }
     }
 
     /// Adds a reply to the open entry, which will have this index, with writes and messages.
     fn enter(
         &mut self,
-        scene: &Scene<'_>,
+        context: &StepContext<'_>,
         (index, has_writes): (u64, bool),
-        (case, reply): (&Case, Reply),
+        (queued, reply): (&QueuedProposal, Reply),
         (pushes, messages): (Vec<Push>, Vec<(Bytes, Bytes)>),
     ) {
         let Some(open) = &mut self.open else { return };
-        if scene.breaks(InjectedFault::AnswerBeforeCommit) {
-            let ruling = Ruling::Replied(Box::new(reply.clone()));
-            self.releases.rule(case.ticket, case.round, ruling);
+        if context.breaks(InjectedFault::AnswerBeforeCommit) {
+            let result = ProposalResult::Replied(Box::new(reply.clone()));
+            self.releases.rule(queued.ticket, queued.round, result);
         }
         let mut decision = LoggedDecision {
-            ticket: case.ticket,
+            ticket: queued.ticket,
             pushes,
             reply: None,
         };
@@ -110,15 +112,15 @@ impl Leadership {
             true => bytes + reply_bytes <= TurnLimits::DECISION_BYTES_MAX,
             false => reply_bytes <= READ_REPLY_BYTES_MAX,
         };
-        let whole = (case.is_behind || !is_logged).then(|| Box::new(reply.clone()));
+        let whole = (queued.is_behind || !is_logged).then(|| Box::new(reply.clone()));
         self.releases.add(Release {
             index,
-            ticket: case.ticket,
-            round: case.round,
-            level: case.petition.consistency.write,
+            ticket: queued.ticket,
+            round: queued.round,
+            level: queued.proposal.consistency.write,
             reply: whole,
             messages,
-            decided: Some(scene.awake()),
+            decided: Some(context.awake()),
             applied: None,
         });
         decision.reply = is_logged.then_some(reply);
@@ -127,19 +129,19 @@ impl Leadership {
     }
 
     /// Whether the open entry is to be appended now.
-    pub(super) fn is_entry_due(&self, scene: &Scene<'_>) -> bool {
+    pub(super) fn is_entry_due(&self, context: &StepContext<'_>) -> bool {
         self.open.as_ref().is_some_and(|open| {
             let time = match self.queue.len() > open.batch.decisions.len() {
                 true => ENTRY_TIME_MAX,
                 false => ENTRY_TIME,
             };
-            self.turn.is_none() || scene.has_passed(time, open.began)
+            self.turn.is_none() || context.has_passed(time, open.began)
         })
     }
 
     /// Appends the open entry, with the plain writes that its decisions may have seen, or that their
     /// clients may look for next.
-    pub(super) fn propose(&mut self, scene: &Scene<'_>, raft: &mut Raft<Resolution>) {
+    pub(super) fn propose(&mut self, context: &StepContext<'_>, raft: &mut Raft<EntryPayload>) {
         let Some(OpenEntry {
             mut batch, used, ..
         }) = self.open.take()
@@ -147,9 +149,9 @@ impl Leadership {
             return;
         };
         let name = self.group.name;
-        match scene.scope() {
+        match context.scope() {
             GroupScope::Whole => {
-                let written = scene.replica().take_written();
+                let written = context.replica().take_written();
                 self.told.note_written(written.iter().copied());
                 self.untold.extend(written);
             }
@@ -163,7 +165,7 @@ impl Leadership {
             None => std::mem::take(&mut self.untold),
         };
         for id in told {
-            let recent = scene.replica().recent_writes(id);
+            let recent = context.replica().recent_writes(id);
             let mut plain = DotSet::new();
             for (actor, runs) in recent.actors() {
                 if actor.node != name {
@@ -172,6 +174,6 @@ impl Leadership {
             }
             (batch.preceding).extend((!plain.is_empty()).then_some((id, plain)));
         }
-        raft.propose(Resolution::Decided(Arc::new(batch)));
+        raft.propose(EntryPayload::Decided(Arc::new(batch)));
     }
 }

@@ -11,17 +11,17 @@ use netdb_core::machine::Instant;
 use netdb_core::object::Ticket;
 use netdb_raft::{Follower, Raft};
 use netdb_replication::{
-    AskingRound, ConsistencyLevel, Durability, Effect, GroupId, Reply, RequestError, Resolution,
-    Ruling, UNAPPLIED_WAIT, WithinGroup,
+    AskingRound, ConsistencyLevel, Durability, Effect, EntryPayload, GroupId, ProposalResult,
+    Reply, RequestError, UNAPPLIED_WAIT, WithinGroup,
 };
 
 use super::time_for_pending;
 use super::told::ToldWrites;
-use crate::scene::Scene;
+use crate::context::StepContext;
 use crate::scope::GroupScope;
 
-/// Most rulings in one message; one that has a whole reply ends it earlier.
-const RULINGS_MAX: usize = 4_096;
+/// Most results in one message; one that has a whole reply ends it earlier.
+const RESULTS_MAX: usize = 4_096;
 
 /// A decision whose client has not been told.
 pub(crate) struct Release {
@@ -39,13 +39,13 @@ pub(crate) struct Release {
     pub(crate) applied: Option<Instant>,
 }
 
-/// The releases, and rulings that are still to be sent.
+/// The releases, and results that are still to be sent.
 #[derive(Default)]
 pub(crate) struct Releases {
     waiting: VecDeque<Release>,
     /// The number of each awaited fsync, with the applied entry that it is to cover.
     unsynced: VecDeque<(u64, u64)>,
-    rulings: BTreeMap<NodeId, Vec<(u64, AskingRound, Ruling)>>,
+    results: BTreeMap<NodeId, Vec<(u64, AskingRound, ProposalResult)>>,
 }
 
 impl Releases {
@@ -59,14 +59,14 @@ impl Releases {
     }
 
     /// Holds back the entry that was just applied, and later ones, until its writes are on the disk.
-    pub(crate) fn await_fsync(&mut self, scene: &mut Scene<'_>, index: u64) {
+    pub(crate) fn await_fsync(&mut self, context: &mut StepContext<'_>, index: u64) {
         self.unsynced
-            .retain(|(of, _)| !scene.storage().is_kept(*of));
+            .retain(|(of, _)| !context.storage().is_kept(*of));
         self.unsynced
-            .push_back((scene.storage().next_fsync(), index));
-        scene.inbox().set_awaits_fsync(true);
-        scene.storage().note_commit_at(Durability::Always);
-        scene.call().push(Effect::FsyncNow);
+            .push_back((context.storage().next_fsync(), index));
+        context.inbox().set_awaits_fsync(true);
+        context.storage().note_commit_at(Durability::Always);
+        context.call().push(Effect::FsyncNow);
     }
 
     pub(crate) fn awaits_fsync(&self) -> bool {
@@ -77,56 +77,57 @@ impl Releases {
         self.waiting.iter().any(|one| one.ticket == ticket)
     }
 
-    pub(crate) fn rule(&mut self, ticket: Ticket, round: AskingRound, ruling: Ruling) {
-        let rulings = self.rulings.entry(ticket.node).or_default();
-        rulings.push((ticket.number, round, ruling));
+    pub(crate) fn rule(&mut self, ticket: Ticket, round: AskingRound, result: ProposalResult) {
+        let results = self.results.entry(ticket.node).or_default();
+        results.push((ticket.number, round, result));
     }
 
     /// Rules on the decisions that enough owners have applied. The others get the usual timeout for that.
     /// Without `needs_majority` a side may give up its log, so what is only stored never counts.
     pub(crate) fn release(
         &mut self,
-        scene: &mut Scene<'_>,
-        raft: &Raft<Resolution>,
+        context: &mut StepContext<'_>,
+        raft: &Raft<EntryPayload>,
         told_writes: &mut ToldWrites,
         needs_majority: bool,
     ) {
-        let storage = scene.storage();
+        let storage = context.storage();
         self.unsynced.retain(|(of, _)| !storage.is_kept(*of));
         let end = self.unsynced.front().map_or(raft.applied() + 1, |of| of.1);
         let count = (self.waiting).partition_point(|one| one.index < end);
         if count == 0 {
             return;
         }
-        let owners = scene.owners();
-        let timeout =
-            scene.replica().timeout() + time_for_pending(raft) + scene.view().longest_round_trip();
+        let owners = context.owners();
+        let timeout = context.replica().timeout()
+            + time_for_pending(raft)
+            + context.view().longest_round_trip();
         let followers = raft.followers().into_iter().flatten();
         // An owner that is about to depart has given up its log, and its successor stands for it.
         let has_quit = |(id, of): &(&NodeId, &Follower)| {
-            !scene.scope().is_whole() && of.stored == 0 && scene.view().leaving.contains(id)
+            !context.scope().is_whole() && of.stored == 0 && context.view().leaving.contains(id)
         };
         let is_succeeded = followers.clone().any(|one| has_quit(&one));
-        let counts = |id: NodeId| is_succeeded && scene.scope().stays(scene.view(), id);
-        let is_counted = owners.is_owner || counts(scene.me());
+        let counts = |id: NodeId| is_succeeded && context.scope().stays(context.view(), id);
+        let is_counted = owners.is_owner || counts(context.me());
         let others = followers.filter(|(id, _)| owners.owners.contains(id) || counts(**id));
         let others: Vec<_> = others
-            .map(|(id, of)| (of.stored, of.applied, scene.view().is_far(*id)))
+            .map(|(id, of)| (of.stored, of.applied, context.view().is_far(*id)))
             .collect();
         let (applied, mut told): (Vec<_>, Vec<_>) = (self.waiting.drain(..count).collect(), vec![]);
         let mut kept = Vec::new();
         for mut one in applied {
             if !one.messages.is_empty() {
                 let messages = std::mem::take(&mut one.messages);
-                if let GroupScope::Part(id) = scene.scope() {
-                    scene.replica().announce_writes_of(id);
+                if let GroupScope::Part(id) = context.scope() {
+                    context.replica().announce_writes_of(id);
                 }
-                scene.call().push(Effect::Publish(messages));
+                context.call().push(Effect::Publish(messages));
             }
-            let waited = scene
+            let waited = context
                 .awake()
-                .since(*one.applied.get_or_insert(scene.awake()));
-            let is_awaited = |at| is_expected(raft, one.index, scene.awake().since(at));
+                .since(*one.applied.get_or_insert(context.awake()));
+            let is_awaited = |at| is_expected(raft, one.index, context.awake().since(at));
             let is_local = one.level == ConsistencyLevel::LocalQuorum;
             let is_quorum = is_local || one.level == ConsistencyLevel::Quorum;
             let counts_stored = needs_majority
@@ -144,37 +145,37 @@ impl Releases {
                 continue;
             }
             let is_enough = confirmed >= needed || is_quorum;
-            let ruling = match one.reply {
-                _ if !is_enough => Ruling::Refused(Box::new(RequestError::Unconfirmed {
+            let result = match one.reply {
+                _ if !is_enough => ProposalResult::Refused(Box::new(RequestError::Unconfirmed {
                     confirmed,
                     needed,
                     waited,
                     dot: None,
                 })),
-                Some(reply) => Ruling::Replied(reply),
-                None => Ruling::InLog,
+                Some(reply) => ProposalResult::Replied(reply),
+                None => ProposalResult::InLog,
             };
-            if matches!(ruling, Ruling::Replied(_)) && !told.contains(&one.ticket.node) {
+            if matches!(result, ProposalResult::Replied(_)) && !told.contains(&one.ticket.node) {
                 told.push(one.ticket.node);
-                told_writes.tell(scene, one.ticket.node);
+                told_writes.tell(context, one.ticket.node);
             }
-            self.rule(one.ticket, one.round, ruling);
+            self.rule(one.ticket, one.round, result);
         }
         for one in kept.into_iter().rev() {
             self.waiting.push_front(one);
         }
     }
 
-    pub(crate) fn send(&mut self, scene: &mut Scene<'_>, group: GroupId) {
-        for (to, rulings) in std::mem::take(&mut self.rulings) {
+    pub(crate) fn send(&mut self, context: &mut StepContext<'_>, group: GroupId) {
+        for (to, results) in std::mem::take(&mut self.results) {
             let mut message = Vec::new();
-            let mut rulings = rulings.into_iter().peekable();
-            while let Some(ruling) = rulings.next() {
-                let is_whole = matches!(ruling.2, Ruling::Replied(_));
-                message.push(ruling);
-                if is_whole || message.len() >= RULINGS_MAX || rulings.peek().is_none() {
-                    let rulings = WithinGroup::Rulings(std::mem::take(&mut message));
-                    scene.send(to, group, rulings);
+            let mut results = results.into_iter().peekable();
+            while let Some(result) = results.next() {
+                let is_whole = matches!(result.2, ProposalResult::Replied(_));
+                message.push(result);
+                if is_whole || message.len() >= RESULTS_MAX || results.peek().is_none() {
+                    let results = WithinGroup::Results(std::mem::take(&mut message));
+                    context.send(to, group, results);
                 }
             }
         }
@@ -183,12 +184,12 @@ impl Releases {
 
 /// Whether the primary and one follower are no majority for this entry, so that the follower must be
 /// told of its commit.
-pub(crate) fn commits_late(raft: &Raft<Resolution>, index: u64) -> bool {
+pub(crate) fn commits_late(raft: &Raft<EntryPayload>, index: u64) -> bool {
     raft.log().voters_at(index).majority() > 2
 }
 
 /// Whether reads wait on each follower that has stored this entry, and will until the news of its
 /// commit is there. Its decision was made `age` ago.
-fn is_expected(raft: &Raft<Resolution>, index: u64, age: Duration) -> bool {
+fn is_expected(raft: &Raft<EntryPayload>, index: u64, age: Duration) -> bool {
     commits_late(raft, index) && age < UNAPPLIED_WAIT / 2
 }

@@ -7,7 +7,7 @@ use netdb_core::clock::NodeId;
 use netdb_core::placement::PartitionId;
 use netdb_replication::PrimaryMessage;
 
-use crate::scene::Scene;
+use crate::context::StepContext;
 use crate::scope::GroupScope;
 
 /// For each node that the primary of the whole group has told, the partitions written since.
@@ -25,24 +25,24 @@ impl ToldWrites {
         self.0.retain(|id, _| !nodes.contains(id));
     }
 
-    pub(crate) fn tell(&mut self, scene: &mut Scene<'_>, to: NodeId) {
-        if to == scene.me() {
+    pub(crate) fn tell(&mut self, context: &mut StepContext<'_>, to: NodeId) {
+        if to == context.me() {
             return;
         }
-        let written = match scene.scope() {
+        let written = match context.scope() {
             GroupScope::Whole => self.0.insert(to, BTreeSet::new()),
             GroupScope::Part(_) => None,
         };
 
         let written =
-            written.unwrap_or_else(|| scene.scope().partitions(scene.keyspace()).collect());
+            written.unwrap_or_else(|| context.scope().partitions(context.keyspace()).collect());
         let recent = |id| {
-            let dots = scene.replica().recent_writes(id);
+            let dots = context.replica().recent_writes(id);
             (!dots.is_empty()).then_some((id, dots))
         };
         let writes: Vec<_> = written.into_iter().filter_map(recent).collect();
         if !writes.is_empty() {
-            scene
+            context
                 .call()
                 .send(to, PrimaryMessage::Preceding(writes).into());
         }

@@ -6,6 +6,7 @@ mod replica;
 use std::time::Duration;
 
 use netdb_core::clock::NodeId;
+use netdb_core::placement::SplitRule;
 use netdb_replication::Reply;
 
 use self::network::{Network, append, program};
@@ -25,15 +26,16 @@ fn await_value_everywhere(network: &mut Network, value: &[u8]) {
 
 /// Three members, their primary, and one of the other two.
 fn group_of_three() -> (Network, NodeId, NodeId) {
-    let mut network = Network::new(3);
+    let mut network = Network::new(3, SplitRule::Majority);
     let primary = network.await_primary();
     let other = network.ids().into_iter().find(|id| *id != primary);
     (network, primary, other.unwrap())
 }
 
 #[test]
-fn a_group_of_one_answers_without_a_step() {
-    let mut network = Network::new(1);
+fn a_group_of_one_answers_at_once() {
+    let mut network = Network::new(1, SplitRule::Majority);
+    network.tick();
     let asked = network.ask(NodeId(1), append(b"a"));
     assert_eq!(network.reply(asked).map(place), Some(1));
     assert_eq!(network.value(NodeId(1)), "a");
@@ -41,7 +43,7 @@ fn a_group_of_one_answers_without_a_step() {
 
 #[test]
 fn in_a_group_of_one_a_request_waits_for_the_turn_before_it() {
-    let mut network = Network::new(1);
+    let mut network = Network::new(1, SplitRule::Majority);
     network.ask(NodeId(1), program(b"ab"));
     let later = network.ask(NodeId(1), append(b"c"));
     assert!(network.run_turn(|network| assert_eq!(network.value(NodeId(1)), "")));
@@ -51,15 +53,25 @@ fn in_a_group_of_one_a_request_waits_for_the_turn_before_it() {
 
 #[test]
 fn a_request_waits_for_the_first_group() {
-    let mut network = Network::new(3);
+    let mut network = Network::new(3, SplitRule::Majority);
     network.cut_off(&network.ids());
     let asked = network.ask(NodeId(2), append(b"a"));
-    network.run_for(Duration::from_secs(3));
+    network.run_for(Duration::from_secs(8));
     assert_eq!(network.reply(asked), None);
     assert_eq!(network.value(NodeId(2)), "");
     network.cut_off(&[]);
     assert_eq!(place(&network.await_reply(asked)), 1);
     await_value_everywhere(&mut network, b"a");
+}
+
+#[test]
+fn under_each_side_the_members_that_meet_form_a_group() {
+    let mut network = Network::new(3, SplitRule::EachSide);
+    network.cut_off(&[NodeId(1)]);
+    network.await_primary();
+    let asked = network.ask(NodeId(2), append(b"a"));
+    assert_eq!(place(&network.await_reply(asked)), 1);
+    network.run_until("a second copy", |network| network.value(NodeId(3)) == "a");
 }
 
 #[test]

@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use netdb_core::clock::NodeId;
 use netdb_core::machine::{Instant, Now};
-use netdb_core::placement::{Keyspace, Phase, Placement, Profile, Roster};
+use netdb_core::placement::{Keyspace, Phase, Placement, Profile, Roster, SplitRule};
 use netdb_replication::{
     Call, Change, Consistency, Effect, PeerMessage, Primaries, Reply, ReplyTo, Request, View,
     Waiter,
@@ -18,7 +18,7 @@ use rand::SeedableRng;
 use rand::rngs::SmallRng;
 
 use super::replica::BareStore;
-use crate::{DecisionParams, Decisions, GroupInput, Inbox, Replica, Wish};
+use crate::{DecisionParams, Decisions, GroupInput, Inbox, Proposal, Replica};
 
 /// The only key.
 const KEY: Bytes = Bytes::from_static(b"log");
@@ -67,12 +67,13 @@ fn keyspace() -> Keyspace {
 
 impl Network {
     /// Members with the ids from 1 to `count`, which have not taken a step yet.
-    pub(super) fn new(count: u64) -> Self {
+    pub(super) fn new(count: u64, rule: SplitRule) -> Self {
         let mut roster = Roster::default();
         for id in (1..=count).map(NodeId) {
             roster.join(id, 1, Profile::new(id, "node")).unwrap();
             roster.advance(id, Phase::Active).unwrap();
         }
+        roster.set_split_rule(rule).unwrap();
         let mut network = Self {
             roster,
             members: BTreeMap::new(),
@@ -141,16 +142,16 @@ impl Network {
         self.members[&id].store.value(&KEY, self.now)
     }
 
-    /// Asks a member, and returns the number of the request.
+    /// OpenProposals a member, and returns the number of the request.
     pub(super) fn ask(&mut self, id: NodeId, request: Request) -> usize {
         let number = self.replies.len();
         self.replies.push(None);
-        let wish = Wish {
+        let proposal = Proposal {
             request,
             consistency: Consistency::default(),
             client: Some(ReplyTo::Here(Waiter::new(number))),
         };
-        self.call(id, |of, call| of.decisions.propose(call, wish));
+        self.call(id, |of, call| of.decisions.propose(call, proposal));
         number
     }
 
@@ -206,7 +207,7 @@ impl Network {
     }
 
     /// Each member takes a step, and its disk syncs.
-    fn tick(&mut self) {
+    pub(super) fn tick(&mut self) {
         self.now.mono = self.now.mono + TICK;
         self.now.wall_ms += TICK.as_millis() as u64;
         for id in self.ids() {

@@ -16,7 +16,7 @@ use netdb_store::engine::Engine;
 use netdb_store::exchange::Push;
 use netdb_store::{Options, Partition, StoreError, Write};
 
-use crate::{DraftRun, Replica, Wish};
+use crate::{DraftRun, Proposal, Replica};
 
 const ONLY: PartitionId = PartitionId(0);
 
@@ -62,7 +62,7 @@ fn value(copy: &Partition, key: &[u8], now: Now) -> Bytes {
 }
 
 /// Runs an append. The length in the reply tells its place among all appends.
-fn append(copy: &mut Partition, request: Request, now: Now) -> Reply {
+fn append(copy: &mut Partition, is_draft: bool, request: Request, now: Now) -> Reply {
     let Request::Update {
         key,
         change: Change::Append { tail },
@@ -76,11 +76,16 @@ fn append(copy: &mut Partition, request: Request, now: Now) -> Reply {
         value,
         expire_at_ms: None,
     };
-    let push = copy.write(key, put, None, now.wall_ms).unwrap();
+    let dot = if is_draft {
+        copy.write_draft(vec![(key, put)], now.wall_ms).unwrap()
+    } else {
+        let push = copy.write(key, put, None, now.wall_ms).unwrap();
+        push.map(|push| push.dot)
+    };
     Reply::Changed(Changed {
         done: true,
         length,
-        dot: push.map(|push| push.dot),
+        dot,
         ..Changed::default()
     })
 }
@@ -121,7 +126,7 @@ impl Replica for BareStore {
     }
 
     fn execute(&self, run: DraftRun<'_>, request: Request) -> Reply {
-        append(run.draft, request, run.now)
+        append(run.draft, true, request, run.now)
     }
 
     fn fingerprint(&self, copy: &Partition, now: Now, key: &Bytes) -> Reply {
@@ -137,8 +142,8 @@ impl Replica for BareStore {
     /// There is no anti-entropy here: the log must bring every write.
     fn fetch(&self, _call: &mut Call<'_>, _from: NodeId, _partitions: Vec<PartitionId>) {}
 
-    fn run_alone(&self, call: &mut Call<'_>, wish: Wish) {
-        let reply = append(&mut self.copy.lock(), wish.request, call.now());
-        call.extend(wish.client.map(|client| client.reply(reply)));
+    fn run_alone(&self, call: &mut Call<'_>, proposal: Proposal) {
+        let reply = append(&mut self.copy.lock(), false, proposal.request, call.now());
+        call.extend(proposal.client.map(|client| client.reply(reply)));
     }
 }

@@ -13,7 +13,7 @@ use arc_swap::Guard;
 use netdb_core::invariant;
 use netdb_core::machine::Now;
 use netdb_core::placement::PartitionId;
-use netdb_decisions::{Decisions, Wish};
+use netdb_decisions::{Decisions, Proposal};
 use netdb_replication::{
     Call, Consistency, Effect, OrderedGuard, Reply, ReplyTo, Request, Requester, View,
 };
@@ -172,12 +172,12 @@ impl<'a> ShardBatch<'a> {
         if role != Role::Decision || !has_owner {
             return self.coordinator.ask_first_owner(task, request, role);
         }
-        let wish = Wish {
+        let proposal = Proposal {
             request,
             consistency: task.consistency,
             client: (task.client)(),
         };
-        self.decisions.propose(&mut task.call, wish);
+        self.decisions.propose(&mut task.call, proposal);
         None
     }
 

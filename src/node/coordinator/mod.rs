@@ -15,9 +15,9 @@ use std::sync::Arc;
 use netdb_core::clock::NodeId;
 use netdb_core::machine::{Instant, Now};
 use netdb_core::placement::{PartitionId, SYSTEM};
-use netdb_decisions::{Inbox, Wish};
+use netdb_decisions::{Inbox, Proposal};
 use netdb_replication::{
-    Asker, Call, Consistency, ConsistencyLevel, Effect, Group, Ordered, PeerMessage, Reply,
+    Asker, Call, Consistency, ConsistencyLevel, Effect, Ordered, PeerMessage, ReplicaSet, Reply,
     ReplyTo, Request, RequestError, Requester, SeenWrites, View,
 };
 
@@ -337,18 +337,18 @@ impl Coordinator {
 
     /// Whether a read should go to another owner because this node missed writes that others have.
     /// Reads of values stay here: they merge the rows of all owners.
-    pub(crate) fn is_stale(&self, group: &Group, request: &Request) -> bool {
+    pub(crate) fn is_stale(&self, group: &ReplicaSet, request: &Request) -> bool {
         !request.is_write() && !request.is_of_value() && self.has_missed(group)
     }
 
     /// Whether other owners have writes that this node could not accept.
-    fn has_missed(&self, group: &Group) -> bool {
+    fn has_missed(&self, group: &ReplicaSet) -> bool {
         !group.reachable_owners.is_empty() && self.copies.gate().has_missed()
     }
 
     /// The owner that answers a read while the copy here is torn: the primary, or the peer whose rows
     /// have torn it. Without either, this copy does.
-    pub(crate) fn untorn_owner(&self, group: &Group, id: PartitionId) -> Option<NodeId> {
+    pub(crate) fn untorn_owner(&self, group: &ReplicaSet, id: PartitionId) -> Option<NodeId> {
         let tears = self.inbox.tears_of(id);
         tears.last().filter(|_| id != SYSTEM)?;
         let source = tears.source().filter(|_| self.inbox.has_group());
@@ -366,24 +366,28 @@ impl Coordinator {
     pub(crate) fn serve_alone(
         &self,
         call: &mut Call<'_>,
-        mut wish: Wish,
+        mut proposal: Proposal,
         work: impl FnOnce(&mut Shard, &mut Task<'_>, Request) -> Option<Reply>,
     ) {
-        let partition = wish.request.partition(&self.copies.keyspace());
+        let partition = proposal.request.partition(&self.copies.keyspace());
         let task = &mut Task {
             call: call.again(),
             partition,
-            consistency: wish.consistency,
+            consistency: proposal.consistency,
             view: &self.copies.view(),
             may_stage: false,
-            client: &mut || wish.client.take(),
+            client: &mut || proposal.client.take(),
         };
         let reply = work(
             &mut self.copies.shard_of(partition).lock(),
             task,
-            wish.request,
+            proposal.request,
         );
-        call.extend(reply.zip(wish.client).map(|(reply, to)| to.reply(reply)));
+        call.extend(
+            reply
+                .zip(proposal.client)
+                .map(|(reply, to)| to.reply(reply)),
+        );
     }
 
     /// Whether data is stored on a disk; true if the engine cannot tell.
@@ -396,7 +400,7 @@ impl Coordinator {
     /// start, it has not been in sync with half of the other reachable owners. Such writes are
     /// confirmed by more than half of the owners, so any half includes one that knows them. If no
     /// owner can be reached, all of them count until the view is stable.
-    pub(crate) fn is_behind(&self, now: Now, group: &Group) -> bool {
+    pub(crate) fn is_behind(&self, now: Now, group: &ReplicaSet) -> bool {
         if self.has_missed(group) {
             return true;
         }

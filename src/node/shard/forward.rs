@@ -126,7 +126,7 @@ impl Forwards {
         self.waiting.len()
     }
 
-    /// Asks an owner that comes before this node. Fails at once if none can be asked.
+    /// OpenProposals an owner that comes before this node. Fails at once if none can be asked.
     pub(crate) fn send(
         &mut self,
         task: &mut Task<'_>,
@@ -150,7 +150,7 @@ impl Forwards {
         }
     }
 
-    /// Asks only this owner.
+    /// OpenProposals only this owner.
     pub(crate) fn send_to(&mut self, task: &mut Task<'_>, to: NodeId, request: Request) -> Outcome {
         self.begin(task, Some(to), (request, Role::Any), true)
     }
@@ -195,7 +195,7 @@ impl Forwards {
         self.put(call, id, waiting);
     }
 
-    /// Asks the chosen owner, if any. Before a read or removal, tells it what clients have seen.
+    /// OpenProposals the chosen owner, if any. Before a read or removal, tells it what clients have seen.
     fn put(&mut self, call: &mut Call<'_>, id: u64, waiting: PendingForward) {
         if let Some(to) = waiting.to {
             let partition = waiting.partition;
@@ -337,7 +337,7 @@ impl Forwards {
         }
     }
 
-    /// Asks the next owner. If none is left, this node runs the request, or the client gets the
+    /// OpenProposals the next owner. If none is left, this node runs the request, or the client gets the
     /// last owner's error.
     fn next_owner(
         &mut self,

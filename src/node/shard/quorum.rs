@@ -9,8 +9,8 @@ use netdb_core::machine::{Instant, Now};
 use netdb_core::object::{Object, Version};
 use netdb_core::placement::{PartitionId, SYSTEM};
 use netdb_replication::{
-    Call, ConsistencyLevel, DecisionBatch, Durability, Effect, Group, KeySummary, PeerMessage,
-    QuorumGoal, QuorumResult, QuorumTracker, Reply, ReplyTo, RequestError, View, Within,
+    Call, ConsistencyLevel, DecisionBatch, Durability, Effect, KeySummary, PeerMessage, QuorumGoal,
+    QuorumResult, QuorumTracker, ReplicaSet, Reply, ReplyTo, RequestError, View, Within,
 };
 use netdb_store::engine::long_bytes;
 use netdb_store::exchange::{Push, RangeDelete};
@@ -63,7 +63,7 @@ struct PendingWrite {
 
 impl PendingWrite {
     /// The replicas whose confirmations count.
-    fn group<'a>(&self, view: &'a View) -> &'a Group {
+    fn group<'a>(&self, view: &'a View) -> &'a ReplicaSet {
         view.group(self.partition).at(self.level)
     }
 }

@@ -6,7 +6,8 @@ use netdb_core::clock::NodeId;
 use netdb_core::machine::Instant;
 use netdb_core::placement::{PartitionId, SYSTEM};
 use netdb_replication::{
-    Consistency, Group, PeerMessage, QUEUE_WAIT, Reply, ReplyTo, Request, RequestError, extra_time,
+    Consistency, PeerMessage, QUEUE_WAIT, ReplicaSet, Reply, ReplyTo, Request, RequestError,
+    extra_time,
 };
 
 use super::wanted::Lack;
@@ -92,7 +93,7 @@ pub(crate) type Answer = Result<Reply, Option<RequestError>>;
 /// This node's role for the partition of a request.
 #[derive(Clone, Copy)]
 pub(crate) struct Route<'a> {
-    pub(crate) group: &'a Group,
+    pub(crate) group: &'a ReplicaSet,
     /// Whether this node serves client requests.
     pub(crate) serves: bool,
     /// Whether this node may lack decisions that another primary made before or during its start.
@@ -145,6 +146,6 @@ pub(crate) fn removes(request: &Request) -> bool {
 
 /// Whether only an owner with the writes that clients have seen may run a request. A removal waits
 /// for them only while an owner is out of reach: it must not fail for writes that no owner has.
-pub(crate) fn needs_seen(request: &Request, group: &Group) -> bool {
+pub(crate) fn needs_seen(request: &Request, group: &ReplicaSet) -> bool {
     reads_key(request) || removes(request) && group.reachable_owners.len() < group.owners.len()
 }

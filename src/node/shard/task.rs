@@ -2,7 +2,7 @@
 
 use netdb_core::placement::PartitionId;
 use netdb_replication::{
-    Call, Consistency, ConsistencyLevel, Durability, Group, QuorumGoal, Reply, ReplyTo,
+    Call, Consistency, ConsistencyLevel, Durability, QuorumGoal, ReplicaSet, Reply, ReplyTo,
     RequestError, View,
 };
 
@@ -24,7 +24,7 @@ pub(crate) struct Task<'a> {
 
 impl<'a> Task<'a> {
     /// The replicas of its partition.
-    pub(crate) fn group(&self) -> &'a Group {
+    pub(crate) fn group(&self) -> &'a ReplicaSet {
         self.view.group(self.partition)
     }
 

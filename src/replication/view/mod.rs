@@ -1,8 +1,8 @@
 //! The view: the replicas of each partition by the roster, and which members can be reached.
 
-mod group;
 mod order;
 mod regions;
+mod replica_set;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, LazyLock};
@@ -11,8 +11,8 @@ use std::time::Duration;
 use netdb_core::clock::NodeId;
 use netdb_core::placement::{PartitionId, Phase, Placement, Roster, SYSTEM, SplitRule};
 
-pub use group::Group;
-use group::{confirming, group};
+pub use replica_set::ReplicaSet;
+use replica_set::{confirming, group};
 
 /// The replicas of every partition, as this node sees them.
 ///
@@ -32,7 +32,7 @@ pub struct View {
     /// Other members that this process has not met since it started and that may be alive.
     pub awaited: BTreeSet<NodeId>,
     /// The replicas of each partition: see [`group`](Self::group).
-    pub groups: Vec<Group>,
+    pub groups: Vec<ReplicaSet>,
     /// The fingerprint of the roster from which the view was made.
     pub roster_fingerprint: u64,
     /// Whether this node is leaving and accepts no more writes.
@@ -171,8 +171,8 @@ impl View {
     }
 
     /// The replicas of a partition; none if it is outside of the keyspace.
-    pub fn group(&self, partition: PartitionId) -> &Group {
-        static NONE: LazyLock<Group> = LazyLock::new(Group::default);
+    pub fn group(&self, partition: PartitionId) -> &ReplicaSet {
+        static NONE: LazyLock<ReplicaSet> = LazyLock::new(ReplicaSet::default);
         let place = self.placement.keyspace().place_of(partition);
         let group = place.and_then(|place| self.groups.get(place));
         group.unwrap_or_else(|| &NONE)

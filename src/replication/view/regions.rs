@@ -7,7 +7,7 @@ use netdb_core::clock::NodeId;
 use netdb_core::placement::PartitionId;
 
 use super::View;
-use super::group::{Group, confirming};
+use super::replica_set::{ReplicaSet, confirming};
 
 impl View {
     /// Whether the cluster has regions.
@@ -40,7 +40,7 @@ impl View {
         self.round_trips.values().max().copied().unwrap_or_default()
     }
 
-    /// Gives each group its [part in this region](Group::near). The groups must be final.
+    /// Gives each group its [part in this region](ReplicaSet::near). The groups must be final.
     pub(super) fn with_near_groups(mut self) -> Self {
         if !self.has_regions() {
             return self;
@@ -53,7 +53,7 @@ impl View {
         self
     }
 
-    fn near_part(&self, id: PartitionId, group: &Group) -> Group {
+    fn near_part(&self, id: PartitionId, group: &ReplicaSet) -> ReplicaSet {
         let is_near = |id: &NodeId| !self.is_far(*id);
         let is_there = |id: &NodeId| self.reachable.contains(id) || self.awaited.contains(id);
         let near = |all: &[NodeId]| Vec::from_iter(all.iter().copied().filter(is_near));
@@ -61,7 +61,7 @@ impl View {
             .primary()
             .filter(is_near)
             .map(|_| near(group.ahead(true)));
-        Group {
+        ReplicaSet {
             owners: near(&group.owners),
             replicas: group.replicas.iter().copied().filter(is_near).collect(),
             reachable_owners: near(&group.reachable_owners),
@@ -78,7 +78,7 @@ impl View {
 
     /// The first replica of each other region. In the primary's that is the primary, so a write
     /// reaches it on the same link as its client's next decision, and before that.
-    fn relays(&self, group: &Group) -> Vec<NodeId> {
+    fn relays(&self, group: &ReplicaSet) -> Vec<NodeId> {
         let staying = group
             .reachable_owners
             .iter()

@@ -31,7 +31,7 @@ use crate::clients::ghost::Dots;
 use crate::clients::history::{Outcome, Record, Value};
 use crate::plan::{FIELDS, Kind, NUMBERS, Operation};
 use crate::world::World;
-use crate::world::node::{Node, keyspace};
+use crate::world::node::{Host, keyspace};
 use crate::world::replicas::{object_of, values};
 
 /// A client's read of a key, with the writes that its context included.
@@ -455,7 +455,7 @@ impl World {
         if age >= Params::lan().detection_time() || unmet.next().is_none() {
             return;
         }
-        let has_it = |node: &Node| node.clocks_on_disk().iter().any(|c| c.contains(dot));
+        let has_it = |node: &Host| node.clocks_on_disk().iter().any(|c| c.contains(dot));
         if self.nodes.iter().filter(|node| has_it(node)).count() < 2 {
             let what = format!("{served:?} alone has {record:?}");
             return self.fail("no_start_acknowledges_alone", what);

@@ -124,7 +124,7 @@ impl World {
         let Some((partition, WithinGroup::Ask(asked))) = addressed(message) else {
             return;
         };
-        if asked.petitions.iter().all(|one| one.since.is_none()) {
+        if asked.proposals.iter().all(|one| one.since.is_none()) {
             return;
         }
         self.met

@@ -8,7 +8,7 @@ use rand::RngExt;
 use tempfile::TempDir;
 
 use super::World;
-use super::node::Node;
+use super::node::Host;
 use crate::plan::Disk;
 
 /// About the bytes of a batch. A cut by a multiple of them tears one.
@@ -44,7 +44,7 @@ impl Files {
     }
 }
 
-impl Node {
+impl Host {
     /// The engine on which its process runs.
     pub fn storage(&self) -> Arc<dyn Engine> {
         match &self.files {
@@ -56,7 +56,7 @@ impl Node {
 
 impl World {
     pub fn tend_checkpoint(&mut self, node: usize) {
-        let Node {
+        let Host {
             files: Some(files),
             process: Some(_),
             ..

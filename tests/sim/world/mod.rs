@@ -44,7 +44,7 @@ use crate::invariants::{self, Broken, Watch};
 use crate::plan::Plan;
 use crate::world::met::Asked;
 use crate::world::net::{LINK_RETRY, Net};
-use crate::world::node::{Actions, Node, Process};
+use crate::world::node::{Actions, Host, Process};
 
 /// Wall time at the start of every run.
 const EPOCH_MS: u64 = 1_700_000_000_000;
@@ -143,7 +143,7 @@ pub struct World {
     seq: u64,
     queue: BinaryHeap<Reverse<(Duration, u64)>>,
     events: BTreeMap<u64, Event>,
-    pub nodes: Vec<Node>,
+    pub nodes: Vec<Host>,
     pub net: Net,
     pub history: History,
     pub ghost: Ghost,
@@ -196,7 +196,7 @@ pub struct World {
 
 impl World {
     pub fn new(plan: Plan) -> Self {
-        let mut nodes = Vec::from_iter((0..plan.profile.nodes).map(Node::new));
+        let mut nodes = Vec::from_iter((0..plan.profile.nodes).map(Host::new));
         for node in nodes.iter_mut().filter(|_| plan.profile.has_files) {
             node.files = Some(journal::Files::new(!plan.profile.keeps_journals));
         }

@@ -124,7 +124,7 @@ impl World {
                 within_group(&message),
                 Some(
                     WithinGroup::Ask(_)
-                        | WithinGroup::Rulings(_)
+                        | WithinGroup::Results(_)
                         | WithinGroup::Remind(_)
                         | WithinGroup::Reminded(..)
                 )

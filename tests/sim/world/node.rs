@@ -61,7 +61,7 @@ pub struct Process {
 }
 
 /// A node: its name, its disk, and its process while it runs.
-pub struct Node {
+pub struct Host {
     pub id: NodeId,
     pub addr: SocketAddr,
     pub engine: Arc<Simulated>,
@@ -112,7 +112,7 @@ impl Profile {
     }
 }
 
-impl Node {
+impl Host {
     pub fn new(index: usize) -> Self {
         let port = 7_000 + index as u16;
         Self {

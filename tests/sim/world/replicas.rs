@@ -9,7 +9,7 @@ use netdb_store::Partition;
 use crate::clients::history::Value;
 use crate::clients::{decode, partition_of, row_bytes};
 use crate::world::World;
-use crate::world::node::{Node, Process, keyspace};
+use crate::world::node::{Host, Process, keyspace};
 
 /// One node's copy of one partition.
 #[derive(Clone, Debug, PartialEq)]
@@ -41,7 +41,7 @@ pub fn with_own_clocks(replicas: &Replicas) -> Vec<((NodeId, u16), &Replica)> {
 
 impl World {
     /// The nodes that run.
-    pub fn running(&self) -> impl Iterator<Item = (&Node, &Process)> {
+    pub fn running(&self) -> impl Iterator<Item = (&Host, &Process)> {
         self.nodes
             .iter()
             .filter_map(|node| node.process.as_ref().map(|process| (node, process)))

@@ -11,7 +11,7 @@ use crate::waits::Within;
 
 /// The replicas of one partition, as this node sees them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Group {
+pub struct ReplicaSet {
     /// Whether this node is an owner: it serves requests and counts for quorums.
     pub is_owner: bool,
     /// Whether this node gets the writes: it is an owner or will become one.
@@ -36,12 +36,12 @@ pub struct Group {
     /// The primary, if it is another member that is no owner yet, or no more.
     pub guest_primary: Option<NodeId>,
     /// The part of this group in this node's region, if there are regions.
-    pub near: Option<Box<Group>>,
+    pub near: Option<Box<ReplicaSet>>,
     /// In such a part: one replica of each other region, which passes a write on there.
     pub relays: Vec<NodeId>,
 }
 
-impl Group {
+impl ReplicaSet {
     /// The part in this node's region; all of the group if there are no regions.
     pub fn near(&self) -> &Self {
         self.near.as_deref().unwrap_or(self)
@@ -134,7 +134,7 @@ pub(super) fn group(
     placement: &Placement,
     partition: PartitionId,
     reachable: &BTreeSet<NodeId>,
-) -> Group {
+) -> ReplicaSet {
     let all = placement.current(partition);
     let recipients: Vec<NodeId> = placement.recipients(partition).collect();
     let owners: Vec<NodeId> = all.iter().copied().filter(|id| *id != me).collect();
@@ -158,7 +158,7 @@ pub(super) fn group(
             .filter(|id| reachable.contains(id) && is_near(id));
         pushed.extend(others.take(away));
     }
-    Group {
+    ReplicaSet {
         is_owner: all.contains(&me),
         is_replica: recipients.contains(&me),
         should_hold: false,

@@ -8,14 +8,14 @@ use netdb_core::clock::{ActorId, Clock, DotSet, NodeId};
 use netdb_core::machine::{Instant, Now};
 use netdb_core::placement::{Keyspace, PartitionId};
 use netdb_replication::{
-    Call, ConsistencyLevel, Gate, Group, GroupId, GroupMessage, GroupNote, NodeStorage, Note,
-    PartitionMessage, PeerMessage, SelfReport, View, WithinGroup,
+    Call, ConsistencyLevel, Gate, GroupId, GroupMessage, GroupNote, NodeStorage, Note,
+    PartitionMessage, PeerMessage, ReplicaSet, SelfReport, View, WithinGroup,
 };
 use netdb_store::{InjectedFault, Options, Partition};
 use rand::rngs::SmallRng;
 use rand::{Rng, RngExt};
 
-use super::inbox::Wish;
+use super::inbox::Proposal;
 use super::presence::Presence;
 use super::scope::GroupScope;
 use crate::inbox::Inbox;
@@ -100,20 +100,20 @@ pub(crate) struct StepOutput {
     /// Messages of this node to itself.
     pub(crate) own: Vec<WithinGroup>,
     /// Requests that this group has not decided and never will.
-    pub(crate) strays: Vec<Wish>,
+    pub(crate) strays: Vec<Proposal>,
     /// Whether the group has more to do at once.
     pub(crate) is_stirred: bool,
 }
 
 /// The facts, the effects and the output of a step of one group.
-pub(crate) struct Scene<'a> {
+pub(crate) struct StepContext<'a> {
     facts: StepFacts<'a>,
     call: Call<'a>,
     is_alone: bool,
     output: StepOutput,
 }
 
-impl<'a> Scene<'a> {
+impl<'a> StepContext<'a> {
     /// `own` has the messages to itself that earlier steps have left.
     pub(crate) fn new(
         facts: StepFacts<'a>,
@@ -222,7 +222,7 @@ impl<'a> Scene<'a> {
     }
 
     /// Leaves requests to another group.
-    pub(crate) fn pass_on(&mut self, strays: Vec<Wish>) {
+    pub(crate) fn pass_on(&mut self, strays: Vec<Proposal>) {
         self.output.strays.extend(strays);
     }
 
@@ -243,7 +243,7 @@ impl<'a> Scene<'a> {
         self.view().me
     }
 
-    pub(crate) fn owners(&self) -> &'a Group {
+    pub(crate) fn owners(&self) -> &'a ReplicaSet {
         self.scope().owners(self.view())
     }
 

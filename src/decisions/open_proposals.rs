@@ -10,14 +10,14 @@ use std::time::Duration;
 use netdb_core::clock::NodeId;
 use netdb_core::machine::Instant;
 use netdb_replication::{
-    AskingRound, GroupId, LoggedDecision, Petition, Petitions, RESENDING_TRIPS, Reminder, Reply,
-    ReplyTo, RequestError, Ruling, WithinGroup,
+    AskingRound, GroupId, LoggedDecision, ProposalResult, RESENDING_TRIPS, Reminder, Reply,
+    ReplyTo, RequestError, SentProposal, SentProposals, WithinGroup,
 };
 use netdb_store::InjectedFault;
 
-use super::inbox::Wish;
+use super::context::{DECISION_WAIT, StepContext};
+use super::inbox::Proposal;
 use super::own_writes::OwnWrites;
-use super::scene::{DECISION_WAIT, Scene};
 
 /// Most open requests: several for each client that a node admits.
 const OPEN_MAX: usize = 65_536;
@@ -34,8 +34,8 @@ const LOG_WAIT: Duration = Duration::from_secs(1);
 /// The round trips of a failover: to give the primary up, to vote twice, to gather and to commit.
 const FAILOVER_TRIPS: u32 = RESENDING_TRIPS + 6;
 
-struct OpenAsk {
-    wish: Wish,
+struct OpenProposal {
+    proposal: Proposal,
     came: Instant,
     /// How often it was sent without being returned.
     exposure: u32,
@@ -43,7 +43,7 @@ struct OpenAsk {
     since: u64,
     /// Its reply, once this node has applied it.
     decided: Option<Reply>,
-    /// Whether it was sent in this round, and has no ruling.
+    /// Whether it was sent in this round, and has no result.
     is_unanswered: bool,
     /// Whether it may be answered as soon as this node has applied it.
     is_released: bool,
@@ -62,8 +62,8 @@ pub(crate) struct Addressee {
 }
 
 /// The open requests, by the numbers of their tickets.
-pub(crate) struct Asks {
-    open: BTreeMap<u64, OpenAsk>,
+pub(crate) struct OpenProposals {
+    open: BTreeMap<u64, OpenProposal>,
     last_number: u64,
     round: AskingRound,
     /// The term in which this round is asked; none if the next round is to begin.
@@ -83,7 +83,7 @@ pub(crate) struct Asks {
     own_writes: OwnWrites,
 }
 
-impl Asks {
+impl OpenProposals {
     /// `first` is random, so that no ticket of an earlier process recurs.
     pub(crate) fn new(first: u64, start: u64) -> Self {
         Self {
@@ -123,15 +123,17 @@ impl Asks {
         (self.sent > 0).then_some((oldest.came, self.unanswered_bytes))
     }
 
-    pub(crate) fn add(&mut self, scene: &mut Scene<'_>, wish: Wish) {
+    pub(crate) fn add(&mut self, context: &mut StepContext<'_>, proposal: Proposal) {
         if self.open.len() >= OPEN_MAX {
             let busy = Reply::Failed(RequestError::Busy { limit: OPEN_MAX });
-            return scene.call().extend(wish.client.map(|to| to.reply(busy)));
+            return context
+                .call()
+                .extend(proposal.client.map(|to| to.reply(busy)));
         }
         self.last_number += 1;
-        let ask = OpenAsk {
-            wish,
-            came: scene.awake(),
+        let ask = OpenProposal {
+            proposal,
+            came: context.awake(),
             exposure: 0,
             since: 0,
             decided: None,
@@ -142,12 +144,12 @@ impl Asks {
     }
 
     /// Sends the requests that the primary has not got in this round, as far as there is room.
-    pub(crate) fn send(&mut self, scene: &mut Scene<'_>, to: Addressee) {
+    pub(crate) fn send(&mut self, context: &mut StepContext<'_>, to: Addressee) {
         if self.term != Some(to.term) || to.is_behind && !self.is_behind {
-            self.begin_round(scene, to);
+            self.begin_round(context, to);
         }
         loop {
-            let (after, mut petitions, mut bytes) = (self.sent, Vec::new(), 0);
+            let (after, mut proposals, mut bytes) = (self.sent, Vec::new(), 0);
             for (number, ask) in self.open.range_mut(after + 1..) {
                 if bytes >= MESSAGE_BYTES || self.unanswered_bytes >= UNANSWERED_BYTES_MAX {
                     break;
@@ -157,35 +159,35 @@ impl Asks {
                 } else if ask.decided.is_none() && ask.since >= self.seen.0 {
                     ask.since = ask.since.max(self.seen.1);
                 }
-                petitions.push(Petition {
+                proposals.push(SentProposal {
                     number: *number,
                     since: (ask.exposure > 0).then_some(ask.since),
-                    lane: ask.wish.client.as_ref().map_or(0, ReplyTo::lane),
-                    consistency: ask.wish.consistency,
-                    request: ask.wish.request.clone(),
+                    lane: ask.proposal.client.as_ref().map_or(0, ReplyTo::lane),
+                    consistency: ask.proposal.consistency,
+                    request: ask.proposal.request.clone(),
                 });
                 (ask.exposure, ask.is_unanswered) = (ask.exposure.saturating_add(1), true);
-                bytes += ask.wish.request.bytes();
-                self.unanswered_bytes += ask.wish.request.bytes();
+                bytes += ask.proposal.request.bytes();
+                self.unanswered_bytes += ask.proposal.request.bytes();
                 self.sent = *number;
             }
-            if petitions.is_empty() {
+            if proposals.is_empty() {
                 return;
             }
-            let petitions = Petitions {
+            let proposals = SentProposals {
                 term: to.term,
                 round: self.round,
                 after,
                 is_behind: self.is_behind || self.is_late,
-                own_writes: self.own_writes.untold(scene, to.primary, self.sent),
-                petitions,
+                own_writes: self.own_writes.untold(context, to.primary, self.sent),
+                proposals,
             };
-            scene.send(to.primary, to.group, WithinGroup::Ask(petitions));
+            context.send(to.primary, to.group, WithinGroup::Ask(proposals));
         }
     }
 
-    fn begin_round(&mut self, scene: &mut Scene<'_>, to: Addressee) {
-        self.answer_decided(scene);
+    fn begin_round(&mut self, context: &mut StepContext<'_>, to: Addressee) {
+        self.answer_decided(context);
         self.round.number += 1;
         self.own_writes.begin_round();
         (self.term, self.sent, self.unanswered_bytes) = (Some(to.term), 0, 0);
@@ -195,26 +197,26 @@ impl Asks {
         }
     }
 
-    /// Answers the requests that have taken effect, without waiting for a ruling.
-    fn answer_decided(&mut self, scene: &mut Scene<'_>) {
+    /// Answers the requests that have taken effect, without waiting for a result.
+    fn answer_decided(&mut self, context: &mut StepContext<'_>) {
         let decided = self.open.iter().filter(|(_, ask)| ask.decided.is_some());
         for number in decided.map(|(number, _)| *number).collect::<Vec<_>>() {
-            self.finish(scene, number, None);
+            self.finish(context, number, None);
         }
     }
 
     /// Reminds the primary of old requests.
-    pub(crate) fn remind(&mut self, scene: &mut Scene<'_>, to: Addressee) {
+    pub(crate) fn remind(&mut self, context: &mut StepContext<'_>, to: Addressee) {
         self.is_late &= self.seen.1 < to.committed;
         self.is_behind &= to.is_behind;
-        if !scene.every(scene.beat(), &mut self.reminded)
-            || scene.breaks(InjectedFault::NeverRemind)
+        if !context.every(context.beat(), &mut self.reminded)
+            || context.breaks(InjectedFault::NeverRemind)
         {
             return;
         }
         let oldest = self.open.range(..=self.sent).next();
         let Some((number, ask)) =
-            oldest.filter(|(_, ask)| scene.has_passed(scene.beat(), ask.came))
+            oldest.filter(|(_, ask)| context.has_passed(context.beat(), ask.came))
         else {
             return;
         };
@@ -225,8 +227,8 @@ impl Asks {
                 oldest,
                 last,
             };
-            scene.send(to.primary, to.group, WithinGroup::Remind(reminder));
-        } else if scene.has_passed(LOG_WAIT, self.applied.max(self.served)) {
+            context.send(to.primary, to.group, WithinGroup::Remind(reminder));
+        } else if context.has_passed(LOG_WAIT, self.applied.max(self.served)) {
             (self.is_late, self.term) = (true, None);
         }
     }
@@ -245,62 +247,63 @@ impl Asks {
 
     pub(crate) fn rule(
         &mut self,
-        scene: &mut Scene<'_>,
+        context: &mut StepContext<'_>,
         from: NodeId,
-        (number, round, ruling): (u64, AskingRound, Ruling),
+        (number, round, result): (u64, AskingRound, ProposalResult),
     ) {
         let Some(ask) = self.open.get_mut(&number) else {
             return;
         };
         let is_awaited = round == self.round && std::mem::take(&mut ask.is_unanswered);
         if is_awaited {
-            self.unanswered_bytes -= ask.wish.request.bytes();
+            self.unanswered_bytes -= ask.proposal.request.bytes();
         }
-        if matches!(ruling, Ruling::InLog | Ruling::Replied(_)) && ask.exposure == 1 {
+        if matches!(result, ProposalResult::InLog | ProposalResult::Replied(_)) && ask.exposure == 1
+        {
             self.own_writes.ran(number);
         }
-        match ruling {
-            Ruling::InLog if ask.decided.is_some() => self.finish(scene, number, None),
-            Ruling::InLog => ask.is_released = true,
-            Ruling::Replied(reply) => {
-                if let Some(wish) = self.withdraw(number) {
-                    scene
+        match result {
+            ProposalResult::InLog if ask.decided.is_some() => self.finish(context, number, None),
+            ProposalResult::InLog => ask.is_released = true,
+            ProposalResult::Replied(reply) => {
+                if let Some(proposal) = self.withdraw(number) {
+                    context
                         .replica()
-                        .reply_behind_writes(scene.call(), from, wish, *reply);
+                        .reply_behind_writes(context.call(), from, proposal, *reply);
                 }
             }
             _ if !is_awaited => return,
-            Ruling::RunAlone => {
-                if let Some(wish) = self.withdraw(number) {
-                    scene.replica().run_alone(scene.call(), wish);
+            ProposalResult::RunAlone => {
+                if let Some(proposal) = self.withdraw(number) {
+                    context.replica().run_alone(context.call(), proposal);
                 }
             }
-            Ruling::Refused(error) => {
+            ProposalResult::Refused(error) => {
                 if matches!(*error, RequestError::PrimaryBusy { .. })
-                    && self.own_writes.refused(scene)
+                    && self.own_writes.refused(context)
                 {
                     self.term = None;
                 }
-                self.finish(scene, number, Some(*error));
+                self.finish(context, number, Some(*error));
             }
-            Ruling::Returned => {
+            ProposalResult::Returned => {
                 ask.exposure = ask.exposure.saturating_sub(1);
                 return;
             }
-            Ruling::Unknown => self.finish(scene, number, None),
+            ProposalResult::Unknown => self.finish(context, number, None),
         }
-        self.served = scene.awake();
+        self.served = context.awake();
     }
 
     /// The client for which this node has asked under a number, if it has an [author].
     ///
     /// [author]: netdb_store::Authorship
     pub(crate) fn author(&self, number: u64) -> Option<u64> {
-        self.open.get(&number)?.wish.client.as_ref()?.author()
+        self.open.get(&number)?.proposal.client.as_ref()?.author()
     }
 
     /// This node has applied a decision for one of its clients.
-    pub(crate) fn decided(&mut self, scene: &mut Scene<'_>, decision: &LoggedDecision) {
+    pub(crate) fn decided(&mut self, context: &mut StepContext<'_>, decision: &LoggedDecision) {
         let number = decision.ticket.number;
         let Some(ask) = self.open.get_mut(&number) else {
             return;
@@ -310,7 +313,7 @@ impl Asks {
             // It must not count as one that the log does not have.
             self.seen.0 = self.seen.0.max(self.seen.1);
         } else if ask.is_released {
-            self.finish(scene, number, None);
+            self.finish(context, number, None);
         }
     }
 
@@ -328,25 +331,29 @@ impl Asks {
     }
 
     /// Fails the requests that have waited for `patience` without a sign of the primary.
-    pub(crate) fn expire(&mut self, scene: &mut Scene<'_>, patience: Duration) {
-        let wait = DECISION_WAIT.max(patience) + scene.facts().round_trip * FAILOVER_TRIPS;
+    pub(crate) fn expire(&mut self, context: &mut StepContext<'_>, patience: Duration) {
+        let wait = DECISION_WAIT.max(patience) + context.facts().round_trip * FAILOVER_TRIPS;
         while let Some((number, ask)) = self.open.first_key_value()
-            && scene.has_passed(wait, ask.came.max(self.served))
+            && context.has_passed(wait, ask.came.max(self.served))
         {
-            self.finish(scene, *number, None);
+            self.finish(context, *number, None);
         }
     }
 
     /// This node leaves the group, whose last entry it `has_applied` or not. Returns the requests that
     /// are to be asked again elsewhere; those that may have taken effect fail.
-    pub(crate) fn leave(&mut self, scene: &mut Scene<'_>, has_applied: bool) -> Vec<Wish> {
-        self.answer_decided(scene);
+    pub(crate) fn leave(
+        &mut self,
+        context: &mut StepContext<'_>,
+        has_applied: bool,
+    ) -> Vec<Proposal> {
+        self.answer_decided(context);
         let mut again = Vec::new();
         while let Some((number, ask)) = self.open.first_key_value() {
             let is_void = ask.exposure == 0 || has_applied && ask.since >= self.seen.0;
-            match is_void || ask.wish.request.may_repeat() {
+            match is_void || ask.proposal.request.may_repeat() {
                 true => again.extend(self.withdraw(*number)),
-                false => self.finish(scene, *number, None),
+                false => self.finish(context, *number, None),
             }
         }
         (self.term, self.sent, self.seen) = (None, 0, (0, 0));
@@ -354,29 +361,34 @@ impl Asks {
     }
 
     /// Takes a request out, for a group of one that answers it by itself.
-    pub(crate) fn withdraw(&mut self, number: u64) -> Option<Wish> {
-        self.take(number).map(|ask| ask.wish)
+    pub(crate) fn withdraw(&mut self, number: u64) -> Option<Proposal> {
+        self.take(number).map(|ask| ask.proposal)
     }
 
-    fn take(&mut self, number: u64) -> Option<OpenAsk> {
+    fn take(&mut self, number: u64) -> Option<OpenProposal> {
         let ask = self.open.remove(&number)?;
         if ask.is_unanswered {
-            self.unanswered_bytes -= ask.wish.request.bytes();
+            self.unanswered_bytes -= ask.proposal.request.bytes();
         }
         Some(ask)
     }
 
     /// Answers with the primary's refusal, with the reply from the log, or with what is known.
-    fn finish(&mut self, scene: &mut Scene<'_>, number: u64, refusal: Option<RequestError>) {
+    fn finish(
+        &mut self,
+        context: &mut StepContext<'_>,
+        number: u64,
+        refusal: Option<RequestError>,
+    ) {
         let Some(ask) = self.take(number) else { return };
-        let waited = scene.awake().since(ask.came);
-        let failure = || match ask.exposure == 0 || !ask.wish.request.is_write() {
+        let waited = context.awake().since(ask.came);
+        let failure = || match ask.exposure == 0 || !ask.proposal.request.is_write() {
             true => Reply::Failed(RequestError::NoMajority { waited }),
             false => Reply::Failed(RequestError::OwnerSilent { waited }),
         };
         let reply = (refusal.map(Reply::Failed).or(ask.decided)).unwrap_or_else(failure);
-        scene
+        context
             .call()
-            .extend(ask.wish.client.map(|to| to.reply(reply)));
+            .extend(ask.proposal.client.map(|to| to.reply(reply)));
     }
 }

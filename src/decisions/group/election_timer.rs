@@ -8,9 +8,9 @@ use std::time::Duration;
 use netdb_core::clock::NodeId;
 use netdb_core::machine::Instant;
 use netdb_raft::{HardState, LogPosition, Raft};
-use netdb_replication::{Fitness, RESENDING_TRIPS, Resolution, extra_time};
+use netdb_replication::{EntryPayload, Fitness, RESENDING_TRIPS, extra_time};
 
-use crate::scene::Scene;
+use crate::context::StepContext;
 
 /// How long a primary may be silent while a request waits. It is reminded many times meanwhile.
 const PATIENCE: Duration = Duration::from_millis(1_500);
@@ -31,7 +31,7 @@ const ORDERLY_FOR: Duration = Duration::from_millis(500);
 
 /// The timers of elections.
 #[derive(Default)]
-pub(crate) struct Canvass {
+pub(crate) struct ElectionTimer {
     /// When the primary last sent something, and whether it said that it is busy.
     heard: Instant,
     is_busy: bool,
@@ -45,7 +45,7 @@ pub(crate) struct Canvass {
     elections: u32,
 }
 
-impl Canvass {
+impl ElectionTimer {
     pub(crate) fn heard(&mut self, now: Instant, is_busy: Option<bool>) {
         (self.heard, self.is_busy) = (now, is_busy.unwrap_or(self.is_busy));
     }
@@ -72,45 +72,46 @@ impl Canvass {
     /// Whether the primary has been silent for too long since `since`.
     pub(crate) fn is_silent(
         &self,
-        scene: &Scene<'_>,
+        context: &StepContext<'_>,
         primary: NodeId,
         since: Instant,
         bytes: usize,
     ) -> bool {
-        let way = scene.view().round_trip(primary) * RESENDING_TRIPS;
-        scene.has_passed(self.patience(bytes) + way, since.max(self.heard))
+        let way = context.view().round_trip(primary) * RESENDING_TRIPS;
+        context.has_passed(self.patience(bytes) + way, since.max(self.heard))
     }
 
     /// For how long no primary has been known.
-    pub(crate) fn vacancy(&self, scene: &Scene<'_>) -> Option<Duration> {
-        self.vacant_since.map(|since| scene.awake().since(since))
+    pub(crate) fn vacancy(&self, context: &StepContext<'_>) -> Option<Duration> {
+        self.vacant_since.map(|since| context.awake().since(since))
     }
 
     /// Whether to answer the pre-vote of a candidate whose log ends at `last`.
     pub(crate) fn admits(
         &mut self,
-        scene: &Scene<'_>,
-        raft: &Raft<Resolution>,
+        context: &StepContext<'_>,
+        raft: &Raft<EntryPayload>,
         (from, last): (NodeId, LogPosition),
         insists: bool,
     ) -> bool {
         if let Some(primary) = raft.leader() {
-            return primary != scene.me()
+            return primary != context.me()
                 && insists
-                && self.is_silent(scene, primary, Instant::ZERO, 0);
+                && self.is_silent(context, primary, Instant::ZERO, 0);
         }
         if self
-            .vacancy(scene)
-            .is_some_and(|time| time >= ORDERLY_FOR * scene.slowness())
+            .vacancy(context)
+            .is_some_and(|time| time >= ORDERLY_FOR * context.slowness())
         {
             return true;
         }
         let own = raft.log().last();
-        let goes_first = raft.is_pre_candidate() && last == own && scene.prefers(scene.me(), from);
+        let goes_first =
+            raft.is_pre_candidate() && last == own && context.prefers(context.me(), from);
         if !goes_first && last >= own {
             self.next = self
                 .next
-                .max(scene.awake() + ELECTION_TIME * scene.slowness() / 2);
+                .max(context.awake() + ELECTION_TIME * context.slowness() / 2);
         }
         !goes_first
     }
@@ -118,8 +119,8 @@ impl Canvass {
     /// Stands if that is due.
     pub(crate) fn go_on(
         &mut self,
-        scene: &Scene<'_>,
-        raft: &mut Raft<Resolution>,
+        context: &StepContext<'_>,
+        raft: &mut Raft<EntryPayload>,
         fitness: Fitness,
     ) {
         let HardState { term, vote, .. } = raft.hard();
@@ -129,32 +130,32 @@ impl Canvass {
             return;
         }
         if self.vacant_since.is_none() {
-            (self.vacant_since, self.is_busy) = (Some(scene.awake()), false);
+            (self.vacant_since, self.is_busy) = (Some(context.awake()), false);
             let voters = raft.log().voters().nodes.keys();
             let before = voters.filter(|id| {
-                scene.prefers(**id, scene.me()) && scene.view().reachable.contains(id)
+                context.prefers(**id, context.me()) && context.view().reachable.contains(id)
             });
             let reluctance = ELECTION_TIME * u32::from(fitness < Fitness::Fit);
             self.next = self.next.max(
-                scene.awake()
-                    + (PRE_VOTE_PAUSE * before.count() as u32 + reluctance) * scene.slowness(),
+                context.awake()
+                    + (PRE_VOTE_PAUSE * before.count() as u32 + reluctance) * context.slowness(),
             );
         }
 
         if has_changed && vote.is_some() {
-            self.next = scene.awake()
-                + scene.jitter(ELECTION_TIME * scene.slowness() * (1 << self.elections));
+            self.next = context.awake()
+                + context.jitter(ELECTION_TIME * context.slowness() * (1 << self.elections));
             self.elections = (self.elections + 1).min(DOUBLINGS_MAX);
-        } else if self.next <= scene.awake() && scene.gate().why_refused(true).is_none() {
+        } else if self.next <= context.awake() && context.gate().why_refused(true).is_none() {
             let is_orderly = self
-                .vacancy(scene)
-                .is_some_and(|time| time < ORDERLY_FOR * scene.slowness());
+                .vacancy(context)
+                .is_some_and(|time| time < ORDERLY_FOR * context.slowness());
             let pause = if is_orderly {
                 PRE_VOTE_PAUSE
             } else {
                 ELECTION_TIME / 2
             };
-            self.next = scene.awake() + scene.jitter(pause * scene.slowness());
+            self.next = context.awake() + context.jitter(pause * context.slowness());
             raft.campaign();
         }
     }
