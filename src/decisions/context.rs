@@ -9,7 +9,7 @@ use netdb_core::machine::{Instant, Now};
 use netdb_core::placement::{Keyspace, PartitionId};
 use netdb_replication::{
     Call, ConsistencyLevel, Gate, GroupId, GroupMessage, GroupNote, NodeStorage, Note,
-    PartitionMessage, PeerMessage, ReplicaSet, SelfReport, View, WithinGroup,
+    PartitionMessage, PeerMessage, ReplicaSet, SelfReport, View, WithinGroup, WritePolicy,
 };
 use netdb_store::{InjectedFault, Options, Partition};
 use rand::rngs::SmallRng;
@@ -19,7 +19,7 @@ use super::inbox::Proposal;
 use super::presence::Presence;
 use super::scope::GroupScope;
 use crate::inbox::Inbox;
-use crate::replica::Replica;
+use crate::replica::{DraftRun, Replica};
 use crate::returns::ReturnedClaims;
 
 /// How long a request waits without a sign that a primary works on it. A failover takes half of it.
@@ -241,6 +241,19 @@ impl<'a> StepContext<'a> {
 
     pub(crate) fn me(&self) -> NodeId {
         self.view().me
+    }
+
+    /// Where and when a request runs on a draft in this step.
+    pub(crate) fn run_on<'d>(&self, draft: &'d mut Partition, policy: WritePolicy) -> DraftRun<'d>
+    where
+        'a: 'd,
+    {
+        DraftRun {
+            draft,
+            policy,
+            view: self.view(),
+            now: self.now(),
+        }
     }
 
     pub(crate) fn owners(&self) -> &'a ReplicaSet {

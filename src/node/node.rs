@@ -65,6 +65,31 @@ pub struct DataParams {
     pub options: Options,
 }
 
+impl DataParams {
+    fn of_partitions(&self) -> Options {
+        Options {
+            keyspace: self.keyspace,
+            ..self.options
+        }
+    }
+
+    fn of_copies(&self, gate: Arc<Gate>) -> CopyParams {
+        CopyParams {
+            options: self.of_partitions(),
+            timeout: self.timeout,
+            durability: self.durability,
+            gate,
+        }
+    }
+
+    fn of_decisions(&self) -> DecisionParams {
+        DecisionParams {
+            generation: self.member.generation,
+            options: self.of_partitions(),
+        }
+    }
+}
+
 /// The settings that may change while a node runs. Safety depends on none of them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Tuning {
@@ -124,37 +149,25 @@ impl Data {
         now: Now,
     ) -> Result<Self, StoreError> {
         let mut fork = || SmallRng::seed_from_u64(rng.next_u64());
-        let DataParams {
-            me,
-            keyspace,
-            replicas,
-            timeout,
-            durability,
-            ..
-        } = *params;
-        let options = Options {
-            keyspace,
-            ..params.options
-        };
+        let keyspace = params.keyspace;
         let memory = stored_state(&**engine)?;
         let is_new = memory.is_none();
         let member = LocalMember::new(
-            me,
+            params.me,
             keyspace,
-            replicas,
+            params.replicas,
             params.member.clone(),
             memory.unwrap_or_default(),
         );
-        let (view, of_copies) = (
-            member.view(&Primaries::default()),
-            CopyParams {
-                options,
-                timeout,
-                durability,
-                gate,
-            },
-        );
-        let copies = Arc::new(Copies::open(of_copies, engine, view, is_new, fork(), now)?);
+        let view = member.view(&Primaries::default());
+        let copies = Arc::new(Copies::open(
+            params.of_copies(gate),
+            engine,
+            view,
+            is_new,
+            fork(),
+            now,
+        )?);
         let inbox = Arc::new(Inbox::new(keyspace));
         let eviction = Arc::new(Eviction::new(copies.clone()));
         let anti_entropy = Arc::new(AntiEntropy::new(
@@ -185,7 +198,6 @@ impl Data {
             incoming: incoming.clone(),
             coordinator: coordinator.clone(),
         });
-        let generation = params.member.generation;
         Ok(Self {
             cluster: Cluster::new(
                 member,
@@ -196,16 +208,7 @@ impl Data {
                 now,
             ),
             transfers: Transfers::new(copies.clone(), anti_entropy.clone()),
-            decisions: Decisions::open(
-                DecisionParams {
-                    generation,
-                    options,
-                },
-                replica,
-                inbox,
-                fork(),
-                now,
-            )?,
+            decisions: Decisions::open(params.of_decisions(), replica, inbox, fork(), now)?,
             housekeeping_due: Ordered::new(Rank::Detail, now.mono + HOUSEKEEPING_INTERVAL),
             copies,
             eviction,

@@ -61,7 +61,7 @@ pub const ROOMS: &[(&str, &[&str])] = &[
 ];
 
 /// The crates whose folders form circles today. An entry without a circle fails the test.
-pub const TANGLED: &[&str] = &["cli", "commands", "node", "runtime", "server", "store"];
+pub const TANGLED: &[&str] = &["cli", "commands", "runtime", "server", "store"];
 
 /// Maximum length of a file, in lines without tests.
 pub const FILE_LINES_MAX: usize = 1000;
@@ -71,7 +71,7 @@ pub const FUNCTION_LINES_MAX: usize = 80;
 
 /// The one function that may be longer, and its file: a flat `match` with one call for each message
 /// of a peer. Cut in pieces, it would be harder to read.
-const LONG_FUNCTION: (&str, &str) = ("node/receive.rs", "receive_one");
+const LONG_FUNCTION: (&str, &str) = ("node/node.rs", "receive_one");
 
 /// Names that a pure room must not use, and the reason.
 const IMPURE: &[(&[&str], &str)] = &[

@@ -41,6 +41,15 @@ const LONG_GONE: Duration = Duration::from_secs(10);
 const CURRENT_WITHIN_BYTES: u64 = 1024 * 1024;
 
 impl GroupSeat {
+    /// Begins the next turn of an open entry without a step of the group. The entry's timer brings that.
+    fn go_on_deciding(&mut self, context: &mut StepContext<'_>) {
+        self.decide(context);
+        let goes_on = |lead: &Leadership| lead.has_turn() && lead.has_open_entry();
+        context.stir_if(
+            !self.lead.as_ref().is_some_and(goes_on) || self.raft.unwritten().next().is_some(),
+        );
+    }
+
     /// Begins or ends this node's term as Raft says.
     pub(crate) fn follow_raft(&mut self, context: &mut StepContext<'_>) {
         let term = (self.raft.leader() == Some(context.me())).then(|| self.raft.hard().term);
@@ -98,34 +107,22 @@ impl RaftGroup {
         draft: Draft,
         answer: Result<Bytes, RequestError>,
     ) -> bool {
-        let Some(GroupSeat {
-            lead: Some(lead),
-            raft,
-            ..
-        }) = &mut self.seat
-        else {
+        let Some(seat) = &mut self.seat else {
+            return false;
+        };
+        let Some(lead) = &mut seat.lead else {
             return false;
         };
         let was_open = lead.has_open_entry();
-        let takes_effect = lead.end_turn(context, raft, &mut self.asks, draft, answer);
+        let takes_effect = lead.end_turn(context, &mut seat.raft, &mut self.asks, draft, answer);
         if context.is_alone() {
             self.go_on_alone(context);
         } else if takes_effect && was_open && lead.has_queued() {
-            self.go_on_deciding(context);
+            seat.go_on_deciding(context);
         } else {
             context.stir();
         }
         takes_effect
-    }
-
-    /// Begins the next turn of an open entry without a step of the group. The entry's timer brings that.
-    fn go_on_deciding(&mut self, context: &mut StepContext<'_>) {
-        let Some(seat) = &mut self.seat else { return };
-        seat.decide(context);
-        let goes_on = |lead: &Leadership| lead.has_turn() && lead.has_open_entry();
-        context.stir_if(
-            !seat.lead.as_ref().is_some_and(goes_on) || seat.raft.unwritten().next().is_some(),
-        );
     }
 
     /// Steps down, ends the group, hands over or changes the voters, if any of that is due.
@@ -161,11 +158,7 @@ impl RaftGroup {
         if seat.superseded.is_some() || is_outdated(context) && !is_forming {
             let (since, is_appended) = duties.ending.get_or_insert((context.awake(), false));
             if !*is_appended && is_drained(*since) {
-                let goes_on = seat.superseded.is_none() && context.view().wants_group();
-                let last = match goes_on && context.scope().is_whole() {
-                    true => EntryPayload::Divide(first_primaries(context, raft, &self.standings)),
-                    false => EntryPayload::End,
-                };
+                let last = last_entry(context, raft, &self.standings, seat.superseded.is_some());
                 *is_appended = raft.propose(last).is_some();
             }
             return;
@@ -212,6 +205,21 @@ impl RaftGroup {
                 context.note(GroupNote::Voter { node, change });
             }
         }
+    }
+}
+
+/// The entry that ends a group. The partitions go on in groups of their own, unless a later group
+/// has replaced this one.
+fn last_entry(
+    context: &StepContext<'_>,
+    raft: &Raft<EntryPayload>,
+    standings: &Standings,
+    is_superseded: bool,
+) -> EntryPayload {
+    if !is_superseded && context.view().wants_group() && context.scope().is_whole() {
+        EntryPayload::Divide(first_primaries(context, raft, standings))
+    } else {
+        EntryPayload::End
     }
 }
 

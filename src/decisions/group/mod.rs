@@ -39,7 +39,8 @@ use netdb_store::engine::{Engine, EngineError};
 use self::election_timer::ElectionTimer;
 use self::expecting::ExpectedEntries;
 use self::following::HeldEntries;
-use self::journal::{Journaled, LogTrust, LogWriter, Pledges};
+pub(crate) use self::journal::LogWriter;
+use self::journal::{Journaled, LogTrust, Pledges};
 use self::mending::Mending;
 use self::overtaking::OvertakingRows;
 use self::retention::Retention;
@@ -97,7 +98,7 @@ pub(crate) struct SplitState {
 }
 
 /// This node in a group.
-struct GroupSeat {
+pub(crate) struct GroupSeat {
     id: GroupId,
     scope: GroupScope,
     raft: Raft<EntryPayload>,
@@ -270,19 +271,19 @@ impl RaftGroup {
         self.latest
     }
 
+    /// Whether this node is in a group that others may know of.
+    pub(crate) fn has_shared_seat(&self) -> bool {
+        self.shared_seat().is_some()
+    }
+
     /// The group that was divided, if this is the group of a partition.
     pub(crate) fn parent(&self) -> Option<GroupId> {
         self.journal.parent()
     }
 
-    /// Whether this node is in the group, be that a group of one.
-    pub(crate) fn has_seat(&self) -> bool {
-        self.seat.is_some()
-    }
-
-    /// Whether this node is in a group that others may know of.
-    pub(crate) fn has_shared_seat(&self) -> bool {
-        self.shared_seat().is_some()
+    /// This node's seat in the group, be that a group of one.
+    pub(crate) fn seat(&self) -> Option<&GroupSeat> {
+        self.seat.as_ref()
     }
 
     pub(crate) fn may_stand(&self) -> bool {
@@ -292,13 +293,6 @@ impl RaftGroup {
     /// Whether a request of this node's clients waits for its answer.
     pub(crate) fn has_open_requests(&self) -> bool {
         self.asks.len() > 0
-    }
-
-    /// Whether this node is the primary, and about to hand over.
-    pub(crate) fn is_handing_over(&self) -> bool {
-        self.seat.as_ref().is_some_and(|seat| {
-            seat.lead.is_some() && (seat.duties.successor.is_some() || seat.duties.trial.is_some())
-        })
     }
 
     /// The longest round trip to a voter or the primary.
@@ -358,11 +352,6 @@ impl RaftGroup {
         rows: Box<EarlyRows>,
     ) {
         self.early.add(from, rows, context.awake());
-    }
-
-    /// Removes the records of all logs.
-    pub(crate) fn clear_logs(engine: &Arc<dyn Engine>) -> Result<(), EngineError> {
-        LogWriter::clear_all(engine)
     }
 
     /// Begins the log anew, in the engine that has replaced a failed one.

@@ -84,20 +84,11 @@ impl RaftGroup {
         self.fitness = (fitness, Some(context.awake()));
     }
 
-    /// Whether a member is told of all changes here.
-    fn is_near(&self, context: &StepContext<'_>, id: NodeId) -> bool {
-        let is_peer = |seat: &GroupSeat| {
-            let is_known = seat.peers.contains_key(&id) || seat.raft.leader() == Some(id);
-            is_known && (seat.has_log() || context.is_insider() || seat.raft.leader() == Some(id))
-        };
-        context.scope().is_whole() || self.seat.as_ref().is_none_or(is_peer)
-    }
-
     /// Tells members that can be reached again.
     pub(crate) fn greet(&self, context: &mut StepContext<'_>, came: &BTreeSet<NodeId>) {
         let standing = self.standing(context, true);
         for id in came {
-            if standing.primary == Some(context.me()) || self.is_near(context, *id) {
+            if standing.primary == Some(context.me()) || is_near(self.seat.as_ref(), context, *id) {
                 context.tell(*id, standing);
             }
         }
@@ -179,7 +170,7 @@ impl RaftGroup {
         let has_forgotten = |seat: &GroupSeat| seat.is_needed() && !seat.raft.may_stand();
         let is_going = is_going || self.seat.as_ref().is_some_and(has_forgotten);
         for id in context.presence().reachable() {
-            let is_near = self.is_near(context, *id);
+            let is_near = is_near(self.seat.as_ref(), context, *id);
             let may_know = is_near || asks_all || context.owners().replicas.contains(id);
             let is_unknown = match self.standings.get(id) {
                 // An outsider may have missed the news of this term, and this node the news that a
@@ -224,7 +215,17 @@ impl RaftGroup {
     }
 }
 
+/// Whether a member is told of all changes here.
+fn is_near(seat: Option<&GroupSeat>, context: &StepContext<'_>, id: NodeId) -> bool {
+    context.scope().is_whole() || seat.is_none_or(|seat| seat.is_peer(context, id))
+}
+
 impl GroupSeat {
+    fn is_peer(&self, context: &StepContext<'_>, id: NodeId) -> bool {
+        self.raft.leader() == Some(id)
+            || self.peers.contains_key(&id) && (self.has_log() || context.is_insider())
+    }
+
     /// Acts on what a member says, who may know of a later group, or only of an earlier one. Returns
     /// the primary if that should hear from this node.
     fn hear_standing(

@@ -28,6 +28,25 @@ const IDLE_TICK: Duration = Duration::from_millis(250);
 const APPLIED_BYTES_MAX: u64 = 4 * 1024 * 1024;
 
 impl GroupSeat {
+    /// The time beyond the usual that a step may take, because of a large entry or turn.
+    pub(crate) fn time_for_work(&self) -> Duration {
+        let earned = self.lead.as_ref().map(Leadership::earned);
+        time_for_pending(&self.raft) + earned.unwrap_or_default()
+    }
+
+    /// Whether the primary is being elected, or has yet to fetch the writes of the others.
+    pub(crate) fn is_unsettled(&self) -> bool {
+        match &self.lead {
+            Some(lead) => !lead.has_gathered(),
+            None => self.raft.leader().is_none() && self.has_log() && !self.has_noted_lack,
+        }
+    }
+
+    /// Whether this node is the primary, and about to hand over.
+    pub(crate) fn is_handing_over(&self) -> bool {
+        self.lead.is_some() && (self.duties.successor.is_some() || self.duties.trial.is_some())
+    }
+
     /// Goes on as an outsider. That is always safe, because the next log begins with a new incarnation.
     pub(crate) fn give_up_log(&mut self, context: &StepContext<'_>) {
         if self.has_log() {
@@ -308,22 +327,11 @@ impl RaftGroup {
         }
         let is_coming =
             |seat: &&GroupSeat| seat.raft.leader().is_some() && !seat.held.is_fetching();
-        let log_wait = seat.filter(is_coming).map(|_| self.time_for_work());
+        let log_wait = seat.filter(is_coming).map(GroupSeat::time_for_work);
         let applied = seat.map(|seat| (seat.id, seat.raft.applied()));
         if self.early.go_on(context, applied, log_wait) {
             context.stir_if(self.awaits_writes());
         }
-    }
-
-    /// The time beyond the usual that a step may take, because of a large entry or turn.
-    pub(crate) fn time_for_work(&self) -> Duration {
-        self.seat.as_ref().map_or(Duration::ZERO, |seat| {
-            time_for_pending(&seat.raft)
-                + seat
-                    .lead
-                    .as_ref()
-                    .map_or(Duration::ZERO, Leadership::earned)
-        })
     }
 
     /// Whether it goes on when writes have arrived.
@@ -338,14 +346,6 @@ impl RaftGroup {
     pub(crate) fn awaits_fsync(&self) -> bool {
         let lead = self.seat.as_ref().and_then(|seat| seat.lead.as_ref());
         self.journal.awaits_fsync() || lead.is_some_and(|lead| lead.awaits_fsync())
-    }
-
-    /// Whether its primary is being elected, or has yet to fetch the writes of the others.
-    pub(crate) fn is_unsettled(&self) -> bool {
-        self.seat.as_ref().is_some_and(|seat| match &seat.lead {
-            Some(lead) => !lead.has_gathered(),
-            None => seat.raft.leader().is_none() && seat.has_log() && !seat.has_noted_lack,
-        })
     }
 
     fn pause(&self, context: &StepContext<'_>) -> Duration {

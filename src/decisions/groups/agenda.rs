@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use netdb_core::machine::Instant;
 
-use crate::group::RaftGroup;
+use crate::group::{GroupSeat, RaftGroup};
 use crate::scope::GroupScope;
 
 /// For each so many groups that change their primary at once, messages are repeated less often, up to
@@ -78,8 +78,16 @@ impl Agenda {
 
     /// Notes whether a group is changing its primary.
     pub(crate) fn watch(&mut self, scope: GroupScope, group: &RaftGroup) {
-        keep_if(&mut self.handing_over, scope, group.is_handing_over());
-        keep_if(&mut self.unsettled, scope, group.is_unsettled());
+        keep_if(
+            &mut self.handing_over,
+            scope,
+            group.seat().is_some_and(GroupSeat::is_handing_over),
+        );
+        keep_if(
+            &mut self.unsettled,
+            scope,
+            group.seat().is_some_and(GroupSeat::is_unsettled),
+        );
     }
 
     /// Notes when a group that has taken a step takes the next.

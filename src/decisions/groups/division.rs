@@ -13,6 +13,7 @@ use netdb_store::engine::EngineError;
 use super::agenda::Agenda;
 use super::{Division, DivisionPhase, Groups};
 use crate::context::GroupResources;
+use crate::group::LogWriter;
 use crate::group::RaftGroup;
 use crate::presence::Presence;
 use crate::scope::GroupScope;
@@ -25,7 +26,7 @@ impl Groups {
     ) -> Result<Self, EngineError> {
         let (whole, division) = match Self::read(&resources, generation) {
             Err(error) if error.is_damage() => {
-                RaftGroup::clear_logs(&resources.replica().storage().engine())?;
+                LogWriter::clear_all(&resources.replica().storage().engine())?;
                 Self::read(&resources, generation)?
             }
             read => read?,
@@ -41,7 +42,7 @@ impl Groups {
             strays: Vec::new(),
         };
         let inbox = groups.resources.inbox();
-        inbox.set_has_group(groups.whole.has_seat() || groups.is_divided());
+        inbox.set_has_group(groups.whole.seat().is_some() || groups.is_divided());
         inbox.set_divided(groups.is_divided());
         for (scope, group) in groups.all() {
             inbox.set_votes(scope, group.may_stand());
@@ -95,7 +96,7 @@ impl Groups {
     /// Begins all logs anew, in the engine that has replaced a failed one.
     pub(super) fn take_engine(&mut self) {
         let engine = self.resources.replica().storage().engine();
-        if RaftGroup::clear_logs(&engine).is_err() {
+        if LogWriter::clear_all(&engine).is_err() {
             return;
         }
         let parts = self.division.iter_mut().flat_map(|of| &mut of.groups);
@@ -126,7 +127,7 @@ impl Groups {
                 DivisionPhase::Ending | DivisionPhase::Over => DivisionPhase::Over,
             };
         }
-        let is_due = !self.whole.has_seat() && !self.is_divided();
+        let is_due = self.whole.seat().is_none() && !self.is_divided();
         let parent = parent.filter(|_| is_due);
         if let Some(parent) = parent {
             self.divide(call, parent);

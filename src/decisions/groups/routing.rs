@@ -86,7 +86,7 @@ impl Groups {
     fn scope_of(&self, id: PartitionId) -> GroupScope {
         let keeps = |division: &Division| {
             let group = division.groups.get(usize::from(id.0));
-            group.is_some_and(|of| of.has_seat() || division.phase == DivisionPhase::Open)
+            group.is_some_and(|of| of.seat().is_some() || division.phase == DivisionPhase::Open)
         };
         match self.division.as_ref().is_some_and(keeps) {
             true => GroupScope::Part(id),
@@ -172,7 +172,7 @@ impl Groups {
             };
             call.send(from, PeerMessage::Group(Box::new(message)));
         }
-        let is_unseated = !self.whole.has_seat() && !self.is_divided();
+        let is_unseated = self.whole.seat().is_none() && !self.is_divided();
         if is_unseated && self.whole.latest() == Some((parent, GroupFate::Ended)) {
             // This node has missed the division, and the sender's group may need it to end.
             self.divide(call, parent);
@@ -210,7 +210,7 @@ impl Groups {
         let stepping = self.agenda.stepping();
         let step = |scope: &GroupScope| self.with(call, *scope, RaftGroup::step);
         let rows = stepping.iter().filter_map(step).max();
-        let work = |scope: &GroupScope| Some(self.get(*scope)?.time_for_work());
+        let work = |scope: &GroupScope| Some(self.get(*scope)?.seat()?.time_for_work());
         let work = stepping.iter().filter_map(work).max();
         self.presence.allow_work(work.unwrap_or_default());
         rows.unwrap_or(0)
@@ -249,7 +249,7 @@ impl Groups {
             .inbox()
             .set_has_group(is_draining || self.has_group(&self.resources.replica().view()));
         let is_open = (self.division.as_ref()).is_some_and(|of| of.phase == DivisionPhase::Open);
-        if is_open && !self.whole.has_seat() && self.whole.has_open_requests() {
+        if is_open && self.whole.seat().is_none() && self.whole.has_open_requests() {
             self.with(call, GroupScope::Whole, RaftGroup::pass_requests_on);
         }
         for proposal in std::mem::take(&mut self.strays) {

@@ -15,7 +15,6 @@ use super::ahead::NoDraft;
 use super::{Leadership, QueuedProposal, RunningTurn};
 use crate::context::{DECISION_WAIT, StepContext};
 use crate::draft::Executed;
-use crate::replica::DraftRun;
 use crate::returns::ReturnedClaims;
 
 /// Nothing more is decided while so many bytes of decisions are not applied: the requests wait, and
@@ -185,7 +184,7 @@ impl Leadership {
                 return None;
             }
         };
-        let (replica, view, now) = (context.replica(), context.view(), context.now());
+        let (replica, now) = (context.replica(), context.now());
         // A later request may have to stay behind one that is parked.
         let later = self.queue.iter().take_while(|next| {
             self.parked.is_empty()
@@ -197,27 +196,10 @@ impl Leadership {
         });
         let later = &mut later.map(|next| &next.proposal.request);
         let mut replies = replica
-            .execute_joined(
-                DraftRun {
-                    draft: &mut draft,
-                    policy,
-                    view,
-                    now,
-                },
-                request,
-                later,
-            )
+            .execute_joined(context.run_on(&mut draft, policy), request, later)
             .into_iter();
         let mut reply = replies.next().unwrap_or_else(|| {
-            replica.execute(
-                DraftRun {
-                    draft: &mut draft,
-                    policy,
-                    view,
-                    now,
-                },
-                request.clone(),
-            )
+            replica.execute(context.run_on(&mut draft, policy), request.clone())
         });
         if !replica.copy_is(id, |copy| copy.backs(&draft)) {
             return Some(queued);

@@ -98,7 +98,7 @@ impl Releases {
         if count == 0 {
             return;
         }
-        let owners = context.owners();
+        let (owners, awake) = (context.owners(), context.awake());
         let timeout = context.replica().timeout()
             + time_for_pending(raft)
             + context.view().longest_round_trip();
@@ -124,10 +124,8 @@ impl Releases {
                 }
                 context.call().push(Effect::Publish(messages));
             }
-            let waited = context
-                .awake()
-                .since(*one.applied.get_or_insert(context.awake()));
-            let is_awaited = |at| is_expected(raft, one.index, context.awake().since(at));
+            let waited = awake.since(*one.applied.get_or_insert(awake));
+            let is_awaited = |at| is_expected(raft, one.index, awake.since(at));
             let is_local = one.level == ConsistencyLevel::LocalQuorum;
             let is_quorum = is_local || one.level == ConsistencyLevel::Quorum;
             let counts_stored = needs_majority

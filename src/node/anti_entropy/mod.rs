@@ -144,13 +144,7 @@ impl AntiEntropy {
         for shard in self.copies.shards() {
             losses.join(shard.lock().sync.take_losses());
         }
-        for (peer, loss) in losses.take_settled() {
-            call.note(Note::OwnWritesLost {
-                peer,
-                partitions: loss.partitions.len() as u64,
-                writes: loss.writes,
-            });
-        }
+        call.extend(losses.take_settled().into_iter().map(Effect::Note));
     }
 
     /// Whether this node, since its start, has at some time had everything that some peer had.

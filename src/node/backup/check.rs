@@ -4,6 +4,10 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use netdb_core::clock::DotSet;
+use netdb_core::formats::{
+    BACKUP_LARGE, BACKUP_LARGE_SLOTS, BACKUP_ORDERED, BACKUP_SLOTS, BACKUP_USERS,
+    BACKUP_USERS_SLOTS,
+};
 use netdb_core::object::{CollectionKind, DatabaseOrder, Namespace, is_large_name, is_later_row};
 use netdb_core::placement::{Keyspace, PartitionId};
 use xxhash_rust::xxh3::xxh3_128;
@@ -74,12 +78,12 @@ pub(super) struct Checker {
     bytes: u64,
     totals: BackupSize,
     has_libraries: bool,
-    pub(super) has_users: bool,
+    has_users: bool,
     /// Whether any row so far belongs to a list, a sorted set or a namespace with a prefix, or is
     /// a field that expires, or the databases are swapped, or there are libraries.
-    pub(super) needs_format_2: bool,
+    needs_format_2: bool,
     /// Whether e69b8ac0 cannot store any of the rows so far.
-    pub(super) has_later_row: bool,
+    has_later_row: bool,
 }
 
 impl Checker {
@@ -207,6 +211,18 @@ impl Checker {
             None => "end of the backup".to_owned(),
         };
         Flaw::OutOfOrder { found, expected }
+    }
+
+    /// The format that the rows so far need, in a file that began with the format `begun`.
+    pub(super) fn needed_format(&self, begun: u64) -> u64 {
+        match (self.has_later_row, begun) {
+            (_, BACKUP_SLOTS) if self.has_users => BACKUP_USERS_SLOTS,
+            _ if self.has_users => BACKUP_USERS,
+            (true, BACKUP_SLOTS) => BACKUP_LARGE_SLOTS,
+            (true, _) => BACKUP_LARGE,
+            (false, _) if self.needs_format_2 => BACKUP_ORDERED,
+            (false, begun) => begun,
+        }
     }
 }
 

@@ -1,10 +1,6 @@
 //! Writes a backup: takes pieces and returns the bytes of the file.
 
 use bytes::Bytes;
-use netdb_core::formats::{
-    BACKUP_LARGE, BACKUP_LARGE_SLOTS, BACKUP_ORDERED, BACKUP_SLOTS, BACKUP_USERS,
-    BACKUP_USERS_SLOTS,
-};
 
 use super::check::{BackupSize, Checker};
 use super::error::{Damage, Flaw};
@@ -97,14 +93,7 @@ impl BackupWriter {
     /// The bytes that must replace the first ones of the file, if its rows need a later format than
     /// the one that it began with.
     pub fn raised_format(&self) -> Option<Vec<u8>> {
-        let needed = match (self.checker.has_later_row, self.format) {
-            (_, BACKUP_SLOTS) if self.checker.has_users => BACKUP_USERS_SLOTS,
-            _ if self.checker.has_users => BACKUP_USERS,
-            (true, BACKUP_SLOTS) => BACKUP_LARGE_SLOTS,
-            (true, _) => BACKUP_LARGE,
-            (false, _) if self.checker.needs_format_2 => BACKUP_ORDERED,
-            (false, begun) => begun,
-        };
+        let needed = self.checker.needed_format(self.format);
         (needed > self.format).then(|| [MAGIC, &(needed as u16).to_le_bytes()].concat())
     }
 

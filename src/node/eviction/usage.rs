@@ -43,7 +43,7 @@ impl Pressure {
 pub(super) struct DataUsage {
     pub(super) pressures: Vec<Pressure>,
     pub(super) policies: [EvictionPolicy; DATABASES as usize],
-    counts: [KeyCounts; DATABASES as usize],
+    pub(super) counts: [KeyCounts; DATABASES as usize],
     pub(super) weights: [u64; DATABASES as usize],
     pub(super) weight: u64,
     /// Whether `weights` lacks some partitions.

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use netdb_core::clock::NodeId;
 use netdb_core::placement::PartitionId;
+use netdb_replication::Note;
 
 /// The lost writes found since the last report.
 #[derive(Debug, Default)]
@@ -15,9 +16,9 @@ pub(crate) struct Losses(BTreeMap<NodeId, Loss>);
 
 /// The lost writes that one peer knows.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Loss {
-    pub(crate) partitions: BTreeSet<PartitionId>,
-    pub(crate) writes: u64,
+struct Loss {
+    partitions: BTreeSet<PartitionId>,
+    writes: u64,
     /// Whether this round has found more.
     is_news: bool,
 }
@@ -43,10 +44,15 @@ impl Losses {
         }
     }
 
-    /// The losses that have not grown since the last call.
-    pub(crate) fn take_settled(&mut self) -> Vec<(NodeId, Loss)> {
+    /// A note for each loss that has not grown since the last call.
+    pub(crate) fn take_settled(&mut self) -> Vec<Note> {
         let is_settled = |_: &NodeId, loss: &mut Loss| !std::mem::take(&mut loss.is_news);
-        self.0.extract_if(.., is_settled).collect()
+        let note = |(peer, loss): (NodeId, Loss)| Note::OwnWritesLost {
+            peer,
+            partitions: loss.partitions.len() as u64,
+            writes: loss.writes,
+        };
+        self.0.extract_if(.., is_settled).map(note).collect()
     }
 }
 
@@ -66,11 +72,12 @@ mod tests {
         found.add(NodeId(1), PartitionId(5), 1);
         losses.join(found);
         assert!(losses.take_settled().is_empty(), "more has come");
-        let settled = losses.take_settled();
-        let [(NodeId(1), loss)] = settled.as_slice() else {
-            panic!("{settled:?}");
+        let lost = Note::OwnWritesLost {
+            peer: NodeId(1),
+            partitions: 2,
+            writes: 3,
         };
-        assert_eq!((loss.partitions.len(), loss.writes), (2, 3));
+        assert_eq!(losses.take_settled(), [lost]);
         assert!(losses.take_settled().is_empty());
     }
 }

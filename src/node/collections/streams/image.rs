@@ -68,8 +68,7 @@ impl StreamImage {
                 }
                 CONSUMERS => {
                     let ConsumerRecord { seen_ms, active_ms } = decoded(value).ok()?;
-                    image
-                        .group_in(&mut rest)?
+                    group_in(&mut image.groups, &mut rest)?
                         .consumers
                         .insert(rest, (seen_ms, active_ms));
                 }
@@ -78,7 +77,10 @@ impl StreamImage {
                         delivered_ms,
                         deliveries,
                     } = decoded(value).ok()?;
-                    let (group, name) = (image.group_in(&mut rest)?, EntryName::parse(rest)?);
+                    let (group, name) = (
+                        group_in(&mut image.groups, &mut rest)?,
+                        EntryName::parse(rest)?,
+                    );
                     let twin = group
                         .pending
                         .insert(name.id, (name.consumer, delivered_ms, deliveries));
@@ -100,13 +102,6 @@ impl StreamImage {
         }
         (image.last, image.deleted, image.added) = (head.last, head.deleted, head.added);
         Some(image)
-    }
-
-    /// The group whose name is taken from the front of an element's.
-    fn group_in(&mut self, name: &mut Bytes) -> Option<&mut GroupImage> {
-        let length = name.try_get_u32().ok()? as usize;
-        self.groups
-            .get_mut(&(length <= name.len()).then(|| name.split_to(length))?)
     }
 
     /// Passes the name and the value of each of its elements to `put`.
@@ -179,4 +174,13 @@ impl StreamImage {
         }
         Ok(())
     }
+}
+
+/// The group whose name is taken from the front of an element's name.
+fn group_in<'a>(
+    groups: &'a mut BTreeMap<Bytes, GroupImage>,
+    name: &mut Bytes,
+) -> Option<&'a mut GroupImage> {
+    let length = name.try_get_u32().ok()? as usize;
+    groups.get_mut(&(length <= name.len()).then(|| name.split_to(length))?)
 }

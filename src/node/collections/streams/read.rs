@@ -173,7 +173,7 @@ impl StreamView<'_> {
                     delivered_ms,
                     deliveries,
                 }) = self.record(&name.pending(group))?
-                    && self.now_ms.saturating_sub(delivered_ms) >= idle_ms
+                    && self.now_ms().saturating_sub(delivered_ms) >= idle_ms
                 {
                     found.push(PendingEntry {
                         id,

@@ -64,7 +64,7 @@ pub(super) struct WriterRecord {
     pub(super) last: StreamId,
     /// The greatest id among its entries that were deleted or trimmed.
     pub(super) removed: StreamId,
-    added: u64,
+    pub(super) added: u64,
 }
 
 /// What a stream knows besides its entries. It also keeps an empty stream in existence.

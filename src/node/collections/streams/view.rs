@@ -17,10 +17,10 @@ use netdb_replication::{
 const TWINS_MAX: usize = 16;
 
 pub(crate) struct StreamView<'a> {
-    pub(super) partition: &'a Partition,
-    pub(super) order: OrderedView<'a>,
-    pub(super) expiry: Expiry,
-    pub(super) now_ms: u64,
+    partition: &'a Partition,
+    order: OrderedView<'a>,
+    expiry: Expiry,
+    now_ms: u64,
     /// Bytes of the entries that were read.
     bytes: Cell<usize>,
 }
@@ -43,6 +43,22 @@ impl<'a> StreamView<'a> {
             now_ms,
             bytes: Cell::new(0),
         })
+    }
+
+    pub(super) fn partition(&self) -> &'a Partition {
+        self.partition
+    }
+
+    pub(super) fn order(&self) -> &OrderedView<'a> {
+        &self.order
+    }
+
+    pub(super) fn expiry(&self) -> Expiry {
+        self.expiry
+    }
+
+    pub(super) fn now_ms(&self) -> u64 {
+        self.now_ms
     }
 
     pub(super) fn exists(&self) -> Result<bool, RequestError> {

@@ -6,9 +6,11 @@
 use bytes::Bytes;
 use netdb_core::object::StreamId;
 
-use super::change::StreamChange;
-use super::names::{self, ENTRIES, EntryName};
-use super::records::{ConsumerRecord, GroupRecord, PendingRecord, StreamRecord};
+use super::StreamChange;
+use crate::collections::streams::names::{self, ENTRIES, EntryName};
+use crate::collections::streams::records::{
+    ConsumerRecord, GroupRecord, PendingRecord, StreamRecord,
+};
 use netdb_replication::{
     ClaimTerms, ConsumerWrite, RequestError, STREAM_STEP_MAX, StreamEntry, StreamSpan,
 };
@@ -40,7 +42,7 @@ impl StreamChange<'_> {
         name: &Bytes,
         write: ConsumerWrite,
     ) -> ConsumerRest {
-        let (before, now_ms) = (self.view.group(group)?, self.view.now_ms);
+        let (before, now_ms) = (self.view.group(group)?, self.view.now_ms());
         let known: Option<ConsumerRecord> = self.view.record(&names::consumer(group, name))?;
         let to = &mut ServedConsumer {
             group,
@@ -154,7 +156,7 @@ impl StreamChange<'_> {
         }
         to.is_active = true;
         let record = PendingRecord {
-            delivered_ms: self.view.now_ms,
+            delivered_ms: self.view.now_ms(),
             deliveries: 1,
         };
         self.hold(to.group, &name.held_by(to.name), record)
@@ -180,7 +182,7 @@ impl StreamChange<'_> {
                         to.group,
                         &name,
                         PendingRecord {
-                            delivered_ms: view.now_ms,
+                            delivered_ms: view.now_ms(),
                             deliveries,
                         },
                     )?;
@@ -200,7 +202,7 @@ impl StreamChange<'_> {
         id: StreamId,
         terms: ClaimTerms,
     ) -> Result<bool, RequestError> {
-        let (view, now_ms) = (self.view, self.view.now_ms);
+        let (view, now_ms) = (self.view, self.view.now_ms());
         let (pending, entries) = (
             view.twins(&names::pending_of(to.group), id)?,
             view.twins(ENTRIES, id)?,
@@ -217,7 +219,7 @@ impl StreamChange<'_> {
             (true, is_gone) => terms.is_forced && !is_gone,
             (false, true) => {
                 let writer = pending[0].writer;
-                !view.partition.lacks_writes_of(writer)
+                !view.partition().lacks_writes_of(writer)
                     && (idle_ms >= ARRIVAL_MS_MAX || view.head()?.has_removed(writer, id))
             }
             (false, false) => idle_ms >= terms.idle_ms,

@@ -3,9 +3,9 @@
 use bytes::Bytes;
 use netdb_core::object::{StreamFields, StreamId};
 
-use super::change::StreamChange;
-use super::names::{ENTRIES, EntryName, HEAD};
-use super::records::{EntryRecord, StreamHead, StreamRecord};
+use super::StreamChange;
+use crate::collections::streams::names::{ENTRIES, EntryName, HEAD};
+use crate::collections::streams::records::{EntryRecord, StreamHead, StreamRecord};
 use netdb_replication::{
     ELEMENTS_MAX, NewStreamId, Reply, RequestError, Side, StreamRefusal, StreamSpan, StreamStep,
     StreamTrim, StreamWrite, TrimGoal,
@@ -74,8 +74,8 @@ impl StreamChange<'_> {
         id: NewStreamId,
         fields: &StreamFields,
     ) -> Result<EntryName, RequestError> {
-        let writer = self.view.partition.writer();
-        let id = new_id(id, head.last, self.view.now_ms)?;
+        let writer = self.view.partition().writer();
+        let id = new_id(id, head.last, self.view.now_ms())?;
         let name = EntryName {
             id,
             writer,
@@ -137,8 +137,8 @@ impl StreamChange<'_> {
         }
         if count > done {
             // The rest ends at an id: entries that others add or trim meanwhile do not move it.
-            let rank = self.view.order.rank(ENTRIES)? + count - 1;
-            let last = self.view.order.keys(false, rank, 1)?.pop();
+            let rank = self.view.order().rank(ENTRIES)? + count - 1;
+            let last = self.view.order().keys(false, rank, 1)?.pop();
             let last = last.and_then(|name| StreamId::take(&mut name.strip_prefix(ENTRIES)?));
             let rest = StreamTrim {
                 goal: last

@@ -2,11 +2,11 @@
 
 use netdb_core::object::{CollectionKind, StreamId, end_row};
 
-use super::change::StreamChange;
-use super::names::{self, ENTRIES, GROUPS};
-use super::records::{MALFORMED, StreamHead};
+use super::StreamChange;
 use crate::collections::clear::{Writes, lasting};
 use crate::collections::cut::{CUT_ROWS_MIN, StreamCut};
+use crate::collections::streams::names::{self, ENTRIES, GROUPS};
+use crate::collections::streams::records::{MALFORMED, StreamHead};
 use netdb_replication::{ELEMENTS_MAX, RequestError};
 
 /// Most groups, consumers and pending entries from before a cut: they are written again in its step.
@@ -19,9 +19,9 @@ impl StreamChange<'_> {
         head: &mut StreamHead,
         count: u64,
     ) -> Result<u64, RequestError> {
-        let (view, order) = (self.view, &self.view.order);
+        let (view, order) = (self.view, &self.view.order());
         // The mark of a cut would replace an expiry time.
-        if !self.may_cut || count < CUT_ROWS_MIN || view.expiry.ends_at_ms.is_some() {
+        if !self.may_cut || count < CUT_ROWS_MIN || view.expiry().ends_at_ms.is_some() {
             return Ok(0);
         }
         let others = order.rank(ENTRIES)?;
@@ -29,7 +29,7 @@ impl StreamChange<'_> {
             return Ok(0);
         };
         let left = view
-            .partition
+            .partition()
             .ordered(CollectionKind::Stream, self.key, &cut.expiry())?;
         let others_left = left.rank(ENTRIES)?;
         let hidden = view.length()? - (left.count()? - others_left);
@@ -62,26 +62,26 @@ impl StreamChange<'_> {
 
     /// The latest cut that leaves the element with this rank.
     fn cut_before(&self, rank: u64) -> Result<Option<StreamCut>, RequestError> {
-        let (view, partition) = (self.view, self.view.partition);
-        let Some(kept) = view.order.keys(false, rank, 1)?.pop() else {
-            return Ok(StreamCut::of_all(partition, self.key, view.now_ms)?);
+        let (view, partition) = (self.view, self.view.partition());
+        let Some(kept) = view.order().keys(false, rank, 1)?.pop() else {
+            return Ok(StreamCut::of_all(partition, self.key, view.now_ms())?);
         };
-        let written = partition.versions(&view.order.row(&kept))?.last_hlc();
-        let before_ms = written.map_or(0, |hlc| hlc.wall_ms()).min(view.now_ms);
+        let written = partition.versions(&view.order().row(&kept))?.last_hlc();
+        let before_ms = written.map_or(0, |hlc| hlc.wall_ms()).min(view.now_ms());
         Ok(StreamCut::new(partition, self.key, before_ms)?)
     }
 
     /// The writes that keep the `count` elements besides entries which a cut would hide. None if they are
     /// too many, or if concurrent values would have to be joined.
     fn rewritten(&self, cut: StreamCut, count: usize) -> Result<Option<Writes>, RequestError> {
-        let (view, partition) = (self.view, self.view.partition);
+        let (view, partition) = (self.view, self.view.partition());
         let groups = view.names(GROUPS, &[], REWRITTEN_MAX + 1)?;
         if count.max(groups.len()) > REWRITTEN_MAX {
             return Ok(None);
         }
         for group in groups {
             if partition
-                .versions(&view.order.row(&names::group(&group)))?
+                .versions(&view.order().row(&names::group(&group)))?
                 .len()
                 > 1
             {
@@ -90,8 +90,8 @@ impl StreamChange<'_> {
         }
         let mut writes = Writes::new();
         for row in view
-            .order
-            .rows_written_in(view.expiry.gone_before_ms..cut.before_ms, count)?
+            .order()
+            .rows_written_in(view.expiry().gone_before_ms..cut.before_ms, count)?
         {
             let versions = partition.versions(&row)?;
             let only = versions.ordered_value().filter(|_| versions.len() == 1);

@@ -3,9 +3,9 @@
 use bytes::Bytes;
 use netdb_core::object::StreamId;
 
-use super::change::StreamChange;
-use super::names::{self, HEAD};
-use super::records::{ConsumerRecord, GroupRecord, StreamHead, StreamRecord};
+use super::StreamChange;
+use crate::collections::streams::names::{self, HEAD};
+use crate::collections::streams::records::{ConsumerRecord, GroupRecord, StreamHead, StreamRecord};
 use netdb_replication::{
     ELEMENTS_MAX, GroupStart, GroupWrite, RequestError, Side, StreamRefusal, StreamSpan,
     StreamStep, StreamWrite,
