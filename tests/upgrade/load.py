@@ -2,6 +2,7 @@
 
 import collections
 import random
+import socket
 import threading
 import time
 
@@ -206,5 +207,8 @@ def hold_pop(node, key):
     node.ask("RPUSH", key, *items)
     client = node.connect(is_narrow=True)
     client.send("LPOP", key, 2)
+    # Until the reply has begun, a new primary could repeat the pop, and deliver the short last item.
+    if not b"*2\r\n".startswith(begin := client.socket.recv(4, socket.MSG_PEEK)):
+        raise SystemExit(f"{node.name} does not pop two items: its reply begins with {begin}")
     node.await_true("does not hide the popped items", lambda: node.ask("LLEN", key) == 1)
     return client, items

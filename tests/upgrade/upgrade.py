@@ -187,6 +187,9 @@ def upgrade(old, new, directory, way, name, flags):
     count, own = CLUSTERS[name]
     os.mkdir(directory)
     count += way == "node-by-node"
+    # Before 0.2 a fourth member made a cluster sharded, unless it was told otherwise.
+    if not own and count > 3 and nodes.release_of(old) < 2:
+        own = ["--replicas", str(count)]
     all_nodes = nodes.cluster(directory, "upgrade", [[*own, *flags]] * count)
     run = Upgrade(old, new, list(all_nodes))
     try:
