@@ -5,7 +5,7 @@
 //! Meanwhile processes are killed, frozen and stopped, links are cut, disks are lost, and members
 //! leave and join. Then all faults end, all nodes must see each other and agree within a time limit,
 //! every key is read on every node, and the checker judges the history.
-//! Only builds with the feature `testing` can cut links (`src/runtime/net/link_faults.rs`). The
+//! Only builds with the feature `testing` can cut links (`src/runtime/transport/link_faults.rs`). The
 //! switch needs no privilege and no network namespace, so it works in any container.
 
 mod caller;

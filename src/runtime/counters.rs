@@ -6,7 +6,7 @@ use netdb_core::object::CollectionKind;
 use netdb_node::replication::PeerMessage;
 use netdb_node::request::{Reply, Request};
 
-use super::system::striped::Striped;
+use crate::system::striped::Striped;
 
 /// A number that any task may increase. It does not order memory accesses.
 #[derive(Debug, Default)]

@@ -11,15 +11,17 @@ use netdb_store::engine::Engine;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
-use super::api::causal_session::CausalSession;
-use super::api::views::{MemberView, Status, Submitted};
-use super::core::Core;
-use super::disk::fsync;
-use super::gossip::members::MemberSources;
-use super::operator::status;
-use super::primary::open_turn::OpenTurn;
-use super::{StartError, lifecycle};
-use crate::net::client_ports::ClientPorts;
+use crate::core::Core;
+use crate::error::StartError;
+use crate::gossip::members::MemberSources;
+use crate::lifecycle;
+use crate::operator::status;
+use crate::plane::fsync;
+use crate::plane::turn::OpenTurn;
+use crate::requests::Submitted;
+use crate::session::CausalSession;
+use crate::transport::ports::ClientPorts;
+use crate::views::{MemberView, Status};
 
 /// A running node. Clones are handles to the same node.
 ///
@@ -34,7 +36,7 @@ pub struct Handle {
     /// The time within [`standing_still`](Self::standing_still).
     paused_at_ms: Weak<u64>,
     #[cfg(feature = "testing")]
-    pub(super) stand_in: Option<Arc<dyn super::api::stand_in::StandIn>>,
+    pub(super) stand_in: Option<Arc<dyn crate::requests::stand_in::StandIn>>,
 }
 
 impl fmt::Debug for Handle {

@@ -52,72 +52,74 @@
 mod core;
 mod counters;
 mod directory;
-mod effects;
+mod disk;
+mod error;
+mod gossip;
 mod handle;
 mod lifecycle;
-mod primary;
-mod start;
-mod upgrade;
-
-mod api;
-mod disk;
-mod gossip;
+mod messages;
 mod net;
 mod operator;
+mod plane;
+mod requests;
+mod session;
+mod settings;
+mod start;
+mod surveys;
 pub mod system;
 #[cfg(test)]
 mod tests;
+mod transport;
+mod upgrade;
+mod views;
 
-pub use api::batch::RequestBatch;
-pub use api::causal_session::CausalSession;
-pub use api::contexts::NoContext;
-pub use api::last_decision::{LastDecision, StepsPermit};
-pub use api::listeners::{
-    ClientCounters, CommandLatency, ExpiryListener, Listener, ListenerId, Listeners,
-};
-pub use api::local_commands::{CommandRunner, LocalCommands, LocalFailure, LocalReplies};
-pub use api::long_commands::{Deletion, UnderWay};
-pub use api::prefetch::{Prefetch, RowPreparation};
-#[cfg(feature = "testing")]
-pub use api::stand_in::StandIn;
-pub use api::survey::{Survey, SurveyResult, SurveyReturn};
-pub use api::system::{SystemData, SystemReach, system_key, system_names};
-pub use api::tokens::{AfterError, TokenError};
-pub use api::views::{ClockView, DiskView, MemberView, ScanPage, Status, Submitted, reply_of};
-pub use api::write_progress::{Goal, ProgressError, Reached};
 pub use counters::Counter;
 pub use directory::key_placement::recorded_placement;
 pub use directory::names::{NAME_BYTES_MAX, full_host_name, host_name};
 pub use directory::{is_open_to_others, keep_files_private};
+pub use error::StartError;
 pub use handle::{Handle, failure};
-pub use net::client_ports::ClientPorts;
-pub use net::limiter::Limiter;
-pub use net::ports::http_listener;
+pub use messages::{
+    ClientCounters, CommandLatency, ExpiryListener, Listener, ListenerId, Listeners,
+};
 pub use netdb_core::placement::is_system_key;
 pub use netdb_store::Authorship;
 pub use operator::Operator;
 pub use operator::group::{DecisionMode, DecisionsView, GroupReport, MemberShare};
 pub use operator::merge::{ClusterView, MergeView};
-pub use operator::readiness::NotReady;
 pub use operator::regions::{RegionView, RegionsView};
 pub use operator::replica_count::ReplicasView;
-pub use operator::settings::{LiveSettings, Program, UsersFile};
-pub use operator::views::{
-    HandoffWait, OwnerView, OwnersView, PlacementView, PlanView, PlannedJoin, PlannedMember,
-    RebalanceView, SeatProgress, SeatView,
-};
-pub use primary::delivery::ItemDelivery;
-pub use primary::open_turn::OpenTurn;
-pub use primary::wait_queue::InQueue;
-pub use primary::whole_commits::CommandLock;
-pub use start::error::StartError;
+pub use operator::status::NotReady;
+pub use plane::commits::CommandLock;
+pub use plane::turn::OpenTurn;
+pub use requests::batch::RequestBatch;
+pub use requests::delivery::ItemDelivery;
+pub use requests::local_commands::{CommandRunner, LocalCommands, LocalFailure, LocalReplies};
+pub use requests::long_commands::{Deletion, UnderWay};
+pub use requests::prefetch::{Prefetch, RowPreparation};
+pub use requests::replicas::{Goal, ProgressError, Reached};
+#[cfg(feature = "testing")]
+pub use requests::stand_in::StandIn;
+pub use requests::system::{SystemData, SystemReach, system_key, system_names};
+pub use requests::tokens::{AfterError, NoContext, TokenError};
+pub use requests::wait_queue::InQueue;
+pub use requests::{Submitted, reply_of};
+pub use session::{CausalSession, LastDecision, StepsPermit};
+pub use settings::{LiveSettings, Program, UsersFile};
 pub use start::{Starting, start};
+pub use surveys::{Survey, SurveyResult, SurveyReturn};
 pub use system::background::{aside, own_task};
 pub use system::descriptors::{clients_within_limit, open_files, raise_open_files_limit};
+pub use system::limiter::Limiter;
 pub use system::memory::{
     client_memory, fit_pages_to_budget, kib_of, resident_bytes, script_memory,
 };
 pub use system::striped::Striped;
+pub use transport::ports::{ClientPorts, http_listener};
+pub use views::{
+    ClockView, DiskView, HandoffWait, MemberView, OwnerView, OwnersView, PlacementView, PlanView,
+    PlannedJoin, PlannedMember, RebalanceView, ScanPage, SeatProgress, SeatView, Status,
+};
 
 /// The former name of [`CausalSession`].
 #[deprecated(note = "it is called CausalSession")]

@@ -8,9 +8,9 @@ use netdb_config::log::{error, info, warn};
 use netdb_gossip::membership::{Input, Member, State};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use super::StartError;
-use super::core::Core;
-use super::gossip::timekeeping;
+use crate::core::Core;
+use crate::error::StartError;
+use crate::gossip::timekeeping;
 
 /// How long seeds may stay silent before a node is ready alone.
 pub(super) const SILENT_SEEDS_WAIT: Duration = Duration::from_secs(2);

@@ -12,9 +12,10 @@ use std::{fs, io, thread};
 use netdb_config::CLUSTER_PORT_DEFAULT;
 use netdb_disk::{overview, process_of};
 
+use super::home::engine_directory;
 use super::identity_file;
+use super::names::listed;
 use crate::StartError;
-use crate::disk::storage::{engine_directory, listed};
 
 /// The default place for data, relative to the working directory.
 const PARENT: &str = "netdb-data";

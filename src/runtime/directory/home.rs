@@ -13,11 +13,10 @@ use netdb_node::{MemberParams, remembered};
 
 use super::default_place::{self, WantedPlace};
 use super::identity_file::{self, IdentityFile};
+use super::names::node_id;
 use super::node_identity::{ClusterSettings, IdentityFileError, MemberContact, NodeIdentity};
 use super::{key_placement, undeclared};
 use crate::StartError;
-use crate::directory::names::node_id;
-use crate::disk::storage::engine_directory;
 
 /// The data directory and identity of a node that starts.
 pub(crate) struct Home {
@@ -326,6 +325,11 @@ impl Before {
         };
         Ok((Some(identity), strays))
     }
+}
+
+/// The engine's directory in a node's data directory.
+pub(crate) fn engine_directory(directory: &Path) -> PathBuf {
+    directory.join("store")
 }
 
 #[cfg(test)]

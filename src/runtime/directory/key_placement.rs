@@ -5,9 +5,9 @@ use std::path::Path;
 use netdb_core::placement::{Founding, KeyPlacement};
 use netdb_disk::overview;
 
+use super::home::engine_directory;
 use super::identity_file;
 use super::node_identity::NodeIdentity;
-use crate::disk::storage::engine_directory;
 
 /// How the keys in a data directory are placed, or in its store; none if no file says so. Three
 /// files record it, because rows that are read with another placement look damaged. Blocks.

@@ -7,21 +7,19 @@
 //!
 //! [`Home::find`] looks for the directory and reads the identity, and changes nothing on the disk.
 //! [`Home::move_in`] follows once the process has locked the directory. While the node runs,
-//! [`keep`] updates the members in the file.
+//! a task updates the members in the file.
 
 mod default_place;
 pub(super) mod generation;
 mod home;
 mod identity_file;
-mod keep;
 pub(super) mod key_placement;
 pub(super) mod names;
-mod node_identity;
+pub(super) mod node_identity;
 mod private;
 mod undeclared;
 
-pub(super) use home::Home;
+pub(super) use home::{Home, engine_directory};
 pub(super) use identity_file::IdentityFile;
-pub(super) use keep::keep;
 pub(super) use private::make;
 pub use private::{is_open_to_others, keep_files_private};

@@ -107,6 +107,16 @@ pub(crate) fn is_made_of(id: NodeId, cluster: &str, name: &str) -> bool {
     (0..ATTEMPTS_KNOWN).any(|attempt| id == node_id(cluster, name, attempt))
 }
 
+/// The first `max` items as text, and how many more there are.
+pub(crate) fn listed(mut items: Vec<String>, max: usize) -> String {
+    let more = items.len().saturating_sub(max);
+    items.truncate(max);
+    match more {
+        0 => items.join(", "),
+        more => format!("{} and {more} more", items.join(", ")),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use netdb_core::placement::Profile;

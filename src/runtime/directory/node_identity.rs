@@ -95,7 +95,7 @@ impl From<&ClusterConfig> for ClusterSettings {
 
 impl ClusterSettings {
     /// Takes over the present and former numbers of replicas, if the roster has them.
-    pub(super) fn follow(&mut self, roster: &Roster) {
+    pub(crate) fn follow(&mut self, roster: &Roster) {
         if let Some(replicas) = roster.replicas() {
             self.replicas = replicas.count;
             self.former_replicas = replicas.former().collect();
@@ -186,7 +186,7 @@ struct FormatField {
 
 impl NodeIdentity {
     /// A node of which only this is known.
-    pub(super) fn new(id: NodeId, name: &str, cluster: ClusterSettings) -> Self {
+    pub(crate) fn new(id: NodeId, name: &str, cluster: ClusterSettings) -> Self {
         Self {
             id,
             name: name.to_owned(),

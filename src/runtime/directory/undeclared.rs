@@ -11,8 +11,7 @@ use std::collections::BTreeSet;
 use netdb_core::clock::NodeId;
 use netdb_core::placement::{Claim, Phase, Roster};
 
-use crate::directory::names::{is_made_of, node_id};
-use crate::disk::storage::listed;
+use super::names::{is_made_of, listed, node_id};
 
 /// Most names in one message.
 const NAMES_MAX: usize = 10;

@@ -9,7 +9,7 @@ use netdb_store::engine::{Batch, Engine, EngineError, Reader, Reopened, Space};
 use netdb_store::{MemoryRoom, RowBudget, row_bytes};
 
 use super::health::DiskHealth;
-use crate::Striped;
+use crate::system::striped::Striped;
 
 /// One opening of a storage engine. It knows whether there are commits since the last fsync, and
 /// accepts nothing more once an operation has failed.

@@ -1,20 +1,27 @@
 //! The state of the disk, in one place. The engine reports failures and written bytes to it, status
 //! reports read it, and it holds the gate that stops writes.
+//!
+//! The state machine for the health of a disk. It does no I/O.
+//!
+//! A failed disk is tried again after a pause. The pause doubles while the disk keeps failing, even
+//! if it works for a moment in between. Writes stop before a disk is full: writes that were
+//! accepted must still reach their tables, which takes room.
 
 use std::mem::discriminant;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use netdb_config::log::{error, info};
+use netdb_core::machine::{Instant, Now};
 use netdb_node::Gate;
 use netdb_store::engine::Space;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use super::health_state::{Condition, DiskState};
-use crate::api::views::DiskView;
 use crate::system::clock::TimeSource;
 use crate::system::descriptors;
+use crate::views::DiskView;
 
 /// The state of the disk, shared by all tasks.
 pub(crate) struct DiskHealth {
@@ -203,5 +210,352 @@ impl DiskHealth {
             saved_ms: self.saved_ms.load(Ordering::Acquire),
             unsaved: 0,
         }
+    }
+}
+
+/// The first pause before a failed disk is tried again: long enough for a short outage of a device
+/// to end.
+const PAUSE_MIN: Duration = Duration::from_secs(1);
+
+/// The longest pause: an operator who has freed space should not have to wait for long.
+const PAUSE_MAX: Duration = Duration::from_secs(30);
+
+/// If a disk has worked for this long, its next failure counts as a new one and begins with the
+/// first pause.
+const STEADY_AFTER: Duration = Duration::from_secs(60);
+
+/// Most bytes kept free for flushes, compaction and the logs of the system, on large disks.
+const RESERVE_MAX: u64 = 256 * 1024 * 1024;
+
+/// The pause before a database that lacked file descriptors is opened again. It does not grow:
+/// checking costs nothing, and descriptors are free again as soon as others close theirs.
+const DESCRIPTORS_PAUSE: Duration = Duration::from_secs(1);
+
+/// A failure with an unknown cause is attributed to a shortage of descriptors that was seen this
+/// recently. The database does not say why it failed in the background, and the next write may
+/// notice it some time later.
+const SHORTAGE_REMEMBERED: Duration = Duration::from_secs(5);
+
+/// Of a small disk, one part in this many is kept free.
+const RESERVE_PART: u64 = 16;
+
+/// Of a disk, one part in this many, [`DELETES_MAX`] bytes at most, is reserved for deletes: they
+/// take room before they free any. Writes resume only when twice this room is free. Otherwise a
+/// nearly full disk would stop and resume every second.
+const DELETES_PART: u64 = 64;
+
+/// Room for some hundred thousand deletes.
+const DELETES_MAX: u64 = 64 * 1024 * 1024;
+
+/// Of the remaining room, one part in this many may be written before the free space is checked
+/// again. Each write takes room twice: in the journal and in a table.
+const ALLOWANCE_PART: u64 = 8;
+
+/// The least that may be written between two checks, which cost more than smaller writes.
+const ALLOWANCE_MIN: u64 = 256 * 1024;
+
+/// How many bytes must stay free: a fixed reserve, less on a small disk, what the engine still has
+/// to write from its buffers, and what its next compaction needs.
+pub(super) fn reserve(space: Space) -> u64 {
+    least(space).saturating_add(space.merged_bytes)
+}
+
+/// The part of the reserve without which nothing can be written. Compaction may be using the rest.
+fn least(space: Space) -> u64 {
+    let part = space.total_bytes / RESERVE_PART;
+    part.min(RESERVE_MAX).saturating_add(space.buffered_bytes)
+}
+
+/// How many more bytes are for deletes only.
+fn deletes(space: Space) -> u64 {
+    (space.total_bytes / DELETES_PART).min(DELETES_MAX)
+}
+
+/// The condition of a disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Condition {
+    /// Writes are accepted.
+    Healthy,
+    /// There is too little room for new writes, and perhaps even for deletes.
+    Full { takes_deletes: bool },
+    /// The disk is so slow that too many accepted writes wait for it.
+    Slow,
+    /// The disk did not accept a write.
+    Failed,
+    /// The process had no file descriptors left for a write. The disk itself is healthy.
+    NoDescriptors,
+}
+
+/// The state machine: see the module.
+#[derive(Debug)]
+pub(super) struct DiskState {
+    pub(super) condition: Condition,
+    /// Start of a condition that is not healthy, in milliseconds since the Unix epoch.
+    pub(super) since_ms: u64,
+    /// The last failed operation and the system's error.
+    failure: String,
+    /// When a failed disk is tried again.
+    again: Instant,
+    /// How much room there is, if known.
+    pub(super) space: Option<Space>,
+    pause: Duration,
+    /// When the disk last began to work.
+    worked_from: Instant,
+    /// When the process was last seen to be short of descriptors.
+    short_at: Option<Instant>,
+}
+
+impl DiskState {
+    /// A healthy disk.
+    pub(super) fn new(now: Now) -> Self {
+        Self {
+            condition: Condition::Healthy,
+            since_ms: now.wall_ms,
+            failure: String::new(),
+            again: now.mono,
+            space: None,
+            pause: PAUSE_MIN,
+            worked_from: now.mono,
+            short_at: None,
+        }
+    }
+
+    /// Whether a write has failed, and the data has not been opened again since.
+    pub(super) fn has_failed(&self) -> bool {
+        matches!(self.condition, Condition::Failed | Condition::NoDescriptors)
+    }
+
+    /// What is wrong with the disk, if anything is.
+    pub(super) fn cause(&self) -> Option<String> {
+        match self.condition {
+            Condition::Healthy => None,
+            Condition::Full { .. } => self.space.map(|space| {
+                let (free, kept) = (space.free_bytes, reserve(space));
+                format!("{free} bytes are free, and {kept} are kept for what was taken already")
+            }),
+            Condition::Slow => Some("it does not keep up with writes".to_owned()),
+            Condition::Failed | Condition::NoDescriptors => Some(self.failure.clone()),
+        }
+    }
+
+    /// Notes that the process is short of descriptors.
+    pub(super) fn saw_shortage(&mut self, now: Now) {
+        self.short_at = Some(now.mono);
+    }
+
+    /// A write failed, or the data could not be opened again.
+    pub(super) fn failed(&mut self, now: Now, failure: String) {
+        let is_first = !self.has_failed();
+        if is_first {
+            self.since_ms = now.wall_ms;
+        }
+        self.failure = failure;
+        let was_short = |at: Instant| now.mono.since(at) < SHORTAGE_REMEMBERED;
+        if self.short_at.is_some_and(was_short) {
+            self.condition = Condition::NoDescriptors;
+            self.again = now.mono + DESCRIPTORS_PAUSE;
+            return;
+        }
+        if is_first && now.mono.since(self.worked_from) >= STEADY_AFTER {
+            self.pause = PAUSE_MIN;
+        }
+        self.condition = Condition::Failed;
+        self.again = now.mono + self.pause;
+        self.pause = (self.pause * 2).min(PAUSE_MAX);
+    }
+
+    /// Whether a failed disk should be tried now: its pause is over, and there is room.
+    pub(super) fn is_due(&self, now: Now) -> bool {
+        self.has_failed() && self.again <= now.mono && self.has_room()
+    }
+
+    /// The data was opened again.
+    pub(super) fn reopened(&mut self, now: Now) {
+        self.condition = Condition::Healthy;
+        self.worked_from = now.mono;
+        self.look(now, self.space);
+    }
+
+    /// Takes in how much room there is, if known.
+    pub(super) fn look(&mut self, now: Now, space: Option<Space>) {
+        self.space = space;
+        let Some(space) = space else {
+            return;
+        };
+        if self.condition == Condition::Healthy {
+            self.since_ms = now.wall_ms;
+        }
+        let takes_deletes = space.free_bytes >= least(space);
+        let is_full = space.free_bytes < reserve(space).saturating_add(deletes(space));
+        self.condition = match self.condition {
+            Condition::Healthy if is_full => Condition::Full { takes_deletes },
+            Condition::Healthy if space.is_clogged => Condition::Slow,
+            Condition::Slow if !space.is_clogged => Condition::Healthy,
+            Condition::Full { .. } if self.has_room() => Condition::Healthy,
+            Condition::Full { .. } => Condition::Full { takes_deletes },
+            same => same,
+        };
+    }
+
+    /// How many bytes may be written before the free space is checked again.
+    pub(super) fn allowance(&self) -> u64 {
+        let Some(space) = self.space else {
+            return u64::MAX;
+        };
+        let kept = reserve(space).saturating_add(deletes(space));
+        let room = space.free_bytes.saturating_sub(kept);
+        (room / ALLOWANCE_PART).max(ALLOWANCE_MIN)
+    }
+
+    /// Whether there is enough room to resume writes, as far as is known.
+    fn has_room(&self) -> bool {
+        self.space.is_none_or(|space| {
+            let beyond = deletes(space).saturating_mul(2);
+            space.free_bytes >= reserve(space).saturating_add(beyond)
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MB: u64 = 1024 * 1024;
+
+    fn at(secs: u64) -> Now {
+        Now {
+            mono: Instant::from_elapsed(Duration::from_secs(secs)),
+            wall_ms: secs * 1_000,
+        }
+    }
+
+    fn space(free_mb: u64, total_mb: u64, buffered_mb: u64) -> Space {
+        Space {
+            free_bytes: free_mb * MB,
+            total_bytes: total_mb * MB,
+            is_clogged: false,
+            buffered_bytes: buffered_mb * MB,
+            merged_bytes: 0,
+        }
+    }
+
+    #[test]
+    fn the_reserve_fits_the_disk_and_holds_what_is_buffered() {
+        assert_eq!(reserve(space(0, 1_000_000, 0)), 256 * MB);
+        assert_eq!(reserve(space(0, 64, 0)), 4 * MB);
+        assert_eq!(reserve(space(0, 64, 30)), 34 * MB);
+        assert_eq!(reserve(space(0, 1_000_000, 300)), 556 * MB);
+        let merging = Space {
+            merged_bytes: 40 * MB,
+            ..space(0, 64, 30)
+        };
+        assert_eq!(reserve(merging), 74 * MB);
+    }
+
+    #[test]
+    fn a_disk_that_fills_stops_before_and_resumes_well_above() {
+        let mut disk = DiskState::new(at(0));
+        let mut look = |now, free_mb: Option<u64>| {
+            disk.look(at(now), free_mb.map(|free_mb| space(free_mb, 64, 0)));
+            (disk.condition, disk.since_ms)
+        };
+        let full = |takes_deletes| (Condition::Full { takes_deletes }, 2_000);
+        assert_eq!(look(0, None).0, Condition::Healthy, "it says nothing");
+        assert_eq!(look(1, Some(5)).0, Condition::Healthy);
+        assert_eq!(look(2, Some(4)), full(true));
+        assert_eq!(look(3, Some(3)), full(false));
+        assert_eq!(look(3, Some(4)), full(true));
+        assert_eq!(look(3, Some(5)), full(true), "not yet");
+        assert_eq!(look(4, Some(6)).0, Condition::Healthy);
+    }
+
+    #[test]
+    fn a_disk_that_does_not_keep_up_stops_until_it_does() {
+        let mut disk = DiskState::new(at(0));
+        let clogged = Space {
+            is_clogged: true,
+            ..space(84, 64, 0)
+        };
+        for now in [1, 2] {
+            disk.look(at(now), Some(clogged));
+            assert_eq!((disk.condition, disk.since_ms), (Condition::Slow, 1_000));
+        }
+        disk.look(at(3), Some(space(84, 64, 0)));
+        assert_eq!(disk.condition, Condition::Healthy);
+    }
+
+    #[test]
+    fn the_less_room_the_sooner_it_is_looked_at_again() {
+        let mut disk = DiskState::new(at(0));
+        assert_eq!(disk.allowance(), u64::MAX);
+        disk.look(at(0), Some(space(85, 64, 0)));
+        assert_eq!(disk.allowance(), 10 * MB);
+        disk.look(at(0), Some(space(4, 64, 0)));
+        assert_eq!(disk.allowance(), ALLOWANCE_MIN);
+    }
+
+    #[test]
+    fn a_disk_that_keeps_failing_is_tried_ever_less_often() {
+        let mut disk = DiskState::new(at(0));
+        disk.failed(at(100), "first".to_owned());
+        let (mut now, mut pauses) = (100, Vec::new());
+        for _ in 0..8 {
+            let pause = (0..).find(|s| disk.is_due(at(now + s))).unwrap();
+            pauses.push(pause);
+            now += pause;
+            disk.failed(at(now), "again".to_owned());
+        }
+        assert_eq!(pauses, [1, 2, 4, 8, 16, 30, 30, 30]);
+        assert_eq!(
+            (disk.condition, disk.since_ms),
+            (Condition::Failed, 100_000)
+        );
+        assert_eq!(disk.cause().as_deref(), Some("again"));
+    }
+
+    #[test]
+    fn a_disk_that_worked_for_a_moment_only_has_not_recovered() {
+        let mut disk = DiskState::new(at(0));
+        for again in [1, 2, 4] {
+            disk.failed(at(10), String::new());
+            assert!(!disk.is_due(at(10 + again - 1)) && disk.is_due(at(10 + again)));
+            disk.reopened(at(10));
+            assert_eq!(disk.condition, Condition::Healthy);
+        }
+        disk.failed(at(70), String::new());
+        assert!(disk.is_due(at(71)), "it worked for a minute");
+    }
+
+    #[test]
+    fn a_shortage_of_descriptors_is_no_failure_of_the_disk() {
+        let mut disk = DiskState::new(at(0));
+        disk.saw_shortage(at(99));
+        disk.failed(at(100), "too many open files".to_owned());
+        for now in 101..120 {
+            assert_eq!(disk.condition, Condition::NoDescriptors);
+            assert!(disk.is_due(at(now)), "the pause does not grow");
+            disk.saw_shortage(at(now));
+            disk.failed(at(now), String::new());
+        }
+        // The disk still fails although there are descriptors again: so the disk itself has failed.
+        disk.failed(at(130), "broken".to_owned());
+        assert_eq!(
+            (disk.condition, disk.since_ms),
+            (Condition::Failed, 100_000)
+        );
+    }
+
+    #[test]
+    fn a_disk_that_failed_is_not_tried_without_room() {
+        let mut disk = DiskState::new(at(0));
+        disk.failed(at(0), String::new());
+        disk.look(at(60), Some(space(1, 64, 0)));
+        assert_eq!(disk.condition, Condition::Failed);
+        assert!(!disk.is_due(at(60)));
+        disk.look(at(61), Some(space(9, 64, 0)));
+        assert_eq!(disk.condition, Condition::Failed);
+        assert!(disk.is_due(at(61)));
+        disk.reopened(at(61));
+        assert_eq!(disk.condition, Condition::Healthy);
     }
 }

@@ -1,9 +1,6 @@
-//! The disk: opening the data, fsync, free space, and recovery from failures.
+//! The disk: opening the data,  free space, and recovery from failures.
 
-pub(super) mod fail_stop;
-pub(super) mod fsync;
-pub(super) mod fsync_waiters;
-pub(super) mod health;
-mod health_state;
-pub(super) mod storage;
-pub(super) mod upkeep;
+pub(crate) mod fail_stop;
+pub(crate) mod health;
+pub(crate) mod storage;
+pub(crate) mod upkeep;

@@ -1,6 +1,6 @@
 //! Opens the data of a node.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
@@ -13,14 +13,10 @@ use netdb_store::engine::{Engine, EngineError, Memory};
 use rand::Rng;
 
 use crate::StartError;
-use crate::directory;
+use crate::directory::names::listed;
+use crate::directory::{self, engine_directory};
 use crate::system::clock::wall_ms;
 use crate::system::descriptors;
-
-/// The engine's directory in a node's data directory.
-pub(crate) fn engine_directory(directory: &Path) -> PathBuf {
-    directory.join("store")
-}
 
 /// The data directory as text, or `memory`.
 pub(crate) fn place(directory: Option<&Path>) -> String {
@@ -102,14 +98,4 @@ fn tell_of_repair(directory: &Path, repaired: &Repaired) {
         bad = listed(bad, LISTED_MAX),
         "data is damaged: set aside, to be fetched again from the other members"
     );
-}
-
-/// The first `max` items as text, and how many more there are.
-pub(crate) fn listed(mut items: Vec<String>, max: usize) -> String {
-    let more = items.len().saturating_sub(max);
-    items.truncate(max);
-    match more {
-        0 => items.join(", "),
-        more => format!("{} and {more} more", items.join(", ")),
-    }
 }

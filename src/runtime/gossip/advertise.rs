@@ -7,7 +7,7 @@ use tokio::net::UdpSocket;
 
 use super::seeds;
 use crate::StartError;
-use crate::net::ports;
+use crate::transport::ports;
 
 /// The address at which others reach the node that listens on `listen`.
 ///

@@ -20,9 +20,8 @@ use netdb_core::clock::NodeId;
 use netdb_core::placement::{Phase, Placement, Plan, Roster, Tally};
 use netdb_gossip::membership::{Member, State};
 
-use crate::api::views::MemberView;
 use crate::core::{Clocks, Core, FactsTable, MemberSnapshot};
-use crate::operator::views::{SeatProgress, SeatView};
+use crate::views::{MemberView, SeatProgress, SeatView};
 
 /// Stands for an address that is unknown or does not apply.
 pub(crate) const NOWHERE: SocketAddr = SocketAddr::V4(SocketAddrV4::new(Ipv4Addr::UNSPECIFIED, 0));

@@ -6,28 +6,27 @@
 //! probes may be waiting there.
 
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use netdb_config::log::{debug, error, warn};
+use netdb_config::log::{debug, error, info, warn};
 use netdb_core::machine::Machine;
 use netdb_core::protocol::ReleaseTooOld;
 use netdb_gossip::membership::{
-    Event, Hello, Identity, Input, Membership, Output, Packet, RefusedReason, Sender,
+    Event, Hello, Identity, Input, Member, Membership, Output, Packet, RefusedReason, Sender,
 };
 use netdb_gossip::wire::{
     DATAGRAM_BYTES_MAX, Datagram, DatagramError, DatagramOpener, DatagramSealer,
 };
 use tokio::net::UdpSocket;
-use tokio::sync::mpsc;
-use tokio::time::Instant;
+use tokio::sync::{mpsc, watch};
+use tokio::time::{Instant, timeout};
 
-use super::membership_events;
 use super::timekeeping::Timekeeping;
 use super::udp_sender::Outbox;
-use crate::core::{Core, MemberSnapshot};
-use crate::net::limiter::log_limited;
+use crate::core::{Core, FactsTable, MemberSnapshot};
 use crate::system::background::own_thread;
+use crate::system::limiter::log_limited;
 
 /// Datagrams read from the socket before the timers are served. More than a round ever finds on
 /// a healthy network, and few enough that a flood cannot delay the timers.
@@ -313,7 +312,7 @@ impl MembershipTask {
     }
 
     fn happened(&mut self, event: Event) {
-        membership_events::log(&event, &self.core);
+        log(&event, &self.core);
         match event {
             Event::Conflict { holder } => self.name_conflict = Some(holder),
             Event::Joined(_) => self.name_conflict = None,
@@ -367,4 +366,84 @@ impl MembershipTask {
         ]);
         self.core.roster.send_replace(Arc::new(roster));
     }
+}
+
+/// Some rounds of gossip.
+const NAME_WAIT: Duration = Duration::from_secs(3);
+
+/// Logs one event of membership.
+fn log(event: &Event, core: &Arc<Core>) {
+    match event {
+        Event::Joined(member) => drop(tokio::spawn(note_joined(
+            Arc::downgrade(core),
+            core.facts.subscribe(),
+            *member,
+        ))),
+        Event::Recovered(member) => note_member(core, member, "member recovered"),
+        Event::Left(member) if core.data.cluster().is_member(member.identity.id) => {
+            note_member(core, member, "member stopped");
+        }
+        Event::Left(member) => note_member(core, member, "member left"),
+        Event::Suspected(member) => warn_member(core, member, "member suspected"),
+        Event::Failed(member) => warn_member(core, member, "member failed"),
+        Event::Restarted { old, new } => info!(
+            member = %name_of(core, new),
+            addr = %new.identity.addr,
+            generation = new.identity.generation,
+            old_generation = old.generation,
+            "member restarted"
+        ),
+        Event::Renewed(identity) => warn!(
+            generation = identity.generation,
+            bump = identity.bump,
+            "this node was declared failed by mistake and took a new name"
+        ),
+        Event::Conflict { holder } => error!(
+            name = core.profile.name,
+            holder = %holder.addr,
+            "another live node has this node's name; not joining while that lasts"
+        ),
+        Event::Refused { from, reason, .. } => {
+            warn!(%from, %reason, "refused by or refusing a node");
+        }
+    }
+}
+
+/// The name of a member comes by gossip, a moment after the member.
+async fn note_joined(
+    core: Weak<Core>,
+    mut facts: watch::Receiver<Arc<FactsTable>>,
+    member: Member,
+) {
+    let _ = timeout(
+        NAME_WAIT,
+        facts.wait_for(|all| all.contains_key(&member.identity.id)),
+    )
+    .await;
+    if let Some(core) = core.upgrade() {
+        note_member(&core, &member, "member joined");
+    }
+}
+
+fn note_member(core: &Core, member: &Member, what: &'static str) {
+    let (identity, incarnation) = (&member.identity, member.incarnation);
+    let (addr, generation) = (identity.addr, identity.generation);
+    if identity.id == core.profile.id {
+        debug!(%addr, "this node: {what}");
+        return;
+    }
+    info!(member = %name_of(core, member), %addr, generation, incarnation, "{what}");
+}
+
+fn warn_member(core: &Core, member: &Member, what: &'static str) {
+    let (identity, incarnation) = (&member.identity, member.incarnation);
+    let (addr, generation) = (identity.addr, identity.generation);
+    warn!(member = %name_of(core, member), %addr, generation, incarnation, "{what}");
+}
+
+/// The member's name if its node facts have arrived, otherwise its id.
+fn name_of(core: &Core, member: &Member) -> String {
+    let (id, facts) = (member.identity.id, core.facts.borrow());
+    let facts = facts.get(&id);
+    facts.map_or_else(|| id.to_string(), |facts| facts.name.clone())
 }

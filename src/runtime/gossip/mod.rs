@@ -1,14 +1,13 @@
 //! Gossip over one UDP port: membership by SWIM, node facts by chitchat, and their consequences.
 
-pub(super) mod advertise;
-pub(super) mod bootstrap;
-pub(super) mod members;
-pub(super) mod membership;
-mod membership_events;
-pub(super) mod name_conflicts;
-pub(super) mod node_facts;
+pub(crate) mod advertise;
+pub(crate) mod contacts;
+pub(crate) mod formation;
+pub(crate) mod members;
+pub(crate) mod membership;
+pub(crate) mod name_conflicts;
+pub(crate) mod node_facts;
 mod scuttlebutt;
-pub(super) mod seed_report;
-pub(super) mod seeds;
-pub(super) mod timekeeping;
-pub(super) mod udp_sender;
+pub(crate) mod seeds;
+pub(crate) mod timekeeping;
+pub(crate) mod udp_sender;

@@ -12,8 +12,8 @@ use netdb_core::clock::NodeId;
 use tokio::time::sleep;
 
 use super::members::MemberSources;
-use crate::api::views::MemberView;
 use crate::core::Core;
+use crate::views::MemberView;
 
 /// How often names are compared: seldom enough to cost nothing, and soon enough for a user who has
 /// just started a node and reads its log.

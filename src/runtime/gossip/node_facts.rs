@@ -21,8 +21,8 @@ use super::members::own_progress;
 use super::scuttlebutt::{FactsPeer, ROUND, Scuttlebutt};
 use super::udp_sender::Outbox;
 use crate::core::{Arrival, Core, FactsTable, NodeFacts};
-use crate::net::limiter::log_limited;
-use crate::operator::views::SeatProgress;
+use crate::system::limiter::log_limited;
+use crate::views::SeatProgress;
 
 /// Datagrams about node facts that may wait for this task. In each round, a few peers send two
 /// messages each, of about fifty datagrams at most.

@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use rand::Rng;
 
 use crate::counters::Counters;
-use crate::net::link_faults;
+use crate::transport::link_faults;
 
 /// Seals and sends datagrams. Sending never waits: a datagram that the kernel does not accept at
 /// once is dropped and counted, as if the network had lost it.

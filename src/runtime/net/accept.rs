@@ -18,13 +18,14 @@ use tokio::time::{Instant, MissedTickBehavior, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::introduction::{Introduced, NOBODY, known, offence, receive};
-use super::limiter::log_limited;
-use super::queue::LONG_BYTES;
-use super::stream::{BEAT, Frame, FrameWriter, StreamError, silence_max};
+use super::{known, offence, receive};
 use crate::core::Core;
-use crate::primary::whole_commits::LongCommit;
+use crate::plane::commits::LongCommit;
 use crate::system::background::aside;
+use crate::system::limiter::log_limited;
+use crate::transport::introduction::{Introduced, NOBODY};
+use crate::transport::queue::LONG_BYTES;
+use crate::transport::stream::{BEAT, Frame, FrameWriter, StreamError, silence_max};
 use crate::upgrade::lookout;
 
 /// Most streams whose peer has not introduced itself yet. Each takes a small buffer. If there are

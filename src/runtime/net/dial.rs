@@ -13,11 +13,12 @@ use rand::RngExt;
 use tokio::time::{Instant, MissedTickBehavior, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::introduction::{Introduced, introduce, known, offence};
-use super::link_faults;
-use super::outgoing::Outgoing;
-use super::stream::{BEAT, Frame, FrameReader, StreamError, silence_max};
+use super::{introduce, known, offence};
 use crate::core::Core;
+use crate::transport::introduction::Introduced;
+use crate::transport::link_faults;
+use crate::transport::links::Outgoing;
+use crate::transport::stream::{BEAT, Frame, FrameReader, StreamError, silence_max};
 
 /// How long connecting and the introduction may take together.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(3);
@@ -178,8 +179,8 @@ mod tests {
     use tokio::net::{TcpListener, TcpStream};
 
     use super::*;
-    use crate::net::long_frames::LongFrames;
-    use crate::net::stream::halves;
+    use crate::transport::long_frames::LongFrames;
+    use crate::transport::stream::halves;
 
     /// A member that applies a large script reads nothing. Its links once closed when they were full.
     #[tokio::test]

@@ -15,9 +15,9 @@ use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::DropGuard;
 
 use super::dial;
-use super::stream::BEAT;
 use crate::core::Core;
 use crate::gossip::members::note_parted;
+use crate::transport::stream::BEAT;
 
 /// How long a member that is reported as failed may refute that, while it is heard on its link. As a
 /// rule it takes a round trip; this leaves time for gossip to reach it, and for lost datagrams.

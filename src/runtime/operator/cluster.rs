@@ -10,12 +10,12 @@ use netdb_node::{CancelError, LeaveError, Removal, RemoveError, member_named};
 use tokio::time::{Instant, sleep};
 
 use super::Operator;
-use super::views::{
+use crate::gossip::members::{MemberSources, phase_word};
+use crate::handle::Handle;
+use crate::lifecycle::LOOK_AGAIN;
+use crate::views::{
     HandoffWait, OwnerView, OwnersView, PlacementView, RebalanceView, SeatProgress, SeatView,
 };
-use crate::Handle;
-use crate::gossip::members::{MemberSources, phase_word};
-use crate::lifecycle::LOOK_AGAIN;
 
 /// The longest pause within one change, in milliseconds. Members give up copies only after others
 /// own them, and clocks differ a little.

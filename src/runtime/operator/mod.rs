@@ -1,17 +1,13 @@
 //! The API of a [`Handle`] for operators: placement, and changes of it.
 
 mod cluster;
-pub(super) mod group;
-pub(super) mod group_log;
-pub(super) mod group_news;
-pub(super) mod merge;
+pub(crate) mod founding;
+pub(crate) mod group;
+pub(crate) mod merge;
 mod plan;
-pub(super) mod readiness;
-pub(super) mod regions;
-pub(super) mod replica_count;
-pub(super) mod settings;
-pub(super) mod status;
-pub(super) mod views;
+pub(crate) mod regions;
+pub(crate) mod replica_count;
+pub(crate) mod status;
 
 use std::sync::Arc;
 

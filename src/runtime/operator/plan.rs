@@ -6,12 +6,12 @@ use netdb_core::clock::NodeId;
 use netdb_core::placement::{CopyRule, Phase, Placement, Plan, Profile, Roster};
 use netdb_node::{ReplicasError, member_named};
 
-use super::views::{PlanView, PlannedJoin, PlannedMember};
-use crate::Handle;
 use crate::core::Core;
 use crate::directory::names;
 use crate::gossip::members::MemberSources;
+use crate::handle::Handle;
 use crate::upgrade::lookout::first_id;
+use crate::views::{PlanView, PlannedJoin, PlannedMember};
 
 #[doc(hidden)]
 impl Handle {

@@ -10,9 +10,9 @@ use netdb_gossip::membership::Fingerprint;
 use netdb_node::ReplicasError;
 
 use super::Operator;
-use super::views::{HandoffWait, SeatView};
 use crate::core::Core;
 use crate::gossip::members::{MemberSources, phase_word};
+use crate::views::{HandoffWait, SeatView};
 
 /// The number of replicas of each partition.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -19,30 +19,29 @@ use tokio::sync::{Notify, OnceCell, Semaphore, mpsc, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use super::error::StartError;
-use crate::api::causal_session::Waiters;
-use crate::api::listeners::Listeners;
-use crate::api::prefetch::PREFETCH_THREADS_MAX;
 use crate::core::{Core, MemberSnapshot, NodeProfile, Seeds, Store};
 use crate::directory::generation::GenerationFile;
-use crate::directory::{Home, IdentityFile};
+use crate::directory::{Home, IdentityFile, engine_directory};
 use crate::disk::fail_stop::FailStopEngine;
-use crate::disk::fsync_waiters::FsyncNow;
 use crate::disk::health::DiskHealth;
 use crate::disk::storage;
+use crate::error::StartError;
+use crate::gossip::formation::Formation;
 use crate::gossip::membership::{COMMANDS_MAX, MembershipTask};
 use crate::lifecycle::{GUESSED_SEEDS_WAIT, SILENT_SEEDS_WAIT};
-use crate::net::client_ports::ClientPorts;
-use crate::net::limiter::Limiter;
-use crate::net::links::Links;
-use crate::net::long_frames::LongFrames;
-use crate::net::ports;
-use crate::operator::settings::{LiveSettings, value_bytes_within};
+use crate::messages::Listeners;
+use crate::plane::fsync::FsyncNow;
+use crate::requests::prefetch::PREFETCH_THREADS_MAX;
+use crate::session::Waiters;
+use crate::settings::{LiveSettings, value_bytes_within};
 use crate::system::background::aside;
 use crate::system::boot::boot_of;
 use crate::system::clock::{TimeSource, wall_ms, whole_ms};
+use crate::system::limiter::Limiter;
 use crate::system::memory;
-use crate::upgrade::formation::Formation;
+use crate::transport::links::Links;
+use crate::transport::long_frames::LongFrames;
+use crate::transport::ports::{self, ClientPorts};
 
 /// Opens the data and creates the node, without any task. Blocks.
 pub(super) fn assemble(
@@ -169,7 +168,7 @@ fn open_store(
     .map_err(|error| StartError::Storage(error.to_string()))?;
     data.copies()
         .allow_values(value_bytes_within(config.argument_max));
-    let stored = directory.as_deref().map(storage::engine_directory);
+    let stored = directory.as_deref().map(engine_directory);
     if let Some(boot) = stored.as_deref().and_then(boot_of) {
         data = data.in_boot(boot);
     }

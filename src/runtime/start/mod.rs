@@ -1,7 +1,6 @@
 //! Starts a node: from a [`Config`] to a running [`Handle`].
 
 mod assemble;
-pub(super) mod error;
 
 use std::io;
 use std::net::SocketAddr;
@@ -16,21 +15,21 @@ use netdb_gossip::membership::{CLUSTER_BYTES_MAX, ClusterCard, Fingerprint};
 use netdb_gossip::wire::{ClusterKey, KeyRing};
 use tokio::net::TcpListener;
 
-use super::core::{Core, NodeProfile};
-use super::directory::{self, Home, names};
-use super::disk::{fsync, storage, upkeep};
-use super::effects;
-use super::gossip::membership::{self, MembershipTask};
-use super::gossip::{advertise, bootstrap, name_conflicts, node_facts, seed_report, seeds};
-use super::handle::Handle;
-use super::net::{accept, flush, peers, ports};
-use crate::net::client_ports::ClientPorts;
-use crate::net::ports::Sockets;
-use crate::primary::decisions;
+use crate::StartError;
+use crate::core::{Core, NodeProfile};
+use crate::directory::{Home, names};
+use crate::disk::{storage, upkeep};
+use crate::gossip::membership::{self, MembershipTask};
+use crate::gossip::{advertise, contacts, name_conflicts, node_facts, seeds};
+use crate::handle::Handle;
+use crate::net::{accept, flush, peers};
+use crate::operator::founding;
+use crate::plane::{self, fsync};
+use crate::requests::decisions;
+use crate::transport::ports::{self, ClientPorts, Sockets};
 use crate::upgrade::lookout;
 use crate::upgrade::waiting::{MemberSearch, turn_clients_away};
 use assemble::assemble;
-use error::StartError;
 
 /// Starts a node. Returns when the node listens, has loaded its data, and looks for its seeds.
 /// [`Handle::ready`] tells when it has joined and caught up. While members of its cluster run a
@@ -249,7 +248,7 @@ fn start_tasks(membership: MembershipTask, peers: TcpListener) -> io::Result<()>
     core.spawn_vital("flusher", core.until_stopped(flush::run(core.clone())));
     let accepting = accept::run(core.clone(), peers);
     core.spawn_vital("acceptor", core.until_stopped(accepting));
-    let timer = effects::run_timer(core.clone());
+    let timer = plane::run_timer(core.clone());
     core.spawn_vital("timer", core.until_stopped(timer));
     let deciding = decisions::run(core.clone());
     core.spawn_vital("decisions", core.until_stopped(deciding));
@@ -260,13 +259,13 @@ fn start_tasks(membership: MembershipTask, peers: TcpListener) -> io::Result<()>
     }
     // Without seeds there is no other node to wait for.
     if core.ready_wait.is_zero() {
-        bootstrap::found(core, false);
+        founding::found(core, false);
     }
-    core.spawn(bootstrap::run(core.clone()));
+    core.spawn(founding::run(core.clone()));
     core.spawn(core.until_stopped(lookout::run(core.clone())));
-    core.spawn(directory::keep(core.clone()));
+    core.spawn(contacts::keep(core.clone()));
     core.spawn(core.until_stopped(seeds::run(core.clone())));
-    core.spawn(core.until_stopped(seed_report::run(core.clone())));
+    core.spawn(core.until_stopped(seeds::report(core.clone())));
     core.spawn(core.until_stopped(name_conflicts::run(core.clone())));
     Ok(())
 }

@@ -5,5 +5,6 @@ pub(super) mod boot;
 mod cgroup;
 pub(super) mod clock;
 pub(super) mod descriptors;
+pub(super) mod limiter;
 pub(super) mod memory;
 pub(super) mod striped;

@@ -21,10 +21,10 @@ use tokio::time::timeout;
 use crate::core::NodeProfile;
 use crate::gossip::seeds;
 use crate::lifecycle::SILENT_SEEDS_WAIT;
-use crate::net::introduction::{NOBODY, hello_before_start, speak};
-use crate::net::link_faults;
-use crate::net::long_frames::LongFrames;
-use crate::net::stream::{Frame, Hello, StreamError};
+use crate::transport::introduction::{NOBODY, hello_before_start, speak};
+use crate::transport::link_faults;
+use crate::transport::long_frames::LongFrames;
+use crate::transport::stream::{Frame, Hello, StreamError};
 
 /// Most addresses that one inquiry asks: each takes a file descriptor.
 pub(super) const ADDRESSES_MAX: usize = MEMBERS_MAX + SEEDS_MAX;

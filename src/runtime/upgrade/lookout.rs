@@ -17,8 +17,8 @@ use tokio::time::sleep;
 use super::inquiry::{InquiryReply, inquire};
 use crate::core::Core;
 use crate::directory::names;
-use crate::net::introduction::Introduced;
-use crate::net::stream::{Frame, StreamError};
+use crate::transport::introduction::Introduced;
+use crate::transport::stream::{Frame, StreamError};
 
 /// Pause between two inquiries. An older member that starts decides nothing for longer than this,
 /// because it first waits for the members that it remembers.

@@ -9,10 +9,9 @@
 //! - An older member may have been out of reach at that time. So a running node goes on asking, and
 //!   stops if one answers ([`lookout`]).
 //! - Both end when the cluster has *formed*: a majority of its members have run this release
-//!   together ([`formation`]). Each node stores that, and tells every node that asks. From then on
+//!   together ([`formation`](crate::gossip::formation)). Each node stores that, and tells every node that asks. From then on
 //!   an older member is refused.
 
-pub(crate) mod formation;
 pub(crate) mod inquiry;
 pub(crate) mod lookout;
 pub(crate) mod waiting;

@@ -30,10 +30,10 @@ use tokio::time::{sleep, timeout};
 use super::inquiry::{ADDRESSES_MAX, InquiryReply, inquire};
 use crate::core::NodeProfile;
 use crate::lifecycle::SILENT_SEEDS_WAIT;
-use crate::net::introduction::{hello_before_start, respond};
-use crate::net::limiter::Limiter;
-use crate::net::long_frames::LongFrames;
-use crate::net::stream::{Frame, StreamError};
+use crate::system::limiter::Limiter;
+use crate::transport::introduction::{hello_before_start, respond};
+use crate::transport::long_frames::LongFrames;
+use crate::transport::stream::{Frame, StreamError};
 
 /// Pause between two inquiries, for each address that is asked and once more. So the nodes of a large
 /// cluster together put no more load on a member than those of a small one.

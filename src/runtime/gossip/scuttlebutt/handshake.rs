@@ -15,7 +15,7 @@ use netdb_gossip::wire::FactsMessage;
 use rand::seq::SliceRandom;
 
 use super::digest::{self, FactsDigest};
-use super::rounds::{GROUPS, Scuttlebutt, group_of};
+use super::{GROUPS, Scuttlebutt, group_of};
 
 /// No further group is added to a digest of this many members, which takes about six datagrams. A
 /// message is lost with any of its datagrams.

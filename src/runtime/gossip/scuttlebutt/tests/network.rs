@@ -12,7 +12,7 @@ use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::super::rounds::start_of;
+use super::super::start_of;
 use super::super::{FactsPeer, ROUND, Scuttlebutt};
 
 /// What the seal adds to a payload.

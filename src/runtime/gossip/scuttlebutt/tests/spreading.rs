@@ -7,7 +7,7 @@ use netdb_gossip::membership::MEMBERS_MAX;
 use netdb_gossip::wire::FactsMessage;
 
 use super::super::FactsPeer;
-use super::super::rounds::{PAST_STARTS_MAX, start_of};
+use super::super::{PAST_STARTS_MAX, start_of};
 use super::network::{FactsNetwork, fact, peer, teach};
 
 #[tokio::test]

@@ -1,0 +1,205 @@
+//! The moments at which the writes of a script or transaction appear in this node's copy. A read of
+//! several keys learns from them whether it may have seen a part of such writes.
+//!
+//! A long commit keeps the locks of the data for seconds. Threads that wait for them hand their
+//! other tasks on, and the node still sends heartbeats: it is busy, not gone.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::time::Duration;
+
+use netdb_node::replication::extra_time;
+use parking_lot::{Mutex, RwLock};
+use tokio::time::Instant;
+
+use crate::handle::Handle;
+
+/// From so many bytes on a commit is a long one: it takes some tens of milliseconds.
+const LONG_BYTES_MIN: usize = 1024 * 1024;
+
+/// A commit whose bytes are not known counts so many for each row.
+const ROW_BYTES: usize = 256;
+
+/// From so many bytes on, a decision may make any step of the log a long one.
+const LARGE_BYTES_MIN: usize = 4 * 1024 * 1024;
+
+/// For how long it may, besides the time of its bytes on the slowest link.
+const LARGE_FOR: Duration = Duration::from_secs(2);
+
+/// A step that takes so long has worked on such a decision. Others take milliseconds.
+const LONG_STEP_MIN: Duration = Duration::from_millis(500);
+
+/// On a slow and busy machine a commit takes so many times as long as its bytes on that link.
+const COMMIT_COST: u32 = 4;
+
+/// How long the writes of another node's script wait for the commands that are running here, so
+/// that none of those sees a part of them. Nearly all take far less.
+const COMMANDS_WAIT: Duration = Duration::from_millis(5);
+
+/// Says whether a long commit is under way, or is to be expected.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct LongCommit(Arc<LongCommitState>);
+
+#[derive(Debug, Default)]
+struct LongCommitState {
+    /// The bytes of those that are under way.
+    bytes: AtomicUsize,
+    /// Until when one of how many bytes is expected.
+    expected: Mutex<Option<(Instant, usize)>>,
+}
+
+impl LongCommit {
+    pub(crate) fn is_under_way(&self) -> bool {
+        self.0.bytes.load(Ordering::Relaxed) > 0
+    }
+
+    /// Whether one is under way or expected. Between the steps of a large decision, its messages and
+    /// its drafts are copied and freed, which also takes seconds.
+    pub(crate) fn is_near(&self) -> bool {
+        self.is_under_way() || self.expected() > 0
+    }
+
+    /// How long those that are under way or expected may take.
+    pub(crate) fn time_max(&self) -> Duration {
+        let under_way = self.0.bytes.load(Ordering::Relaxed);
+        COMMIT_COST * extra_time(under_way.max(self.expected()))
+    }
+
+    /// Runs `work`, which may commit so many bytes.
+    pub(crate) fn during<T>(&self, bytes: usize, work: impl FnOnce() -> T) -> T {
+        // Every request reads the sum, so short commits leave it alone.
+        if bytes < LONG_BYTES_MIN {
+            return work();
+        }
+        self.0.bytes.fetch_add(bytes, Ordering::SeqCst);
+        let began = Instant::now();
+        let done = work();
+        // One long step of a decision leads to the next, however long it took.
+        if began.elapsed() >= LONG_STEP_MIN {
+            self.expect(bytes);
+        }
+        self.0.bytes.fetch_sub(bytes, Ordering::SeqCst);
+        done
+    }
+
+    /// Notes a decision of so many bytes. Nobody knows which of the next steps of the log will
+    /// store, apply or free it.
+    pub(crate) fn expect(&self, bytes: usize) {
+        if bytes >= LARGE_BYTES_MIN {
+            let until = Instant::now() + LARGE_FOR + extra_time(bytes);
+            let mut expected = self.0.expected.lock();
+            *expected = (*expected).max(Some((until, bytes)));
+        }
+    }
+
+    /// The bytes that the next step of the log may commit; zero if it will be short.
+    pub(crate) fn expected(&self) -> usize {
+        let mut expected = self.0.expected.lock();
+        expected.take_if(|(until, _)| *until <= Instant::now());
+        expected.map_or(0, |(_, bytes)| bytes)
+    }
+}
+
+/// The lock that the commands of a server's clients hold for reading.
+#[derive(Debug, Default)]
+pub struct CommandLock {
+    /// The lock itself.
+    pub lock: RwLock<()>,
+    is_held_long: AtomicBool,
+}
+
+impl CommandLock {
+    /// Whether a long commit holds it. Those who try again at once would take the processors from that.
+    pub fn is_held_long(&self) -> bool {
+        self.is_held_long.load(Ordering::Relaxed)
+    }
+
+    /// Runs `work`, which commits so many rows, while no command runs, unless one takes long.
+    pub(crate) fn exclude(&self, rows: usize, work: impl FnOnce()) {
+        let alone = self.lock.try_write_for(COMMANDS_WAIT);
+        let is_long = alone.is_some() && rows.saturating_mul(ROW_BYTES) >= LONG_BYTES_MIN;
+        self.is_held_long.fetch_or(is_long, Ordering::Relaxed);
+        work();
+        self.is_held_long.fetch_and(!is_long, Ordering::Relaxed);
+    }
+}
+
+/// Counts those commits, and keeps them out of a read that must not meet one.
+#[derive(Debug, Default)]
+pub(crate) struct WholeCommits {
+    /// Grows before and after each, so it is odd during one.
+    mark: AtomicU64,
+    lock: RwLock<()>,
+    pub(crate) long: LongCommit,
+}
+
+impl WholeCommits {
+    /// Runs `work`, which may be such a commit of so many rows.
+    pub(crate) fn count<T>(&self, rows: usize, work: impl FnOnce() -> T) -> T {
+        let _alone = self.lock.write();
+        self.mark.fetch_add(1, Ordering::SeqCst);
+        let bytes = rows.saturating_mul(ROW_BYTES);
+        let done = self.long.during(bytes, work);
+        self.long.expect(bytes);
+        self.mark.fetch_add(1, Ordering::SeqCst);
+        done
+    }
+}
+
+#[doc(hidden)]
+impl Handle {
+    /// Marks the present moment for [`has_committed_since`](Self::has_committed_since).
+    pub fn commit_mark(&self) -> u64 {
+        self.core().whole_commits.mark.load(Ordering::SeqCst)
+    }
+
+    /// Whether writes of a script or transaction may have appeared since that moment.
+    pub fn has_committed_since(&self, mark: u64) -> bool {
+        !mark.is_multiple_of(2) || self.commit_mark() != mark
+    }
+
+    /// Runs `work` while no such writes appear. The caller must hold no shard lock.
+    pub fn between_commits<T>(&self, work: impl FnOnce() -> T) -> T {
+        let core = self.core();
+        let _shared = core.near_disk(|| core.whole_commits.lock.read());
+        work()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_commit_is_long_until_the_last_ends_and_gets_time_for_its_size() {
+        let long = LongCommit::default();
+        long.during(LONG_BYTES_MIN - 1, || assert!(!long.is_under_way()));
+        long.during(1_000_000 * ROW_BYTES, || {
+            long.during(LONG_BYTES_MIN, || ());
+            assert!(long.is_under_way() && long.time_max() >= Duration::from_secs(100));
+        });
+        assert!(!long.is_under_way() && long.time_max().is_zero());
+        long.expect(LARGE_BYTES_MIN - 1);
+        assert_eq!(long.expected(), 0);
+        long.expect(1 << 30);
+        long.expect(LARGE_BYTES_MIN);
+        assert_eq!(long.expected(), 1 << 30);
+    }
+
+    /// Each waiting client once kept a processor busy for as long as the commit took.
+    #[test]
+    fn clients_learn_that_a_long_commit_has_their_lock() {
+        let commands = CommandLock::default();
+        commands.exclude(2, || assert!(!commands.is_held_long()));
+        commands.exclude(1_000_000, || assert!(commands.is_held_long()));
+        assert!(!commands.is_held_long());
+    }
+
+    /// The next step once began as a short one, and the node's links closed during it.
+    #[test]
+    fn after_a_long_step_another_is_expected() {
+        let long = LongCommit::default();
+        long.during(1 << 30, || std::thread::sleep(LONG_STEP_MIN));
+        assert!(long.is_near() && long.time_max() >= Duration::from_secs(100));
+    }
+}

@@ -1,0 +1,301 @@
+//! Fsync: at once if a request waits for it, otherwise once per [`FSYNC_INTERVAL`].
+
+use std::io;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::thread::{self, Thread};
+use std::time::{Duration, Instant};
+
+use netdb_store::engine::{Engine, EngineError};
+use tokio::sync::Notify;
+
+use crate::core::Core;
+use crate::system::background::own_thread;
+
+/// Time between two fsyncs if no request waits. A power failure loses at most the writes that were
+/// acknowledged within this time plus one fsync; replicas still have them. A crash of the process
+/// loses nothing, since every commit reaches the operating system.
+const FSYNC_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Ends the fsync thread when the task that waits for it ends, for whatever reason.
+struct Ending(Arc<Core>);
+
+impl Drop for Ending {
+    fn drop(&mut self) {
+        self.0.fsync_now.end();
+    }
+}
+
+/// Starts the fsync thread, and returns the task that waits for its end. An fsync takes long, and
+/// handing each one to a thread pool and back would cost more than many a write. Writes that are
+/// committed during an fsync share the next one. The thread ends after a last fsync when the node
+/// stops.
+pub(crate) fn spawn(core: &Arc<Core>) -> io::Result<impl Future<Output = ()> + Send + use<>> {
+    let shared = core.clone();
+    let mut ended = own_thread("netdb-fsync", move || {
+        // The effects for requests that waited may start tasks.
+        let _context = shared.runtime.enter();
+        run(&shared);
+    })?;
+    let ending = Ending(core.clone());
+    Ok(async move {
+        let core = &ending.0;
+        tokio::select! {
+            () = core.fsync_now.gather() => {}
+            () = core.stopped.cancelled() => {}
+            _ = &mut ended => return,
+        }
+        core.fsync_now.end();
+        let _ = ended.await;
+    })
+}
+
+fn run(core: &Core) {
+    core.fsync_now.serve();
+    let mut tick = Instant::now() + FSYNC_INTERVAL;
+    loop {
+        let reason = core.fsync_now.wait(tick);
+        let mut kept = fsync(core);
+        if reason != Reason::Asked {
+            // No request waits for this.
+            if kept && core.engine().settle_if_due().is_err() {
+                core.counters.storage_errors.one();
+                kept = false;
+            }
+            tick = Instant::now() + FSYNC_INTERVAL;
+        }
+        if reason == Reason::Last {
+            return;
+        }
+        if !kept {
+            // Without this pause, the waiting requests would ask again at once.
+            core.fsync_now.pause(Instant::now() + FSYNC_INTERVAL);
+        }
+        core.fsync_now.done();
+    }
+}
+
+/// Forces everything that was committed to disk, whatever waits for it. Blocks.
+pub(crate) fn save(core: &Core) -> Result<(), EngineError> {
+    let now_ms = core.clock.now().wall_ms;
+    let engine = core.engine();
+    // Another fsync may be under way, and have begun to count anew.
+    if !engine.fsync_if_dirty()? {
+        engine.fsync()?;
+    }
+    core.store.disk.saved(now_ms);
+    Ok(())
+}
+
+/// Forces committed writes to disk, and answers the requests that wait. Returns whether it worked.
+fn fsync(core: &Core) -> bool {
+    if core.store.disk.has_failed() {
+        return false;
+    }
+    let now_ms = core.clock.now().wall_ms;
+    let Some(syncing) = core.data.copies().begin_fsync() else {
+        // Writes at `Durability::Os` cause no fsync.
+        if core.engine().unsynced() == 0 {
+            core.store.disk.saved(now_ms);
+        }
+        return true;
+    };
+    let synced = core.engine().fsync_if_dirty();
+    match &synced {
+        Ok(forced) => {
+            core.counters.disk_syncs.add(usize::from(*forced));
+            core.store.disk.saved(now_ms);
+        }
+        // `DiskHealth` has logged the cause. Fsyncs resume when the data has been opened again.
+        Err(_) => core.counters.storage_errors.one(),
+    }
+    let is_synced = synced.is_ok();
+    core.act(|now, effects| core.data.end_fsync(now, syncing, is_synced, effects));
+    is_synced
+}
+
+/// Time slices that other tasks get before an fsync for several requests. That takes microseconds under
+/// low load. Under high load, nearly all requests under way share the fsync.
+const SLICES_GATHERED: usize = 4;
+
+/// Added to the number of waiting requests while an fsync runs.
+const BUSY: usize = 1 << (usize::BITS - 1);
+
+/// Tells the fsync thread that requests wait for it.
+#[derive(Debug, Default)]
+pub(crate) struct FsyncNow {
+    /// How many requests wait, plus [`BUSY`] while the thread works.
+    waiting: AtomicUsize,
+    /// Whether several requests waited for the last fsync.
+    gathers: AtomicBool,
+    gather: Notify,
+    begin: AtomicBool,
+    ending: AtomicBool,
+    thread: OnceLock<Thread>,
+}
+
+impl FsyncNow {
+    /// Registers the calling thread as the fsync thread.
+    pub(super) fn serve(&self) {
+        // Only one thread ever calls this.
+        let _ = self.thread.set(thread::current());
+    }
+
+    /// A request waits for its commit to reach the disk.
+    pub(crate) fn notify_one(&self) {
+        // Only the first request calls the thread. Otherwise it is awake, or looks again in `done`.
+        if self.waiting.fetch_add(1, Ordering::AcqRel) == 0 {
+            self.call();
+        }
+    }
+
+    fn call(&self) {
+        match self.gathers.load(Ordering::Acquire) {
+            true => self.gather.notify_one(),
+            false => self.begin(),
+        }
+    }
+
+    fn begin(&self) {
+        self.begin.store(true, Ordering::Release);
+        self.wake();
+    }
+
+    /// Ends the thread after a last fsync.
+    pub(super) fn end(&self) {
+        self.ending.store(true, Ordering::Release);
+        self.wake();
+    }
+
+    fn wake(&self) {
+        // A thread that has not started yet checks the flags before it waits.
+        if let Some(thread) = self.thread.get() {
+            thread.unpark();
+        }
+    }
+
+    /// Waits until a request wants an fsync, or until `until`. Returns the reason. Requests that
+    /// come later are noticed by [`done`](Self::done).
+    pub(super) fn wait(&self, until: Instant) -> Reason {
+        let reason = loop {
+            if self.ending.load(Ordering::Acquire) {
+                break Reason::Last;
+            }
+            let left = until.saturating_duration_since(Instant::now());
+            if left.is_zero() {
+                break Reason::Tick;
+            }
+            if self.begin.load(Ordering::Acquire) {
+                break Reason::Asked;
+            }
+            thread::park_timeout(left);
+        };
+        self.begin.store(false, Ordering::Release);
+        let waited = self.waiting.swap(BUSY, Ordering::AcqRel);
+        self.gathers.store(waited > 1, Ordering::Release);
+        reason
+    }
+
+    /// Ends a round. Calls the thread again if requests have come meanwhile.
+    pub(super) fn done(&self) {
+        if self.waiting.fetch_and(!BUSY, Ordering::AcqRel) != BUSY {
+            self.call();
+        }
+    }
+
+    /// Waits until `until`, even if requests ask for an fsync.
+    pub(super) fn pause(&self, until: Instant) {
+        while !self.ending.load(Ordering::Acquire) {
+            let left = until.saturating_duration_since(Instant::now());
+            if left.is_zero() {
+                return;
+            }
+            thread::park_timeout(left);
+        }
+    }
+
+    /// Delays an fsync for several requests until other tasks had their time slices: clients whose writes
+    /// the last fsync has confirmed write again, and these writes then share the next fsync.
+    pub(super) async fn gather(&self) {
+        loop {
+            self.gather.notified().await;
+            for _ in 0..SLICES_GATHERED {
+                tokio::task::yield_now().await;
+            }
+            self.begin();
+        }
+    }
+}
+
+/// Why an fsync runs now.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Reason {
+    /// A request waits for it.
+    Asked,
+    /// The interval is over.
+    Tick,
+    /// The node has stopped.
+    Last,
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+    use std::time::Duration;
+
+    use super::*;
+
+    fn soon() -> Instant {
+        Instant::now() + Duration::from_secs(60)
+    }
+
+    fn now() -> Instant {
+        Instant::now()
+    }
+
+    #[test]
+    fn who_asks_during_a_sync_gets_another() {
+        let fsync_now = FsyncNow::default();
+        assert_eq!(fsync_now.wait(now()), Reason::Tick);
+        fsync_now.done();
+        assert_eq!(fsync_now.wait(now()), Reason::Tick);
+        fsync_now.notify_one();
+        fsync_now.done();
+        assert_eq!(fsync_now.wait(soon()), Reason::Asked);
+        fsync_now.done();
+        fsync_now.notify_one();
+        assert_eq!(fsync_now.wait(soon()), Reason::Asked);
+        fsync_now.done();
+        assert_eq!(
+            fsync_now.wait(now()),
+            Reason::Tick,
+            "nobody has asked since"
+        );
+        fsync_now.end();
+        assert_eq!(fsync_now.wait(soon()), Reason::Last);
+    }
+
+    /// After an fsync for several requests, the next one does not begin before the tasks that may
+    /// write have had their time slices.
+    #[tokio::test]
+    async fn several_are_waited_for() {
+        let fsync_now = Arc::new(FsyncNow::default());
+        for _ in 0..2 {
+            fsync_now.notify_one();
+        }
+        assert_eq!(fsync_now.wait(soon()), Reason::Asked);
+        fsync_now.done();
+        fsync_now.notify_one();
+        assert!(!fsync_now.begin.load(Ordering::Acquire));
+        let gathering = fsync_now.clone();
+        let gathering = tokio::spawn(async move { gathering.gather().await });
+        while !fsync_now.begin.load(Ordering::Acquire) {
+            tokio::task::yield_now().await;
+        }
+        gathering.abort();
+        assert_eq!(fsync_now.wait(soon()), Reason::Asked);
+        fsync_now.done();
+        fsync_now.notify_one();
+        assert!(fsync_now.begin.load(Ordering::Acquire), "that was one");
+    }
+}

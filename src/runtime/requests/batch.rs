@@ -1,0 +1,501 @@
+//! A batch of requests from one caller, which run one after the other without waiting: the only way
+//! of a request to the data.
+//!
+//! The batch keeps the shard lock ([`ShardBatch`]) and the
+//! effects of earlier requests until it is released. Release it within microseconds, and before any
+//! reply goes to the client.
+//!
+//! Puts of elements into one collection that follow each other in a batch, as one request.
+//!
+//! A pipeline that fills a collection would pay for each put with a commit, a step of the clock and
+//! new statistics of the collection. Joined, they pay once. Each still gets the reply that it would
+//! have had alone, since a request puts its elements in their order.
+
+use std::mem;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use netdb_config::CounterMode;
+use netdb_core::machine::Now;
+use netdb_core::object::CollectionKind;
+use netdb_core::placement::PartitionId;
+use netdb_node::replication::PutMode;
+use netdb_node::request::{
+    CollectionWrite, Consistency, OrderedWrite, Reply, Request, RequestError, ScoreCondition,
+};
+use netdb_node::{Effect, ShardBatch};
+use netdb_store::Authorship;
+use tokio::sync::oneshot;
+use tokio::sync::oneshot::error::TryRecvError;
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::quorum_read::needs_quorum;
+use super::{Submitted, reply_of};
+use crate::counters::is_lookup;
+use crate::handle::Handle;
+use crate::session::{Callers, CausalSession, Recipient, ReplyWaiter};
+
+/// Why a decision fails whose steps would take effect after a later one.
+const FOLLOWED: &str = "the key has too many elements to be replaced amid a pipeline, and nothing \
+                        was changed: delete it first, or send the command by itself";
+
+/// A batch of requests from one caller. Dropping it releases it.
+///
+/// Until then, the caller's thread must not call the node in any other way: it could deadlock.
+pub struct RequestBatch<'a> {
+    node: &'a Handle,
+    requests: ShardBatch<'a>,
+    effects: Vec<Effect>,
+    /// The time at which the batch took the shard lock.
+    now: Option<Now>,
+    /// Whether the node had stopped taking requests when the batch began.
+    is_over: bool,
+    /// Whether it has begun a write, after which it may have to make room.
+    has_written: bool,
+    /// The hash of the key of the last put that could have been joined.
+    last_put: u64,
+    /// Puts that run before anything else, under the shard lock that is held.
+    joined: Option<JoinedPuts>,
+}
+
+#[doc(hidden)]
+impl Handle {
+    /// Begins a request batch, which keeps a shard lock between requests.
+    pub fn batch(&self) -> RequestBatch<'_> {
+        RequestBatch {
+            node: self,
+            requests: self.core().data.batch().flushed_later(),
+            effects: Vec::new(),
+            now: None,
+            is_over: self.core().stopping.is_cancelled(),
+            last_put: 0,
+            has_written: false,
+            joined: None,
+        }
+    }
+
+    /// The former name of [`batch`](Self::batch).
+    #[deprecated(note = "it is called batch")]
+    pub fn streak(&self) -> RequestBatch<'_> {
+        self.batch()
+    }
+
+    /// The former way to run a request of a batch.
+    #[deprecated(note = "use RequestBatch::submit")]
+    pub fn submit_in(
+        &self,
+        batch: &mut RequestBatch<'_>,
+        session: &Arc<CausalSession>,
+        consistency: Consistency,
+        request: Request,
+    ) -> Submitted {
+        batch.submit(Some(session), consistency, request)
+    }
+
+    /// Runs one step of a request that has begun: it is finished even if the node stops meanwhile.
+    pub(crate) fn submit_step(
+        &self,
+        session: Option<&Arc<CausalSession>>,
+        consistency: Consistency,
+        request: Request,
+    ) -> Submitted {
+        let mut batch = self.batch();
+        batch.is_over = false;
+        batch.submit(session, consistency, request)
+    }
+}
+
+impl RequestBatch<'_> {
+    /// Runs a request as far as this node can, and returns the reply or the way to wait for it.
+    /// Reads and writes are noted in the client's `session`, if there is one.
+    pub fn submit(
+        &mut self,
+        session: Option<&Arc<CausalSession>>,
+        consistency: Consistency,
+        request: Request,
+    ) -> Submitted {
+        if self.joined.is_some() {
+            self.release();
+        }
+        #[cfg(feature = "testing")]
+        if let Some(stand_in) = self.node.stand_in.clone()
+            && let Some(submitted) = stand_in.submit(self, &request)
+        {
+            return submitted;
+        }
+        match self.node.submit_to_draft(&request) {
+            Some(Reply::Failed(RequestError::InSteps(_))) => {
+                return self
+                    .node
+                    .clone()
+                    .clear_and_submit(None, consistency, request);
+            }
+            Some(reply) => {
+                self.node
+                    .core()
+                    .counters
+                    .looked_up(is_lookup(&request), &reply);
+                return Submitted::Ready(reply);
+            }
+            None => {}
+        }
+        if self.is_over {
+            return Submitted::Ready(Reply::Failed(RequestError::ShuttingDown));
+        }
+        if needs_quorum(&request, consistency) {
+            return self
+                .node
+                .read_with_quorum(session.cloned(), consistency, request);
+        }
+        let core = self.node.core();
+        if core.reads_slowly() {
+            self.release();
+            core.read_ahead(&core.data.copies().missing_for(&request));
+        }
+        self.begin(session, consistency, request)
+    }
+
+    /// The same, but a put of elements may be joined with the next ones. It
+    /// then takes effect before any other request of the batch, and when that is released at the latest.
+    pub fn submit_or_join(
+        &mut self,
+        session: &Arc<CausalSession>,
+        consistency: Consistency,
+        mut request: Request,
+    ) -> Submitted {
+        let put = Put::of(&mut request);
+        match put.and_then(|put| self.join(put, session, consistency)) {
+            Some(receiver) => Submitted::Waiting(receiver),
+            None => self.submit(Some(session), consistency, request),
+        }
+    }
+
+    /// Takes a put for later. The first one of a key runs alone: most are not followed by another.
+    fn join(
+        &mut self,
+        put: Put<'_>,
+        session: &Arc<CausalSession>,
+        consistency: Consistency,
+    ) -> Option<oneshot::Receiver<Reply>> {
+        let hash = xxh3_64(put.key);
+        if mem::replace(&mut self.last_put, hash) == hash && self.joined.is_none() {
+            let core = self.node.core();
+            let partition = core.data.keyspace().partition_of(put.key);
+            // A script writes to its draft, and a slow disk is read without the lock.
+            let is_plain = !self.node.is_in_turn() && !core.reads_slowly();
+            self.joined = (is_plain && self.requests.keeps_serving(partition))
+                .then(|| JoinedPuts::like(&put, partition, session, consistency));
+        }
+        self.joined.as_mut()?.add(put, session, consistency)
+    }
+
+    /// Passes joined puts to the data.
+    fn begin_joined(&mut self, joined: JoinedPuts) {
+        let core = self.node.core();
+        let (partition, consistency) = (joined.partition, joined.consistency);
+        let session = Arc::clone(&joined.session);
+        session.touch([partition], &core.data.keyspace());
+        let Some((request, mut callers)) = joined.into_request() else {
+            return;
+        };
+        let mut waiter = || {
+            let recipient = Recipient::Joined(mem::take(&mut callers));
+            let session = Some((Arc::clone(&session), partition));
+            core.waiters.waiter(recipient, session, false)
+        };
+        let reply = self.pass(partition, (request, false), consistency, &mut waiter);
+        if let Some(reply) = reply {
+            self.requests.release();
+            waiter().send(reply);
+        }
+    }
+
+    /// Calls [`submit_to`](node::ShardBatch::submit_to) at the time of the batch.
+    fn pass(
+        &mut self,
+        partition: PartitionId,
+        asked: (Request, bool),
+        consistency: Consistency,
+        waiter: impl FnOnce() -> ReplyWaiter,
+    ) -> Option<Reply> {
+        let (core, requests, effects) = (self.node.core(), &mut self.requests, &mut self.effects);
+        let now = *self.now.get_or_insert_with(|| {
+            let now = core.clock.now();
+            let wall_ms = self.node.standing_ms().unwrap_or(now.wall_ms);
+            Now { wall_ms, ..now }
+        });
+        core.near_disk(|| requests.submit_to(partition, now, asked, consistency, waiter, effects))
+    }
+
+    /// Passes a request to the data.
+    fn begin(
+        &mut self,
+        session: Option<&Arc<CausalSession>>,
+        consistency: Consistency,
+        request: Request,
+    ) -> Submitted {
+        let core = self.node.core();
+        let mut receiver = None;
+        let keyspace = core.data.keyspace();
+        let partition = request.partition(&keyspace);
+        let refuse =
+            |session: &Arc<CausalSession>| core.waiters.refusal(session, &request, partition);
+        if let Some(refusal) = session.and_then(refuse) {
+            return Submitted::Ready(refusal);
+        }
+        let is_lookup = is_lookup(&request);
+        let noted = session.filter(|_| request.key().is_some() || request.is_write());
+        let noted = noted.inspect(|session| session.touch([partition], &keyspace));
+        let waiter = || {
+            let (sender, waiting) = oneshot::channel();
+            receiver = Some(waiting);
+            let session = noted.map(|session| (Arc::clone(session), partition));
+            core.waiters
+                .waiter(Recipient::One(sender), session, is_lookup)
+        };
+        // `EXEC` compares a watched key on the primary, so `WATCH` must look there too.
+        let wants_primary = matches!(request, Request::Fingerprint { .. })
+            || request.counts() && self.node.counter_mode(session) == CounterMode::Primary;
+        let needs_primary = wants_primary || request.needs_primary();
+        if needs_primary && !self.effects.is_empty() {
+            // Another task sends the request, which must not overtake the pushes of earlier writes.
+            self.release();
+        }
+        let (before, is_write) = (self.effects.len(), request.is_write());
+        self.has_written |= is_write;
+        let author = session.and_then(|session| session.author());
+        let authorship = author.map(|author| Authorship::of(Some(author)));
+        let reply = self.pass(partition, (request, wants_primary), consistency, waiter);
+        drop(authorship);
+        let mut new = self.effects.iter().skip(before);
+        if let Some(session) = session.filter(|_| is_write && new.clone().any(defers)) {
+            session.note_forwarded();
+        }
+        let is_deferred = match needs_primary {
+            true => new.any(defers),
+            false => new.any(|effect| matches!(effect, Effect::Queued)),
+        };
+        if !self.requests.is_held() {
+            self.release();
+        }
+        if let Some(Reply::Failed(RequestError::InSteps(_))) = &reply
+            && let Some(request) = self.requests.again()
+        {
+            let node = self.node.clone();
+            return node.clear_and_submit(session.cloned(), consistency, request);
+        }
+        if let Some(reply) = &reply {
+            core.counters.looked_up(is_lookup, reply);
+            core.waiters.hear(reply, noted.map(|session| &**session));
+        }
+        if let Some(session) = noted
+            && let Some(dot) = reply.as_ref().and_then(Reply::dot)
+        {
+            session.note(partition, dot);
+        }
+        match Submitted::of(reply, receiver) {
+            Submitted::Waiting(receiver) if needs_primary || is_deferred => {
+                self.decided(session, consistency, receiver, is_deferred)
+            }
+            submitted => submitted,
+        }
+    }
+
+    /// The way to the reply of the primary, which may have come already if that is this node, or of
+    /// an owner that must get writes first.
+    fn decided(
+        &mut self,
+        session: Option<&Arc<CausalSession>>,
+        consistency: Consistency,
+        mut receiver: oneshot::Receiver<Reply>,
+        is_deferred: bool,
+    ) -> Submitted {
+        let submitted = match receiver.try_recv() {
+            Ok(reply @ Reply::Failed(_)) => Submitted::Ready(reply),
+            Ok(reply) => return Submitted::Ready(reply),
+            Err(TryRecvError::Closed) => return Submitted::of(None, None),
+            Err(TryRecvError::Empty) if is_deferred => Submitted::Deferred(receiver),
+            Err(TryRecvError::Empty) => return Submitted::Waiting(receiver),
+        };
+        let Some(request) = self.requests.again() else {
+            return submitted;
+        };
+        let permit = session.map(|session| session.last_decision.begin());
+        let (node, session) = (self.node.clone(), session.cloned());
+        Submitted::Deferred(reply_of(async move {
+            match submitted.wait().await {
+                Reply::Failed(RequestError::InSteps(_))
+                    if permit.as_ref().is_some_and(|permit| !permit.claim()) =>
+                {
+                    Reply::Failed(RequestError::Refused(FOLLOWED.to_owned()))
+                }
+                Reply::Failed(RequestError::InSteps(_)) => {
+                    node.clear_and_submit(session, consistency, request)
+                        .wait()
+                        .await
+                }
+                reply => reply,
+            }
+        }))
+    }
+
+    /// Runs joined puts, releases the shard lock, then carries out the effects that were left.
+    pub fn release(&mut self) {
+        if let Some(joined) = self.joined.take() {
+            self.begin_joined(joined);
+        }
+        self.requests.release();
+        self.now = None;
+        if !self.effects.is_empty() {
+            self.node.core().execute(self.effects.drain(..));
+        }
+    }
+}
+
+impl Drop for RequestBatch<'_> {
+    fn drop(&mut self) {
+        #[cfg(feature = "testing")]
+        if let Some(stand_in) = &self.node.stand_in {
+            stand_in.dropped(self.requests.is_held());
+        }
+        self.release();
+        if self.has_written {
+            self.node.make_room();
+        }
+    }
+}
+
+/// Whether a request with this effect has not changed the data here yet.
+fn defers(effect: &Effect) -> bool {
+    match effect {
+        Effect::Send { message, .. } => message.forwards().is_some(),
+        other => matches!(other, Effect::Queued | Effect::Run { .. }),
+    }
+}
+
+/// Most elements of a joined request: one for each bit by which its reply tells that one was added.
+/// They keep the shard lock for about a tenth of a millisecond.
+const ELEMENTS_MAX: usize = u64::BITS as usize;
+
+/// The callers that get room at once: few pipelines are longer.
+const PUTS_USUAL: usize = 16;
+
+/// Most bytes of a put that is joined, with its key. It is then far below every limit of names and
+/// values, so it cannot make the others fail. For a longer one the commit is not the main cost.
+const PUT_BYTES_MAX: usize = 4 * 1024;
+
+/// Puts that have been taken and have not run yet.
+pub(super) struct JoinedPuts {
+    pub(super) partition: PartitionId,
+    pub(super) session: Arc<CausalSession>,
+    pub(super) consistency: Consistency,
+    key: Bytes,
+    kind: CollectionKind,
+    /// None until the first put.
+    alter: Option<CollectionWrite>,
+    callers: Callers,
+}
+
+/// A put that may be joined with others.
+pub(super) struct Put<'a> {
+    pub(super) key: &'a Bytes,
+    kind: CollectionKind,
+    alter: &'a mut CollectionWrite,
+}
+
+impl<'a> Put<'a> {
+    /// The put in a request, if it is one that may be joined.
+    pub(super) fn of(request: &'a mut Request) -> Option<Self> {
+        let is_short = request.bytes() <= PUT_BYTES_MAX;
+        let Request::Alter { key, kind, alter } = request else {
+            return None;
+        };
+        let is_plain = match &*alter {
+            CollectionWrite::Put { only, .. } => *only == PutMode::All && !kind.is_ordered(),
+            CollectionWrite::Ordered(OrderedWrite::Push { if_exists, .. }) => !if_exists,
+            CollectionWrite::Ordered(OrderedWrite::Score { only, .. }) => {
+                *only == ScoreCondition::default()
+            }
+            _ => false,
+        };
+        let fits = is_short && (1..ELEMENTS_MAX).contains(&alter.rows());
+        let kind = *kind;
+        (is_plain && fits).then_some(Self { key, kind, alter })
+    }
+}
+
+/// Moves the elements of a put behind those of an earlier one, if they go to the same place.
+fn append(earlier: &mut CollectionWrite, later: &mut CollectionWrite) -> bool {
+    use CollectionWrite::{Ordered, Put};
+    use OrderedWrite::{Push, Score};
+    match (earlier, later) {
+        (Put { elements, .. }, Put { elements: more, .. }) => elements.append(more),
+        (Ordered(Score { members, .. }), Ordered(Score { members: more, .. })) => {
+            members.append(more);
+        }
+        (
+            Ordered(Push { side, items, .. }),
+            Ordered(Push {
+                side: end,
+                items: more,
+                ..
+            }),
+        ) if side == end => {
+            items.append(more);
+        }
+        _ => return false,
+    }
+    true
+}
+
+impl JoinedPuts {
+    /// No puts yet, for those like `put`.
+    pub(super) fn like(
+        put: &Put<'_>,
+        partition: PartitionId,
+        session: &Arc<CausalSession>,
+        consistency: Consistency,
+    ) -> Self {
+        Self {
+            partition,
+            session: Arc::clone(session),
+            consistency,
+            key: put.key.clone(),
+            kind: put.kind,
+            alter: None,
+            callers: Callers::with_capacity(PUTS_USUAL),
+        }
+    }
+
+    /// Takes the elements of a put, if it is like the others and fits. Returns the way to its reply.
+    pub(super) fn add(
+        &mut self,
+        put: Put<'_>,
+        session: &Arc<CausalSession>,
+        consistency: Consistency,
+    ) -> Option<oneshot::Receiver<Reply>> {
+        let is_alike = (put.key, put.kind, consistency) == (&self.key, self.kind, self.consistency)
+            && Arc::ptr_eq(session, &self.session);
+        let (count, taken) = (
+            put.alter.rows(),
+            self.alter.as_ref().map_or(0, CollectionWrite::rows),
+        );
+        if !is_alike || taken + count > ELEMENTS_MAX {
+            return None;
+        }
+        match &mut self.alter {
+            Some(earlier) => append(earlier, put.alter).then_some(())?,
+            None => self.alter = Some(put.alter.clone()),
+        }
+        let (sender, receiver) = oneshot::channel();
+        self.callers.push((sender, count));
+        Some(receiver)
+    }
+
+    /// The request for all puts, and who waits for it. Only this node may run it: the reply of
+    /// another one does not tell which elements were added.
+    pub(super) fn into_request(self) -> Option<(Request, Callers)> {
+        let (key, kind, alter) = (self.key, self.kind, self.alter?);
+        Some((Request::Alter { key, kind, alter }, self.callers))
+    }
+}

@@ -1,0 +1,250 @@
+//! Popped items on their way to a client.
+//!
+//! Reports of delivered items that wait for the next step of their group. So they ride on the entry
+//! of later decisions, and those of one key are one request.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use netdb_core::machine::Now;
+use netdb_core::object::{CollectionKind, Ticket};
+use netdb_node::replication::{CLAIM_OVERDUE_AFTER, ELEMENTS_MAX};
+use netdb_node::request::{CollectionWrite, Consistency, Reply, Request, RequestError};
+use parking_lot::Mutex;
+
+use super::Submitted;
+use crate::handle::Handle;
+
+/// The pause before a failed report is repeated: about the time that a new primary needs.
+const REPORT_AGAIN: Duration = Duration::from_millis(100);
+
+/// The items of one pop. They go back to their place unless the delivery is [done](Self::done).
+#[derive(Debug)]
+pub struct ItemDelivery {
+    node: Handle,
+    consistency: Consistency,
+    key: Bytes,
+    kind: CollectionKind,
+    /// The ticket under which to pop.
+    pub ticket: Ticket,
+    /// The rows that the pop has claimed.
+    rows: Vec<Bytes>,
+    is_delivered: bool,
+    /// The time before the pop.
+    began: Now,
+}
+
+impl Handle {
+    /// Begins the delivery of items from a stored key.
+    pub fn delivery(
+        &self,
+        consistency: Consistency,
+        key: Bytes,
+        kind: CollectionKind,
+    ) -> ItemDelivery {
+        ItemDelivery {
+            node: self.clone(),
+            consistency,
+            key,
+            kind,
+            ticket: self.core().data.decisions().claims().open_ticket(),
+            rows: Vec::new(),
+            is_delivered: false,
+            began: self.core().clock.now(),
+        }
+    }
+}
+
+impl ItemDelivery {
+    /// The same, after the pop has claimed these rows.
+    pub fn of(mut self, rows: Vec<Bytes>) -> Self {
+        self.rows = rows;
+        self
+    }
+
+    /// Whether the items have gone back while the answer was on its way, so that another client may
+    /// have them (R31). Only a late answer costs a round trip.
+    ///
+    /// # Errors
+    /// The primary cannot be asked. The items must not be handed over.
+    pub async fn is_given_back(&self) -> Result<bool, RequestError> {
+        let (core, began_ms) = (self.node.core(), self.began.wall_ms);
+        let is_late = core.clock.now().mono.since(self.began.mono) >= CLAIM_OVERDUE_AFTER / 2;
+        if !is_late || self.rows.is_empty() || !core.data.decisions().keeps_order() {
+            return Ok(false);
+        }
+        let (ticket, rows) = (self.ticket, self.rows.clone());
+        let request = Request::Alter {
+            key: self.key.clone(),
+            kind: self.kind,
+            alter: CollectionWrite::CountClaims {
+                ticket,
+                began_ms,
+                rows,
+            },
+        };
+        let asked = self.node.submit_step(None, self.consistency, request);
+        match asked.wait().await {
+            Reply::Failed(error) => Err(error),
+            reply => Ok(matches!(reply, Reply::GivenBack(_))),
+        }
+    }
+
+    /// The replies with these items were written: they are deleted for good.
+    pub fn done(deliveries: impl IntoIterator<Item = Self>) {
+        let mut node = None;
+        for mut delivery in deliveries {
+            node.get_or_insert_with(|| delivery.node.clone());
+            delivery.is_delivered = true;
+        }
+        // In a group of one there is no entry to wait for.
+        if let Some(node) = node.filter(|node| !node.core().data.decisions().keeps_order()) {
+            send_reports(&node);
+        }
+    }
+}
+
+impl Drop for ItemDelivery {
+    fn drop(&mut self) {
+        let core = self.node.core();
+        if self.rows.is_empty() {
+            return core.data.decisions().claims().close_ticket(self.ticket);
+        }
+        let report = ClaimReport {
+            key: std::mem::take(&mut self.key),
+            kind: self.kind,
+            consistency: self.consistency,
+            is_delivered: self.is_delivered,
+            bytes: self.rows.iter().map(Bytes::len).sum(),
+            claims: self.rows.drain(..).map(|row| (row, self.ticket)).collect(),
+        };
+        match self.is_delivered {
+            true => core.reports.add(report),
+            false => send_report(&self.node, report),
+        }
+    }
+}
+
+/// Sends the reports that wait.
+pub(super) fn send_reports(node: &Handle) {
+    for report in node.core().reports.take() {
+        send_report(node, report);
+    }
+}
+
+/// Reports to the primary until it has confirmed, for as long as the node runs: without the report the
+/// items would be handed out again. While reports fail, so do further pops.
+fn send_report(node: &Handle, report: ClaimReport) {
+    let submit = |node: &Handle, report: &ClaimReport| {
+        let requests = report.requests().into_iter();
+        let sent = requests.map(|request| node.submit_step(None, report.consistency, request));
+        Vec::from_iter(sent.filter(
+            |sent| !matches!(sent, Submitted::Ready(reply) if !matches!(reply, Reply::Failed(_))),
+        ))
+    };
+    let close = |node: &Handle, report: ClaimReport| {
+        for (_, ticket) in report.claims {
+            node.core().data.decisions().claims().close_ticket(ticket);
+        }
+    };
+    let mut open = submit(node, &report);
+    if open.is_empty() {
+        return close(node, report);
+    }
+    let (core, node) = (node.core(), node.clone());
+    core.spawn(core.until_stopped(async move {
+        while let Some(sent) = open.pop() {
+            if let Reply::Failed(_) = sent.wait().await {
+                tokio::time::sleep(REPORT_AGAIN).await;
+                open = submit(&node, &report);
+            }
+        }
+        close(&node, report);
+    }));
+}
+
+/// How long reports wait if nothing else brings a step. A job runs twice if its node dies before
+/// the report, so this is the shortest time that the timers know.
+pub(super) const REPORTS_WAIT: Duration = Duration::from_millis(1);
+
+/// A report joins one of so many before it at most: a few queues that are served in turn.
+const COMPARED_MAX: usize = 8;
+
+/// A report takes no further claims beyond so many bytes of names.
+const NAMES_BYTES_MAX: usize = 256 * 1024;
+
+/// What has become of claimed items of one key.
+pub(super) struct ClaimReport {
+    pub(super) key: Bytes,
+    pub(super) kind: CollectionKind,
+    pub(super) consistency: Consistency,
+    pub(super) is_delivered: bool,
+    /// Rows and their tickets. Those of one ticket follow each other.
+    pub(super) claims: Vec<(Bytes, Ticket)>,
+    pub(super) bytes: usize,
+}
+
+impl ClaimReport {
+    fn takes(&self, next: &Self) -> bool {
+        (&self.key, self.kind, self.consistency) == (&next.key, next.kind, next.consistency)
+            && self.claims.len() + next.claims.len() <= ELEMENTS_MAX
+            && self.bytes + next.bytes <= NAMES_BYTES_MAX
+    }
+
+    fn request(&self, alter: CollectionWrite) -> Request {
+        Request::Alter {
+            key: self.key.clone(),
+            kind: self.kind,
+            alter,
+        }
+    }
+
+    /// One request for all delivered items, or one for each ticket whose items go back.
+    pub(super) fn requests(&self) -> Vec<Request> {
+        if self.is_delivered {
+            return vec![self.request(CollectionWrite::Delivered {
+                claims: self.claims.clone(),
+            })];
+        }
+        let settle = |claims: &[(Bytes, Ticket)]| CollectionWrite::Settle {
+            ticket: claims[0].1,
+            rows: claims.iter().map(|(row, _)| row.clone()).collect(),
+            is_delivered: self.is_delivered,
+        };
+        let of_each = self.claims.chunk_by(|one, next| one.1 == next.1);
+        of_each.map(|claims| self.request(settle(claims))).collect()
+    }
+}
+
+/// The reports that wait. The pops under way bound them.
+#[derive(Default)]
+pub(crate) struct WaitingReports {
+    reports: Mutex<Vec<ClaimReport>>,
+    /// Notified of the first one.
+    pub(super) begun: tokio::sync::Notify,
+}
+
+impl WaitingReports {
+    pub(super) fn add(&self, mut report: ClaimReport) {
+        let mut reports = self.reports.lock();
+        if reports.is_empty() {
+            self.begun.notify_one();
+        }
+        match reports
+            .iter_mut()
+            .rev()
+            .take(COMPARED_MAX)
+            .find(|earlier| earlier.takes(&report))
+        {
+            Some(earlier) => {
+                earlier.bytes += report.bytes;
+                earlier.claims.append(&mut report.claims);
+            }
+            None => reports.push(report),
+        }
+    }
+
+    pub(super) fn take(&self) -> Vec<ClaimReport> {
+        std::mem::take(&mut self.reports.lock())
+    }
+}

@@ -1,0 +1,277 @@
+//! The numbered databases, and requests over all keys of one: each partition is asked, here or on an
+//! owner, and the answers are merged. All members share the order of the databases.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use bytes::{Buf, Bytes};
+use netdb_core::object::{DatabaseOrder, Namespace, user_key};
+use netdb_core::placement::PartitionId;
+use netdb_node::database_order_key;
+use netdb_node::request::{
+    Consistency, ConsistencyLevel, Durability, NamespaceRequest, Reply, Request, RequestError,
+};
+
+use super::Submitted;
+use super::system::SystemData;
+use crate::handle::{Handle, failure};
+use crate::views::ScanPage;
+
+/// Fewest names per request to a partition. Fewer would cost more round trips than they save.
+const NAMES_MIN: usize = 16;
+
+/// Most partitions that a scan asks at once, where many have few keys.
+const ASKED_AT_ONCE: usize = 64;
+
+/// Some keys of a partition, and the hash at which the next keys begin.
+type Found = (Vec<Bytes>, Option<u64>);
+
+impl Handle {
+    /// The first request to [empty](Request::Empty) each partition.
+    pub fn emptying(&self) -> Vec<Request> {
+        let begin = |partition| Request::Empty {
+            partition,
+            after: None,
+        };
+        self.keyspace().all().map(begin).collect()
+    }
+
+    /// The same for one namespace.
+    pub fn emptying_in(&self, namespace: Namespace) -> Vec<Request> {
+        let begin = |partition| NamespaceRequest::Empty { after: None }.at(partition, namespace);
+        self.keyspace().all().map(begin).collect()
+    }
+
+    /// About `count` keys of database 0 from `cursor` on.
+    pub async fn scan(&self, cursor: u64, count: usize) -> Result<ScanPage, RequestError> {
+        self.scan_in(self.first_namespace(), cursor, count).await
+    }
+
+    /// The same in any namespace.
+    pub async fn scan_in(
+        &self,
+        namespace: Namespace,
+        cursor: u64,
+        count: usize,
+    ) -> Result<ScanPage, RequestError> {
+        // The cursor is the hash of the next key. It is never 0 here: a key with a smaller hash or
+        // a whole partition came before it.
+        let count = count.max(1);
+        let keyspace = self.keyspace();
+        // The hash at which the scan continues in a partition.
+        let begin = |id| keyspace.first_hash(PartitionId(id)).max(cursor);
+        let mut asked = VecDeque::new();
+        let mut keys = Vec::new();
+        let mut at_once = 1;
+        for id in keyspace.partition_at(cursor).0..keyspace.partitions {
+            if keys.len() >= count {
+                let cursor = begin(id);
+                return Ok(ScanPage { cursor, keys });
+            }
+            if asked.is_empty() {
+                let count = count - keys.len();
+                for id in (id..keyspace.partitions).take(at_once) {
+                    let from = begin(id);
+                    let scan = NamespaceRequest::Scan { from, count };
+                    asked.push_back(self.ask(scan.at(PartitionId(id), namespace)));
+                }
+                at_once = (at_once * 2).min(ASKED_AT_ONCE);
+            }
+            if let Some(asked) = asked.pop_front() {
+                let (found, next) = found(asked).await?;
+                keys.extend(found);
+                if let Some(cursor) = next {
+                    return Ok(ScanPage { cursor, keys });
+                }
+            }
+        }
+        Ok(ScanPage { cursor: 0, keys })
+    }
+
+    /// The next `count` keys of database 0 after `after` that begin with `prefix`, in order.
+    pub async fn list(
+        &self,
+        prefix: &[u8],
+        after: Option<&[u8]>,
+        count: usize,
+    ) -> Result<Vec<Bytes>, RequestError> {
+        self.list_in(self.first_namespace(), prefix, after, count)
+            .await
+    }
+
+    /// The same in any namespace.
+    pub async fn list_in(
+        &self,
+        namespace: Namespace,
+        prefix: &[u8],
+        after: Option<&[u8]>,
+        count: usize,
+    ) -> Result<Vec<Bytes>, RequestError> {
+        let keyspace = self.keyspace();
+        let even = count / usize::from(keyspace.partitions).max(1);
+        let at_once = (even * 2).max(NAMES_MIN);
+        let prefix = namespace.stored_key(Bytes::copy_from_slice(prefix));
+        let names = |partition, after: Option<Bytes>| {
+            self.ask(Request::Names {
+                partition,
+                prefix: prefix.clone(),
+                after: after.map(|key| namespace.stored_key(key)),
+                count: at_once,
+            })
+        };
+        let after = after.map(Bytes::copy_from_slice);
+        let all = keyspace.all();
+        let asked: Vec<_> = all.map(|id| (id, names(id, after.clone()))).collect();
+        let (mut sources, mut heads) = (Vec::new(), BTreeSet::new());
+        for (id, asked) in asked {
+            let (found, next) = found(asked).await?;
+            let mut ahead = VecDeque::from(found);
+            heads.extend(ahead.pop_front().map(|key| (key, sources.len())));
+            sources.push((id, ahead, next.is_some()));
+        }
+        let mut keys = Vec::new();
+        while keys.len() < count
+            && let Some((key, at)) = heads.pop_first()
+        {
+            if let Some((id, ahead, has_more)) = sources.get_mut(at) {
+                if ahead.is_empty() && *has_more {
+                    let (found, next) = found(names(*id, Some(key.clone()))).await?;
+                    *ahead = VecDeque::from(found);
+                    *has_more = next.is_some();
+                }
+                heads.extend(ahead.pop_front().map(|key| (key, at)));
+            }
+            keys.push(key);
+        }
+        Ok(keys)
+    }
+
+    /// Number of keys of database 0 that have a value.
+    pub async fn key_count(&self) -> Result<u64, RequestError> {
+        self.key_count_in(self.first_namespace()).await
+    }
+
+    /// The same in any namespace.
+    pub async fn key_count_in(&self, namespace: Namespace) -> Result<u64, RequestError> {
+        let all = self.keyspace().all();
+        let asked: Vec<Submitted> = all
+            .map(|partition| self.ask(NamespaceRequest::Count.at(partition, namespace)))
+            .collect();
+        let mut keys = 0_u64;
+        for asked in asked {
+            keys = match asked.wait().await {
+                Reply::Count(count) => keys.saturating_add(count),
+                other => return Err(failure(other)),
+            };
+        }
+        Ok(keys)
+    }
+
+    fn ask(&self, request: Request) -> Submitted {
+        let one = Consistency {
+            read: ConsistencyLevel::One,
+            ..self.consistency()
+        };
+        self.submit_at(one, request)
+    }
+}
+
+/// The keys of a reply, as their clients name them.
+async fn found(asked: Submitted) -> Result<Found, RequestError> {
+    match asked.wait().await {
+        Reply::Keys { keys, next } => {
+            let named = |mut key: Bytes| {
+                key.advance(key.len() - user_key(&key).len());
+                key
+            };
+            Ok((keys.into_iter().map(named).collect(), next))
+        }
+        other => Err(failure(other)),
+    }
+}
+
+impl Handle {
+    /// Which namespace each database has.
+    pub fn database_order(&self) -> DatabaseOrder {
+        self.database_order_in_batch(|| ())
+    }
+
+    /// The same for a caller with a request batch, which is seldom asked to `release` it.
+    pub fn database_order_in_batch(&self, release: impl FnOnce()) -> DatabaseOrder {
+        self.core().data.copies().database_order(release)
+    }
+
+    /// The namespace of the Rust API: that of database 0.
+    pub(super) fn first_namespace(&self) -> Namespace {
+        self.database_order().namespace(0)
+    }
+
+    /// Runs a request of the Rust API.
+    pub fn submit_to_first(&self, consistency: Consistency, mut request: Request) -> Submitted {
+        request.enter(self.first_namespace());
+        self.submit_at(consistency, request)
+    }
+
+    /// For each database with keys on this node: how many, and how many expiry times.
+    pub fn database_sizes(&self) -> BTreeMap<u8, (u64, u64)> {
+        let order = self.database_order();
+        let sizes = self.core().data.copies().namespace_sizes().into_iter();
+        sizes
+            .map(|(namespace, size)| (order.database(namespace), (size.keys, size.ending)))
+            .collect()
+    }
+
+    /// Asks another member for the order, if this node lacks the cluster's own data.
+    pub async fn learn_database_order(&self) -> Result<(), RequestError> {
+        if self.system_data() == SystemData::Elsewhere {
+            let heard = self.stored_database_order(ConsistencyLevel::One).await?;
+            self.core().data.copies().read_database_order(heard);
+        }
+        Ok(())
+    }
+
+    /// The order as `read` many members know it; none if there has been no swap.
+    pub async fn stored_database_order(
+        &self,
+        read: ConsistencyLevel,
+    ) -> Result<Option<DatabaseOrder>, RequestError> {
+        let level = Consistency {
+            read,
+            ..self.consistency()
+        };
+        let key = database_order_key();
+        match self.submit_at(level, Request::Get { key }).wait().await {
+            Reply::Value(text) => Ok(text.and_then(|text| DatabaseOrder::parse(&text))),
+            other => Err(failure(other)),
+        }
+    }
+
+    /// Changes the order that a majority knows. All members that can be reached have the new one
+    /// on their disks then. Of changes at the same time, the last one holds.
+    pub async fn reorder_databases(
+        &self,
+        change: impl FnOnce(DatabaseOrder) -> DatabaseOrder,
+    ) -> Result<(), RequestError> {
+        let level = Consistency {
+            read: ConsistencyLevel::Quorum,
+            write: ConsistencyLevel::All,
+            durability: Durability::Always,
+        };
+        let key = database_order_key();
+        let inspect = Request::Inspect { key: key.clone() };
+        let read = match self.submit_at(level, inspect).wait().await {
+            Reply::Object(object) => object,
+            other => return Err(failure(other)),
+        };
+        let before = read.versions.value_at(self.wall_ms());
+        let before = before.and_then(|version| DatabaseOrder::parse(&version.value));
+        let put = Request::Put {
+            key,
+            value: change(before.unwrap_or_default()).to_string().into(),
+            context: Some(read.context.into()),
+        };
+        match self.submit_at(level, put).wait().await {
+            Reply::Stored(_) => self.learn_database_order().await,
+            other => Err(failure(other)),
+        }
+    }
+}

@@ -1,0 +1,178 @@
+//! Reads rows from the disk on other threads, while a client's earlier commands run. So a pipeline
+//! uses several cores, and the disk has several of its reads at a time. Without a disk, rows are warmed.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use netdb_store::engine::{Engine, WARMED_MAX, WARMED_MIN};
+use parking_lot::Mutex;
+use smallvec::SmallVec;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+use crate::handle::Handle;
+
+/// The most threads of a node that prefetch. Each takes some megabytes of the allocator.
+pub(crate) const PREFETCH_THREADS_MAX: usize = 12;
+
+/// The most threads for one client. More made reads no faster, and some are left for other clients.
+const THREADS_MAX: usize = 8;
+
+/// A read that takes this long has waited for the disk. One from the system's cache takes about a
+/// quarter of it, and further threads would only compete for cores.
+const DISK_READ_MIN: Duration = Duration::from_micros(40);
+
+/// Keys that must be left for each further thread, so that waking it pays.
+const KEYS_PER_THREAD: usize = 4;
+
+/// Reads end after this many bytes of values. A client gets about as many before it has to read its
+/// replies, and further rows might leave the cache before they are used.
+const BYTES_MAX: usize = 1024 * 1024;
+
+/// How an engine gets rows ready.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RowPreparation {
+    /// They are on a disk: [other threads](Handle::prefetcher) read them.
+    Read,
+    /// They are in memory, and so many that they miss the processor's cache: [`Handle::warm`].
+    Warm,
+}
+
+/// The right to a thread that prefetches.
+pub struct Prefetcher {
+    node: Handle,
+    _permit: OwnedSemaphorePermit,
+}
+
+/// Reads that are under way. Dropping this ends them after the current ones.
+pub struct Prefetch(Arc<PrefetchState>);
+
+struct PrefetchState {
+    /// The keys that no thread has taken yet; none once the reads have ended.
+    keys: Mutex<Option<Vec<Bytes>>>,
+    fetched: AtomicUsize,
+    bytes: AtomicUsize,
+    threads: AtomicUsize,
+}
+
+impl Handle {
+    /// Most keys that are [warmed](Self::warm) at once.
+    pub const WARMED_MAX: usize = WARMED_MAX;
+
+    /// What it pays to do with the rows of commands that will run soon, if anything.
+    pub fn row_preparation(&self) -> Option<RowPreparation> {
+        let store = &self.core().store;
+        match store.is_in_memory {
+            true => (store.engine.load().gains_by_warming()).then_some(RowPreparation::Warm),
+            false => Some(RowPreparation::Read),
+        }
+    }
+
+    /// [Warms](Engine::warm) the values of stored keys.
+    pub fn warm(&self, keys: &[&[u8]]) {
+        if keys.len() >= WARMED_MIN {
+            let keyspace = self.keyspace();
+            let rows = keys.iter().map(|key| (keyspace.partition_of(key), *key));
+            let rows: SmallVec<[_; WARMED_MAX]> = rows.collect();
+            self.core().store.engine.load().warm(&rows);
+        }
+    }
+
+    /// A thread for reads, if this node has a disk and a thread is free.
+    pub fn prefetcher(&self) -> Option<Prefetcher> {
+        let core = self.core();
+        if core.store.is_in_memory || core.stopping.is_cancelled() {
+            return None;
+        }
+        let _permit = Semaphore::try_acquire_owned(core.prefetch_threads.clone()).ok()?;
+        let node = self.clone();
+        Some(Prefetcher { node, _permit })
+    }
+}
+
+impl Prefetcher {
+    /// Reads the values of the stored keys that `find` returns on that thread. It begins with the last
+    /// one, because the caller begins with the first.
+    pub fn start(self, find: impl FnOnce() -> Vec<Bytes> + Send + 'static) -> Prefetch {
+        let state = Arc::new(PrefetchState {
+            keys: Mutex::new(Some(Vec::new())),
+            fetched: AtomicUsize::new(0),
+            bytes: AtomicUsize::new(0),
+            threads: AtomicUsize::new(1),
+        });
+        let shared = Arc::clone(&state);
+        self.spawn(move |prefetcher| {
+            let found = find();
+            if let Some(keys) = &mut *shared.keys.lock() {
+                *keys = found;
+            }
+            prefetcher.read(&shared);
+        });
+        Prefetch(state)
+    }
+
+    fn spawn(self, work: impl FnOnce(&Self) + Send + 'static) {
+        let core = Arc::clone(self.node.core());
+        core.tasks
+            .spawn_blocking_on(move || work(&self), &core.runtime);
+    }
+
+    /// Reads until no key is left. Further threads join while values have to come from the disk.
+    fn read(&self, state: &Arc<PrefetchState>) {
+        while let Some((key, left)) = state.take() {
+            let began = Instant::now();
+            let Some(bytes) = self.node.core().data.copies().prefetch(key) else {
+                continue;
+            };
+            if state.bytes.fetch_add(bytes, Ordering::Relaxed) + bytes > BYTES_MAX {
+                return state.end();
+            }
+            state.fetched.fetch_add(1, Ordering::Relaxed);
+            if bytes > 0
+                && began.elapsed() >= DISK_READ_MIN
+                && state.admits_thread(left)
+                && let Some(further) = self.node.prefetcher()
+            {
+                let state = Arc::clone(state);
+                further.spawn(move |further| further.read(&state));
+            }
+        }
+    }
+}
+
+impl PrefetchState {
+    fn end(&self) {
+        *self.keys.lock() = None;
+    }
+
+    /// Counts one more thread, if it pays with this many keys `left`.
+    fn admits_thread(&self, left: usize) -> bool {
+        let wanted = THREADS_MAX.min(left / KEYS_PER_THREAD + 1);
+        let one_more = |threads| (threads < wanted).then_some(threads + 1);
+        (self
+            .threads
+            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, one_more))
+        .is_ok()
+    }
+
+    /// The last key, and how many are left then.
+    fn take(&self) -> Option<(Bytes, usize)> {
+        let mut keys = self.keys.lock();
+        let keys = keys.as_mut()?;
+        Some((keys.pop()?, keys.len()))
+    }
+}
+
+impl Prefetch {
+    /// How many rows have been looked for on the disk so far.
+    pub fn fetched(&self) -> usize {
+        self.0.fetched.load(Ordering::Relaxed)
+    }
+}
+
+impl Drop for Prefetch {
+    fn drop(&mut self) {
+        self.0.end();
+    }
+}

@@ -1,0 +1,143 @@
+//! Quorum reads of sets and hashes, and of whether a key exists.
+//!
+//! For a single row, the versions of several replicas are merged into the answer (PROTOCOL 3.7).
+//! The elements of a key are many rows, nearly always equal on all replicas, so sending all of them
+//! would cost too much. Instead the serving copy catches up first: as many owners as the
+//! consistency level asks for report the clocks of their copies. Once the serving copy has
+//! everything in these clocks, it is read alone. Missing writes arrive as usual, by pushes that are
+//! on their way or by sync. An owner that has stored decisions reports its clock after it has applied
+//! them, and so does the serving copy.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use netdb_core::clock::{Clock, DotSet, NodeId};
+use netdb_core::placement::PartitionId;
+use netdb_node::Holder;
+use netdb_node::request::{Consistency, ConsistencyLevel, Reply, Request, RequestError};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, timeout_at};
+
+use super::{Submitted, reply_of};
+use crate::handle::Handle;
+use crate::session::CausalSession;
+
+/// Pause between two looks at the owners that can be reached: meeting one takes a few round trips.
+const MEETING_PAUSE: Duration = Duration::from_millis(10);
+
+/// Whether the serving copy must catch up with other owners before it answers this request.
+pub(super) fn needs_quorum(request: &Request, consistency: Consistency) -> bool {
+    let is_of_elements = matches!(
+        request,
+        Request::Ask { .. } | Request::Exists { .. } | Request::Describe { .. }
+    );
+    is_of_elements && consistency.read != ConsistencyLevel::One
+}
+
+#[doc(hidden)]
+impl Handle {
+    /// Runs such a request. It changes nothing, so other requests need not wait for it.
+    pub(super) fn read_with_quorum(
+        &self,
+        session: Option<Arc<CausalSession>>,
+        consistency: Consistency,
+        request: Request,
+    ) -> Submitted {
+        let node = self.clone();
+        Submitted::Waiting(reply_of(async move {
+            let partition = request.partition(&node.keyspace());
+            if let Err(error) = node.reach_quorum(partition, consistency.read).await {
+                return Reply::Failed(error);
+            }
+            let consistency = Consistency {
+                read: ConsistencyLevel::One,
+                ..consistency
+            };
+            let submitted = node.submit_step(session.as_ref(), consistency, request);
+            submitted.wait().await
+        }))
+    }
+
+    /// Waits until the copy that serves this node's clients has everything that as many owners as
+    /// `level` asks for had when they were asked.
+    async fn reach_quorum(
+        &self,
+        partition: PartitionId,
+        level: ConsistencyLevel,
+    ) -> Result<(), RequestError> {
+        let since = Instant::now();
+        let deadline = since + self.settings().tuning().timeout;
+        let (reachable_owners, needed) = self.owners_met(partition, level, deadline).await?;
+        let unanswered = |answered| RequestError::Unanswered {
+            answered,
+            needed,
+            waited: since.elapsed(),
+        };
+        // The serving copy counts as one of the needed owners.
+        let mut asked: JoinSet<(NodeId, Reply)> = JoinSet::new();
+        for owner in reachable_owners {
+            let answer = self.ask_progress(owner, partition).wait();
+            asked.spawn(async move { (owner, answer.await) });
+        }
+        let data = &self.core().data;
+        let is_served_here = data.copies().serves(partition);
+        let others = needed.saturating_sub(is_served_here.into());
+        let own = (is_served_here && others > 0 && data.copies().has_unapplied(partition))
+            .then(|| self.ask_progress(data.view().me, partition).wait());
+        let (mut answered, mut dots) = (0, DotSet::new());
+        while answered < others {
+            match timeout_at(deadline, asked.join_next()).await {
+                Ok(Some(Ok((owner, Reply::Progress(clock))))) => {
+                    if is_served_here {
+                        let core = self.core();
+                        core.act(|now, effects| {
+                            (core.data)
+                                .anti_entropy()
+                                .fetch_if_behind(now, owner, partition, &clock, effects)
+                        });
+                    }
+                    dots.join(&clock.minus(&Clock::new()));
+                    answered += 1;
+                }
+                Ok(Some(_)) => {}
+                Ok(None) | Err(_) => return Err(unanswered(answered)),
+            }
+        }
+        if let Some(own) = own
+            && !matches!(timeout_at(deadline, own).await, Ok(Reply::Progress(_)))
+        {
+            return Err(unanswered(answered));
+        }
+        let served = self.wait_for_writes((Holder::Serving, partition), dots, Some(deadline));
+        match self.in_time(Some(deadline), served.wait()).await {
+            Some(Reply::Exists(true)) => Ok(()),
+            _ => Err(unanswered(1)),
+        }
+    }
+
+    /// The reachable owners, and how many owners must answer, this node included. Waits for a
+    /// moment if too few can be reached: after a start this node may not have met all of them yet.
+    async fn owners_met(
+        &self,
+        partition: PartitionId,
+        level: ConsistencyLevel,
+        deadline: Instant,
+    ) -> Result<(Vec<NodeId>, usize), RequestError> {
+        loop {
+            let view = self.core().data.view();
+            let group = view.group(partition).at(level);
+            if let Some(refused) = group.refused(level) {
+                return Err(refused);
+            }
+            let needed = group.needed(level);
+            if group.within_reach() >= needed
+                || self
+                    .in_time(Some(deadline), sleep(MEETING_PAUSE))
+                    .await
+                    .is_none()
+            {
+                return Ok((group.reachable_owners.clone(), needed));
+            }
+        }
+    }
+}

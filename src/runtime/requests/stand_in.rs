@@ -1,0 +1,45 @@
+//! For tests of the server: replies that come when the test wants them.
+//!
+//! A real node alone in memory replies at once. Whether and when a replica, a primary or a disk is
+//! late cannot be controlled from outside to the request, so a test answers those few requests
+//! itself. All others go to the node.
+
+use std::sync::Arc;
+
+use netdb_node::request::Request;
+use netdb_node::transfer::{TransferError, TransferReply, TransferRequest};
+
+use super::Submitted;
+use super::batch::RequestBatch;
+use crate::handle::Handle;
+
+/// Answers some requests in place of the node.
+pub trait StandIn: Send + Sync {
+    /// The answer to a request; none if the node is to answer. Release the batch before any call to
+    /// the node.
+    fn submit(&self, batch: &mut RequestBatch<'_>, request: &Request) -> Option<Submitted>;
+
+    /// Whether it stands in for a primary that [keeps the order](Handle::keeps_order) of requests.
+    fn keeps_order(&self) -> bool;
+
+    /// Whether it stands in for a sharded cluster, in which each partition has a primary of its own.
+    fn is_sharded(&self) -> bool;
+
+    /// A batch was dropped. It `is_held` if it had not released its shard lock before.
+    fn dropped(&self, is_held: bool);
+
+    /// The answer to one step of a backup or restore; none if the node is to answer.
+    fn transfer(&self, request: &TransferRequest) -> Option<Result<TransferReply, TransferError>>;
+
+    /// The transfers of a client were forgotten.
+    fn forgotten(&self, client: u64);
+}
+
+impl Handle {
+    /// The same node, except for the requests that `stand_in` answers.
+    pub fn with_stand_in(&self, stand_in: Arc<dyn StandIn>) -> Self {
+        let mut node = self.clone();
+        node.stand_in = Some(stand_in);
+        node
+    }
+}

@@ -1,0 +1,112 @@
+//! The cluster's own data: the system partition, of which every member has a copy.
+
+use bytes::Bytes;
+use netdb_core::clock::NodeId;
+use netdb_core::placement::{SYSTEM, SYSTEM_KEY};
+use netdb_node::request::{Reply, Request, RequestError};
+use netdb_store::ChangeListener;
+
+use crate::handle::Handle;
+
+/// Where a node finds the cluster's own data.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SystemData {
+    /// Nowhere: the node belongs to no cluster yet.
+    Nowhere,
+    /// At other members: this node has no whole copy yet.
+    Elsewhere,
+    /// Here.
+    Here,
+}
+
+/// How many of the members with the cluster's own data a node can ask.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SystemReach {
+    /// All that have it, this node included.
+    pub owners: usize,
+    /// Those of them that are reachable, this node included.
+    pub reached: usize,
+    /// Whether members may be alive that this node has not met since its start.
+    pub awaits_more: bool,
+}
+
+/// The key of the cluster's own data with this name.
+pub fn system_key(name: &[u8]) -> Bytes {
+    [SYSTEM_KEY, name].concat().into()
+}
+
+/// Asks for the cluster's own keys that begin with `prefix`, after the last one of the reply before.
+pub fn system_names(prefix: Bytes, after: Option<Bytes>, count: usize) -> Request {
+    Request::Names {
+        partition: SYSTEM,
+        prefix,
+        after,
+        count,
+    }
+}
+
+#[doc(hidden)]
+impl Handle {
+    /// Where this node finds the cluster's own data.
+    pub fn system_data(&self) -> SystemData {
+        let data = &self.core().data;
+        let view = data.view();
+        if view.group(SYSTEM).size() == 0 {
+            return SystemData::Nowhere;
+        }
+        if data.copies().serves(SYSTEM) {
+            return SystemData::Here;
+        }
+        SystemData::Elsewhere
+    }
+
+    /// Whom [`ahead_in_system`](Self::ahead_in_system) would ask now.
+    pub fn system_reach(&self) -> SystemReach {
+        let view = self.core().data.view();
+        let group = view.group(SYSTEM);
+        SystemReach {
+            owners: group.size(),
+            reached: group.within_reach(),
+            awaits_more: !view.awaited.is_subset(&view.reachable),
+        }
+    }
+
+    /// The reachable members that have changes of the cluster's own data which this node lacks.
+    pub async fn ahead_in_system(&self) -> Result<Vec<NodeId>, RequestError> {
+        let view = self.core().data.view();
+        let ask = |member| self.ask_progress(member, SYSTEM);
+        let own = ask(view.me).wait().await;
+        let others = view.group(SYSTEM).reachable_owners.iter();
+        let asked: Vec<_> = others.map(|member| (*member, ask(*member))).collect();
+        let mut ahead = Vec::new();
+        for (member, reply) in asked {
+            match (reply.wait().await, &own) {
+                (Reply::Progress(theirs), Reply::Progress(own)) if own.dominates(&theirs) => {}
+                (Reply::Failed(RequestError::Rebuilding(_)), _) => {}
+                (Reply::Failed(error), _) => return Err(error),
+                _ => ahead.push(member),
+            }
+        }
+        Ok(ahead)
+    }
+
+    /// Whether this node's cluster merges with no other by itself.
+    pub fn is_established(&self) -> bool {
+        let (founding, _) = self.core().data.cluster().founding();
+        !founding.is_some_and(|founding| founding.is_provisional())
+    }
+
+    /// Whether this node founded the cluster that it is in.
+    pub fn is_founder(&self) -> bool {
+        let (founding, _) = self.core().data.cluster().founding();
+        founding.is_some_and(|founding| founding.by == self.core().profile.id)
+    }
+
+    /// Tells `listener` of every change of the cluster's own data that comes to this node. Earlier
+    /// listeners stay.
+    pub fn listen_system(&self, listener: ChangeListener) {
+        let changes = self.core().data.copies().system_changes();
+        changes.listen_too(listener);
+        changes.want(true);
+    }
+}

@@ -1,0 +1,512 @@
+//! The causal session of one client: its writes and reads, as far as later requests need them.
+//!
+//! The session notes, for each partition, the last write of each actor that the client was told of,
+//! and which partitions the client has read. A write with an unknown outcome has no dot, so it is
+//! not noted.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock, Weak};
+
+use hashbrown::HashTable;
+use netdb_config::CounterMode;
+use netdb_core::clock::{Dot, VersionVector};
+use netdb_core::placement::{Keyspace, PartitionId};
+use netdb_node::Requester;
+use netdb_node::request::{CollectionResult, OrderedResult, Reply, Request, RequestError};
+use parking_lot::Mutex;
+use tokio::sync::oneshot;
+
+/// Most entries (one per partition and actor) in one session: some for each of a thousand
+/// partitions. They take about 300 KiB.
+pub const PAST_WRITERS_MAX: usize = 4_096;
+
+/// Bytes of one entry: partition, actor and number, plus the free room of the hash table.
+const WRITER_BYTES: usize = 40;
+
+/// What one client has written and read.
+#[derive(Debug, Default)]
+pub struct CausalSession {
+    written: Mutex<Written>,
+    touched: Touched,
+    heard: KnownLosses,
+    /// Who answers its additions, if not as the node is set.
+    pub counters: Mutex<Option<CounterMode>>,
+    /// Keeps the steps of a decision and later commands apart.
+    pub last_decision: LastDecision,
+    /// The author of its changes; 0 for none.
+    author: AtomicU64,
+    /// Whether a write has gone to another owner while later commands went on.
+    has_forwarded: AtomicBool,
+}
+
+/// The last write of each actor. A hash table, since every write updates one entry.
+#[derive(Debug, Default)]
+struct Written {
+    last: HashTable<(PartitionId, Dot)>,
+    /// Whether a write was not noted for want of room.
+    is_cut: bool,
+}
+
+/// The partitions whose keys the client has read or written, as bits. Each request sets one bit,
+/// which is nearly always set already.
+#[derive(Debug, Default)]
+struct Touched(OnceLock<Box<[AtomicU64]>>);
+
+/// A snapshot of a session.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Noted {
+    /// For each partition, the last write of each actor.
+    pub(super) written: BTreeMap<PartitionId, VersionVector>,
+    /// The partitions whose keys the client has read or written.
+    pub(super) touched: BTreeSet<PartitionId>,
+    /// Whether a write was not noted for want of room.
+    pub(super) is_cut: bool,
+}
+
+/// The number of the word with the bit of a partition, and that bit.
+fn place(partition: PartitionId) -> (usize, u64) {
+    let (word, bit) = (partition.0 / 64, partition.0 % 64);
+    (word.into(), 1 << bit)
+}
+
+impl Touched {
+    fn insert(&self, partition: PartitionId, keyspace: &Keyspace) {
+        let words = self.0.get_or_init(|| {
+            let count = u32::from(keyspace.partitions).div_ceil(u64::BITS);
+            (0..count).map(|_| AtomicU64::new(0)).collect()
+        });
+        let (word, bit) = place(partition);
+        if let Some(word) = words.get(word)
+            && word.load(Ordering::Relaxed) & bit == 0
+        {
+            word.fetch_or(bit, Ordering::Relaxed);
+        }
+    }
+
+    fn contains(&self, partition: PartitionId) -> bool {
+        let (word, bit) = place(partition);
+        let word = self.0.get().and_then(|words| words.get(word));
+        word.is_some_and(|word| word.load(Ordering::Relaxed) & bit != 0)
+    }
+
+    fn all(&self) -> BTreeSet<PartitionId> {
+        let words = self.0.get().into_iter().flatten();
+        let words = words.map(|word| word.load(Ordering::Relaxed));
+        let bits = words.flat_map(|word| (0..u64::BITS).map(move |bit| word & 1 << bit != 0));
+        let set = (0..=u16::MAX).zip(bits).filter(|(_, is_set)| *is_set);
+        set.map(|(id, _)| PartitionId(id)).collect()
+    }
+}
+
+impl CausalSession {
+    /// Names the [author](netdb_store::Authorship) of the client's changes from now on: any number
+    /// but 0.
+    pub fn sign(&self, author: Option<u64>) {
+        self.author.store(author.unwrap_or(0), Ordering::Relaxed);
+    }
+
+    pub(super) fn author(&self) -> Option<u64> {
+        Some(self.author.load(Ordering::Relaxed)).filter(|author| *author != 0)
+    }
+
+    pub(super) fn note_forwarded(&self) {
+        self.has_forwarded.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether a write may not have been made yet, because another owner makes it.
+    pub fn has_forwarded(&self) -> bool {
+        self.has_forwarded.load(Ordering::Relaxed)
+    }
+
+    /// Says that all requests so far have their replies.
+    pub fn settled(&self) {
+        self.has_forwarded.store(false, Ordering::Relaxed);
+    }
+
+    /// A snapshot of the session.
+    pub(super) fn noted(&self) -> Noted {
+        let mut noted = Noted {
+            touched: self.touched.all(),
+            ..Noted::default()
+        };
+        let written = self.written.lock();
+        for &(partition, dot) in &written.last {
+            noted.written.entry(partition).or_default().add(dot);
+        }
+        noted.is_cut = written.is_cut;
+        noted
+    }
+
+    /// Notes that the client sees data of these partitions.
+    pub(super) fn touch(
+        &self,
+        partitions: impl IntoIterator<Item = PartitionId>,
+        keyspace: &Keyspace,
+    ) {
+        for partition in partitions {
+            self.touched.insert(partition, keyspace);
+        }
+    }
+
+    /// The memory of the session in bytes. It grows with the number of entries.
+    pub fn bytes(&self) -> usize {
+        let written = self.written.lock();
+        written.last.capacity().saturating_mul(WRITER_BYTES)
+    }
+
+    /// Forgets the writes, so that the client cannot wait for them any more.
+    pub fn cut(&self) {
+        *self.written.lock() = Written {
+            last: HashTable::new(),
+            is_cut: true,
+        };
+    }
+
+    /// Notes a write that the client is told of.
+    pub(super) fn note(&self, partition: PartitionId, dot: Dot) {
+        let mut written = self.written.lock();
+        if written.is_cut {
+            return;
+        }
+        // Nodes draw their incarnations at random, so these are as good as a hash.
+        let hash = |(_, dot): &(PartitionId, Dot)| dot.actor.incarnation;
+        let is_it = |(of, last): &(PartitionId, Dot)| (*of, last.actor) == (partition, dot.actor);
+        let new = (partition, dot);
+        if let Some((_, last)) = written.last.find_mut(hash(&new), is_it) {
+            last.n = dot.n.max(last.n);
+        } else if written.last.len() < PAST_WRITERS_MAX {
+            written.last.insert_unique(hash(&new), new, hash);
+        } else {
+            written.is_cut = true;
+        }
+    }
+}
+
+/// The receiver of one reply. It notes in the client's session what the reply says.
+#[derive(Debug)]
+pub(crate) struct ReplyWaiter {
+    recipient: Recipient,
+    session: Option<(Arc<CausalSession>, PartitionId)>,
+    /// See [`is_lookup`](crate::counters::is_lookup).
+    pub(crate) is_lookup: bool,
+    /// Its strong count is the number of waiting requests.
+    waiters: Waiters,
+}
+
+/// All requests that wait for replies, and the partitions that have lost data.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Waiters(Arc<Setbacks>);
+
+impl Waiters {
+    /// About how many requests wait.
+    pub(crate) fn count(&self) -> usize {
+        Arc::strong_count(&self.0).saturating_sub(1)
+    }
+
+    /// Adds a waiting request.
+    pub(super) fn waiter(
+        &self,
+        recipient: Recipient,
+        session: Option<(Arc<CausalSession>, PartitionId)>,
+        is_lookup: bool,
+    ) -> ReplyWaiter {
+        ReplyWaiter {
+            recipient,
+            session,
+            is_lookup,
+            waiters: self.clone(),
+        }
+    }
+
+    /// Notes the partition if the reply says that it has lost data which was read before.
+    pub(super) fn hear(&self, reply: &Reply, caller: Option<&CausalSession>) {
+        if let Reply::Failed(RequestError::Lacking(partition)) = reply {
+            let heard = caller.map(|session| &session.heard);
+            self.0.note(PartitionId(*partition), heard);
+        }
+    }
+
+    /// The error for a client that has read data of this partition which is lost by now, if it has
+    /// not had that error yet. Call this before [`touch`](CausalSession::touch).
+    pub(super) fn refusal(
+        &self,
+        session: &CausalSession,
+        request: &Request,
+        partition: PartitionId,
+    ) -> Option<Reply> {
+        if self.0.is_empty() || request.is_write() || request.key().is_none() {
+            return None;
+        }
+        let has_touched = |id| session.touched.contains(id);
+        let is_set_back = self.0.concern(&session.heard, partition, has_touched);
+        is_set_back.then_some(Reply::Failed(RequestError::Lacking(partition.0)))
+    }
+}
+
+impl Requester for ReplyWaiter {
+    fn has_gone(&self) -> bool {
+        matches!(&self.recipient, Recipient::One(sender) if sender.is_closed())
+    }
+
+    fn author(&self) -> Option<u64> {
+        self.session.as_ref()?.0.author()
+    }
+
+    fn lane(&self) -> u64 {
+        let session = self.session.as_ref();
+        session.map_or(0, |(session, _)| Arc::as_ptr(session).addr() as u64)
+    }
+}
+
+impl ReplyWaiter {
+    /// Hands the reply over. Returns false if the client has gone.
+    pub(crate) fn send(self, reply: Reply) -> bool {
+        let caller = self.session.as_ref().map(|(session, _)| &**session);
+        self.waiters.hear(&reply, caller);
+        if let (Some(session), Reply::Ran { dots, .. }) = (caller, &reply) {
+            dots.iter()
+                .for_each(|(partition, dot)| session.note(*partition, *dot));
+        }
+        if let Some((session, partition)) = self.session
+            && let Some(dot) = reply.dot()
+        {
+            session.note(partition, dot);
+        }
+        self.recipient.send(reply)
+    }
+}
+
+/// What comes after a pending decision.
+#[derive(Debug, PartialEq, Eq)]
+enum Sequel {
+    Steps,
+    Command,
+}
+
+/// The last pending decision of a client that may have to take steps, because the primary cannot
+/// make it as one. The steps would take effect after a later command of the pipeline, so only one of
+/// the two may begin: whichever asks first.
+#[derive(Debug, Default)]
+pub struct LastDecision(Mutex<Weak<OnceLock<Sequel>>>);
+
+/// The right of such a decision to take steps, which lapses when a later command begins.
+#[derive(Debug)]
+pub struct StepsPermit(Arc<OnceLock<Sequel>>);
+
+impl LastDecision {
+    /// Such a decision has begun.
+    pub fn begin(&self) -> StepsPermit {
+        let sequel = Arc::default();
+        *self.0.lock() = Arc::downgrade(&sequel);
+        StepsPermit(sequel)
+    }
+
+    /// Whether a later command may begin. If so, the decision takes no steps.
+    pub fn follow(&self) -> bool {
+        let sequel = self.0.lock().upgrade();
+        sequel.is_none_or(|sequel| *sequel.get_or_init(|| Sequel::Command) == Sequel::Command)
+    }
+}
+
+impl StepsPermit {
+    /// Whether the steps may begin. If so, no command follows until the permit is dropped.
+    pub fn claim(&self) -> bool {
+        *self.0.get_or_init(|| Sequel::Steps) == Sequel::Steps
+    }
+}
+
+/// Partitions that have lost data which clients had read: no reachable owner has it any more. Each
+/// client that has read from such a partition gets one error, and then reads what the owners have.
+/// All losses are counted together, and each partition has the number of its last one.
+#[derive(Debug, Default)]
+pub(super) struct Setbacks {
+    count: AtomicU64,
+    last: Mutex<BTreeMap<PartitionId, u64>>,
+}
+
+/// The losses that one client knows of: the number of the last one, and partitions still to report.
+#[derive(Debug, Default)]
+pub(super) struct KnownLosses(Mutex<(u64, BTreeSet<PartitionId>)>);
+
+impl Setbacks {
+    /// Notes a loss. `caller` is the client that hears of it with this reply.
+    pub(super) fn note(&self, partition: PartitionId, caller: Option<&KnownLosses>) {
+        let mut last = self.last.lock();
+        let count = self.count.fetch_add(1, Ordering::Release).wrapping_add(1);
+        last.insert(partition, count);
+        drop(last);
+        if let Some(KnownLosses(heard)) = caller {
+            let (known, _) = &mut *heard.lock();
+            if known.wrapping_add(1) == count {
+                *known = count;
+            }
+        }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.count.load(Ordering::Acquire) == 0
+    }
+
+    /// Whether a request for a partition must get the error instead of an answer. `has_touched`
+    /// says which partitions the client has used before.
+    pub(super) fn concern(
+        &self,
+        KnownLosses(heard): &KnownLosses,
+        partition: PartitionId,
+        has_touched: impl Fn(PartitionId) -> bool,
+    ) -> bool {
+        let count = self.count.load(Ordering::Acquire);
+        let (known, untold) = &mut *heard.lock();
+        if *known != count {
+            let last = self.last.lock();
+            let new = last.iter().filter(|(_, at)| **at > *known);
+            untold.extend(new.map(|(id, _)| *id).filter(|id| has_touched(*id)));
+            *known = count;
+        }
+        untold.remove(&partition)
+    }
+}
+
+/// Those who wait for the replies to joined puts, each with its number of elements. Each has fewer
+/// than 64, and all together have at most that many.
+pub(super) type Callers = Vec<(oneshot::Sender<Reply>, usize)>;
+
+/// Who gets the reply to a request.
+#[derive(Debug)]
+pub(super) enum Recipient {
+    One(oneshot::Sender<Reply>),
+    /// The request consists of several puts.
+    Joined(Callers),
+}
+
+impl Recipient {
+    /// Hands the reply over. Returns false if a caller has gone.
+    pub(super) fn send(self, reply: Reply) -> bool {
+        let callers = match self {
+            Self::One(sender) => return sender.send(reply).is_ok(),
+            Self::Joined(callers) => callers,
+        };
+        let (mut first, mut are_there) = (0, true);
+        for (sender, count) in callers {
+            are_there &= sender.send(part_of(&reply, first, count)).is_ok();
+            first += count;
+        }
+        are_there
+    }
+}
+
+/// The reply to a put of `count` elements from the `first` on. A failure is that of all puts.
+fn part_of(reply: &Reply, first: usize, count: usize) -> Reply {
+    let own = |bits: u64| (bits >> first) & !(u64::MAX << count);
+    match reply {
+        Reply::Altered(all) => Reply::Altered(CollectionResult {
+            count: own(all.added).count_ones().into(),
+            added: own(all.added),
+            ..all.clone()
+        }),
+        Reply::Ordered(all) => {
+            let later = all.added.unbounded_shr((first + count) as u32).count_ones();
+            Reply::Ordered(OrderedResult {
+                count: own(all.added).count_ones().into(),
+                changed: own(all.rescored).count_ones().into(),
+                length: all.length.saturating_sub(later.into()),
+                added: own(all.added),
+                rescored: own(all.rescored),
+                ..all.clone()
+            })
+        }
+        _ => reply.clone(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use netdb_core::clock::{ActorId, NodeId};
+
+    use super::*;
+
+    fn dot(incarnation: u64, n: u64) -> Dot {
+        let actor = ActorId {
+            node: NodeId(1),
+            incarnation,
+        };
+        Dot { actor, n }
+    }
+
+    #[test]
+    fn the_last_write_of_each_actor_is_noted_as_far_as_there_is_room() {
+        let session = CausalSession::default();
+        for n in [2, 9, 4] {
+            session.note(PartitionId(3), dot(0, n));
+        }
+        let noted = session.noted();
+        assert_eq!(noted.written[&PartitionId(3)].get(dot(0, 1).actor), 9);
+        for incarnation in 1..PAST_WRITERS_MAX as u64 {
+            session.note(PartitionId(1), dot(incarnation, 1));
+        }
+        assert!(!session.noted().is_cut);
+        session.note(PartitionId(1), dot(1, 2));
+        assert!(!session.noted().is_cut);
+        session.note(PartitionId(2), dot(0, 1));
+        assert!(session.noted().is_cut);
+    }
+
+    #[test]
+    fn what_is_cut_takes_no_memory() {
+        let session = CausalSession::default();
+        assert_eq!(session.bytes(), 0);
+        session.note(PartitionId(1), dot(1, 1));
+        assert!(session.bytes() >= WRITER_BYTES);
+        session.cut();
+        session.note(PartitionId(1), dot(1, 2));
+        assert_eq!(session.bytes(), 0);
+        assert!(session.noted().is_cut);
+    }
+
+    #[test]
+    fn the_partitions_that_were_touched_are_noted() {
+        for partitions in [1, 64, 65, 1_000, u16::MAX] {
+            let keyspace = Keyspace::by_hash(partitions, 0);
+            let session = CausalSession::default();
+            assert_eq!(session.noted().touched, BTreeSet::new());
+            let all = [0, partitions / 2, partitions - 1, partitions - 1].map(PartitionId);
+            session.touch(all, &keyspace);
+            assert_eq!(session.noted().touched, all.into_iter().collect());
+        }
+    }
+
+    #[test]
+    fn a_decision_takes_steps_or_is_followed() {
+        let last = LastDecision::default();
+        let followed = last.begin();
+        assert!(last.follow() && !followed.claim());
+        let in_steps = last.begin();
+        assert!(in_steps.claim() && !last.follow());
+        drop(in_steps);
+        assert!(last.follow());
+    }
+
+    #[test]
+    fn who_has_read_there_is_told_once() {
+        let setbacks = Setbacks::default();
+        let (one, two, new) = (
+            KnownLosses::default(),
+            KnownLosses::default(),
+            KnownLosses::default(),
+        );
+        let [here, there] = [PartitionId(1), PartitionId(2)];
+        assert!(!setbacks.concern(&one, here, |_| true));
+        // The first client hears of the loss by the reply that it waits for.
+        setbacks.note(here, Some(&one));
+        assert!(!setbacks.concern(&one, here, |_| true));
+        assert!(!setbacks.concern(&two, there, |_| true));
+        assert!(setbacks.concern(&two, here, |_| true));
+        assert!(!setbacks.concern(&two, here, |_| true));
+        assert!(!setbacks.concern(&new, here, |_| false));
+        setbacks.note(here, None);
+        for caller in [&one, &two, &new] {
+            assert!(setbacks.concern(caller, here, |id| id == here));
+        }
+    }
+}

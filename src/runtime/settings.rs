@@ -1,0 +1,254 @@
+//! The settings that an operator changes while the node runs.
+
+use std::num::NonZeroU64;
+use std::os::fd::OwnedFd;
+use std::path::Path;
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use netdb_config::{ARGUMENT_ENCODING_BYTES, Config, CounterMode, Knob, ServerConfig, Settings};
+use netdb_node::Tuning;
+use netdb_node::replication::{Consistency, ConsistencyLevel, Durability, RowLimits};
+use parking_lot::Mutex;
+
+use crate::handle::Handle;
+use crate::session::CausalSession;
+
+/// The program around a node, which owns the log and the configuration file.
+pub trait Program: Send + Sync {
+    /// What is logged now.
+    fn log_filter(&self) -> String;
+
+    /// Changes what is logged.
+    ///
+    /// # Errors
+    /// What is wrong with the filter.
+    fn set_log_filter(&self, filter: &str) -> Result<(), String>;
+
+    /// Writes these values to the configuration file; none if there is no such file. Blocks.
+    fn rewrite(&self, values: &[(&'static Knob, String)]) -> Option<Result<(), String>>;
+
+    /// The file of users, if there is one.
+    fn users_file(&self) -> Option<Arc<dyn UsersFile>> {
+        None
+    }
+
+    /// Listening sockets for clients beside the node's own: a unix socket, further addresses.
+    fn take_listeners(&self) -> Vec<OwnedFd> {
+        Vec::new()
+    }
+
+    /// Whether it fills the node with data, for which other clients than its prompt must wait.
+    fn is_importing(&self) -> bool {
+        false
+    }
+
+    /// Whether the password of the settings is another than at the last start, and the cluster lacks it.
+    fn has_new_password(&self) -> bool {
+        false
+    }
+
+    /// The cluster has that password now. Blocks.
+    fn record_password(&self) {}
+}
+
+/// A file of users, in the form of Redis's `aclfile`.
+pub trait UsersFile: Send + Sync {
+    /// Where it is.
+    fn path(&self) -> &Path;
+
+    /// Its text when the node started.
+    fn first_text(&self) -> &[u8];
+
+    /// Its text now. Blocks.
+    ///
+    /// # Errors
+    /// Why it cannot be read.
+    fn read(&self) -> Result<Vec<u8>, String>;
+
+    /// Replaces the whole text, or nothing. Blocks.
+    ///
+    /// # Errors
+    /// Why it cannot be written.
+    fn replace(&self, text: &[u8]) -> Result<(), String>;
+}
+
+/// The present values of the node's settings.
+pub struct LiveSettings {
+    tuning: Mutex<Tuning>,
+    /// The levels of `tuning` once more: every request reads them, and takes no lock for that.
+    consistency: AtomicU32,
+    /// Whether the level of writes no longer follows the cluster's default.
+    is_write_chosen: AtomicBool,
+    program: OnceLock<Arc<dyn Program>>,
+}
+
+impl LiveSettings {
+    pub(crate) fn of(config: &Config) -> Self {
+        let consistency = Consistency {
+            write: config.write,
+            read: config.read,
+            durability: config.durability,
+        };
+        Self {
+            tuning: Mutex::new(Tuning {
+                consistency,
+                timeout: Duration::from_millis(config.write_timeout_ms),
+                sync_interval: Duration::from_millis(config.sync_interval_ms),
+                sync_rate: config.sync_rate,
+                evict_after: Duration::from_millis(config.evict_after_ms),
+            }),
+            consistency: AtomicU32::new(pack(consistency)),
+            is_write_chosen: AtomicBool::new(
+                config.server.is_write_chosen || config.write != ConsistencyLevel::default(),
+            ),
+            program: OnceLock::new(),
+        }
+    }
+
+    pub(crate) fn consistency(&self) -> Consistency {
+        unpack(self.consistency.load(Ordering::Relaxed))
+    }
+
+    /// Sets the level of writes, unless the operator has.
+    pub(super) fn default_to(&self, write: ConsistencyLevel) {
+        let is_due =
+            || self.consistency().write != write && !self.is_write_chosen.load(Ordering::Relaxed);
+        if let Some(mut tuning) = is_due().then(|| self.tuning.lock()).filter(|_| is_due()) {
+            tuning.consistency.write = write;
+            self.consistency
+                .store(pack(tuning.consistency), Ordering::Relaxed);
+        }
+    }
+
+    /// How long a request waits for other members.
+    pub(crate) fn write_timeout(&self) -> Duration {
+        self.tuning.lock().timeout
+    }
+
+    /// Lets clients change the log and the configuration file of `program`. The first one counts.
+    pub fn runs_in(&self, program: Arc<dyn Program>) {
+        let _ = self.program.set(program);
+    }
+
+    /// The program around the node, if it has made itself known.
+    pub fn program(&self) -> Option<&Arc<dyn Program>> {
+        self.program.get()
+    }
+
+    /// Whether that program [imports](Program::is_importing) data.
+    pub fn is_importing(&self) -> bool {
+        self.program().is_some_and(|program| program.is_importing())
+    }
+
+    /// The settings of the data plane that apply now.
+    pub fn tuning(&self) -> Tuning {
+        *self.tuning.lock()
+    }
+}
+
+/// The longest value that an argument of this length can carry in any encoding.
+pub(crate) fn value_bytes_within(argument_max: u64) -> usize {
+    usize::try_from(argument_max.saturating_sub(ARGUMENT_ENCODING_BYTES)).unwrap_or(usize::MAX)
+}
+
+fn pack(levels: Consistency) -> u32 {
+    u32::from_le_bytes([
+        levels.write as u8,
+        levels.read as u8,
+        levels.durability as u8,
+        0,
+    ])
+}
+
+/// The lists of words are in the order of the variants.
+fn unpack(packed: u32) -> Consistency {
+    let [write, read, durability, _] = packed.to_le_bytes().map(usize::from);
+    Consistency {
+        write: ConsistencyLevel::WORDS[write].1,
+        read: ConsistencyLevel::WORDS[read].1,
+        durability: Durability::WORDS[durability].1,
+    }
+}
+
+impl Handle {
+    /// The settings that can change while the node runs.
+    pub fn settings(&self) -> &LiveSettings {
+        &self.core().settings
+    }
+
+    /// Whether clients must wait before they use data.
+    #[doc(hidden)]
+    pub fn is_loading(&self) -> bool {
+        !self.has_joined() || self.settings().is_importing()
+    }
+
+    /// The settings with which the node's server begins.
+    pub fn server_config(&self) -> &ServerConfig {
+        &self.core().profile.server
+    }
+
+    /// Who answers the additions of a client.
+    pub fn counter_mode(&self, session: Option<&Arc<CausalSession>>) -> CounterMode {
+        let chosen = session.and_then(|session| *session.counters.lock());
+        chosen.unwrap_or(self.server_config().counters)
+    }
+
+    /// How long the names and values of new rows may be now.
+    pub fn row_limits(&self) -> RowLimits {
+        let core = self.core();
+        core.near_disk(|| core.data.copies().row_limits())
+    }
+
+    /// Takes over those of `new` that are a part of [`Tuning`], and the length of values.
+    pub fn tune(&self, new: &Settings) {
+        let core = self.core();
+        let mut tuning = core.settings.tuning.lock();
+        core.settings
+            .is_write_chosen
+            .fetch_or(new.write.is_some(), Ordering::Relaxed);
+        let time = |ms: Option<u64>, old| ms.map_or(old, Duration::from_millis);
+        let consistency = Consistency {
+            write: new.write.unwrap_or(tuning.consistency.write),
+            read: new.read.unwrap_or(tuning.consistency.read),
+            durability: new.durability.unwrap_or(tuning.consistency.durability),
+        };
+        let sync_rate = new.sync_rate.and_then(NonZeroU64::new);
+        *tuning = Tuning {
+            consistency,
+            timeout: time(new.write_timeout_ms, tuning.timeout),
+            sync_interval: time(new.sync_interval_ms, tuning.sync_interval),
+            sync_rate: sync_rate.unwrap_or(tuning.sync_rate),
+            evict_after: time(new.evict_after_ms, tuning.evict_after),
+        };
+        core.settings
+            .consistency
+            .store(pack(consistency), Ordering::Relaxed);
+        core.near_disk(|| core.data.tune(core.clock.now(), &tuning));
+        if let Some(bytes) = new.argument_max {
+            core.near_disk(|| core.data.copies().allow_values(value_bytes_within(bytes)));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn all_levels_fit_into_one_number() {
+        for (_, write) in ConsistencyLevel::WORDS {
+            for (_, read) in ConsistencyLevel::WORDS {
+                for (_, durability) in Durability::WORDS {
+                    let levels = Consistency {
+                        write,
+                        read,
+                        durability,
+                    };
+                    assert_eq!(unpack(pack(levels)), levels);
+                }
+            }
+        }
+    }
+}
