@@ -111,7 +111,7 @@ impl Drop for ProgressBar {
 }
 
 fn doing(node: &Handle) -> String {
-    let seen = node.rebalance();
+    let seen = node.operator().rebalance();
     let partitions = |done, left| {
         format!(
             "{}  {done} of {} partitions",

@@ -53,11 +53,11 @@ fn sharding_note(handle: &Handle, has_replicas: bool) -> Option<String> {
         return has_replicas.then(|| note.to_owned());
     }
     let count = handle.operator().replicas().count;
-    let need = match handle.keyspace().key_placement {
+    let need = match handle.requests().keyspace().key_placement {
         KeyPlacement::Slots => "needs keys with a common {tag}",
         KeyPlacement::Hash => "can use only one key",
     };
-    let is_sharded = handle.placement().members.len() > usize::from(count);
+    let is_sharded = handle.operator().placement().members.len() > usize::from(count);
     (has_replicas || is_sharded)
         .then(|| format!("in a cluster of more than {count}, a script {need}"))
 }

@@ -48,7 +48,7 @@ impl ScratchNode {
     }
 
     pub async fn end(self) {
-        self.node.shutdown().await;
+        self.node.lifecycle().shutdown().await;
     }
 }
 
@@ -65,9 +65,9 @@ pub async fn unless_ended<T>(
 
 /// How this process reaches a node of its own, with all rights.
 pub fn endpoint_of(node: &Handle) -> Endpoint {
-    let login = node.prompt_login();
+    let login = node.profile().prompt_login.clone();
     Endpoint {
-        address: reachable(node.status().client_addr),
+        address: reachable(node.operator().status().client_addr),
         user: Some(login.user),
         password: Some(login.password),
         tls: None,

@@ -122,7 +122,8 @@ async fn run(
     process.listeners = std::mem::take(&mut listeners.clients).into();
     process.is_importing = import.is_some().into();
     if has_disk {
-        process.new_password = PasswordRecord::if_changed(handle.status().data.into(), password);
+        process.new_password =
+            PasswordRecord::if_changed(handle.operator().status().data.into(), password);
     }
     let process = Arc::new(process);
     handle.settings().runs_in(process.clone());
@@ -136,10 +137,10 @@ async fn run(
     monitor.watch(&handle);
     let hangup = signal(SignalKind::hangup()).map_err(no_signals)?;
     tokio::spawn(renew(handle.clone(), hangup));
-    let serving = netdb_commands::serve_all(handle.client_listener(), handle.clone(), limits);
+    let serving = netdb_commands::serve_all(handle.ports().take(), handle.clone(), limits);
     tokio::spawn(serving);
     let ready = async {
-        bar.during(Some(&handle), handle.ready())
+        bar.during(Some(&handle), handle.lifecycle().ready())
             .await
             .map_err(ExitError::usage)?;
         prepare(&handle, &process, import).await?;
@@ -202,7 +203,7 @@ async fn begin_again(handle: &Handle, repl: bool, log: &Log, is_misplaced: bool)
     if repl {
         tty::restore();
     }
-    let _ = tokio::time::timeout(STOP_TIME_MAX, handle.shutdown()).await;
+    let _ = tokio::time::timeout(STOP_TIME_MAX, handle.lifecycle().shutdown()).await;
     // A client may have written the first key just now.
     let placement = match handle.operator().is_blank() {
         true => KeyPlacement::Hash,
@@ -240,13 +241,13 @@ async fn serve(
     let repl = history.is_some();
     tokio::select! {
         ready = ready => if let Err(error) = ready {
-            handle.shutdown().await;
+            handle.lifecycle().shutdown().await;
             return Err(error);
         },
         signal = signals.next() => return end(handle, &mut signals, signal, leaves).await,
     }
     monitor.ready();
-    let status = handle.status();
+    let status = handle.operator().status();
     tracing::info!(
         name = %status.name, cluster = %status.cluster, data = %status.data,
         members = status.members_alive, "ready"
@@ -260,10 +261,10 @@ async fn serve(
             None => Ok(signals.next().await),
         }
     };
-    let stopping = handle.stopping();
+    let stopping = handle.lifecycle().stopping();
     let reason = tokio::select! {
         reason = prompt => reason?,
-        () = handle.left() => {
+        () = handle.operator().left() => {
             if repl {
                 tty::restore();
             }
@@ -274,8 +275,8 @@ async fn serve(
                 tty::restore();
             }
             // The last writes must still be flushed to the disk.
-            let _ = tokio::time::timeout(STOP_TIME_MAX, handle.shutdown()).await;
-            if handle.is_stopped_by_client() {
+            let _ = tokio::time::timeout(STOP_TIME_MAX, handle.lifecycle().shutdown()).await;
+            if handle.lifecycle().is_stopped_by_client() {
                 return Ok(());
             }
             return Err(ExitError::broken("the node stopped by itself; its log says why"));
@@ -313,7 +314,7 @@ async fn reopen(log: Log, mut hangup: Signal) {
 /// Reads the certificates again at every SIGHUP.
 async fn renew(node: Handle, mut hangup: Signal) {
     while hangup.recv().await.is_some() {
-        node.reload_certificates();
+        node.ports().reload_certificates();
     }
 }
 

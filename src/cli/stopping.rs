@@ -34,15 +34,15 @@ pub async fn end(
 /// Hands off the node's data and leaves for good, however long it takes, unless a second signal
 /// ends it. A node that cannot leave only stops.
 async fn hand_off(handle: &Handle, signals: &mut Signals, reason: &str) -> Result<(), ExitError> {
-    if let Err(error) = handle.leave(false) {
+    if let Err(error) = handle.operator().leave(false) {
         tracing::warn!(%error, "not leaving for good; the node keeps its place");
         return Ok(());
     }
     tracing::info!(reason, "leaving for good: handing off what this node holds");
     supervisor::handing_off("leaving for good: handing off what this node holds");
     tokio::select! {
-        () = handle.left() => Ok(()),
-        () = handle.stays() => {
+        () = handle.operator().left() => Ok(()),
+        () = handle.operator().stays() => {
             tracing::warn!(
                 "not leaving for good: that was cancelled, or this node is the last that owns data; \
                  it keeps its place"
@@ -60,7 +60,7 @@ async fn hand_off(handle: &Handle, signals: &mut Signals, reason: &str) -> Resul
 async fn tell_hand_off(handle: &Handle) -> Infallible {
     loop {
         tokio::time::sleep(TELL_INTERVAL).await;
-        let seen = handle.rebalance();
+        let seen = handle.operator().rebalance();
         let waits_for = seen.waits_for.iter();
         let waits_for = waits_for.map(|wait| format!("{} ({})", wait.name, wait.state));
         let waits_for = waits_for.collect::<Vec<String>>().join(", ");
@@ -75,7 +75,7 @@ pub async fn stop(handle: &Handle, signals: &mut Signals, reason: &str) -> Resul
     tracing::info!(reason, "stopping");
     supervisor::stopping(reason);
     tokio::select! {
-        left = tokio::time::timeout(STOP_TIME_MAX, handle.shutdown()) => left.map_err(|_| {
+        left = tokio::time::timeout(STOP_TIME_MAX, handle.lifecycle().shutdown()) => left.map_err(|_| {
             ExitError::broken(format!(
                 "could not stop within {STOP_TIME_MAX:?}; the others will see the node as failed"
             ))

@@ -63,7 +63,9 @@ impl VolumeImport {
 
     /// Imports if the node, which is ready, has founded its cluster.
     pub async fn run(self, node: &Handle) -> Result<(), ExitError> {
-        if !self.has_seeds || node.is_founder() && node.status().seeds_missing.is_empty() {
+        if !self.has_seeds
+            || node.operator().is_founder() && node.operator().status().seeds_missing.is_empty()
+        {
             tracing::info!(file = %self.source.display(), "loading the data of a Redis");
             say_aside();
             let room = self.folder.clone().unwrap_or_else(std::env::temp_dir);
@@ -75,7 +77,7 @@ impl VolumeImport {
                 ))
             })?;
             if self.folder.is_some() {
-                node.save().await.map_err(ExitError::broken)?;
+                node.store().save().await.map_err(ExitError::broken)?;
             }
         } else {
             tell_of(&self.source, true);

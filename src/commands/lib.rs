@@ -76,15 +76,15 @@ pub async fn start(config: Config) -> Result<Handle, StartError> {
     let limits = ServerLimits::of(&config);
     let node = netdb_runtime::start(config).await?;
     serve_own_port(&node, limits);
-    if let Err(refused) = node.ready().await {
-        node.shutdown().await;
+    if let Err(refused) = node.lifecycle().ready().await {
+        node.lifecycle().shutdown().await;
         return Err(refused);
     }
     Ok(node)
 }
 
 /// Serves Redis clients on the node's own client port, if it has one, until the node begins to stop
-/// or the program [takes the port](Handle::client_listener).
+/// or the program [takes the port](netdb_runtime::ClientPorts::take).
 fn serve_own_port(node: &Handle, limits: ServerLimits) {
     let (listener, taken) = node.ports().lend().unzip();
     let taken = taken.unwrap_or_default();
@@ -94,7 +94,7 @@ fn serve_own_port(node: &Handle, limits: ServerLimits) {
             biased;
             () = taken.cancelled() => {}
             // The port closes with its last listener.
-            () = serve_all(listener, node.clone(), limits) => drop(node.client_listener()),
+            () = serve_all(listener, node.clone(), limits) => drop(node.ports().take()),
         }
     });
 }

@@ -51,7 +51,7 @@ pub mod server {
 #[doc(hidden)]
 impl Handle {
     pub fn submit(&self, request: Request) -> Submitted {
-        self.0.submit(request)
+        self.0.requests().submit(request)
     }
 
     pub fn submit_noting(
@@ -64,7 +64,7 @@ impl Handle {
     }
 
     pub fn streak(&self) -> RequestBatch<'_> {
-        self.0.batch()
+        self.0.requests().batch()
     }
 
     pub fn submit_in(
@@ -83,6 +83,6 @@ impl Handle {
         goal: Goal,
         deadline: Option<Instant>,
     ) -> Result<Reached, ProgressError> {
-        self.0.replicated(session, goal, deadline).await
+        self.0.requests().replicated(session, goal, deadline).await
     }
 }

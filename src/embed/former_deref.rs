@@ -12,31 +12,31 @@ use super::{Handle, RequestError};
 #[doc(hidden)]
 impl Handle {
     pub fn is_crowded(&self) -> bool {
-        self.0.is_crowded()
+        self.0.store().is_crowded()
     }
 
     pub fn is_disk_slow(&self) -> bool {
-        self.0.is_disk_slow()
+        self.0.store().is_slow()
     }
 
     pub fn check_memory(&self, database: u8) -> Result<(), RequestError> {
-        self.0.check_memory(database).convert()
+        self.0.requests().check_memory(database).convert()
     }
 
     pub fn database_sizes(&self) -> BTreeMap<u8, (u64, u64)> {
-        self.0.database_sizes()
+        self.0.requests().database_sizes()
     }
 
     pub async fn learn_database_order(&self) -> Result<(), RequestError> {
-        self.0.learn_database_order().await.convert()
+        self.0.requests().learn_database_order().await.convert()
     }
 
     pub fn warm(&self, keys: &[&[u8]]) {
-        self.0.warm(keys);
+        self.0.prefetch().warm(keys);
     }
 
     pub fn reset_lookups(&self) {
-        self.0.reset_lookups();
+        self.0.operator().reset_lookups();
     }
 
     pub fn client_access(&self) -> ClientAccess {
@@ -52,10 +52,10 @@ impl Handle {
     }
 
     pub fn tune(&self, new: &Settings) {
-        self.0.tune(&new.clone().convert());
+        self.0.operator().tune(&new.clone().convert());
     }
 
     pub fn stop_for_client(&self) {
-        self.0.stop_for_client();
+        self.0.lifecycle().stop_for_client();
     }
 }

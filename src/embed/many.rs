@@ -68,7 +68,12 @@ impl Handle {
         };
         let (mut under_way, mut taken) = (UnderWay::default(), Vec::new());
         for request in requests {
-            under_way.add(1, self.0.submit_to_first(self.0.consistency(), request));
+            under_way.add(
+                1,
+                self.0
+                    .requests()
+                    .submit_to_first(self.0.settings().consistency(), request),
+            );
             while under_way.is_full()
                 && let Some(reply) = under_way.next().await
             {

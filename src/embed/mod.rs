@@ -117,7 +117,10 @@ impl Handle {
         consistency: Consistency,
         request: Request,
     ) -> Result<Reply, RequestError> {
-        let submitted = self.0.submit_to_first(consistency.convert(), request);
+        let submitted = self
+            .0
+            .requests()
+            .submit_to_first(consistency.convert(), request);
         match submitted.wait().await {
             Reply::Failed(error) => Err(error.convert()),
             reply => Ok(reply),

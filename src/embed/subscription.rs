@@ -56,8 +56,8 @@ impl Handle {
         let count = Arc::clone(&missed);
         let id = self
             .0
-            .listeners()
-            .add(Arc::new(move |channel: &Bytes, payload: &Bytes| {
+            .messages()
+            .listen(Arc::new(move |channel: &Bytes, payload: &Bytes| {
                 if !channels.contains(&channel[..]) {
                     return 0;
                 }
@@ -79,7 +79,7 @@ impl Handle {
 impl Subscription {
     /// The next message; none when the node has stopped.
     pub async fn next(&mut self) -> Option<Message> {
-        let stopping = self.node.0.stopping();
+        let stopping = self.node.0.lifecycle().stopping();
         tokio::select! {
             biased;
             message = self.messages.recv() => message,
@@ -95,6 +95,6 @@ impl Subscription {
 
 impl Drop for Subscription {
     fn drop(&mut self) {
-        self.node.0.listeners().remove(self.id);
+        self.node.0.messages().unlisten(self.id);
     }
 }

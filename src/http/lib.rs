@@ -133,7 +133,7 @@ impl Monitor {
     pub fn watch(&self, node: &Handle) {
         match self.addr {
             Some(addr) => {
-                node.monitored_at(addr);
+                node.operator().monitored_at(addr);
                 info!(%addr, "HTTP: a page for people at /, and /metrics, /healthz, /readyz");
             }
             None if self.is_off => {}
@@ -217,7 +217,7 @@ impl HttpState {
             (HttpRoute::Metrics, Some(node)) => {
                 Response::metrics(metrics::text(node, self.is_ready()))
             }
-            (_, Some(node)) => match node.readiness() {
+            (_, Some(node)) => match node.lifecycle().readiness() {
                 Err(reason) => Response::unavailable(format!("{reason}\n")),
                 Ok(()) if !self.was_ready.load(Ordering::Relaxed) => {
                     Response::unavailable("this node is catching up with the cluster\n")
@@ -229,7 +229,8 @@ impl HttpState {
 
     fn is_ready(&self) -> bool {
         let node = self.node.get();
-        self.was_ready.load(Ordering::Relaxed) && node.is_some_and(|node| node.readiness().is_ok())
+        self.was_ready.load(Ordering::Relaxed)
+            && node.is_some_and(|node| node.lifecycle().readiness().is_ok())
     }
 }
 

@@ -65,8 +65,8 @@ async fn the_pages_follow_a_node_from_its_start_to_its_end() {
 
     let node = netdb_runtime::start(config).await.unwrap();
     monitor.watch(&node);
-    assert_eq!(node.status().http_addr, Some(addr));
-    node.ready().await.unwrap();
+    assert_eq!(node.operator().status().http_addr, Some(addr));
+    node.lifecycle().ready().await.unwrap();
     assert!(
         get(addr, "/readyz")
             .await
@@ -97,7 +97,7 @@ async fn the_pages_follow_a_node_from_its_start_to_its_end() {
     }
     assert!(metrics.contains(",cluster=\"a\\\"b\","), "{metrics}");
 
-    node.shutdown().await;
+    node.lifecycle().shutdown().await;
     assert!(
         get(addr, "/readyz")
             .await

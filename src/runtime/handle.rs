@@ -1,259 +1,274 @@
-//! The only way to the data: a handle to a node, for the server, the REPL and embedding programs.
+//! A handle to a running node, for the server, the prompt and embedding programs.
+//!
+//! The handle only hands out the node's parts. No part knows the handle; where a part calls the server,
+//! it calls a function that the handle has given it.
 
 use std::fmt;
-use std::sync::atomic::Ordering;
-use std::sync::{Arc, Weak};
+use std::pin::Pin;
+use std::sync::Arc;
 
-use netdb_config::{ClientAccess, Login, TlsConfig};
-use netdb_core::placement::Keyspace;
-use netdb_node::request::{Consistency, Reply, Request, RequestError};
-use netdb_store::engine::Engine;
-use tokio::net::TcpListener;
-use tokio_util::sync::CancellationToken;
+use bytes::Bytes;
+use netdb_node::request::RequestError;
 
-use crate::core::Core;
-use crate::error::StartError;
-use crate::gossip::members::MemberSources;
-use crate::lifecycle;
-use crate::operator::status;
-use crate::plane::fsync;
-use crate::plane::turn::OpenTurn;
-use crate::requests::Submitted;
-use crate::session::CausalSession;
+use crate::disk::prefetch::PrefetchPool;
+use crate::disk::store::Store;
+use crate::hooks::{LocalCommands, LocalReplies, ServerHooks};
+use crate::lifecycle::Lifecycle;
+use crate::messages::Messages;
+use crate::operator::Operator;
+use crate::plane::DataPlane;
+use crate::plane::commits::{CommandLock, WholeCommits};
+use crate::plane::turn::Turn;
+use crate::profile::NodeProfile;
+use crate::requests::{RequestPath, Requests, Scope};
+use crate::settings::LiveSettings;
+use crate::surveys::{SurveyReturn, Surveys};
+use crate::system::tasks::Tasks;
+use crate::transport::links::Links;
 use crate::transport::ports::ClientPorts;
-use crate::views::{MemberView, Status};
+
+/// The parts of a node that its users reach.
+pub(crate) struct Parts {
+    pub profile: Arc<NodeProfile>,
+    pub settings: Arc<LiveSettings>,
+    pub tasks: Tasks,
+    pub store: Arc<Store>,
+    pub prefetch: Arc<PrefetchPool>,
+    pub links: Arc<Links>,
+    pub messages: Arc<Messages>,
+    pub surveys: Arc<Surveys>,
+    pub plane: Arc<DataPlane>,
+    pub requests: Arc<RequestPath>,
+    pub operator: Arc<Operator>,
+    pub lifecycle: Arc<Lifecycle>,
+    pub ports: ClientPorts,
+    pub hooks: ServerHooks,
+}
+
+/// Runs commands on the node, one after the other. It gets the handle at each call: one that it
+/// kept would keep the node's data directory open for ever.
+pub type CommandRunner = Arc<dyn Fn(Handle, LocalCommands) -> LocalReplies + Send + Sync>;
+
+/// The work of one turn, which ends with [`Handle::end_turn`].
+type TurnWork = Pin<Box<dyn Future<Output = ()> + Send>>;
 
 /// A running node. Clones are handles to the same node.
 ///
 /// Dropping handles, even the last one, does not stop the node: its tasks run as long as their
-/// tokio runtime does. Call [`shutdown`](Self::shutdown). The data directory is released when the
-/// node has shut down *and* the last handle is dropped.
+/// tokio runtime does. Call [`Lifecycle::shutdown`]. The data directory is released when the node has
+/// shut down *and* the last handle is dropped.
 #[derive(Clone)]
 pub struct Handle {
-    core: Arc<Core>,
-    /// Set for the handle of a script or transaction.
-    turn: Option<Arc<OpenTurn>>,
-    /// The time within [`standing_still`](Self::standing_still).
-    paused_at_ms: Weak<u64>,
-    #[cfg(feature = "testing")]
-    pub(super) stand_in: Option<Arc<dyn crate::requests::stand_in::StandIn>>,
+    parts: Arc<Parts>,
+    scope: Scope,
 }
 
 impl fmt::Debug for Handle {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Handle")
-            .field("name", &self.core.profile.name)
-            .field("id", &self.core.profile.id)
+            .field("name", &self.profile().name)
+            .field("id", &self.profile().id)
             .finish_non_exhaustive()
     }
 }
 
 impl Handle {
-    pub(super) fn new(core: Arc<Core>) -> Self {
+    pub(crate) fn new(parts: Parts) -> Self {
+        let parts = Arc::new(parts);
+        // Ports stay open and servers are called until the node stops, even if no handle is left.
+        let kept = parts.clone();
+        parts.tasks.spawn_until_stopped(async move {
+            let _kept = kept;
+            std::future::pending().await
+        });
         Self {
-            core,
-            turn: None,
-            paused_at_ms: Weak::new(),
-            #[cfg(feature = "testing")]
-            stand_in: None,
+            parts,
+            scope: Scope::default(),
         }
     }
 
-    pub(super) fn in_turn(core: Arc<Core>, turn: OpenTurn) -> Self {
-        Self {
-            turn: Some(Arc::new(turn)),
-            ..Self::new(core)
-        }
+    #[cfg(test)]
+    pub(crate) fn parts(&self) -> &Parts {
+        &self.parts
+    }
+
+    /// What the node is and how it was configured.
+    pub fn profile(&self) -> &NodeProfile {
+        &self.parts.profile
+    }
+
+    /// The settings that can change while the node runs.
+    pub fn settings(&self) -> &LiveSettings {
+        &self.parts.settings
+    }
+
+    /// The way to the data.
+    pub fn requests(&self) -> Requests<'_> {
+        self.parts.requests.within(&self.scope)
+    }
+
+    /// The storage engine and the state of its disk.
+    pub fn store(&self) -> &Store {
+        &self.parts.store
+    }
+
+    /// The threads that read rows for pipelines.
+    pub fn prefetch(&self) -> &Arc<PrefetchPool> {
+        &self.parts.prefetch
+    }
+
+    /// The moments at which the writes of scripts and transactions appear.
+    pub fn commits(&self) -> &WholeCommits {
+        self.parts.plane.commits()
+    }
+
+    /// The links to the other members.
+    pub fn links(&self) -> &Links {
+        &self.parts.links
+    }
+
+    /// Who hears of published messages, expiries and changes.
+    pub fn messages(&self) -> &Messages {
+        &self.parts.messages
+    }
+
+    /// The questions to all members.
+    pub fn surveys(&self) -> &Arc<Surveys> {
+        &self.parts.surveys
+    }
+
+    /// The reports and commands for operators.
+    pub fn operator(&self) -> &Operator {
+        &self.parts.operator
+    }
+
+    /// When the node is ready, and how it stops.
+    pub fn lifecycle(&self) -> &Arc<Lifecycle> {
+        &self.parts.lifecycle
+    }
+
+    /// The listeners for clients.
+    pub fn ports(&self) -> &ClientPorts {
+        &self.parts.ports
+    }
+
+    /// What servers offer to the rest of the program.
+    pub fn hooks(&self) -> &ServerHooks {
+        &self.parts.hooks
     }
 
     /// The turn to whose draft requests go, if any.
-    pub fn turn(&self) -> Option<&OpenTurn> {
-        self.turn.as_deref()
+    pub fn turn(&self) -> Option<&Turn> {
+        self.scope.turn()
     }
 
-    pub(super) fn core(&self) -> &Arc<Core> {
-        &self.core
+    /// Whether requests go to the draft of a turn.
+    pub fn is_in_turn(&self) -> bool {
+        self.turn().is_some()
     }
 
-    /// The consistency levels of requests that do not choose their own.
-    pub fn consistency(&self) -> Consistency {
-        self.core.settings.consistency()
-    }
-
-    /// Runs `request` at the node's default consistency level, as far as this node can. Returns the
-    /// reply or the way to wait for it. Never blocks on the network.
-    #[doc(hidden)]
-    pub fn submit(&self, request: Request) -> Submitted {
-        self.submit_at(self.consistency(), request)
-    }
-
-    /// Runs `request` at the given consistency level: see [`submit`](Self::submit).
-    #[doc(hidden)]
-    pub fn submit_at(&self, consistency: Consistency, request: Request) -> Submitted {
-        self.batch().submit(None, consistency, request)
-    }
-
-    /// Like [`submit_at`](Self::submit_at), and notes reads and writes in the client's session.
-    #[doc(hidden)]
-    pub fn submit_noting(
-        &self,
-        session: &Arc<CausalSession>,
-        consistency: Consistency,
-        request: Request,
-    ) -> Submitted {
-        self.batch().submit(Some(session), consistency, request)
-    }
-
-    /// How the cluster divides its keys into partitions.
-    #[doc(hidden)]
-    pub fn keyspace(&self) -> Keyspace {
-        self.core.data.keyspace()
-    }
-
-    /// Whether so many writes wait for the disk that clients should wait before they write more.
-    pub fn is_crowded(&self) -> bool {
-        let store = &self.core.store;
-        !store.is_in_memory && store.engine.load().is_crowded()
-    }
-
-    /// Whether requests may have to wait for the disk now.
-    pub fn is_disk_slow(&self) -> bool {
-        self.core.reads_slowly() || self.core.is_disk_busy()
+    /// Ends the turn with the program's answer. A program that `needs_together` its keys keeps the
+    /// cluster from sharding if they have no common tag.
+    pub fn end_turn(&self, answer: Result<Bytes, RequestError>, needs_together: bool) {
+        if let Some(turn) = self.turn() {
+            self.parts.plane.end_turn(turn, answer, needs_together);
+        }
     }
 
     /// The node's time in milliseconds since the Unix epoch, by which keys expire. It stands still
     /// in a script or transaction.
     pub fn wall_ms(&self) -> u64 {
-        self.standing_ms().unwrap_or_else(|| self.wall_us() / 1_000)
-    }
-
-    /// That time, if it stands still.
-    pub(super) fn standing_ms(&self) -> Option<u64> {
-        let paused_at_ms = || self.paused_at_ms.upgrade().map(|at_ms| *at_ms);
-        self.turn().map(OpenTurn::wall_ms).or_else(paused_at_ms)
-    }
-
-    /// Calls `work` with a handle for which no key expires until the call returns.
-    #[doc(hidden)]
-    pub fn standing_still(&self, work: impl FnOnce(&Self)) {
-        let at_ms = Arc::new(self.wall_ms());
-        work(&Self {
-            paused_at_ms: Arc::downgrade(&at_ms),
-            ..self.clone()
-        });
+        self.requests().wall_ms()
     }
 
     /// The node's time in microseconds. It always goes on.
-    #[doc(hidden)]
     pub fn wall_us(&self) -> u64 {
-        self.core.clock.wall_us()
+        self.parts.plane.clock().wall_us()
     }
 
-    /// Every member, ordered by name.
-    pub fn members(&self) -> Vec<MemberView> {
-        MemberSources::of(&self.core).members()
+    /// Calls `work` with a handle for which no key expires until the call returns.
+    pub fn standing_still(&self, work: impl FnOnce(&Self)) {
+        let at_ms = Arc::new(self.wall_ms());
+        work(&Self {
+            parts: self.parts.clone(),
+            scope: self.scope.paused(&at_ms),
+        });
     }
 
-    /// The node's report about itself.
-    pub fn status(&self) -> Status {
-        status::status(&self.core)
+    /// Publishes in the whole cluster, without waiting; in a turn, when that takes effect. Returns how
+    /// many subscribers this node has told.
+    pub fn publish(&self, channel: &Bytes, payload: &Bytes) -> usize {
+        let Some(turn) = self.turn() else {
+            return self.parts.plane.publish(channel, payload);
+        };
+        turn.publish(channel, payload);
+        0
     }
 
-    /// Forces everything that was written on this node to disk.
-    ///
-    /// # Errors
-    /// [`RequestError::InMemory`] if the node keeps its data in memory only;
-    /// [`RequestError::Storage`] if the disk fails.
-    #[doc(hidden)]
-    pub async fn save(&self) -> Result<(), RequestError> {
-        let core = Arc::clone(&self.core);
-        if core.store.identity.is_none() {
-            return Err(RequestError::InMemory);
-        }
-        let saved = tokio::task::spawn_blocking(move || fsync::save(&core)).await;
-        let failed = |error: String| RequestError::Storage(error);
-        saved
-            .map_err(|error| failed(error.to_string()))?
-            .map_err(|error| failed(error.to_string()))
-    }
-
-    /// Counts the keys that clients find and miss from zero again.
-    pub fn reset_lookups(&self) {
-        self.core.counters.lookups_found.reset();
-        self.core.counters.lookups_missed.reset();
-    }
-
-    /// Waits until the node is useful to clients, or the cluster refuses it.
-    pub async fn ready(&self) -> Result<(), StartError> {
-        lifecycle::ready(&self.core).await
-    }
-
-    /// Takes the listener of the client port, which ends the server that has borrowed it.
-    pub fn client_listener(&self) -> Option<TcpListener> {
-        self.core.ports.take()
-    }
-
-    /// The listeners for clients.
-    #[doc(hidden)]
-    pub fn ports(&self) -> &ClientPorts {
-        &self.core.ports
-    }
-
-    /// How the node speaks TLS with clients.
-    pub fn tls(&self) -> &TlsConfig {
-        &self.core.profile.tls
-    }
-
-    /// Reads the certificates again, if there are any. They are also read when their files change.
-    pub fn reload_certificates(&self) {
-        if let Some(certificates) = self.core.ports.certificates() {
-            certificates.reload();
+    /// Waits until the links are no longer [crowded](Links::are_crowded). A member that takes nothing
+    /// loses its link within two seconds, and is not waited for after that. A turn waits only if it has
+    /// something to publish.
+    pub async fn await_links(&self) {
+        if self.turn().is_none_or(Turn::has_published) {
+            self.links().eased().await;
         }
     }
 
-    /// Which clients the node serves at first; its server may change that.
-    pub fn client_access(&self) -> ClientAccess {
-        self.core.profile.client_access.clone()
+    /// Makes handles for the functions that parts call. A part that kept a handle would keep the data
+    /// directory open for ever.
+    fn weak(&self) -> impl Fn(Scope) -> Option<Self> + use<> {
+        let parts = Arc::downgrade(&self.parts);
+        move |scope| {
+            Some(Self {
+                parts: parts.upgrade()?,
+                scope,
+            })
+        }
     }
 
-    /// How a prompt in this process logs in to the node's server, whatever the password of other
-    /// clients is.
-    #[doc(hidden)]
-    pub fn prompt_login(&self) -> Login {
-        self.core.profile.prompt_login.clone()
+    /// Has `run` run all programs from now on. Clients' commands hold `commands` for reading.
+    pub fn serve_turns(
+        &self,
+        commands: Arc<CommandLock>,
+        run: impl Fn(Self, Bytes) -> TurnWork + Send + Sync + 'static,
+    ) {
+        let (handle, tasks) = (self.weak(), self.parts.tasks.clone());
+        let run = move |turn, program| {
+            if let Some(node) = handle(Scope::of_turn(turn)) {
+                tasks.spawn_until_stopped(run(node, program));
+            }
+        };
+        self.parts.plane.serve_turns(commands, Arc::new(run));
     }
 
-    /// Tells the members that this node stops, and stops it.
-    pub async fn shutdown(&self) {
-        lifecycle::shutdown(&self.core).await;
+    /// Has `respond` answer the questions of members from now on. It must not block.
+    pub fn answer_surveys(
+        &self,
+        respond: impl Fn(Self, Bytes, SurveyReturn) + Send + Sync + 'static,
+    ) {
+        let handle = self.weak();
+        self.surveys()
+            .set_respondent(Arc::new(move |question, back| {
+                if let Some(node) = handle(Scope::default()) {
+                    respond(node, question, back);
+                }
+            }));
     }
 
-    /// Stops the node because a client wants it.
-    pub fn stop_for_client(&self) {
-        self.core
-            .is_stopped_by_client
-            .store(true, Ordering::Relaxed);
-        let node = self.clone();
-        tokio::spawn(async move { node.shutdown().await });
+    /// Has `runner` run all [local commands](ServerHooks::run_commands) from now on.
+    pub fn serve_commands(&self, runner: CommandRunner) {
+        let handle = self.weak();
+        self.hooks().set_runner(Arc::new(move |commands| {
+            Some(runner(handle(Scope::default())?, commands))
+        }));
     }
 
-    /// Whether a client has stopped the node.
-    #[doc(hidden)]
-    pub fn is_stopped_by_client(&self) -> bool {
-        self.core.is_stopped_by_client.load(Ordering::Relaxed)
-    }
-
-    /// Cancelled when the node begins to stop.
-    #[doc(hidden)]
-    pub fn stopping(&self) -> CancellationToken {
-        self.core.stopping.clone()
-    }
-}
-
-/// The error of a reply that does not fit its request.
-pub fn failure(reply: Reply) -> RequestError {
-    match reply {
-        Reply::Failed(error) => error,
-        other => RequestError::Storage(format!("unexpected reply {other:?}")),
+    /// The same node, except for the requests that `stand_in` answers.
+    #[cfg(feature = "testing")]
+    pub fn with_stand_in(&self, stand_in: Arc<dyn crate::StandIn>) -> Self {
+        Self {
+            parts: self.parts.clone(),
+            scope: self.scope.with_stand_in(stand_in),
+        }
     }
 }

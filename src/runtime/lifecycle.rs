@@ -1,26 +1,27 @@
 //! When a node is ready, and how it stops.
 
-use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use netdb_config::log::{error, info, warn};
+use netdb_config::log::{info, warn};
+use netdb_core::placement::{PartitionId, Phase, Regions};
 use netdb_gossip::membership::{Input, Member, State};
+use netdb_gossip::timekeeping::Agreement;
+use netdb_node::Data;
+use thiserror::Error;
+use tokio::sync::OnceCell;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
+use tokio_util::sync::CancellationToken;
 
-use crate::core::Core;
+use crate::disk::store::Store;
 use crate::error::StartError;
-use crate::gossip::timekeeping;
-
-/// How long seeds may stay silent before a node is ready alone.
-pub(super) const SILENT_SEEDS_WAIT: Duration = Duration::from_secs(2);
-
-/// The same for the seeds that a node without configured addresses guesses on its own machine.
-pub(super) const GUESSED_SEEDS_WAIT: Duration = Duration::from_millis(600);
-
-/// How long joining may take once a node has answered. A node that restarts at once may have to
-/// wait until its previous start has been declared failed.
-pub(super) const JOIN_WAIT: Duration = Duration::from_secs(10);
+use crate::gossip::members::Members;
+use crate::gossip::seeds::{JOIN_WAIT, Seeds};
+use crate::plane::DataPlane;
+use crate::settings::LiveSettings;
+use crate::system::tasks::Tasks;
+use crate::transport::links::Links;
 
 /// How long the first link may take after joining.
 const LINK_WAIT: Duration = Duration::from_secs(3);
@@ -44,81 +45,241 @@ const RETIRE_WAIT: Duration = Duration::from_secs(2);
 /// How long a node that starts waits for its place in the group that decides.
 const GROUP_WAIT: Duration = Duration::from_secs(2);
 
-/// How long the tasks may take to end. They wait only for the disk.
-const TASKS_WAIT: Duration = Duration::from_secs(5);
-
-/// See [`Handle::ready`](super::Handle::ready).
-pub(super) async fn ready(core: &Core) -> Result<(), StartError> {
-    let has_joined = joined(core).await?;
-    loop {
-        if let Some(reason) = core.data.cluster().join_error() {
-            return Err(StartError::NotJoined { reason });
-        }
-        // A new member must fetch its partitions first.
-        if core.data.cluster().is_in_place() || core.stopping.is_cancelled() {
-            break;
-        }
-        sleep(LOOK_AGAIN).await;
-    }
-    if !has_joined {
-        return Ok(());
-    }
-    let linked = || !core.data.view().reachable.is_empty();
-    if holds_within(LINK_WAIT, linked).await {
-        if !holds_within(SYNC_WAIT, || core.data.anti_entropy().is_caught_up()).await {
-            warn!("not caught up with any member after {SYNC_WAIT:?}; ready nevertheless");
-        }
-        // Whoever restarts nodes one by one must not stop the next voter too early.
-        holds_within(GROUP_WAIT, || core.data.decisions().is_seated()).await;
-        // Clients are about to choose expiries by this time.
-        if !holds_within(TIME_WAIT, || timekeeping::knows_time(core)).await {
-            warn!("no majority of the members has said what time it is; ready nevertheless");
-        }
-    }
-    Ok(())
+/// Why clients should use another node for now. The texts have no names and no addresses: anyone may
+/// read them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
+pub enum NotReady {
+    /// The node stops.
+    #[error("this node is stopping")]
+    Stopping,
+    /// Members refuse the node.
+    #[error("the cluster refuses this node; its log says why")]
+    Refused,
+    /// The node hands off its data and leaves for good.
+    #[error("this node is leaving the cluster")]
+    Leaving,
+    /// The node does not own its partitions yet.
+    #[error("this node is joining the cluster")]
+    Joining,
+    /// The node is new, and has not met its cluster.
+    #[error("no seed of this new node has answered yet")]
+    Alone,
+    /// The node's disk has failed.
+    #[error("the disk of this node has failed; netdb status says what to do")]
+    DiskFailed,
+    /// The node is too far behind the region that decides.
+    #[error("this node is further behind the region that decides than --max-lag allows")]
+    Lagging,
 }
 
-/// Waits until there is another member or no node answers. Returns whether there is a member.
-async fn joined(core: &Core) -> Result<bool, StartError> {
-    let began = Instant::now();
-    let mut roster = core.roster.subscribe();
-    while !core.stopping.is_cancelled() {
-        let now = roster.borrow_and_update().clone();
-        if let Some(holder) = &now.name_conflict {
-            return Err(identity_taken(core, holder.addr));
+/// Tells when a node is ready, and stops it.
+pub struct Lifecycle {
+    plane: Arc<DataPlane>,
+    node: Arc<Data>,
+    members: Arc<Members>,
+    seeds: Arc<Seeds>,
+    settings: Arc<LiveSettings>,
+    store: Arc<Store>,
+    links: Arc<Links>,
+    tasks: Tasks,
+    is_stopped_by_client: AtomicBool,
+    /// Set once the shutdown is complete.
+    ended: OnceCell<()>,
+}
+
+impl Lifecycle {
+    pub(crate) fn new(
+        plane: Arc<DataPlane>,
+        members: Arc<Members>,
+        seeds: Arc<Seeds>,
+        settings: Arc<LiveSettings>,
+        store: Arc<Store>,
+        links: Arc<Links>,
+        tasks: Tasks,
+    ) -> Self {
+        Self {
+            node: plane.node().clone(),
+            plane,
+            members,
+            seeds,
+            settings,
+            store,
+            links,
+            tasks,
+            is_stopped_by_client: AtomicBool::new(false),
+            ended: OnceCell::new(),
         }
-        if let Some((addr, reason)) = now.refused.clone() {
-            return Err(StartError::Refused { addr, reason });
+    }
+
+    /// Waits until the node is useful to clients, or the cluster refuses it.
+    pub async fn ready(&self) -> Result<(), StartError> {
+        let has_joined = self.joined().await?;
+        loop {
+            if let Some(reason) = self.node.cluster().join_error() {
+                return Err(StartError::NotJoined { reason });
+            }
+            // A new member must fetch its partitions first.
+            if self.node.cluster().is_in_place() || self.tasks.is_stopping() {
+                break;
+            }
+            sleep(LOOK_AGAIN).await;
         }
-        if now.active_others().next().is_some() {
-            return Ok(true);
+        if !has_joined {
+            return Ok(());
         }
-        let end = match now.heard {
-            true => began + JOIN_WAIT,
-            false => began + core.ready_wait,
+        let linked = || !self.node.view().reachable.is_empty();
+        if holds_within(LINK_WAIT, linked).await {
+            if !holds_within(SYNC_WAIT, || self.node.anti_entropy().is_caught_up()).await {
+                warn!("not caught up with any member after {SYNC_WAIT:?}; ready nevertheless");
+            }
+            // Whoever restarts nodes one by one must not stop the next voter too early.
+            holds_within(GROUP_WAIT, || self.node.decisions().is_seated()).await;
+            // Clients are about to choose expiries by this time.
+            if !holds_within(TIME_WAIT, || self.knows_time()).await {
+                warn!("no majority of the members has said what time it is; ready nevertheless");
+            }
+        }
+        Ok(())
+    }
+
+    /// Waits until there is another member or no node answers. Returns whether there is a member.
+    async fn joined(&self) -> Result<bool, StartError> {
+        let began = Instant::now();
+        let mut roster = self.members.changes();
+        while !self.tasks.is_stopping() {
+            let now = roster.borrow_and_update().clone();
+            if let Some(holder) = &now.name_conflict {
+                return Err(self.members.identity_taken(holder.addr));
+            }
+            if let Some((addr, reason)) = now.refused.clone() {
+                return Err(StartError::Refused { addr, reason });
+            }
+            if now.active_others().next().is_some() {
+                return Ok(true);
+            }
+            let wait = if now.heard {
+                JOIN_WAIT
+            } else {
+                self.seeds.ready_wait()
+            };
+            let end = began + wait;
+            if Instant::now() >= end {
+                break;
+            }
+            let changed = timeout_at(end, roster.changed());
+            self.tasks.stopping().run_until_cancelled(changed).await;
+        }
+        Ok(false)
+    }
+
+    /// Tells the members that this node stops, and stops it.
+    pub async fn shutdown(&self) {
+        self.tasks.stopping().cancel();
+        self.ended
+            .get_or_init(|| async {
+                self.plane
+                    .act(|_, effects| self.node.decisions().retire(effects));
+                holds_within(RETIRE_WAIT, || self.node.decisions().has_retired()).await;
+                self.leave().await;
+                self.tasks.end().await;
+                self.plane.close();
+                self.store.close().await;
+                info!(name = self.members.profile().name, "stopped");
+            })
+            .await;
+    }
+
+    /// Says goodbye, and waits a moment until the other members have confirmed it.
+    async fn leave(&self) {
+        let mut roster = self.members.changes();
+        let leaving = async {
+            if self.members.commands().send(Input::Leave).await.is_err() {
+                return;
+            }
+            let has_left = |me: &Member| me.state == State::Left;
+            let gone = roster.wait_for(|now| {
+                now.members
+                    .get(&self.members.profile().id)
+                    .is_some_and(has_left)
+            });
+            // This fails only if the membership task has ended, and then no member can be told.
+            let _ = gone.await;
         };
-        if Instant::now() >= end {
-            break;
+        if timeout(LEAVE_WAIT, leaving).await.is_err() {
+            info!("not every member has confirmed the goodbye");
         }
-        let changed = timeout_at(end, roster.changed());
-        core.stopping.run_until_cancelled(changed).await;
     }
-    Ok(false)
-}
 
-/// The error for a node whose identity another live node uses, at `addr`.
-pub(super) fn identity_taken(core: &Core, addr: SocketAddr) -> StartError {
-    match &core.store.identity {
-        Some(file) if !file.is_new => StartError::directory(
-            file.directory(),
-            format!(
-                "the live node at {addr} is the same member, from a copy of this directory or by the same name. The data here is kept: stop that node to go on with it, or start a new member with an empty directory and its own --name"
-            ),
-        ),
-        _ => StartError::NameTaken {
-            name: core.profile.name.clone(),
-            addr,
-        },
+    /// Whether clients should use this node now. [`ready`](Self::ready) waits for more: that a node
+    /// that has just started has caught up.
+    ///
+    /// # Errors
+    /// The reason why they should not.
+    pub fn readiness(&self) -> Result<(), NotReady> {
+        let members = self.members.snapshot();
+        let is_in_place = self.node.cluster().is_in_place();
+        // One seed may have refused a node that joined by another.
+        let has_failed_to_join =
+            || members.refused.is_some() || self.node.cluster().join_error().is_some();
+        let reason = match self.node.cluster().phase() {
+            _ if self.tasks.is_stopping() => NotReady::Stopping,
+            Some(Phase::Leaving) => NotReady::Leaving,
+            _ if members.name_conflict.is_some() => NotReady::Refused,
+            _ if !is_in_place && has_failed_to_join() => NotReady::Refused,
+            _ if !is_in_place || self.settings.is_importing() => NotReady::Joining,
+            _ if self.seeds.are_awaited() => NotReady::Alone,
+            _ if self.store.health().has_failed() => NotReady::DiskFailed,
+            _ if self.is_lagging() => NotReady::Lagging,
+            _ => return Ok(()),
+        };
+        Err(reason)
+    }
+
+    /// Whether this node is further behind than the operator allows. Only the region that decides
+    /// counts, or the loss of any other would leave no node ready.
+    fn is_lagging(&self) -> bool {
+        let view = self.node.view();
+        let Some((regions, most_ms)) = view
+            .placement
+            .regions()
+            .zip(self.members.profile().server.max_lag_ms)
+        else {
+            return false;
+        };
+        let deciding = view
+            .preference(PartitionId(0))
+            .first()
+            .and_then(|id| regions.of(*id));
+        let lags = self
+            .node
+            .anti_entropy()
+            .region_lags(self.plane.clock().now(), &view);
+        lags.get(deciding.unwrap_or(Regions::HOME))
+            .is_some_and(|lag| !lag.is_known || lag.time > Duration::from_millis(most_ms))
+    }
+
+    /// Whether the node knows the members' time, so that clients can choose expiries by it.
+    fn knows_time(&self) -> bool {
+        let clocks = self.members.clocks();
+        self.links.count() == 0
+            || clocks.agreement != Agreement::Unheard && !clocks.members_ahead_ms.is_empty()
+    }
+
+    /// Stops the node because a client wants it.
+    pub fn stop_for_client(self: &Arc<Self>) {
+        self.is_stopped_by_client.store(true, Ordering::Relaxed);
+        let lifecycle = self.clone();
+        tokio::spawn(async move { lifecycle.shutdown().await });
+    }
+
+    /// Whether a client has stopped the node.
+    pub fn is_stopped_by_client(&self) -> bool {
+        self.is_stopped_by_client.load(Ordering::Relaxed)
+    }
+
+    /// Cancelled when the node begins to stop.
+    pub fn stopping(&self) -> CancellationToken {
+        self.tasks.stopping().clone()
     }
 }
 
@@ -129,49 +290,4 @@ async fn holds_within(wait: Duration, condition: impl Fn() -> bool) -> bool {
         }
     };
     timeout(wait, looking).await.is_ok()
-}
-
-/// See [`Handle::shutdown`](super::Handle::shutdown).
-pub(super) async fn shutdown(core: &Arc<Core>) {
-    core.stopping.cancel();
-    core.ended
-        .get_or_init(|| async {
-            core.act(|_, effects| core.data.decisions().retire(effects));
-            holds_within(RETIRE_WAIT, || core.data.decisions().has_retired()).await;
-            leave(core).await;
-            core.stopped.cancel();
-            core.tasks.close();
-            if timeout(TASKS_WAIT, core.tasks.wait()).await.is_err() {
-                warn!(tasks = core.tasks.len(), "some tasks did not end in time");
-            }
-            core.sum_up_groups();
-            core.data.decisions().close_log();
-            let engine = core.engine();
-            let synced = tokio::task::spawn_blocking(move || {
-                engine.fsync_if_dirty()?;
-                engine.settle_if_due()
-            });
-            if let Ok(Err(error)) = synced.await {
-                error!(%error, "the last writes could not be forced to disk");
-            }
-            info!(name = core.profile.name, "stopped");
-        })
-        .await;
-}
-
-/// Says goodbye, and waits a moment until the other members have confirmed it.
-async fn leave(core: &Core) {
-    let mut roster = core.roster.subscribe();
-    let leaving = async {
-        if core.commands.send(Input::Leave).await.is_err() {
-            return;
-        }
-        let has_left = |me: &Member| me.state == State::Left;
-        let gone = roster.wait_for(|now| now.members.get(&core.profile.id).is_some_and(has_left));
-        // This fails only if the membership task has ended, and then no member can be told.
-        let _ = gone.await;
-    };
-    if timeout(LEAVE_WAIT, leaving).await.is_err() {
-        info!("not every member has confirmed the goodbye");
-    }
 }

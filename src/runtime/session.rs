@@ -31,9 +31,9 @@ pub struct CausalSession {
     touched: Touched,
     heard: KnownLosses,
     /// Who answers its additions, if not as the node is set.
-    pub counters: Mutex<Option<CounterMode>>,
+    counters: Mutex<Option<CounterMode>>,
     /// Keeps the steps of a decision and later commands apart.
-    pub last_decision: LastDecision,
+    last_decision: LastDecision,
     /// The author of its changes; 0 for none.
     author: AtomicU64,
     /// Whether a write has gone to another owner while later commands went on.
@@ -55,13 +55,13 @@ struct Touched(OnceLock<Box<[AtomicU64]>>);
 
 /// A snapshot of a session.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Noted {
+pub(crate) struct Noted {
     /// For each partition, the last write of each actor.
-    pub(super) written: BTreeMap<PartitionId, VersionVector>,
+    pub written: BTreeMap<PartitionId, VersionVector>,
     /// The partitions whose keys the client has read or written.
-    pub(super) touched: BTreeSet<PartitionId>,
+    pub touched: BTreeSet<PartitionId>,
     /// Whether a write was not noted for want of room.
-    pub(super) is_cut: bool,
+    pub is_cut: bool,
 }
 
 /// The number of the word with the bit of a partition, and that bit.
@@ -106,11 +106,26 @@ impl CausalSession {
         self.author.store(author.unwrap_or(0), Ordering::Relaxed);
     }
 
-    pub(super) fn author(&self) -> Option<u64> {
+    /// Who answers the client's additions, if the client has chosen that.
+    pub(crate) fn counter_mode(&self) -> Option<CounterMode> {
+        *self.counters.lock()
+    }
+
+    /// Chooses who answers the client's additions; none for what the node is set to.
+    pub fn set_counter_mode(&self, mode: Option<CounterMode>) {
+        *self.counters.lock() = mode;
+    }
+
+    /// Keeps the steps of a decision and later commands apart.
+    pub fn last_decision(&self) -> &LastDecision {
+        &self.last_decision
+    }
+
+    pub(crate) fn author(&self) -> Option<u64> {
         Some(self.author.load(Ordering::Relaxed)).filter(|author| *author != 0)
     }
 
-    pub(super) fn note_forwarded(&self) {
+    pub(crate) fn note_forwarded(&self) {
         self.has_forwarded.store(true, Ordering::Relaxed);
     }
 
@@ -125,7 +140,7 @@ impl CausalSession {
     }
 
     /// A snapshot of the session.
-    pub(super) fn noted(&self) -> Noted {
+    pub(crate) fn noted(&self) -> Noted {
         let mut noted = Noted {
             touched: self.touched.all(),
             ..Noted::default()
@@ -139,7 +154,7 @@ impl CausalSession {
     }
 
     /// Notes that the client sees data of these partitions.
-    pub(super) fn touch(
+    pub(crate) fn touch(
         &self,
         partitions: impl IntoIterator<Item = PartitionId>,
         keyspace: &Keyspace,
@@ -164,7 +179,7 @@ impl CausalSession {
     }
 
     /// Notes a write that the client is told of.
-    pub(super) fn note(&self, partition: PartitionId, dot: Dot) {
+    pub(crate) fn note(&self, partition: PartitionId, dot: Dot) {
         let mut written = self.written.lock();
         if written.is_cut {
             return;
@@ -189,7 +204,7 @@ pub(crate) struct ReplyWaiter {
     recipient: Recipient,
     session: Option<(Arc<CausalSession>, PartitionId)>,
     /// See [`is_lookup`](crate::counters::is_lookup).
-    pub(crate) is_lookup: bool,
+    is_lookup: bool,
     /// Its strong count is the number of waiting requests.
     waiters: Waiters,
 }
@@ -205,7 +220,7 @@ impl Waiters {
     }
 
     /// Adds a waiting request.
-    pub(super) fn waiter(
+    pub(crate) fn waiter(
         &self,
         recipient: Recipient,
         session: Option<(Arc<CausalSession>, PartitionId)>,
@@ -220,7 +235,7 @@ impl Waiters {
     }
 
     /// Notes the partition if the reply says that it has lost data which was read before.
-    pub(super) fn hear(&self, reply: &Reply, caller: Option<&CausalSession>) {
+    pub(crate) fn hear(&self, reply: &Reply, caller: Option<&CausalSession>) {
         if let Reply::Failed(RequestError::Lacking(partition)) = reply {
             let heard = caller.map(|session| &session.heard);
             self.0.note(PartitionId(*partition), heard);
@@ -229,7 +244,7 @@ impl Waiters {
 
     /// The error for a client that has read data of this partition which is lost by now, if it has
     /// not had that error yet. Call this before [`touch`](CausalSession::touch).
-    pub(super) fn refusal(
+    pub(crate) fn refusal(
         &self,
         session: &CausalSession,
         request: &Request,
@@ -260,6 +275,10 @@ impl Requester for ReplyWaiter {
 }
 
 impl ReplyWaiter {
+    pub(crate) fn is_lookup(&self) -> bool {
+        self.is_lookup
+    }
+
     /// Hands the reply over. Returns false if the client has gone.
     pub(crate) fn send(self, reply: Reply) -> bool {
         let caller = self.session.as_ref().map(|(session, _)| &**session);
@@ -320,18 +339,18 @@ impl StepsPermit {
 /// client that has read from such a partition gets one error, and then reads what the owners have.
 /// All losses are counted together, and each partition has the number of its last one.
 #[derive(Debug, Default)]
-pub(super) struct Setbacks {
+struct Setbacks {
     count: AtomicU64,
     last: Mutex<BTreeMap<PartitionId, u64>>,
 }
 
 /// The losses that one client knows of: the number of the last one, and partitions still to report.
 #[derive(Debug, Default)]
-pub(super) struct KnownLosses(Mutex<(u64, BTreeSet<PartitionId>)>);
+struct KnownLosses(Mutex<(u64, BTreeSet<PartitionId>)>);
 
 impl Setbacks {
     /// Notes a loss. `caller` is the client that hears of it with this reply.
-    pub(super) fn note(&self, partition: PartitionId, caller: Option<&KnownLosses>) {
+    fn note(&self, partition: PartitionId, caller: Option<&KnownLosses>) {
         let mut last = self.last.lock();
         let count = self.count.fetch_add(1, Ordering::Release).wrapping_add(1);
         last.insert(partition, count);
@@ -344,13 +363,13 @@ impl Setbacks {
         }
     }
 
-    pub(super) fn is_empty(&self) -> bool {
+    fn is_empty(&self) -> bool {
         self.count.load(Ordering::Acquire) == 0
     }
 
     /// Whether a request for a partition must get the error instead of an answer. `has_touched`
     /// says which partitions the client has used before.
-    pub(super) fn concern(
+    fn concern(
         &self,
         KnownLosses(heard): &KnownLosses,
         partition: PartitionId,
@@ -370,11 +389,11 @@ impl Setbacks {
 
 /// Those who wait for the replies to joined puts, each with its number of elements. Each has fewer
 /// than 64, and all together have at most that many.
-pub(super) type Callers = Vec<(oneshot::Sender<Reply>, usize)>;
+pub(crate) type Callers = Vec<(oneshot::Sender<Reply>, usize)>;
 
 /// Who gets the reply to a request.
 #[derive(Debug)]
-pub(super) enum Recipient {
+pub(crate) enum Recipient {
     One(oneshot::Sender<Reply>),
     /// The request consists of several puts.
     Joined(Callers),
@@ -382,7 +401,7 @@ pub(super) enum Recipient {
 
 impl Recipient {
     /// Hands the reply over. Returns false if a caller has gone.
-    pub(super) fn send(self, reply: Reply) -> bool {
+    pub(crate) fn send(self, reply: Reply) -> bool {
         let callers = match self {
             Self::One(sender) => return sender.send(reply).is_ok(),
             Self::Joined(callers) => callers,

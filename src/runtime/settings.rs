@@ -7,13 +7,10 @@ use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use netdb_config::{ARGUMENT_ENCODING_BYTES, Config, CounterMode, Knob, ServerConfig, Settings};
+use netdb_config::{ARGUMENT_ENCODING_BYTES, Config, Knob, Settings};
 use netdb_node::Tuning;
-use netdb_node::replication::{Consistency, ConsistencyLevel, Durability, RowLimits};
+use netdb_node::replication::{Consistency, ConsistencyLevel, Durability};
 use parking_lot::Mutex;
-
-use crate::handle::Handle;
-use crate::session::CausalSession;
 
 /// The program around a node, which owns the log and the configuration file.
 pub trait Program: Send + Sync {
@@ -107,12 +104,13 @@ impl LiveSettings {
         }
     }
 
-    pub(crate) fn consistency(&self) -> Consistency {
+    /// The consistency levels of requests that do not choose their own.
+    pub fn consistency(&self) -> Consistency {
         unpack(self.consistency.load(Ordering::Relaxed))
     }
 
     /// Sets the level of writes, unless the operator has.
-    pub(super) fn default_to(&self, write: ConsistencyLevel) {
+    pub(crate) fn default_to(&self, write: ConsistencyLevel) {
         let is_due =
             || self.consistency().write != write && !self.is_write_chosen.load(Ordering::Relaxed);
         if let Some(mut tuning) = is_due().then(|| self.tuning.lock()).filter(|_| is_due()) {
@@ -146,6 +144,30 @@ impl LiveSettings {
     pub fn tuning(&self) -> Tuning {
         *self.tuning.lock()
     }
+
+    /// Takes over those of `new` that are a part of [`Tuning`]. Calls `apply` under the lock, so that
+    /// changes reach the node in their order.
+    pub(crate) fn change(&self, new: &Settings, apply: impl FnOnce(&Tuning)) {
+        let mut tuning = self.tuning.lock();
+        self.is_write_chosen
+            .fetch_or(new.write.is_some(), Ordering::Relaxed);
+        let time = |ms: Option<u64>, old| ms.map_or(old, Duration::from_millis);
+        let consistency = Consistency {
+            write: new.write.unwrap_or(tuning.consistency.write),
+            read: new.read.unwrap_or(tuning.consistency.read),
+            durability: new.durability.unwrap_or(tuning.consistency.durability),
+        };
+        let sync_rate = new.sync_rate.and_then(NonZeroU64::new);
+        *tuning = Tuning {
+            consistency,
+            timeout: time(new.write_timeout_ms, tuning.timeout),
+            sync_interval: time(new.sync_interval_ms, tuning.sync_interval),
+            sync_rate: sync_rate.unwrap_or(tuning.sync_rate),
+            evict_after: time(new.evict_after_ms, tuning.evict_after),
+        };
+        self.consistency.store(pack(consistency), Ordering::Relaxed);
+        apply(&tuning);
+    }
 }
 
 /// The longest value that an argument of this length can carry in any encoding.
@@ -169,66 +191,6 @@ fn unpack(packed: u32) -> Consistency {
         write: ConsistencyLevel::WORDS[write].1,
         read: ConsistencyLevel::WORDS[read].1,
         durability: Durability::WORDS[durability].1,
-    }
-}
-
-impl Handle {
-    /// The settings that can change while the node runs.
-    pub fn settings(&self) -> &LiveSettings {
-        &self.core().settings
-    }
-
-    /// Whether clients must wait before they use data.
-    #[doc(hidden)]
-    pub fn is_loading(&self) -> bool {
-        !self.has_joined() || self.settings().is_importing()
-    }
-
-    /// The settings with which the node's server begins.
-    pub fn server_config(&self) -> &ServerConfig {
-        &self.core().profile.server
-    }
-
-    /// Who answers the additions of a client.
-    pub fn counter_mode(&self, session: Option<&Arc<CausalSession>>) -> CounterMode {
-        let chosen = session.and_then(|session| *session.counters.lock());
-        chosen.unwrap_or(self.server_config().counters)
-    }
-
-    /// How long the names and values of new rows may be now.
-    pub fn row_limits(&self) -> RowLimits {
-        let core = self.core();
-        core.near_disk(|| core.data.copies().row_limits())
-    }
-
-    /// Takes over those of `new` that are a part of [`Tuning`], and the length of values.
-    pub fn tune(&self, new: &Settings) {
-        let core = self.core();
-        let mut tuning = core.settings.tuning.lock();
-        core.settings
-            .is_write_chosen
-            .fetch_or(new.write.is_some(), Ordering::Relaxed);
-        let time = |ms: Option<u64>, old| ms.map_or(old, Duration::from_millis);
-        let consistency = Consistency {
-            write: new.write.unwrap_or(tuning.consistency.write),
-            read: new.read.unwrap_or(tuning.consistency.read),
-            durability: new.durability.unwrap_or(tuning.consistency.durability),
-        };
-        let sync_rate = new.sync_rate.and_then(NonZeroU64::new);
-        *tuning = Tuning {
-            consistency,
-            timeout: time(new.write_timeout_ms, tuning.timeout),
-            sync_interval: time(new.sync_interval_ms, tuning.sync_interval),
-            sync_rate: sync_rate.unwrap_or(tuning.sync_rate),
-            evict_after: time(new.evict_after_ms, tuning.evict_after),
-        };
-        core.settings
-            .consistency
-            .store(pack(consistency), Ordering::Relaxed);
-        core.near_disk(|| core.data.tune(core.clock.now(), &tuning));
-        if let Some(bytes) = new.argument_max {
-            core.near_disk(|| core.data.copies().allow_values(value_bytes_within(bytes)));
-        }
     }
 }
 

@@ -17,6 +17,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use netdb_core::clock::NodeId;
 use netdb_gossip::membership::State;
+use netdb_node::Data;
 use netdb_node::replication::{PeerMessage, SurveyMessage};
 use parking_lot::{Mutex, RwLock};
 use rand::RngExt;
@@ -24,8 +25,10 @@ use smallvec::SmallVec;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout};
 
-use crate::core::Core;
-use crate::handle::Handle;
+use crate::counters::Counters;
+use crate::gossip::members::Members;
+use crate::settings::LiveSettings;
+use crate::transport::links::Links;
 use crate::transport::stream::SILENCE_MAX;
 
 /// How long a member that membership suspects may be silent: it has missed a heartbeat too. Either
@@ -37,7 +40,7 @@ const LOOK_AGAIN: Duration = Duration::from_millis(25);
 
 /// A question that is on its way. Dropping it forgets the answers.
 pub struct Survey {
-    core: Arc<Core>,
+    surveys: Arc<Surveys>,
     id: u64,
     woken: oneshot::Receiver<()>,
     began: Instant,
@@ -58,123 +61,32 @@ pub struct SurveyResult {
 
 /// The way back to the member that has asked.
 pub struct SurveyReturn {
-    /// This node.
-    pub node: Handle,
+    surveys: Arc<Surveys>,
     asker: NodeId,
     id: u64,
-}
-
-impl Core {
-    /// Handles a member's question or answer.
-    pub(crate) fn receive_survey(&self, from: NodeId, message: SurveyMessage) {
-        match message {
-            SurveyMessage::Answer { id, answer } => self.surveys.settle(id, from, answer),
-            SurveyMessage::Question { id, question } => {
-                let respondent = self.surveys.respondent.read().clone();
-                match respondent {
-                    Some(respondent) => respondent(from, id, question),
-                    None => {
-                        self.send_survey(from, SurveyMessage::Answer { id, answer: None });
-                    }
-                }
-            }
-        }
-    }
-
-    /// Returns whether the link has taken the message.
-    fn send_survey(&self, to: NodeId, message: SurveyMessage) -> bool {
-        let sent = self.links.send(to, PeerMessage::Survey(message));
-        sent.inspect_err(|message| self.counters.dropped(message))
-            .is_ok()
-    }
-
-    /// Whether an answer of this member can still be expected.
-    fn may_answer(&self, member: NodeId) -> bool {
-        let Some(silence) = self.surveys.silence(member) else {
-            return false;
-        };
-        let is_trusted = || {
-            let roster = self.roster();
-            let known = roster.members.get(&member);
-            known.is_some_and(|known| known.state == State::Alive)
-        };
-        self.links.is_up(member)
-            && (silence < SUSPECT_SILENCE_MAX || silence < SILENCE_MAX && is_trusted())
-    }
-}
-
-#[doc(hidden)]
-impl Handle {
-    /// The name of this node.
-    pub fn own_name(&self) -> &str {
-        &self.core().profile.name
-    }
-
-    /// Sends a question to every reachable member. None if there is no such
-    /// member; then the question is not even made.
-    pub fn survey(&self, question: impl FnOnce() -> Bytes) -> Option<Survey> {
-        self.survey_among(|_| true, question)
-    }
-
-    /// The same for only some of these members.
-    pub fn survey_among(
-        &self,
-        is_asked: impl Fn(&NodeId) -> bool,
-        question: impl FnOnce() -> Bytes,
-    ) -> Option<Survey> {
-        let (core, view) = (self.core(), self.core().data.view());
-        let members = view.reachable.iter().copied().filter(is_asked);
-        let members: Awaitees = members.filter(|id| core.links.is_up(*id)).collect();
-        if members.is_empty() {
-            return None;
-        }
-        let question = question();
-        let (id, woken) = core.surveys.open(members.clone());
-        let mut unsent = 0;
-        for member in members {
-            let question = question.clone();
-            if !core.send_survey(member, SurveyMessage::Question { id, question }) {
-                core.surveys.settle(id, member, None);
-                unsent += usize::from(core.may_answer(member));
-            }
-        }
-        Some(Survey {
-            core: Arc::clone(core),
-            id,
-            woken,
-            began: Instant::now(),
-            unsent,
-        })
-    }
-
-    /// Has `respond` answer the questions of members from now on. It must not block.
-    pub fn answer_surveys(&self, respond: impl Fn(Bytes, SurveyReturn) + Send + Sync + 'static) {
-        // A handle in the node itself would keep its data directory open for ever.
-        let core = Arc::downgrade(self.core());
-        let respondent: Respondent = Arc::new(move |asker, id, question| {
-            if let Some(node) = core.upgrade().map(Self::new) {
-                respond(question, SurveyReturn { node, asker, id });
-            }
-        });
-        *self.core().surveys.respondent.write() = Some(respondent);
-    }
 }
 
 impl Survey {
     /// Waits for the members that show signs of life, but no longer than a write would.
     pub async fn result(mut self) -> SurveyResult {
-        let (core, id) = (Arc::clone(&self.core), self.id);
+        let (surveys, id) = (&self.surveys, self.id);
         let late = loop {
-            let mut awaited = core.surveys.awaited(id);
+            let open = surveys
+                .table
+                .lock()
+                .open
+                .get(&id)
+                .map(|open| open.awaited.clone());
+            let mut awaited = open.unwrap_or_default();
             awaited.retain(|member| {
-                let may_answer = core.may_answer(*member);
+                let may_answer = surveys.may_answer(*member);
                 if !may_answer {
                     // Then the last answer of the others wakes this task.
-                    core.surveys.settle(id, *member, None);
+                    surveys.settle(id, *member, None);
                 }
                 may_answer
             });
-            if awaited.is_empty() || self.began.elapsed() >= core.settings.write_timeout() {
+            if awaited.is_empty() || self.began.elapsed() >= surveys.settings.write_timeout() {
                 break awaited.len();
             }
             if timeout(LOOK_AGAIN, &mut self.woken).await.is_ok() {
@@ -182,7 +94,7 @@ impl Survey {
             }
         };
         SurveyResult {
-            answers: core.surveys.close(id),
+            answers: surveys.close(id),
             late: late + self.unsent,
             waited: self.began.elapsed(),
         }
@@ -191,33 +103,36 @@ impl Survey {
 
 impl Drop for Survey {
     fn drop(&mut self) {
-        self.core.surveys.close(self.id);
+        self.surveys.close(self.id);
     }
 }
 
 impl SurveyReturn {
     /// Sends the answer; none if the question was not understood.
     pub fn send(self, answer: Option<Bytes>) {
-        let Self { node, asker, id } = self;
-        node.core()
-            .send_survey(asker, SurveyMessage::Answer { id, answer });
+        let Self { surveys, asker, id } = self;
+        surveys.send(asker, SurveyMessage::Answer { id, answer });
     }
 }
 
 /// The members whose answers are missing. Most clusters have few.
-pub(super) type Awaitees = SmallVec<[NodeId; 4]>;
+type Awaitees = SmallVec<[NodeId; 4]>;
 
 /// Gets the question of a member. It runs on the task of that member's stream, and must not block.
-pub(super) type Respondent = Arc<dyn Fn(NodeId, u64, Bytes) + Send + Sync>;
+type Respondent = Arc<dyn Fn(Bytes, SurveyReturn) + Send + Sync>;
 
 /// The open surveys of this node, and who answers those of others.
-#[derive(Default)]
-pub(crate) struct Surveys {
+pub struct Surveys {
+    node: Arc<Data>,
+    members: Arc<Members>,
+    links: Arc<Links>,
+    settings: Arc<LiveSettings>,
+    counters: Arc<Counters>,
     table: Mutex<SurveyTable>,
     /// When something last came from each member whose stream to this node is up.
     heard: Mutex<BTreeMap<NodeId, Instant>>,
     /// The server that began last.
-    pub(super) respondent: RwLock<Option<Respondent>>,
+    respondent: RwLock<Option<Respondent>>,
 }
 
 /// Each entry ends with its survey, so there are no more than commands that wait.
@@ -233,17 +148,35 @@ struct OpenSurvey {
     wake: Option<oneshot::Sender<()>>,
 }
 
-impl Default for SurveyTable {
-    /// The first id is random, so that late answers to an earlier start match no survey.
-    fn default() -> Self {
-        Self {
+impl Surveys {
+    pub(crate) fn new(
+        node: Arc<Data>,
+        members: Arc<Members>,
+        links: Arc<Links>,
+        settings: Arc<LiveSettings>,
+        counters: Arc<Counters>,
+    ) -> Self {
+        // The first id is random, so that late answers to an earlier start match no survey.
+        let table = Mutex::new(SurveyTable {
             open: BTreeMap::new(),
             last_id: rand::rng().random(),
+        });
+        Self {
+            node,
+            members,
+            links,
+            settings,
+            counters,
+            table,
+            heard: Mutex::default(),
+            respondent: RwLock::default(),
         }
     }
-}
 
-impl Surveys {
+    pub(crate) fn set_respondent(&self, respondent: Respondent) {
+        *self.respondent.write() = Some(respondent);
+    }
+
     /// Something has come from a member.
     pub(crate) fn hear(&self, member: NodeId) {
         self.heard.lock().insert(member, Instant::now());
@@ -254,34 +187,14 @@ impl Surveys {
         self.heard.lock().remove(&member);
     }
 
-    /// For how long nothing has come from a member; none if its stream is down.
-    pub(super) fn silence(&self, member: NodeId) -> Option<Duration> {
-        self.heard.lock().get(&member).map(Instant::elapsed)
-    }
-
-    /// Begins to wait for these members. Returns the survey's id, and what ends with the last answer.
-    pub(super) fn open(&self, awaited: Awaitees) -> (u64, oneshot::Receiver<()>) {
-        let (wake, woken) = oneshot::channel();
-        let open = OpenSurvey {
-            awaited,
-            answers: Vec::new(),
-            wake: Some(wake),
-        };
-        let mut table = self.table.lock();
-        let id = table.last_id.wrapping_add(1);
-        table.last_id = id;
-        table.open.insert(id, open);
-        (id, woken)
-    }
-
     /// Ends a survey, and returns the answers that have come.
-    pub(super) fn close(&self, id: u64) -> Vec<Bytes> {
+    fn close(&self, id: u64) -> Vec<Bytes> {
         let open = self.table.lock().open.remove(&id);
         open.map(|open| open.answers).unwrap_or_default()
     }
 
     /// Notes an answer, or that there will be none.
-    pub(super) fn settle(&self, id: u64, member: NodeId, answer: Option<Bytes>) {
+    fn settle(&self, id: u64, member: NodeId, answer: Option<Bytes>) {
         let mut table = self.table.lock();
         let open = table.open.get_mut(&id);
         let Some(open) = open.filter(|open| open.awaited.contains(&member)) else {
@@ -294,9 +207,85 @@ impl Surveys {
         }
     }
 
-    pub(super) fn awaited(&self, id: u64) -> Awaitees {
-        let table = self.table.lock();
-        let open = table.open.get(&id);
-        open.map(|open| open.awaited.clone()).unwrap_or_default()
+    /// Sends a question to the reachable members for which `is_asked` holds. None if there is no such
+    /// member; then the question is not even made.
+    pub fn ask(
+        self: &Arc<Self>,
+        is_asked: impl Fn(&NodeId) -> bool,
+        question: impl FnOnce() -> Bytes,
+    ) -> Option<Survey> {
+        let view = self.node.view();
+        let members = view.reachable.iter().copied().filter(is_asked);
+        let members: Awaitees = members.filter(|id| self.links.is_up(*id)).collect();
+        if members.is_empty() {
+            return None;
+        }
+        let question = question();
+        let (wake, woken) = oneshot::channel();
+        let open = OpenSurvey {
+            awaited: members.clone(),
+            answers: Vec::new(),
+            wake: Some(wake),
+        };
+        let mut table = self.table.lock();
+        let id = table.last_id.wrapping_add(1);
+        table.last_id = id;
+        table.open.insert(id, open);
+        drop(table);
+        let mut unsent = 0;
+        for member in members {
+            let question = question.clone();
+            if !self.send(member, SurveyMessage::Question { id, question }) {
+                self.settle(id, member, None);
+                unsent += usize::from(self.may_answer(member));
+            }
+        }
+        Some(Survey {
+            surveys: self.clone(),
+            id,
+            woken,
+            began: Instant::now(),
+            unsent,
+        })
+    }
+
+    /// Handles a member's question or answer.
+    pub(crate) fn receive(self: &Arc<Self>, from: NodeId, message: SurveyMessage) {
+        match message {
+            SurveyMessage::Answer { id, answer } => self.settle(id, from, answer),
+            SurveyMessage::Question { id, question } => {
+                let back = SurveyReturn {
+                    surveys: self.clone(),
+                    asker: from,
+                    id,
+                };
+                let respondent = self.respondent.read().clone();
+                match respondent {
+                    Some(respondent) => respondent(question, back),
+                    None => back.send(None),
+                }
+            }
+        }
+    }
+
+    /// Returns whether the link has taken the message.
+    fn send(&self, to: NodeId, message: SurveyMessage) -> bool {
+        let sent = self.links.send(to, PeerMessage::Survey(message));
+        sent.inspect_err(|message| self.counters.dropped(message))
+            .is_ok()
+    }
+
+    /// Whether an answer of this member can still be expected.
+    fn may_answer(&self, member: NodeId) -> bool {
+        let Some(silence) = self.heard.lock().get(&member).map(Instant::elapsed) else {
+            return false;
+        };
+        let is_trusted = || {
+            let roster = self.members.snapshot();
+            let known = roster.members.get(&member);
+            known.is_some_and(|known| known.state == State::Alive)
+        };
+        self.links.is_up(member)
+            && (silence < SUSPECT_SILENCE_MAX || silence < SILENCE_MAX && is_trusted())
     }
 }

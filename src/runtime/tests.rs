@@ -52,7 +52,7 @@ fn loopback(port: u16) -> Listen {
 }
 
 fn addr(node: &Handle) -> SocketAddr {
-    node.status().cluster_addr
+    node.operator().status().cluster_addr
 }
 
 async fn node(name: &str, seeds: &[SocketAddr]) -> Handle {
@@ -72,7 +72,7 @@ async fn cluster(count: usize) -> Vec<Handle> {
             alive(node) == count && links(node) == count - 1
         })
         .await;
-        node.ready().await.unwrap();
+        node.lifecycle().ready().await.unwrap();
     }
     nodes
 }
@@ -97,7 +97,7 @@ async fn eventually_holds(nodes: &[Handle], key: &'static str, value: Option<&'s
 }
 
 fn alive(node: &Handle) -> usize {
-    node.status().members_alive
+    node.operator().status().members_alive
 }
 
 fn links(node: &Handle) -> usize {
@@ -106,38 +106,38 @@ fn links(node: &Handle) -> usize {
 
 /// Zero until membership has published its counters.
 fn counter(node: &Handle, name: &str) -> u64 {
-    let counters = node.status().counters;
+    let counters = node.operator().status().counters;
     let found = counters.iter().find(|(known, _)| *known == name);
     found.map_or(0, |(_, count)| *count)
 }
 
 fn state_of(node: &Handle, name: &str) -> &'static str {
-    let members = node.members();
+    let members = node.operator().members();
     let found = members.iter().find(|member| member.name == name);
     found.map_or("unknown", |member| member.state)
 }
 
 async fn shut_down(nodes: Vec<Handle>) {
     for node in nodes {
-        node.shutdown().await;
+        node.lifecycle().shutdown().await;
     }
 }
 
 #[tokio::test]
 async fn one_node_serves_alone() {
     let node = node("alone", &[]).await;
-    node.ready().await.unwrap();
+    node.lifecycle().ready().await.unwrap();
     assert_eq!(node.get("k").await.unwrap(), None);
     node.put("k", "v").await.unwrap();
     assert_eq!(node.get("k").await.unwrap().as_deref(), Some(&b"v"[..]));
     assert_eq!(node.key_count().await, Ok(1));
     assert!(node.delete("k").await.unwrap());
     assert!(!node.delete("k").await.unwrap());
-    let status = node.status();
+    let status = node.operator().status();
     assert_eq!((status.members_alive, status.members_total), (1, 1));
     assert_eq!(status.data, "memory");
-    node.shutdown().await;
-    assert!(node.stopping().is_cancelled());
+    node.lifecycle().shutdown().await;
+    assert!(node.lifecycle().stopping().is_cancelled());
     assert!(
         node.get("k").await.is_err(),
         "a stopped node serves nothing"
@@ -150,9 +150,11 @@ async fn a_scan_finds_every_key_once() {
     for i in 0..500 {
         node.put(format!("key {i}"), "v").await.unwrap();
     }
+    let requests = node.requests();
+    let first = requests.first_namespace();
     let (mut found, mut cursor) = (Vec::new(), 0);
     loop {
-        let page = node.scan(cursor, 7).await.unwrap();
+        let page = requests.scan(first, cursor, 7).await.unwrap();
         found.extend(page.keys);
         cursor = page.cursor;
         if cursor == 0 {
@@ -163,10 +165,10 @@ async fn a_scan_finds_every_key_once() {
     found.dedup();
     assert_eq!(found.len(), 500);
     assert!(
-        node.scan(0, 0).await.unwrap().keys.len() <= 1,
+        requests.scan(first, 0, 0).await.unwrap().keys.len() <= 1,
         "a count of 0 still makes progress"
     );
-    node.shutdown().await;
+    node.lifecycle().shutdown().await;
 }
 
 #[tokio::test]
@@ -180,7 +182,12 @@ async fn three_nodes_converge() {
     eventually_holds(&nodes, "k", None).await;
     for node in &nodes {
         eventually("names arrive", || {
-            let names: Vec<String> = node.members().into_iter().map(|m| m.name).collect();
+            let names: Vec<String> = node
+                .operator()
+                .members()
+                .into_iter()
+                .map(|m| m.name)
+                .collect();
             names == ["n0", "n1", "n2"]
         })
         .await;
@@ -194,10 +201,12 @@ async fn a_burst_of_messages_reaches_another_node() {
     let nodes = cluster(2).await;
     let heard = std::sync::Arc::new(parking_lot::Mutex::new(Vec::new()));
     let list = heard.clone();
-    nodes[1].listen(std::sync::Arc::new(move |channel: &Bytes, _: &Bytes| {
-        list.lock().push(channel.clone());
-        1
-    }));
+    nodes[1]
+        .messages()
+        .listen(std::sync::Arc::new(move |channel: &Bytes, _: &Bytes| {
+            list.lock().push(channel.clone());
+            1
+        }));
     eventually("the link carries messages", || {
         nodes[0].publish(&Bytes::new(), &Bytes::new());
         !heard.lock().is_empty()
@@ -208,9 +217,9 @@ async fn a_burst_of_messages_reaches_another_node() {
     for channel in &channels {
         nodes[0].publish(channel, &payload);
     }
-    assert!(nodes[0].are_links_crowded());
+    assert!(nodes[0].links().are_crowded());
     nodes[0].await_links().await;
-    assert!(!nodes[0].are_links_crowded());
+    assert!(!nodes[0].links().are_crowded());
     eventually("all arrive", || heard.lock().ends_with(&channels)).await;
     shut_down(nodes).await;
 }
@@ -218,15 +227,16 @@ async fn a_burst_of_messages_reaches_another_node() {
 #[tokio::test]
 async fn messages_are_held_until_the_write_before_them_is_here() {
     let node = node("n0", &[]).await;
-    node.ready().await.unwrap();
+    node.lifecycle().ready().await.unwrap();
     let heard = std::sync::Arc::new(parking_lot::Mutex::new(Vec::new()));
     let list = heard.clone();
-    node.listen(std::sync::Arc::new(move |channel: &Bytes, _: &Bytes| {
-        list.lock().push(channel.clone());
-        1
-    }));
+    node.messages()
+        .listen(std::sync::Arc::new(move |channel: &Bytes, _: &Bytes| {
+            list.lock().push(channel.clone());
+            1
+        }));
     let put = || {
-        node.submit(Request::Put {
+        node.requests().submit(Request::Put {
             key: "k".into(),
             value: "v".into(),
             context: None,
@@ -235,7 +245,7 @@ async fn messages_are_held_until_the_write_before_them_is_here() {
     let mut next = put().wait().await.dot().unwrap();
     next.n += 1;
     let writes = vec![(
-        node.keyspace().partition_of(b"k"),
+        node.requests().keyspace().partition_of(b"k"),
         [next].into_iter().collect(),
     )];
     let message = |channel: &'static str| PeerMessage::Published {
@@ -243,7 +253,8 @@ async fn messages_are_held_until_the_write_before_them_is_here() {
         payload: Bytes::new(),
     };
     let receive = |mut messages: Vec<PeerMessage>| {
-        node.core()
+        node.parts()
+            .plane
             .receive(NodeId(7), &mut messages, &mut Vec::new());
     };
     receive(vec![PrimaryMessage::Preceding(writes).into(), message("a")]);
@@ -252,7 +263,7 @@ async fn messages_are_held_until_the_write_before_them_is_here() {
     put().wait().await;
     receive(vec![message("c")]);
     assert_eq!(*heard.lock(), ["a", "b", "c"]);
-    node.shutdown().await;
+    node.lifecycle().shutdown().await;
 }
 
 #[tokio::test]
@@ -262,9 +273,9 @@ async fn a_newcomer_is_ready_when_it_has_everything() {
         nodes[0].put(format!("key {i}"), "v").await.unwrap();
     }
     let late = node("late", &[addr(&nodes[1])]).await;
-    late.ready().await.unwrap();
+    late.lifecycle().ready().await.unwrap();
     assert_eq!(late.key_count().await, Ok(300));
-    late.shutdown().await;
+    late.lifecycle().shutdown().await;
     shut_down(nodes).await;
 }
 
@@ -274,7 +285,7 @@ async fn one_that_stops_is_seen_to_have_stopped_within_a_second() {
     eventually("names arrive", || state_of(&nodes[0], "n2") == "alive").await;
     eventually("names arrive", || state_of(&nodes[1], "n2") == "alive").await;
     let began = Instant::now();
-    nodes.pop().unwrap().shutdown().await;
+    nodes.pop().unwrap().lifecycle().shutdown().await;
     for node in &nodes {
         eventually("n2 has stopped", || state_of(node, "n2") == "stopped").await;
     }
@@ -293,10 +304,10 @@ async fn a_seed_may_come_up_later() {
     // A port that is free now, for a node that starts later.
     let holder = node("holder", &[]).await;
     let seed = addr(&holder);
-    holder.shutdown().await;
+    holder.lifecycle().shutdown().await;
     drop(holder);
     let early = node("early", &[seed]).await;
-    early.ready().await.unwrap();
+    early.lifecycle().ready().await.unwrap();
     assert_eq!(alive(&early), 1, "ready alone while the seed is silent");
     let mut late_config = config("late", &[]);
     late_config.listen = loopback(seed.port());
@@ -337,9 +348,9 @@ async fn a_different_setting_is_refused() {
 async fn the_second_of_two_equal_names_is_told() {
     let nodes = cluster(2).await;
     let twin = node("n1", &[addr(&nodes[0])]).await;
-    let error = twin.ready().await.unwrap_err();
+    let error = twin.lifecycle().ready().await.unwrap_err();
     assert!(matches!(error, StartError::NameTaken { .. }), "{error}");
-    twin.shutdown().await;
+    twin.lifecycle().shutdown().await;
     eventually("the first is unharmed", || alive(&nodes[0]) == 2).await;
     shut_down(nodes).await;
 }
@@ -378,21 +389,21 @@ async fn data_on_disk_survives_a_restart() {
     on_disk.storage = Storage::Directory(directory.path().to_owned());
     let first = start(on_disk.clone()).await.unwrap();
     first.put("k", "kept").await.unwrap();
-    let generation = first.members()[0].generation;
+    let generation = first.operator().members()[0].generation;
     let error = start(on_disk.clone()).await.unwrap_err();
     assert!(
         matches!(error, StartError::DirectoryInUse { .. }),
         "{error}"
     );
-    first.shutdown().await;
+    first.lifecycle().shutdown().await;
     drop(first);
     let second = start(on_disk).await.unwrap();
     assert_eq!(
         second.get("k").await.unwrap().as_deref(),
         Some(&b"kept"[..])
     );
-    assert!(second.members()[0].generation > generation);
-    second.shutdown().await;
+    assert!(second.operator().members()[0].generation > generation);
+    second.lifecycle().shutdown().await;
 }
 
 #[tokio::test]
@@ -406,17 +417,16 @@ async fn prefetched_rows_are_in_memory_and_their_threads_end() {
         first.put(key.clone(), "v").await.unwrap();
     }
     first.put("long", vec![0; 2 * 1024 * 1024]).await.unwrap();
-    first.shutdown().await;
+    first.lifecycle().shutdown().await;
     drop(first);
     let node = start(on_disk).await.unwrap();
-    let threads = &node.core().prefetch_threads;
-    let free = threads.available_permits();
+
     // A row is not kept if its partition commits meanwhile, as it may after a start.
     let (began, mut fetched) = (Instant::now(), 0);
     loop {
         let keys = keys.clone();
-        let prefetch = node.prefetcher().unwrap().start(|| keys);
-        eventually("they end", || threads.available_permits() == free).await;
+        let prefetch = node.prefetch().prefetcher().unwrap().start(|| keys);
+        eventually("they end", || node.prefetch().is_idle()).await;
         if prefetch.fetched() == 0 {
             break;
         }
@@ -424,11 +434,11 @@ async fn prefetched_rows_are_in_memory_and_their_threads_end() {
         assert!(began.elapsed() < BOUND, "{fetched} rows were fetched");
     }
     assert!(fetched >= 90, "{fetched} rows were fetched");
-    let prefetch = (node.prefetcher().unwrap()).start(|| vec!["long".into(); 2]);
-    eventually("they end", || threads.available_permits() == free).await;
+    let prefetch = (node.prefetch().prefetcher().unwrap()).start(|| vec!["long".into(); 2]);
+    eventually("they end", || node.prefetch().is_idle()).await;
     assert_eq!(prefetch.fetched(), 0, "a long value ends the reads");
-    node.shutdown().await;
-    assert!(node.prefetcher().is_none());
+    node.lifecycle().shutdown().await;
+    assert!(node.prefetch().prefetcher().is_none());
 }
 
 #[tokio::test]
@@ -438,14 +448,14 @@ async fn a_member_that_was_away_catches_up() {
     let mut away = config("away", &[addr(&seed)]);
     away.storage = Storage::Directory(directory.path().to_owned());
     let first = start(away.clone()).await.unwrap();
-    first.ready().await.unwrap();
+    first.lifecycle().ready().await.unwrap();
     seed.put("old", "v").await.unwrap();
-    first.shutdown().await;
+    first.lifecycle().shutdown().await;
     drop(first);
     seed.put("new", "v").await.unwrap();
     assert!(seed.delete("old").await.unwrap());
     let second = start(away).await.unwrap();
-    second.ready().await.unwrap();
+    second.lifecycle().ready().await.unwrap();
     assert_eq!(second.get("new").await.unwrap().as_deref(), Some(&b"v"[..]));
     assert_eq!(second.get("old").await.unwrap(), None);
     shut_down(vec![second, seed]).await;
@@ -454,18 +464,23 @@ async fn a_member_that_was_away_catches_up() {
 #[tokio::test]
 async fn a_node_without_a_vital_task_stops() {
     let node = node("victim", &[]).await;
-    node.core().spawn_vital("doomed", async { panic!("a bug") });
-    node.stopping().cancelled().await;
-    node.shutdown().await;
+    node.parts()
+        .tasks
+        .spawn_vital("doomed", async { panic!("a bug") });
+    node.lifecycle().stopping().cancelled().await;
+    node.lifecycle().shutdown().await;
 }
 
 #[tokio::test]
 async fn shutting_down_twice_is_shutting_down_once() {
     let nodes = cluster(2).await;
-    tokio::join!(nodes[0].shutdown(), nodes[0].shutdown());
-    nodes[0].shutdown().await;
+    tokio::join!(
+        nodes[0].lifecycle().shutdown(),
+        nodes[0].lifecycle().shutdown()
+    );
+    nodes[0].lifecycle().shutdown().await;
     eventually("it is gone", || alive(&nodes[1]) == 1).await;
-    nodes[1].shutdown().await;
+    nodes[1].lifecycle().shutdown().await;
 }
 
 #[tokio::test]

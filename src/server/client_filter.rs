@@ -54,7 +54,7 @@ impl ClientFilter {
             let profile = client.profile.lock();
             (profile.is_subscriber(), profile.user.clone())
         };
-        let name = node.own_name().as_bytes();
+        let name = node.profile().name.as_bytes();
         !self.is_nobody
             && self.spared != Some(client.id)
             && self.node.as_deref().is_none_or(|wanted| wanted == name)

@@ -13,7 +13,7 @@ pub fn client_line(record: &ClientRecord) -> String {
 /// One line of `CLIENT LIST`, with the messages that wait for the client, and with its node.
 pub(crate) fn listed_line(node: &Handle, shared: &ServerState, record: &ClientRecord) -> String {
     let mail = shared.subscribers.waiting_bytes(record.id);
-    format!("{} node={}\n", line(record, mail), node.own_name())
+    format!("{} node={}\n", line(record, mail), node.profile().name)
 }
 
 /// The fields in Redis's order. Client libraries expect `argv-mem` and `oll`, which are always 0: a

@@ -246,7 +246,7 @@ fn perform(
     {
         // As in Redis, a full node refuses commands by their flag, not by the writes that they are
         // made of. A script decides about its own commands.
-        turn.allow_overfill(!row.is(CommandFlags::DENYOOM));
+        turn.with_draft(|draft| draft.allow_overfill(!row.is(CommandFlags::DENYOOM)));
     }
     let from_primary = context
         .session
@@ -321,7 +321,7 @@ fn row(command: Option<&'static Spec>, args: &Args) -> Result<&'static Spec, Fai
 
 /// Whether the operator has taken a command from clients.
 fn is_disabled(context: &Context<'_>, command: &Spec) -> bool {
-    let mut names = context.node.server_config().disabled_commands.iter();
+    let mut names = context.node.profile().server.disabled_commands.iter();
     names.any(|name| name.eq_ignore_ascii_case(command.name))
         && !(context.node.settings().is_importing() && context.session.is_prompt())
 }

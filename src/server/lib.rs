@@ -102,8 +102,11 @@ pub async fn serve_table(
 ) {
     let ports = Ports::new(listener, &handle);
     limits.clients_max = clients_within_limit(limits.clients_max);
-    let stopping = handle.stopping();
-    let (rules, prompt) = (handle.client_access(), handle.prompt_login());
+    let stopping = handle.lifecycle().stopping();
+    let (rules, prompt) = (
+        handle.profile().client_access.clone(),
+        handle.profile().prompt_login.clone(),
+    );
     let access = Access::new(table, rules, &prompt, ports.open_addr());
     if let Err(why) = access.use_file(&handle) {
         // Without the file's users the port might be open to everybody.
@@ -111,7 +114,7 @@ pub async fn serve_table(
     }
     access.warn_if_open();
     let shared = Arc::new(ServerState::new(limits, access));
-    shared.configure(handle.server_config());
+    shared.configure(&handle.profile().server);
     let _events = serve_messages(&handle, &shared);
     attach(&handle, &shared);
     let following = tokio::spawn(own_task(follow(handle.clone(), Arc::clone(&shared))));
@@ -158,23 +161,26 @@ pub async fn serve_table(
 /// the cluster until the result is dropped.
 fn serve_messages(node: &Handle, shared: &Arc<ServerState>) -> AbortOnDropHandle<()> {
     let subscribers = Arc::clone(&shared.subscribers);
-    node.listen(Arc::new(move |channel, payload| {
+    node.messages().listen(Arc::new(move |channel, payload| {
         subscribers.deliver(channel, payload)
     }));
     let state = Arc::clone(shared);
-    node.listen_expired(Arc::new(move |database, key, lapse| {
-        match lapse {
-            Lapse::Key => state.stats.expired.one(),
-            Lapse::Evicted => state.stats.evicted.one(),
-            Lapse::Fields | Lapse::LastFields => {}
-        }
-        state.events.expired(database, key, lapse)
-    }));
+    node.messages()
+        .listen_expired(Arc::new(move |database, key, lapse| {
+            match lapse {
+                Lapse::Key => state.stats.expired.one(),
+                Lapse::Evicted => state.stats.evicted.one(),
+                Lapse::Fields | Lapse::LastFields => {}
+            }
+            state.events.expired(database, key, lapse)
+        }));
     // As in Redis, a tracked key stands for the keys of that name in all databases.
     let tracking = Arc::clone(&shared.tracking);
-    node.listen_changes(Box::new(move |key| tracking.changed(key.map(user_key))));
+    node.messages()
+        .changes()
+        .listen(Box::new(move |key| tracking.changed(key.map(user_key))));
     let (flag, events) = (
-        &node.server_config().notify_keyspace_events,
+        &node.profile().server.notify_keyspace_events,
         Arc::clone(&shared.events),
     );
     shared.event_setting.begin(
@@ -199,10 +205,12 @@ async fn follow_limits(node: &Handle, shared: &ServerState) {
     while node.settings().is_importing() {
         tokio::time::sleep(IMPORT_POLL).await;
     }
-    let flags = node.server_config().limits;
-    shared
-        .data_limits
-        .begin(node, flags, Box::new(Handle::limit_data));
+    let flags = node.profile().server.limits;
+    shared.data_limits.begin(
+        node,
+        flags,
+        Box::new(|node, limits| node.operator().limit_data(limits)),
+    );
     shared.data_limits.follow(node).await;
 }
 
@@ -212,18 +220,18 @@ fn attach(handle: &Handle, shared: &Arc<ServerState>) {
     shared.scripts.follow(handle);
     let counted = Arc::clone(shared);
     handle
-        .listeners()
+        .hooks()
         .report_clients(Arc::new(move || counted.counters()));
     let monitor = Arc::clone(&shared.monitor);
     handle
-        .listeners()
+        .hooks()
         .report_latencies(Box::new(move || monitor.commands.latencies()));
     let state = Arc::clone(shared);
     handle.serve_turns(shared.exec_lock.inner(), move |node, program| {
         Box::pin(primary::turn::run(node, Arc::clone(&state), program))
     });
     let state = Arc::clone(shared);
-    handle.answer_surveys(move |question, back| respond(&state, &question, back));
+    handle.answer_surveys(move |node, question, back| respond(node, &state, &question, back));
     let local = Arc::clone(shared);
     handle.serve_commands(Arc::new(move |node, commands| {
         Box::pin(local::run(node, Arc::clone(&local), commands))
@@ -236,7 +244,7 @@ async fn welcome(client: AcceptedClient, node: Handle, shared: Arc<ServerState>)
     let (stream, mut tls) = match tls {
         None => (stream, None),
         Some(port) => {
-            let stopping = node.stopping();
+            let stopping = node.lifecycle().stopping();
             // Boxed, so that the task of a connection does not keep the room for it.
             let handshake = Box::pin(port.shake_hands(stream, addr));
             match stopping.run_until_cancelled(handshake).await {
@@ -283,7 +291,7 @@ fn admit(
     }
     shared.stats.connections.one();
     debug!(%addr, "client connected");
-    let registration = shared.register(addr, local_addr, node.stopping().child_token());
+    let registration = shared.register(addr, local_addr, node.lifecycle().stopping().child_token());
     let (node, shared) = (node.clone(), Arc::clone(shared));
     registration.record.socket.show_socket(&stream);
     Ok(Connection::new((stream, tls), node, shared, registration))

@@ -83,7 +83,7 @@ impl<R: SystemRecord> SystemMirror<R> {
     /// Learns of the changes that come to this node from now on.
     pub(super) fn follow(self: &Arc<Self>, node: &Handle) {
         let mirror = Arc::downgrade(self);
-        node.listen_system(Box::new(move |key| {
+        node.messages().listen_system(Box::new(move |key| {
             match (mirror.upgrade(), key.map(Self::name_of)) {
                 (None, _) | (_, Some(None)) => {}
                 (Some(mirror), name) => mirror.changed(name.flatten()),
@@ -163,7 +163,7 @@ impl<R: SystemRecord> SystemMirror<R> {
         node: &Handle,
         name: &[u8],
     ) -> Result<Option<R>, RequestError> {
-        match node.system_data() {
+        match node.requests().system_data() {
             SystemData::Nowhere => Ok(None),
             _ => Self::read(node, ConsistencyLevel::All, name).await,
         }
@@ -176,12 +176,12 @@ impl<R: SystemRecord> SystemMirror<R> {
         node: &Handle,
         is_wanted: impl Fn(&R) -> bool,
     ) -> Result<Option<R>, RequestError> {
-        if node.system_data() == SystemData::Nowhere {
+        if node.requests().system_data() == SystemData::Nowhere {
             return Ok(None);
         }
         let mut names = BTreeSet::new();
-        for member in node.ahead_in_system().await? {
-            names.extend(Self::names(|request| node.ask_owner(member, request)).await?);
+        for member in node.requests().ahead_in_system().await? {
+            names.extend(Self::names(|request| node.requests().ask_owner(member, request)).await?);
         }
         for name in names {
             // All copies are merged, so a member that has missed a deletion brings nothing back.
@@ -199,7 +199,8 @@ impl<R: SystemRecord> SystemMirror<R> {
 
     /// All records in this node's copy. This waits for no other reader, and leaves the mirror as it is.
     pub(super) async fn read_copy(node: &Handle) -> Result<Mirrored<R>, RequestError> {
-        let names = Self::names(|request| submit(node, node.consistency(), request)).await?;
+        let names =
+            Self::names(|request| submit(node, node.settings().consistency(), request)).await?;
         let mut records = BTreeMap::new();
         for names in names.chunks(RECORDS_AT_ONCE) {
             records.extend(Self::read_many(node, ConsistencyLevel::One, names).await?);
@@ -214,23 +215,28 @@ impl<R: SystemRecord> SystemMirror<R> {
         node: &Handle,
         merge: fn(&R, &R) -> R,
     ) -> Result<bool, RequestError> {
-        let ahead = node.ahead_in_system().await?;
+        let ahead = node.requests().ahead_in_system().await?;
         if ahead.is_empty() {
             // The copy may have caught up only just now.
             return self.read_stale(node).await.map(|()| true);
         }
         let before = self.state.lock().changes;
         let mut names: BTreeSet<Bytes> = BTreeSet::new();
-        names.extend(Self::names(|request| submit(node, node.consistency(), request)).await?);
+        names.extend(
+            Self::names(|request| submit(node, node.settings().consistency(), request)).await?,
+        );
         for member in &ahead {
-            names.extend(Self::names(|request| node.ask_owner(*member, request)).await?);
+            names.extend(Self::names(|request| node.requests().ask_owner(*member, request)).await?);
         }
         let names: Vec<Bytes> = names.into_iter().collect();
         let mut records: Mirrored<R> = BTreeMap::new();
         for names in names.chunks(RECORDS_AT_ONCE) {
             records.extend(Self::read_many(node, ConsistencyLevel::One, names).await?);
             for member in &ahead {
-                let ask = |name: &Bytes| node.ask_owner(*member, R::request(Self::key_of(name)));
+                let ask = |name: &Bytes| {
+                    node.requests()
+                        .ask_owner(*member, R::request(Self::key_of(name)))
+                };
                 for (name, theirs) in Self::gather(names, ask).await? {
                     let merged = records.get(&name).map(|own| Arc::new(merge(own, &theirs)));
                     records.insert(name, merged.unwrap_or(theirs));
@@ -251,11 +257,13 @@ impl<R: SystemRecord> SystemMirror<R> {
 
     /// Only changes of a copy that is here are reported.
     fn is_here(node: &Handle) -> bool {
-        node.system_data() == SystemData::Here
+        node.requests().system_data() == SystemData::Here
     }
 
     async fn refresh(&self, node: &Handle) -> Result<(), RequestError> {
-        if self.state.lock().stale.is_empty() || node.system_data() == SystemData::Nowhere {
+        if self.state.lock().stale.is_empty()
+            || node.requests().system_data() == SystemData::Nowhere
+        {
             return Ok(());
         }
         self.read_stale(node).await
@@ -267,7 +275,9 @@ impl<R: SystemRecord> SystemMirror<R> {
         let is_here = Self::is_here(node);
         let stale = self.state.lock().stale.clone();
         let names = match stale.contains_key(&None) {
-            true => Self::names(|request| submit(node, node.consistency(), request)).await?,
+            true => {
+                Self::names(|request| submit(node, node.settings().consistency(), request)).await?
+            }
             false => stale.keys().flatten().cloned().collect(),
         };
         let mut read = Vec::new();
@@ -344,7 +354,7 @@ impl<R: SystemRecord> SystemMirror<R> {
     fn ask(node: &Handle, read: ConsistencyLevel, name: &[u8]) -> Submitted {
         let level = Consistency {
             read,
-            ..node.consistency()
+            ..node.settings().consistency()
         };
         submit(node, level, R::request(Self::key_of(name)))
     }
@@ -355,7 +365,7 @@ pub(super) fn submit_to_all(node: &Handle, durability: Durability, request: Requ
     let level = Consistency {
         write: ConsistencyLevel::All,
         durability,
-        ..node.consistency()
+        ..node.settings().consistency()
     };
     submit(node, level, request)
 }
@@ -367,7 +377,7 @@ pub(super) fn parsed<T: std::str::FromStr>(word: &[u8]) -> Option<T> {
 
 /// Runs a request beside those of clients.
 fn submit(node: &Handle, level: Consistency, request: Request) -> Submitted {
-    let mut batch = node.batch();
+    let mut batch = node.requests().batch();
     let submitted = batch.submit(None, level, request);
     batch.release();
     submitted

@@ -21,8 +21,6 @@ const EXEMPT: &[&str] = &[
 
 /// Like `EXEMPT`, while these types are being cut. An entry that excuses nothing fails the test.
 pub const BEING_CUT: &[&str] = &[
-    // The handle and the tasks.
-    "runtime::",
     // The other crates.
     "cli::",
     "client::",

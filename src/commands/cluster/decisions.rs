@@ -41,7 +41,7 @@ fn decisions(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Fail
         2 => return Ok(with_lags(node, None, decisions_fields)),
         4 if args.is(2, "key") => {
             let key = context.stored_key(args.take(3));
-            let partition = node.keyspace().partition_of(&key);
+            let partition = node.requests().keyspace().partition_of(&key);
             return Ok(with_lags(node, Some(partition), decisions_fields));
         }
         3 if args.is(2, "recover") => node.operator().recover_decisions().map_err(Failure::err)?,
@@ -225,7 +225,7 @@ mod tests {
         let members = [(1, true, None), (2, true, Some(1)), (3, false, None)];
         let mut seen = seen_by(2, vec![(None, group(Some(1), &members))]);
         assert_eq!(of(&seen, 3), "learner - - - -");
-        seen.adopt(&GroupReport {
+        seen = seen.with_report(&GroupReport {
             partition: None,
             voters: [1, 2].map(NodeId).into(),
             behind: [(NodeId(1), 0), (NodeId(3), 7)].into(),
@@ -257,11 +257,11 @@ mod tests {
         let led = group(Some(1), &[(1, true, Some(0)), (3, true, Some(5))]);
         let primary = seen_by(1, vec![(Some(0), group(Some(2), &[])), (Some(1), led)]);
         for report in primary.reports() {
-            seen.adopt(&report);
+            seen = seen.with_report(&report);
         }
         assert_eq!(of(&seen, 1), "- - 0 1 2");
         assert_eq!(of(&seen, 3), "- - 7 0 2");
-        seen.narrow_to(PartitionId(1));
+        seen = seen.narrowed_to(PartitionId(1));
         assert_eq!(seen.partition(), Some(PartitionId(1)));
         assert_eq!(of(&seen, 1), "primary 4 0 - -");
         assert_eq!(of(&seen, 2), "- - - - -");

@@ -42,7 +42,7 @@ fn explain(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failur
             hash: of_key,
             owners,
             ..
-        } = node.owners(&key);
+        } = node.operator().owners(&key);
         let ask = |owner: &OwnerView| {
             let questions = [
                 Request::Inspect { key: key.clone() },
@@ -53,7 +53,7 @@ fn explain(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failur
                     ask: CollectionRead::NextEnd,
                 },
             ];
-            questions.map(|request| node.ask_owner(owner.id, request))
+            questions.map(|request| node.requests().ask_owner(owner.id, request))
         };
         let current = owners.iter().filter(|owner| owner.owns_now);
         // All owners are asked before the first reply is awaited.

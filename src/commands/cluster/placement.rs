@@ -17,7 +17,7 @@ pub(super) const PLACEMENT: Spec = BASE
         "Returns the members with their zones, weights, phases and numbers of partitions, and the \
          fingerprints of the roster and of the placement.",
     )
-    .run(|context, _| Ok(placement_fields(&context.node.placement()).into()));
+    .run(|context, _| Ok(placement_fields(&context.node.operator().placement()).into()));
 
 pub(super) const OWNERS: Spec = BASE
     .command("owners", REVEALING)
@@ -32,7 +32,7 @@ pub(super) const REBALANCE: Spec = BASE
     .summary(
         "Returns how far this node and the cluster are with what the last change of members moves.",
     )
-    .run(|context, _| Ok(rebalance_fields(&context.node.rebalance()).into()));
+    .run(|context, _| Ok(rebalance_fields(&context.node.operator().rebalance()).into()));
 
 pub(super) const LEAVE: Spec = BASE
     .command("leave", ADMIN)
@@ -98,7 +98,7 @@ fn seat(view: &SeatView) -> Value {
 
 fn owners(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
     let key = context.stored_key(args.take(2));
-    Ok(owners_fields(&context.node.owners(&key)).into())
+    Ok(owners_fields(&context.node.operator().owners(&key)).into())
 }
 
 pub(super) fn owners_fields(view: &OwnersView) -> Value {
@@ -180,7 +180,7 @@ fn leave(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure>
         }
         _ => return Err(Failure::SYNTAX),
     }
-    let begun = context.node.leave(force);
+    let begun = context.node.operator().leave(force);
     begun.map_err(|error| Failure::new(format!("{} {error}", leave_code(error))))?;
     Ok(Outcome::OK)
 }
@@ -199,10 +199,7 @@ fn remove(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure
     if args.len() > 3 && !(accepts_loss && args.len() == 4) {
         return Err(Failure::SYNTAX);
     }
-    let removed = match accepts_loss {
-        true => context.node.remove_accepting_loss(&name),
-        false => context.node.remove(&name),
-    };
+    let removed = context.node.operator().remove(&name, accepts_loss);
     removed.map_err(Failure::err)?;
     Ok(Outcome::OK)
 }

@@ -42,11 +42,15 @@ pub(super) const PLAN: Spec = BASE
 fn plan(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
     if args.len() == 4 && args.is(2, "replicas") {
         let count = replica_count::count(args, 3)?;
-        let plan = context.node.plan_replicas(count);
+        let plan = context.node.operator().plan_replicas(count);
         return Ok(plan_fields(&plan.map_err(Failure::err)?).into());
     }
     let (joins, leaves) = changes(args)?;
-    let plan = context.node.plan(&joins, &leaves).map_err(Failure::err)?;
+    let plan = context
+        .node
+        .operator()
+        .plan(&joins, &leaves)
+        .map_err(Failure::err)?;
     Ok(plan_fields(&plan).into())
 }
 

@@ -69,7 +69,11 @@ pub(super) const COMMANDS: &[Spec] = &[BASE
     .summary("A container for commands about the cluster.")];
 
 fn members(node: &Handle, seen: &DecisionsView) -> Value {
-    let (members, lags, shares) = (node.members(), node.operator().lags(), seen.members());
+    let (members, lags, shares) = (
+        node.operator().members(),
+        node.operator().lags(),
+        seen.members(),
+    );
     let fields = members.iter().map(|view| {
         let share = shares.iter().find(|share| share.id == view.id);
         member(view, lags.get(&view.id).copied(), seen, share)
@@ -117,10 +121,10 @@ fn member(
 /// Fields that are unknown or do not apply are null. No other node is asked: reading the counters of
 /// traffic must not change them.
 fn status(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
-    let status = context.node.status();
+    let status = context.node.operator().status();
     let Status { disk, clock, .. } = &status;
     let shared = context.shared;
-    let placement = context.node.keyspace().key_placement;
+    let placement = context.node.requests().keyspace().key_placement;
     let copies = context.node.operator().copy_rule();
     let is_default = copies == CopyRule::FullByDefault;
     let room_advice = context.node.operator().room_advice();
@@ -204,11 +208,11 @@ fn counters(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failu
         [] => {}
         [word] => {
             let mode = CounterMode::parse(&String::from_utf8_lossy(word));
-            *session.counters.lock() = Some(mode.map_err(Failure::err)?);
+            session.set_counter_mode(Some(mode.map_err(Failure::err)?));
         }
         _ => return Err(Failure::SYNTAX),
     }
-    Ok(Value::bulk(context.node.counter_mode(Some(session)).word()).into())
+    Ok(Value::bulk(context.node.requests().counter_mode(Some(session)).word()).into())
 }
 
 fn choose(chosen: &mut Consistency, word: &str) -> Option<()> {

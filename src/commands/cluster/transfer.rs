@@ -131,10 +131,13 @@ fn restore_databases(context: &Context<'_>, order: &[u8]) -> Result<Outcome, Fai
     let (node, shared) = context.detached();
     Ok(Outcome::work(async move {
         let _alone = shared.swapping.lock().await;
-        let stored = node.stored_database_order(ConsistencyLevel::Quorum).await?;
+        let stored = node
+            .requests()
+            .stored_database_order(ConsistencyLevel::Quorum)
+            .await?;
         let ours = stored.unwrap_or_default();
         for (database, _) in ours.moves_to(theirs) {
-            if node.key_count_in(ours.namespace(database)).await? > 0 {
+            if node.requests().key_count(ours.namespace(database)).await? > 0 {
                 // The cluster's swaps count as later ones. Without any, the backup is another's.
                 return stored.map(reply).ok_or_else(|| {
                     Failure::err(format!(
@@ -144,7 +147,7 @@ fn restore_databases(context: &Context<'_>, order: &[u8]) -> Result<Outcome, Fai
                 });
             }
         }
-        node.reorder_databases(|_| theirs).await?;
+        node.requests().reorder_databases(|_| theirs).await?;
         Ok(reply(theirs))
     }))
 }
@@ -152,7 +155,7 @@ fn restore_databases(context: &Context<'_>, order: &[u8]) -> Result<Outcome, Fai
 fn answer(context: &mut Context<'_>, request: TransferRequest) -> Result<Outcome, Failure> {
     context.session.transfers = true;
     let client = context.session.record.id;
-    let reply = context.node.transfer(client, request);
+    let reply = context.node.requests().transfer(client, request);
     let reply = reply.map_err(|error| failure(&error))?;
     Ok(match reply {
         TransferReply::TakingIn => go_on(context, TransferRequest::RestoreRest),
@@ -195,7 +198,7 @@ fn go_on(context: &Context<'_>, mut request: TransferRequest) -> Outcome {
             if timeout(LOOK_AGAIN, gone.cancelled()).await.is_ok() {
                 return Ok(Value::Null);
             }
-            request = match node.transfer(client, request) {
+            request = match node.requests().transfer(client, request) {
                 Ok(TransferReply::Restored(restored)) => return Ok(counts(&restored.fields())),
                 Ok(TransferReply::TakingIn) => TransferRequest::RestoreRest,
                 Ok(TransferReply::NotYet(request)) => request,
@@ -208,13 +211,16 @@ fn go_on(context: &Context<'_>, mut request: TransferRequest) -> Outcome {
 
 async fn begun(node: Handle, origin: Origin) -> Result<Value, Failure> {
     // This node may have missed a swap. A backup does not depend on other members, though.
-    let asked = node.stored_database_order(ConsistencyLevel::Quorum).await;
+    let asked = node
+        .requests()
+        .stored_database_order(ConsistencyLevel::Quorum)
+        .await;
     let databases = asked
         .ok()
         .flatten()
-        .unwrap_or_else(|| node.database_order());
-    let status = node.status();
-    let placement = node.keyspace().key_placement;
+        .unwrap_or_else(|| node.requests().database_order());
+    let status = node.operator().status();
+    let placement = node.requests().keyspace().key_placement;
     Ok(Value::map([
         ("cluster", Value::bulk(status.cluster)),
         ("node", Value::bulk(status.name)),
@@ -247,7 +253,7 @@ fn piece(kind: &'static str, partition: u16, payload: Vec<u8>, more: Vec<Value>)
 /// The partitions on this node, and those of each member, with its name and client address. A client
 /// with TLS gets the address where it can go on with TLS.
 fn whereabouts(context: &Context<'_>, layout: &Layout) -> Value {
-    let members = context.node.members();
+    let members = context.node.operator().members();
     let owned = layout.owned.iter().map(|(id, partitions)| {
         let member = members.iter().find(|member| member.id == *id);
         let address = member.and_then(|member| match context.session.is_encrypted {
@@ -278,7 +284,7 @@ fn names(context: &Context<'_>, peers: &[NodeId]) -> Vec<Value> {
     if peers.is_empty() {
         return Vec::new();
     }
-    let members = context.node.members();
+    let members = context.node.operator().members();
     let named = peers.iter().map(|peer| name(&members, *peer));
     named.map(Value::bulk).collect()
 }

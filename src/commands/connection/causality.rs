@@ -59,7 +59,7 @@ fn get(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failu
             return Err(RequestError::WrongType.into());
         }
         let values = values.into_iter().map(|version| Value::Bulk(version.value));
-        let context = node.seal_context(&key, &object.context);
+        let context = node.requests().seal_context(&key, &object.context);
         Ok(Value::map([
             ("values", Value::Array(values.collect())),
             ("context", Value::Bulk(context.into())),
@@ -98,6 +98,6 @@ fn seen(
         _ => return Err(Failure::SYNTAX),
     };
     let key = context.stored_key(args.bytes(1).to_vec().into());
-    let seen = context.node.open_context(&key, text);
+    let seen = context.node.requests().open_context(&key, text);
     Ok(Some(Arc::new(seen.map_err(Failure::err)?)))
 }

@@ -121,11 +121,11 @@ pub(super) fn select_node(
     name: Bytes,
 ) -> Result<Whom, Failure> {
     filter.node = None;
-    if name == context.node.own_name() {
+    if name == context.node.profile().name {
         return Ok(Whom::ThisNode);
     }
     if name != "*" {
-        let members = context.node.members();
+        let members = context.node.operator().members();
         if !members.iter().any(|member| name == member.name) {
             let name = quoted(&name, 128);
             return Err(Failure::new(format!("ERR No such node '{name}'")));

@@ -85,7 +85,7 @@ fn reset(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
     context.session.end_transaction();
     context.session.replies = ReplyMode::On;
     context.session.consistency = None;
-    *context.session.causal_session.counters.lock() = None;
+    context.session.causal_session.set_counter_mode(None);
     context.session.database = 0;
     context.session.show_database();
     context.session.subscriptions.clear();

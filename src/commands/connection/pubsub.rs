@@ -189,7 +189,14 @@ fn publish(
     let bytes = channel.len().saturating_add(payload.len());
     let as_value = bytes.saturating_sub(CHANNEL_ROOM);
     // The limit is never below this, and to look it up takes a lock.
-    if as_value > VALUE_BYTES_MAX && context.node.row_limits().check_value(as_value).is_err() {
+    if as_value > VALUE_BYTES_MAX
+        && context
+            .node
+            .requests()
+            .row_limits()
+            .check_value(as_value)
+            .is_err()
+    {
         return Err(Failure::new(format!(
             "ERR message of {bytes} bytes with its channel is too long: it may be as long as a value"
         )));

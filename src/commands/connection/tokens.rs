@@ -35,7 +35,7 @@ fn token(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
     let node = context.node.clone();
     let session = Arc::clone(&context.session.causal_session);
     Ok(Outcome::work(async move {
-        match node.token(&session).await {
+        match node.requests().token(&session).await {
             Ok(token) => Ok(Value::Bulk(token.into())),
             Err(TokenError::Progress(error)) => Err(error.into()),
             Err(error) => Err(Failure::err(error)),
@@ -57,9 +57,9 @@ fn after(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure>
     let gone = context.session.record.gone.clone();
     Ok(Outcome::work(async move {
         let after = tokio::select! {
-            after = node.after(&session, &token, deadline) => after,
+            after = node.requests().after(&session, &token, deadline) => after,
             // The client has gone, so there is no reason to wait longer.
-            () = gone.cancelled() => node.after(&session, &token, Some(Instant::now())).await,
+            () = gone.cancelled() => node.requests().after(&session, &token, Some(Instant::now())).await,
         };
         match after {
             Ok(()) => Ok(Value::ok()),

@@ -66,7 +66,9 @@ fn wait_for_regions(context: &mut Context<'_>, args: &mut Args) -> Result<Outcom
         deadline,
         move |node, session, deadline| async move {
             Ok(Value::number(
-                node.replicated_to_regions(&session, goal, deadline).await?,
+                node.requests()
+                    .replicated_to_regions(&session, goal, deadline)
+                    .await?,
             ))
         },
     ))
@@ -89,7 +91,7 @@ fn waitaof(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failur
         others,
         on_disk: true,
     };
-    if context.node.status().disk.state == "none" {
+    if context.node.operator().status().disk.state == "none" {
         return Err(Failure::new(
             "ERR WAITAOF cannot be used on a node that keeps its data in memory only: start it \
              without --memory",
@@ -112,7 +114,9 @@ fn replicated(
         context,
         deadline,
         move |node, session, deadline| async move {
-            Ok(shape(node.replicated(&session, goal, deadline).await?))
+            Ok(shape(
+                node.requests().replicated(&session, goal, deadline).await?,
+            ))
         },
     )
 }

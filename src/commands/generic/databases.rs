@@ -59,7 +59,8 @@ fn swapdb(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure
     let (node, shared) = context.detached();
     Ok(Outcome::work(async move {
         let _alone = shared.swapping.lock().await;
-        node.reorder_databases(|order| order.swapped(one, other))
+        node.requests()
+            .reorder_databases(|order| order.swapped(one, other))
             .await?;
         Ok(Value::ok())
     }))

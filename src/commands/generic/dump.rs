@@ -194,7 +194,7 @@ fn begin_restore(
     };
     Ok(Outcome::work(async move {
         check_absent(&worker, &key, only_if).await?;
-        check(&payload, &key, worker.node.row_limits()).await?;
+        check(&payload, &key, worker.node.requests().row_limits()).await?;
         // The check of many elements takes long, and nothing else decides about their key.
         if payload.kind.is_some() {
             check_absent(&worker, &key, only_if).await?;

@@ -36,10 +36,8 @@ fn flush(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure>
     }
     let (worker, is_of_all) = (context.worker(), args.is(0, "flushall"));
     Ok(Outcome::work(async move {
-        let emptying = match is_of_all {
-            true => worker.node.emptying(),
-            false => worker.node.emptying_in(worker.namespace()),
-        };
+        let namespace = (!is_of_all).then(|| worker.namespace());
+        let emptying = worker.node.requests().emptying(namespace);
         empty(&worker, emptying).await?;
         Ok(Value::ok())
     }))

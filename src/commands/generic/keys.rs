@@ -247,7 +247,7 @@ fn randomkey(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure
     Ok(Outcome::work(async move {
         let mut from = rand::rng().random();
         for _ in 0..RANDOM_PAGES_MAX {
-            let mut page = node.scan_in(namespace, from, RANDOM_AMONG).await?;
+            let mut page = node.requests().scan(namespace, from, RANDOM_AMONG).await?;
             if !page.keys.is_empty() {
                 let chosen = rand::rng().random_range(0..page.keys.len());
                 return Ok(Value::Bulk(page.keys.swap_remove(chosen)));

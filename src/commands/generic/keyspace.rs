@@ -83,7 +83,7 @@ pub(crate) const NETDB_KEYS: Spec = Spec::subfamily("generic")
 fn dbsize(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
     let worker = context.worker();
     Ok(Outcome::work(async move {
-        let count = worker.node.key_count_in(worker.namespace()).await?;
+        let count = worker.node.requests().key_count(worker.namespace()).await?;
         Ok(Value::number(count))
     }))
 }
@@ -117,7 +117,8 @@ async fn matching(worker: &Worker, pattern: &[u8]) -> Result<Value, Failure> {
         worker.memory.ready().await?;
         let page = worker
             .node
-            .list_in(
+            .requests()
+            .list(
                 worker.namespace(),
                 &prefix,
                 after.as_deref(),
@@ -154,7 +155,8 @@ fn netdb_keys(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Fai
     Ok(Outcome::work(async move {
         let keys = worker
             .node
-            .list_in(worker.namespace(), &prefix, after.as_deref(), count)
+            .requests()
+            .list(worker.namespace(), &prefix, after.as_deref(), count)
             .await?;
         Ok(Value::bulks(keys))
     }))
@@ -176,7 +178,8 @@ fn scan(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> 
     Ok(Outcome::work(async move {
         let mut page = worker
             .node
-            .scan_in(worker.namespace(), cursor, options.count)
+            .requests()
+            .scan(worker.namespace(), cursor, options.count)
             .await?;
         page.keys.retain(|key| options.matches(key));
         let keys = match &options.kind {

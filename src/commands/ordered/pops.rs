@@ -70,12 +70,16 @@ impl Collection {
     ) -> Result<Popped, Failure> {
         loop {
             let stored = worker.namespace().stored_key(self.key.clone());
-            let delivery = (!worker.node.is_in_turn())
-                .then(|| worker.node.delivery(worker.consistency, stored, self.kind));
+            let delivery = (!worker.node.is_in_turn()).then(|| {
+                worker
+                    .node
+                    .requests()
+                    .delivery(worker.consistency, stored, self.kind)
+            });
             let take = CollectionWrite::Take {
                 side,
                 count: count.min(ELEMENTS_MAX),
-                ticket: delivery.as_ref().map(|delivery| delivery.ticket),
+                ticket: delivery.as_ref().map(|delivery| delivery.ticket()),
             };
             let Reply::Taken {
                 elements,

@@ -95,7 +95,8 @@ impl ScriptCaller {
         next_step().await;
         let result = if let MemoryNeed::Of(script) = &need
             && !is_large
-            && let Some(turn) = node.turn().filter(|turn| turn.is_first_attempt())
+            && let Some(turn) = node.turn()
+            && turn.with_draft(|draft| draft.is_first_attempt()) == Some(true)
             && !scripts.slow.has(&script.sha)
             && let Some(permit) = scripts.threads.permit_here()
         {
@@ -108,7 +109,7 @@ impl ScriptCaller {
             let result = catch_unwind(AssertUnwindSafe(run)).unwrap_or_else(|_| failed());
             if matches!(result, Err(ScriptError::Killed(_))) && state.undone.get().is_none() {
                 scripts.slow.note(&script.sha);
-                turn.repeat();
+                turn.with_draft(|draft| draft.repeat());
             }
             result
         } else {
@@ -138,7 +139,7 @@ impl ScriptCaller {
         };
         if let (true, MemoryNeed::Of(script), Some(turn)) = (has_outgrown, &need, node.turn()) {
             scripts.memory.outgrown.note(&script.sha);
-            turn.repeat();
+            turn.with_draft(|draft| draft.repeat());
         }
         Ok(result?)
     }

@@ -110,6 +110,7 @@ impl ScriptCall {
             .caller
             .driver
             .node
+            .requests()
             .check_memory(self.caller.driver.session.database)
         {
             match flags {

@@ -98,7 +98,7 @@ async fn element_bytes(
 
 /// The fields of Redis that are known here.
 fn stats(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
-    let status = context.node.status();
+    let status = context.node.operator().status();
     let clients = context.shared.client_memory.bytes();
     let memory = process::memory();
     let (used, peak) = memory.map_or((0, 0), |memory| (memory.resident, memory.peak));
@@ -124,7 +124,7 @@ fn stats(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
 }
 
 fn doctor(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
-    let status = context.node.status();
+    let status = context.node.operator().status();
     let mut problems = Vec::new();
     if let (Some(memory), Some(machine)) = (process::memory(), process::machine_memory())
         && memory.resident > machine / 100 * MACHINE_PERCENT_MAX

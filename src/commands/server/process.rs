@@ -38,7 +38,9 @@ pub(super) const COMMANDS: &[Spec] = &[
         .command("lastsave", ANY_TIME_FAST)
         .and(flags!(REVEALS))
         .summary("Returns the Unix time until which all writes of this node are on disk.")
-        .run(|context, _| Ok(Value::number(context.node.status().disk.saved_ms / 1_000).into())),
+        .run(|context, _| {
+            Ok(Value::number(context.node.operator().status().disk.saved_ms / 1_000).into())
+        }),
     Spec::NONE
         .command("module", flags!())
         .subcommands(&[help::HELP, MODULE_LIST])
@@ -94,14 +96,14 @@ fn shutdown(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failu
         return Err(Failure::SYNTAX);
     }
     context.session.closing = true;
-    context.node.stop_for_client();
+    context.node.lifecycle().stop_for_client();
     Ok(Outcome::SILENT)
 }
 
 fn save(context: &Context<'_>, done: &'static str) -> Outcome {
     let node = context.node.clone();
     Outcome::work(async move {
-        node.save().await?;
+        node.store().save().await?;
         Ok(Value::simple(done))
     })
 }

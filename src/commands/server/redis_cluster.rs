@@ -98,13 +98,13 @@ struct ShardMember {
 /// The members that serve clients now, the master first. With TLS, their ports for TLS.
 fn members(context: &Context<'_>) -> Result<Vec<ShardMember>, Failure> {
     enabled(context)?;
-    let seats = context.node.placement().members;
+    let seats = context.node.operator().placement().members;
     let is_active = |id| {
         seats
             .iter()
             .any(|seat| seat.id == id && seat.phase == "active")
     };
-    let mut members = context.node.members();
+    let mut members = context.node.operator().members();
     members.retain(|one| one.me || is_active(one.id) && matches!(one.state, "alive" | "suspect"));
     members.sort_by_key(|one| (!is_active(one.id), !one.bad_disk.is_empty(), one.id));
     let members = members.into_iter().filter_map(|member| {
@@ -135,8 +135,8 @@ fn accept(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
 
 fn info(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
     let known = members(context)?.len();
-    let epoch = context.node.placement().roster_version;
-    let state = if context.node.has_joined() {
+    let epoch = context.node.operator().placement().roster_version;
+    let state = if context.node.requests().has_joined() {
         "ok"
     } else {
         "fail"
@@ -156,7 +156,7 @@ fn key_slot(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failu
 
 fn my_id(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
     enabled(context)?;
-    Ok(Value::bulk(long_id(context.node.status().id)).into())
+    Ok(Value::bulk(long_id(context.node.operator().status().id)).into())
 }
 
 fn replicas(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
@@ -173,7 +173,7 @@ fn replicas(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failu
 fn node_lines(context: &Context<'_>) -> Result<Vec<String>, Failure> {
     let members = members(context)?;
     let now = context.node.wall_ms();
-    let epoch = context.node.placement().roster_version;
+    let epoch = context.node.operator().placement().roster_version;
     let master = members.first().map_or("", |master| &master.id);
     let lines = members.iter().map(|member| {
         let ShardMember {

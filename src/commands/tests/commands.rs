@@ -407,7 +407,7 @@ async fn netdb_members_and_status_in_both_dialects() {
         let received = field(&status, "peer_messages_received");
         assert!(matches!(received, Value::Integer(1..)), "{received:?}");
     }
-    second.shutdown().await;
+    second.lifecycle().shutdown().await;
 }
 
 #[tokio::test]
@@ -519,5 +519,7 @@ async fn the_rust_api_has_database_0_after_a_swap_too() {
     }
     assert_eq!(server.node.get("a").await, Ok(Some("1".into())));
     assert_eq!(server.node.key_count().await, Ok(1));
-    assert_eq!(server.node.list(b"", None, 9).await.unwrap(), ["a"]);
+    let requests = server.node.requests();
+    let first = requests.first_namespace();
+    assert_eq!(requests.list(first, b"", None, 9).await.unwrap(), ["a"]);
 }

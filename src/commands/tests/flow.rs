@@ -135,7 +135,7 @@ async fn who_waits_for_replicas_keeps_its_own_commands_back_only() {
     peer.stream.shutdown().await.unwrap();
     assert_eq!(peer.receive().await, Some(Value::Integer(1)));
     assert_eq!(peer.receive().await, Some(Value::simple("PONG")));
-    second.shutdown().await;
+    second.lifecycle().shutdown().await;
 }
 
 #[tokio::test]
@@ -227,7 +227,7 @@ async fn stopping_ends_connections_and_the_server() {
     let server = Server::with_defaults().await;
     let mut idle = server.connect().await;
     assert_eq!(idle.call("PING").await, Value::simple("PONG"));
-    server.node.shutdown().await;
+    server.node.lifecycle().shutdown().await;
     assert_eq!(idle.receive().await, None);
     tokio::time::timeout(WAIT_MAX, server.task)
         .await
@@ -296,8 +296,8 @@ async fn a_pipeline_that_begins_before_the_node_has_joined_is_refused_whole() {
     let refused = "-LOADING node has not joined its cluster yet; try again in a moment\r\n";
     peer.send(b"SET a 1\r\nPUBLISH c x\r\nSET b").await;
     peer.expect("", &format!("{refused}:0\r\n")).await;
-    server.node.ready().await.unwrap();
-    assert!(server.node.has_joined());
+    server.node.lifecycle().ready().await.unwrap();
+    assert!(server.node.requests().has_joined());
     peer.expect(" 1\n", refused).await;
     peer.expect("GET a\nGET b\nSET a 1\n", "$-1\r\n$-1\r\n+OK\r\n")
         .await;

@@ -129,7 +129,7 @@ static NODE: LazyLock<(tokio::runtime::Runtime, Handle)> = LazyLock::new(|| {
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let node = runtime.block_on(async {
         let node = start(config("one", &[])).await.unwrap();
-        node.ready().await.unwrap();
+        node.lifecycle().ready().await.unwrap();
         node
     });
     (runtime, node)

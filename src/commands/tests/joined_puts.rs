@@ -83,7 +83,10 @@ async fn so_it_does_while_rows_are_warmed() {
     let server = Server::with_defaults().await;
     let mut peer = server.connect().await;
     peer.call("SETRANGE ballast 5000000 x").await;
-    assert_eq!(server.node.row_preparation(), Some(RowPreparation::Warm));
+    assert_eq!(
+        server.node.prefetch().row_preparation(),
+        Some(RowPreparation::Warm)
+    );
     check_pipelines(&server).await;
     let keys = || (0..100).map(|n| n.to_string());
     for count in 1..=3 {
@@ -103,7 +106,7 @@ async fn so_it_does_while_a_replica_confirms_them() {
         ..config("one", &[])
     };
     let server = Server::begin(patient, ServerLimits::default()).await;
-    server.node.ready().await.unwrap();
+    server.node.lifecycle().ready().await.unwrap();
     let _replica = server.second_node().await;
     check_pipelines(&server).await;
 }
@@ -116,10 +119,10 @@ async fn so_it_does_if_another_node_owns_the_key() {
         config
     };
     let server = Server::begin(with_one_replica("one", &[]), ServerLimits::default()).await;
-    server.node.ready().await.unwrap();
-    let seed = server.node.status().cluster_addr;
+    server.node.lifecycle().ready().await.unwrap();
+    let seed = server.node.operator().status().cluster_addr;
     let other = start(with_one_replica("two", &[seed])).await.unwrap();
-    other.ready().await.unwrap();
+    other.lifecycle().ready().await.unwrap();
     let mut peer = server.connect().await;
     // Among so many keys, each node owns some.
     for key in 0..64 {
@@ -133,7 +136,7 @@ async fn so_it_does_if_another_node_owns_the_key() {
 async fn puts_after_the_first_share_a_step_of_at_most_64_elements() {
     let server = Server::with_defaults().await;
     let (node, session) = (&server.node, Arc::new(CausalSession::default()));
-    let mut batch = node.batch();
+    let mut batch = node.requests().batch();
     let put = |n: u8| {
         let request = Request::Alter {
             key: "set".into(),
@@ -143,7 +146,7 @@ async fn puts_after_the_first_share_a_step_of_at_most_64_elements() {
                 only: PutMode::All,
             },
         };
-        batch.submit_or_join(&session, node.consistency(), request)
+        batch.submit_or_join(&session, node.settings().consistency(), request)
     };
     let submitted: Vec<Submitted> = (0..70).map(put).collect();
     drop(batch);

@@ -77,7 +77,7 @@ impl Late {
         for (sender, request) in waiting {
             let reply = match request.unwrap_err() {
                 request if is_bulk(&request) => Reply::Failed(RequestError::TurnTooLarge),
-                request => self.node.submit(request).wait().await,
+                request => self.node.requests().submit(request).wait().await,
             };
             sender.send(reply).unwrap();
         }
@@ -107,7 +107,7 @@ impl Late {
     }
 
     fn run(&self, request: &Request) -> Reply {
-        match self.node.submit(request.clone()) {
+        match self.node.requests().submit(request.clone()) {
             Submitted::Ready(reply) => reply,
             other => panic!("a node alone answers at once: {other:?}"),
         }

@@ -22,7 +22,7 @@ async fn replies(open_addr: Option<&str>) -> Vec<Result<Value, LocalFailure>> {
     let access = Access::new(
         &TABLE,
         ClientAccess::default(),
-        &node.prompt_login(),
+        &node.profile().prompt_login.clone(),
         open_addr,
     );
     let shared = Arc::new(ServerState::new(ServerLimits::default(), access));

@@ -11,7 +11,7 @@ async fn with_password() -> Server {
     let mut config = config("one", &[]);
     config.client_access.password = Some(Password::new(b"sesame").unwrap());
     let server = Server::begin(config, ServerLimits::default()).await;
-    server.node.ready().await.unwrap();
+    server.node.lifecycle().ready().await.unwrap();
     server
 }
 
@@ -137,7 +137,7 @@ async fn the_password_can_be_changed_and_is_never_shown() {
 async fn the_prompt_of_the_node_logs_in_whatever_the_password_is() {
     let server = with_password().await;
     let mut peer = server.connect().await;
-    let login = server.node.prompt_login();
+    let login = server.node.profile().prompt_login.clone();
     let mut bytes = BytesMut::new();
     encode_request(
         &[b"AUTH".as_slice(), b"default", &login.password.0],

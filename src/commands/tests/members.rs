@@ -5,10 +5,10 @@ use super::*;
 /// Two servers that have met.
 pub(super) async fn two_servers() -> [Server; 2] {
     let first = Server::with_defaults().await;
-    let seed = first.node.status().cluster_addr;
+    let seed = first.node.operator().status().cluster_addr;
     let second = Server::begin(config("two", &[seed]), ServerLimits::default()).await;
-    second.node.ready().await.unwrap();
-    first.node.ready().await.unwrap();
+    second.node.lifecycle().ready().await.unwrap();
+    first.node.lifecycle().ready().await.unwrap();
     [first, second]
 }
 

@@ -75,7 +75,7 @@ async fn a_full_node_takes_the_scripts_that_a_full_redis_takes() {
         ..config("one", &[])
     };
     let server = Server::begin(full, ServerLimits::default()).await;
-    server.node.ready().await.unwrap();
+    server.node.lifecycle().ready().await.unwrap();
     let mut peer = server.connect().await;
     peer.call("RPUSH jobs a b").await;
     peer.call("SADD set a").await;

@@ -85,14 +85,14 @@ struct Server {
 impl Server {
     async fn start(limits: ServerLimits) -> Self {
         let server = Self::begin(config("one", &[]), limits).await;
-        server.node.ready().await.unwrap();
+        server.node.lifecycle().ready().await.unwrap();
         server
     }
 
     /// A server whose node need not have joined yet.
     async fn begin(config: Config, limits: ServerLimits) -> Self {
         let node = start(config).await.unwrap();
-        let listener = node.client_listener().unwrap();
+        let listener = node.ports().take().unwrap();
         let addr = listener.local_addr().unwrap();
         let late = Arc::new(Late::new(node.clone()));
         let served = node.with_stand_in(late.clone());
@@ -111,15 +111,15 @@ impl Server {
 
     /// Another node in the same cluster, without clients.
     async fn second_node(&self) -> Handle {
-        let seed = self.node.status().cluster_addr;
+        let seed = self.node.operator().status().cluster_addr;
         let client = Listen::Off;
         let config = Config {
             client,
             ..config("two", &[seed])
         };
         let node = start(config).await.unwrap();
-        node.ready().await.unwrap();
-        self.node.ready().await.unwrap();
+        node.lifecycle().ready().await.unwrap();
+        self.node.lifecycle().ready().await.unwrap();
         node
     }
 

@@ -21,7 +21,7 @@ async fn a_node_alone_shows_where_its_keys_are() {
         assert_eq!(field(&owners, "partition"), field(&explained, "partition"));
         assert_eq!(field(&owners, "owners"), field(&explained, "owners"));
         assert_eq!(field(&explained, "type"), &Value::bulk("string"));
-        let hash = format!("{:016x}", server.node.owners(b"four").hash);
+        let hash = format!("{:016x}", server.node.operator().owners(b"four").hash);
         assert_eq!(field(&explained, "hash"), &Value::bulk(hash));
         let Value::Array(replicas) = field(&explained, "replicas") else {
             panic!("replicas");
@@ -70,7 +70,7 @@ async fn leaving_and_removing_are_refused_in_words() {
     let second = server.second_node().await;
     let refusal = peer.error("NETDB REMOVE two").await;
     assert!(refusal.contains("is alive"), "{refusal}");
-    second.shutdown().await;
+    second.lifecycle().shutdown().await;
     assert_eq!(peer.call("NETDB REMOVE two").await, Value::ok());
     let wrong = peer.error("NETDB REMOVE founder now").await;
     assert_eq!(wrong, "ERR syntax error");

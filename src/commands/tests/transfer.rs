@@ -9,7 +9,7 @@ pub(super) fn reply(
     request: &TransferRequest,
     is_first: bool,
 ) -> Result<TransferReply, TransferError> {
-    let me = node.status().id;
+    let me = node.operator().status().id;
     Ok(match request {
         TransferRequest::BeginBackup => TransferReply::Begun(Origin {
             partitions: 64,

@@ -104,7 +104,7 @@ async fn new_rights_hold_for_the_next_command_and_a_deleted_user_is_gone() {
 #[tokio::test]
 async fn a_user_is_the_same_on_every_node() {
     let first = Server::with_defaults().await;
-    let seed = first.node.status().cluster_addr;
+    let seed = first.node.operator().status().cluster_addr;
     let mut admin = first.connect().await;
     admin.call("ACL SETUSER bob on >pw ~b:* +@read").await;
     admin.call("CONFIG SET requirepass sesame").await;
@@ -118,7 +118,7 @@ async fn a_user_is_the_same_on_every_node() {
         refused.starts_with("NOAUTH") || refused.starts_with("LOADING"),
         "{refused}"
     );
-    second.node.ready().await.unwrap();
+    second.node.lifecycle().ready().await.unwrap();
     let mut peer = second.connect().await;
     assert!(peer.error("AUTH other").await.starts_with("WRONGPASS"));
     assert_eq!(peer.call("AUTH sesame").await, Value::ok());

@@ -17,16 +17,16 @@ use table::METRICS;
 
 /// The page.
 pub fn text(node: &Handle, is_ready: bool) -> String {
-    let status = node.status();
-    let clients = node.listeners().client_counters();
+    let status = node.operator().status();
+    let clients = node.hooks().client_counters();
     let numbers = status.counters.iter().copied().chain(clients).collect();
     let facts = MetricSources {
-        members: node.members(),
+        members: node.operator().members(),
         lags: node.operator().lags(),
-        change: node.rebalance(),
+        change: node.operator().rebalance(),
         decisions: node.operator().decisions(),
         regions: node.operator().regions().regions,
-        latencies: node.listeners().latencies(),
+        latencies: node.hooks().latencies(),
         is_ready,
         numbers,
         status,

@@ -98,7 +98,11 @@ impl Caller {
             client,
             commands: all,
         };
-        let replies = node.run_commands(asked).await.ok_or(PageError::NoServer)?;
+        let replies = node
+            .hooks()
+            .run_commands(asked)
+            .await
+            .ok_or(PageError::NoServer)?;
         let mut replies = replies.into_iter();
         let mut next = || replies.next().unwrap_or(Ok(Value::Null));
         let is_open = !next().is_err_and(|failure| failure.needs_login);

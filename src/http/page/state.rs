@@ -60,11 +60,11 @@ pub async fn answer(node: &Handle, caller: &Caller, query: &str) -> Result<Respo
 
 /// The command that lists the clients of this node, if they are few enough.
 fn clients(node: &Handle) -> Vec<bytes::Bytes> {
-    let counters = node.listeners().client_counters().into_iter();
+    let counters = node.hooks().client_counters().into_iter();
     let mut counts = counters.filter(|(name, _)| *name == "connected_clients");
     match counts.next() {
         Some((_, count)) if count > CLIENTS_SHOWN_MAX => command([b"PING"]),
-        _ => command([b"CLIENT", b"LIST", b"NODE", node.own_name().as_bytes()]),
+        _ => command([b"CLIENT", b"LIST", b"NODE", node.profile().name.as_bytes()]),
     }
 }
 

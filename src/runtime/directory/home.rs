@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use netdb_config::log::{info, warn};
 use netdb_config::{ClusterConfig, Config, Listen, Storage};
 use netdb_core::clock::NodeId;
-use netdb_core::placement::{Founding, Keyspace, Phase, Roster};
+use netdb_core::placement::{Founding, KeyPlacement, Keyspace, Phase, Roster};
 use netdb_disk::{other_replicas, overview};
 use netdb_node::{MemberParams, remembered};
 
@@ -21,14 +21,14 @@ use crate::StartError;
 /// The data directory and identity of a node that starts.
 pub(crate) struct Home {
     /// None if the data is in memory only.
-    pub(crate) directory: Option<PathBuf>,
+    directory: Option<PathBuf>,
     /// Whether no node has used the directory yet.
-    pub(crate) is_new: bool,
+    is_new: bool,
     /// Members that are this node itself: it was started by mistake under other names.
-    pub(crate) strays: Vec<NodeId>,
+    strays: Vec<NodeId>,
     /// What the identity file is to contain. The configuration may still name a former number of
     /// replicas.
-    pub(crate) identity: NodeIdentity,
+    identity: NodeIdentity,
     /// The machines of the members, from the stored roster.
     hosts: BTreeMap<NodeId, IpAddr>,
     /// The content of that file when it was found.
@@ -91,6 +91,33 @@ impl Home {
         let guess = |id| Some(SocketAddr::new(*self.hosts.get(id)?, port));
         let addrs = others.filter_map(|(id, member)| member.addr.or_else(|| guess(id)));
         addrs.collect()
+    }
+
+    /// The data directory; none for a node in memory.
+    pub(crate) fn directory(&self) -> Option<&Path> {
+        self.directory.as_deref()
+    }
+
+    pub(crate) fn is_new(&self) -> bool {
+        self.is_new
+    }
+
+    pub(crate) fn strays(&self) -> &[NodeId] {
+        &self.strays
+    }
+
+    pub(crate) fn identity(&self) -> &NodeIdentity {
+        &self.identity
+    }
+
+    /// Notes what other nodes have told: that the cluster has formed.
+    pub(crate) fn note_formed(&mut self) {
+        self.identity.is_formed = true;
+    }
+
+    /// Gives a new node the key placement of its cluster.
+    pub(crate) fn place_keys_by(&mut self, placement: KeyPlacement) {
+        self.identity.key_placement = placement;
     }
 
     /// Gives a new node the id that the members of its cluster have chosen for it.
@@ -215,7 +242,7 @@ impl Found {
         {
             let mut identity = identity.clone();
             // The file may have been written before the last change of the number of replicas.
-            identity.cluster.follow(&before.roster);
+            identity.cluster = identity.cluster.clone().following(&before.roster);
             identity.cluster.check(cluster)?;
             if !before.was_mistaken(identity.id, (&cluster.name, name)) {
                 return Ok(Self {
@@ -297,7 +324,7 @@ impl Before {
         if let Some(keyspace) = self.keyspace {
             settings.partitions = keyspace.partitions;
             settings.hash_seed = keyspace.hash_seed;
-            settings.follow(&self.roster);
+            settings = settings.clone().following(&self.roster);
             settings.check(cluster)?;
         }
         if !self.is_member() {

@@ -21,7 +21,7 @@ const CONTACTS_MAX: usize = 16;
 pub(crate) struct IdentityFile {
     path: PathBuf,
     /// Whether no node had used the directory before this start.
-    pub(crate) is_new: bool,
+    is_new: bool,
     /// The file's content. This lock is only held to copy it, never while waiting for the disk.
     kept: Mutex<Arc<NodeIdentity>>,
     /// Held during a change: there is one at a time.
@@ -94,6 +94,10 @@ impl IdentityFile {
         let others = after.chain(before).filter(|(id, _)| **id != identity.id);
         let addrs = others.filter_map(|(_, member)| member.addr);
         addrs.take(CONTACTS_MAX).collect()
+    }
+
+    pub(crate) fn is_new(&self) -> bool {
+        self.is_new
     }
 }
 

@@ -30,42 +30,42 @@ const CHECKSUM: &str = "# checksum ";
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct NodeIdentity {
     /// The node's id. It never changes.
-    pub(crate) id: NodeId,
+    pub id: NodeId,
     /// The node's name at its last start.
-    pub(crate) name: String,
+    pub name: String,
     /// The node's machine, as placement knows it.
-    pub(crate) host: Option<String>,
+    pub host: Option<String>,
     /// The settings that all members of its cluster share.
-    pub(crate) cluster: ClusterSettings,
+    pub cluster: ClusterSettings,
     /// How its cluster places keys. Unlike those settings, a start need not repeat it.
-    pub(crate) key_placement: KeyPlacement,
+    pub key_placement: KeyPlacement,
     /// When and by which node its cluster was founded. None before the node is in a cluster.
-    pub(crate) founding: Option<Founding>,
+    pub founding: Option<Founding>,
     /// Former ids of its cluster, from merges. Some members may still use one.
-    pub(crate) former_clusters: Vec<ClusterId>,
+    pub former_clusters: Vec<ClusterId>,
     /// Whether its cluster has [formed](crate::upgrade).
-    pub(crate) is_formed: bool,
+    pub is_formed: bool,
     /// The members of its cluster, this node included.
-    pub(crate) members: BTreeMap<NodeId, MemberContact>,
+    pub members: BTreeMap<NodeId, MemberContact>,
 }
 
 /// The settings that all members of a cluster share.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ClusterSettings {
-    pub(crate) name: String,
-    pub(crate) partitions: u16,
-    pub(crate) replicas: u8,
+    pub name: String,
+    pub partitions: u16,
+    pub replicas: u8,
     /// Earlier numbers of replicas: the configuration may still name one of them.
-    pub(crate) former_replicas: Vec<u8>,
-    pub(crate) hash_seed: u64,
+    pub former_replicas: Vec<u8>,
+    pub hash_seed: u64,
 }
 
 /// The name and address of a member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct MemberContact {
-    pub(crate) name: String,
+    pub name: String,
     /// The member's last known cluster address.
-    pub(crate) addr: Option<SocketAddr>,
+    pub addr: Option<SocketAddr>,
 }
 
 /// Why the identity cannot be read.
@@ -94,12 +94,13 @@ impl From<&ClusterConfig> for ClusterSettings {
 }
 
 impl ClusterSettings {
-    /// Takes over the present and former numbers of replicas, if the roster has them.
-    pub(crate) fn follow(&mut self, roster: &Roster) {
+    /// These settings with the present and former numbers of replicas, if the roster has them.
+    pub(crate) fn following(mut self, roster: &Roster) -> Self {
         if let Some(replicas) = roster.replicas() {
             self.replicas = replicas.count;
             self.former_replicas = replicas.former().collect();
         }
+        self
     }
 
     /// Whether a start with the settings `asked` fits this cluster. A former number of replicas is

@@ -1,8 +1,6 @@
 //! The state of the disk, in one place. The engine reports failures and written bytes to it, status
 //! reports read it, and it holds the gate that stops writes.
 //!
-//! The state machine for the health of a disk. It does no I/O.
-//!
 //! A failed disk is tried again after a pause. The pause doubles while the disk keeps failing, even
 //! if it works for a moment in between. Writes stop before a disk is full: writes that were
 //! accepted must still reach their tables, which takes room.
@@ -18,6 +16,7 @@ use netdb_node::Gate;
 use netdb_store::engine::Space;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
+use tokio::task::JoinError;
 
 use crate::system::clock::TimeSource;
 use crate::system::descriptors;
@@ -30,7 +29,7 @@ pub(crate) struct DiskHealth {
     is_in_memory: bool,
     clock: TimeSource,
     /// The gate for writes. It is open while changes can be stored.
-    pub(crate) gate: Arc<Gate>,
+    gate: Arc<Gate>,
     state: Mutex<DiskState>,
     /// Bytes written since the free space was last checked, and how many may be written until then.
     written: AtomicU64,
@@ -38,7 +37,7 @@ pub(crate) struct DiskHealth {
     /// When everything that had been committed was on disk, in milliseconds since the Unix epoch.
     saved_ms: AtomicU64,
     /// Notified when the disk should be checked: it has failed, or much was written.
-    pub(super) news: Notify,
+    news: Notify,
 }
 
 impl DiskHealth {
@@ -55,6 +54,24 @@ impl DiskHealth {
             allowance: AtomicU64::new(u64::MAX),
             news: Notify::new(),
         }
+    }
+
+    pub(crate) fn gate(&self) -> Arc<Gate> {
+        self.gate.clone()
+    }
+
+    /// Waits until the disk should be checked.
+    pub(super) async fn news(&self) {
+        self.news.notified().await;
+    }
+
+    /// The time for [`saved`](Self::saved).
+    pub(super) fn now_ms(&self) -> u64 {
+        self.clock.now().wall_ms
+    }
+
+    pub(super) fn fail_to_open(&self, error: &JoinError) {
+        self.fail(format!("cannot open {} again: {error}", self.data));
     }
 
     /// Notes that an operation failed because the process had no file descriptors left.
@@ -288,16 +305,16 @@ pub(super) enum Condition {
 
 /// The state machine: see the module.
 #[derive(Debug)]
-pub(super) struct DiskState {
-    pub(super) condition: Condition,
+struct DiskState {
+    condition: Condition,
     /// Start of a condition that is not healthy, in milliseconds since the Unix epoch.
-    pub(super) since_ms: u64,
+    since_ms: u64,
     /// The last failed operation and the system's error.
     failure: String,
     /// When a failed disk is tried again.
     again: Instant,
     /// How much room there is, if known.
-    pub(super) space: Option<Space>,
+    space: Option<Space>,
     pause: Duration,
     /// When the disk last began to work.
     worked_from: Instant,
@@ -307,7 +324,7 @@ pub(super) struct DiskState {
 
 impl DiskState {
     /// A healthy disk.
-    pub(super) fn new(now: Now) -> Self {
+    fn new(now: Now) -> Self {
         Self {
             condition: Condition::Healthy,
             since_ms: now.wall_ms,
@@ -321,12 +338,12 @@ impl DiskState {
     }
 
     /// Whether a write has failed, and the data has not been opened again since.
-    pub(super) fn has_failed(&self) -> bool {
+    fn has_failed(&self) -> bool {
         matches!(self.condition, Condition::Failed | Condition::NoDescriptors)
     }
 
     /// What is wrong with the disk, if anything is.
-    pub(super) fn cause(&self) -> Option<String> {
+    fn cause(&self) -> Option<String> {
         match self.condition {
             Condition::Healthy => None,
             Condition::Full { .. } => self.space.map(|space| {
@@ -339,12 +356,12 @@ impl DiskState {
     }
 
     /// Notes that the process is short of descriptors.
-    pub(super) fn saw_shortage(&mut self, now: Now) {
+    fn saw_shortage(&mut self, now: Now) {
         self.short_at = Some(now.mono);
     }
 
     /// A write failed, or the data could not be opened again.
-    pub(super) fn failed(&mut self, now: Now, failure: String) {
+    fn failed(&mut self, now: Now, failure: String) {
         let is_first = !self.has_failed();
         if is_first {
             self.since_ms = now.wall_ms;
@@ -365,19 +382,19 @@ impl DiskState {
     }
 
     /// Whether a failed disk should be tried now: its pause is over, and there is room.
-    pub(super) fn is_due(&self, now: Now) -> bool {
+    fn is_due(&self, now: Now) -> bool {
         self.has_failed() && self.again <= now.mono && self.has_room()
     }
 
     /// The data was opened again.
-    pub(super) fn reopened(&mut self, now: Now) {
+    fn reopened(&mut self, now: Now) {
         self.condition = Condition::Healthy;
         self.worked_from = now.mono;
         self.look(now, self.space);
     }
 
     /// Takes in how much room there is, if known.
-    pub(super) fn look(&mut self, now: Now, space: Option<Space>) {
+    fn look(&mut self, now: Now, space: Option<Space>) {
         self.space = space;
         let Some(space) = space else {
             return;
@@ -398,7 +415,7 @@ impl DiskState {
     }
 
     /// How many bytes may be written before the free space is checked again.
-    pub(super) fn allowance(&self) -> u64 {
+    fn allowance(&self) -> u64 {
         let Some(space) = self.space else {
             return u64::MAX;
         };

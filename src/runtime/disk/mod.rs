@@ -2,5 +2,6 @@
 
 pub(crate) mod fail_stop;
 pub(crate) mod health;
+pub(crate) mod prefetch;
 pub(crate) mod storage;
-pub(crate) mod upkeep;
+pub(crate) mod store;

@@ -6,12 +6,14 @@ use std::time::Duration;
 
 use netdb_core::clock::NodeId;
 use netdb_core::placement::{ClusterId, Founding};
+use netdb_node::Data;
 use tokio::time::{sleep, timeout};
+use tokio_util::sync::CancellationToken;
 
-use crate::core::Core;
+use super::members::Members;
 use crate::directory::IdentityFile;
 use crate::directory::node_identity::{MemberContact, NodeIdentity};
-use crate::system::limiter::log_limited;
+use crate::system::limiter::{Limiter, log_limited};
 
 /// How often the members are compared with the file, which is written once per interval at most.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
@@ -20,15 +22,20 @@ const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 const WRITE_WAIT: Duration = Duration::from_secs(1);
 
 /// Keeps this node's file up to date until the node has stopped. A node in memory has no file.
-pub(crate) async fn keep(core: Arc<Core>) {
-    let Some(file) = core.store.identity.clone() else {
+pub(crate) async fn keep(members: Arc<Members>, node: Arc<Data>, stopped: CancellationToken) {
+    let Some(file) = members.opening().identity.clone() else {
         return;
     };
+    let limiter = Limiter::default();
     loop {
-        let pause = core.stopped.run_until_cancelled(sleep(LOOK_INTERVAL));
+        let pause = stopped.run_until_cancelled(sleep(LOOK_INTERVAL));
         let is_last = pause.await.is_none();
         // A write that takes longer is not repeated before it has ended.
-        let _ = timeout(WRITE_WAIT, write(&core, file.clone())).await;
+        if let Ok(Err(error)) = timeout(WRITE_WAIT, write(&members, &node, file.clone())).await {
+            log_limited!(limiter, "identity file" => warn, %error,
+                "the members' addresses could not be stored"
+            );
+        }
         if is_last {
             return;
         }
@@ -36,11 +43,11 @@ pub(crate) async fn keep(core: Arc<Core>) {
 }
 
 /// Writes the members and the cluster into the file, if they have changed.
-async fn write(core: &Core, file: Arc<IdentityFile>) {
+async fn write(known: &Members, node: &Data, file: Arc<IdentityFile>) -> std::io::Result<bool> {
     let (cluster, roster, processes) = (
-        core.data.cluster().founding(),
-        core.data.cluster().roster(),
-        core.roster(),
+        node.cluster().founding(),
+        node.cluster().roster(),
+        known.snapshot(),
     );
     let members = roster.members().map(|(id, claim)| {
         let process = processes.members.get(&id);
@@ -50,20 +57,15 @@ async fn write(core: &Core, file: Arc<IdentityFile>) {
         };
         (id, contact)
     });
-    let (members, is_formed) = (members.collect(), core.formation.is_formed());
+    let (members, is_formed) = (members.collect(), known.formation().is_formed());
     let written = tokio::task::spawn_blocking(move || {
         file.update(|identity| {
             renew(identity, cluster, members);
-            identity.cluster.follow(&roster);
+            identity.cluster = identity.cluster.clone().following(&roster);
             identity.is_formed = is_formed;
         })
     });
-    let written = written.await.unwrap_or_else(|error| Err(error.into()));
-    if let Err(error) = written {
-        log_limited!(core, "identity file" => warn, %error,
-            "the members' addresses could not be stored"
-        );
-    }
+    written.await.unwrap_or_else(|error| Err(error.into()))
 }
 
 /// Updates `identity` with the current state of the cluster. Without a roster it stays as it is, so

@@ -15,12 +15,25 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
 use std::sync::Arc;
+use std::time::Duration;
 
 use netdb_core::clock::NodeId;
+use netdb_core::machine::Instant;
 use netdb_core::placement::{Phase, Placement, Plan, Roster, Tally};
-use netdb_gossip::membership::{Member, State};
+use netdb_gossip::membership::{
+    Fingerprint, Identity, Input, Member, Membership, RefusedReason, SeedState, State,
+};
+use netdb_gossip::timekeeping::Agreement;
+use netdb_node::Data;
+use parking_lot::Mutex;
+use tokio::sync::{mpsc, watch};
 
-use crate::core::{Clocks, Core, FactsTable, MemberSnapshot};
+use super::formation::Formation;
+use crate::StartError;
+use crate::directory::names;
+use crate::disk::store::Opening;
+use crate::profile::NodeProfile;
+use crate::system::clock::TimeSource;
 use crate::views::{MemberView, SeatProgress, SeatView};
 
 /// Stands for an address that is unknown or does not apply.
@@ -47,24 +60,272 @@ fn place(roster: &Roster, id: NodeId) -> Option<bool> {
     roster.record(id).map(|record| record.claim.is_some())
 }
 
-/// Remembers members that have failed or stopped, since membership forgets them after a while and
-/// the roster does not. Bounded by the size of the roster.
-pub(crate) fn note_parted(core: &Core) {
-    let members = core.roster();
-    let gone = members.members.values().filter(|m| !m.state.is_active());
-    let mut parted = core.parted.lock();
-    for member in gone {
-        parted.insert(member.identity.id, *member);
+/// What the gossip has told this node of the members. The tasks of the gossip publish snapshots here,
+/// so readers never delay them.
+pub(crate) struct Members {
+    profile: Arc<NodeProfile>,
+    opening: Opening,
+    node: Arc<Data>,
+    clock: TimeSource,
+    snapshot: watch::Sender<Arc<MemberSnapshot>>,
+    /// Members that have failed or stopped, as membership last saw them.
+    parted: Mutex<BTreeMap<NodeId, Member>>,
+    facts: watch::Sender<Arc<FactsTable>>,
+    /// The members' clocks as of the last measurement.
+    clocks: Mutex<Clocks>,
+    commands: mpsc::Sender<Input>,
+    formation: Formation,
+}
+
+impl Members {
+    pub(crate) fn new(
+        profile: Arc<NodeProfile>,
+        opening: Opening,
+        node: Arc<Data>,
+        clock: TimeSource,
+        membership: &Membership,
+        commands: mpsc::Sender<Input>,
+    ) -> Self {
+        Self {
+            formation: Formation::new(opening.is_formed),
+            profile,
+            opening,
+            node,
+            clock,
+            snapshot: watch::Sender::new(Arc::new(MemberSnapshot::of(membership))),
+            parted: Mutex::default(),
+            facts: watch::Sender::default(),
+            clocks: Mutex::default(),
+            commands,
+        }
     }
-    parted.retain(|id, _| core.data.cluster().is_member(*id));
+
+    /// This node.
+    pub(crate) fn profile(&self) -> &NodeProfile {
+        &self.profile
+    }
+
+    /// This start of the node.
+    pub(crate) fn opening(&self) -> &Opening {
+        &self.opening
+    }
+
+    pub(crate) fn formation(&self) -> &Formation {
+        &self.formation
+    }
+
+    /// The time that the members agree on.
+    pub(crate) fn clock(&self) -> &TimeSource {
+        &self.clock
+    }
+
+    /// The members as the membership task last published them.
+    pub(crate) fn snapshot(&self) -> Arc<MemberSnapshot> {
+        self.snapshot.borrow().clone()
+    }
+
+    /// The snapshots from now on.
+    pub(crate) fn changes(&self) -> watch::Receiver<Arc<MemberSnapshot>> {
+        self.snapshot.subscribe()
+    }
+
+    pub(super) fn publish(&self, snapshot: MemberSnapshot) {
+        self.snapshot.send_replace(Arc::new(snapshot));
+    }
+
+    pub(super) fn facts(&self) -> watch::Receiver<Arc<FactsTable>> {
+        self.facts.subscribe()
+    }
+
+    pub(super) fn publish_facts(&self, facts: FactsTable) {
+        self.facts.send_replace(Arc::new(facts));
+    }
+
+    pub(crate) fn clocks(&self) -> Clocks {
+        self.clocks.lock().clone()
+    }
+
+    pub(super) fn publish_clocks(&self, clocks: Clocks) {
+        *self.clocks.lock() = clocks;
+    }
+
+    /// The way of requests to the membership task.
+    pub(crate) fn commands(&self) -> &mpsc::Sender<Input> {
+        &self.commands
+    }
+
+    /// The last known addresses of other members, from the data directory.
+    pub(crate) fn contacts(&self) -> Vec<SocketAddr> {
+        let identity = self.opening.identity.as_ref();
+        identity.map(|file| file.contacts()).unwrap_or_default()
+    }
+
+    /// Remembers members that have failed or stopped, since membership forgets them after a while and
+    /// the roster does not. Bounded by the size of the roster.
+    pub(crate) fn note_parted(&self) {
+        let members = self.snapshot();
+        let gone = members.members.values().filter(|m| !m.state.is_active());
+        let mut parted = self.parted.lock();
+        for member in gone {
+            parted.insert(member.identity.id, *member);
+        }
+        parted.retain(|id, _| self.node.cluster().is_member(*id));
+    }
+
+    /// This node's own progress, as it is published in its node facts, and the placement it refers to.
+    pub(super) fn own_progress(&self) -> (SeatProgress, (u64, u64)) {
+        let view = self.node.view();
+        let progress = self.node.cluster().progress(self.clock.now());
+        let seat = SeatProgress {
+            to_move: progress.to_move(),
+            moved: progress.moved(),
+            bytes: progress.bytes,
+            since_ms: progress.since_ms,
+            until_ms: progress.until_ms,
+            is_current: true,
+        };
+        (seat, known(&view.placement))
+    }
+
+    /// The settings by which this node recognises members of its cluster.
+    pub(crate) fn fingerprint(&self) -> Fingerprint {
+        Fingerprint {
+            replicas: self.node.cluster().replicas().count,
+            ..self.profile.fingerprint.clone()
+        }
+    }
+
+    /// The error for a node whose identity another live node uses, at `addr`.
+    pub(crate) fn identity_taken(&self, addr: SocketAddr) -> StartError {
+        match &self.opening.identity {
+            Some(file) if !file.is_new() => StartError::directory(
+                file.directory(),
+                format!(
+                    "the live node at {addr} is the same member, from a copy of this directory or by the same name. The data here is kept: stop that node to go on with it, or start a new member with an empty directory and its own --name"
+                ),
+            ),
+            _ => StartError::NameTaken {
+                name: self.profile.name.clone(),
+                addr,
+            },
+        }
+    }
+
+    /// The id for a new node of that name, according to a roster of its cluster.
+    pub(crate) fn first_id(&self, roster: &Roster, name: &str) -> NodeId {
+        let (members, cluster) = (self.snapshot(), &self.profile.fingerprint.cluster);
+        names::first_id(cluster, name, roster, |id| members.is_active(id))
+    }
+
+    /// What is known of the members now, from all sources.
+    pub(crate) fn sources(&self) -> MemberSources<'_> {
+        let view = self.node.view();
+        let (roster, processes) = (self.node.cluster().roster(), self.snapshot());
+        let mut forgotten = self.parted.lock().clone();
+        forgotten
+            .retain(|id, _| !processes.members.contains_key(id) && roster.member(*id).is_some());
+        MemberSources {
+            members: self,
+            roster,
+            placement: view.placement.clone(),
+            processes,
+            forgotten,
+            awaited: view.awaited.clone(),
+            facts: self.facts.borrow().clone(),
+            clocks: self.clocks(),
+        }
+    }
+}
+
+/// The members as the membership task last published them.
+#[derive(Clone, Debug)]
+pub(crate) struct MemberSnapshot {
+    /// Every member that membership remembers, this node included.
+    pub members: BTreeMap<NodeId, Member>,
+    /// This node's present identity.
+    pub me: Identity,
+    /// Counters of membership and of sealed datagrams.
+    pub counters: Vec<(&'static str, u64)>,
+    /// Whether any node of the cluster has answered since the start.
+    pub heard: bool,
+    /// Another live process that has this node's name, if there is one.
+    pub name_conflict: Option<Identity>,
+    /// The member that refuses this node with its present settings, and the reason.
+    pub refused: Option<(SocketAddr, RefusedReason)>,
+    /// The state of joining at each seed.
+    pub seeds: BTreeMap<SocketAddr, SeedState>,
+}
+
+impl MemberSnapshot {
+    /// The present state of `membership`.
+    pub(crate) fn of(membership: &Membership) -> Self {
+        Self {
+            members: membership
+                .members()
+                .map(|member| (member.identity.id, *member))
+                .collect(),
+            me: *membership.me(),
+            counters: membership.stats().iter().collect(),
+            heard: false,
+            name_conflict: None,
+            refused: None,
+            seeds: membership.seeds().collect(),
+        }
+    }
+
+    /// Active members except this node.
+    pub(crate) fn active_others(&self) -> impl Iterator<Item = &Member> {
+        self.members
+            .values()
+            .filter(|member| member.state.is_active() && member.identity.id != self.me.id)
+    }
+
+    /// Whether the process of this member runs, as far as membership knows.
+    pub(crate) fn is_active(&self, id: NodeId) -> bool {
+        self.members
+            .get(&id)
+            .is_some_and(|member| member.state.is_active())
+    }
+}
+
+/// The node facts: what a node reports about itself.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct NodeFacts {
+    pub generation: u64,
+    pub name: String,
+    pub client_addr: Option<SocketAddr>,
+    pub tls_addr: Option<SocketAddr>,
+    pub cluster_addr: SocketAddr,
+    /// What is wrong with the node's disk; empty if nothing is wrong.
+    pub bad_disk: String,
+    /// The progress of the partitions that the node must fetch or give up, and the placement to
+    /// which it refers: the roster's version, and a hash over all owners.
+    pub progress: Option<(SeatProgress, (u64, u64))>,
+}
+
+/// The node facts by node id: those of each node's newest start.
+pub(crate) type FactsTable = BTreeMap<NodeId, NodeFacts>;
+
+/// The state of the members' clocks.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Clocks {
+    pub agreement: Agreement,
+    /// Since when they agree to that extent, on the clock that also runs while the machine sleeps.
+    pub agreement_since: Instant,
+    /// How far this node's system clock is ahead of the time that the node uses.
+    pub ahead_ms: i64,
+    /// The same for other members, as far as their clocks are known.
+    pub members_ahead_ms: BTreeMap<NodeId, i64>,
+    /// How long the members took to answer.
+    pub round_trips: BTreeMap<NodeId, Duration>,
 }
 
 /// A snapshot of what is known of the members, from all sources.
 pub(crate) struct MemberSources<'a> {
-    pub(crate) core: &'a Core,
-    pub(crate) roster: Roster,
-    pub(crate) placement: Arc<Placement>,
-    members: Arc<MemberSnapshot>,
+    members: &'a Members,
+    roster: Roster,
+    placement: Arc<Placement>,
+    processes: Arc<MemberSnapshot>,
     /// Members in the roster that membership has forgotten.
     forgotten: BTreeMap<NodeId, Member>,
     /// Members that may still answer after this node's start.
@@ -73,27 +334,18 @@ pub(crate) struct MemberSources<'a> {
     clocks: Clocks,
 }
 
-impl<'a> MemberSources<'a> {
-    pub(crate) fn of(core: &'a Core) -> Self {
-        let view = core.data.view();
-        let (roster, members) = (core.data.cluster().roster(), core.roster());
-        let mut forgotten = core.parted.lock().clone();
-        forgotten.retain(|id, _| !members.members.contains_key(id) && roster.member(*id).is_some());
-        Self {
-            core,
-            roster,
-            placement: view.placement.clone(),
-            members,
-            forgotten,
-            awaited: view.awaited.clone(),
-            facts: core.facts.borrow().clone(),
-            clocks: core.clocks.lock().clone(),
-        }
+impl MemberSources<'_> {
+    pub(crate) fn roster(&self) -> &Roster {
+        &self.roster
+    }
+
+    pub(crate) fn placement(&self) -> &Placement {
+        &self.placement
     }
 
     pub(crate) fn name(&self, id: NodeId) -> String {
-        if id == self.core.profile.id {
-            return self.core.profile.name.clone();
+        if id == self.members.profile.id {
+            return self.members.profile.name.clone();
         }
         let claim = self.roster.member(id);
         let name = claim.map(|claim| claim.profile.name.clone());
@@ -103,7 +355,7 @@ impl<'a> MemberSources<'a> {
 
     /// The present or last state of a node's process, according to membership.
     fn process(&self, id: NodeId) -> Option<&Member> {
-        self.members.members.get(&id).or(self.forgotten.get(&id))
+        self.processes.members.get(&id).or(self.forgotten.get(&id))
     }
 
     /// The word for a node's state, the same in every view.
@@ -117,8 +369,8 @@ impl<'a> MemberSources<'a> {
     pub(crate) fn since_ms(&self, id: NodeId) -> u64 {
         // A member that has never answered counts from the start of this process.
         let began_ms = || {
-            let now_ms = self.core.clock.now().wall_ms;
-            now_ms.saturating_sub(self.core.clock.uptime_ms())
+            let now_ms = self.members.clock.now().wall_ms;
+            now_ms.saturating_sub(self.members.clock.uptime_ms())
         };
         let process = self.process(id);
         process.map_or_else(began_ms, |member| member.since.wall_ms)
@@ -128,7 +380,13 @@ impl<'a> MemberSources<'a> {
     /// and other nodes that membership remembers.
     pub(crate) fn members(&self) -> Vec<MemberView> {
         let placed = self.roster.members().map(|(id, _)| id);
-        let ids: BTreeSet<NodeId> = self.members.members.keys().copied().chain(placed).collect();
+        let ids: BTreeSet<NodeId> = self
+            .processes
+            .members
+            .keys()
+            .copied()
+            .chain(placed)
+            .collect();
         let mut members: Vec<MemberView> = ids.into_iter().map(|id| self.view(id)).collect();
         members.sort_by(|a, b| (&a.name, a.id).cmp(&(&b.name, b.id)));
         members
@@ -141,28 +399,31 @@ impl<'a> MemberSources<'a> {
         let generation = process.map_or(0, |member| member.identity.generation);
         // A restart may change a node's client address, so older facts only give its name.
         let current = facts.filter(|facts| facts.generation >= generation);
-        let me = id == self.core.profile.id;
+        let me = id == self.members.profile.id;
         let known_addr = || facts.map_or(NOWHERE, |facts| facts.cluster_addr);
         MemberView {
             name: self.name(id),
             id,
             cluster_addr: process.map_or_else(known_addr, |member| member.identity.addr),
-            client_addr: match me {
-                true => self.core.profile.client_addr,
-                false => current.and_then(|facts| facts.client_addr),
+            client_addr: if me {
+                self.members.profile.client_addr
+            } else {
+                current.and_then(|facts| facts.client_addr)
             },
-            tls_addr: match me {
-                true => self.core.profile.tls_addr,
-                false => current.and_then(|facts| facts.tls_addr),
+            tls_addr: if me {
+                self.members.profile.tls_addr
+            } else {
+                current.and_then(|facts| facts.tls_addr)
             },
             state: self.state(id),
             incarnation: process.map_or(0, |member| member.incarnation.into()),
             generation,
             since_ms: self.since_ms(id),
             me,
-            clock_ahead_ms: match me {
-                true => Some(self.clocks.ahead_ms),
-                false => self.clocks.members_ahead_ms.get(&id).copied(),
+            clock_ahead_ms: if me {
+                Some(self.clocks.ahead_ms)
+            } else {
+                self.clocks.members_ahead_ms.get(&id).copied()
             },
             bad_disk: current.map_or_else(String::new, |facts| facts.bad_disk.clone()),
         }
@@ -190,7 +451,7 @@ impl<'a> MemberSources<'a> {
                     owns: before,
                     will_own: after,
                     progress: self.progress(id),
-                    me: id == self.core.profile.id,
+                    me: id == self.members.profile.id,
                 }
             })
             .collect();
@@ -199,8 +460,8 @@ impl<'a> MemberSources<'a> {
     }
 
     fn progress(&self, id: NodeId) -> Option<SeatProgress> {
-        if id == self.core.profile.id {
-            return Some(own_progress(self.core).0);
+        if id == self.members.profile.id {
+            return Some(self.members.own_progress().0);
         }
         let (progress, about) = self.facts.get(&id)?.progress?;
         Some(SeatProgress {
@@ -208,21 +469,6 @@ impl<'a> MemberSources<'a> {
             ..progress
         })
     }
-}
-
-/// This node's own progress, as it is published in its node facts, and the placement it refers to.
-pub(super) fn own_progress(core: &Core) -> (SeatProgress, (u64, u64)) {
-    let view = core.data.view();
-    let progress = core.data.cluster().progress(core.clock.now());
-    let seat = SeatProgress {
-        to_move: progress.to_move(),
-        moved: progress.moved(),
-        bytes: progress.bytes,
-        since_ms: progress.since_ms,
-        until_ms: progress.until_ms,
-        is_current: true,
-    };
-    (seat, known(&view.placement))
 }
 
 /// Identifies a placement: the roster's version, and a hash over all owners.

@@ -6,27 +6,32 @@
 //! probes may be waiting there.
 
 use std::net::SocketAddr;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 
 use netdb_config::log::{debug, error, info, warn};
+use netdb_core::clock::NodeId;
 use netdb_core::machine::Machine;
 use netdb_core::protocol::ReleaseTooOld;
 use netdb_gossip::membership::{
     Event, Hello, Identity, Input, Member, Membership, Output, Packet, RefusedReason, Sender,
 };
-use netdb_gossip::wire::{
-    DATAGRAM_BYTES_MAX, Datagram, DatagramError, DatagramOpener, DatagramSealer,
-};
+use netdb_gossip::wire::{DATAGRAM_BYTES_MAX, Datagram, DatagramError, DatagramOpener};
+use netdb_node::Data;
 use tokio::net::UdpSocket;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, timeout};
 
+use super::members::{FactsTable, MemberSnapshot, Members};
+use super::node_facts::Arrival;
 use super::timekeeping::Timekeeping;
 use super::udp_sender::Outbox;
-use crate::core::{Core, FactsTable, MemberSnapshot};
+use crate::counters::Counters;
 use crate::system::background::own_thread;
-use crate::system::limiter::log_limited;
+use crate::system::clock::TimeSource;
+use crate::system::limiter::{Limiter, log_limited};
+use crate::system::tasks::Tasks;
+use crate::transport::links::Links;
 
 /// Datagrams read from the socket before the timers are served. More than a round ever finds on
 /// a healthy network, and few enough that a flood cannot delay the timers.
@@ -45,11 +50,24 @@ const PUBLISH_INTERVAL: Duration = Duration::from_secs(1);
 /// not keep a processor busy.
 const ERROR_PAUSE: Duration = Duration::from_millis(10);
 
+/// The ends of the channels between the membership task and other tasks.
+pub(crate) struct MembershipChannels {
+    pub commands: mpsc::Receiver<Input>,
+    pub facts: mpsc::Sender<Arrival>,
+}
+
 /// The state of the membership task.
 pub(crate) struct MembershipTask {
-    pub(crate) core: Arc<Core>,
-    pub(crate) outbox: Arc<Outbox>,
-    socket: std::net::UdpSocket,
+    members: Arc<Members>,
+    node: Arc<Data>,
+    clock: TimeSource,
+    counters: Arc<Counters>,
+    limiter: Limiter,
+    tasks: Tasks,
+    outbox: Arc<Outbox>,
+    /// The way of node facts to their own task.
+    inbox: mpsc::Sender<Arrival>,
+
     opener: DatagramOpener,
     membership: Membership,
     commands: mpsc::Receiver<Input>,
@@ -64,7 +82,7 @@ pub(crate) struct MembershipTask {
 /// Runs `task` on a thread of its own. The returned task ends with that thread. If it is dropped
 /// earlier, as when the embedder's runtime shuts down, it stops the node.
 pub(crate) fn spawn(task: MembershipTask) -> std::io::Result<impl Future<Output = ()> + use<>> {
-    let stopped = task.core.stopped.clone();
+    let stopped = task.tasks.stopped().clone();
     let ended = own_thread("netdb-membership", || {
         if let Err(error) = run_here(task) {
             error!(%error, "the membership task did not start");
@@ -79,37 +97,42 @@ pub(crate) fn spawn(task: MembershipTask) -> std::io::Result<impl Future<Output 
 fn run_here(task: MembershipTask) -> std::io::Result<()> {
     let mut runtime = tokio::runtime::Builder::new_current_thread();
     runtime.enable_all().build()?.block_on(async {
-        let socket = UdpSocket::from_std(task.socket.try_clone()?)?;
+        let socket = UdpSocket::from_std(task.outbox.share_socket()?)?;
         task.run(socket).await;
         Ok(())
     })
 }
 
 impl MembershipTask {
-    /// A task that uses `socket`, which must not block.
+    /// A task that reads the socket of `outbox`.
     pub(crate) fn new(
-        core: Arc<Core>,
-        socket: std::net::UdpSocket,
+        members: Arc<Members>,
+        node: Arc<Data>,
+        links: Arc<Links>,
+        tasks: Tasks,
+        outbox: Arc<Outbox>,
         membership: Membership,
-        commands: mpsc::Receiver<Input>,
-    ) -> std::io::Result<Self> {
-        let (id, session) = (core.profile.id, core.store.generation);
-        let sealer = DatagramSealer::new(&core.profile.keys, id, session);
-        let counters = core.counters.clone();
-        let outbox = Arc::new(Outbox::new(socket.try_clone()?, sealer, counters));
-        Ok(Self {
-            opener: DatagramOpener::new(core.profile.keys.clone(), id, session),
-            time: Timekeeping::new(core.clone(), outbox.clone(), session),
-            core,
+        channels: MembershipChannels,
+    ) -> Self {
+        let (profile, session) = (members.profile(), members.opening().generation);
+        Self {
+            opener: DatagramOpener::new(profile.keys.clone(), profile.id, session),
+            time: Timekeeping::new(members.clone(), node.clone(), links, outbox.clone()),
+            clock: members.clock().clone(),
+            counters: outbox.counters().clone(),
+            limiter: Limiter::default(),
+            members,
+            node,
+            tasks,
             outbox,
-            socket,
             membership,
-            commands,
+            inbox: channels.facts,
+            commands: channels.commands,
             name_conflict: None,
             refused: None,
             has_heard: false,
             published: Instant::now(),
-        })
+        }
     }
 
     /// Runs until the node has stopped.
@@ -117,7 +140,7 @@ impl MembershipTask {
         self.publish();
         self.time.tick(&mut self.membership);
         let mut buffer = [0; DATAGRAM_BYTES_MAX + 1];
-        let stopped = self.core.stopped.clone();
+        let stopped = self.tasks.stopped().clone();
         loop {
             let wake = self.wake();
             let command = tokio::select! {
@@ -132,7 +155,7 @@ impl MembershipTask {
                 self.handle(command);
             }
             self.notice_stall(wake);
-            let now = self.core.clock.now();
+            let now = self.clock.now();
             self.membership.handle_timeout(now);
             self.execute_outputs();
             // This is due every second, and the loop runs at least that often.
@@ -147,7 +170,7 @@ impl MembershipTask {
     fn wake(&self) -> Instant {
         let publish = self.published + PUBLISH_INTERVAL;
         let due = self.membership.poll_timeout();
-        due.map_or(publish, |at| self.core.clock.when(at).min(publish))
+        due.map_or(publish, |at| self.clock.when(at).min(publish))
     }
 
     /// Handles the datagrams in the socket. Returns whether the socket itself failed.
@@ -155,13 +178,13 @@ impl MembershipTask {
         for _ in 0..DRAIN_MAX {
             match socket.try_recv_from(buffer) {
                 Ok((length, from)) => {
-                    self.core.counters.udp_datagrams_received.one();
-                    self.core.counters.udp_bytes_received.add(length);
+                    self.counters.udp_datagrams_received.one();
+                    self.counters.udp_bytes_received.add(length);
                     self.receive(from, buffer.get(..length).unwrap_or_default());
                 }
                 Err(error) if error.kind() == std::io::ErrorKind::WouldBlock => return false,
                 Err(error) => {
-                    log_limited!(self.core, "udp receive" => warn, %error,
+                    log_limited!(self.limiter, "udp receive" => warn, %error,
                         "receiving from the UDP socket failed"
                     );
                     return true;
@@ -172,7 +195,7 @@ impl MembershipTask {
     }
 
     fn receive(&mut self, from: SocketAddr, datagram: &[u8]) {
-        let opened = match self.opener.open(self.core.clock.now().mono, datagram) {
+        let opened = match self.opener.open(self.clock.now().mono, datagram) {
             Ok(opened) => opened,
             Err(DatagramError::Reflected(payload)) => return self.hear_own(from, &payload),
             Err(error) => return self.refuse(from, &error),
@@ -193,22 +216,17 @@ impl MembershipTask {
             Ok(Datagram::OlderControl(packet)) => self.hear_older(from, &packet),
             // Node facts and clock messages count only from processes that were admitted.
             Ok(_) if !self.membership.knows(sender) => {
-                self.core.counters.facts_dropped_stranger.one();
+                self.counters.facts_dropped_stranger.one();
             }
             Ok(Datagram::Time(message)) => self.time.receive(opened.sender, from, message),
             Ok(facts) => {
-                let inbox = self.core.inbox.lock();
-                let arrival = (opened.sender, from, facts);
-                if inbox
-                    .as_ref()
-                    .is_none_or(|inbox| inbox.try_send(arrival).is_err())
-                {
-                    self.core.counters.facts_dropped_full.one();
+                if self.inbox.try_send((opened.sender, from, facts)).is_err() {
+                    self.counters.facts_dropped_full.one();
                 }
             }
             Err(error) => {
-                self.core.counters.datagrams_dropped_malformed.one();
-                log_limited!(self.core, "datagram malformed" => warn, %from, %error, "dropped a datagram");
+                self.counters.datagrams_dropped_malformed.one();
+                log_limited!(self.limiter, "datagram malformed" => warn, %from, %error, "dropped a datagram");
             }
         }
     }
@@ -219,16 +237,16 @@ impl MembershipTask {
         let Some(hello) = Hello::of_older_release(packet) else {
             return;
         };
-        log_limited!(self.core, "older node" => warn, %from, reason = %ReleaseTooOld,
+        log_limited!(self.limiter, "older node" => warn, %from, reason = %ReleaseTooOld,
             "refused by or refusing a node"
         );
-        if self.core.formation.is_formed() {
+        if self.members.formation().is_formed() {
             let refusal = Datagram::<()>::OlderControl(self.membership.refusal_of_older(&hello));
             if let Ok(payload) = refusal.encode() {
                 self.outbox.send(from, &payload);
             }
-        } else if self.core.data.cluster().is_member(hello.identity.id) {
-            self.core.formation.note_caller(hello.identity.addr);
+        } else if self.node.cluster().is_member(hello.identity.id) {
+            self.members.formation().note_caller(hello.identity.addr);
         }
     }
 
@@ -271,24 +289,24 @@ impl MembershipTask {
             }
             _ => "datagram size",
         };
-        log_limited!(self.core, kind => warn, %from, %error, "dropped a datagram");
+        log_limited!(self.limiter, kind => warn, %from, %error, "dropped a datagram");
     }
 
     fn notice_stall(&mut self, wake: Instant) {
         let late = Instant::now().saturating_duration_since(wake);
         if late > STALL {
-            self.core.counters.loop_stalls.one();
+            self.counters.loop_stalls.one();
             warn!(
                 late_ms = late.as_millis() as u64,
                 "this process was held up; verdicts about others are postponed"
             );
-            let now = self.core.clock.now();
+            let now = self.clock.now();
             self.membership.handle(now, Input::LocalStall(late));
         }
     }
 
     fn handle(&mut self, input: Input) {
-        self.membership.handle(self.core.clock.now(), input);
+        self.membership.handle(self.clock.now(), input);
         self.execute_outputs();
     }
 
@@ -298,7 +316,7 @@ impl MembershipTask {
             match output {
                 Output::Send { to, packet } => match Datagram::Control(packet).encode() {
                     Ok(payload) => self.outbox.send(to, &payload),
-                    Err(_) => self.core.counters.udp_send_failed.one(),
+                    Err(_) => self.counters.udp_send_failed.one(),
                 },
                 Output::Event(event) => {
                     changed = true;
@@ -312,7 +330,7 @@ impl MembershipTask {
     }
 
     fn happened(&mut self, event: Event) {
-        log(&event, &self.core);
+        self.log(&event);
         match event {
             Event::Conflict { holder } => self.name_conflict = Some(holder),
             Event::Joined(_) => self.name_conflict = None,
@@ -329,15 +347,12 @@ impl MembershipTask {
     /// Stores a generation that membership had to raise. Runs on a thread of its own, since this
     /// task must not wait for a disk.
     fn remember(&self, generation: u64) {
-        let file = self.core.store.generations.clone();
-        self.core.tasks.spawn_blocking_on(
-            move || {
-                if let Err(error) = file.store(generation) {
-                    warn!(%error, generation, "the generation could not be stored");
-                }
-            },
-            &self.core.runtime,
-        );
+        let file = self.members.opening().generations.clone();
+        self.tasks.spawn_blocking(move || {
+            if let Err(error) = file.store(generation) {
+                warn!(%error, generation, "the generation could not be stored");
+            }
+        });
     }
 
     fn publish(&mut self) {
@@ -364,86 +379,79 @@ impl MembershipTask {
             ("datagrams_namesake", opened.name_conflict),
             ("datagram_senders_evicted", opened.senders_evicted),
         ]);
-        self.core.roster.send_replace(Arc::new(roster));
+        self.members.publish(roster);
+    }
+
+    /// Logs one event of membership.
+    fn log(&self, event: &Event) {
+        let (me, facts) = (self.members.profile().id, self.members.facts());
+        match event {
+            Event::Joined(member) => drop(tokio::spawn(note_joined(me, facts.clone(), *member))),
+            Event::Recovered(member) => note_member(me, &facts, member, "member recovered"),
+            Event::Left(member) if self.node.cluster().is_member(member.identity.id) => {
+                note_member(me, &facts, member, "member stopped");
+            }
+            Event::Left(member) => note_member(me, &facts, member, "member left"),
+            Event::Suspected(member) => warn_member(&facts, member, "member suspected"),
+            Event::Failed(member) => warn_member(&facts, member, "member failed"),
+            Event::Restarted { old, new } => info!(
+                member = %name_of(&facts, new),
+                addr = %new.identity.addr,
+                generation = new.identity.generation,
+                old_generation = old.generation,
+                "member restarted"
+            ),
+            Event::Renewed(identity) => warn!(
+                generation = identity.generation,
+                bump = identity.bump,
+                "this node was declared failed by mistake and took a new name"
+            ),
+            Event::Conflict { holder } => error!(
+                name = self.members.profile().name,
+                holder = %holder.addr,
+                "another live node has this node's name; not joining while that lasts"
+            ),
+            Event::Refused { from, reason, .. } => {
+                warn!(%from, %reason, "refused by or refusing a node");
+            }
+        }
     }
 }
 
-/// Some rounds of gossip.
+type Facts = watch::Receiver<Arc<FactsTable>>;
+
+/// How long the line about a new member waits for its name: some rounds of gossip.
 const NAME_WAIT: Duration = Duration::from_secs(3);
 
-/// Logs one event of membership.
-fn log(event: &Event, core: &Arc<Core>) {
-    match event {
-        Event::Joined(member) => drop(tokio::spawn(note_joined(
-            Arc::downgrade(core),
-            core.facts.subscribe(),
-            *member,
-        ))),
-        Event::Recovered(member) => note_member(core, member, "member recovered"),
-        Event::Left(member) if core.data.cluster().is_member(member.identity.id) => {
-            note_member(core, member, "member stopped");
-        }
-        Event::Left(member) => note_member(core, member, "member left"),
-        Event::Suspected(member) => warn_member(core, member, "member suspected"),
-        Event::Failed(member) => warn_member(core, member, "member failed"),
-        Event::Restarted { old, new } => info!(
-            member = %name_of(core, new),
-            addr = %new.identity.addr,
-            generation = new.identity.generation,
-            old_generation = old.generation,
-            "member restarted"
-        ),
-        Event::Renewed(identity) => warn!(
-            generation = identity.generation,
-            bump = identity.bump,
-            "this node was declared failed by mistake and took a new name"
-        ),
-        Event::Conflict { holder } => error!(
-            name = core.profile.name,
-            holder = %holder.addr,
-            "another live node has this node's name; not joining while that lasts"
-        ),
-        Event::Refused { from, reason, .. } => {
-            warn!(%from, %reason, "refused by or refusing a node");
-        }
-    }
-}
-
 /// The name of a member comes by gossip, a moment after the member.
-async fn note_joined(
-    core: Weak<Core>,
-    mut facts: watch::Receiver<Arc<FactsTable>>,
-    member: Member,
-) {
+async fn note_joined(me: NodeId, mut facts: Facts, member: Member) {
     let _ = timeout(
         NAME_WAIT,
         facts.wait_for(|all| all.contains_key(&member.identity.id)),
     )
     .await;
-    if let Some(core) = core.upgrade() {
-        note_member(&core, &member, "member joined");
-    }
+    note_member(me, &facts, &member, "member joined");
 }
 
-fn note_member(core: &Core, member: &Member, what: &'static str) {
+fn note_member(me: NodeId, facts: &Facts, member: &Member, what: &'static str) {
     let (identity, incarnation) = (&member.identity, member.incarnation);
     let (addr, generation) = (identity.addr, identity.generation);
-    if identity.id == core.profile.id {
+    if identity.id == me {
         debug!(%addr, "this node: {what}");
         return;
     }
-    info!(member = %name_of(core, member), %addr, generation, incarnation, "{what}");
+    info!(member = %name_of(facts, member), %addr, generation, incarnation, "{what}");
 }
 
-fn warn_member(core: &Core, member: &Member, what: &'static str) {
+fn warn_member(facts: &Facts, member: &Member, what: &'static str) {
     let (identity, incarnation) = (&member.identity, member.incarnation);
     let (addr, generation) = (identity.addr, identity.generation);
-    warn!(member = %name_of(core, member), %addr, generation, incarnation, "{what}");
+    warn!(member = %name_of(facts, member), %addr, generation, incarnation, "{what}");
 }
 
 /// The member's name if its node facts have arrived, otherwise its id.
-fn name_of(core: &Core, member: &Member) -> String {
-    let (id, facts) = (member.identity.id, core.facts.borrow());
+fn name_of(facts: &Facts, member: &Member) -> String {
+    let (id, facts) = (member.identity.id, facts.borrow());
     let facts = facts.get(&id);
     facts.map_or_else(|| id.to_string(), |facts| facts.name.clone())
 }

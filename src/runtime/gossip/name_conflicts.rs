@@ -11,8 +11,7 @@ use netdb_config::log::warn;
 use netdb_core::clock::NodeId;
 use tokio::time::sleep;
 
-use super::members::MemberSources;
-use crate::core::Core;
+use super::members::Members;
 use crate::views::MemberView;
 
 /// How often names are compared: seldom enough to cost nothing, and soon enough for a user who has
@@ -20,12 +19,11 @@ use crate::views::MemberView;
 const LOOK_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Compares the names of members again and again.
-pub(crate) async fn run(core: Arc<Core>) {
+pub(crate) async fn run(members: Arc<Members>) {
     let mut told = BTreeMap::new();
     loop {
         sleep(LOOK_INTERVAL).await;
-        let members = MemberSources::of(&core).members();
-        for (one, other) in news(&mut told, &members) {
+        for (one, other) in news(&mut told, &members.sources().members()) {
             warn!(
                 name = one.name,
                 addr = %one.cluster_addr,

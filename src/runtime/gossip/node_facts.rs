@@ -5,28 +5,30 @@
 //! so only authentic data reaches chitchat.
 
 use std::mem::take;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
 use chitchat::NodeState;
 use netdb_config::log::error;
+use netdb_core::clock::NodeId;
 use netdb_core::invariant;
-use netdb_gossip::membership::{Input, Member};
+use netdb_gossip::membership::{Input, Member, Packet};
 use netdb_gossip::wire::{Datagram, Fragmenter, Reassembler};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
-use super::members::own_progress;
+use super::members::{FactsTable, Members, NodeFacts};
 use super::scuttlebutt::{FactsPeer, ROUND, Scuttlebutt};
 use super::udp_sender::Outbox;
-use crate::core::{Arrival, Core, FactsTable, NodeFacts};
-use crate::system::limiter::log_limited;
+use crate::disk::store::Store;
+use crate::system::limiter::{Limiter, log_limited};
 use crate::views::SeatProgress;
 
 /// Datagrams about node facts that may wait for this task. In each round, a few peers send two
 /// messages each, of about fifty datagrams at most.
-const INBOX_MAX: usize = 256;
+pub(crate) const INBOX_MAX: usize = 256;
 
 /// Most bytes of all facts of one node, keys included.
 const FACTS_BYTES_MAX: usize = 1_024;
@@ -54,138 +56,163 @@ const MOVES_INTERVAL: Duration = Duration::from_secs(1);
 /// How often progress and disk are looked at while they do not change.
 const LOOK_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Gossips for ever.
-pub(crate) async fn run(core: Arc<Core>, outbox: Arc<Outbox>) {
-    if let Err(error) = serve(&core, &outbox).await {
-        error!(%error, "the node facts cannot be gossiped");
-    }
+/// A datagram about node facts, with its sender and their address.
+pub(crate) type Arrival = (NodeId, SocketAddr, Datagram<Packet>);
+
+/// Tells the members of this node, and publishes what they tell of themselves.
+pub(crate) struct FactsTask {
+    members: Arc<Members>,
+    store: Arc<Store>,
+    outbox: Arc<Outbox>,
+    limiter: Limiter,
 }
 
-async fn serve(core: &Core, outbox: &Outbox) -> anyhow::Result<()> {
-    let (sender, mut arrivals) = mpsc::channel(INBOX_MAX);
-    *core.inbox.lock() = Some(sender);
-    let (me, rng) = (core.roster().me, rand::make_rng());
-    let mut gossip = Scuttlebutt::new(me, &core.profile.fingerprint.cluster, rng).await?;
-    gossip.say(&own_facts(core)).await;
-    let mut fragmenter = Fragmenter::new(core.store.generation);
-    let mut reassembler = Reassembler::default();
-    let mut look_at = Instant::now();
-    let mut rounds = interval(ROUND);
-    rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    loop {
-        tokio::select! {
-            now = rounds.tick() => {
-                gossip.set_members(&peers(core)).await?;
-                if now >= look_at {
-                    let has_changed = gossip.say(&changing_facts(core)).await;
-                    look_at = now + if has_changed { MOVES_INTERVAL } else { LOOK_INTERVAL };
+impl FactsTask {
+    pub(crate) fn new(members: Arc<Members>, store: Arc<Store>, outbox: Arc<Outbox>) -> Self {
+        let limiter = Limiter::default();
+        Self {
+            members,
+            store,
+            outbox,
+            limiter,
+        }
+    }
+
+    /// Gossips for ever.
+    pub(crate) async fn run(self, arrivals: mpsc::Receiver<Arrival>) {
+        if let Err(error) = self.serve(arrivals).await {
+            error!(%error, "the node facts cannot be gossiped");
+        }
+    }
+
+    async fn serve(&self, mut arrivals: mpsc::Receiver<Arrival>) -> anyhow::Result<()> {
+        let (me, rng) = (self.members.snapshot().me, rand::make_rng());
+        let mut gossip =
+            Scuttlebutt::new(me, &self.members.profile().fingerprint.cluster, rng).await?;
+        gossip.say(&self.own_facts()).await;
+        let mut fragmenter = Fragmenter::new(self.members.opening().generation);
+        let mut reassembler = Reassembler::default();
+        let mut look_at = Instant::now();
+        let mut rounds = interval(ROUND);
+        rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            tokio::select! {
+                now = rounds.tick() => {
+                    gossip.set_members(&self.peers()).await?;
+                    if now >= look_at {
+                        let has_changed = gossip.say(&self.changing_facts()).await;
+                        look_at = now + if has_changed { MOVES_INTERVAL } else { LOOK_INTERVAL };
+                    }
+                    gossip.round();
+                    self.publish(&mut gossip).await;
                 }
-                gossip.round();
-                publish(core, &mut gossip).await;
+                Some(arrival) = arrivals.recv() => {
+                    let from = arrival.1;
+                    if let Err(error) = self.receive(&mut gossip, &mut reassembler, arrival).await {
+                        self.outbox.counters().facts_dropped_malformed.one();
+                        log_limited!(self.limiter, "facts malformed" => warn, %from, %error, "dropped node facts");
+                    }
+                }
             }
-            Some(arrival) = arrivals.recv() => {
-                let from = arrival.1;
-                if let Err(error) = receive(core, &mut gossip, &mut reassembler, arrival).await {
-                    core.counters.facts_dropped_malformed.one();
-                    log_limited!(core, "facts malformed" => warn, %from, %error, "dropped node facts");
+            for (to, message) in gossip.effects().sends.drain(..) {
+                match message
+                    .encode()
+                    .and_then(|bytes| fragmenter.payloads(&bytes))
+                {
+                    Ok(payloads) => payloads
+                        .iter()
+                        .for_each(|payload| self.outbox.send(to, payload)),
+                    Err(_) => self.outbox.counters().udp_send_failed.one(),
                 }
             }
         }
-        for (to, message) in gossip.effects.sends.drain(..) {
-            match message
-                .encode()
-                .and_then(|bytes| fragmenter.payloads(&bytes))
-            {
-                Ok(payloads) => payloads.iter().for_each(|payload| outbox.send(to, payload)),
-                Err(_) => core.counters.udp_send_failed.one(),
-            }
+    }
+
+    /// Handles the message that this datagram completes, if there is one.
+    async fn receive(
+        &self,
+        gossip: &mut Scuttlebutt,
+        reassembler: &mut Reassembler,
+        (sender, from, datagram): Arrival,
+    ) -> anyhow::Result<()> {
+        let message = match datagram {
+            Datagram::Facts(bytes) => Some(bytes),
+            Datagram::FactsPart(part) => reassembler
+                .push(self.members.clock().now().mono, sender, part)
+                .ok()
+                .context("an invalid part of a message")?,
+            Datagram::Control(_) | Datagram::OlderControl(_) | Datagram::Time(_) => None,
+        };
+        match message {
+            Some(bytes) => gossip.receive((sender, from), &bytes).await,
+            None => Ok(()),
         }
     }
-}
 
-/// Handles the message that this datagram completes, if there is one.
-async fn receive(
-    core: &Core,
-    gossip: &mut Scuttlebutt,
-    reassembler: &mut Reassembler,
-    (sender, from, datagram): Arrival,
-) -> anyhow::Result<()> {
-    let message = match datagram {
-        Datagram::Facts(bytes) => Some(bytes),
-        Datagram::FactsPart(part) => reassembler
-            .push(core.clock.now().mono, sender, part)
-            .ok()
-            .context("an invalid part of a message")?,
-        Datagram::Control(_) | Datagram::OlderControl(_) | Datagram::Time(_) => None,
-    };
-    match message {
-        Some(bytes) => gossip.receive((sender, from), &bytes).await,
-        None => Ok(()),
+    /// The members, and whether each is active.
+    fn peers(&self) -> Vec<FactsPeer> {
+        let peer = |member: &Member| FactsPeer {
+            identity: member.identity,
+            is_active: member.state.is_active(),
+        };
+        self.members.snapshot().members.values().map(peer).collect()
     }
-}
 
-/// The members, and whether each is active.
-fn peers(core: &Core) -> Vec<FactsPeer> {
-    let peer = |member: &Member| FactsPeer {
-        identity: member.identity,
-        is_active: member.state.is_active(),
-    };
-    core.roster().members.values().map(peer).collect()
-}
-
-/// Tells the other tasks what the last round has brought.
-async fn publish(core: &Core, gossip: &mut Scuttlebutt) {
-    let effects = &mut gossip.effects;
-    core.counters
-        .facts_restarts
-        .add(take(&mut effects.restarts));
-    if !effects.heard.is_empty() {
-        // If the channel is full, membership is busy, and these nodes will be named again.
-        let heard = take(&mut effects.heard).into_values().collect();
-        let _ = core.commands.try_send(Input::Heard(heard));
+    /// Tells the other tasks what the last round has brought.
+    async fn publish(&self, gossip: &mut Scuttlebutt) {
+        let effects = gossip.effects();
+        self.outbox
+            .counters()
+            .facts_restarts
+            .add(take(&mut effects.restarts));
+        if !effects.heard.is_empty() {
+            // If the channel is full, membership is busy, and these nodes will be named again.
+            let heard = take(&mut effects.heard).into_values().collect();
+            let _ = self.members.commands().try_send(Input::Heard(heard));
+        }
+        if take(&mut effects.has_news) {
+            let before = self.members.facts().borrow().clone();
+            let mut table = FactsTable::new();
+            let reading = gossip.read(|member, state| {
+                // After a restart, the earlier facts give the name until the new ones arrive.
+                let earlier = || before.get(&member.id).cloned();
+                let facts = state.and_then(facts_of).or_else(earlier);
+                table.extend(facts.map(|facts| (member.id, facts)));
+            });
+            reading.await;
+            self.members.publish_facts(table);
+        }
     }
-    if take(&mut effects.has_news) {
-        let before = core.facts.borrow().clone();
-        let mut table = FactsTable::new();
-        let reading = gossip.read(|member, state| {
-            // After a restart, the earlier facts give the name until the new ones arrive.
-            let earlier = || before.get(&member.id).cloned();
-            let facts = state.and_then(facts_of).or_else(earlier);
-            table.extend(facts.map(|facts| (member.id, facts)));
-        });
-        reading.await;
-        core.facts.send_replace(Arc::new(table));
-    }
-}
 
-/// This node's facts. They are always short: a bounded name, addresses, and the program's version.
-fn own_facts(core: &Core) -> Vec<(&'static str, String)> {
-    let profile = &core.profile;
-    let mut facts = vec![
-        (NAME, profile.name.clone()),
-        (CLUSTER, profile.cluster_addr.to_string()),
-        (VERSION, env!("CARGO_PKG_VERSION").to_owned()),
-    ];
-    for (fact, addr) in [(CLIENT, profile.client_addr), (TLS, profile.tls_addr)] {
-        facts.extend(addr.map(|addr| (fact, addr.to_string())));
+    /// This node's facts. They are always short: a bounded name, addresses, and the program's version.
+    fn own_facts(&self) -> Vec<(&'static str, String)> {
+        let profile = self.members.profile();
+        let mut facts = vec![
+            (NAME, profile.name.clone()),
+            (CLUSTER, profile.cluster_addr.to_string()),
+            (VERSION, env!("CARGO_PKG_VERSION").to_owned()),
+        ];
+        for (fact, addr) in [(CLIENT, profile.client_addr), (TLS, profile.tls_addr)] {
+            facts.extend(addr.map(|addr| (fact, addr.to_string())));
+        }
+        invariant!(facts.iter().map(|(k, v)| k.len() + v.len()).sum::<usize>() <= FACTS_BYTES_MAX);
+        facts
     }
-    invariant!(facts.iter().map(|(k, v)| k.len() + v.len()).sum::<usize>() <= FACTS_BYTES_MAX);
-    facts
-}
 
-/// This node's progress and the state of its disk.
-fn changing_facts(core: &Core) -> [(&'static str, String); 3] {
-    let (progress, placement) = own_progress(core);
-    let [moves, roster] = progress_words(&progress, placement);
-    let bad_disk = match core.store.disk.view().state {
-        "healthy" | "none" => "",
-        state => state,
-    };
-    [
-        (MOVES, moves),
-        (ROSTER, roster),
-        (DISK, bad_disk.to_owned()),
-    ]
+    /// This node's progress and the state of its disk.
+    fn changing_facts(&self) -> [(&'static str, String); 3] {
+        let (progress, placement) = self.members.own_progress();
+        let [moves, roster] = progress_words(&progress, placement);
+        let bad_disk = match self.store.health().view().state {
+            "healthy" | "none" => "",
+            state => state,
+        };
+        [
+            (MOVES, moves),
+            (ROSTER, roster),
+            (DISK, bad_disk.to_owned()),
+        ]
+    }
 }
 
 fn progress_words(one: &SeatProgress, (version, hash): (u64, u64)) -> [String; 2] {

@@ -13,13 +13,17 @@ use netdb_core::machine::Machine;
 use netdb_gossip::membership::Membership;
 use netdb_gossip::timekeeping::{Agreement, Input, Notice, Output, TimeMessage, Timekeeper};
 use netdb_gossip::wire::Datagram;
+use netdb_node::Data;
 
+use super::members::{Clocks, Members};
 use super::udp_sender::Outbox;
-use crate::core::{Clocks, Core};
+use crate::transport::links::Links;
 
 /// Sends and answers clock messages, and sets the node's time.
 pub(crate) struct Timekeeping {
-    core: Arc<Core>,
+    members: Arc<Members>,
+    node: Arc<Data>,
+    links: Arc<Links>,
     outbox: Arc<Outbox>,
     keeper: Timekeeper,
     /// Number of links and of other members when they were last examined.
@@ -27,13 +31,23 @@ pub(crate) struct Timekeeping {
 }
 
 impl Timekeeping {
-    /// `session` must differ after each start.
-    pub(crate) fn new(core: Arc<Core>, outbox: Arc<Outbox>, session: u64) -> Self {
-        let keeper = Timekeeper::new(core.profile.id, session, core.clock.system());
+    pub(crate) fn new(
+        members: Arc<Members>,
+        node: Arc<Data>,
+        links: Arc<Links>,
+        outbox: Arc<Outbox>,
+    ) -> Self {
+        let keeper = Timekeeper::new(
+            members.profile().id,
+            members.opening().generation,
+            members.clock().system(),
+        );
         // Nothing expired is removed until the members' clocks are known.
-        core.data.copies().remove_expired_since(u64::MAX);
+        node.copies().remove_expired_since(u64::MAX);
         Self {
-            core,
+            members,
+            node,
+            links,
             outbox,
             keeper,
             seen: (0, 0),
@@ -47,25 +61,24 @@ impl Timekeeping {
             sender,
             message,
         };
-        self.keeper.handle(self.core.clock.system(), input);
+        self.keeper.handle(self.members.clock().system(), input);
         self.execute();
     }
 
     /// Updates the list of members if links or members have changed, and does what is due.
     pub(super) fn tick(&mut self, membership: &mut Membership) {
-        let now = self.core.clock.system();
+        let now = self.members.clock().system();
         let is_due = self.keeper.poll_timeout().is_some_and(|at| at <= now.mono);
-        let view = self.core.data.view();
-        let seen = (self.core.links.count(), view.members.len());
+        let view = self.node.view();
+        let seen = (self.links.count(), view.members.len());
         if is_due || seen != self.seen {
             self.seen = seen;
             let far = self.keeper.round_trips().filter(|(id, _)| view.is_far(*id));
             membership.set_round_trips(far.collect());
             let active = membership.members().filter(|m| m.state.is_active());
             let active = active.map(|m| (m.identity.id, m.identity.addr));
-            let reachable: BTreeMap<_, _> = active
-                .filter(|(id, _)| self.core.links.is_up(*id))
-                .collect();
+            let reachable: BTreeMap<_, _> =
+                active.filter(|(id, _)| self.links.is_up(*id)).collect();
             // Crashed members count for a majority, as elsewhere.
             let with_addr = |id: &NodeId| (*id, reachable.get(id).copied());
             let members = view.members.iter().map(with_addr).collect();
@@ -80,31 +93,24 @@ impl Timekeeping {
             match output {
                 Output::Send { to, message } => match Datagram::<()>::Time(message).encode() {
                     Ok(payload) => self.outbox.send(to, &payload),
-                    Err(_) => self.core.counters.udp_send_failed.one(),
+                    Err(_) => self.outbox.counters().udp_send_failed.one(),
                 },
                 Output::Notice(notice) => log(notice),
             }
         }
-        let now = self.core.clock.system().mono;
+        let now = self.members.clock().system().mono;
         // Before the time changes, so that nothing is removed according to a doubtful time.
         let since_ms = self.keeper.expiries_since_ms(now);
-        self.core.data.copies().remove_expired_since(since_ms);
-        self.core.clock.set_offset(self.keeper.offset_ms());
-        *self.core.clocks.lock() = Clocks {
+        self.node.copies().remove_expired_since(since_ms);
+        self.members.clock().set_offset(self.keeper.offset_ms());
+        self.members.publish_clocks(Clocks {
             agreement: self.keeper.agreement(),
             agreement_since: self.keeper.agreement_since(),
             ahead_ms: self.keeper.clock_ahead_ms(),
             members_ahead_ms: self.keeper.clocks_ahead_ms().collect(),
             round_trips: self.keeper.round_trips().collect(),
-        };
+        });
     }
-}
-
-/// Whether the node knows the members' time, so that clients can choose expiries by it.
-pub(crate) fn knows_time(core: &Core) -> bool {
-    let clocks = core.clocks.lock();
-    let can_ask = core.links.count() > 0;
-    !can_ask || clocks.agreement != Agreement::Unheard && !clocks.members_ahead_ms.is_empty()
 }
 
 fn log(notice: Notice) {

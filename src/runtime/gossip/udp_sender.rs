@@ -28,6 +28,16 @@ impl Outbox {
         }
     }
 
+    /// The same socket, for the task that receives.
+    pub(super) fn share_socket(&self) -> std::io::Result<UdpSocket> {
+        self.socket.try_clone()
+    }
+
+    /// Where the gossip counts its datagrams.
+    pub(super) fn counters(&self) -> &Arc<Counters> {
+        &self.counters
+    }
+
     /// Seals and sends one payload, or drops it if the kernel does not accept it at once.
     pub(super) fn send(&self, to: SocketAddr, payload: &[u8]) {
         if link_faults::is_cut(to) {

@@ -18,15 +18,13 @@ use tokio::time::{Instant, MissedTickBehavior, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::{known, offence, receive};
-use crate::core::Core;
+use super::Peers;
 use crate::plane::commits::LongCommit;
 use crate::system::background::aside;
 use crate::system::limiter::log_limited;
 use crate::transport::introduction::{Introduced, NOBODY};
 use crate::transport::queue::LONG_BYTES;
 use crate::transport::stream::{BEAT, Frame, FrameWriter, StreamError, silence_max};
-use crate::upgrade::lookout;
 
 /// Most streams whose peer has not introduced itself yet. Each takes a small buffer. If there are
 /// more, the oldest is dropped: a peer introduces itself within a few round trips, so the oldest
@@ -52,149 +50,169 @@ const ERROR_PAUSE: Duration = Duration::from_millis(50);
 /// The newest stream of each peer. It is ended when the peer opens another one.
 type Newest = Mutex<BTreeMap<NodeId, CancellationToken>>;
 
-/// Accepts peers.
-pub(crate) async fn run(core: Arc<Core>, listener: TcpListener) {
-    // Streams whose peer has not introduced itself yet, oldest first.
-    let mut strangers = VecDeque::new();
-    let streams = Arc::new(Semaphore::new(STREAMS_MAX));
-    let newest = Arc::new(Newest::default());
-    loop {
-        let (stream, from) = match listener.accept().await {
-            Ok(accepted) => accepted,
-            Err(error) => {
-                log_limited!(core, "accept" => warn, %error, "accepting a peer failed");
-                sleep(ERROR_PAUSE).await;
+impl Peers {
+    /// Accepts peers.
+    pub(crate) async fn accept(self: Arc<Self>, listener: TcpListener) {
+        // Streams whose peer has not introduced itself yet, oldest first.
+        let mut strangers = VecDeque::new();
+        let streams = Arc::new(Semaphore::new(STREAMS_MAX));
+        let newest = Arc::new(Newest::default());
+        loop {
+            let (stream, from) = match listener.accept().await {
+                Ok(accepted) => accepted,
+                Err(error) => {
+                    log_limited!(self.limiter, "accept" => warn, %error, "accepting a peer failed");
+                    sleep(ERROR_PAUSE).await;
+                    continue;
+                }
+            };
+            let Ok(permit) = streams.clone().try_acquire_owned() else {
+                self.counters.streams_over_limit.one();
+                log_limited!(self.limiter, "streams" => warn, %from, "dropped a stream: there are too many");
                 continue;
-            }
-        };
-        let Ok(permit) = streams.clone().try_acquire_owned() else {
-            core.counters.streams_over_limit.one();
-            log_limited!(core, "streams" => warn, %from, "dropped a stream: there are too many");
-            continue;
-        };
-        let displaced = admit(&core, &mut strangers);
-        let (task_core, newest) = (core.clone(), newest.clone());
-        core.spawn(core.until_stopped(async move {
-            serve(&task_core, &newest, stream, from, displaced).await;
-            drop(permit);
-        }));
-    }
-}
-
-/// Serves one stream, from its first byte to its end.
-async fn serve(
-    core: &Core,
-    newest: &Newest,
-    stream: TcpStream,
-    from: SocketAddr,
-    displaced: CancellationToken,
-) {
-    let introduction = timeout(INTRODUCTION_TIMEOUT, receive(core, stream));
-    let introduced = tokio::select! {
-        () = displaced.cancelled() => Err(StreamError::Displaced),
-        introduced = introduction => introduced.unwrap_or(Err(StreamError::HandshakeTimeout)),
-    };
-    // From now on the stream does not count as a stranger's, even if the introduction failed.
-    displaced.cancel();
-    let end = match introduced {
-        Ok(introduced) if introduced.peer.identity.id == NOBODY => {
-            lookout::answer(core, introduced).await
-        }
-        Ok(introduced) => {
-            let identity = introduced.peer.identity;
-            let peer = identity.id;
-            // A peer uses one stream only, so its old one belongs to a broken connection.
-            let replaced = CancellationToken::new();
-            if let Some(old) = newest.lock().insert(peer, replaced.clone()) {
-                old.cancel();
-            }
-            let listening = async {
-                known(core, &identity).await?;
-                listen(core, introduced).await
             };
-            let end = tokio::select! {
-                () = replaced.cancelled() => StreamError::Closed,
-                Err(end) = listening => end,
-            };
-            let mut newest = newest.lock();
-            if !replaced.is_cancelled() {
-                newest.remove(&peer);
-                core.surveys.lose(peer);
-            }
-            end
+            let displaced = self.admit(&mut strangers);
+            let (peers, newest) = (self.clone(), newest.clone());
+            self.tasks.spawn_until_stopped(async move {
+                peers.serve_incoming(&newest, stream, from, displaced).await;
+                drop(permit);
+            });
         }
-        Err(error) => error,
-    };
-    match offence(core, &end, "stream") {
-        Some(more) => warn!(%from, error = %end, more, "dropped a stream"),
-        None => debug!(%from, reason = %end, "stream ended"),
     }
-}
 
-/// Handles a peer's messages, and sends heartbeats.
-async fn listen(core: &Core, introduced: Introduced) -> Result<Infallible, StreamError> {
-    let Introduced {
-        mut reader,
-        writer,
-        peer,
-    } = introduced;
-    let from = peer.identity.id;
-    let writer = Arc::new(tokio::sync::Mutex::new(writer));
-    let has_long_frame = Arc::new(AtomicBool::new(false));
-    let (commit, frame) = (core.whole_commits.long.clone(), Arc::clone(&has_long_frame));
-    let beating = beat_while_busy(commit, frame, Arc::clone(&writer));
-    let _beating = AbortOnDropHandle::new(tokio::spawn(beating));
-    let mut beat = tokio::time::interval(BEAT);
-    beat.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut heard = Instant::now();
-    let mut pinged = 0;
-    let mut is_new = true;
-    let mut names = ActorNames::default();
-    // Buffers that are reused for every frame.
-    let (mut room, mut effects) = (Vec::new(), Vec::new());
-    core.surveys.hear(from);
-    // Without this link, the answers to the peer's first messages would be lost.
-    let _ = timeout(LINK_WAIT, core.links.opened(from)).await;
-    loop {
-        tokio::select! {
-            biased;
-            _ = beat.tick() => {
-                if heard.elapsed() > silence_max(core.data.view().round_trip(from)) {
-                    reader.last_chance().await?;
-                }
-                writer.lock().await.send(&Frame::Pong(pinged)).await?;
+    /// Serves one stream, from its first byte to its end.
+    async fn serve_incoming(
+        &self,
+        newest: &Newest,
+        stream: TcpStream,
+        from: SocketAddr,
+        displaced: CancellationToken,
+    ) {
+        let introduction = timeout(INTRODUCTION_TIMEOUT, self.greet(stream));
+        let introduced = tokio::select! {
+            () = displaced.cancelled() => Err(StreamError::Displaced),
+            introduced = introduction => introduced.unwrap_or(Err(StreamError::HandshakeTimeout)),
+        };
+        // From now on the stream does not count as a stranger's, even if the introduction failed.
+        displaced.cancel();
+        let end = match introduced {
+            Ok(introduced) if introduced.peer.identity.id == NOBODY => {
+                self.lookout.answer(introduced).await
             }
-            read = reader.read() => {
-                read?;
-                // Only the first bytes show that the peer has begun to answer on this stream.
-                if std::mem::take(&mut is_new) {
-                    core.links.note_relinked(from);
+            Ok(introduced) => {
+                let identity = introduced.peer.identity;
+                let peer = identity.id;
+                // A peer uses one stream only, so its old one belongs to a broken connection.
+                let replaced = CancellationToken::new();
+                if let Some(old) = newest.lock().insert(peer, replaced.clone()) {
+                    old.cancel();
                 }
-                core.surveys.hear(from);
-                while let Some(bytes) = reader.arrived()? {
-                    core.links.note_received(bytes.len());
-                    let is_long = bytes.len() > LONG_BYTES;
-                    has_long_frame.store(is_long, Ordering::Relaxed);
-                    let decode = || Frame::decode_with(&bytes, &mut names, std::mem::take(&mut room));
-                    match aside(is_long, decode)? {
-                        Frame::Batch(mut messages) => {
-                            if is_long && matches!(messages.last(), Some(PeerMessage::Group(_))) {
-                                core.whole_commits.long.expect(bytes.len());
-                            }
-                            core.receive(from, &mut messages, &mut effects);
-                            room = messages;
-                        }
-                        Frame::Ping(number) => pinged = number,
-                        Frame::Refused(reason) => return Err(StreamError::Refused(reason)),
-                        Frame::Hello(_) | Frame::Pong(_) | Frame::Answer(_) => return Err(StreamError::OutOfOrder),
+                let listening = async {
+                    self.known(&identity).await?;
+                    self.listen(introduced).await
+                };
+                let end = tokio::select! {
+                    () = replaced.cancelled() => StreamError::Closed,
+                    Err(end) = listening => end,
+                };
+                let mut newest = newest.lock();
+                if !replaced.is_cancelled() {
+                    newest.remove(&peer);
+                    self.surveys.lose(peer);
+                }
+                end
+            }
+            Err(error) => error,
+        };
+        match self.offence(&end, "stream") {
+            Some(more) => warn!(%from, error = %end, more, "dropped a stream"),
+            None => debug!(%from, reason = %end, "stream ended"),
+        }
+    }
+
+    /// Handles a peer's messages, and sends heartbeats.
+    async fn listen(&self, introduced: Introduced) -> Result<Infallible, StreamError> {
+        let Introduced {
+            mut reader,
+            writer,
+            peer,
+        } = introduced;
+        let from = peer.identity.id;
+        let writer = Arc::new(tokio::sync::Mutex::new(writer));
+        let has_long_frame = Arc::new(AtomicBool::new(false));
+        let (commit, frame) = (
+            self.plane.commits().long().clone(),
+            Arc::clone(&has_long_frame),
+        );
+        let beating = beat_while_busy(commit, frame, Arc::clone(&writer));
+        let _beating = AbortOnDropHandle::new(tokio::spawn(beating));
+        let mut beat = tokio::time::interval(BEAT);
+        beat.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut heard = Instant::now();
+        let mut pinged = 0;
+        let mut is_new = true;
+        let mut names = ActorNames::default();
+        // Buffers that are reused for every frame.
+        let (mut room, mut effects) = (Vec::new(), Vec::new());
+        self.surveys.hear(from);
+        // Without this link, the answers to the peer's first messages would be lost.
+        let _ = timeout(LINK_WAIT, self.links.opened(from)).await;
+        loop {
+            tokio::select! {
+                biased;
+                _ = beat.tick() => {
+                    if heard.elapsed() > silence_max(self.node.view().round_trip(from)) {
+                        reader.last_chance().await?;
                     }
-                    has_long_frame.store(false, Ordering::Relaxed);
-                    // Long batches must not keep other tasks of this thread waiting.
-                    tokio::task::consume_budget().await;
+                    writer.lock().await.send(&Frame::Pong(pinged)).await?;
                 }
-                heard = Instant::now();
+                read = reader.read() => {
+                    read?;
+                    // Only the first bytes show that the peer has begun to answer on this stream.
+                    if std::mem::take(&mut is_new) {
+                        self.links.note_relinked(from);
+                    }
+                    self.surveys.hear(from);
+                    while let Some(bytes) = reader.arrived()? {
+                        self.links.note_received(bytes.len());
+                        let is_long = bytes.len() > LONG_BYTES;
+                        has_long_frame.store(is_long, Ordering::Relaxed);
+                        let decode = || Frame::decode_with(&bytes, &mut names, std::mem::take(&mut room));
+                        match aside(is_long, decode)? {
+                            Frame::Batch(mut messages) => {
+                                if is_long && matches!(messages.last(), Some(PeerMessage::Group(_))) {
+                                    self.plane.commits().long().expect(bytes.len());
+                                }
+                                self.plane.receive(from, &mut messages, &mut effects);
+                                room = messages;
+                            }
+                            Frame::Ping(number) => pinged = number,
+                            Frame::Refused(reason) => return Err(StreamError::Refused(reason)),
+                            Frame::Hello(_) | Frame::Pong(_) | Frame::Answer(_) => return Err(StreamError::OutOfOrder),
+                        }
+                        has_long_frame.store(false, Ordering::Relaxed);
+                        // Long batches must not keep other tasks of this thread waiting.
+                        tokio::task::consume_budget().await;
+                    }
+                    heard = Instant::now();
+                }
             }
         }
+    }
+
+    /// Registers a new stream. Its token is cancelled when the stream must make room for another. The
+    /// stream cancels the token itself once the introduction is over.
+    fn admit(&self, strangers: &mut VecDeque<CancellationToken>) -> CancellationToken {
+        strangers.retain(|token| !token.is_cancelled());
+        if strangers.len() >= STRANGERS_MAX
+            && let Some(oldest) = strangers.pop_front()
+        {
+            self.counters.streams_over_limit.one();
+            oldest.cancel();
+        }
+        let token = CancellationToken::new();
+        strangers.push_back(token.clone());
+        token
     }
 }
 
@@ -219,19 +237,4 @@ async fn beat_while_busy(
             return;
         }
     }
-}
-
-/// Registers a new stream. Its token is cancelled when the stream must make room for another. The
-/// stream cancels the token itself once the introduction is over.
-fn admit(core: &Core, strangers: &mut VecDeque<CancellationToken>) -> CancellationToken {
-    strangers.retain(|token| !token.is_cancelled());
-    if strangers.len() >= STRANGERS_MAX
-        && let Some(oldest) = strangers.pop_front()
-    {
-        core.counters.streams_over_limit.one();
-        oldest.cancel();
-    }
-    let token = CancellationToken::new();
-    strangers.push_back(token.clone());
-    token
 }

@@ -13,8 +13,7 @@ use rand::RngExt;
 use tokio::time::{Instant, MissedTickBehavior, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::{introduce, known, offence};
-use crate::core::Core;
+use super::Peers;
 use crate::transport::introduction::Introduced;
 use crate::transport::link_faults;
 use crate::transport::links::Outgoing;
@@ -30,117 +29,121 @@ const BACKOFF_MIN: Duration = Duration::from_millis(50);
 /// Longest pause, reached by doubling. It limits how long a repaired network stays unused.
 const BACKOFF_MAX: Duration = Duration::from_secs(2);
 
-/// Keeps a link to `peer` until it is cancelled. Stores in `met` which process answered.
-pub(super) async fn keep(
-    core: Arc<Core>,
-    peer: Identity,
-    met: Arc<Mutex<Identity>>,
-    cancelled: CancellationToken,
-) {
-    let mut backoff = BACKOFF_MIN;
-    loop {
-        let dialling = async {
-            let introduced = dial(&core, &peer).await?;
-            // Set before membership knows the process. Otherwise the link would be replaced as soon
-            // as membership learns of it, and answers on it would be lost.
-            *met.lock() = introduced.peer.identity;
-            known(&core, &introduced.peer.identity).await?;
-            Ok(introduced)
-        };
-        let Some(end) = cancelled.run_until_cancelled(dialling).await else {
-            return;
-        };
-        match end {
-            Ok(introduced) => {
-                backoff = BACKOFF_MIN;
-                let end = run(&core, introduced, &cancelled).await;
-                if cancelled.is_cancelled() {
-                    return;
+impl Peers {
+    /// Keeps a link to `peer` until it is cancelled. Stores in `met` which process answered.
+    pub(super) async fn keep_link(
+        self: Arc<Self>,
+        peer: Identity,
+        met: Arc<Mutex<Identity>>,
+        cancelled: CancellationToken,
+    ) {
+        let mut backoff = BACKOFF_MIN;
+        loop {
+            let dialling = async {
+                let introduced = self.dial(&peer).await?;
+                // Set before membership knows the process. Otherwise the link would be replaced as soon
+                // as membership learns of it, and answers on it would be lost.
+                *met.lock() = introduced.peer.identity;
+                self.known(&introduced.peer.identity).await?;
+                Ok(introduced)
+            };
+            let Some(end) = cancelled.run_until_cancelled(dialling).await else {
+                return;
+            };
+            match end {
+                Ok(introduced) => {
+                    backoff = BACKOFF_MIN;
+                    let end = self.run_link(introduced, &cancelled).await;
+                    if cancelled.is_cancelled() {
+                        return;
+                    }
+                    debug!(peer = %peer.id, addr = %peer.addr, reason = %end, "link down");
                 }
-                debug!(peer = %peer.id, addr = %peer.addr, reason = %end, "link down");
+                Err(error) => match self.offence(&error, "dial") {
+                    Some(more) => {
+                        warn!(peer = %peer.id, addr = %peer.addr, %error, more, "no link to a member");
+                    }
+                    None => {
+                        debug!(peer = %peer.id, addr = %peer.addr, %error, "no link to a member")
+                    }
+                },
             }
-            Err(error) => match offence(&core, &error, "dial") {
-                Some(more) => {
-                    warn!(peer = %peer.id, addr = %peer.addr, %error, more, "no link to a member");
-                }
-                None => debug!(peer = %peer.id, addr = %peer.addr, %error, "no link to a member"),
-            },
-        }
-        let jittered = backoff.mul_f64(rand::rng().random_range(0.5..1.5));
-        backoff = (backoff * 2).min(BACKOFF_MAX);
-        let pause = cancelled.run_until_cancelled(sleep(jittered));
-        if pause.await.is_none() {
-            return;
+            let jittered = backoff.mul_f64(rand::rng().random_range(0.5..1.5));
+            backoff = (backoff * 2).min(BACKOFF_MAX);
+            let pause = cancelled.run_until_cancelled(sleep(jittered));
+            if pause.await.is_none() {
+                return;
+            }
         }
     }
-}
 
-async fn dial(core: &Core, peer: &Identity) -> Result<Introduced, StreamError> {
-    let dialled = timeout(DIAL_TIMEOUT, async {
-        if link_faults::is_cut(peer.addr) {
-            std::future::pending::<()>().await;
-        }
-        introduce(core, peer).await
-    });
-    dialled.await.map_err(|_| StreamError::HandshakeTimeout)?
-}
-
-/// Serves a link that is up. Returns why it went down.
-async fn run(core: &Core, introduced: Introduced, cancelled: &CancellationToken) -> StreamError {
-    let Introduced {
-        mut reader,
-        writer,
-        peer,
-    } = introduced;
-    let id = peer.identity.id;
-    let outgoing = Arc::new(Outgoing::new(writer));
-    core.links.open(id, &outgoing);
-    core.counters.links_opened.one();
-    debug!(peer = %id, name = peer.name, addr = %peer.identity.addr, "link up");
-    let end = tokio::select! {
-        () = cancelled.cancelled() => StreamError::Closed,
-        Err(end) = serve(core, id, &mut reader, &outgoing) => end,
-    };
-    core.links.close(id, &outgoing);
-    core.counters.links_closed.one();
-    for message in outgoing.close().await {
-        core.counters.dropped(&message);
+    async fn dial(&self, peer: &Identity) -> Result<Introduced, StreamError> {
+        let dialled = timeout(DIAL_TIMEOUT, async {
+            if link_faults::is_cut(peer.addr) {
+                std::future::pending::<()>().await;
+            }
+            self.introduce(peer).await
+        });
+        dialled.await.map_err(|_| StreamError::HandshakeTimeout)?
     }
-    end
-}
 
-/// Writes to a link and hears its heartbeats, until it breaks.
-async fn serve(
-    core: &Core,
-    peer: NodeId,
-    reader: &mut FrameReader,
-    outgoing: &Outgoing,
-) -> Result<Infallible, StreamError> {
-    let mut beat = tokio::time::interval(BEAT);
-    beat.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut heard = Instant::now();
-    let mut beats = 0_u64;
-    let persist = || _ = core.data.copies().flush();
-    loop {
-        tokio::select! {
-            biased;
-            _ = beat.tick() => {
-                let silence_max = silence_max(core.data.view().round_trip(peer));
-                if heard.elapsed() > silence_max {
-                    reader.last_chance().await?;
-                }
-                beats = beats.wrapping_add(1);
-                while_hearing(reader, outgoing.beat(beats, silence_max)).await?;
-            }
-            read = hear(reader) => read?,
-            () = outgoing.handed_over.notified() => {
-                let before = Instant::now();
-                while_hearing(reader, outgoing.write(&persist)).await?;
-                // The peer has taken the bytes, even if its heartbeats are late on a full link.
-                heard += before.elapsed();
-            }
+    /// Serves a link that is up. Returns why it went down.
+    async fn run_link(&self, introduced: Introduced, cancelled: &CancellationToken) -> StreamError {
+        let Introduced {
+            mut reader,
+            writer,
+            peer,
+        } = introduced;
+        let id = peer.identity.id;
+        let outgoing = Arc::new(Outgoing::new(writer));
+        self.links.open(id, &outgoing);
+        self.counters.links_opened.one();
+        debug!(peer = %id, name = peer.name, addr = %peer.identity.addr, "link up");
+        let end = tokio::select! {
+            () = cancelled.cancelled() => StreamError::Closed,
+            Err(end) = self.serve_outgoing(id, &mut reader, &outgoing) => end,
+        };
+        self.links.close(id, &outgoing);
+        self.counters.links_closed.one();
+        for message in outgoing.close().await {
+            self.counters.dropped(&message);
         }
-        heard = heard.max(reader.heard());
+        end
+    }
+
+    /// Writes to a link and hears its heartbeats, until it breaks.
+    async fn serve_outgoing(
+        &self,
+        peer: NodeId,
+        reader: &mut FrameReader,
+        outgoing: &Outgoing,
+    ) -> Result<Infallible, StreamError> {
+        let mut beat = tokio::time::interval(BEAT);
+        beat.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut heard = Instant::now();
+        let mut beats = 0_u64;
+        let persist = || _ = self.node.copies().flush();
+        loop {
+            tokio::select! {
+                biased;
+                _ = beat.tick() => {
+                    let silence_max = silence_max(self.node.view().round_trip(peer));
+                    if heard.elapsed() > silence_max {
+                        reader.last_chance().await?;
+                    }
+                    beats = beats.wrapping_add(1);
+                    while_hearing(reader, outgoing.beat(beats, silence_max)).await?;
+                }
+                read = hear(reader) => read?,
+                () = outgoing.handed_over() => {
+                    let before = Instant::now();
+                    while_hearing(reader, outgoing.write(&persist)).await?;
+                    // The peer has taken the bytes, even if its heartbeats are late on a full link.
+                    heard += before.elapsed();
+                }
+            }
+            heard = heard.max(reader.heard());
+        }
     }
 }
 
@@ -202,8 +205,8 @@ mod tests {
         let (_unread, mut peer) = halves((&counters, &long), right, accepted.into_split());
 
         // More than the sockets hold.
-        writer.sink.out.resize(32 * 1024 * 1024, 0);
-        let mut writing = pin!(while_hearing(&mut reader, writer.sink.flush()));
+        writer.fill(32 * 1024 * 1024);
+        let mut writing = pin!(while_hearing(&mut reader, writer.sink().flush()));
         for _ in 0..silence_max(Duration::ZERO).as_millis() / BEAT.as_millis() + 2 {
             peer.send(&Frame::Pong(0)).await.unwrap();
             assert!(timeout(BEAT, &mut writing).await.is_err(), "it waits");

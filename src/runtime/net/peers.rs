@@ -14,9 +14,7 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::DropGuard;
 
-use super::dial;
-use crate::core::Core;
-use crate::gossip::members::note_parted;
+use super::Peers;
 use crate::transport::stream::BEAT;
 
 /// How long a member that is reported as failed may refute that, while it is heard on its link. As a
@@ -66,55 +64,86 @@ impl Verdicts {
     }
 }
 
-/// Follows membership and the links.
-pub(crate) async fn run(core: Arc<Core>) {
-    let mut changes = core.roster.subscribe();
-    let mut dialled = BTreeMap::new();
-    let mut verdicts = Verdicts::default();
-    let mut told = Told::default();
-    loop {
-        let (now, roster) = (Instant::now(), core.roster());
-        let doubted = verdicts.doubted(now, roster.members.values(), |id| core.links.heard(id));
-        let (mut live, mut gone) = (BTreeMap::new(), BTreeSet::new());
-        for (id, member) in &roster.members {
-            if !member.state.is_active() && !doubted.contains_key(id) {
-                gone.insert(*id);
-            } else if *id != roster.me.id {
-                live.insert(*id, member.identity);
+impl Peers {
+    /// Follows membership and the links.
+    pub(crate) async fn follow(self: Arc<Self>) {
+        let mut changes = self.members.changes();
+        let mut dialled = BTreeMap::new();
+        let mut verdicts = Verdicts::default();
+        let mut told = Told::default();
+        loop {
+            let (now, roster) = (Instant::now(), self.members.snapshot());
+            let doubted = verdicts.doubted(now, roster.members.values(), |id| self.links.heard(id));
+            let (mut live, mut gone) = (BTreeMap::new(), BTreeSet::new());
+            for (id, member) in &roster.members {
+                if !member.state.is_active() && !doubted.contains_key(id) {
+                    gone.insert(*id);
+                } else if *id != roster.me.id {
+                    live.insert(*id, member.identity);
+                }
+            }
+            self.redial(&live, &mut dialled);
+            self.members.note_parted();
+            self.plane.near_disk(|| self.tell(&live, gone, &mut told));
+            let due = doubted.into_values().min();
+            tokio::select! {
+                // The sender lives as long as `members`.
+                _ = changes.changed() => {}
+                () = self.links.changed() => {}
+                () = sleep_until(due.unwrap_or(now)), if due.is_some() => {}
             }
         }
-        redial(&core, &live, &mut dialled);
-        note_parted(&core);
-        core.near_disk(|| tell(&core, &live, gone, &mut told));
-        let due = doubted.into_values().min();
-        tokio::select! {
-            // The sender lives as long as `core`.
-            _ = changes.changed() => {}
-            () = core.links.changed.notified() => {}
-            () = sleep_until(due.unwrap_or(now)), if due.is_some() => {}
+    }
+
+    /// Opens links to wanted members that have none, at their newest addresses, and ends the links to
+    /// all others. A member that has restarted gets a new link, since the old one is dead.
+    fn redial(
+        self: &Arc<Self>,
+        wanted: &BTreeMap<NodeId, Identity>,
+        dialled: &mut BTreeMap<NodeId, Dialled>,
+    ) {
+        dialled.retain(|id, link| {
+            let wanted = wanted.get(id);
+            wanted.is_some_and(|identity| is_met(identity, &link.met.lock()))
+        });
+        for (&id, &identity) in wanted {
+            dialled.entry(id).or_insert_with(|| {
+                let cancel = self.tasks.stopped().child_token();
+                let met = Arc::new(Mutex::new(identity));
+                let keep = self
+                    .clone()
+                    .keep_link(identity, met.clone(), cancel.clone());
+                self.tasks.spawn(keep);
+                let _cancel = cancel.drop_guard();
+                Dialled { met, _cancel }
+            });
         }
     }
-}
 
-/// Opens links to wanted members that have none, at their newest addresses, and ends the links to
-/// all others. A member that has restarted gets a new link, since the old one is dead.
-fn redial(
-    core: &Arc<Core>,
-    wanted: &BTreeMap<NodeId, Identity>,
-    dialled: &mut BTreeMap<NodeId, Dialled>,
-) {
-    dialled.retain(|id, link| {
-        let wanted = wanted.get(id);
-        wanted.is_some_and(|identity| is_met(identity, &link.met.lock()))
-    });
-    for (&id, &identity) in wanted {
-        dialled.entry(id).or_insert_with(|| {
-            let cancel = core.stopped.child_token();
-            let met = Arc::new(Mutex::new(identity));
-            let keep = dial::keep(core.clone(), identity, met.clone(), cancel.clone());
-            core.spawn(keep);
-            let _cancel = cancel.drop_guard();
-            Dialled { met, _cancel }
+    /// Tells the data plane which members can be reached and which have failed or stopped, if that has
+    /// changed, and which have a new stream.
+    ///
+    /// A suspect whose link is up counts as reachable: the link's heartbeat is better evidence than a
+    /// lost datagram.
+    fn tell(&self, live: &BTreeMap<NodeId, Identity>, gone: BTreeSet<NodeId>, told: &mut Told) {
+        // Taken first, so that the links of these peers count as up.
+        let relinked = self.links.take_relinked();
+
+        let active = live.keys().copied();
+        let reachable: BTreeSet<NodeId> = active.filter(|id| self.links.is_up(*id)).collect();
+        self.plane.act(|now, effects| {
+            if gone != told.gone {
+                told.gone.clone_from(&gone);
+                self.node.cluster().gone(now, gone, effects);
+            }
+            if reachable != told.reachable {
+                debug!(reachable = reachable.len(), "other nodes can be reached");
+                told.reachable.clone_from(&reachable);
+                self.node.cluster().reach(now, reachable, effects);
+            }
+            for peer in relinked.intersection(&told.reachable) {
+                self.node.cluster().relinked(now, *peer, effects);
+            }
         });
     }
 }
@@ -129,33 +158,6 @@ fn is_met(wanted: &Identity, met: &Identity) -> bool {
 struct Told {
     reachable: BTreeSet<NodeId>,
     gone: BTreeSet<NodeId>,
-}
-
-/// Tells the data plane which members can be reached and which have failed or stopped, if that has
-/// changed, and which have a new stream.
-///
-/// A suspect whose link is up counts as reachable: the link's heartbeat is better evidence than a
-/// lost datagram.
-fn tell(core: &Core, live: &BTreeMap<NodeId, Identity>, gone: BTreeSet<NodeId>, told: &mut Told) {
-    // Taken first, so that the links of these peers count as up.
-    let relinked = core.links.take_relinked();
-
-    let active = live.keys().copied();
-    let reachable: BTreeSet<NodeId> = active.filter(|id| core.links.is_up(*id)).collect();
-    core.act(|now, effects| {
-        if gone != told.gone {
-            told.gone.clone_from(&gone);
-            core.data.cluster().gone(now, gone, effects);
-        }
-        if reachable != told.reachable {
-            debug!(reachable = reachable.len(), "other nodes can be reached");
-            told.reachable.clone_from(&reachable);
-            core.data.cluster().reach(now, reachable, effects);
-        }
-        for peer in relinked.intersection(&told.reachable) {
-            core.data.cluster().relinked(now, *peer, effects);
-        }
-    });
 }
 
 #[cfg(test)]

@@ -1,17 +1,16 @@
-//! Cluster changes and placement through a [`Handle`].
+//! Cluster changes and placement .
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use netdb_config::log::warn;
 use netdb_core::clock::NodeId;
-use netdb_core::placement::{PartitionId, Phase, Plan};
+use netdb_core::placement::{Phase, Plan};
 use netdb_node::{CancelError, LeaveError, Removal, RemoveError, member_named};
 use tokio::time::{Instant, sleep};
 
 use super::Operator;
 use crate::gossip::members::{MemberSources, phase_word};
-use crate::handle::Handle;
 use crate::lifecycle::LOOK_AGAIN;
 use crate::views::{
     HandoffWait, OwnerView, OwnersView, PlacementView, RebalanceView, SeatProgress, SeatView,
@@ -27,35 +26,28 @@ const TELL_WAIT: Duration = Duration::from_secs(10);
 /// The phase of an owner that departed a moment ago.
 const NO_PHASE: &str = "unknown";
 
-#[doc(hidden)]
-impl Handle {
-    /// Whether keys have owners here: only after the node has joined or founded a cluster.
-    pub fn has_joined(&self) -> bool {
-        self.core().data.view().group(PartitionId(0)).size() > 0
-    }
-
+impl Operator {
     /// The placement of partitions, according to this node's roster.
     pub fn placement(&self) -> PlacementView {
-        let seen = MemberSources::of(self.core());
+        let seen = self.members.sources();
         PlacementView {
-            roster_version: seen.placement.roster_version(),
-            roster_fingerprint: seen.roster.fingerprint(),
-            fingerprint: seen.placement.fingerprint(),
-            partitions: seen.placement.keyspace().partitions,
-            replicas: seen.placement.replicas(),
+            roster_version: seen.placement().roster_version(),
+            roster_fingerprint: seen.roster().fingerprint(),
+            fingerprint: seen.placement().fingerprint(),
+            partitions: seen.placement().keyspace().partitions,
+            replicas: seen.placement().replicas(),
             members: seen.seats(),
         }
     }
 
     /// The owners of a key.
     pub fn owners(&self, key: &[u8]) -> OwnersView {
-        let core = self.core();
-        let seen = MemberSources::of(core);
-        let keyspace = seen.placement.keyspace();
+        let seen = self.members.sources();
+        let keyspace = seen.placement().keyspace();
         let partition = keyspace.partition_of(key);
-        let primary = core.data.coordinator().primary(core.clock.now(), partition);
-        let view = core.data.view();
-        let mut owners: Vec<_> = seen.placement.recipients(partition).collect();
+        let primary = self.node.coordinator().primary(self.now(), partition);
+        let view = self.node.view();
+        let mut owners: Vec<_> = seen.placement().recipients(partition).collect();
         let preferred = view.preference(partition);
         owners.sort_by_key(|id| preferred.iter().take_while(|other| *other != id).count());
         OwnersView {
@@ -64,42 +56,41 @@ impl Handle {
             owners: owners
                 .into_iter()
                 .map(|id| {
-                    let (member, claim) = (seen.view(id), seen.roster.member(id));
+                    let (member, claim) = (seen.view(id), seen.roster().member(id));
                     OwnerView {
                         name: member.name,
                         id,
                         client_addr: member.client_addr,
                         state: member.state,
                         phase: claim.map_or(NO_PHASE, |claim| phase_word(claim.phase)),
-                        owns_now: seen.placement.current(partition).contains(&id),
-                        will_own: seen.placement.target(partition).contains(&id),
+                        owns_now: seen.placement().current(partition).contains(&id),
+                        will_own: seen.placement().target(partition).contains(&id),
                         reachable: member.me || view.reachable.contains(&id),
                         decides: primary == Some(id),
                         me: member.me,
                     }
                 })
                 .collect(),
-            serves: core.data.copies().serves(partition),
+            serves: self.node.copies().serves(partition),
         }
     }
 
     /// The progress of the present change of the roster, if there is one.
     pub fn rebalance(&self) -> RebalanceView {
-        let core = self.core();
-        let progress = core.data.cluster().progress(core.clock.now());
-        let seen = MemberSources::of(core);
-        let copies = Plan::between(&seen.placement, &seen.placement).copies();
+        let progress = self.node.cluster().progress(self.now());
+        let seen = self.members.sources();
+        let copies = Plan::between(seen.placement(), seen.placement()).copies();
         let members = seen.seats();
         let whole = together(&members);
         RebalanceView {
-            phase: core.data.cluster().phase().map_or("none", phase_word),
+            phase: self.node.cluster().phase().map_or("none", phase_word),
             own: progress,
             copies,
             to_move: whole.to_move,
             moved: whole.moved,
             bytes_moved: whole.bytes,
             is_settled: copies == 0 && members.iter().all(is_settled),
-            waits_for: waits_for(&seen),
+            waits_for: waits_for(&seen, self.node.cluster().handoff_waits()),
             members,
         }
     }
@@ -110,16 +101,15 @@ impl Handle {
     /// # Errors
     /// See [`LeaveError`].
     pub fn leave(&self, force: bool) -> Result<(), LeaveError> {
-        let core = self.core();
-        core.act(|now, effects| core.data.cluster().leave(now, force, effects))
+        self.plane
+            .act(|now, effects| self.node.cluster().leave(now, force, effects))
     }
 
     /// Waits until this node has left for good and another member knows it, or no member can be
-    /// told. The node still runs, but is in no cluster: call [`shutdown`](Self::shutdown) next.
+    /// told. The node still runs, but is in no cluster: call [`shutdown`](crate::Lifecycle::shutdown) next.
     pub async fn left(&self) {
-        let data = &self.core().data;
         let mut departed = None;
-        while !data.cluster().is_gone() {
+        while !self.node.cluster().is_gone() {
             let waited = departed.map_or(Duration::ZERO, |at: Instant| at.elapsed());
             if waited >= TELL_WAIT {
                 warn!(
@@ -127,7 +117,7 @@ impl Handle {
                 );
                 return;
             }
-            if departed.is_none() && data.cluster().has_departed() {
+            if departed.is_none() && self.node.cluster().has_departed() {
                 departed = Some(Instant::now());
             }
             sleep(LOOK_AGAIN).await;
@@ -137,44 +127,49 @@ impl Handle {
     /// Waits until a node that has begun to leave stays after all: the leave was
     /// [cancelled](Self::cancel_leave), or no other member owns data.
     pub async fn stays(&self) {
-        while self.core().data.cluster().phase() != Some(Phase::Active) {
+        while self.node.cluster().phase() != Some(Phase::Active) {
             sleep(LOOK_AGAIN).await;
         }
     }
 
     /// Removes a dead member for good, by its name or id. Other members make new copies of its
-    /// partitions. Data that only the removed member had is lost.
+    /// partitions. Data that only the removed member had is lost. The only member that owns data is
+    /// removed only if the caller `accepts_loss`; the others then go on with the data that they have.
     ///
     /// # Errors
     /// See [`RemoveError`].
-    pub fn remove(&self, name: &str) -> Result<(), RemoveError> {
-        self.remove_as(name, false)
-    }
-
-    /// Like [`remove`](Self::remove), but also removes the only member that owns data. The other
-    /// members go on with the data that they have.
-    ///
-    /// # Errors
-    /// See [`RemoveError`].
-    pub fn remove_accepting_loss(&self, name: &str) -> Result<(), RemoveError> {
-        self.remove_as(name, true)
-    }
-
-    fn remove_as(&self, name: &str, accepts_loss: bool) -> Result<(), RemoveError> {
-        let core = self.core();
-        let id = member_named(&core.data.cluster().roster(), name)?;
+    pub fn remove(&self, name: &str, accepts_loss: bool) -> Result<(), RemoveError> {
+        let id = member_named(&self.node.cluster().roster(), name)?;
         let removal = Removal {
-            is_alive: core.roster().is_active(id),
+            is_alive: self.members.snapshot().is_active(id),
             accepts_loss,
         };
-        core.act(|now, effects| core.data.cluster().remove(now, id, removal, effects))
+        self.plane
+            .act(|now, effects| self.node.cluster().remove(now, id, removal, effects))
+    }
+
+    /// How many writes each member lacked at the last comparison with it, if there was one.
+    pub fn lags(&self) -> BTreeMap<NodeId, u64> {
+        self.node.copies().lags()
+    }
+
+    /// Cancels a [`leave`](Self::leave): the node stays a member, and keeps its data.
+    ///
+    /// # Errors
+    /// See [`CancelError`].
+    pub fn cancel_leave(&self) -> Result<(), CancelError> {
+        self.plane
+            .act(|now, effects| self.node.cluster().cancel_leave(now, effects))
     }
 }
 
 /// The members that must confirm their copies before this node gives up its own.
-fn waits_for(seen: &MemberSources<'_>) -> Vec<HandoffWait> {
-    let waits = seen.core.data.cluster().handoff_waits().into_iter();
+fn waits_for(
+    seen: &MemberSources<'_>,
+    waits: impl IntoIterator<Item = (NodeId, u64)>,
+) -> Vec<HandoffWait> {
     let mut waits: Vec<HandoffWait> = waits
+        .into_iter()
         .map(|(id, partitions)| HandoffWait {
             name: seen.name(id),
             id,
@@ -212,22 +207,6 @@ fn together(members: &[SeatView]) -> SeatProgress {
         whole.bytes = whole.bytes.saturating_add(one.bytes);
     }
     whole
-}
-
-impl Operator<'_> {
-    /// How many writes each member lacked at the last comparison with it, if there was one.
-    pub fn lags(&self) -> BTreeMap<NodeId, u64> {
-        self.core.data.copies().lags()
-    }
-
-    /// Cancels a [`leave`](crate::Handle::leave): the node stays a member, and keeps its data.
-    ///
-    /// # Errors
-    /// See [`CancelError`].
-    pub fn cancel_leave(&self) -> Result<(), CancelError> {
-        let core = self.core;
-        core.act(|now, effects| core.data.cluster().cancel_leave(now, effects))
-    }
 }
 
 #[cfg(test)]

@@ -5,12 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use netdb_config::log::{info, warn};
 use netdb_core::clock::NodeId;
 use netdb_core::placement::{PartitionId, RosterError, SplitRule};
-
 use netdb_node::{GroupMember, GroupStatus, RecoverError, View};
 use serde::{Deserialize, Serialize};
 
 use super::Operator;
-use crate::gossip::members::MemberSources;
 
 /// Who may decide now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -127,10 +125,11 @@ impl DecisionsView {
         self.group()?.primary
     }
 
-    /// Keeps only the group that decides this partition.
-    pub fn narrow_to(&mut self, partition: PartitionId) {
+    /// This view with only the group that decides this partition.
+    pub fn narrowed_to(mut self, partition: PartitionId) -> Self {
         self.groups
             .retain(|of, _| of.is_none_or(|of| of == partition));
+        self
     }
 
     /// The sum of a number over all groups; none without a group.
@@ -204,10 +203,10 @@ impl DecisionsView {
         reports.collect()
     }
 
-    /// Takes over one of the [`reports`](Self::reports) of a primary.
-    pub fn adopt(&mut self, report: &GroupReport) {
+    /// This view with one of the [`reports`](Self::reports) of a primary.
+    pub fn with_report(mut self, report: &GroupReport) -> Self {
         let Some(group) = self.groups.get_mut(&report.partition) else {
-            return;
+            return self;
         };
         let known = group.members.iter();
         let known: BTreeMap<_, _> = known.map(|member| (member.id, member.behind)).collect();
@@ -219,15 +218,15 @@ impl DecisionsView {
             behind: (report.behind.get(id).copied()).or_else(|| *known.get(id)?),
         });
         group.members = members.collect();
+        self
     }
 }
 
-impl Operator<'_> {
+impl Operator {
     /// Who decides, from what this node knows. It asks no other.
     pub fn decisions(&self) -> DecisionsView {
-        let core = self.core;
-        let (view, seen) = (core.data.view(), MemberSources::of(core));
-        let divided = core.data.decisions().partition_groups();
+        let (view, seen) = (self.node.view(), self.members.sources());
+        let divided = self.node.decisions().partition_groups();
         let displaced = divided.iter().filter(|(partition, group)| {
             let first = view.placement.current(*partition).first();
             group.primary.is_some() && group.primary.as_ref() != first
@@ -237,7 +236,7 @@ impl Operator<'_> {
         let mut groups: BTreeMap<_, _> = divided.collect();
         if groups.is_empty() {
             groups.extend(
-                core.data
+                self.node
                     .decisions()
                     .group_status()
                     .map(|group| (None, group)),
@@ -256,7 +255,7 @@ impl Operator<'_> {
             groups,
             displaced,
             names: ids.into_iter().map(|id| (id, seen.name(id))).collect(),
-            me: core.profile.id,
+            me: self.members.profile().id,
         }
     }
 
@@ -265,8 +264,8 @@ impl Operator<'_> {
     /// # Errors
     /// This node is no member yet, or the roster is full.
     pub fn set_split_rule(&self, rule: SplitRule) -> Result<(), RosterError> {
-        let core = self.core;
-        core.act(|now, effects| core.data.cluster().set_split_rule(now, rule, effects))?;
+        self.plane
+            .act(|now, effects| self.node.cluster().set_split_rule(now, rule, effects))?;
         info!(%rule, "an operator has set who decides while the cluster is split");
         Ok(())
     }
@@ -276,11 +275,11 @@ impl Operator<'_> {
     /// # Errors
     /// See [`RecoverError`].
     pub fn recover_decisions(&self) -> Result<(), RecoverError> {
-        let core = self.core;
-        if core.data.cluster().go_on_without_seeds() {
+        if self.node.cluster().go_on_without_seeds() {
             warn!("deciding alone from now on, although no seed was joined");
             return Ok(());
         }
-        core.act(|now, effects| core.data.recover(now, effects))
+        self.plane
+            .act(|now, effects| self.node.recover(now, effects))
     }
 }

@@ -44,12 +44,11 @@ pub enum MergeView {
     Impossible(String),
 }
 
-impl Operator<'_> {
+impl Operator {
     /// Asks the node at the cluster address `at` for its cluster, and returns what is known by now.
     /// Call it again while it returns [`MergeView::Asking`].
     pub fn look_at_cluster(&self, at: SocketAddr) -> MergeView {
-        let core = self.core;
-        let seeds = core.roster().seeds.clone();
+        let seeds = self.members.snapshot().seeds.clone();
         match seeds.get(&at) {
             Some(SeedState::Member) => MergeView::Merged,
             Some(SeedState::Myself) => MergeView::Impossible("that is this node".to_owned()),
@@ -64,7 +63,7 @@ impl Operator<'_> {
             None => {
                 let contacts = seeds.into_keys().chain([at]).collect();
                 // If the channel is full, membership is busy: the caller asks again.
-                let _ = core.commands.try_send(Input::Seeds(contacts));
+                let _ = self.members.commands().try_send(Input::Seeds(contacts));
                 MergeView::Asking
             }
         }
@@ -76,8 +75,7 @@ impl Operator<'_> {
     /// # Errors
     /// The reason, as text.
     pub fn merge(&self, at: SocketAddr, id: &str) -> Result<(), String> {
-        let core = self.core;
-        match core.roster().seeds.get(&at) {
+        match self.members.snapshot().seeds.get(&at) {
             Some(SeedState::Member) => Ok(()),
             Some(SeedState::Refused(RefusedReason::OtherCluster { theirs, .. })) => {
                 let other = theirs.id();
@@ -85,7 +83,7 @@ impl Operator<'_> {
                     return Err(format!("the cluster there has the id {other}"));
                 }
                 info!(cluster = %other, "merging with another cluster, as told");
-                core.data.cluster().merge_with(other);
+                self.node.cluster().merge_with(other);
                 Ok(())
             }
             _ => Err("no other cluster has answered there yet; ask without an id first".to_owned()),
@@ -95,18 +93,17 @@ impl Operator<'_> {
     /// Returns when this node has turned out to have the wrong key placement, and loses nothing if
     /// it begins again with [`KeyPlacement::Hash`]: its seeds were silent at its first start, and
     /// belong to a cluster without slots.
-    pub async fn misplaced(self) {
-        let core = self.core;
+    pub async fn misplaced(&self) {
         let is_about_it = |seed: &SeedState| match seed {
             SeedState::Refused(RefusedReason::Mismatch(mismatch)) => {
                 mismatch.setting == Mismatch::KEY_PLACEMENT
             }
             _ => false,
         };
-        let mut roster = core.roster.subscribe();
+        let mut roster = self.members.changes();
         let refused = roster.wait_for(|now| now.seeds.values().any(is_about_it));
         let is_refused = refused.await.is_ok();
-        let has_slots = self.core.data.keyspace().key_placement == KeyPlacement::Slots;
+        let has_slots = self.node.keyspace().key_placement == KeyPlacement::Slots;
         if !(is_refused && has_slots && self.is_blank()) {
             std::future::pending().await
         }
@@ -114,18 +111,18 @@ impl Operator<'_> {
 
     /// Returns when this node stops because it has met a member of a release before 0.3. Started
     /// again, it waits until that member is upgraded.
-    pub async fn met_older_member(self) {
-        self.core.formation.interrupted().await;
+    pub async fn met_older_member(&self) {
+        self.members.formation().interrupted().await;
     }
 
     /// Whether this node is in no established cluster, and has never held a client's key.
     pub fn is_blank(&self) -> bool {
-        self.core.data.cluster().is_blank()
+        self.node.cluster().is_blank()
     }
 
     /// Ends the time in which this node's cluster merges with any other cluster that it meets.
     pub fn establish(&self) {
-        let core = self.core;
-        core.act(|now, effects| core.data.cluster().establish(now, effects));
+        self.plane
+            .act(|now, effects| self.node.cluster().establish(now, effects));
     }
 }

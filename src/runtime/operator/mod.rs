@@ -1,29 +1,102 @@
-//! The API of a [`Handle`] for operators: placement, and changes of it.
+//! What operators see of a node and its cluster, and what they change in them.
 
 mod cluster;
-pub(crate) mod founding;
+mod founding;
 pub(crate) mod group;
 pub(crate) mod merge;
 mod plan;
 pub(crate) mod regions;
 pub(crate) mod replica_count;
-pub(crate) mod status;
+mod status;
 
-use std::sync::Arc;
+use std::net::SocketAddr;
+use std::sync::{Arc, OnceLock};
 
-use crate::core::Core;
-use crate::handle::Handle;
+use netdb_config::Settings;
+use netdb_core::eviction::DataLimits;
+use netdb_core::machine::Now;
+use netdb_core::object::DATABASES;
+use netdb_node::Data;
 
-/// What operators see of a cluster and change in it. It has no way to a script's draft.
-#[derive(Clone, Copy)]
-pub struct Operator<'a> {
-    core: &'a Arc<Core>,
+use crate::counters::Counters;
+use crate::disk::store::Store;
+use crate::gossip::members::Members;
+use crate::gossip::seeds::Seeds;
+use crate::plane::DataPlane;
+use crate::settings::{LiveSettings, value_bytes_within};
+use crate::transport::links::Links;
+
+/// The reports and commands for operators. It has no way to a script's draft.
+pub struct Operator {
+    plane: Arc<DataPlane>,
+    node: Arc<Data>,
+    members: Arc<Members>,
+    seeds: Arc<Seeds>,
+    settings: Arc<LiveSettings>,
+    store: Arc<Store>,
+    links: Arc<Links>,
+    counters: Arc<Counters>,
+    /// The HTTP address for monitoring, if there is one.
+    http_addr: OnceLock<SocketAddr>,
 }
 
-impl Handle {
-    /// The reports and commands for operators.
-    #[doc(hidden)]
-    pub fn operator(&self) -> Operator<'_> {
-        Operator { core: self.core() }
+impl Operator {
+    pub(crate) fn new(
+        plane: Arc<DataPlane>,
+        members: Arc<Members>,
+        seeds: Arc<Seeds>,
+        settings: Arc<LiveSettings>,
+        store: Arc<Store>,
+        links: Arc<Links>,
+        counters: Arc<Counters>,
+    ) -> Self {
+        Self {
+            node: plane.node().clone(),
+            plane,
+            members,
+            seeds,
+            settings,
+            store,
+            links,
+            counters,
+            http_addr: OnceLock::new(),
+        }
+    }
+
+    fn now(&self) -> Now {
+        self.plane.clock().now()
+    }
+
+    /// Takes over those of `new` that the node's data uses.
+    pub fn tune(&self, new: &Settings) {
+        self.settings.change(new, |tuning| {
+            self.plane.near_disk(|| {
+                self.node.tune(self.now(), tuning);
+                if let Some(bytes) = new.argument_max {
+                    self.node.copies().allow_values(value_bytes_within(bytes));
+                }
+            });
+        });
+    }
+
+    /// Replaces the limits of this node's data.
+    pub fn limit_data(&self, limits: DataLimits) {
+        self.node.eviction().limit(limits);
+        self.plane.make_room();
+    }
+
+    /// The bytes that count towards `maxmemory`, and by database those that count towards the limits of
+    /// databases. None without a limit.
+    pub fn limited_bytes(&self) -> Option<(u64, Vec<u64>)> {
+        let order = self.node.copies().database_order(|| ());
+        let (all, each) = self
+            .plane
+            .near_disk(|| self.node.eviction().limited_bytes())?;
+        Some((
+            all,
+            (0..DATABASES)
+                .map(|database| each[order.namespace(database).index()])
+                .collect(),
+        ))
     }
 }

@@ -3,13 +3,10 @@
 use std::time::Duration;
 
 use netdb_config::log::info;
-use netdb_core::consistency::ConsistencyLevel;
-use netdb_core::placement::{PartitionId, Regions, VoterRegions};
+use netdb_core::placement::VoterRegions;
 use netdb_node::RegionError;
 
 use super::Operator;
-use crate::core::Core;
-use crate::gossip::members::MemberSources;
 
 /// One region, as this node sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -39,64 +36,21 @@ pub struct RegionsView {
     pub unplaced: Vec<String>,
 }
 
-impl Core {
-    /// Lets the default level of writes follow the cluster, and time-outs the round trips.
-    pub(crate) fn follow_regions(&self) {
-        let rule = self
-            .data
-            .view()
-            .placement
-            .regions()
-            .map(|regions| regions.rule);
-        self.settings.default_to(match rule {
-            Some(rule) if rule.writes_locally => ConsistencyLevel::LocalQuorum,
-            _ => ConsistencyLevel::default(),
-        });
-        if rule.is_some() {
-            let measured = self.clocks.lock().round_trips.clone();
-            self.act(|now, effects| {
-                self.near_disk(|| self.data.cluster().note_round_trips(now, measured, effects))
-            });
-        }
-    }
-
-    /// Whether this node is further behind than the operator allows. Only the region that decides
-    /// counts, or the loss of any other would leave no node ready.
-    pub(super) fn is_lagging(&self) -> bool {
-        let view = self.data.view();
-        let Some((regions, most_ms)) = view.placement.regions().zip(self.profile.server.max_lag_ms)
-        else {
-            return false;
-        };
-        let deciding = view
-            .preference(PartitionId(0))
-            .first()
-            .and_then(|id| regions.of(*id));
-        let lags = self
-            .data
-            .anti_entropy()
-            .region_lags(self.clock.now(), &view);
-        lags.get(deciding.unwrap_or(Regions::HOME))
-            .is_some_and(|lag| !lag.is_known || lag.time > Duration::from_millis(most_ms))
-    }
-}
-
-impl Operator<'_> {
+impl Operator {
     /// Whether the cluster has regions.
     pub fn has_regions(&self) -> bool {
-        self.core.data.view().has_regions()
+        self.node.view().has_regions()
     }
 
     /// The regions, from what this node knows. It asks no other.
     pub fn regions(&self) -> RegionsView {
-        let core = self.core;
-        let (view, seen) = (core.data.view(), MemberSources::of(core));
+        let (view, seen) = (self.node.view(), self.members.sources());
         let unplaced = seen
-            .roster
+            .roster()
             .members()
             .filter(|(_, claim)| claim.profile.region().is_empty());
         let mut unplaced = Vec::from_iter(unplaced.map(|(id, _)| seen.name(id)));
-        if unplaced.len() == seen.roster.len() {
+        if unplaced.len() == seen.roster().len() {
             return RegionsView::default();
         }
         unplaced.sort();
@@ -106,10 +60,7 @@ impl Operator<'_> {
                 ..RegionsView::default()
             };
         };
-        let lags = core
-            .data
-            .anti_entropy()
-            .region_lags(core.clock.now(), &view);
+        let lags = self.node.anti_entropy().region_lags(self.now(), &view);
         let all = regions
             .names()
             .iter()
@@ -149,8 +100,8 @@ impl Operator<'_> {
         home: Option<&str>,
         voters: Option<VoterRegions>,
     ) -> Result<(), RegionError> {
-        let core = self.core;
-        core.act(|now, effects| core.data.cluster().set_regions(now, home, voters, effects))?;
+        self.plane
+            .act(|now, effects| self.node.cluster().set_regions(now, home, voters, effects))?;
         info!(
             home,
             voters = voters.map(VoterRegions::word),

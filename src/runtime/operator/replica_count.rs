@@ -1,17 +1,14 @@
-//! The number of replicas of each partition, through a [`Handle`], and the end of a change of that
-//! number.
+//! The number of replicas of each partition, and changes of that number.
 
 use netdb_config::log::{info, warn};
 use netdb_core::placement::{
     CopyRule, Phase, REPLICAS_MAX, ROOM_ADVICE, ROOM_ADVICE_MEMBERS_MIN, SHARDING_COSTS,
     WHY_FULL_BY_DEFAULT, WHY_FULL_COPIES,
 };
-use netdb_gossip::membership::Fingerprint;
 use netdb_node::ReplicasError;
 
 use super::Operator;
-use crate::core::Core;
-use crate::gossip::members::{MemberSources, phase_word};
+use crate::gossip::members::phase_word;
 use crate::views::{HandoffWait, SeatView};
 
 /// The number of replicas of each partition.
@@ -30,55 +27,6 @@ pub struct ReplicasView {
     pub waits_for: Vec<HandoffWait>,
 }
 
-/// Logs when the cluster begins or ceases to keep full copies, and when their number or the reason
-/// changes. `told` is what was logged last.
-pub(crate) fn tell_of_full_copies(core: &Core, told: &mut Option<(CopyRule, usize)>) {
-    let placement = &core.data.view().placement;
-    let rule = placement.copy_rule();
-    let copies = (rule.keeps_full_copies()).then(|| (rule, placement.members().count()));
-    let before = std::mem::replace(told, copies);
-    if before == copies {
-        return;
-    }
-    let why = match rule {
-        CopyRule::FullByDefault => WHY_FULL_BY_DEFAULT,
-        _ => WHY_FULL_COPIES,
-    };
-    match copies.map(|(_, members)| members) {
-        // So it goes for every node that has served alone before it found a sharded cluster.
-        None if before == Some((CopyRule::FullByDefault, 1)) => {
-            info!("this node is now in a cluster without full copies. {SHARDING_COSTS}");
-        }
-        None => warn!("the cluster no longer keeps full copies. {SHARDING_COSTS}"),
-        Some(members) if members > usize::from(REPLICAS_MAX) => warn!(
-            members,
-            "every member keeps all data, because {why}; more than {REPLICAS_MAX} copies slow \
-             down every write. {ROOM_ADVICE}"
-        ),
-        Some(members) if members >= ROOM_ADVICE_MEMBERS_MIN => info!(
-            members,
-            "every member keeps all data, because {why}. {ROOM_ADVICE}"
-        ),
-        // That is what anybody expects of a few nodes.
-        Some(_) if rule == CopyRule::FullByDefault => {}
-        Some(members) => info!(members, "every member keeps all data, because {why}"),
-    }
-}
-
-/// Ends a change of the number of replicas when every member has the data that it should have. All
-/// members check this, and come to the same result.
-pub(crate) fn settle(core: &Core) {
-    // Read before the members' progress, which may still refer to an earlier change.
-    let change = core.data.cluster().replicas();
-    if !change.is_changing() || !MemberSources::of(core).seats().iter().all(is_ready) {
-        return;
-    }
-    if core.act(|now, effects| core.data.cluster().settle_replicas(now, change, effects)) {
-        let (before, replicas) = (change.count, change.next);
-        info!(before, replicas, "the number of replicas has changed");
-    }
-}
-
 /// Whether a member is alive and has all data that it should have.
 fn is_ready(seat: &SeatView) -> bool {
     let progress = seat.progress.filter(|progress| progress.is_current);
@@ -87,28 +35,21 @@ fn is_ready(seat: &SeatView) -> bool {
         && progress.is_some_and(|progress| progress.to_move == 0)
 }
 
-/// The settings by which this node recognises members of its cluster.
-pub(crate) fn fingerprint(core: &Core) -> Fingerprint {
-    Fingerprint {
-        replicas: core.data.cluster().replicas().count,
-        ..core.profile.fingerprint.clone()
-    }
-}
-
-impl Operator<'_> {
+impl Operator {
     /// The number of replicas of each partition, and the progress of a change of it.
     pub fn replicas(&self) -> ReplicasView {
-        let core = self.core;
-        let replicas = core.data.cluster().replicas();
-        let seats = match replicas.is_changing() {
-            true => MemberSources::of(core).seats(),
-            false => Vec::new(),
+        let replicas = self.node.cluster().replicas();
+        let seats = if replicas.is_changing() {
+            self.members.sources().seats()
+        } else {
+            Vec::new()
         };
         let waits_for = seats.into_iter().filter(|seat| !is_ready(seat));
         let full_copies = self.copy_rule().keeps_full_copies();
-        let least = match full_copies {
-            true => core.data.view().placement.replicas(),
-            false => 0,
+        let least = if full_copies {
+            self.node.view().placement.replicas()
+        } else {
+            0
         };
         ReplicasView {
             count: replicas.count.max(least),
@@ -133,24 +74,24 @@ impl Operator<'_> {
     /// # Errors
     /// See [`ReplicasError`].
     pub fn change_replicas(&self, count: u8) -> Result<(), ReplicasError> {
-        let core = self.core;
-        core.act(|now, effects| core.data.cluster().change_replicas(now, count, effects))
+        self.plane
+            .act(|now, effects| self.node.cluster().change_replicas(now, count, effects))
     }
 
     /// See [`Data::keep_full_copies`](netdb_node::Data::keep_full_copies).
     pub fn keep_full_copies(&self) {
-        let core = self.core;
-        core.act(|now, effects| core.data.cluster().keep_full_copies(now, effects));
+        self.plane
+            .act(|now, effects| self.node.cluster().keep_full_copies(now, effects));
     }
 
     /// What decides the number of replicas.
     pub fn copy_rule(&self) -> CopyRule {
-        self.core.data.view().placement.copy_rule()
+        self.node.view().placement.copy_rule()
     }
 
     /// How sharding would give room, if so many members keep all data that it is worth saying.
     pub fn room_advice(&self) -> Option<&'static str> {
-        let view = self.core.data.view();
+        let view = self.node.view();
         let is_large = view.placement.members().count() >= ROOM_ADVICE_MEMBERS_MIN;
         (is_large && view.placement.copy_rule().keeps_full_copies()).then_some(ROOM_ADVICE)
     }
@@ -160,7 +101,59 @@ impl Operator<'_> {
     /// # Errors
     /// See [`ReplicasError`].
     pub fn accept_sharding(&self, count: u8) -> Result<(), ReplicasError> {
-        let core = self.core;
-        core.act(|now, effects| core.data.cluster().accept_sharding(now, count, effects))
+        self.plane
+            .act(|now, effects| self.node.cluster().accept_sharding(now, count, effects))
+    }
+
+    /// Logs when the cluster begins or ceases to keep full copies, and when their number or the reason
+    /// changes. `told` is what was logged last.
+    pub(super) fn tell_of_full_copies(&self, told: &mut Option<(CopyRule, usize)>) {
+        let placement = &self.node.view().placement;
+        let rule = placement.copy_rule();
+        let copies = (rule.keeps_full_copies()).then(|| (rule, placement.members().count()));
+        let before = std::mem::replace(told, copies);
+        if before == copies {
+            return;
+        }
+        let why = match rule {
+            CopyRule::FullByDefault => WHY_FULL_BY_DEFAULT,
+            _ => WHY_FULL_COPIES,
+        };
+        match copies.map(|(_, members)| members) {
+            // So it goes for every node that has served alone before it found a sharded cluster.
+            None if before == Some((CopyRule::FullByDefault, 1)) => {
+                info!("this node is now in a cluster without full copies. {SHARDING_COSTS}");
+            }
+            None => warn!("the cluster no longer keeps full copies. {SHARDING_COSTS}"),
+            Some(members) if members > usize::from(REPLICAS_MAX) => warn!(
+                members,
+                "every member keeps all data, because {why}; more than {REPLICAS_MAX} copies slow \
+                 down every write. {ROOM_ADVICE}"
+            ),
+            Some(members) if members >= ROOM_ADVICE_MEMBERS_MIN => info!(
+                members,
+                "every member keeps all data, because {why}. {ROOM_ADVICE}"
+            ),
+            // That is what anybody expects of a few nodes.
+            Some(_) if rule == CopyRule::FullByDefault => {}
+            Some(members) => info!(members, "every member keeps all data, because {why}"),
+        }
+    }
+
+    /// Ends a change of the number of replicas when every member has the data that it should have. All
+    /// members check this, and come to the same result.
+    pub(super) fn settle_replicas(&self) {
+        // Read before the members' progress, which may still refer to an earlier change.
+        let change = self.node.cluster().replicas();
+        if !change.is_changing() || !self.members.sources().seats().iter().all(is_ready) {
+            return;
+        }
+        if self
+            .plane
+            .act(|now, effects| self.node.cluster().settle_replicas(now, change, effects))
+        {
+            let (before, replicas) = (change.count, change.next);
+            info!(before, replicas, "the number of replicas has changed");
+        }
     }
 }

@@ -9,10 +9,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use netdb_node::replication::extra_time;
-use parking_lot::{Mutex, RwLock};
+use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 use tokio::time::Instant;
-
-use crate::handle::Handle;
 
 /// From so many bytes on a commit is a long one: it takes some tens of milliseconds.
 const LONG_BYTES_MIN: usize = 1024 * 1024;
@@ -103,19 +101,23 @@ impl LongCommit {
 /// The lock that the commands of a server's clients hold for reading.
 #[derive(Debug, Default)]
 pub struct CommandLock {
-    /// The lock itself.
-    pub lock: RwLock<()>,
+    lock: RwLock<()>,
     is_held_long: AtomicBool,
 }
 
 impl CommandLock {
+    /// The lock itself.
+    pub fn lock(&self) -> &RwLock<()> {
+        &self.lock
+    }
+
     /// Whether a long commit holds it. Those who try again at once would take the processors from that.
     pub fn is_held_long(&self) -> bool {
         self.is_held_long.load(Ordering::Relaxed)
     }
 
     /// Runs `work`, which commits so many rows, while no command runs, unless one takes long.
-    pub(crate) fn exclude(&self, rows: usize, work: impl FnOnce()) {
+    fn exclude(&self, rows: usize, work: impl FnOnce()) {
         let alone = self.lock.try_write_for(COMMANDS_WAIT);
         let is_long = alone.is_some() && rows.saturating_mul(ROW_BYTES) >= LONG_BYTES_MIN;
         self.is_held_long.fetch_or(is_long, Ordering::Relaxed);
@@ -126,14 +128,52 @@ impl CommandLock {
 
 /// Counts those commits, and keeps them out of a read that must not meet one.
 #[derive(Debug, Default)]
-pub(crate) struct WholeCommits {
+pub struct WholeCommits {
+    /// Held for reading by the commands of the server that began last.
+    commands: RwLock<Option<Arc<CommandLock>>>,
     /// Grows before and after each, so it is odd during one.
     mark: AtomicU64,
     lock: RwLock<()>,
-    pub(crate) long: LongCommit,
+    long: LongCommit,
 }
 
 impl WholeCommits {
+    /// Marks the present moment for [`has_committed_since`](Self::has_committed_since).
+    pub fn mark(&self) -> u64 {
+        self.mark.load(Ordering::SeqCst)
+    }
+
+    /// Whether writes of a script or transaction may have appeared since that moment.
+    pub fn has_committed_since(&self, mark: u64) -> bool {
+        !mark.is_multiple_of(2) || self.mark() != mark
+    }
+
+    pub(crate) fn long(&self) -> &LongCommit {
+        &self.long
+    }
+
+    /// No such writes appear while the result lives.
+    pub(crate) fn hold_off(&self) -> RwLockReadGuard<'_, ()> {
+        self.lock.read()
+    }
+
+    pub(super) fn set_command_lock(&self, commands: Arc<CommandLock>) {
+        *self.commands.write() = Some(commands);
+    }
+
+    /// Runs `work` between the commands of this node's clients, if it commits several `rows` as one.
+    pub(super) fn between_commands(&self, rows: usize, work: impl FnOnce()) {
+        if rows <= 1 {
+            return work();
+        }
+        let commands = self.commands.read().clone();
+        let work = || self.count(rows, work);
+        match commands {
+            Some(commands) => commands.exclude(rows, work),
+            None => work(),
+        }
+    }
+
     /// Runs `work`, which may be such a commit of so many rows.
     pub(crate) fn count<T>(&self, rows: usize, work: impl FnOnce() -> T) -> T {
         let _alone = self.lock.write();
@@ -143,26 +183,6 @@ impl WholeCommits {
         self.long.expect(bytes);
         self.mark.fetch_add(1, Ordering::SeqCst);
         done
-    }
-}
-
-#[doc(hidden)]
-impl Handle {
-    /// Marks the present moment for [`has_committed_since`](Self::has_committed_since).
-    pub fn commit_mark(&self) -> u64 {
-        self.core().whole_commits.mark.load(Ordering::SeqCst)
-    }
-
-    /// Whether writes of a script or transaction may have appeared since that moment.
-    pub fn has_committed_since(&self, mark: u64) -> bool {
-        !mark.is_multiple_of(2) || self.commit_mark() != mark
-    }
-
-    /// Runs `work` while no such writes appear. The caller must hold no shard lock.
-    pub fn between_commits<T>(&self, work: impl FnOnce() -> T) -> T {
-        let core = self.core();
-        let _shared = core.near_disk(|| core.whole_commits.lock.read());
-        work()
     }
 }
 

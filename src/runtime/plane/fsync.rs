@@ -6,11 +6,11 @@ use std::sync::{Arc, OnceLock};
 use std::thread::{self, Thread};
 use std::time::{Duration, Instant};
 
-use netdb_store::engine::{Engine, EngineError};
 use tokio::sync::Notify;
 
-use crate::core::Core;
+use super::DataPlane;
 use crate::system::background::own_thread;
+use crate::system::tasks::{Task, Tasks};
 
 /// Time between two fsyncs if no request waits. A power failure loses at most the writes that were
 /// acknowledged within this time plus one fsync; replicas still have them. A crash of the process
@@ -18,7 +18,7 @@ use crate::system::background::own_thread;
 const FSYNC_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Ends the fsync thread when the task that waits for it ends, for whatever reason.
-struct Ending(Arc<Core>);
+struct Ending(Arc<DataPlane>);
 
 impl Drop for Ending {
     fn drop(&mut self) {
@@ -26,92 +26,82 @@ impl Drop for Ending {
     }
 }
 
-/// Starts the fsync thread, and returns the task that waits for its end. An fsync takes long, and
-/// handing each one to a thread pool and back would cost more than many a write. Writes that are
-/// committed during an fsync share the next one. The thread ends after a last fsync when the node
-/// stops.
-pub(crate) fn spawn(core: &Arc<Core>) -> io::Result<impl Future<Output = ()> + Send + use<>> {
-    let shared = core.clone();
-    let mut ended = own_thread("netdb-fsync", move || {
-        // The effects for requests that waited may start tasks.
-        let _context = shared.runtime.enter();
-        run(&shared);
-    })?;
-    let ending = Ending(core.clone());
-    Ok(async move {
-        let core = &ending.0;
-        tokio::select! {
-            () = core.fsync_now.gather() => {}
-            () = core.stopped.cancelled() => {}
-            _ = &mut ended => return,
-        }
-        core.fsync_now.end();
-        let _ = ended.await;
-    })
-}
-
-fn run(core: &Core) {
-    core.fsync_now.serve();
-    let mut tick = Instant::now() + FSYNC_INTERVAL;
-    loop {
-        let reason = core.fsync_now.wait(tick);
-        let mut kept = fsync(core);
-        if reason != Reason::Asked {
-            // No request waits for this.
-            if kept && core.engine().settle_if_due().is_err() {
-                core.counters.storage_errors.one();
-                kept = false;
+impl DataPlane {
+    /// Starts the fsync thread, and returns the task that waits for its end. An fsync takes long, and
+    /// handing each one to a thread pool and back would cost more than many a write. Writes that are
+    /// committed during an fsync share the next one. The thread ends after a last fsync when the node
+    /// stops.
+    pub(crate) fn spawn_fsync(self: &Arc<Self>, tasks: &Tasks) -> io::Result<impl Task + use<>> {
+        let (plane, stopped, tasks) = (self.clone(), tasks.stopped().clone(), tasks.clone());
+        let mut ended = own_thread("netdb-fsync", move || {
+            // The effects for requests that waited may start tasks.
+            let _context = tasks.enter();
+            plane.run_fsync();
+        })?;
+        let ending = Ending(self.clone());
+        Ok(async move {
+            let fsync_now = &ending.0.fsync_now;
+            tokio::select! {
+                () = fsync_now.gather() => {}
+                () = stopped.cancelled() => {}
+                _ = &mut ended => return,
             }
-            tick = Instant::now() + FSYNC_INTERVAL;
-        }
-        if reason == Reason::Last {
-            return;
-        }
-        if !kept {
-            // Without this pause, the waiting requests would ask again at once.
-            core.fsync_now.pause(Instant::now() + FSYNC_INTERVAL);
-        }
-        core.fsync_now.done();
+            fsync_now.end();
+            let _ = ended.await;
+        })
     }
-}
 
-/// Forces everything that was committed to disk, whatever waits for it. Blocks.
-pub(crate) fn save(core: &Core) -> Result<(), EngineError> {
-    let now_ms = core.clock.now().wall_ms;
-    let engine = core.engine();
-    // Another fsync may be under way, and have begun to count anew.
-    if !engine.fsync_if_dirty()? {
-        engine.fsync()?;
+    fn run_fsync(&self) {
+        self.fsync_now.serve();
+        let mut tick = Instant::now() + FSYNC_INTERVAL;
+        loop {
+            let reason = self.fsync_now.wait(tick);
+            let mut kept = self.fsync();
+            if reason != Reason::Asked {
+                // No request waits for this.
+                if kept && self.store.engine().settle_if_due().is_err() {
+                    self.counters.storage_errors.one();
+                    kept = false;
+                }
+                tick = Instant::now() + FSYNC_INTERVAL;
+            }
+            if reason == Reason::Last {
+                return;
+            }
+            if !kept {
+                // Without this pause, the waiting requests would ask again at once.
+                self.fsync_now.pause(Instant::now() + FSYNC_INTERVAL);
+            }
+            self.fsync_now.done();
+        }
     }
-    core.store.disk.saved(now_ms);
-    Ok(())
-}
 
-/// Forces committed writes to disk, and answers the requests that wait. Returns whether it worked.
-fn fsync(core: &Core) -> bool {
-    if core.store.disk.has_failed() {
-        return false;
-    }
-    let now_ms = core.clock.now().wall_ms;
-    let Some(syncing) = core.data.copies().begin_fsync() else {
-        // Writes at `Durability::Os` cause no fsync.
-        if core.engine().unsynced() == 0 {
-            core.store.disk.saved(now_ms);
+    /// Forces committed writes to disk, and answers the requests that wait. Returns whether it worked.
+    fn fsync(&self) -> bool {
+        if self.store.health().has_failed() {
+            return false;
         }
-        return true;
-    };
-    let synced = core.engine().fsync_if_dirty();
-    match &synced {
-        Ok(forced) => {
-            core.counters.disk_syncs.add(usize::from(*forced));
-            core.store.disk.saved(now_ms);
+        let now_ms = self.clock.now().wall_ms;
+        let Some(syncing) = self.node.copies().begin_fsync() else {
+            // Writes at `Durability::Os` cause no fsync.
+            if self.store.engine().unsynced() == 0 {
+                self.store.health().saved(now_ms);
+            }
+            return true;
+        };
+        let synced = self.store.engine().fsync_if_dirty();
+        match &synced {
+            Ok(forced) => {
+                self.counters.disk_syncs.add(usize::from(*forced));
+                self.store.health().saved(now_ms);
+            }
+            // `DiskHealth` has logged the cause. Fsyncs resume when the data has been opened again.
+            Err(_) => self.counters.storage_errors.one(),
         }
-        // `DiskHealth` has logged the cause. Fsyncs resume when the data has been opened again.
-        Err(_) => core.counters.storage_errors.one(),
+        let is_synced = synced.is_ok();
+        self.act(|now, effects| self.node.end_fsync(now, syncing, is_synced, effects));
+        is_synced
     }
-    let is_synced = synced.is_ok();
-    core.act(|now, effects| core.data.end_fsync(now, syncing, is_synced, effects));
-    is_synced
 }
 
 /// Time slices that other tasks get before an fsync for several requests. That takes microseconds under
@@ -123,7 +113,7 @@ const BUSY: usize = 1 << (usize::BITS - 1);
 
 /// Tells the fsync thread that requests wait for it.
 #[derive(Debug, Default)]
-pub(crate) struct FsyncNow {
+pub(super) struct FsyncNow {
     /// How many requests wait, plus [`BUSY`] while the thread works.
     waiting: AtomicUsize,
     /// Whether several requests waited for the last fsync.
@@ -136,7 +126,7 @@ pub(crate) struct FsyncNow {
 
 impl FsyncNow {
     /// Registers the calling thread as the fsync thread.
-    pub(super) fn serve(&self) {
+    fn serve(&self) {
         // Only one thread ever calls this.
         let _ = self.thread.set(thread::current());
     }
@@ -150,9 +140,10 @@ impl FsyncNow {
     }
 
     fn call(&self) {
-        match self.gathers.load(Ordering::Acquire) {
-            true => self.gather.notify_one(),
-            false => self.begin(),
+        if self.gathers.load(Ordering::Acquire) {
+            self.gather.notify_one();
+        } else {
+            self.begin();
         }
     }
 
@@ -162,7 +153,7 @@ impl FsyncNow {
     }
 
     /// Ends the thread after a last fsync.
-    pub(super) fn end(&self) {
+    fn end(&self) {
         self.ending.store(true, Ordering::Release);
         self.wake();
     }
@@ -176,7 +167,7 @@ impl FsyncNow {
 
     /// Waits until a request wants an fsync, or until `until`. Returns the reason. Requests that
     /// come later are noticed by [`done`](Self::done).
-    pub(super) fn wait(&self, until: Instant) -> Reason {
+    fn wait(&self, until: Instant) -> Reason {
         let reason = loop {
             if self.ending.load(Ordering::Acquire) {
                 break Reason::Last;
@@ -197,14 +188,14 @@ impl FsyncNow {
     }
 
     /// Ends a round. Calls the thread again if requests have come meanwhile.
-    pub(super) fn done(&self) {
+    fn done(&self) {
         if self.waiting.fetch_and(!BUSY, Ordering::AcqRel) != BUSY {
             self.call();
         }
     }
 
     /// Waits until `until`, even if requests ask for an fsync.
-    pub(super) fn pause(&self, until: Instant) {
+    fn pause(&self, until: Instant) {
         while !self.ending.load(Ordering::Acquire) {
             let left = until.saturating_duration_since(Instant::now());
             if left.is_zero() {
@@ -216,7 +207,7 @@ impl FsyncNow {
 
     /// Delays an fsync for several requests until other tasks had their time slices: clients whose writes
     /// the last fsync has confirmed write again, and these writes then share the next fsync.
-    pub(super) async fn gather(&self) {
+    async fn gather(&self) {
         loop {
             self.gather.notified().await;
             for _ in 0..SLICES_GATHERED {
@@ -229,7 +220,7 @@ impl FsyncNow {
 
 /// Why an fsync runs now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Reason {
+enum Reason {
     /// A request waits for it.
     Asked,
     /// The interval is over.

@@ -1,33 +1,109 @@
-//! Calls the data plane and carries out its effects: messages, replies, notes. They run in their
-//! order, after the data plane's locks are released.
+//! The data plane: calls the node's data at the present time, and carries out the effects. They are
+//! messages, replies and notes, and run in their order after the data's locks are released.
 
 pub(crate) mod commits;
-pub(crate) mod fsync;
-pub(crate) mod notes;
+mod fsync;
+mod notes;
 pub(crate) mod turn;
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use netdb_config::log::{debug, info, warn};
+use bytes::Bytes;
 use netdb_core::clock::NodeId;
 use netdb_core::machine::Now;
-use netdb_core::placement::PartitionId;
 use netdb_node::long_traffic::LongTraffic;
 use netdb_node::replication::{PeerMessage, Reply};
-use netdb_node::{Effect, Note};
+use netdb_node::request::ConsistencyLevel;
+use netdb_node::{Ahead, Data, Effect};
+use parking_lot::RwLock;
+use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
-use crate::core::Core;
+use crate::counters::Counters;
+use crate::disk::store::Store;
+use crate::gossip::members::Members;
+use crate::messages::Messages;
 use crate::session::ReplyWaiter;
+use crate::settings::LiveSettings;
+use crate::surveys::Surveys;
 use crate::system::background::aside;
-use crate::system::limiter::log_limited;
+use crate::system::clock::TimeSource;
+use crate::transport::links::Links;
 use crate::transport::queue::room_after;
+use commits::WholeCommits;
+use fsync::FsyncNow;
+use notes::{GATHERED_FOR, NoteLog};
+use turn::TurnRunner;
 
-/// A sync that fetched this many keys is always logged.
-const SYNC_WORTH_TELLING: u64 = 1_000;
+/// The timer checks at least this often, because a new deadline does not wake it. So a write may
+/// time out this much too late.
+const LOOK_AGAIN: Duration = Duration::from_millis(100);
 
-impl Core {
+/// The shortest pause between two rounds, even if work is due.
+const PAUSE_MIN: Duration = Duration::from_millis(5);
+
+/// The node's data with the time, and the parts to which its effects go.
+pub(crate) struct DataPlane {
+    node: Arc<Data>,
+    clock: TimeSource,
+    store: Arc<Store>,
+    links: Arc<Links>,
+    counters: Arc<Counters>,
+    messages: Arc<Messages>,
+    surveys: Arc<Surveys>,
+    notes: NoteLog,
+    commits: WholeCommits,
+    /// That of the server that began last.
+    turn_runner: RwLock<Option<TurnRunner>>,
+    /// Wakes the fsync thread when a request waits for the disk.
+    fsync_now: FsyncNow,
+    /// Wakes the timer when a large transfer must be taken in or removed.
+    take_in: Notify,
+    /// Wakes the task that works on decisions.
+    decide: Notify,
+}
+
+impl DataPlane {
+    pub(crate) fn new(
+        node: Arc<Data>,
+        members: Arc<Members>,
+        store: Arc<Store>,
+        links: Arc<Links>,
+        counters: Arc<Counters>,
+        messages: Arc<Messages>,
+        surveys: Arc<Surveys>,
+    ) -> Self {
+        Self {
+            clock: members.clock().clone(),
+            notes: NoteLog::new(members, store.clone(), counters.clone()),
+            node,
+            store,
+            links,
+            counters,
+            messages,
+            surveys,
+            commits: WholeCommits::default(),
+            turn_runner: RwLock::default(),
+            fsync_now: FsyncNow::default(),
+            take_in: Notify::new(),
+            decide: Notify::new(),
+        }
+    }
+
+    /// The data. Calls that have effects go through [`act`](Self::act).
+    pub(crate) fn node(&self) -> &Arc<Data> {
+        &self.node
+    }
+
+    pub(crate) fn clock(&self) -> &TimeSource {
+        &self.clock
+    }
+
+    pub(crate) fn commits(&self) -> &WholeCommits {
+        &self.commits
+    }
+
     /// Passes a peer's `messages` about data to the data plane, and leaves the list empty.
     /// `effects` is a buffer for what follows from them, empty before and after.
     pub(crate) fn receive(
@@ -39,16 +115,16 @@ impl Core {
         self.counters.peer_messages_received.add(messages.len());
         let kept = room_after(messages.len());
         effects.reserve(messages.len());
-        if self.reads_slowly() {
-            self.read_ahead(&self.data.copies().missing_for_all(messages));
+        if self.store.reads_slowly() {
+            self.read_ahead(&self.node.copies().missing_for_all(messages));
         }
         let now = self.clock.now();
         self.near_disk(|| {
-            self.data
+            self.node
                 .receive_all(now, from, messages.drain(..), effects)
         });
         self.execute(effects.drain(..));
-        self.deliver_held();
+        self.messages.deliver_held();
         messages.shrink_to(kept);
         effects.shrink_to(kept);
     }
@@ -71,7 +147,7 @@ impl Core {
                 Effect::Send { .. } | Effect::Queued | Effect::Decide | Effect::FsyncNow
             );
             if !stays_here && !std::mem::replace(&mut is_flushed, true) {
-                self.data.copies().flush();
+                self.node.copies().flush();
             }
             match effect {
                 Effect::Send { to, message } => self.send(to, message),
@@ -80,12 +156,12 @@ impl Core {
                         continue;
                     };
                     let reply = match reply {
-                        Reply::Failed(error) if self.data.cluster().has_met_nobody() => {
+                        Reply::Failed(error) if self.node.cluster().has_met_nobody() => {
                             Reply::Failed(error.while_joining())
                         }
                         reply => reply,
                     };
-                    self.counters.looked_up(waiter.is_lookup, &reply);
+                    self.counters.looked_up(waiter.is_lookup(), &reply);
                     if !waiter.send(reply) {
                         self.counters.replies_unclaimed.one();
                     }
@@ -93,20 +169,20 @@ impl Core {
                 // The timer comes soon enough for what only waits.
                 Effect::Queued => {}
                 Effect::Decide => self.decide.notify_one(),
-                Effect::Publish(messages) => self.publish_of_turn(&messages),
+                Effect::Publish(messages) => {
+                    // The client's earlier writes have come from its own node, over other links.
+                    self.node.barrier().announce_all_writes();
+                    self.publish_all(&messages);
+                }
                 Effect::FsyncNow => self.fsync_now.notify_one(),
                 Effect::Run { turn, program } => self.begin_turn(turn, program),
                 Effect::TakeIn => self.take_in.notify_one(),
-                Effect::Published { channel, payload } => self.deliver(channel, payload),
+                Effect::Published { channel, payload } => self.messages.deliver(channel, payload),
                 Effect::Expired { key, lapse } => {
-                    let order = self.data.copies().database_order(|| ());
-                    for (channel, payload) in self.listeners.messages_of_expired(order, &key, lapse)
-                    {
-                        self.publish(&channel, &payload);
-                    }
+                    self.publish_all(&self.messages.of_expired(&key, lapse));
                 }
-                Effect::Survey { from, message } => self.receive_survey(from, message),
-                Effect::Note(note) => self.note(note),
+                Effect::Survey { from, message } => self.surveys.receive(from, message),
+                Effect::Note(note) => self.notes.note(note),
             }
         }
     }
@@ -117,131 +193,129 @@ impl Core {
     fn send(&self, to: NodeId, message: PeerMessage) {
         if let Err(message) = self.links.send(to, message) {
             self.counters.dropped(&message);
-            self.act(|now, effects| self.data.coordinator().dropped(now, to, &message, effects));
+            self.act(|now, effects| self.node.coordinator().dropped(now, to, &message, effects));
         }
     }
 
-    /// Under load, each round of sync fetches a few writes whose pushes are on their way anyway.
-    /// Such small syncs are logged at a bounded rate.
-    fn tell_of_sync(&self, peer: NodeId, keys: u64, partitions: u64) {
-        match keys >= SYNC_WORTH_TELLING || keys > 0 && self.limiter.admit("synced").is_some() {
-            true => info!(%peer, keys, partitions, "synced"),
-            false => debug!(%peer, keys, partitions, "synced"),
+    /// Runs `work`, which may read or write rows. Other tasks wait for no busy disk or long commit.
+    pub(crate) fn near_disk<T>(&self, work: impl FnOnce() -> T) -> T {
+        let may_wait = self.store.is_busy() || self.commits.long().is_under_way();
+        aside(may_wait, work)
+    }
+
+    /// Reads rows from a slow disk before their shards are locked.
+    pub(crate) fn read_ahead(&self, missing: &[Ahead]) {
+        if !missing.is_empty() {
+            aside(true, || self.node.copies().read_ahead(missing));
         }
     }
 
-    fn tell_of_storage(&self, partition: PartitionId, error: &str) {
-        self.counters.storage_errors.one();
-        // `DiskHealth` has logged the failure, once and with the path.
-        if !self.store.disk.has_failed() {
-            log_limited!(self, "storage" => error, %partition, error, "the storage engine failed");
+    /// Publishes to every subscriber in the cluster. Returns how many subscribers this node has.
+    pub(crate) fn publish(&self, channel: &Bytes, payload: &Bytes) -> usize {
+        self.messages
+            .publish(channel, payload, |effects| self.execute(effects))
+    }
+
+    fn publish_all(&self, messages: &[(Bytes, Bytes)]) {
+        for (channel, payload) in messages {
+            self.publish(channel, payload);
         }
     }
 
-    /// Counts and logs what an operator may want to know.
-    fn note(&self, note: Note) {
-        let counters = &self.counters;
-        match note {
-            Note::Synced { peer, tally } => {
-                counters.syncs_finished.one();
-                counters.sync_keys_fetched.add(tally.keys as usize);
-                self.tell_of_sync(peer, tally.keys, tally.partitions);
-            }
-            Note::FullSynced { peer, partition } => {
-                counters.full_syncs.one();
-                debug!(%peer, %partition, "fetched a partition as a whole");
-            }
-            Note::FullSyncDeferred { peer, partition } => {
-                counters.full_syncs_deferred.one();
-                debug!(%peer, %partition, "a peer's full sync waits for others");
-            }
-            Note::Refused {
-                peer,
-                partition,
-                refusal,
-            } => {
-                counters.data_refused.one();
-                log_limited!(self, "data refused" => warn, %peer, %partition, reason = %refusal,
-                    "dropped data from a peer"
-                );
-            }
-            Note::Diverged { peer, partition } => {
-                counters.data_diverged.one();
-                log_limited!(self, "diverged" => error, %peer, %partition,
-                    "equal clocks, different data: a bug or corruption"
-                );
-            }
-            Note::Rebuilt { peer, partition } => {
-                log_limited!(self, "rebuilt" => info, %peer, %partition, "a partition is whole here");
-            }
-            Note::OwnWritesLost {
-                peer,
-                partitions,
-                writes,
-            } => warn!(
-                %peer, partitions, writes,
-                "this node's disk has lost writes that it had made; fetching them again"
-            ),
-            Note::Storage { partition, error } => self.tell_of_storage(partition, &error),
-            Note::Dropped { partition } => {
-                counters.copies_dropped.one();
-                log_limited!(self, "dropped" => info, %partition, "gave up a copy that its owners have");
-            }
-            Note::LeftOver { partition } => log_limited!(self, "left over" => warn, %partition,
-                "no member has a whole copy of a partition: going on with what is left"
-            ),
-            Note::ReadsElsewhere { partition } => log_limited!(self, "behind" => info, %partition,
-                "other owners answer reads until this node has caught up"
-            ),
-            Note::Group(note) => self.tell_of_group(note),
-            Note::GroupOf(partition, note) => self.tell_of_partition(partition, note),
-            Note::Phase(phase) => info!(%phase, "place in the cluster"),
-            Note::Evicted { member } => {
-                warn!(%member, "was away for too long: removed from the cluster for good");
-            }
-            Note::Merged => info!("joined an older cluster; local data is synchronised first"),
-            Note::RosterUnkept { error } => {
-                counters.storage_errors.one();
-                log_limited!(self, "roster" => error, error, "the roster could not be kept on the disk");
-            }
-            Note::RosterRefused { peer, reason } => {
-                counters.data_refused.one();
-                log_limited!(self, "roster refused" => warn, %peer, %reason,
-                    "dropped a fact about the cluster's members"
-                );
-            }
+    /// Evicts keys if a limit is near.
+    pub(crate) fn make_room(&self) {
+        if self.node.eviction().needs_room() {
+            self.act(|now, effects| {
+                aside(self.store.reads_slowly(), || {
+                    self.near_disk(|| self.node.eviction().make_room(now, effects))
+                })
+            });
         }
     }
-}
 
-/// The timer checks at least this often, because a new deadline does not wake it. So a write may
-/// time out this much too late.
-const LOOK_AGAIN: Duration = Duration::from_millis(100);
+    /// Waits until the log of decisions has work, or until `also` ends.
+    pub(crate) async fn await_decisions(&self, also: impl Future<Output = ()>) {
+        let due = self
+            .clock
+            .when(self.near_disk(|| self.node.decisions().due()));
+        tokio::select! {
+            biased;
+            () = self.decide.notified() => {}
+            () = also => {}
+            () = tokio::time::sleep_until(due) => {}
+        }
+    }
 
-/// The shortest pause between two rounds, even if work is due.
-const PAUSE_MIN: Duration = Duration::from_millis(5);
-
-/// The timer of the data plane: does the work that is due, again and again.
-pub(crate) async fn run_timer(core: Arc<Core>) {
-    let mut traffic = LongTraffic::default();
-    loop {
-        let now = Instant::now();
-        let due = core
-            .near_disk(|| core.data.poll_timeout())
-            .map_or(now + LOOK_AGAIN, |at| core.clock.when(at));
-        let wake = due.clamp(now + PAUSE_MIN, now + LOOK_AGAIN);
-        // Either way something may be due.
-        let _ = timeout_at(wake, core.take_in.notified()).await;
-        core.act(|now, effects| {
-            let commit = core.whole_commits.long.time_max();
-            if let Some(extra) = traffic.add(now.mono, core.links.take_bulky_bytes(), commit) {
-                core.near_disk(|| core.data.copies().allow_extra_time(extra));
-            }
-            let work = || core.near_disk(|| core.data.handle_timeout(now, effects));
-            aside(core.data.is_taking_in(), work);
+    /// Takes a step in the log of decisions. All that has arrived since the last step shares one entry.
+    pub(crate) fn step_decisions(&self) {
+        let long = self.commits.long();
+        long.during(long.expected(), || {
+            let rows =
+                self.act(|now, effects| self.near_disk(|| self.node.step_decisions(now, effects)));
+            // The others work on the entry while this node applies earlier ones.
+            self.links.write_queued(&self.node);
+            self.act(|now, effects| {
+                self.commits.between_commands(rows, || {
+                    self.near_disk(|| self.node.apply_decisions(now, effects))
+                });
+            });
         });
-        core.deliver_held();
-        core.sum_up_groups();
-        core.follow_regions();
+        self.messages.deliver_held();
+        self.links.write_queued(&self.node);
+    }
+
+    /// Logs the last notes and closes the log of decisions, after the tasks have ended.
+    pub(crate) fn close(&self) {
+        self.notes.sum_up_groups(Duration::ZERO);
+        self.node.decisions().close_log();
+    }
+
+    /// The timer of the data plane: does the work that is due, again and again.
+    pub(crate) async fn run_timer(
+        self: Arc<Self>,
+        settings: Arc<LiveSettings>,
+        members: Arc<Members>,
+    ) {
+        let mut traffic = LongTraffic::default();
+        loop {
+            let now = Instant::now();
+            let due = self
+                .near_disk(|| self.node.poll_timeout())
+                .map_or(now + LOOK_AGAIN, |at| self.clock.when(at));
+            let wake = due.clamp(now + PAUSE_MIN, now + LOOK_AGAIN);
+            // Either way something may be due.
+            let _ = timeout_at(wake, self.take_in.notified()).await;
+            self.act(|now, effects| {
+                let commit = self.commits.long().time_max();
+                if let Some(extra) = traffic.add(now.mono, self.links.take_bulky_bytes(), commit) {
+                    self.near_disk(|| self.node.copies().allow_extra_time(extra));
+                }
+                let work = || self.near_disk(|| self.node.handle_timeout(now, effects));
+                aside(self.node.is_taking_in(), work);
+            });
+            self.messages.deliver_held();
+            self.notes.sum_up_groups(GATHERED_FOR);
+            self.follow_regions(&settings, &members);
+        }
+    }
+
+    /// Lets the default level of writes follow the cluster, and time-outs the round trips.
+    fn follow_regions(&self, settings: &LiveSettings, members: &Members) {
+        let rule = self
+            .node
+            .view()
+            .placement
+            .regions()
+            .map(|regions| regions.rule);
+        settings.default_to(match rule {
+            Some(rule) if rule.writes_locally => ConsistencyLevel::LocalQuorum,
+            _ => ConsistencyLevel::default(),
+        });
+        if rule.is_some() {
+            let measured = members.clocks().round_trips;
+            self.act(|now, effects| {
+                self.near_disk(|| self.node.cluster().note_round_trips(now, measured, effects))
+            });
+        }
     }
 }

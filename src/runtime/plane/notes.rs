@@ -1,24 +1,26 @@
-//! What the log tells of the groups that decide.
+//! What the log tells of the data, and of the groups that decide.
 //!
 //! When a member of a sharded cluster goes, the groups of all its partitions change at once. Their
 //! notes are gathered for a moment, and those that say the same share a line.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use netdb_config::log::{debug, info, warn};
 use netdb_core::clock::NodeId;
 use netdb_core::placement::PartitionId;
-use netdb_node::{FoundingReason, GroupNote, LossReason};
+use netdb_node::{FoundingReason, GroupNote, LossReason, Note};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use crate::core::Core;
-use crate::gossip::members::MemberSources;
-use crate::system::limiter::log_limited;
+use crate::counters::Counters;
+use crate::disk::store::Store;
+use crate::gossip::members::Members;
+use crate::system::limiter::{Limiter, log_limited};
 
 /// How long notes are gathered. The elections after a kill end within this time.
-const GATHERED_FOR: Duration = Duration::from_millis(500);
+pub(super) const GATHERED_FOR: Duration = Duration::from_millis(500);
 
 /// Most partitions that a line names. The level `debug` has each of them.
 const NAMED_MAX: usize = 8;
@@ -83,11 +85,33 @@ fn is_fault(note: GroupNote) -> bool {
     }
 }
 
-impl Core {
+/// A sync that fetched this many keys is always logged.
+const SYNC_WORTH_TELLING: u64 = 1_000;
+
+/// Counts and logs the notes of the node's data.
+pub(super) struct NoteLog {
+    members: Arc<Members>,
+    store: Arc<Store>,
+    counters: Arc<Counters>,
+    limiter: Limiter,
+    group_news: GroupNews,
+}
+
+impl NoteLog {
+    pub(super) fn new(members: Arc<Members>, store: Arc<Store>, counters: Arc<Counters>) -> Self {
+        Self {
+            members,
+            store,
+            counters,
+            limiter: Limiter::default(),
+            group_news: GroupNews::default(),
+        }
+    }
+
     /// Logs a change of the group of all partitions. Only what repeats without any change is limited,
     /// so the last line about the primary or a voter is always true.
-    pub(crate) fn tell_of_group(&self, note: GroupNote) {
-        let name = |id| MemberSources::of(self).name(id);
+    fn tell_of_group(&self, note: GroupNote) {
+        let name = |id| self.members.sources().name(id);
         match note {
             GroupNote::Founded {
                 epoch,
@@ -119,12 +143,12 @@ impl Core {
             GroupNote::PrimaryLost { node, reason } => {
                 warn!(primary = %name(node), "decisions have lost their primary: {reason}");
             }
-            GroupNote::NoMajority => log_limited!(self, "no majority" => warn,
+            GroupNote::NoMajority => log_limited!(self.limiter, "no majority" => warn,
                 "no primary, so decisions are refused; plain reads and writes work. Start or \
                  reconnect a majority of the voters, or if they are gone for good: netdb decisions \
                  --recover"
             ),
-            GroupNote::HandsOver { to, reason } => log_limited!(self, "hands over" => info,
+            GroupNote::HandsOver { to, reason } => log_limited!(self.limiter, "hands over" => info,
                 to = %name(to), "handing over the decisions: {reason}"
             ),
             GroupNote::Voter { node, change } => info!(member = %name(node), "voter {change}"),
@@ -132,33 +156,127 @@ impl Core {
                 "this node may have lost entries of the log of decisions; it votes again when it \
                  has been admitted"
             ),
-            GroupNote::CatchesUp => log_limited!(self, "catches up" => info,
+            GroupNote::CatchesUp => log_limited!(self.limiter, "catches up" => info,
                 "the primary no longer has the decisions that this node lacks; fetching their effects"
             ),
         }
     }
 
     /// Keeps a change of one partition's group for the next summary.
-    pub(crate) fn tell_of_partition(&self, partition: PartitionId, note: GroupNote) {
+    fn tell_of_partition(&self, partition: PartitionId, note: GroupNote) {
         debug!(%partition, ?note, "the group of a partition has changed");
         self.group_news.add(partition, note);
     }
 
-    /// Logs the changes of partitions' groups, when they have been gathered for long enough or the
-    /// node has stopped.
-    pub(crate) fn sum_up_groups(&self) {
-        let age = match self.stopped.is_cancelled() {
-            true => Duration::ZERO,
-            false => GATHERED_FOR,
-        };
+    /// Logs the changes of partitions' groups, if the first of them has this age.
+    pub(super) fn sum_up_groups(&self, age: Duration) {
         for (note, partitions) in self.group_news.take(age) {
-            let seen = MemberSources::of(self);
+            let seen = self.members.sources();
             let line = line(note, &counted(&partitions), |id| seen.name(id));
             match note {
-                GroupNote::NoMajority => log_limited!(self, "no majority" => warn, "{line}"),
-                GroupNote::CatchesUp => log_limited!(self, "catches up" => info, "{line}"),
+                GroupNote::NoMajority => {
+                    log_limited!(self.limiter, "no majority" => warn, "{line}")
+                }
+                GroupNote::CatchesUp => log_limited!(self.limiter, "catches up" => info, "{line}"),
                 _ if is_fault(note) => warn!("{line}"),
                 _ => info!("{line}"),
+            }
+        }
+    }
+
+    /// Under load, each round of sync fetches a few writes whose pushes are on their way anyway.
+    /// Such small syncs are logged at a bounded rate.
+    fn tell_of_sync(&self, peer: NodeId, keys: u64, partitions: u64) {
+        if keys >= SYNC_WORTH_TELLING || keys > 0 && self.limiter.admit("synced").is_some() {
+            info!(%peer, keys, partitions, "synced");
+        } else {
+            debug!(%peer, keys, partitions, "synced");
+        }
+    }
+
+    fn tell_of_storage(&self, partition: PartitionId, error: &str) {
+        self.counters.storage_errors.one();
+        // `DiskHealth` has logged the failure, once and with the path.
+        if !self.store.health().has_failed() {
+            log_limited!(self.limiter, "storage" => error, %partition, error, "the storage engine failed");
+        }
+    }
+
+    /// Counts and logs what an operator may want to know.
+    pub(super) fn note(&self, note: Note) {
+        let counters = &self.counters;
+        match note {
+            Note::Synced { peer, tally } => {
+                counters.syncs_finished.one();
+                counters.sync_keys_fetched.add(tally.keys as usize);
+                self.tell_of_sync(peer, tally.keys, tally.partitions);
+            }
+            Note::FullSynced { peer, partition } => {
+                counters.full_syncs.one();
+                debug!(%peer, %partition, "fetched a partition as a whole");
+            }
+            Note::FullSyncDeferred { peer, partition } => {
+                counters.full_syncs_deferred.one();
+                debug!(%peer, %partition, "a peer's full sync waits for others");
+            }
+            Note::Refused {
+                peer,
+                partition,
+                refusal,
+            } => {
+                counters.data_refused.one();
+                log_limited!(self.limiter, "data refused" => warn, %peer, %partition, reason = %refusal,
+                    "dropped data from a peer"
+                );
+            }
+            Note::Diverged { peer, partition } => {
+                counters.data_diverged.one();
+                log_limited!(self.limiter, "diverged" => error, %peer, %partition,
+                    "equal clocks, different data: a bug or corruption"
+                );
+            }
+            Note::Rebuilt { peer, partition } => {
+                log_limited!(self.limiter, "rebuilt" => info, %peer, %partition, "a partition is whole here");
+            }
+            Note::OwnWritesLost {
+                peer,
+                partitions,
+                writes,
+            } => warn!(
+                %peer, partitions, writes,
+                "this node's disk has lost writes that it had made; fetching them again"
+            ),
+            Note::Storage { partition, error } => self.tell_of_storage(partition, &error),
+            Note::Dropped { partition } => {
+                counters.copies_dropped.one();
+                log_limited!(self.limiter, "dropped" => info, %partition, "gave up a copy that its owners have");
+            }
+            Note::LeftOver { partition } => {
+                log_limited!(self.limiter, "left over" => warn, %partition,
+                    "no member has a whole copy of a partition: going on with what is left"
+                )
+            }
+            Note::ReadsElsewhere { partition } => {
+                log_limited!(self.limiter, "behind" => info, %partition,
+                    "other owners answer reads until this node has caught up"
+                )
+            }
+            Note::Group(note) => self.tell_of_group(note),
+            Note::GroupOf(partition, note) => self.tell_of_partition(partition, note),
+            Note::Phase(phase) => info!(%phase, "place in the cluster"),
+            Note::Evicted { member } => {
+                warn!(%member, "was away for too long: removed from the cluster for good");
+            }
+            Note::Merged => info!("joined an older cluster; local data is synchronised first"),
+            Note::RosterUnkept { error } => {
+                counters.storage_errors.one();
+                log_limited!(self.limiter, "roster" => error, error, "the roster could not be kept on the disk");
+            }
+            Note::RosterRefused { peer, reason } => {
+                counters.data_refused.one();
+                log_limited!(self.limiter, "roster refused" => warn, %peer, %reason,
+                    "dropped a fact about the cluster's members"
+                );
             }
         }
     }
@@ -169,11 +287,11 @@ type SharedNote = (GroupNote, BTreeSet<PartitionId>);
 
 /// The notes of partitions' groups that are not logged yet, and when the first one came.
 #[derive(Default)]
-pub(crate) struct GroupNews(Mutex<Option<(Instant, Vec<SharedNote>)>>);
+struct GroupNews(Mutex<Option<(Instant, Vec<SharedNote>)>>);
 
 impl GroupNews {
     /// The notes of each partition keep their order, so the last line about it is true.
-    pub(super) fn add(&self, partition: PartitionId, note: GroupNote) {
+    fn add(&self, partition: PartitionId, note: GroupNote) {
         let note = without_numbers(note);
         let mut news = self.0.lock();
         let (_, lines) = news.get_or_insert_with(|| (Instant::now(), Vec::new()));
@@ -188,7 +306,7 @@ impl GroupNews {
     }
 
     /// All notes, if the first one has this age.
-    pub(super) fn take(&self, age: Duration) -> Vec<SharedNote> {
+    fn take(&self, age: Duration) -> Vec<SharedNote> {
         let due = self.0.lock().take_if(|(since, _)| since.elapsed() >= age);
         due.map(|(_, lines)| lines).unwrap_or_default()
     }

@@ -5,8 +5,7 @@
 //! effects of earlier requests until it is released. Release it within microseconds, and before any
 //! reply goes to the client.
 //!
-//! Puts of elements into one collection that follow each other in a batch, as one request.
-//!
+//! Puts of elements into one collection that follow each other in a batch are joined into one request.
 //! A pipeline that fills a collection would pay for each put with a commit, a step of the clock and
 //! new statistics of the collection. Joined, they pay once. Each still gets the reply that it would
 //! have had alone, since a request puts its elements in their order.
@@ -30,9 +29,8 @@ use tokio::sync::oneshot::error::TryRecvError;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::quorum_read::needs_quorum;
-use super::{Submitted, reply_of};
+use super::{Requests, Submitted, reply_of};
 use crate::counters::is_lookup;
-use crate::handle::Handle;
 use crate::session::{Callers, CausalSession, Recipient, ReplyWaiter};
 
 /// Why a decision fails whose steps would take effect after a later one.
@@ -43,8 +41,8 @@ const FOLLOWED: &str = "the key has too many elements to be replaced amid a pipe
 ///
 /// Until then, the caller's thread must not call the node in any other way: it could deadlock.
 pub struct RequestBatch<'a> {
-    node: &'a Handle,
-    requests: ShardBatch<'a>,
+    requests: Requests<'a>,
+    shards: ShardBatch<'a>,
     effects: Vec<Effect>,
     /// The time at which the batch took the shard lock.
     now: Option<Now>,
@@ -58,54 +56,27 @@ pub struct RequestBatch<'a> {
     joined: Option<JoinedPuts>,
 }
 
-#[doc(hidden)]
-impl Handle {
+impl<'a> Requests<'a> {
     /// Begins a request batch, which keeps a shard lock between requests.
-    pub fn batch(&self) -> RequestBatch<'_> {
-        RequestBatch {
-            node: self,
-            requests: self.core().data.batch().flushed_later(),
+    pub fn batch(self) -> RequestBatch<'a> {
+        RequestBatch::new(self, self.path.tasks.is_stopping())
+    }
+}
+
+impl<'a> RequestBatch<'a> {
+    pub(super) fn new(requests: Requests<'a>, is_over: bool) -> Self {
+        Self {
+            requests,
+            shards: requests.path.node.batch().flushed_later(),
             effects: Vec::new(),
             now: None,
-            is_over: self.core().stopping.is_cancelled(),
-            last_put: 0,
+            is_over,
             has_written: false,
+            last_put: 0,
             joined: None,
         }
     }
 
-    /// The former name of [`batch`](Self::batch).
-    #[deprecated(note = "it is called batch")]
-    pub fn streak(&self) -> RequestBatch<'_> {
-        self.batch()
-    }
-
-    /// The former way to run a request of a batch.
-    #[deprecated(note = "use RequestBatch::submit")]
-    pub fn submit_in(
-        &self,
-        batch: &mut RequestBatch<'_>,
-        session: &Arc<CausalSession>,
-        consistency: Consistency,
-        request: Request,
-    ) -> Submitted {
-        batch.submit(Some(session), consistency, request)
-    }
-
-    /// Runs one step of a request that has begun: it is finished even if the node stops meanwhile.
-    pub(crate) fn submit_step(
-        &self,
-        session: Option<&Arc<CausalSession>>,
-        consistency: Consistency,
-        request: Request,
-    ) -> Submitted {
-        let mut batch = self.batch();
-        batch.is_over = false;
-        batch.submit(session, consistency, request)
-    }
-}
-
-impl RequestBatch<'_> {
     /// Runs a request as far as this node can, and returns the reply or the way to wait for it.
     /// Reads and writes are noted in the client's `session`, if there is one.
     pub fn submit(
@@ -118,23 +89,21 @@ impl RequestBatch<'_> {
             self.release();
         }
         #[cfg(feature = "testing")]
-        if let Some(stand_in) = self.node.stand_in.clone()
+        if let Some(stand_in) = self.requests.scope.stand_in.clone()
             && let Some(submitted) = stand_in.submit(self, &request)
         {
             return submitted;
         }
-        match self.node.submit_to_draft(&request) {
+        let (path, turn) = (self.requests.path, self.requests.scope.turn());
+        match turn.and_then(|turn| path.plane.submit_to_draft(turn, &request)) {
             Some(Reply::Failed(RequestError::InSteps(_))) => {
                 return self
-                    .node
-                    .clone()
+                    .requests
+                    .detach()
                     .clear_and_submit(None, consistency, request);
             }
             Some(reply) => {
-                self.node
-                    .core()
-                    .counters
-                    .looked_up(is_lookup(&request), &reply);
+                path.counters.looked_up(is_lookup(&request), &reply);
                 return Submitted::Ready(reply);
             }
             None => {}
@@ -144,18 +113,18 @@ impl RequestBatch<'_> {
         }
         if needs_quorum(&request, consistency) {
             return self
-                .node
+                .requests
                 .read_with_quorum(session.cloned(), consistency, request);
         }
-        let core = self.node.core();
-        if core.reads_slowly() {
+        if path.store.reads_slowly() {
             self.release();
-            core.read_ahead(&core.data.copies().missing_for(&request));
+            path.plane
+                .read_ahead(&path.node.copies().missing_for(&request));
         }
         self.begin(session, consistency, request)
     }
 
-    /// The same, but a put of elements may be joined with the next ones. It
+    /// Like [`submit`](Self::submit), but a put of elements may be joined with the next ones. It
     /// then takes effect before any other request of the batch, and when that is released at the latest.
     pub fn submit_or_join(
         &mut self,
@@ -179,11 +148,11 @@ impl RequestBatch<'_> {
     ) -> Option<oneshot::Receiver<Reply>> {
         let hash = xxh3_64(put.key);
         if mem::replace(&mut self.last_put, hash) == hash && self.joined.is_none() {
-            let core = self.node.core();
-            let partition = core.data.keyspace().partition_of(put.key);
+            let path = self.requests.path;
+            let partition = path.node.keyspace().partition_of(put.key);
             // A script writes to its draft, and a slow disk is read without the lock.
-            let is_plain = !self.node.is_in_turn() && !core.reads_slowly();
-            self.joined = (is_plain && self.requests.keeps_serving(partition))
+            let is_plain = self.requests.scope.turn().is_none() && !path.store.reads_slowly();
+            self.joined = (is_plain && self.shards.keeps_serving(partition))
                 .then(|| JoinedPuts::like(&put, partition, session, consistency));
         }
         self.joined.as_mut()?.add(put, session, consistency)
@@ -191,26 +160,26 @@ impl RequestBatch<'_> {
 
     /// Passes joined puts to the data.
     fn begin_joined(&mut self, joined: JoinedPuts) {
-        let core = self.node.core();
+        let path = self.requests.path;
         let (partition, consistency) = (joined.partition, joined.consistency);
         let session = Arc::clone(&joined.session);
-        session.touch([partition], &core.data.keyspace());
+        session.touch([partition], &path.node.keyspace());
         let Some((request, mut callers)) = joined.into_request() else {
             return;
         };
         let mut waiter = || {
             let recipient = Recipient::Joined(mem::take(&mut callers));
             let session = Some((Arc::clone(&session), partition));
-            core.waiters.waiter(recipient, session, false)
+            path.waiters.waiter(recipient, session, false)
         };
         let reply = self.pass(partition, (request, false), consistency, &mut waiter);
         if let Some(reply) = reply {
-            self.requests.release();
+            self.shards.release();
             waiter().send(reply);
         }
     }
 
-    /// Calls [`submit_to`](node::ShardBatch::submit_to) at the time of the batch.
+    /// Calls [`submit_to`](ShardBatch::submit_to) at the time of the batch.
     fn pass(
         &mut self,
         partition: PartitionId,
@@ -218,13 +187,14 @@ impl RequestBatch<'_> {
         consistency: Consistency,
         waiter: impl FnOnce() -> ReplyWaiter,
     ) -> Option<Reply> {
-        let (core, requests, effects) = (self.node.core(), &mut self.requests, &mut self.effects);
+        let (path, shards, effects) = (self.requests.path, &mut self.shards, &mut self.effects);
         let now = *self.now.get_or_insert_with(|| {
-            let now = core.clock.now();
-            let wall_ms = self.node.standing_ms().unwrap_or(now.wall_ms);
+            let now = path.plane.clock().now();
+            let wall_ms = self.requests.scope.standing_ms().unwrap_or(now.wall_ms);
             Now { wall_ms, ..now }
         });
-        core.near_disk(|| requests.submit_to(partition, now, asked, consistency, waiter, effects))
+        path.plane
+            .near_disk(|| shards.submit_to(partition, now, asked, consistency, waiter, effects))
     }
 
     /// Passes a request to the data.
@@ -234,12 +204,12 @@ impl RequestBatch<'_> {
         consistency: Consistency,
         request: Request,
     ) -> Submitted {
-        let core = self.node.core();
+        let path = self.requests.path;
         let mut receiver = None;
-        let keyspace = core.data.keyspace();
+        let keyspace = path.node.keyspace();
         let partition = request.partition(&keyspace);
         let refuse =
-            |session: &Arc<CausalSession>| core.waiters.refusal(session, &request, partition);
+            |session: &Arc<CausalSession>| path.waiters.refusal(session, &request, partition);
         if let Some(refusal) = session.and_then(refuse) {
             return Submitted::Ready(refusal);
         }
@@ -250,12 +220,12 @@ impl RequestBatch<'_> {
             let (sender, waiting) = oneshot::channel();
             receiver = Some(waiting);
             let session = noted.map(|session| (Arc::clone(session), partition));
-            core.waiters
+            path.waiters
                 .waiter(Recipient::One(sender), session, is_lookup)
         };
         // `EXEC` compares a watched key on the primary, so `WATCH` must look there too.
         let wants_primary = matches!(request, Request::Fingerprint { .. })
-            || request.counts() && self.node.counter_mode(session) == CounterMode::Primary;
+            || request.counts() && self.requests.counter_mode(session) == CounterMode::Primary;
         let needs_primary = wants_primary || request.needs_primary();
         if needs_primary && !self.effects.is_empty() {
             // Another task sends the request, which must not overtake the pushes of earlier writes.
@@ -271,22 +241,25 @@ impl RequestBatch<'_> {
         if let Some(session) = session.filter(|_| is_write && new.clone().any(defers)) {
             session.note_forwarded();
         }
-        let is_deferred = match needs_primary {
-            true => new.any(defers),
-            false => new.any(|effect| matches!(effect, Effect::Queued)),
+        let is_deferred = if needs_primary {
+            new.any(defers)
+        } else {
+            new.any(|effect| matches!(effect, Effect::Queued))
         };
-        if !self.requests.is_held() {
+        if !self.shards.is_held() {
             self.release();
         }
         if let Some(Reply::Failed(RequestError::InSteps(_))) = &reply
-            && let Some(request) = self.requests.again()
+            && let Some(request) = self.shards.again()
         {
-            let node = self.node.clone();
-            return node.clear_and_submit(session.cloned(), consistency, request);
+            return self
+                .requests
+                .detach()
+                .clear_and_submit(session.cloned(), consistency, request);
         }
         if let Some(reply) = &reply {
-            core.counters.looked_up(is_lookup, reply);
-            core.waiters.hear(reply, noted.map(|session| &**session));
+            path.counters.looked_up(is_lookup, reply);
+            path.waiters.hear(reply, noted.map(|session| &**session));
         }
         if let Some(session) = noted
             && let Some(dot) = reply.as_ref().and_then(Reply::dot)
@@ -317,11 +290,11 @@ impl RequestBatch<'_> {
             Err(TryRecvError::Empty) if is_deferred => Submitted::Deferred(receiver),
             Err(TryRecvError::Empty) => return Submitted::Waiting(receiver),
         };
-        let Some(request) = self.requests.again() else {
+        let Some(request) = self.shards.again() else {
             return submitted;
         };
-        let permit = session.map(|session| session.last_decision.begin());
-        let (node, session) = (self.node.clone(), session.cloned());
+        let permit = session.map(|session| session.last_decision().begin());
+        let (requests, session) = (self.requests.detach(), session.cloned());
         Submitted::Deferred(reply_of(async move {
             match submitted.wait().await {
                 Reply::Failed(RequestError::InSteps(_))
@@ -330,7 +303,8 @@ impl RequestBatch<'_> {
                     Reply::Failed(RequestError::Refused(FOLLOWED.to_owned()))
                 }
                 Reply::Failed(RequestError::InSteps(_)) => {
-                    node.clear_and_submit(session, consistency, request)
+                    requests
+                        .clear_and_submit(session, consistency, request)
                         .wait()
                         .await
                 }
@@ -344,10 +318,10 @@ impl RequestBatch<'_> {
         if let Some(joined) = self.joined.take() {
             self.begin_joined(joined);
         }
-        self.requests.release();
+        self.shards.release();
         self.now = None;
         if !self.effects.is_empty() {
-            self.node.core().execute(self.effects.drain(..));
+            self.requests.path.plane.execute(self.effects.drain(..));
         }
     }
 }
@@ -355,12 +329,12 @@ impl RequestBatch<'_> {
 impl Drop for RequestBatch<'_> {
     fn drop(&mut self) {
         #[cfg(feature = "testing")]
-        if let Some(stand_in) = &self.node.stand_in {
-            stand_in.dropped(self.requests.is_held());
+        if let Some(stand_in) = &self.requests.scope.stand_in {
+            stand_in.dropped(self.shards.is_held());
         }
         self.release();
         if self.has_written {
-            self.node.make_room();
+            self.requests.path.plane.make_room();
         }
     }
 }
@@ -385,10 +359,10 @@ const PUTS_USUAL: usize = 16;
 const PUT_BYTES_MAX: usize = 4 * 1024;
 
 /// Puts that have been taken and have not run yet.
-pub(super) struct JoinedPuts {
-    pub(super) partition: PartitionId,
-    pub(super) session: Arc<CausalSession>,
-    pub(super) consistency: Consistency,
+struct JoinedPuts {
+    partition: PartitionId,
+    session: Arc<CausalSession>,
+    consistency: Consistency,
     key: Bytes,
     kind: CollectionKind,
     /// None until the first put.
@@ -397,15 +371,15 @@ pub(super) struct JoinedPuts {
 }
 
 /// A put that may be joined with others.
-pub(super) struct Put<'a> {
-    pub(super) key: &'a Bytes,
+struct Put<'a> {
+    key: &'a Bytes,
     kind: CollectionKind,
     alter: &'a mut CollectionWrite,
 }
 
 impl<'a> Put<'a> {
     /// The put in a request, if it is one that may be joined.
-    pub(super) fn of(request: &'a mut Request) -> Option<Self> {
+    fn of(request: &'a mut Request) -> Option<Self> {
         let is_short = request.bytes() <= PUT_BYTES_MAX;
         let Request::Alter { key, kind, alter } = request else {
             return None;
@@ -450,7 +424,7 @@ fn append(earlier: &mut CollectionWrite, later: &mut CollectionWrite) -> bool {
 
 impl JoinedPuts {
     /// No puts yet, for those like `put`.
-    pub(super) fn like(
+    fn like(
         put: &Put<'_>,
         partition: PartitionId,
         session: &Arc<CausalSession>,
@@ -468,7 +442,7 @@ impl JoinedPuts {
     }
 
     /// Takes the elements of a put, if it is like the others and fits. Returns the way to its reply.
-    pub(super) fn add(
+    fn add(
         &mut self,
         put: Put<'_>,
         session: &Arc<CausalSession>,
@@ -494,7 +468,7 @@ impl JoinedPuts {
 
     /// The request for all puts, and who waits for it. Only this node may run it: the reply of
     /// another one does not tell which elements were added.
-    pub(super) fn into_request(self) -> Option<(Request, Callers)> {
+    fn into_request(self) -> Option<(Request, Callers)> {
         let (key, kind, alter) = (self.key, self.kind, self.alter?);
         Some((Request::Alter { key, kind, alter }, self.callers))
     }

@@ -1,7 +1,7 @@
 //! Popped items on their way to a client.
 //!
-//! Reports of delivered items that wait for the next step of their group. So they ride on the entry
-//! of later decisions, and those of one key are one request.
+//! Reports of delivered items wait for the next step of their group. So they ride on the entry of later
+//! decisions, and those of one key are one request.
 
 use std::time::Duration;
 
@@ -12,8 +12,7 @@ use netdb_node::replication::{CLAIM_OVERDUE_AFTER, ELEMENTS_MAX};
 use netdb_node::request::{CollectionWrite, Consistency, Reply, Request, RequestError};
 use parking_lot::Mutex;
 
-use super::Submitted;
-use crate::handle::Handle;
+use super::{OwnedRequests, Requests, Submitted};
 
 /// The pause before a failed report is repeated: about the time that a new primary needs.
 const REPORT_AGAIN: Duration = Duration::from_millis(100);
@@ -21,12 +20,11 @@ const REPORT_AGAIN: Duration = Duration::from_millis(100);
 /// The items of one pop. They go back to their place unless the delivery is [done](Self::done).
 #[derive(Debug)]
 pub struct ItemDelivery {
-    node: Handle,
+    requests: OwnedRequests,
     consistency: Consistency,
     key: Bytes,
     kind: CollectionKind,
-    /// The ticket under which to pop.
-    pub ticket: Ticket,
+    ticket: Ticket,
     /// The rows that the pop has claimed.
     rows: Vec<Bytes>,
     is_delivered: bool,
@@ -34,29 +32,75 @@ pub struct ItemDelivery {
     began: Now,
 }
 
-impl Handle {
+impl Requests<'_> {
     /// Begins the delivery of items from a stored key.
     pub fn delivery(
-        &self,
+        self,
         consistency: Consistency,
         key: Bytes,
         kind: CollectionKind,
     ) -> ItemDelivery {
         ItemDelivery {
-            node: self.clone(),
+            requests: self.detach(),
             consistency,
             key,
             kind,
-            ticket: self.core().data.decisions().claims().open_ticket(),
+            ticket: self.path.node.decisions().claims().open_ticket(),
             rows: Vec::new(),
             is_delivered: false,
-            began: self.core().clock.now(),
+            began: self.path.plane.clock().now(),
+        }
+    }
+
+    /// Sends the reports that wait.
+    pub(super) fn send_reports(self) {
+        for report in self.path.reports.take() {
+            self.send_report(report);
+        }
+    }
+
+    /// Reports to the primary until it has confirmed, for as long as the node runs: without the report the
+    /// items would be handed out again. While reports fail, so do further pops.
+    fn send_report(self, report: ClaimReport) {
+        let mut open = self.submit_report(&report);
+        if open.is_empty() {
+            return self.close_tickets(report);
+        }
+        let requests = self.detach();
+        self.path.tasks.spawn_until_stopped(async move {
+            while let Some(sent) = open.pop() {
+                if let Reply::Failed(_) = sent.wait().await {
+                    tokio::time::sleep(REPORT_AGAIN).await;
+                    open = requests.get().submit_report(&report);
+                }
+            }
+            requests.get().close_tickets(report);
+        });
+    }
+
+    /// Returns the report's requests that have not succeeded at once.
+    fn submit_report(self, report: &ClaimReport) -> Vec<Submitted> {
+        let requests = report.requests().into_iter();
+        let sent = requests.map(|request| self.submit_step(None, report.consistency, request));
+        Vec::from_iter(sent.filter(
+            |sent| !matches!(sent, Submitted::Ready(reply) if !matches!(reply, Reply::Failed(_))),
+        ))
+    }
+
+    fn close_tickets(self, report: ClaimReport) {
+        for (_, ticket) in report.claims {
+            self.path.node.decisions().claims().close_ticket(ticket);
         }
     }
 }
 
 impl ItemDelivery {
-    /// The same, after the pop has claimed these rows.
+    /// The ticket under which to pop.
+    pub fn ticket(&self) -> Ticket {
+        self.ticket
+    }
+
+    /// This delivery after the pop has claimed these rows.
     pub fn of(mut self, rows: Vec<Bytes>) -> Self {
         self.rows = rows;
         self
@@ -68,9 +112,10 @@ impl ItemDelivery {
     /// # Errors
     /// The primary cannot be asked. The items must not be handed over.
     pub async fn is_given_back(&self) -> Result<bool, RequestError> {
-        let (core, began_ms) = (self.node.core(), self.began.wall_ms);
-        let is_late = core.clock.now().mono.since(self.began.mono) >= CLAIM_OVERDUE_AFTER / 2;
-        if !is_late || self.rows.is_empty() || !core.data.decisions().keeps_order() {
+        let (path, began_ms) = (&self.requests.path, self.began.wall_ms);
+        let is_late =
+            path.plane.clock().now().mono.since(self.began.mono) >= CLAIM_OVERDUE_AFTER / 2;
+        if !is_late || self.rows.is_empty() || !path.node.decisions().keeps_order() {
             return Ok(false);
         }
         let (ticket, rows) = (self.ticket, self.rows.clone());
@@ -83,7 +128,10 @@ impl ItemDelivery {
                 rows,
             },
         };
-        let asked = self.node.submit_step(None, self.consistency, request);
+        let asked = self
+            .requests
+            .get()
+            .submit_step(None, self.consistency, request);
         match asked.wait().await {
             Reply::Failed(error) => Err(error),
             reply => Ok(matches!(reply, Reply::GivenBack(_))),
@@ -92,23 +140,25 @@ impl ItemDelivery {
 
     /// The replies with these items were written: they are deleted for good.
     pub fn done(deliveries: impl IntoIterator<Item = Self>) {
-        let mut node = None;
+        let mut first = None;
         for mut delivery in deliveries {
-            node.get_or_insert_with(|| delivery.node.clone());
+            first.get_or_insert_with(|| delivery.requests.get().detach());
             delivery.is_delivered = true;
         }
         // In a group of one there is no entry to wait for.
-        if let Some(node) = node.filter(|node| !node.core().data.decisions().keeps_order()) {
-            send_reports(&node);
+        if let Some(requests) =
+            first.filter(|requests| !requests.path.node.decisions().keeps_order())
+        {
+            requests.get().send_reports();
         }
     }
 }
 
 impl Drop for ItemDelivery {
     fn drop(&mut self) {
-        let core = self.node.core();
+        let path = &self.requests.path;
         if self.rows.is_empty() {
-            return core.data.decisions().claims().close_ticket(self.ticket);
+            return path.node.decisions().claims().close_ticket(self.ticket);
         }
         let report = ClaimReport {
             key: std::mem::take(&mut self.key),
@@ -118,54 +168,17 @@ impl Drop for ItemDelivery {
             bytes: self.rows.iter().map(Bytes::len).sum(),
             claims: self.rows.drain(..).map(|row| (row, self.ticket)).collect(),
         };
-        match self.is_delivered {
-            true => core.reports.add(report),
-            false => send_report(&self.node, report),
+        if self.is_delivered {
+            path.reports.add(report);
+        } else {
+            self.requests.get().send_report(report);
         }
     }
-}
-
-/// Sends the reports that wait.
-pub(super) fn send_reports(node: &Handle) {
-    for report in node.core().reports.take() {
-        send_report(node, report);
-    }
-}
-
-/// Reports to the primary until it has confirmed, for as long as the node runs: without the report the
-/// items would be handed out again. While reports fail, so do further pops.
-fn send_report(node: &Handle, report: ClaimReport) {
-    let submit = |node: &Handle, report: &ClaimReport| {
-        let requests = report.requests().into_iter();
-        let sent = requests.map(|request| node.submit_step(None, report.consistency, request));
-        Vec::from_iter(sent.filter(
-            |sent| !matches!(sent, Submitted::Ready(reply) if !matches!(reply, Reply::Failed(_))),
-        ))
-    };
-    let close = |node: &Handle, report: ClaimReport| {
-        for (_, ticket) in report.claims {
-            node.core().data.decisions().claims().close_ticket(ticket);
-        }
-    };
-    let mut open = submit(node, &report);
-    if open.is_empty() {
-        return close(node, report);
-    }
-    let (core, node) = (node.core(), node.clone());
-    core.spawn(core.until_stopped(async move {
-        while let Some(sent) = open.pop() {
-            if let Reply::Failed(_) = sent.wait().await {
-                tokio::time::sleep(REPORT_AGAIN).await;
-                open = submit(&node, &report);
-            }
-        }
-        close(&node, report);
-    }));
 }
 
 /// How long reports wait if nothing else brings a step. A job runs twice if its node dies before
 /// the report, so this is the shortest time that the timers know.
-pub(super) const REPORTS_WAIT: Duration = Duration::from_millis(1);
+const REPORTS_WAIT: Duration = Duration::from_millis(1);
 
 /// A report joins one of so many before it at most: a few queues that are served in turn.
 const COMPARED_MAX: usize = 8;
@@ -174,14 +187,14 @@ const COMPARED_MAX: usize = 8;
 const NAMES_BYTES_MAX: usize = 256 * 1024;
 
 /// What has become of claimed items of one key.
-pub(super) struct ClaimReport {
-    pub(super) key: Bytes,
-    pub(super) kind: CollectionKind,
-    pub(super) consistency: Consistency,
-    pub(super) is_delivered: bool,
+struct ClaimReport {
+    key: Bytes,
+    kind: CollectionKind,
+    consistency: Consistency,
+    is_delivered: bool,
     /// Rows and their tickets. Those of one ticket follow each other.
-    pub(super) claims: Vec<(Bytes, Ticket)>,
-    pub(super) bytes: usize,
+    claims: Vec<(Bytes, Ticket)>,
+    bytes: usize,
 }
 
 impl ClaimReport {
@@ -200,7 +213,7 @@ impl ClaimReport {
     }
 
     /// One request for all delivered items, or one for each ticket whose items go back.
-    pub(super) fn requests(&self) -> Vec<Request> {
+    fn requests(&self) -> Vec<Request> {
         if self.is_delivered {
             return vec![self.request(CollectionWrite::Delivered {
                 claims: self.claims.clone(),
@@ -218,14 +231,20 @@ impl ClaimReport {
 
 /// The reports that wait. The pops under way bound them.
 #[derive(Default)]
-pub(crate) struct WaitingReports {
+pub(super) struct WaitingReports {
     reports: Mutex<Vec<ClaimReport>>,
     /// Notified of the first one.
-    pub(super) begun: tokio::sync::Notify,
+    begun: tokio::sync::Notify,
 }
 
 impl WaitingReports {
-    pub(super) fn add(&self, mut report: ClaimReport) {
+    /// Waits until the first report has waited long enough.
+    pub(super) async fn due(&self) {
+        self.begun.notified().await;
+        tokio::time::sleep(REPORTS_WAIT).await;
+    }
+
+    fn add(&self, mut report: ClaimReport) {
         let mut reports = self.reports.lock();
         if reports.is_empty() {
             self.begun.notify_one();
@@ -244,7 +263,7 @@ impl WaitingReports {
         }
     }
 
-    pub(super) fn take(&self) -> Vec<ClaimReport> {
+    fn take(&self) -> Vec<ClaimReport> {
         std::mem::take(&mut self.reports.lock())
     }
 }

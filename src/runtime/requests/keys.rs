@@ -11,9 +11,8 @@ use netdb_node::request::{
     Consistency, ConsistencyLevel, Durability, NamespaceRequest, Reply, Request, RequestError,
 };
 
-use super::Submitted;
 use super::system::SystemData;
-use crate::handle::{Handle, failure};
+use super::{Requests, Submitted, failure};
 use crate::views::ScanPage;
 
 /// Fewest names per request to a partition. Fewer would cost more round trips than they save.
@@ -25,30 +24,22 @@ const ASKED_AT_ONCE: usize = 64;
 /// Some keys of a partition, and the hash at which the next keys begin.
 type Found = (Vec<Bytes>, Option<u64>);
 
-impl Handle {
-    /// The first request to [empty](Request::Empty) each partition.
-    pub fn emptying(&self) -> Vec<Request> {
-        let begin = |partition| Request::Empty {
-            partition,
-            after: None,
+impl Requests<'_> {
+    /// The first request to [empty](Request::Empty) each partition, or one namespace in it.
+    pub fn emptying(self, namespace: Option<Namespace>) -> Vec<Request> {
+        let begin = |partition| match namespace {
+            Some(namespace) => NamespaceRequest::Empty { after: None }.at(partition, namespace),
+            None => Request::Empty {
+                partition,
+                after: None,
+            },
         };
         self.keyspace().all().map(begin).collect()
     }
 
-    /// The same for one namespace.
-    pub fn emptying_in(&self, namespace: Namespace) -> Vec<Request> {
-        let begin = |partition| NamespaceRequest::Empty { after: None }.at(partition, namespace);
-        self.keyspace().all().map(begin).collect()
-    }
-
-    /// About `count` keys of database 0 from `cursor` on.
-    pub async fn scan(&self, cursor: u64, count: usize) -> Result<ScanPage, RequestError> {
-        self.scan_in(self.first_namespace(), cursor, count).await
-    }
-
-    /// The same in any namespace.
-    pub async fn scan_in(
-        &self,
+    /// About `count` keys of a namespace from `cursor` on.
+    pub async fn scan(
+        self,
         namespace: Namespace,
         cursor: u64,
         count: usize,
@@ -87,20 +78,9 @@ impl Handle {
         Ok(ScanPage { cursor: 0, keys })
     }
 
-    /// The next `count` keys of database 0 after `after` that begin with `prefix`, in order.
+    /// The next `count` keys of a namespace after `after` that begin with `prefix`, in order.
     pub async fn list(
-        &self,
-        prefix: &[u8],
-        after: Option<&[u8]>,
-        count: usize,
-    ) -> Result<Vec<Bytes>, RequestError> {
-        self.list_in(self.first_namespace(), prefix, after, count)
-            .await
-    }
-
-    /// The same in any namespace.
-    pub async fn list_in(
-        &self,
+        self,
         namespace: Namespace,
         prefix: &[u8],
         after: Option<&[u8]>,
@@ -145,13 +125,8 @@ impl Handle {
         Ok(keys)
     }
 
-    /// Number of keys of database 0 that have a value.
-    pub async fn key_count(&self) -> Result<u64, RequestError> {
-        self.key_count_in(self.first_namespace()).await
-    }
-
-    /// The same in any namespace.
-    pub async fn key_count_in(&self, namespace: Namespace) -> Result<u64, RequestError> {
+    /// Number of keys of a namespace that have a value.
+    pub async fn key_count(self, namespace: Namespace) -> Result<u64, RequestError> {
         let all = self.keyspace().all();
         let asked: Vec<Submitted> = all
             .map(|partition| self.ask(NamespaceRequest::Count.at(partition, namespace)))
@@ -166,77 +141,61 @@ impl Handle {
         Ok(keys)
     }
 
-    fn ask(&self, request: Request) -> Submitted {
+    fn ask(self, request: Request) -> Submitted {
         let one = Consistency {
             read: ConsistencyLevel::One,
-            ..self.consistency()
+            ..self.path.settings.consistency()
         };
         self.submit_at(one, request)
     }
-}
 
-/// The keys of a reply, as their clients name them.
-async fn found(asked: Submitted) -> Result<Found, RequestError> {
-    match asked.wait().await {
-        Reply::Keys { keys, next } => {
-            let named = |mut key: Bytes| {
-                key.advance(key.len() - user_key(&key).len());
-                key
-            };
-            Ok((keys.into_iter().map(named).collect(), next))
-        }
-        other => Err(failure(other)),
-    }
-}
-
-impl Handle {
     /// Which namespace each database has.
-    pub fn database_order(&self) -> DatabaseOrder {
+    pub fn database_order(self) -> DatabaseOrder {
         self.database_order_in_batch(|| ())
     }
 
-    /// The same for a caller with a request batch, which is seldom asked to `release` it.
-    pub fn database_order_in_batch(&self, release: impl FnOnce()) -> DatabaseOrder {
-        self.core().data.copies().database_order(release)
+    /// The order of databases for a caller with a request batch, which is seldom asked to `release` it.
+    pub fn database_order_in_batch(self, release: impl FnOnce()) -> DatabaseOrder {
+        self.path.node.copies().database_order(release)
     }
 
     /// The namespace of the Rust API: that of database 0.
-    pub(super) fn first_namespace(&self) -> Namespace {
+    pub fn first_namespace(self) -> Namespace {
         self.database_order().namespace(0)
     }
 
     /// Runs a request of the Rust API.
-    pub fn submit_to_first(&self, consistency: Consistency, mut request: Request) -> Submitted {
+    pub fn submit_to_first(self, consistency: Consistency, mut request: Request) -> Submitted {
         request.enter(self.first_namespace());
         self.submit_at(consistency, request)
     }
 
     /// For each database with keys on this node: how many, and how many expiry times.
-    pub fn database_sizes(&self) -> BTreeMap<u8, (u64, u64)> {
+    pub fn database_sizes(self) -> BTreeMap<u8, (u64, u64)> {
         let order = self.database_order();
-        let sizes = self.core().data.copies().namespace_sizes().into_iter();
+        let sizes = self.path.node.copies().namespace_sizes().into_iter();
         sizes
             .map(|(namespace, size)| (order.database(namespace), (size.keys, size.ending)))
             .collect()
     }
 
     /// Asks another member for the order, if this node lacks the cluster's own data.
-    pub async fn learn_database_order(&self) -> Result<(), RequestError> {
+    pub async fn learn_database_order(self) -> Result<(), RequestError> {
         if self.system_data() == SystemData::Elsewhere {
             let heard = self.stored_database_order(ConsistencyLevel::One).await?;
-            self.core().data.copies().read_database_order(heard);
+            self.path.node.copies().read_database_order(heard);
         }
         Ok(())
     }
 
     /// The order as `read` many members know it; none if there has been no swap.
     pub async fn stored_database_order(
-        &self,
+        self,
         read: ConsistencyLevel,
     ) -> Result<Option<DatabaseOrder>, RequestError> {
         let level = Consistency {
             read,
-            ..self.consistency()
+            ..self.path.settings.consistency()
         };
         let key = database_order_key();
         match self.submit_at(level, Request::Get { key }).wait().await {
@@ -248,7 +207,7 @@ impl Handle {
     /// Changes the order that a majority knows. All members that can be reached have the new one
     /// on their disks then. Of changes at the same time, the last one holds.
     pub async fn reorder_databases(
-        &self,
+        self,
         change: impl FnOnce(DatabaseOrder) -> DatabaseOrder,
     ) -> Result<(), RequestError> {
         let level = Consistency {
@@ -273,5 +232,19 @@ impl Handle {
             Reply::Stored(_) => self.learn_database_order().await,
             other => Err(failure(other)),
         }
+    }
+}
+
+/// The keys of a reply, as their clients name them.
+async fn found(asked: Submitted) -> Result<Found, RequestError> {
+    match asked.wait().await {
+        Reply::Keys { keys, next } => {
+            let named = |mut key: Bytes| {
+                key.advance(key.len() - user_key(&key).len());
+                key
+            };
+            Ok((keys.into_iter().map(named).collect(), next))
+        }
+        other => Err(failure(other)),
     }
 }

@@ -9,8 +9,7 @@ use std::sync::Arc;
 use netdb_node::replication::CLEARED_MAX;
 use netdb_node::request::{Consistency, Reply, Request, RequestError};
 
-use super::{Submitted, reply_of};
-use crate::handle::Handle;
+use super::{OwnedRequests, Requests, Submitted, reply_of};
 use crate::session::CausalSession;
 
 /// Rows that one command writes before it waits for replicas. A few clients with long commands must
@@ -36,9 +35,10 @@ impl UnderWay {
     /// Whether to wait for a reply before the next step begins. This is so from the limit of rows
     /// on until about half of them are confirmed, so that the next steps begin many at a time.
     pub fn is_full(&mut self) -> bool {
-        let rows_max = match self.is_full {
-            true => ROWS_MAX / 2 + 1,
-            false => ROWS_MAX,
+        let rows_max = if self.is_full {
+            ROWS_MAX / 2 + 1
+        } else {
+            ROWS_MAX
         };
         self.is_full = self.rows >= rows_max;
         self.is_full
@@ -110,35 +110,10 @@ impl Deletion {
     }
 }
 
-#[doc(hidden)]
-impl Handle {
-    /// Deletes the elements of a request's key in several steps, and then runs the request.
-    pub(super) fn clear_and_submit(
-        self,
-        session: Option<Arc<CausalSession>>,
-        consistency: Consistency,
-        request: Request,
-    ) -> Submitted {
-        Submitted::Deferred(reply_of(async move {
-            let session = session.as_ref();
-            let unconfirmed = match self.clear(session, consistency, &request).await {
-                Ok(()) => None,
-                // Replicas that have not confirmed the deletion yet will still receive it.
-                Err(error @ RequestError::Unconfirmed { .. }) => Some(error),
-                Err(error) => return Reply::Failed(error),
-            };
-            // If other clients have added too many elements meanwhile, this clears the key again.
-            let reply = self.submit_step(session, consistency, request).wait().await;
-            match (reply, unconfirmed) {
-                (Reply::Failed(error), _) | (_, Some(error)) => Reply::Failed(error),
-                (reply, None) => reply,
-            }
-        }))
-    }
-
+impl Requests<'_> {
     /// Deletes elements of the request's key until the rest can be deleted in one step.
     async fn clear(
-        &self,
+        self,
         session: Option<&Arc<CausalSession>>,
         consistency: Consistency,
         request: &Request,
@@ -150,5 +125,35 @@ impl Handle {
             tokio::task::yield_now().await;
         }
         deletion.end().await
+    }
+}
+
+impl OwnedRequests {
+    /// Deletes the elements of a request's key in several steps, and then runs the request.
+    pub(super) fn clear_and_submit(
+        self,
+        session: Option<Arc<CausalSession>>,
+        consistency: Consistency,
+        request: Request,
+    ) -> Submitted {
+        Submitted::Deferred(reply_of(async move {
+            let session = session.as_ref();
+            let unconfirmed = match self.get().clear(session, consistency, &request).await {
+                Ok(()) => None,
+                // Replicas that have not confirmed the deletion yet will still receive it.
+                Err(error @ RequestError::Unconfirmed { .. }) => Some(error),
+                Err(error) => return Reply::Failed(error),
+            };
+            // If other clients have added too many elements meanwhile, this clears the key again.
+            let reply = self
+                .get()
+                .submit_step(session, consistency, request)
+                .wait()
+                .await;
+            match (reply, unconfirmed) {
+                (Reply::Failed(error), _) | (_, Some(error)) => Reply::Failed(error),
+                (reply, None) => reply,
+            }
+        }))
     }
 }

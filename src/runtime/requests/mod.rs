@@ -1,26 +1,349 @@
-//! The API of a [`Handle`](super::Handle) for the server, the prompt and embedding programs.
+//! The requests of clients: the only way from a command to the data.
+//!
+//! A request runs on the task of its caller. [`Requests`] borrows the node's [`RequestPath`] and the
+//! caller's [`Scope`], so that using it changes no reference count. Work that outlives the call takes
+//! [`OwnedRequests`].
 
-pub(crate) mod backup;
 pub(crate) mod batch;
-#[cfg(any(test, feature = "testing"))]
-mod by_hand;
-pub(crate) mod decisions;
 pub(crate) mod delivery;
-pub(crate) mod keys;
-pub(crate) mod limits;
-pub(crate) mod local_commands;
+mod keys;
 pub(crate) mod long_commands;
-pub(crate) mod prefetch;
-pub(crate) mod quorum_read;
+mod quorum_read;
 pub(crate) mod replicas;
-#[cfg(feature = "testing")]
-pub(crate) mod stand_in;
 pub(crate) mod system;
 pub(crate) mod tokens;
 pub(crate) mod wait_queue;
 
-use netdb_node::request::{Reply, RequestError};
+#[cfg(feature = "testing")]
+pub(crate) mod stand_in;
+
+use std::fmt;
+use std::sync::{Arc, Weak};
+
+use bytes::Bytes;
+use netdb_config::CounterMode;
+use netdb_core::placement::{Keyspace, PartitionId};
+use netdb_node::Data;
+use netdb_node::replication::RowLimits;
+use netdb_node::request::{Consistency, Reply, Request, RequestError};
+use netdb_node::transfer::{TransferError, TransferReply, TransferRequest};
 use tokio::sync::oneshot;
+
+use crate::counters::Counters;
+use crate::disk::store::Store;
+use crate::plane::DataPlane;
+use crate::plane::turn::Turn;
+use crate::profile::NodeProfile;
+use crate::session::{CausalSession, Waiters};
+use crate::settings::LiveSettings;
+use crate::system::tasks::Tasks;
+use batch::RequestBatch;
+use delivery::WaitingReports;
+use wait_queue::Crowds;
+
+/// What all requests of one node share.
+pub(crate) struct RequestPath {
+    plane: Arc<DataPlane>,
+    node: Arc<Data>,
+    profile: Arc<NodeProfile>,
+    settings: Arc<LiveSettings>,
+    store: Arc<Store>,
+    counters: Arc<Counters>,
+    tasks: Tasks,
+    waiters: Waiters,
+    crowds: Crowds,
+    reports: WaitingReports,
+}
+
+impl RequestPath {
+    pub(crate) fn new(
+        plane: Arc<DataPlane>,
+        profile: Arc<NodeProfile>,
+        settings: Arc<LiveSettings>,
+        store: Arc<Store>,
+        counters: Arc<Counters>,
+        tasks: Tasks,
+    ) -> Self {
+        Self {
+            node: plane.node().clone(),
+            plane,
+            profile,
+            settings,
+            store,
+            counters,
+            tasks,
+            waiters: Waiters::default(),
+            crowds: Crowds::default(),
+            reports: WaitingReports::default(),
+        }
+    }
+
+    pub(crate) fn within<'a>(self: &'a Arc<Self>, scope: &'a Scope) -> Requests<'a> {
+        Requests { path: self, scope }
+    }
+
+    /// About how many requests wait for their replies.
+    pub(crate) fn waiting(&self) -> usize {
+        self.waiters.count()
+    }
+
+    /// The task that works on the log of decisions. Reports of deliveries ride on its entries.
+    pub(crate) async fn run_decisions(self: Arc<Self>) {
+        let scope = Scope::default();
+        loop {
+            self.plane.await_decisions(self.reports.due()).await;
+            self.within(&scope).send_reports();
+            self.plane.step_decisions();
+        }
+    }
+}
+
+/// How the requests of one caller differ from plain ones.
+#[derive(Clone, Default)]
+pub(crate) struct Scope {
+    /// The script or transaction to whose draft the requests go.
+    turn: Option<Arc<Turn>>,
+    /// The time at which expiry stands still, for as long as this number lives.
+    paused_at_ms: Weak<u64>,
+    #[cfg(feature = "testing")]
+    stand_in: Option<Arc<dyn stand_in::StandIn>>,
+}
+
+impl Scope {
+    pub(crate) fn of_turn(turn: Turn) -> Self {
+        Self {
+            turn: Some(Arc::new(turn)),
+            ..Self::default()
+        }
+    }
+
+    pub(crate) fn paused(&self, at_ms: &Arc<u64>) -> Self {
+        Self {
+            paused_at_ms: Arc::downgrade(at_ms),
+            ..self.clone()
+        }
+    }
+
+    #[cfg(feature = "testing")]
+    pub(crate) fn with_stand_in(&self, stand_in: Arc<dyn stand_in::StandIn>) -> Self {
+        Self {
+            stand_in: Some(stand_in),
+            ..self.clone()
+        }
+    }
+
+    pub(crate) fn turn(&self) -> Option<&Turn> {
+        self.turn.as_deref()
+    }
+
+    /// The time in milliseconds since the Unix epoch, if it stands still.
+    pub(crate) fn standing_ms(&self) -> Option<u64> {
+        let paused_at_ms = || self.paused_at_ms.upgrade().map(|at_ms| *at_ms);
+        self.turn().map(Turn::wall_ms).or_else(paused_at_ms)
+    }
+}
+
+/// The requests of one caller. In a script or transaction they go to its draft.
+#[derive(Clone, Copy)]
+pub struct Requests<'a> {
+    path: &'a Arc<RequestPath>,
+    scope: &'a Scope,
+}
+
+/// [`Requests`] for a task, or for a value that asks the node when it is dropped.
+pub(crate) struct OwnedRequests {
+    path: Arc<RequestPath>,
+    scope: Scope,
+}
+
+impl OwnedRequests {
+    fn get(&self) -> Requests<'_> {
+        self.path.within(&self.scope)
+    }
+}
+
+impl fmt::Debug for OwnedRequests {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.path.profile.name)
+    }
+}
+
+impl Requests<'_> {
+    fn detach(self) -> OwnedRequests {
+        OwnedRequests {
+            path: self.path.clone(),
+            scope: self.scope.clone(),
+        }
+    }
+
+    /// Runs `request` at the node's default consistency level, as far as this node can. Returns the
+    /// reply or the way to wait for it. Never blocks on the network.
+    pub fn submit(self, request: Request) -> Submitted {
+        self.submit_at(self.path.settings.consistency(), request)
+    }
+
+    /// Runs `request` at the given consistency level: see [`submit`](Self::submit).
+    pub fn submit_at(self, consistency: Consistency, request: Request) -> Submitted {
+        self.batch().submit(None, consistency, request)
+    }
+
+    /// Like [`submit_at`](Self::submit_at), and notes reads and writes in the client's session.
+    pub fn submit_noting(
+        self,
+        session: &Arc<CausalSession>,
+        consistency: Consistency,
+        request: Request,
+    ) -> Submitted {
+        self.batch().submit(Some(session), consistency, request)
+    }
+
+    /// How the cluster divides its keys into partitions.
+    pub fn keyspace(self) -> Keyspace {
+        self.path.node.keyspace()
+    }
+
+    /// Runs one step of a request that has begun: it is finished even if the node stops meanwhile.
+    fn submit_step(
+        self,
+        session: Option<&Arc<CausalSession>>,
+        consistency: Consistency,
+        request: Request,
+    ) -> Submitted {
+        RequestBatch::new(self, false).submit(session, consistency, request)
+    }
+
+    /// Whether this node gets every write of the key, from any client.
+    pub fn has_copy(self, key: &[u8]) -> bool {
+        self.path.node.copies().has_copy(key)
+    }
+
+    /// Whether keys have owners here: only after the node has joined or founded a cluster.
+    pub fn has_joined(self) -> bool {
+        self.path.node.view().group(PartitionId(0)).size() > 0
+    }
+
+    /// Whether clients must wait before they use data.
+    pub fn is_loading(self) -> bool {
+        !self.has_joined() || self.path.settings.is_importing()
+    }
+
+    /// Who answers the additions of a client.
+    pub fn counter_mode(self, session: Option<&Arc<CausalSession>>) -> CounterMode {
+        let chosen = session.and_then(|session| session.counter_mode());
+        chosen.unwrap_or(self.path.profile.server.counters)
+    }
+
+    /// How long the names and values of new rows may be now.
+    pub fn row_limits(self) -> RowLimits {
+        self.path
+            .plane
+            .near_disk(|| self.path.node.copies().row_limits())
+    }
+
+    /// Runs `work` while no writes of a script or transaction appear. The caller must hold no shard lock.
+    pub fn between_commits<T>(self, work: impl FnOnce() -> T) -> T {
+        let plane = &self.path.plane;
+        let _shared = plane.near_disk(|| plane.commits().hold_off());
+        work()
+    }
+
+    /// Fails while data that is only in memory fills its budget on this node.
+    pub fn check_memory(self, database: u8) -> Result<(), RequestError> {
+        self.path
+            .node
+            .eviction()
+            .check_memory(self.database_order().namespace(database))
+    }
+
+    /// Whether groups decide. Each keeps the order of the requests that one session submits to it.
+    pub fn keeps_order(self) -> bool {
+        #[cfg(feature = "testing")]
+        if self
+            .scope
+            .stand_in
+            .as_ref()
+            .is_some_and(|of| of.keeps_order())
+        {
+            return true;
+        }
+        self.path.node.decisions().keeps_order()
+    }
+
+    /// Whether the requests that one session submits for these two partitions are decided in their
+    /// order.
+    pub fn keeps_order_between(self, one: PartitionId, other: PartitionId) -> bool {
+        #[cfg(feature = "testing")]
+        if let Some(of) = self.scope.stand_in.as_ref().filter(|of| of.keeps_order()) {
+            return one == other || !of.is_sharded();
+        }
+        self.path.node.decisions().keeps_order_between(one, other)
+    }
+
+    /// Whether no primary runs a program with all these stored keys, because the cluster is sharded.
+    pub fn lie_apart(self, keys: &[Bytes]) -> bool {
+        let is_sharded = !self.path.node.view().is_unsharded;
+        #[cfg(feature = "testing")]
+        let is_sharded = is_sharded
+            || self
+                .scope
+                .stand_in
+                .as_ref()
+                .is_some_and(|of| of.is_sharded());
+        let keyspace = self.keyspace();
+        is_sharded && !keys.is_sorted_by(|one, next| keyspace.lie_together(one, next))
+    }
+
+    /// Whether a group decides for a partition, and this node knows no primary of it.
+    pub fn lacks_primary_of(self, partition: PartitionId) -> bool {
+        self.path.node.decisions().inbox().lacks_primary(partition)
+    }
+
+    /// Does one step of the backup or restore of `client`, a number that the caller chooses. Never
+    /// waits for other nodes; takes as long as reading or writing the rows of one partition.
+    ///
+    /// # Errors
+    /// See [`TransferError`].
+    pub fn transfer(
+        self,
+        client: u64,
+        request: TransferRequest,
+    ) -> Result<TransferReply, TransferError> {
+        #[cfg(feature = "testing")]
+        if let Some(answer) = self
+            .scope
+            .stand_in
+            .as_ref()
+            .and_then(|one| one.transfer(&request))
+        {
+            return answer;
+        }
+        let path = self.path;
+        if path.tasks.is_stopping() {
+            return Err(TransferError::ShuttingDown);
+        }
+        path.plane.act(|now, effects| {
+            path.node
+                .transfers()
+                .transfer(now, client, request, effects)
+        })
+    }
+
+    /// Forgets the backups and restores that `client` has begun and not ended.
+    pub fn forget_transfers(self, client: u64) {
+        #[cfg(feature = "testing")]
+        if let Some(stand_in) = &self.scope.stand_in {
+            stand_in.forgotten(client);
+        }
+        self.path.node.transfers().forget_transfers(client);
+    }
+
+    /// The node's time in milliseconds since the Unix epoch, unless it stands still for this caller.
+    pub(crate) fn wall_ms(self) -> u64 {
+        self.scope
+            .standing_ms()
+            .unwrap_or_else(|| self.path.plane.clock().wall_us() / 1_000)
+    }
+}
 
 /// The outcome of a request: a reply, or a channel on which the reply will come.
 #[derive(Debug)]
@@ -31,13 +354,13 @@ pub enum Submitted {
     Waiting(oneshot::Receiver<Reply>),
     /// The reply will come from the partition's primary. Until then, later requests of the same
     /// client may not see the effect. Those for the primary do while the node
-    /// [keeps their order](crate::Handle::keeps_order_between).
+    /// [keeps their order](Requests::keeps_order_between).
     Deferred(oneshot::Receiver<Reply>),
 }
 
 impl Submitted {
     /// Combines the node's reply with the channel of a waiting request.
-    pub(super) fn of(reply: Option<Reply>, receiver: Option<oneshot::Receiver<Reply>>) -> Self {
+    fn of(reply: Option<Reply>, receiver: Option<oneshot::Receiver<Reply>>) -> Self {
         match (reply, receiver) {
             (Some(reply), _) => Self::Ready(reply),
             (None, Some(receiver)) => Self::Waiting(receiver),
@@ -65,4 +388,12 @@ pub fn reply_of(work: impl Future<Output = Reply> + Send + 'static) -> oneshot::
         let _ = answer.send(work.await);
     });
     waiting
+}
+
+/// The error of a reply that does not fit its request.
+pub fn failure(reply: Reply) -> RequestError {
+    match reply {
+        Reply::Failed(error) => error,
+        other => RequestError::Storage(format!("unexpected reply {other:?}")),
+    }
 }

@@ -18,8 +18,7 @@ use netdb_node::request::{Consistency, ConsistencyLevel, Reply, Request, Request
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::{Submitted, reply_of};
-use crate::handle::Handle;
+use super::{Requests, Submitted, reply_of};
 use crate::session::CausalSession;
 
 /// Pause between two looks at the owners that can be reached: meeting one takes a few round trips.
@@ -34,26 +33,26 @@ pub(super) fn needs_quorum(request: &Request, consistency: Consistency) -> bool 
     is_of_elements && consistency.read != ConsistencyLevel::One
 }
 
-#[doc(hidden)]
-impl Handle {
+impl Requests<'_> {
     /// Runs such a request. It changes nothing, so other requests need not wait for it.
     pub(super) fn read_with_quorum(
-        &self,
+        self,
         session: Option<Arc<CausalSession>>,
         consistency: Consistency,
         request: Request,
     ) -> Submitted {
-        let node = self.clone();
+        let owned = self.detach();
         Submitted::Waiting(reply_of(async move {
-            let partition = request.partition(&node.keyspace());
-            if let Err(error) = node.reach_quorum(partition, consistency.read).await {
+            let requests = owned.get();
+            let partition = request.partition(&requests.keyspace());
+            if let Err(error) = requests.reach_quorum(partition, consistency.read).await {
                 return Reply::Failed(error);
             }
             let consistency = Consistency {
                 read: ConsistencyLevel::One,
                 ..consistency
             };
-            let submitted = node.submit_step(session.as_ref(), consistency, request);
+            let submitted = requests.submit_step(session.as_ref(), consistency, request);
             submitted.wait().await
         }))
     }
@@ -61,12 +60,12 @@ impl Handle {
     /// Waits until the copy that serves this node's clients has everything that as many owners as
     /// `level` asks for had when they were asked.
     async fn reach_quorum(
-        &self,
+        self,
         partition: PartitionId,
         level: ConsistencyLevel,
     ) -> Result<(), RequestError> {
         let since = Instant::now();
-        let deadline = since + self.settings().tuning().timeout;
+        let deadline = since + self.path.settings.tuning().timeout;
         let (reachable_owners, needed) = self.owners_met(partition, level, deadline).await?;
         let unanswered = |answered| RequestError::Unanswered {
             answered,
@@ -79,7 +78,7 @@ impl Handle {
             let answer = self.ask_progress(owner, partition).wait();
             asked.spawn(async move { (owner, answer.await) });
         }
-        let data = &self.core().data;
+        let data = &self.path.node;
         let is_served_here = data.copies().serves(partition);
         let others = needed.saturating_sub(is_served_here.into());
         let own = (is_served_here && others > 0 && data.copies().has_unapplied(partition))
@@ -89,9 +88,9 @@ impl Handle {
             match timeout_at(deadline, asked.join_next()).await {
                 Ok(Some(Ok((owner, Reply::Progress(clock))))) => {
                     if is_served_here {
-                        let core = self.core();
-                        core.act(|now, effects| {
-                            (core.data)
+                        let path = self.path;
+                        path.plane.act(|now, effects| {
+                            path.node
                                 .anti_entropy()
                                 .fetch_if_behind(now, owner, partition, &clock, effects)
                         });
@@ -118,13 +117,13 @@ impl Handle {
     /// The reachable owners, and how many owners must answer, this node included. Waits for a
     /// moment if too few can be reached: after a start this node may not have met all of them yet.
     async fn owners_met(
-        &self,
+        self,
         partition: PartitionId,
         level: ConsistencyLevel,
         deadline: Instant,
     ) -> Result<(Vec<NodeId>, usize), RequestError> {
         loop {
-            let view = self.core().data.view();
+            let view = self.path.node.view();
             let group = view.group(partition).at(level);
             if let Some(refused) = group.refused(level) {
                 return Err(refused);

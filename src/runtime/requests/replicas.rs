@@ -19,8 +19,7 @@ use tokio::sync::oneshot;
 use tokio::task::unconstrained;
 use tokio::time::{Instant, sleep_until, timeout};
 
-use super::Submitted;
-use crate::handle::Handle;
+use super::{Requests, Submitted};
 use crate::session::{CausalSession, Noted, PAST_WRITERS_MAX, Recipient};
 
 /// How often a client that waits looks for owners that have come or gone.
@@ -72,8 +71,7 @@ struct Owners {
     waits: Vec<(Share, oneshot::Receiver<Reply>)>,
 }
 
-#[doc(hidden)]
-impl Handle {
+impl Requests<'_> {
     /// Waits until as many owners as `goal` asks for have the client's writes, or until the
     /// deadline, if there is one. Returns how many have them then. If the client has written
     /// nothing, every owner counts.
@@ -81,7 +79,7 @@ impl Handle {
     /// # Errors
     /// [`ProgressError`]: the node cannot tell.
     pub async fn replicated(
-        &self,
+        self,
         session: &CausalSession,
         goal: Goal,
         deadline: Option<Instant>,
@@ -98,7 +96,7 @@ impl Handle {
     /// # Errors
     /// [`ProgressError`]: the node cannot tell.
     pub async fn replicated_to_regions(
-        &self,
+        self,
         session: &CausalSession,
         goal: usize,
         deadline: Option<Instant>,
@@ -110,7 +108,7 @@ impl Handle {
     }
 
     async fn follow_writes<T>(
-        &self,
+        self,
         session: &CausalSession,
         (on_disk, deadline): (bool, Option<Instant>),
         reached: fn(&View, &Noted, &BTreeMap<Share, bool>) -> T,
@@ -122,7 +120,7 @@ impl Handle {
         }
         let mut asked = Owners::default();
         loop {
-            let view = self.core().data.view();
+            let view = self.path.node.view();
             self.begin_waits(&view, &noted, (on_disk, deadline), &mut asked)?;
             let reached = reached(&view, &noted, &asked.have);
             if is_met(&reached) || self.in_time(deadline, asked.hear()).await.is_none() {
@@ -133,7 +131,7 @@ impl Handle {
 
     /// Begins to wait for the owners that have not been asked yet.
     fn begin_waits(
-        &self,
+        self,
         view: &View,
         noted: &Noted,
         (on_disk, deadline): (bool, Option<Instant>),
@@ -169,16 +167,16 @@ impl Handle {
 
     /// Sends a request that changes nothing to one owner, which may be this node. The request is
     /// never forwarded: the owner answers from its own copy.
-    pub fn ask_owner(&self, owner: NodeId, request: Request) -> Submitted {
-        let core = self.core();
+    pub fn ask_owner(self, owner: NodeId, request: Request) -> Submitted {
+        let path = self.path;
         let mut receiver = None;
         let waiter = || {
             let (sender, waiting) = oneshot::channel();
             receiver = Some(waiting);
-            core.waiters.waiter(Recipient::One(sender), None, false)
+            path.waiters.waiter(Recipient::One(sender), None, false)
         };
-        let reply = core.act(|now, effects| {
-            core.data
+        let reply = path.plane.act(|now, effects| {
+            path.node
                 .coordinator()
                 .ask_owner(now, owner, request, waiter, effects)
         });
@@ -186,9 +184,55 @@ impl Handle {
     }
 
     /// Asks one owner for the clock of its copy.
-    pub(super) fn ask_progress(&self, owner: NodeId, partition: PartitionId) -> Submitted {
+    pub(super) fn ask_progress(self, owner: NodeId, partition: PartitionId) -> Submitted {
         let on_disk = false;
         self.ask_owner(owner, Request::Progress { partition, on_disk })
+    }
+
+    /// Begins [the wait](netdb_node::Data::wait_for_writes). Dropping the result ends it.
+    pub(super) fn wait_for_writes(
+        self,
+        copy: (Holder, PartitionId),
+        dots: DotSet,
+        deadline: Option<Instant>,
+    ) -> Submitted {
+        let (path, (sender, mut receiver)) = (self.path, oneshot::channel());
+        let client = path.waiters.waiter(Recipient::One(sender), None, false);
+        let left = deadline.map(|end| end.saturating_duration_since(Instant::now()));
+        path.plane.act(|now, effects| {
+            let wanted = (dots, left.map(|left| now.mono + left));
+            path.plane.near_disk(|| {
+                path.node
+                    .coordinator()
+                    .wait_for_writes(now, copy, wanted, client, effects)
+            });
+        });
+        match receiver.try_recv() {
+            Ok(reply) => Submitted::Ready(reply),
+            Err(_) => Submitted::Waiting(receiver),
+        }
+    }
+
+    /// The result of `work`, unless the deadline passes or the node stops first. A question to a
+    /// silent owner outlasts a short deadline, so clients keep their own.
+    pub(super) async fn in_time<T>(
+        self,
+        deadline: Option<Instant>,
+        work: impl Future<Output = T>,
+    ) -> Option<T> {
+        let over = async {
+            match deadline {
+                Some(deadline) if deadline <= Instant::now() => {}
+                Some(deadline) => sleep_until(deadline).await,
+                None => pending().await,
+            }
+        };
+        tokio::select! {
+            biased;
+            done = work => Some(done),
+            () = over => None,
+            () = self.path.tasks.stopping().cancelled() => None,
+        }
     }
 }
 
@@ -295,54 +339,6 @@ fn has_majority(
         .iter()
         .filter(|id| region.contains(id));
     holders.intersection(region).count() * 2 > owners.count()
-}
-
-impl Handle {
-    /// Begins [the wait](netdb_node::Data::wait_for_writes). Dropping the result ends it.
-    pub(super) fn wait_for_writes(
-        &self,
-        copy: (Holder, PartitionId),
-        dots: DotSet,
-        deadline: Option<Instant>,
-    ) -> Submitted {
-        let (core, (sender, mut receiver)) = (self.core(), oneshot::channel());
-        let client = core.waiters.waiter(Recipient::One(sender), None, false);
-        let left = deadline.map(|end| end.saturating_duration_since(Instant::now()));
-        core.act(|now, effects| {
-            let wanted = (dots, left.map(|left| now.mono + left));
-            core.near_disk(|| {
-                (core.data)
-                    .coordinator()
-                    .wait_for_writes(now, copy, wanted, client, effects)
-            });
-        });
-        match receiver.try_recv() {
-            Ok(reply) => Submitted::Ready(reply),
-            Err(_) => Submitted::Waiting(receiver),
-        }
-    }
-
-    /// The result of `work`, unless the deadline passes or the node stops first. A question to a
-    /// silent owner outlasts a short deadline, so clients keep their own.
-    pub(super) async fn in_time<T>(
-        &self,
-        deadline: Option<Instant>,
-        work: impl Future<Output = T>,
-    ) -> Option<T> {
-        let over = async {
-            match deadline {
-                Some(deadline) if deadline <= Instant::now() => {}
-                Some(deadline) => sleep_until(deadline).await,
-                None => pending().await,
-            }
-        };
-        tokio::select! {
-            biased;
-            done = work => Some(done),
-            () = over => None,
-            () = self.core().stopping.cancelled() => None,
-        }
-    }
 }
 
 /// A write and all earlier ones of its actor.

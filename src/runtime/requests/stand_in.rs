@@ -4,14 +4,11 @@
 //! late cannot be controlled from outside to the request, so a test answers those few requests
 //! itself. All others go to the node.
 
-use std::sync::Arc;
-
 use netdb_node::request::Request;
 use netdb_node::transfer::{TransferError, TransferReply, TransferRequest};
 
 use super::Submitted;
 use super::batch::RequestBatch;
-use crate::handle::Handle;
 
 /// Answers some requests in place of the node.
 pub trait StandIn: Send + Sync {
@@ -19,7 +16,7 @@ pub trait StandIn: Send + Sync {
     /// the node.
     fn submit(&self, batch: &mut RequestBatch<'_>, request: &Request) -> Option<Submitted>;
 
-    /// Whether it stands in for a primary that [keeps the order](Handle::keeps_order) of requests.
+    /// Whether it stands in for a primary that [keeps the order](crate::Requests::keeps_order) of requests.
     fn keeps_order(&self) -> bool;
 
     /// Whether it stands in for a sharded cluster, in which each partition has a primary of its own.
@@ -33,13 +30,4 @@ pub trait StandIn: Send + Sync {
 
     /// The transfers of a client were forgotten.
     fn forgotten(&self, client: u64);
-}
-
-impl Handle {
-    /// The same node, except for the requests that `stand_in` answers.
-    pub fn with_stand_in(&self, stand_in: Arc<dyn StandIn>) -> Self {
-        let mut node = self.clone();
-        node.stand_in = Some(stand_in);
-        node
-    }
 }

@@ -4,9 +4,8 @@ use bytes::Bytes;
 use netdb_core::clock::NodeId;
 use netdb_core::placement::{SYSTEM, SYSTEM_KEY};
 use netdb_node::request::{Reply, Request, RequestError};
-use netdb_store::ChangeListener;
 
-use crate::handle::Handle;
+use super::Requests;
 
 /// Where a node finds the cluster's own data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,11 +44,10 @@ pub fn system_names(prefix: Bytes, after: Option<Bytes>, count: usize) -> Reques
     }
 }
 
-#[doc(hidden)]
-impl Handle {
+impl Requests<'_> {
     /// Where this node finds the cluster's own data.
-    pub fn system_data(&self) -> SystemData {
-        let data = &self.core().data;
+    pub fn system_data(self) -> SystemData {
+        let data = &self.path.node;
         let view = data.view();
         if view.group(SYSTEM).size() == 0 {
             return SystemData::Nowhere;
@@ -61,8 +59,8 @@ impl Handle {
     }
 
     /// Whom [`ahead_in_system`](Self::ahead_in_system) would ask now.
-    pub fn system_reach(&self) -> SystemReach {
-        let view = self.core().data.view();
+    pub fn system_reach(self) -> SystemReach {
+        let view = self.path.node.view();
         let group = view.group(SYSTEM);
         SystemReach {
             owners: group.size(),
@@ -72,8 +70,8 @@ impl Handle {
     }
 
     /// The reachable members that have changes of the cluster's own data which this node lacks.
-    pub async fn ahead_in_system(&self) -> Result<Vec<NodeId>, RequestError> {
-        let view = self.core().data.view();
+    pub async fn ahead_in_system(self) -> Result<Vec<NodeId>, RequestError> {
+        let view = self.path.node.view();
         let ask = |member| self.ask_progress(member, SYSTEM);
         let own = ask(view.me).wait().await;
         let others = view.group(SYSTEM).reachable_owners.iter();
@@ -88,25 +86,5 @@ impl Handle {
             }
         }
         Ok(ahead)
-    }
-
-    /// Whether this node's cluster merges with no other by itself.
-    pub fn is_established(&self) -> bool {
-        let (founding, _) = self.core().data.cluster().founding();
-        !founding.is_some_and(|founding| founding.is_provisional())
-    }
-
-    /// Whether this node founded the cluster that it is in.
-    pub fn is_founder(&self) -> bool {
-        let (founding, _) = self.core().data.cluster().founding();
-        founding.is_some_and(|founding| founding.by == self.core().profile.id)
-    }
-
-    /// Tells `listener` of every change of the cluster's own data that comes to this node. Earlier
-    /// listeners stay.
-    pub fn listen_system(&self, listener: ChangeListener) {
-        let changes = self.core().data.copies().system_changes();
-        changes.listen_too(listener);
-        changes.want(true);
     }
 }

@@ -7,7 +7,7 @@
 //!
 //! Deliberately absent: state in the cluster. Only clients hold tokens.
 //!
-//! Causal contexts as text for clients.
+//! # Causal contexts
 //!
 //! A context is what a replica knew of one key. A client sends it back with a write, on any node,
 //! to replace exactly the values that it has read. The context must be complete and belong to that
@@ -23,9 +23,8 @@ use netdb_node::request::{Reply, Request, RequestError};
 use thiserror::Error;
 use tokio::time::Instant;
 
-use super::Submitted;
 use super::replicas::{ProgressError, up_to};
-use crate::handle::Handle;
+use super::{Requests, Submitted, failure};
 use crate::session::CausalSession;
 
 /// Most bytes of a token before it is written as text: enough for a client that has used some
@@ -82,13 +81,12 @@ fn why(said: &Option<RequestError>) -> String {
     said.map_or_else(String::new, |error| format!(" ({error})"))
 }
 
-#[doc(hidden)]
-impl Handle {
+impl Requests<'_> {
     /// A token of what a client has written and read.
     ///
     /// # Errors
     /// [`TokenError`]: there is no token.
-    pub async fn token(&self, session: &CausalSession) -> Result<String, TokenError> {
+    pub async fn token(self, session: &CausalSession) -> Result<String, TokenError> {
         let noted = session.noted();
         if noted.is_cut {
             return Err(ProgressError::Cut.into());
@@ -100,7 +98,7 @@ impl Handle {
             let clock = match asked.wait().await {
                 Reply::Progress(clock) => clock,
                 other => {
-                    return Err(ProgressError::Node(crate::handle::failure(other)).into());
+                    return Err(ProgressError::Node(failure(other)).into());
                 }
             };
             let written = noted.written.get(&id).cloned().unwrap_or_default();
@@ -112,7 +110,7 @@ impl Handle {
         if length > SESSION_BYTES_MAX || content.is_empty() {
             return Err(TokenError::TooLong { length });
         }
-        let keys = &self.core().profile.keys;
+        let keys = &self.path.profile.keys;
         Ok(to_hex(&seal_token(keys, TokenSubject::Session, &content)))
     }
 
@@ -122,13 +120,13 @@ impl Handle {
     /// # Errors
     /// [`AfterError`]: the copies do not have it.
     pub async fn after(
-        &self,
+        self,
         session: &CausalSession,
         text: &[u8],
         deadline: Option<Instant>,
     ) -> Result<(), AfterError> {
         let token = from_hex(text).ok_or(AfterError::NoToken)?;
-        let keys = &self.core().profile.keys;
+        let keys = &self.path.profile.keys;
         let content = open_token(keys, TokenSubject::Session, &token).ok_or(AfterError::NoToken)?;
         let all = decode::<Vec<Seen>, SESSION_DECODED_MAX>(content);
         let all = all.map_err(|_| AfterError::NoToken)?;
@@ -168,9 +166,28 @@ impl Handle {
     }
 
     /// Asks for the clock of the copy that serves this node's clients.
-    fn ask_served(&self, partition: PartitionId) -> Submitted {
+    fn ask_served(self, partition: PartitionId) -> Submitted {
         let on_disk = false;
         self.submit(Request::Progress { partition, on_disk })
+    }
+
+    /// Encodes a context of `key` as text.
+    pub fn seal_context(self, key: &[u8], context: &VersionVector) -> String {
+        // Encoding a context does not fail. An empty context would replace nothing.
+        let content = encode(context).unwrap_or_default();
+        let token = seal_token(&self.path.profile.keys, TokenSubject::Key(key), &content);
+        to_hex(&token)
+    }
+
+    /// Decodes the context of `key` from text.
+    ///
+    /// # Errors
+    /// [`NoContext`], also if the context belongs to another key or cluster.
+    pub fn open_context(self, key: &[u8], text: &[u8]) -> Result<VersionVector, NoContext> {
+        let token = from_hex(text).ok_or(NoContext)?;
+        let content =
+            open_token(&self.path.profile.keys, TokenSubject::Key(key), &token).ok_or(NoContext)?;
+        decode::<VersionVector, CONTEXT_BYTES_MAX>(content).map_err(|_| NoContext)
     }
 }
 
@@ -195,33 +212,11 @@ const CONTEXT_BYTES_MAX: usize = 4 * 1024 * 1024;
 #[error("this is no context of that key: pass the one that came with its values, as it is")]
 pub struct NoContext;
 
-#[doc(hidden)]
-impl Handle {
-    /// Encodes a context of `key` as text.
-    pub fn seal_context(&self, key: &[u8], context: &VersionVector) -> String {
-        // Encoding a context does not fail. An empty context would replace nothing.
-        let content = encode(context).unwrap_or_default();
-        let token = seal_token(&self.core().profile.keys, TokenSubject::Key(key), &content);
-        to_hex(&token)
-    }
-
-    /// Decodes the context of `key` from text.
-    ///
-    /// # Errors
-    /// [`NoContext`], also if the context belongs to another key or cluster.
-    pub fn open_context(&self, key: &[u8], text: &[u8]) -> Result<VersionVector, NoContext> {
-        let token = from_hex(text).ok_or(NoContext)?;
-        let content = open_token(&self.core().profile.keys, TokenSubject::Key(key), &token)
-            .ok_or(NoContext)?;
-        decode::<VersionVector, CONTEXT_BYTES_MAX>(content).map_err(|_| NoContext)
-    }
-}
-
-pub(super) fn to_hex(bytes: &[u8]) -> String {
+fn to_hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-pub(super) fn from_hex(text: &[u8]) -> Option<Vec<u8>> {
+fn from_hex(text: &[u8]) -> Option<Vec<u8>> {
     let (pairs, rest) = text.as_chunks();
     if text.len() > CONTEXT_BYTES_MAX || !rest.is_empty() {
         return None;

@@ -21,12 +21,11 @@ use netdb_node::request::{QueuePlace, QueueStep, Reply, Request, RequestError, S
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
-use super::Submitted;
-use crate::handle::Handle;
+use super::{OwnedRequests, Requests, Submitted};
 
 /// A client's place in the wait queues of some keys. It is given up on drop.
 pub struct InQueue {
-    node: Handle,
+    requests: OwnedRequests,
     place: QueuePlace,
     seats: Vec<QueueSeat>,
 }
@@ -40,18 +39,19 @@ struct QueueSeat {
     own: Option<HeldPlace>,
 }
 
-impl Handle {
+impl Requests<'_> {
     /// A place, as of now, in the wait queues of these keys of a database. A key of a stream comes
     /// with what the client waits for in it.
     pub fn enqueue(
-        &self,
-        (client, database): (u64, u8),
+        self,
+        client: u64,
+        database: u8,
         keys: impl IntoIterator<Item = (Bytes, Option<StreamWait>)>,
         kind: CollectionKind,
     ) -> InQueue {
         let place = QueuePlace {
-            since_us: self.wall_us(),
-            node: self.core().profile.id,
+            since_us: self.path.plane.clock().wall_us(),
+            node: self.path.profile.id,
             client,
         };
         let seat = |(key, wait)| {
@@ -62,17 +62,32 @@ impl Handle {
                 wait,
             };
             QueueSeat {
-                is_crowded: self.core().crowds.enter(&key),
+                is_crowded: self.path.crowds.enter(&key),
                 key,
                 summons: None,
                 own: None,
             }
         };
         InQueue {
-            node: self.clone(),
+            requests: self.detach(),
             place,
             seats: keys.into_iter().map(seat).collect(),
         }
+    }
+
+    /// Lets a client that has [entered](Crowds::enter) share the place of its crowd.
+    fn share_place(self, key: &AwaitedKey, place: QueuePlace) -> Summons {
+        let (summon, summons) = oneshot::channel();
+        let had_keeper = self.path.crowds.change(key, |crowd| {
+            crowd.sharing.insert(place, summon);
+            mem::replace(&mut crowd.has_keeper, true)
+        });
+        if had_keeper == Some(false) {
+            self.path
+                .tasks
+                .spawn_until_stopped(keep_place(self.detach(), key.clone()));
+        }
+        summons
     }
 }
 
@@ -82,19 +97,21 @@ impl InQueue {
     /// # Errors
     /// A key before it holds another type.
     pub async fn look(&mut self) -> Result<Option<usize>, RequestError> {
-        let (node, place) = (&self.node, self.place);
+        let (requests, place) = (self.requests.get(), self.place);
         let mut asked = Vec::new();
         for (at, seat) in self.seats.iter_mut().enumerate() {
             // What is on its way to this copy is for the clients that came before.
             let is_empty = || {
-                (node.core().data)
+                requests
+                    .path
+                    .node
                     .copies()
-                    .lacks_key(&seat.key.stored(node), node.wall_ms())
+                    .lacks_key(&seat.key.stored(requests), requests.wall_ms())
             };
             if seat.is_crowded && is_empty() {
-                seat.summons = Some(node.share_place(&seat.key, place));
+                seat.summons = Some(requests.share_place(&seat.key, place));
             } else {
-                asked.push((at, seat.own(node, place).look()));
+                asked.push((at, seat.own(requests, place).look()));
             }
         }
         for (at, asked) in asked {
@@ -110,9 +127,9 @@ impl InQueue {
     /// Waits until a key has an element for the client, whoever its primary is by then. Returns the
     /// number of the key.
     pub async fn called(&mut self) -> usize {
-        let (node, place) = (&self.node, self.place);
+        let (requests, place) = (self.requests.get(), self.place);
         let mut calls: Vec<_> = (self.seats.iter_mut())
-            .map(|seat| Box::pin(seat.called(node, place)))
+            .map(|seat| Box::pin(seat.called(requests, place)))
             .collect();
         poll_fn(|task| {
             let mut calls = calls.iter_mut().map(Pin::as_mut);
@@ -124,18 +141,18 @@ impl InQueue {
 }
 
 impl QueueSeat {
-    fn own(&mut self, node: &Handle, place: QueuePlace) -> &HeldPlace {
-        (self.own).get_or_insert_with(|| HeldPlace::new(node, &self.key, place))
+    fn own(&mut self, requests: Requests<'_>, place: QueuePlace) -> &HeldPlace {
+        (self.own).get_or_insert_with(|| HeldPlace::new(requests, &self.key, place))
     }
 
-    async fn called(&mut self, node: &Handle, place: QueuePlace) {
+    async fn called(&mut self, requests: Requests<'_>, place: QueuePlace) {
         let mut shared = match &mut self.summons {
             Some(summons) => summons.await.ok(),
             None => None,
         };
         self.summons = None;
         loop {
-            let call = self.own(node, place).wait();
+            let call = self.own(requests, place).wait();
             drop(shared.take());
             if call.await {
                 return;
@@ -147,7 +164,7 @@ impl QueueSeat {
 impl Drop for InQueue {
     fn drop(&mut self) {
         for seat in &self.seats {
-            self.node.core().crowds.leave(&seat.key, self.place);
+            self.requests.path.crowds.leave(&seat.key, self.place);
         }
     }
 }
@@ -157,46 +174,50 @@ const ASK_AGAIN: Duration = Duration::from_millis(50);
 
 /// A key as clients name it, and what they wait for.
 #[derive(Clone, PartialEq, Eq, Hash)]
-pub(super) struct AwaitedKey {
-    pub(super) database: u8,
-    pub(super) key: Bytes,
-    pub(super) kind: CollectionKind,
+struct AwaitedKey {
+    database: u8,
+    key: Bytes,
+    kind: CollectionKind,
     /// Only in a stream.
-    pub(super) wait: Option<StreamWait>,
+    wait: Option<StreamWait>,
 }
 
 impl AwaitedKey {
     /// After a swap of databases, clients wait for the other data.
-    pub(super) fn stored(&self, node: &Handle) -> Bytes {
-        let namespace = node.database_order().namespace(self.database);
+    fn stored(&self, requests: Requests<'_>) -> Bytes {
+        let namespace = requests.database_order().namespace(self.database);
         namespace.stored_key(self.key.clone())
     }
 }
 
 /// A place, which the first question takes. It is given up on drop.
-pub(super) struct HeldPlace {
-    node: Handle,
+struct HeldPlace {
+    requests: OwnedRequests,
     key: AwaitedKey,
     place: QueuePlace,
 }
 
 impl HeldPlace {
-    pub(super) fn new(node: &Handle, key: &AwaitedKey, place: QueuePlace) -> Self {
-        let (node, key) = (node.clone(), key.clone());
-        Self { node, key, place }
+    fn new(requests: Requests<'_>, key: &AwaitedKey, place: QueuePlace) -> Self {
+        let (requests, key) = (requests.detach(), key.clone());
+        Self {
+            requests,
+            key,
+            place,
+        }
     }
 
-    pub(super) fn place(&self) -> QueuePlace {
+    fn place(&self) -> QueuePlace {
         self.place
     }
 
     /// Asks whether an element is there for this place now.
-    pub(super) fn look(&self) -> Submitted {
+    fn look(&self) -> Submitted {
         self.ask(QueueStep::Look)
     }
 
     /// Asks at once to be called. The future says whether it was; if not, ask again.
-    pub(super) fn wait(&self) -> impl Future<Output = bool> + use<> {
+    fn wait(&self) -> impl Future<Output = bool> + use<> {
         let asked = self.ask(QueueStep::Wait);
         async move {
             if let Reply::Exists(is_called) = asked.wait().await {
@@ -208,15 +229,15 @@ impl HeldPlace {
     }
 
     fn ask(&self, step: QueueStep) -> Submitted {
-        let Self { node, key, place } = self;
+        let (requests, key) = (self.requests.get(), &self.key);
         let request = Request::WaitQueue {
-            key: key.stored(node),
+            key: key.stored(requests),
             kind: key.kind,
-            place: *place,
+            place: self.place,
             step,
             wait: key.wait.clone().map(Box::new),
         };
-        node.submit_step(None, node.consistency(), request)
+        requests.submit_step(None, requests.path.settings.consistency(), request)
     }
 }
 
@@ -231,11 +252,11 @@ impl Drop for HeldPlace {
 const OWN_PLACES_MAX: usize = 8;
 
 /// Tells a client to take its own place. It holds the shared one until it has done so.
-pub(super) type Summons = oneshot::Receiver<Arc<HeldPlace>>;
+type Summons = oneshot::Receiver<Arc<HeldPlace>>;
 
 /// The clients of this node that wait, by key.
 #[derive(Default)]
-pub(crate) struct Crowds(Mutex<HashMap<AwaitedKey, Crowd>>);
+pub(super) struct Crowds(Mutex<HashMap<AwaitedKey, Crowd>>);
 
 #[derive(Default)]
 struct Crowd {
@@ -248,7 +269,7 @@ struct Crowd {
 
 impl Crowds {
     /// Counts a client. Returns whether there are so many that it should share a place.
-    pub(super) fn enter(&self, key: &AwaitedKey) -> bool {
+    fn enter(&self, key: &AwaitedKey) -> bool {
         let mut crowds = self.0.lock();
         let crowd = crowds.entry(key.clone()).or_default();
         crowd.clients += 1;
@@ -256,7 +277,7 @@ impl Crowds {
     }
 
     /// Forgets a client that has [entered](Self::enter).
-    pub(super) fn leave(&self, key: &AwaitedKey, place: QueuePlace) {
+    fn leave(&self, key: &AwaitedKey, place: QueuePlace) {
         self.change(key, |crowd| {
             crowd.clients -= 1;
             crowd.sharing.remove(&place);
@@ -276,24 +297,9 @@ impl Crowds {
     }
 }
 
-impl Handle {
-    /// Lets a client that has [entered](Crowds::enter) share the place of its crowd.
-    pub(super) fn share_place(&self, key: &AwaitedKey, place: QueuePlace) -> Summons {
-        let (core, (summon, summons)) = (self.core(), oneshot::channel());
-        let had_keeper = core.crowds.change(key, |crowd| {
-            crowd.sharing.insert(place, summon);
-            mem::replace(&mut crowd.has_keeper, true)
-        });
-        if had_keeper == Some(false) {
-            core.spawn(core.until_stopped(keep_place(self.clone(), key.clone())));
-        }
-        summons
-    }
-}
-
 /// Holds a place before the first client that shares it, as long as there is one.
-async fn keep_place(node: Handle, key: AwaitedKey) {
-    let crowds = &node.core().crowds;
+async fn keep_place(requests: OwnedRequests, key: AwaitedKey) {
+    let crowds = &requests.path.crowds;
     let first = |crowd: &mut Crowd| {
         crowd.has_keeper = !crowd.sharing.is_empty();
         crowd.sharing.keys().next().map(|first| QueuePlace {
@@ -307,7 +313,7 @@ async fn keep_place(node: Handle, key: AwaitedKey) {
             Some(held) if held.place() == place => (Some(held), None),
             former => (None, former),
         };
-        let shared = same.unwrap_or_else(|| HeldPlace::new(&node, &key, place));
+        let shared = same.unwrap_or_else(|| HeldPlace::new(requests.get(), &key, place));
         // The former place goes only now, or clients of other nodes could pass in between.
         let call = shared.wait();
         drop(former);

@@ -1,236 +1,303 @@
-//! Opens the data of a node and puts the node's parts together.
+//! Puts the parts of a node together and starts their tasks. Only this file sees all of them.
 
+use std::io;
 use std::net::UdpSocket;
-use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, OnceLock};
-use std::time::{Duration, Instant};
+use std::sync::Arc;
 
-use netdb_config::log::info;
+use netdb_config::log::{info, warn};
 use netdb_config::{Config, Network};
-use netdb_core::placement::{Keyspace, Profile as Member};
-use netdb_disk::quarantine_of;
-use netdb_gossip::membership::{Identity, Membership, Params};
-use netdb_node::replication::SyncParams;
-use netdb_node::{Data, DataParams, MemberParams};
-use netdb_store::Options;
-use netdb_store::engine::Engine;
-use parking_lot::Mutex;
-use tokio::sync::{Notify, OnceCell, Semaphore, mpsc, watch};
-use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
+use netdb_core::clock::NodeId;
+use netdb_gossip::membership::{Identity, Input, Membership, Params};
+use netdb_gossip::wire::DatagramSealer;
+use netdb_node::Data;
+use tokio::net::TcpListener;
+use tokio::sync::mpsc;
 
-use crate::core::{Core, MemberSnapshot, NodeProfile, Seeds, Store};
-use crate::directory::generation::GenerationFile;
-use crate::directory::{Home, IdentityFile, engine_directory};
-use crate::disk::fail_stop::FailStopEngine;
-use crate::disk::health::DiskHealth;
-use crate::disk::storage;
-use crate::error::StartError;
-use crate::gossip::formation::Formation;
-use crate::gossip::membership::{COMMANDS_MAX, MembershipTask};
-use crate::lifecycle::{GUESSED_SEEDS_WAIT, SILENT_SEEDS_WAIT};
-use crate::messages::Listeners;
-use crate::plane::fsync::FsyncNow;
-use crate::requests::prefetch::PREFETCH_THREADS_MAX;
-use crate::session::Waiters;
-use crate::settings::{LiveSettings, value_bytes_within};
-use crate::system::background::aside;
-use crate::system::boot::boot_of;
-use crate::system::clock::{TimeSource, wall_ms, whole_ms};
-use crate::system::limiter::Limiter;
-use crate::system::memory;
+use super::open::Opened;
+use crate::counters::Counters;
+use crate::disk::prefetch::PrefetchPool;
+use crate::disk::store::Store;
+use crate::gossip::members::Members;
+use crate::gossip::membership::{self, COMMANDS_MAX, MembershipChannels, MembershipTask};
+use crate::gossip::node_facts::{FactsTask, INBOX_MAX};
+use crate::gossip::seeds::Seeds;
+use crate::gossip::udp_sender::Outbox;
+use crate::gossip::{contacts, name_conflicts};
+use crate::handle::{Handle, Parts};
+use crate::hooks::ServerHooks;
+use crate::lifecycle::Lifecycle;
+use crate::messages::Messages;
+use crate::net::Peers;
+use crate::operator::Operator;
+use crate::plane::DataPlane;
+use crate::profile::NodeProfile;
+use crate::requests::RequestPath;
+use crate::settings::LiveSettings;
+use crate::surveys::Surveys;
+use crate::system::tasks::Tasks;
 use crate::transport::links::Links;
-use crate::transport::long_frames::LongFrames;
-use crate::transport::ports::{self, ClientPorts};
+use crate::transport::ports::ClientPorts;
+use crate::upgrade::lookout::Lookout;
 
-/// Opens the data and creates the node, without any task. Blocks.
+/// The parts from which the others are built.
+struct Base {
+    profile: Arc<NodeProfile>,
+    settings: Arc<LiveSettings>,
+    node: Arc<Data>,
+    store: Arc<Store>,
+    members: Arc<Members>,
+    seeds: Arc<Seeds>,
+    links: Arc<Links>,
+    counters: Arc<Counters>,
+    tasks: Tasks,
+}
+
+/// Makes a running node of opened data and its sockets. The members `strays` are this node itself.
 pub(super) fn assemble(
     config: &Config,
     profile: NodeProfile,
-    home: Home,
-    udp: UdpSocket,
+    opened: Opened,
+    strays: &[NodeId],
     ports: ClientPorts,
-) -> Result<MembershipTask, StartError> {
-    netdb_node::wait_for_locks_with(|wait| aside(true, wait));
-    let clock = TimeSource::start();
+    udp: UdpSocket,
+    peers: TcpListener,
+) -> io::Result<Handle> {
+    let Opened {
+        store,
+        opening,
+        node,
+        clock,
+    } = opened;
     let network = match config.network {
         Network::Local => Params::local(),
         Network::Lan => Params::lan(),
         Network::Wan => Params::wan(),
     };
-    let formation = Formation::new(home.identity.is_formed);
-    let (store, data) = open_store(config, &profile, home, &clock)?;
     let me = Identity {
         id: profile.id,
-        generation: store.generation,
+        generation: opening.generation,
         bump: 0,
         addr: profile.cluster_addr,
     };
-    let data = data.awaiting_members(network.detection_time());
+    let node = Arc::new(node.awaiting_members(network.detection_time()));
     let fingerprint = profile.fingerprint.clone();
-    let membership = Membership::new(me, fingerprint, network, rand::make_rng(), clock.now());
-    let unknown = || Err("its address is being looked up".to_owned());
-    let named = config.seeds.iter().map(|seed| (seed.clone(), unknown()));
-    let seeds = Seeds {
-        named: named.collect(),
-        guessed: ports::automatic_seeds(config, profile.cluster_addr),
-    };
-    let (commands, asked) = mpsc::channel(COMMANDS_MAX);
-    let core = Core {
-        settings: LiveSettings::of(config),
+    let swim = Membership::new(me, fingerprint, network, rand::make_rng(), clock.now());
+    let (profile, (ask, commands)) = (Arc::new(profile), mpsc::channel(COMMANDS_MAX));
+    let members = Arc::new(Members::new(
+        profile.clone(),
+        opening,
+        node.clone(),
         clock,
-        data,
-        links: Links::default(),
-        long_frames: LongFrames::default(),
-        listeners: Listeners::default(),
-        message_order: Default::default(),
-        runner: Default::default(),
-        turn_server: Default::default(),
-        whole_commits: Default::default(),
-        surveys: Default::default(),
-        reports: Default::default(),
-        crowds: Default::default(),
-        roster: watch::Sender::new(Arc::new(MemberSnapshot::of(&membership))),
-        parted: Mutex::default(),
-        facts: watch::Sender::default(),
-        clocks: Mutex::default(),
-        commands,
-        inbox: Mutex::default(),
+        &swim,
+        ask,
+    ));
+    let base = Base {
+        settings: Arc::new(LiveSettings::of(config)),
+        seeds: Arc::new(Seeds::new(config, members.clone(), node.clone())),
+        store: Arc::new(store),
+        links: Arc::default(),
         counters: Arc::default(),
-        limiter: Limiter::default(),
-        group_news: Default::default(),
-        formation,
-        fsync_now: FsyncNow::default(),
-        prefetch_threads: Arc::new(Semaphore::new(PREFETCH_THREADS_MAX)),
-        decide: Notify::new(),
-        take_in: Notify::new(),
-        waiters: Waiters::default(),
-        stopping: CancellationToken::new(),
-        is_stopped_by_client: AtomicBool::new(false),
-        stopped: CancellationToken::new(),
-        tasks: TaskTracker::new(),
-        runtime: tokio::runtime::Handle::current(),
-        ports,
-        http_addr: OnceLock::new(),
-        ready_wait: ready_wait(&seeds, store.identity.as_deref()),
-        store,
-        seeds: Mutex::new(seeds),
-        ended: OnceCell::new(),
+        tasks: Tasks::new(),
         profile,
+        node,
+        members,
     };
-    MembershipTask::new(Arc::new(core), udp, membership, asked)
-        .map_err(StartError::system("sharing the UDP socket"))
+    let parts = base.parts(ports);
+    announce(&base.profile, &parts.plane, strays);
+    base.start_gossip(swim, commands, udp)?;
+    base.start_data(&parts)?;
+    base.start_cluster(&parts, peers);
+    Ok(Handle::new(parts))
 }
 
-/// How long a node waits for others. Configured seeds and remembered members get more time than
-/// addresses that the node only guesses.
-fn ready_wait(seeds: &Seeds, identity: Option<&IdentityFile>) -> Duration {
-    let remembers = identity.is_some_and(|file| !file.contacts().is_empty());
-    match (!seeds.named.is_empty() || remembers, &*seeds.guessed) {
-        (true, _) => SILENT_SEEDS_WAIT,
-        (false, []) => Duration::ZERO,
-        (false, _) => GUESSED_SEEDS_WAIT,
+impl Base {
+    fn parts(&self, ports: ClientPorts) -> Parts {
+        let Self {
+            profile,
+            settings,
+            node,
+            store,
+            members,
+            seeds,
+            links,
+            counters,
+            tasks,
+        } = self;
+        let messages = Arc::new(Messages::new(node.clone()));
+        let surveys = Arc::new(Surveys::new(
+            node.clone(),
+            members.clone(),
+            links.clone(),
+            settings.clone(),
+            counters.clone(),
+        ));
+        let plane = Arc::new(DataPlane::new(
+            node.clone(),
+            members.clone(),
+            store.clone(),
+            links.clone(),
+            counters.clone(),
+            messages.clone(),
+            surveys.clone(),
+        ));
+        Parts {
+            profile: profile.clone(),
+            settings: settings.clone(),
+            tasks: tasks.clone(),
+            store: store.clone(),
+            links: links.clone(),
+            prefetch: Arc::new(PrefetchPool::new(
+                node.clone(),
+                store.clone(),
+                tasks.clone(),
+            )),
+            requests: Arc::new(RequestPath::new(
+                plane.clone(),
+                profile.clone(),
+                settings.clone(),
+                store.clone(),
+                counters.clone(),
+                tasks.clone(),
+            )),
+            operator: Arc::new(Operator::new(
+                plane.clone(),
+                members.clone(),
+                seeds.clone(),
+                settings.clone(),
+                store.clone(),
+                links.clone(),
+                counters.clone(),
+            )),
+            lifecycle: Arc::new(Lifecycle::new(
+                plane.clone(),
+                members.clone(),
+                seeds.clone(),
+                settings.clone(),
+                store.clone(),
+                links.clone(),
+                tasks.clone(),
+            )),
+            hooks: ServerHooks::default(),
+            messages,
+            surveys,
+            plane,
+            ports,
+        }
+    }
+
+    /// Starts the tasks that share the UDP socket.
+    fn start_gossip(
+        &self,
+        swim: Membership,
+        commands: mpsc::Receiver<Input>,
+        udp: UdpSocket,
+    ) -> io::Result<()> {
+        let Self {
+            profile,
+            members,
+            tasks,
+            ..
+        } = self;
+        let sealer = DatagramSealer::new(&profile.keys, profile.id, members.opening().generation);
+        let outbox = Arc::new(Outbox::new(udp, sealer, self.counters.clone()));
+        let (facts, arrivals) = mpsc::channel(INBOX_MAX);
+        let channels = MembershipChannels { commands, facts };
+        let task = MembershipTask::new(
+            members.clone(),
+            self.node.clone(),
+            self.links.clone(),
+            tasks.clone(),
+            outbox.clone(),
+            swim,
+            channels,
+        );
+        tasks.supervise("membership", membership::spawn(task)?);
+        let task = FactsTask::new(members.clone(), self.store.clone(), outbox);
+        tasks.spawn_vital("node facts", task.run(arrivals));
+        Ok(())
+    }
+
+    /// Starts the tasks that work on the data and its disk.
+    fn start_data(&self, parts: &Parts) -> io::Result<()> {
+        let (tasks, plane, requests) = (&self.tasks, &parts.plane, parts.requests.clone());
+        tasks.supervise("fsync", plane.spawn_fsync(tasks)?);
+        let timer = plane
+            .clone()
+            .run_timer(self.settings.clone(), self.members.clone());
+        tasks.spawn_vital("timer", timer);
+        tasks.spawn_vital("decisions", requests.clone().run_decisions());
+        let (links, waiting) = (self.links.clone(), move || requests.waiting());
+        tasks.spawn_vital("flusher", links.run_flusher(self.node.clone(), waiting));
+        tasks.spawn_vital("disk", self.store.clone().watch(self.node.clone()));
+        tasks.spawn_vital("room", self.store.clone().give_back());
+        Ok(())
+    }
+
+    /// Starts the tasks that find the cluster and link to its members.
+    fn start_cluster(&self, parts: &Parts, listener: TcpListener) {
+        let Self {
+            node,
+            members,
+            seeds,
+            links,
+            tasks,
+            ..
+        } = self;
+        let stopping = || tasks.stopping().clone();
+        let lookout = Arc::new(Lookout::new(
+            members.clone(),
+            node.clone(),
+            seeds.clone(),
+            links.clone(),
+            stopping(),
+        ));
+        let peers = Arc::new(Peers::new(
+            members.clone(),
+            parts.plane.clone(),
+            links.clone(),
+            parts.surveys.clone(),
+            self.counters.clone(),
+            lookout.clone(),
+            tasks.clone(),
+        ));
+        tasks.spawn_vital("peers", peers.clone().follow());
+        tasks.spawn_vital("acceptor", peers.accept(listener));
+        if let Some(certificates) = parts.ports.certificates().cloned() {
+            tasks.spawn_until_stopped(certificates.watch());
+        }
+        // Without seeds there is no other node to wait for.
+        if seeds.ready_wait().is_zero() {
+            parts.operator.found(false);
+        }
+        tasks.spawn(parts.operator.clone().run_founding(stopping()));
+        tasks.spawn(contacts::keep(
+            members.clone(),
+            node.clone(),
+            tasks.stopped().clone(),
+        ));
+        tasks.spawn_until_stopped(lookout.run());
+        tasks.spawn_until_stopped(seeds.clone().run());
+        tasks.spawn_until_stopped(seeds.clone().report(stopping()));
+        tasks.spawn_until_stopped(name_conflicts::run(members.clone()));
     }
 }
 
-/// Opens the store and its partitions. That takes as long as the disk needs to read the most recent
-/// writes. The total amount of data makes no difference.
-fn open_store(
-    config: &Config,
-    profile: &NodeProfile,
-    home: Home,
-    clock: &TimeSource,
-) -> Result<(Store, Data), StartError> {
-    let began = Instant::now();
-    let directory = home.directory.clone();
-    let budget = config.memory_budget;
-    let memory_budget = budget.unwrap_or_else(|| memory::default_budget(directory.is_none()));
-    let mut params = data_params(config, profile);
-    let engine = storage::open(directory.as_deref(), memory_budget, params.keyspace)?;
-    home.describe(&mut params.member);
-    let identity = home.move_in()?.map(Arc::new);
-    let generations = GenerationFile::new(directory.as_deref());
-    let last_start = generations.last()?;
-    let generation = generations.next(wall_ms())?;
-    params.member.generation = generation;
-    let disk = DiskHealth::new(profile.data.clone(), directory.is_none(), clock.clone());
-    let disk = Arc::new(disk);
-    let engine = Arc::new(FailStopEngine::new(engine, disk.clone()));
-    engine.look();
-    let shared: Arc<dyn Engine> = engine.clone();
-    let mut data = Data::open_behind(
-        disk.gate.clone(),
-        &params,
-        &shared,
-        rand::make_rng(),
-        clock.now(),
-    )
-    .map_err(|error| StartError::Storage(error.to_string()))?;
-    data.copies()
-        .allow_values(value_bytes_within(config.argument_max));
-    let stored = directory.as_deref().map(engine_directory);
-    if let Some(boot) = stored.as_deref().and_then(boot_of) {
-        data = data.in_boot(boot);
-    }
-    let quarantine = stored.as_deref().and_then(quarantine_of);
-    if quarantine.is_some() {
-        data = data.beside_a_quarantine();
-    }
-    let took_ms = whole_ms(began.elapsed());
-    let keys = data.copies().key_count();
-    info!(data = profile.data, keys, took_ms, "data opened");
-    let store = Store {
-        is_in_memory: engine.room().is_some(),
-        engine: engine.into(),
-        disk,
-        identity,
-        generations,
-        generation,
-        last_start,
-        opening_ms: took_ms,
-        memory_budget,
-        quarantine,
-    };
-    Ok((store, data))
-}
+/// Logs the start, and removes the members `strays`, which are this node itself.
+fn announce(profile: &NodeProfile, plane: &DataPlane, strays: &[NodeId]) {
+    info!(
+        name = profile.name,
+        id = %profile.id,
+        cluster = profile.fingerprint.cluster,
+        addr = %profile.cluster_addr,
+        data = profile.data,
+        "node started"
+    );
 
-fn data_params(config: &Config, profile: &NodeProfile) -> DataParams {
-    let keyspace = Keyspace {
-        partitions: config.cluster.partitions,
-        hash_seed: config.cluster.hash_seed,
-        key_placement: profile.fingerprint.key_placement(),
-    };
-    let partitions = u64::from(config.cluster.partitions).max(1);
-    DataParams {
-        me: profile.id,
-        member: MemberParams {
-            profile: Member {
-                weight: config.weight,
-                ..Member::new(profile.id, &profile.name)
-                    .located(&config.server.region.to_ascii_lowercase(), &config.zone)
-            },
-            // The real generation and the directory's content are added when the store is open.
-            generation: 0,
-            replace: config.replace.clone(),
-            evict_after: Duration::from_millis(config.evict_after_ms),
-
-            former_clusters: Vec::new(),
-            founds_full_copies: profile.founds_full_copies,
-        },
-        keyspace,
-        replicas: config.cluster.replicas,
-        timeout: Duration::from_millis(config.write_timeout_ms),
-        sync: SyncParams {
-            interval: Duration::from_millis(config.sync_interval_ms),
-            ..SyncParams::default()
-        },
-        durability: config.durability,
-        sync_rate: config.sync_rate,
-        options: Options {
-            keyspace,
-            log_bytes_max: usize::try_from(config.dot_log_bytes / partitions).unwrap_or(usize::MAX),
-            log_age_max: Duration::from_millis(config.dot_log_age_ms),
-            ..Options::default()
-        },
+    if !strays.is_empty() {
+        warn!(
+            ?strays,
+            "this node has been started as another member before, which is removed"
+        );
+        plane.act(|now, effects| plane.node().cluster().disown(now, strays, effects));
     }
 }

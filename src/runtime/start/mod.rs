@@ -1,38 +1,30 @@
 //! Starts a node: from a [`Config`] to a running [`Handle`].
 
 mod assemble;
+mod open;
 
-use std::io;
 use std::net::SocketAddr;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::sync::Arc;
 
 use netdb_client::tls::Certificates;
-use netdb_config::log::{info, warn};
 use netdb_config::{Config, Login, PARTITIONS_MAX, REPLICAS_UNSET, Secret};
-use netdb_core::clock::NodeId;
 use netdb_gossip::membership::{CLUSTER_BYTES_MAX, ClusterCard, Fingerprint};
 use netdb_gossip::wire::{ClusterKey, KeyRing};
-use tokio::net::TcpListener;
 
 use crate::StartError;
-use crate::core::{Core, NodeProfile};
 use crate::directory::{Home, names};
-use crate::disk::{storage, upkeep};
-use crate::gossip::membership::{self, MembershipTask};
-use crate::gossip::{advertise, contacts, name_conflicts, node_facts, seeds};
+use crate::disk::storage;
+use crate::gossip::advertise;
 use crate::handle::Handle;
-use crate::net::{accept, flush, peers};
-use crate::operator::founding;
-use crate::plane::{self, fsync};
-use crate::requests::decisions;
+use crate::profile::NodeProfile;
 use crate::transport::ports::{self, ClientPorts, Sockets};
-use crate::upgrade::lookout;
 use crate::upgrade::waiting::{MemberSearch, turn_clients_away};
 use assemble::assemble;
+use open::open_store;
 
 /// Starts a node. Returns when the node listens, has loaded its data, and looks for its seeds.
-/// [`Handle::ready`] tells when it has joined and caught up. While members of its cluster run a
+/// [`Lifecycle::ready`](crate::Lifecycle::ready) tells when it has joined and caught up. While members of its cluster run a
 /// release before 0.3, this does not return.
 ///
 /// # Errors
@@ -71,13 +63,13 @@ impl Starting {
         let name = names::name(config.name.as_deref(), cluster_addr)?;
         let (asked, called) = (config.clone(), name.clone());
         let home = on_disk(move || Home::find(&asked, &called, cluster_addr)).await?;
-        config.cluster.replicas = home.identity.cluster.replicas;
+        config.cluster.replicas = home.identity().cluster.replicas;
         let reachable = |client: SocketAddr| match client.ip() {
             ip if ip.is_unspecified() => SocketAddr::new(cluster_addr.ip(), client.port()),
             _ => client,
         };
         let mut profile = NodeProfile {
-            id: home.identity.id,
+            id: home.identity().id,
             name,
             cluster_addr,
             client_addr: sockets.client_addr.or(sockets.tls_addr).map(reachable),
@@ -92,19 +84,19 @@ impl Starting {
             },
             founds_full_copies,
             keys,
-            data: storage::place(home.directory.as_deref()),
+            data: storage::place(home.directory()),
             server: config.server.clone(),
             client_access: config.client_access.clone(),
             prompt_login: Login::random(),
         };
-        profile.fingerprint.place_by(home.identity.key_placement);
+        profile.fingerprint.place_by(home.identity().key_placement);
         let mut search = None;
-        if !home.identity.is_formed {
+        if !home.identity().is_formed {
             let mut addrs = home.member_addrs(cluster_addr.port());
             addrs.extend(ports::automatic_seeds(&config, cluster_addr));
             let card = ClusterCard {
-                founding: home.identity.founding,
-                former: home.identity.former_clusters.clone(),
+                founding: home.identity().founding,
+                former: home.identity().former_clusters.clone(),
                 ..ClusterCard::default()
             };
             let seeds = config.seeds.clone();
@@ -158,25 +150,33 @@ impl Starting {
             search,
         } = self;
         let told = search.map(|search| search.told()).unwrap_or_default();
-        home.identity.is_formed |= told.is_formed;
-        if home.is_new {
+        if told.is_formed {
+            home.note_formed();
+        }
+        if home.is_new() {
             if let Some(id) = told.id {
                 home.take_id(id);
                 profile.id = id;
             }
             if let Some(placement) = config.key_placement.or(told.key_placement) {
-                home.identity.key_placement = placement;
+                home.place_keys_by(placement);
                 profile.fingerprint.place_by(placement);
             }
         }
-        let strays = home.strays.clone();
+        let strays = home.strays().to_vec();
         let ports = ClientPorts::new(sockets.clients, sockets.tls_clients, certificates);
-        let assembling = on_disk(move || assemble(&config, profile, home, sockets.udp, ports));
-        let membership = assembling.await?;
-        let core = membership.core.clone();
-        announce(&core, &strays);
-        start_tasks(membership, sockets.peers).map_err(StartError::system("starting a thread"))?;
-        Ok(Handle::new(core))
+        let (asked, described) = (config.clone(), profile.clone());
+        let opened = on_disk(move || open_store(&asked, &described, home)).await?;
+        let node = assemble(
+            &config,
+            profile,
+            opened,
+            &strays,
+            ports,
+            sockets.udp,
+            sockets.peers,
+        );
+        node.map_err(StartError::system("starting a thread"))
     }
 }
 
@@ -214,58 +214,4 @@ fn key_ring(config: &Config) -> Result<KeyRing, StartError> {
     };
     let previous = config.previous_cluster_key.as_ref().map(of).transpose()?;
     Ok(KeyRing { current, previous })
-}
-
-/// Logs the start, and removes the members `strays`, which are this node itself.
-fn announce(core: &Core, strays: &[NodeId]) {
-    let profile = &core.profile;
-    info!(
-        name = profile.name,
-        id = %profile.id,
-        cluster = profile.fingerprint.cluster,
-        addr = %profile.cluster_addr,
-        data = profile.data,
-        "node started"
-    );
-
-    if !strays.is_empty() {
-        warn!(
-            ?strays,
-            "this node has been started as another member before, which is removed"
-        );
-        core.act(|now, effects| core.data.cluster().disown(now, strays, effects));
-    }
-}
-
-/// Starts the tasks of the node: see the table in [`runtime`](super).
-fn start_tasks(membership: MembershipTask, peers: TcpListener) -> io::Result<()> {
-    let core = &membership.core.clone();
-    let facts = node_facts::run(core.clone(), membership.outbox.clone());
-    core.spawn_vital("membership", membership::spawn(membership)?);
-    core.spawn_vital("node facts", core.until_stopped(facts));
-    core.spawn_vital("fsync", fsync::spawn(core)?);
-    core.spawn_vital("peers", core.until_stopped(peers::run(core.clone())));
-    core.spawn_vital("flusher", core.until_stopped(flush::run(core.clone())));
-    let accepting = accept::run(core.clone(), peers);
-    core.spawn_vital("acceptor", core.until_stopped(accepting));
-    let timer = plane::run_timer(core.clone());
-    core.spawn_vital("timer", core.until_stopped(timer));
-    let deciding = decisions::run(core.clone());
-    core.spawn_vital("decisions", core.until_stopped(deciding));
-    core.spawn_vital("disk", core.until_stopped(upkeep::run(core.clone())));
-    core.spawn_vital("room", core.until_stopped(upkeep::give_back(core.clone())));
-    if let Some(certificates) = core.ports.certificates().cloned() {
-        core.spawn(core.until_stopped(certificates.watch()));
-    }
-    // Without seeds there is no other node to wait for.
-    if core.ready_wait.is_zero() {
-        founding::found(core, false);
-    }
-    core.spawn(founding::run(core.clone()));
-    core.spawn(core.until_stopped(lookout::run(core.clone())));
-    core.spawn(contacts::keep(core.clone()));
-    core.spawn(core.until_stopped(seeds::run(core.clone())));
-    core.spawn(core.until_stopped(seeds::report(core.clone())));
-    core.spawn(core.until_stopped(name_conflicts::run(core.clone())));
-    Ok(())
 }

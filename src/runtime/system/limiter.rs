@@ -36,11 +36,11 @@ impl Limiter {
     }
 }
 
-/// Logs at a bounded rate: `log_limited!(core, "kind" => warn, fields, "message")`. The field `more` says
+/// Logs at a bounded rate: `log_limited!(limiter, "kind" => warn, fields, "message")`. The field `more` says
 /// how many messages of the kind were suppressed.
 macro_rules! log_limited {
-    ($core:expr, $kind:expr => $level:ident, $($log:tt)+) => {
-        if let Some(more) = $core.limiter.admit($kind) {
+    ($limiter:expr, $kind:expr => $level:ident, $($log:tt)+) => {
+        if let Some(more) = $limiter.admit($kind) {
             netdb_config::log::$level!(more, $($log)+);
         }
     };

@@ -8,3 +8,4 @@ pub(super) mod descriptors;
 pub(super) mod limiter;
 pub(super) mod memory;
 pub(super) mod striped;
+pub(super) mod tasks;

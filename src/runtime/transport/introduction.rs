@@ -14,17 +14,17 @@ use tokio::net::tcp::OwnedReadHalf;
 
 use super::long_frames::LongFrames;
 use super::stream::{Frame, FrameReader, FrameWriter, Hello, StreamError, halves};
-use crate::core::NodeProfile;
 use crate::counters::Counters;
+use crate::profile::NodeProfile;
 
 /// The id with which a node asks another without joining it.
 pub(crate) const NOBODY: NodeId = NodeId(0);
 
 /// Both directions of a stream after its introduction, and the peer's identity.
 pub(crate) struct Introduced {
-    pub(crate) reader: FrameReader,
-    pub(crate) writer: FrameWriter,
-    pub(crate) peer: Hello,
+    pub reader: FrameReader,
+    pub writer: FrameWriter,
+    pub peer: Hello,
 }
 
 /// Opens a stream to the node at `to`, whatever its identity, and runs handshake and introduction.
@@ -42,7 +42,7 @@ pub(crate) async fn speak(
     write.write_all(&message).await?;
     let established = shake(handshake, &mut read).await?;
     let (mut reader, mut writer) = halves(shared, established, (read, write));
-    writer.sink.peer = Some(to);
+    writer.set_peer(to);
     writer.send(&Frame::Hello(hello)).await?;
     let peer = match reader.next().await? {
         Frame::Hello(peer) => peer,
@@ -72,7 +72,7 @@ pub(crate) async fn respond(
     let Frame::Hello(peer) = reader.next().await? else {
         return Err(StreamError::OutOfOrder);
     };
-    writer.sink.peer = Some(peer.identity.addr);
+    writer.set_peer(peer.identity.addr);
     if let Err(error) = check(&own, &peer) {
         writer.send(&Frame::Refused(error.to_string())).await?;
         return Err(error);

@@ -12,6 +12,7 @@ use std::time::Duration;
 use netdb_config::log::warn;
 use netdb_core::clock::NodeId;
 use netdb_gossip::wire::{BatchPacker, WireError};
+use netdb_node::Data;
 use netdb_node::replication::PeerMessage;
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::{Mutex as AsyncMutex, Notify};
@@ -26,16 +27,16 @@ use super::stream::{BEAT, Frame, FrameWriter, StreamError};
 /// A link is in the map exactly while its stream works: the link's task adds it after the
 /// introduction and removes it when the stream ends.
 #[derive(Debug, Default)]
-pub(crate) struct Links {
+pub struct Links {
     up: RwLock<BTreeMap<NodeId, Arc<Outgoing>>>,
     /// Links with new waiting messages.
     queued: Mutex<Vec<Arc<Outgoing>>>,
     /// Notified when the first message waits; for one waiter.
-    pub(crate) first_queued: Notify,
+    first_queued: Notify,
     /// Peers with a new stream in either direction, since that was last asked.
     relinked: Mutex<BTreeSet<NodeId>>,
     /// Notified when a link has come up or gone down, or a peer's stream is new; for one waiter.
-    pub(crate) changed: Notify,
+    changed: Notify,
     /// Notified when a link has come up.
     opened: Notify,
     /// Set when a link has become crowded, and cleared by the first who finds that none is.
@@ -68,7 +69,7 @@ impl Links {
 
     /// Whether so much waits for some peer that clients who send much should wait. As a rule this
     /// costs one atomic read.
-    pub(crate) fn are_crowded(&self) -> bool {
+    pub fn are_crowded(&self) -> bool {
         self.crowded().is_some()
     }
 
@@ -113,13 +114,13 @@ impl Links {
     }
 
     /// Whether more than one message waits for some peer.
-    pub(crate) fn has_several_waiting(&self) -> bool {
+    fn has_several_waiting(&self) -> bool {
         let queued = self.queued.lock();
         queued.iter().any(|outgoing| outgoing.queue.has_several())
     }
 
     /// The links for which messages have been queued since the last call.
-    pub(crate) fn take_queued(&self) -> Vec<Arc<Outgoing>> {
+    fn take_queued(&self) -> Vec<Arc<Outgoing>> {
         std::mem::take(&mut *self.queued.lock())
     }
 
@@ -178,6 +179,37 @@ impl Links {
     pub(crate) fn count(&self) -> usize {
         self.up.read().len()
     }
+
+    /// Waits until a link has come up or gone down, or a peer's stream is new; for one waiter.
+    pub(crate) async fn changed(&self) {
+        self.changed.notified().await;
+    }
+
+    /// The flusher: the task that writes to peers. Other tasks only queue their messages.
+    ///
+    /// A frame costs its sender and receiver about as much as some dozens of messages. So if several
+    /// requests are under way, the flusher lets other tasks run first, and they add their messages. A
+    /// single request is not delayed.
+    pub(crate) async fn run_flusher(
+        self: Arc<Self>,
+        node: Arc<Data>,
+        requests_waiting: impl Fn() -> usize,
+    ) {
+        loop {
+            self.first_queued.notified().await;
+            if requests_waiting() > 1 || self.has_several_waiting() {
+                tokio::task::yield_now().await;
+            }
+            self.write_queued(&node);
+        }
+    }
+
+    /// Writes what waits, as far as that takes no time.
+    pub(crate) fn write_queued(&self, node: &Data) {
+        for outgoing in self.take_queued() {
+            outgoing.flush_or_hand_over(&|| _ = node.copies().flush());
+        }
+    }
 }
 
 /// Bytes of one frame under load. Larger frames cost less per message, but make the first message
@@ -198,18 +230,18 @@ type Persist<'a> = &'a (dyn Fn() + Sync);
 /// The messages and the stream of one peer.
 #[derive(Debug)]
 pub(crate) struct Outgoing {
-    pub(crate) queue: PeerQueue,
+    queue: PeerQueue,
     /// None once the link is down.
     stream: AsyncMutex<Option<LinkWriter>>,
     /// Notified when the link's task must write.
-    pub(crate) handed_over: Notify,
+    handed_over: Notify,
     /// When the peer's last heartbeat arrived on this stream.
-    pub(crate) heard: Arc<Mutex<Instant>>,
+    heard: Arc<Mutex<Instant>>,
 }
 
 impl Outgoing {
     pub(crate) fn new(writer: FrameWriter) -> Self {
-        let heard = Arc::clone(&writer.sink.heard);
+        let heard = writer.heard();
         let writing = LinkWriter {
             writer,
             packer: BatchPacker::new(FRAME_BUDGET),
@@ -224,7 +256,7 @@ impl Outgoing {
     }
 
     /// A link that is down already.
-    pub(crate) fn closed() -> Self {
+    fn closed() -> Self {
         Self {
             queue: PeerQueue::default(),
             stream: AsyncMutex::default(),
@@ -235,7 +267,7 @@ impl Outgoing {
 
     /// Writes the waiting messages if they are few and the stream accepts them at once. Otherwise
     /// the link's task takes over.
-    pub(crate) fn flush_or_hand_over(&self, persist: Persist<'_>) {
+    fn flush_or_hand_over(&self, persist: Persist<'_>) {
         let is_flushed = self.stream.try_lock().is_ok_and(|mut stream| {
             let Some(writing) = stream.as_mut() else {
                 return false;
@@ -250,6 +282,11 @@ impl Outgoing {
         if !is_flushed {
             self.handed_over.notify_one();
         }
+    }
+
+    /// Waits until the link's task must [`write`](Self::write). Cancel-safe.
+    pub(crate) async fn handed_over(&self) {
+        self.handed_over.notified().await;
     }
 
     /// Writes all waiting messages, many to a frame. Not cancel-safe.
@@ -274,8 +311,7 @@ impl Outgoing {
     pub(crate) async fn beat(&self, number: u64, silence_max: Duration) -> Result<(), StreamError> {
         let mut stream = self.stream.lock().await;
         let writer = &mut stream.as_mut().ok_or(StreamError::Closed)?.writer;
-        writer.sink.silence_max = silence_max;
-        writer.send(&Frame::Ping(number)).await
+        writer.ping(number, silence_max).await
     }
 }
 
@@ -294,7 +330,7 @@ impl LinkWriter {
     /// Writes waiting messages as far as the stream accepts them. Returns whether that was all.
     fn try_write(&mut self, queue: &PeerQueue, persist: Persist<'_>) -> Result<bool, StreamError> {
         // If this is false, the link's task has not finished its own messages.
-        let is_idle = self.messages.is_empty() && self.writer.sink.out.is_empty();
+        let is_idle = self.messages.is_empty() && self.writer.unflushed() == 0;
         if !is_idle || !queue.take_up_to(FLUSHED_BYTES_MAX, &mut self.messages) {
             return Ok(false);
         }
@@ -303,7 +339,7 @@ impl LinkWriter {
             let frame = self.packer.frame().unwrap_or_default();
             self.writer.put_whole(frame)?;
         }
-        self.writer.sink.try_flush()
+        self.writer.sink().try_flush()
     }
 
     async fn write(&mut self, queue: &PeerQueue, persist: Persist<'_>) -> Result<(), StreamError> {
@@ -320,11 +356,11 @@ impl LinkWriter {
                     self.writer.put(frame).await?;
                 }
                 self.packer.clear();
-                if self.writer.sink.out.len() >= FLUSH_BYTES {
-                    self.writer.sink.flush().await?;
+                if self.writer.unflushed() >= FLUSH_BYTES {
+                    self.writer.sink().flush().await?;
                 }
             }
-            self.writer.sink.flush().await?;
+            self.writer.sink().flush().await?;
             if !queue.take(&mut self.messages) {
                 return Ok(());
             }
@@ -347,15 +383,17 @@ impl LinkWriter {
         if self.messages.is_empty() {
             self.messages.shrink_to(room_after(self.packer.len()));
         }
-        let counters = &self.writer.sink.counters;
-        counters.peer_messages_sent.add(self.packer.len());
+        self.writer
+            .counters()
+            .peer_messages_sent
+            .add(self.packer.len());
         !self.packer.is_empty()
     }
 
     /// Fills the empty frame with the next message. A million writes take seconds to encode, so
     /// another thread does that, and heartbeats go on.
     async fn pack_long(&mut self) -> Result<(), StreamError> {
-        self.writer.sink.flush().await?;
+        self.writer.sink().flush().await?;
         let Some(message) = self.messages.pop_front() else {
             return Ok(());
         };
@@ -373,7 +411,7 @@ impl LinkWriter {
         self.packer = packer;
         match refused {
             Some((message, error)) => self.give_up(&message, &error),
-            None => self.writer.sink.counters.peer_messages_sent.one(),
+            None => self.writer.counters().peer_messages_sent.one(),
         }
         Ok(())
     }
@@ -381,7 +419,7 @@ impl LinkWriter {
     /// Drops a message that is larger than any frame, and so can never be sent.
     fn give_up(&self, message: &PeerMessage, error: &WireError) {
         warn!(%error, "a message to a peer cannot be sent");
-        self.writer.sink.counters.dropped(message);
+        self.writer.counters().dropped(message);
     }
 }
 

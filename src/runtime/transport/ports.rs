@@ -34,19 +34,19 @@ const AUTOMATIC_SEEDS: u16 = 4;
 #[derive(Debug)]
 pub(crate) struct Sockets {
     /// For membership and node facts. Does not block.
-    pub(crate) udp: UdpSocket,
+    pub udp: UdpSocket,
     /// For peer streams, at the same address as `udp`.
-    pub(crate) peers: TcpListener,
+    pub peers: TcpListener,
     /// For clients; none if switched off.
-    pub(crate) clients: Option<TcpListener>,
+    pub clients: Option<TcpListener>,
     /// For clients with TLS, if there are any.
-    pub(crate) tls_clients: Option<TcpListener>,
+    pub tls_clients: Option<TcpListener>,
     /// The address of `udp` and `peers`.
-    pub(crate) cluster_addr: SocketAddr,
+    pub cluster_addr: SocketAddr,
     /// The address of `clients`.
-    pub(crate) client_addr: Option<SocketAddr>,
+    pub client_addr: Option<SocketAddr>,
     /// The address of `tls_clients`.
-    pub(crate) tls_addr: Option<SocketAddr>,
+    pub tls_addr: Option<SocketAddr>,
 }
 
 /// What could not be opened, `UDP` or `TCP`, and why.
@@ -287,9 +287,17 @@ impl ClientPorts {
         self.certificates.as_ref()
     }
 
-    pub(crate) fn take(&self) -> Option<TcpListener> {
+    /// Takes the listener of the client port, which ends the server that has borrowed it.
+    pub fn take(&self) -> Option<TcpListener> {
         self.taken.cancel();
         self.plain.lock().take()
+    }
+
+    /// Reads the certificates again, if there are any. They are also read when their files change.
+    pub fn reload_certificates(&self) {
+        if let Some(certificates) = &self.certificates {
+            certificates.reload();
+        }
     }
 
     /// The listener of the client port, on loan until the token is cancelled: then the program

@@ -182,7 +182,7 @@ impl FrameReader {
 #[derive(Debug)]
 pub(crate) struct FrameWriter {
     encoder: FrameEncoder,
-    pub(crate) sink: Sink,
+    sink: Sink,
 }
 
 /// The socket and the buffer of sealed bytes.
@@ -190,14 +190,14 @@ pub(crate) struct FrameWriter {
 pub(crate) struct Sink {
     half: OwnedWriteHalf,
     /// What waits to be flushed.
-    pub(crate) out: BytesMut,
+    out: BytesMut,
     /// The peer's cluster address, once it is known.
-    pub(crate) peer: Option<SocketAddr>,
-    pub(crate) counters: Arc<Counters>,
+    peer: Option<SocketAddr>,
+    counters: Arc<Counters>,
     /// See [`silence_max`].
-    pub(crate) silence_max: Duration,
+    silence_max: Duration,
     /// When the reading side last got bytes.
-    pub(crate) heard: Arc<Mutex<Instant>>,
+    heard: Arc<Mutex<Instant>>,
 }
 
 impl FrameWriter {
@@ -223,6 +223,44 @@ impl FrameWriter {
         while sealing.step(&mut self.sink.out)? {}
         self.sink.counters.peer_frames_sent.one();
         Ok(())
+    }
+
+    pub(crate) fn sink(&mut self) -> &mut Sink {
+        &mut self.sink
+    }
+
+    /// Names the peer's cluster address, at which tests cut links.
+    pub(crate) fn set_peer(&mut self, addr: SocketAddr) {
+        self.sink.peer = Some(addr);
+    }
+
+    /// Sends a heartbeat, and sets how long the peer may be silent from now on.
+    pub(crate) async fn ping(
+        &mut self,
+        number: u64,
+        silence_max: Duration,
+    ) -> Result<(), StreamError> {
+        self.sink.silence_max = silence_max;
+        self.send(&Frame::Ping(number)).await
+    }
+
+    /// How many sealed bytes wait to be flushed.
+    pub(crate) fn unflushed(&self) -> usize {
+        self.sink.out.len()
+    }
+
+    pub(crate) fn counters(&self) -> &Counters {
+        &self.sink.counters
+    }
+
+    /// When the reading side last got bytes.
+    pub(crate) fn heard(&self) -> Arc<Mutex<Instant>> {
+        self.sink.heard.clone()
+    }
+
+    #[cfg(test)]
+    pub(crate) fn fill(&mut self, bytes: usize) {
+        self.sink.out.resize(bytes, 0);
     }
 }
 

@@ -18,9 +18,8 @@ use netdb_gossip::wire::NodeAnswer;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use crate::core::NodeProfile;
-use crate::gossip::seeds;
-use crate::lifecycle::SILENT_SEEDS_WAIT;
+use crate::gossip::seeds::{self, SILENT_SEEDS_WAIT};
+use crate::profile::NodeProfile;
 use crate::transport::introduction::{NOBODY, hello_before_start, speak};
 use crate::transport::link_faults;
 use crate::transport::long_frames::LongFrames;

@@ -8,123 +8,150 @@ use std::time::Duration;
 
 use netdb_config::log::{error, info};
 use netdb_core::clock::NodeId;
-use netdb_core::placement::Roster;
 use netdb_core::protocol::ReleaseTooOld;
 use netdb_gossip::membership::ClusterCard;
 use netdb_gossip::wire::NodeAnswer;
+use netdb_node::Data;
 use tokio::time::sleep;
+use tokio_util::sync::CancellationToken;
 
 use super::inquiry::{InquiryReply, inquire};
-use crate::core::Core;
-use crate::directory::names;
+use crate::gossip::members::Members;
+use crate::gossip::seeds::Seeds;
 use crate::transport::introduction::Introduced;
+use crate::transport::links::Links;
 use crate::transport::stream::{Frame, StreamError};
 
 /// Pause between two inquiries. An older member that starts decides nothing for longer than this,
 /// because it first waits for the members that it remembers.
 const INQUIRY_PAUSE: Duration = Duration::from_secs(1);
 
-/// Answers the inquiry of a node. Returns why the stream ends.
-pub(crate) async fn answer(core: &Core, mut asker: Introduced) -> StreamError {
-    let (roster, card) = (core.data.cluster().roster(), card(core));
-    let is_established = card.founding.is_some_and(|one| !one.is_provisional());
-    let answer = NodeAnswer {
-        first_id: (!roster.is_empty()).then(|| first_id(core, &roster, &asker.peer.name)),
-        formed: (is_established && has_formed(core)).then_some(card),
-        awaited: Vec::new(),
-    };
-    let sent = asker.writer.send(&Frame::Answer(Box::new(answer))).await;
-    sent.err().unwrap_or(StreamError::Closed)
+/// Answers inquiries, and looks for older members.
+pub(crate) struct Lookout {
+    members: Arc<Members>,
+    node: Arc<Data>,
+    seeds: Arc<Seeds>,
+    links: Arc<Links>,
+    stopping: CancellationToken,
 }
 
-/// The id for a new node of that name, according to a roster of its cluster.
-pub(crate) fn first_id(core: &Core, roster: &Roster, name: &str) -> NodeId {
-    let (members, cluster) = (core.roster(), &core.profile.fingerprint.cluster);
-    names::first_id(cluster, name, roster, |id| members.is_active(id))
-}
+impl Lookout {
+    pub(crate) fn new(
+        members: Arc<Members>,
+        node: Arc<Data>,
+        seeds: Arc<Seeds>,
+        links: Arc<Links>,
+        stopping: CancellationToken,
+    ) -> Self {
+        Self {
+            members,
+            node,
+            seeds,
+            links,
+            stopping,
+        }
+    }
 
-/// Ends when the cluster has formed, or stops the node when an older member answers before that.
-pub(crate) async fn run(core: Arc<Core>) {
-    while !has_formed(&core) {
-        sleep(INQUIRY_PAUSE).await;
-        let older = find_older(&core).await;
-        if let Some(InquiryReply { addr, peer, .. }) = older.filter(|_| !has_formed(&core)) {
-            error!(
-                member = peer.name, %addr, reason = %ReleaseTooOld,
-                "a member runs an older release; stopping, and keeping the data"
+    /// Answers the inquiry of a node. Returns why the stream ends.
+    pub(crate) async fn answer(&self, mut asker: Introduced) -> StreamError {
+        let (roster, card) = (self.node.cluster().roster(), self.card());
+        let is_established = card.founding.is_some_and(|one| !one.is_provisional());
+        let answer = NodeAnswer {
+            first_id: (!roster.is_empty())
+                .then(|| self.members.first_id(&roster, &asker.peer.name)),
+            formed: (is_established && self.has_formed()).then_some(card),
+            awaited: Vec::new(),
+        };
+        let sent = asker.writer.send(&Frame::Answer(Box::new(answer))).await;
+        sent.err().unwrap_or(StreamError::Closed)
+    }
+
+    /// Ends when the cluster has formed, or stops the node when an older member answers before that.
+    pub(crate) async fn run(self: Arc<Self>) {
+        while !self.has_formed() {
+            sleep(INQUIRY_PAUSE).await;
+            let older = self.find_older().await;
+            if let Some(InquiryReply { addr, peer, .. }) = older.filter(|_| !self.has_formed()) {
+                error!(
+                    member = peer.name, %addr, reason = %ReleaseTooOld,
+                    "a member runs an older release; stopping, and keeping the data"
+                );
+                self.remember(peer.identity.id, addr).await;
+                self.members.formation().interrupt();
+                return self.stopping.cancel();
+            }
+        }
+    }
+
+    /// Asks the seeds and members once. Guessed seeds are left out: a stranger on the same machine must
+    /// not stop a running node.
+    async fn find_older(&self) -> Option<InquiryReply> {
+        let mut addrs = self.members.formation().take_callers();
+        addrs.extend(self.seeds.named_addrs());
+        addrs.extend(self.members.contacts());
+        let (own, mut older) = (self.card(), None);
+        inquire(self.members.profile(), &[], addrs, |reply| {
+            match &reply.answer {
+                None => {
+                    older = Some(reply);
+                    ControlFlow::Continue(())
+                }
+                Some(answer)
+                    if answer
+                        .formed
+                        .as_ref()
+                        .is_some_and(|card| card.is_same(&own)) =>
+                {
+                    self.form();
+                    ControlFlow::Break(())
+                }
+                Some(_) => ControlFlow::Continue(()),
+            }
+        })
+        .await;
+        older
+    }
+
+    /// Whether the cluster has formed. It forms once this node has links to a majority of its owners. A
+    /// provisional cluster does not, because the cluster of its seeds may be an older one.
+    fn has_formed(&self) -> bool {
+        if !self.members.formation().is_formed() {
+            let (founding, roster) = (
+                self.node.cluster().founding().0,
+                self.node.cluster().roster(),
             );
-            remember(&core, peer.identity.id, addr).await;
-            core.formation.interrupt();
-            return core.stopping.cancel();
+            let owners = || (roster.members()).filter(|(_, claim)| claim.phase.is_current());
+            let here = owners()
+                .filter(|(id, _)| *id == self.members.profile().id || self.links.is_up(*id));
+            if founding.is_some_and(|one| !one.is_provisional())
+                && 2 * here.count() > owners().count()
+            {
+                self.form();
+            }
+        }
+        self.members.formation().is_formed()
+    }
+
+    fn form(&self) {
+        if self.members.formation().form() {
+            info!("the cluster has formed: members of releases before 0.3 are refused");
         }
     }
-}
 
-/// Asks the seeds and members once. Guessed seeds are left out: a stranger on the same machine must
-/// not stop a running node.
-async fn find_older(core: &Core) -> Option<InquiryReply> {
-    let named = core.seeds.lock().named.clone();
-    let mut addrs = core.formation.take_callers();
-    addrs.extend(named.into_iter().flat_map(|(_, found)| found).flatten());
-    addrs.extend(core.contacts());
-    let (own, mut older) = (card(core), None);
-    inquire(&core.profile, &[], addrs, |reply| match &reply.answer {
-        None => {
-            older = Some(reply);
-            ControlFlow::Continue(())
-        }
-        Some(answer)
-            if answer
-                .formed
-                .as_ref()
-                .is_some_and(|card| card.is_same(&own)) =>
-        {
-            form(core);
-            ControlFlow::Break(())
-        }
-        Some(_) => ControlFlow::Continue(()),
-    })
-    .await;
-    older
-}
-
-/// Whether the cluster has formed. It forms once this node has links to a majority of its owners. A
-/// provisional cluster does not, because the cluster of its seeds may be an older one.
-fn has_formed(core: &Core) -> bool {
-    if !core.formation.is_formed() {
-        let (founding, roster) = (
-            core.data.cluster().founding().0,
-            core.data.cluster().roster(),
-        );
-        let owners = || (roster.members()).filter(|(_, claim)| claim.phase.is_current());
-        let here = owners().filter(|(id, _)| *id == core.profile.id || core.links.is_up(*id));
-        if founding.is_some_and(|one| !one.is_provisional()) && 2 * here.count() > owners().count()
-        {
-            form(core);
+    fn card(&self) -> ClusterCard {
+        let (founding, former) = self.node.cluster().founding();
+        ClusterCard {
+            founding,
+            former,
+            ..ClusterCard::default()
         }
     }
-    core.formation.is_formed()
-}
 
-fn form(core: &Core) {
-    if core.formation.form() {
-        info!("the cluster has formed: members of releases before 0.3 are refused");
-    }
-}
-
-fn card(core: &Core) -> ClusterCard {
-    let (founding, former) = core.data.cluster().founding();
-    ClusterCard {
-        founding,
-        former,
-        ..ClusterCard::default()
-    }
-}
-
-/// Stores the address of an older member, so that the next start asks there. If that fails, the next
-/// start meets the member as this one did.
-async fn remember(core: &Core, id: NodeId, addr: SocketAddr) {
-    if let Some(file) = core.store.identity.clone() {
-        let _ = tokio::task::spawn_blocking(move || file.note_address(id, addr)).await;
+    /// Stores the address of an older member, so that the next start asks there. If that fails, the next
+    /// start meets the member as this one did.
+    async fn remember(&self, id: NodeId, addr: SocketAddr) {
+        if let Some(file) = self.members.opening().identity.clone() {
+            let _ = tokio::task::spawn_blocking(move || file.note_address(id, addr)).await;
+        }
     }
 }

@@ -28,8 +28,8 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use super::inquiry::{ADDRESSES_MAX, InquiryReply, inquire};
-use crate::core::NodeProfile;
-use crate::lifecycle::SILENT_SEEDS_WAIT;
+use crate::gossip::seeds::SILENT_SEEDS_WAIT;
+use crate::profile::NodeProfile;
 use crate::system::limiter::Limiter;
 use crate::transport::introduction::{hello_before_start, respond};
 use crate::transport::long_frames::LongFrames;

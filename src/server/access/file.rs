@@ -42,7 +42,7 @@ impl Access {
     /// while that must wait.
     pub(super) async fn found_file(&self, node: &Handle) -> Result<bool, RequestError> {
         // The cluster may yet become a part of one that has its users.
-        if self.file.unsettled().is_some() && node.is_established() {
+        if self.file.unsettled().is_some() && node.operator().is_established() {
             let _alone = self.changing.lock().await;
             self.found_file_now(node).await?;
         }

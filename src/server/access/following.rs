@@ -47,13 +47,13 @@ pub async fn follow(node: Handle, shared: Arc<ServerState>) {
 
 /// Reads the users again. Returns false while logins would have to be checked again.
 async fn refresh(node: &Handle, shared: &ServerState) -> Result<bool, RequestError> {
-    if node.system_data() == SystemData::Nowhere {
+    if node.requests().system_data() == SystemData::Nowhere {
         return Ok(false);
     }
     let access = &shared.access;
     // Other members may take long to answer.
     catch_up(node, shared).await?;
-    let (source, reach) = (UserSource::of(node), node.system_reach());
+    let (source, reach) = (UserSource::of(node), node.requests().system_reach());
     let is_asked = access.mirror.ask_others(node, UserVersions::merge).await?;
     let mut all = access.remake(source);
     if is_asked && !access.doubt.is_over() {

@@ -75,7 +75,7 @@ pub(super) enum UserSource {
 impl UserSource {
     /// The source of users that are read from now on.
     pub(super) fn of(node: &Handle) -> Self {
-        match node.is_established() {
+        match node.operator().is_established() {
             true => Self::Established,
             false => Self::Provisional,
         }

@@ -209,7 +209,7 @@ impl Access {
     fn awaits_users(&self, node: &Handle) -> bool {
         let source = self.users().source;
         source != UserSource::Established
-            && match node.system_data() {
+            && match node.requests().system_data() {
                 SystemData::Nowhere => false,
                 SystemData::Here => source != UserSource::of(node) && !self.read_here(node),
                 SystemData::Elsewhere => true,

@@ -12,7 +12,7 @@ use crate::survey::question::{MemberQuestion, answers_of};
 /// Puts the changes of users into effect that have come to this node.
 pub(super) async fn catch_up(node: &Handle, shared: &ServerState) -> Result<(), RequestError> {
     // Clients come in as soon as the users are known, and must find their databases.
-    node.learn_database_order().await?;
+    node.requests().learn_database_order().await?;
     let source = UserSource::of(node);
     shared.access.mirror.read_stale(node).await?;
     shared.access.remake(source);
@@ -42,7 +42,7 @@ pub(super) async fn spread(node: &Handle) -> Result<(), Failure> {
 /// # Errors
 /// This node serves clients by an older table.
 pub(crate) async fn adopt_change(node: &Handle, shared: &ServerState) -> Result<(), RequestError> {
-    if node.system_data() == SystemData::Nowhere {
+    if node.requests().system_data() == SystemData::Nowhere {
         return Ok(());
     }
     let read = catch_up(node, shared).await;

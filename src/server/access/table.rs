@@ -121,7 +121,7 @@ impl Access {
             .program()
             .is_some_and(|program| program.has_new_password());
         *self.new_password.0.lock() = self.settings.read().password.filter(|_| is_new);
-        self.doubt.begin(node.system_reach());
+        self.doubt.begin(node.requests().system_reach());
     }
 
     /// Waits, after a restart, until the node has asked other members for the users.
@@ -293,7 +293,7 @@ async fn prepare(
     change: impl FnOnce(Option<User>) -> Result<Option<User>, Failure>,
 ) -> Result<Option<(Stored, UserRecord)>, Failure> {
     let users = access.users();
-    if node.system_data() == SystemData::Nowhere {
+    if node.requests().system_data() == SystemData::Nowhere {
         return Err(Failure::new(
             "ERR users are kept by the cluster: this node has not joined one yet, or a member \
              is down; NETDB MEMBERS shows them",
@@ -326,7 +326,7 @@ async fn take_effect(
     written: Result<(), Failure>,
 ) -> Result<(), Failure> {
     // Even if too few members have confirmed it, the change holds here.
-    if node.system_data() != SystemData::Nowhere {
+    if node.requests().system_data() != SystemData::Nowhere {
         catch_up(node, shared).await?;
     }
     shared.access.warn_if_open();
@@ -356,7 +356,7 @@ pub async fn require_password(
     shared: &ServerState,
     password: Option<Password>,
 ) -> Result<(), Failure> {
-    if node.system_data() == SystemData::Nowhere {
+    if node.requests().system_data() == SystemData::Nowhere {
         shared.access.set_own_password(password);
         return Ok(());
     }

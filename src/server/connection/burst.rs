@@ -17,7 +17,7 @@ use crate::transaction::exec_lock::ALONE_PAUSE;
 /// Whether `input` is a pipeline that may wait for the disk. Its thread then hands its other tasks to
 /// another thread once: otherwise each request would do so, and start yet another thread.
 fn takes_long(node: &Handle, input: &[u8]) -> bool {
-    input.len() >= PIPELINE_BYTES_MIN && node.is_disk_slow()
+    input.len() >= PIPELINE_BYTES_MIN && node.store().is_slow()
 }
 
 impl Connection {
@@ -61,7 +61,7 @@ impl Connection {
         if self.session.closing && !self.session.transaction.is_running() {
             self.end = Some(Disconnect::Closed);
         }
-        match self.session.transaction.is_running() && self.node.are_links_crowded() {
+        match self.session.transaction.is_running() && self.node.links().are_crowded() {
             true => Rest::Sends,
             false => Rest::MayHaveMore,
         }

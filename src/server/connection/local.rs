@@ -28,11 +28,15 @@ pub async fn run(
     asked: LocalCommands,
 ) -> Vec<Result<Value, LocalFailure>> {
     shared.access.admits_clients().await;
-    let record = shared.record(asked.client, asked.client, node.stopping().child_token());
+    let record = shared.record(
+        asked.client,
+        asked.client,
+        node.lifecycle().stopping().child_token(),
+    );
 
     let mut session = Session::new(record, &shared);
     session.protocol = Protocol::Resp3;
-    session.is_loading = node.is_loading();
+    session.is_loading = node.requests().is_loading();
     // Without a command there is nothing to refuse.
     let _ = shared.access.renew(&node, &mut session, None);
     let needs_certificate = shared.access.word() == "certificate";

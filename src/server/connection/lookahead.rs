@@ -9,7 +9,7 @@
 use bytes::Bytes;
 use netdb_core::object::Namespace;
 use netdb_resp::RequestDecoder;
-use netdb_runtime::{Handle, Prefetch, RowPreparation};
+use netdb_runtime::{Prefetch, PrefetchPool, RowPreparation};
 use smallvec::SmallVec;
 
 use super::pipeline_keys::find_keys;
@@ -51,7 +51,7 @@ impl Lookahead {
         if !decoder.is_between_commands() {
             return 1;
         }
-        match context.node.row_preparation() {
+        match context.node.prefetch().row_preparation() {
             _ if context.shared.access.is_stranger(context.session) => {}
             // The keys of other databases are stored with a prefix, and would have to be copied.
             Some(RowPreparation::Warm) if context.namespace() == Namespace::PLAIN => {
@@ -88,17 +88,17 @@ impl Lookahead {
 
 /// Warms the values of the first commands, and returns how many commands these are.
 fn warm(context: &Context<'_>, input: &[u8]) -> usize {
-    const MAX: usize = Handle::WARMED_MAX;
+    const MAX: usize = PrefetchPool::WARMED_MAX;
     let mut keys = SmallVec::<[&[u8]; MAX]>::new();
     let take = |key| (keys.len() < MAX).then(|| keys.push(key));
     let commands = find_keys(context.table, input, MAX, take);
-    context.node.warm(&keys);
+    context.node.prefetch().warm(&keys);
     commands
 }
 
 /// Has another thread find the keys in a copy of the input, and read their rows.
 fn read(context: &Context<'_>, input: &[u8]) -> Option<Prefetch> {
-    let prefetcher = context.node.prefetcher()?;
+    let prefetcher = context.node.prefetch().prefetcher()?;
     let input = input.get(..COPIED_BYTES_MAX).unwrap_or(input).to_vec();
     let (table, namespace) = (context.table, context.namespace());
     Some(prefetcher.start(move || stored_keys(table, &input, namespace)))

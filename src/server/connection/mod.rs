@@ -141,7 +141,7 @@ impl Connection {
 
         let meter = Meter::new(Arc::clone(&shared.monitor), Arc::clone(&record));
         let mut session = Session::new(record, &shared);
-        session.is_loading = node.is_loading();
+        session.is_loading = node.requests().is_loading();
         // Without a command there is nothing to refuse.
         let _ = shared.access.renew(&node, &mut session, None);
         session.is_encrypted = tls.is_some();
@@ -184,7 +184,7 @@ impl Connection {
         self.finish_transaction().await;
         if self.session.transfers {
             let client = self.session.record.id;
-            self.node.forget_transfers(client);
+            self.node.requests().forget_transfers(client);
         }
         if let Some(tls) = &mut self.tls {
             tls.end(&self.stream);
@@ -204,7 +204,9 @@ impl Connection {
 
     async fn run(&mut self) -> Result<Disconnect, Disconnect> {
         loop {
-            if self.node.is_crowded() && writes(self.shared.table, self.session.last_command) {
+            if self.node.store().is_crowded()
+                && writes(self.shared.table, self.session.last_command)
+            {
                 await_disk(&self.node).await;
             }
             let rest = self.burst();
@@ -322,7 +324,7 @@ impl Connection {
 
     async fn read(&mut self) -> Result<(), Disconnect> {
         if self.session.is_loading && self.input.is_empty() {
-            self.session.is_loading = self.node.is_loading();
+            self.session.is_loading = self.node.requests().is_loading();
         }
         let missing = self.decoder.bytes_missing(&self.input);
         self.input.reserve(missing.max(READ_BYTES));

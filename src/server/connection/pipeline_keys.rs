@@ -65,14 +65,14 @@ impl<'a, F: FnMut(&'a [u8]) -> Option<()>> KeyFinder<'_, 'a, F> {
 mod tests {
     use bytes::BytesMut;
     use netdb_resp::{RequestDecoder, RequestLimits, encode_request};
-    use netdb_runtime::Handle;
+    use netdb_runtime::PrefetchPool;
     use proptest::collection::vec;
     use proptest::prelude::*;
 
     use super::*;
     use crate::spec::sample::TABLE;
 
-    const WARMED_MAX: usize = Handle::WARMED_MAX;
+    const WARMED_MAX: usize = PrefetchPool::WARMED_MAX;
 
     fn input(commands: &[&str]) -> BytesMut {
         let mut input = BytesMut::new();

@@ -67,7 +67,7 @@ impl Ports {
                 certificates,
                 permits: Semaphore::new(HANDSHAKES_MAX),
                 warnings: Limiter::default(),
-                needs_certificates: node.tls().needs_certificates(),
+                needs_certificates: node.profile().tls.needs_certificates(),
             };
             (listener, Arc::new(port))
         });

@@ -15,7 +15,7 @@ pub(super) fn waits_to_send(context: &Context<'_>, decoded: &Decoded) -> bool {
     if context.shared.event_setting.is_behind() {
         return true;
     }
-    let is_crowded = context.node.are_links_crowded();
+    let is_crowded = context.node.links().are_crowded();
     // A message can only be kept behind writes that have been made.
     let may_overtake = context.session.causal_session.has_forwarded();
     let (true, Decoded::Command(command)) = (is_crowded || may_overtake, decoded) else {

@@ -40,6 +40,7 @@ impl ClusterLook {
         let primaries = seen.members().into_iter().filter(|one| one.primary_of > 0);
         // A member is called by its id until its name has arrived.
         let members = node
+            .operator()
             .members()
             .into_iter()
             .filter(|one| one.name != one.id.to_string() && one.state != "unknown");
@@ -59,7 +60,7 @@ impl ClusterLook {
                 .collect(),
             primaries: primaries.map(|one| seen.name(one.id)).collect(),
             lacks_primary: seen.total(|group| group.primary.is_none().into()) > Some(0),
-            is_moving: !node.rebalance().is_settled,
+            is_moving: !node.operator().rebalance().is_settled,
         }
     }
 

@@ -57,7 +57,7 @@ pub(crate) struct NodeHistory {
 
 impl MemberLoad {
     pub(crate) fn of(node: &Handle, shared: &ServerState, after_s: u64) -> Self {
-        let status = node.status();
+        let status = node.operator().status();
         let data_bytes = status
             .counters
             .iter()

@@ -92,9 +92,9 @@ pub fn block<A: Attempt>(
     let (node, client) = (context.node.clone(), Arc::clone(&context.session.record));
     let monitor = Arc::clone(&context.shared.monitor);
     let mut command = BlockedCommand::of(context, args);
-    let place = (client.id, context.session.database);
+    let (id, database) = (client.id, context.session.database);
     let partitions = partitions_of(context, &attempt);
-    let enqueue = move |attempt: &A| node.enqueue(place, attempt.keys(), kind);
+    let enqueue = move |attempt: &A| node.requests().enqueue(id, database, attempt.keys(), kind);
     let mut queues: Option<InQueue> = A::IS_ORDERED.then(|| enqueue(&attempt));
     let work = async move {
         let mut unblocked = A::IS_ORDERED.then(|| client.unblocker.block());
@@ -188,7 +188,7 @@ impl BlockedCommand {
 
 /// The partition of each key of an attempt.
 fn partitions_of(context: &Context<'_>, attempt: &impl Attempt) -> Vec<PartitionId> {
-    let keyspace = context.node.keyspace();
+    let keyspace = context.node.requests().keyspace();
     let keys = attempt.keys().into_iter();
     keys.map(|(key, _)| keyspace.partition_of(&context.stored_key(key)))
         .collect()
@@ -211,7 +211,10 @@ async fn before<T>(end: impl Future<Output = ()>, work: impl Future<Output = T>)
 /// takes long must end, or a client with a short timeout would never get a long reply.
 async fn until_stranded(node: &Handle, partitions: &[PartitionId], deadline: Option<Instant>) {
     until(deadline).await;
-    while !partitions.iter().any(|id| node.lacks_primary_of(*id)) {
+    while !partitions
+        .iter()
+        .any(|id| node.requests().lacks_primary_of(*id))
+    {
         sleep(ATTEMPT_AGAIN).await;
     }
 }

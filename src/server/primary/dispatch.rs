@@ -36,7 +36,7 @@ pub(crate) fn attempt(
     let program = TurnProgram::of(context, vec![args.all().to_vec()], is_script);
     let ran = program.run(context, keys, context.session.pipelined.is_some());
     let in_steps = row.has_steps().then(|| {
-        let permit = context.session.causal_session.last_decision.begin();
+        let permit = context.session.causal_session.last_decision().begin();
         (Postponed::of(context, row, args), permit)
     });
     let shared = Arc::clone(context.shared);

@@ -61,14 +61,18 @@ impl PipelinedCall {
         };
         let is_local = || {
             pipelining == Pipelining::Counter
-                && context.node.counter_mode(Some(&session.causal_session)) == CounterMode::Local
+                && context
+                    .node
+                    .requests()
+                    .counter_mode(Some(&session.causal_session))
+                    == CounterMode::Local
         };
         if !goes_at_once || is_local() {
             return None;
         }
         let first_key = if is_program {
             let keys = stored_keys(context, row, args);
-            if row.has_steps() && context.node.lie_apart(&keys) {
+            if row.has_steps() && context.node.requests().lie_apart(&keys) {
                 pipelining = Pipelining::Last;
             }
             keys.into_iter().next()
@@ -101,18 +105,21 @@ impl PipelinedCall {
     }
 
     fn shares_group(self, context: &Context<'_>, other: Self) -> bool {
-        (context.node).keeps_order_between(self.partition, other.partition)
+        context
+            .node
+            .requests()
+            .keeps_order_between(self.partition, other.partition)
     }
 }
 
 /// The partition of a request with this first stored key.
 fn partition_of(context: &Context<'_>, key: Option<&Bytes>) -> PartitionId {
-    key.map(|key| context.node.keyspace().partition_of(key))
+    key.map(|key| context.node.requests().keyspace().partition_of(key))
         .unwrap_or_default()
 }
 
 fn keeps_order(context: &Context<'_>) -> bool {
-    context.node.keeps_order() && !context.shared.watchers.are_there()
+    context.node.requests().keeps_order() && !context.shared.watchers.are_there()
 }
 
 /// Whether a program may leave before the earlier commands of its connection have their replies.
@@ -163,7 +170,7 @@ impl DecisionPipeline {
             })
         };
         let sends_nothing = is_queued || row.name == "multi";
-        follows && (sends_nothing || context.session.causal_session.last_decision.follow())
+        follows && (sends_nothing || context.session.causal_session.last_decision().follow())
     }
 
     /// A call has begun, and it or an earlier one is pending.

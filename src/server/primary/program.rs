@@ -117,7 +117,10 @@ impl TurnProgram {
         });
         let fits = |request: &Request| request.bytes() <= limits.message_bytes;
         let mut request = request.ok().filter(fits);
-        let submit = move |request: Request| node.submit_noting(&session, consistency, request);
+        let submit = move |request: Request| {
+            node.requests()
+                .submit_noting(&session, consistency, request)
+        };
         let sent = request.take_if(|_| at_once).map(&submit);
         async move {
             let sent = sent.or_else(|| request.map(submit));

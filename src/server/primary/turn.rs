@@ -64,7 +64,7 @@ async fn answer(
     let mut lines: Vec<Vec<String>> = Vec::new();
     let limits = TurnLimits::of(shared.client_memory.bytes_max());
     let turn = node.turn().ok_or(RequestError::Interrupted)?;
-    turn.limit(limits);
+    turn.with_draft(|draft| draft.allow(limits));
     let protocol = session.protocol;
     let encoded = |result| {
         let mut out = BytesMut::new();
@@ -73,7 +73,13 @@ async fn answer(
     };
     let mut driver = Driver::new(node, shared, session);
     for (key, before) in program.watched {
-        if node.submit(Request::Fingerprint { key }).wait().await != Reply::Number(before) {
+        if node
+            .requests()
+            .submit(Request::Fingerprint { key })
+            .wait()
+            .await
+            != Reply::Number(before)
+        {
             return Ok(TurnAnswer::Aborted(encoded(Ok(Value::NULL_ARRAY.into()))));
         }
     }
@@ -87,7 +93,7 @@ async fn answer(
             }
             result => encoded(result),
         };
-        if let Some(failure) = turn.failure() {
+        if let Some(failure) = turn.with_draft(|draft| draft.failure().cloned()).flatten() {
             return Err(failure);
         }
         bytes += reply.len();

@@ -90,7 +90,7 @@ impl Tracked {
             Mode::Broadcast(prefixes) => Some(prefixes.clone()),
             _ => None,
         };
-        let follow = |is_wanted| self.node.follow_changes(is_wanted);
+        let follow = |is_wanted| self.node.messages().changes().want(is_wanted);
         (self.tracking).begin(follow, self.client, listener.clone(), prefixes);
         (self.mode, self.listener, self.spares_own) = (mode, listener, spares_own);
         self.caching = None;
@@ -157,7 +157,12 @@ impl Tracked {
         if is_remembered && command.is(CommandFlags::READONLY) {
             // A command with a wrong number of keys is refused when it runs.
             for key in command.keys.among(args.all()).unwrap_or_default() {
-                match !has_run && self.node.has_copy(&namespace.stored_key(key.clone())) {
+                match !has_run
+                    && self
+                        .node
+                        .requests()
+                        .has_copy(&namespace.stored_key(key.clone()))
+                {
                     true => self.tracking.note(self.client, &key),
                     false => self.tracking.invalid_at_once(self.client, Some(key)),
                 }
@@ -169,7 +174,7 @@ impl Tracked {
 impl Drop for Tracked {
     fn drop(&mut self) {
         self.causal_session.sign(None);
-        let follow = |is_wanted| self.node.follow_changes(is_wanted);
+        let follow = |is_wanted| self.node.messages().changes().want(is_wanted);
         self.tracking.end(follow, self.client);
     }
 }

@@ -69,7 +69,7 @@ impl<R: ScriptRecord> SystemMirror<R> {
         changes: &[(&str, Option<&R>)],
     ) -> Result<(), Failure> {
         for changes in changes.chunks(RECORDS_AT_ONCE) {
-            if node.system_data() == SystemData::Nowhere {
+            if node.requests().system_data() == SystemData::Nowhere {
                 return Err(Failure::new(NOWHERE));
             }
             let mut begun = Vec::new();

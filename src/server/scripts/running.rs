@@ -5,7 +5,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use netdb_runtime::Handle;
+use netdb_runtime::{Handle, Turn};
 use rand::RngExt;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
@@ -60,7 +60,8 @@ pub async fn watch(
     let (mut killed, mut times) = (pin!(killed), 0);
     while timeout(time_max, &mut killed).await.is_err() {
         times += 1;
-        if node.turn().map_or(0, |turn| turn.written_bytes()) / BYTES_PER_TIME_MAX < times {
+        let written = |turn: &Turn| turn.with_draft(|draft| draft.written_bytes());
+        if node.turn().and_then(written).unwrap_or(0) / BYTES_PER_TIME_MAX < times {
             let ms = time_max.as_millis() * times as u128;
             return format!(": it ran for more than {ms} ms");
         }
@@ -82,7 +83,7 @@ async fn announce(
     mut record: LongScript,
     stop: CancellationToken,
 ) -> Result<(), Failure> {
-    let durability = node.consistency().durability;
+    let durability = node.settings().consistency().durability;
     let others = long.all(&node).await?;
     let left = others
         .iter()
@@ -143,6 +144,6 @@ pub async fn kill(
         return Err(Failure::new("NOTBUSY No scripts in execution right now."));
     }
     let changes: Vec<_> = all.iter().map(|one| (one.id.as_str(), None)).collect();
-    long.write(node, node.consistency().durability, &changes)
+    long.write(node, node.settings().consistency().durability, &changes)
         .await
 }

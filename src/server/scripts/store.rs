@@ -71,7 +71,7 @@ impl Scripts {
         changes.push((new.script.sha.as_str(), Some(&new)));
         let durability = match is_loaded {
             true => Durability::Always,
-            false => node.consistency().durability,
+            false => node.settings().consistency().durability,
         };
         self.kept.write(node, durability, &changes).await
     }
@@ -93,7 +93,7 @@ impl Scripts {
         if is_there && younger >= UNLOADED_MAX / 2 {
             let again = KeptScript::new(Arc::clone(&kept.script), false, now_ms);
             let change = [(again.script.sha.as_str(), Some(&again))];
-            let durability = node.consistency().durability;
+            let durability = node.settings().consistency().durability;
             // The script runs all the same, and its next use tries again.
             let _ = self.kept.write(node, durability, &change).await;
         }

@@ -23,7 +23,7 @@ pub struct SentinelView<'a> {
 impl SentinelView<'_> {
     /// The reply to a subcommand. The cluster answers to any name.
     pub fn answer(&self, subcommand: &[u8], rest: &[Bytes]) -> Result<Value, Failure> {
-        let mut members = self.node.members();
+        let mut members = self.node.operator().members();
         members.retain(|one| one.me || matches!(one.state, "alive" | "suspect"));
         let master = || {
             self.master(&members)
@@ -50,7 +50,7 @@ impl SentinelView<'_> {
             }
             (b"master" | b"primary", [name]) => described(name.clone())?,
             (b"masters" | b"primaries", []) => {
-                let names = self.node.server_config().sentinel_names.iter();
+                let names = self.node.profile().server.sentinel_names.iter();
                 Value::Array(
                     names
                         .map(|name| described(name.clone().into()))
@@ -75,7 +75,7 @@ impl SentinelView<'_> {
         &self,
         members: &'m [MemberView],
     ) -> Option<(&'m MemberView, SocketAddr)> {
-        let best = self.node.best_member();
+        let best = self.node.operator().best_member();
         let candidates = members
             .iter()
             .filter(|one| one.id == best)

@@ -51,7 +51,8 @@ pub async fn serve_port(listener: TcpListener, node: Handle, password: Option<Pa
         }
     };
     let watching = watch(&node, |message| drop(switches.send(message)));
-    node.stopping()
+    node.lifecycle()
+        .stopping()
         .run_until_cancelled(async { tokio::join!(accepting, watching) })
         .await;
 }
@@ -141,7 +142,7 @@ impl SentinelClient<'_> {
                 "# Server\r\nredis_version:{REDIS_VERSION}\r\nredis_mode:sentinel\r\n"
             )),
             (b"role", []) => {
-                let names = self.view.node.server_config().sentinel_names.clone();
+                let names = self.view.node.profile().server.sentinel_names.clone();
                 Value::Array(vec![Value::bulk("sentinel"), Value::bulks(names)])
             }
             (how @ (b"subscribe" | b"psubscribe"), [_, ..])

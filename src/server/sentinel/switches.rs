@@ -26,13 +26,13 @@ pub(super) async fn watch(node: &Handle, mut tell: impl FnMut(Bytes)) {
     };
     let mut known = None;
     loop {
-        if known.is_none_or(|(id, _)| id != node.best_member())
-            && let Some((member, new)) = view.master(&node.members())
+        if known.is_none_or(|(id, _)| id != node.operator().best_member())
+            && let Some((member, new)) = view.master(&node.operator().members())
             && let Some((_, old)) = known
                 .replace((member.id, new))
                 .filter(|(_, old)| *old != new)
         {
-            for name in &node.server_config().sentinel_names {
+            for name in &node.profile().server.sentinel_names {
                 tell(
                     format!(
                         "{name} {} {} {} {}",

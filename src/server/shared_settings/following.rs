@@ -58,13 +58,13 @@ impl<V: SharedValue> SharedSetting<V> {
             at_ms: node.wall_ms(),
             value,
         };
-        let name = flag_name(node.status().id);
+        let name = flag_name(node.operator().status().id);
         self.change(node, |choices| (choices.flag, choices.name) = (flag, name));
         // The mirror listens first, so it knows of every change that is counted.
         self.mirror.follow(node);
         let prefix = SystemMirror::<SharedChoice<V>>::key_of(b"");
         let unread = Arc::clone(&self.unread);
-        node.listen_system(Box::new(move |key| {
+        node.messages().listen_system(Box::new(move |key| {
             if key.is_some_and(|key| key.starts_with(&prefix)) {
                 unread.fetch_add(1, Ordering::SeqCst);
             }
@@ -98,7 +98,7 @@ impl<V: SharedValue> SharedSetting<V> {
     /// Keeps this node and the records in step, for as long as it runs.
     pub(crate) async fn follow(&self, node: &Handle) {
         loop {
-            let is_here = node.system_data() == SystemData::Here;
+            let is_here = node.requests().system_data() == SystemData::Here;
             let alone = self.reading.lock().await;
             let is_read = self.read(node).await;
             drop(alone);
@@ -125,7 +125,7 @@ impl<V: SharedValue> SharedSetting<V> {
     /// Reads the records again. Returns whether that was possible; commands go on either way.
     async fn read(&self, node: &Handle) -> bool {
         let unread = self.unread.load(Ordering::SeqCst);
-        let stored = match node.system_data() {
+        let stored = match node.requests().system_data() {
             SystemData::Nowhere => None,
             _ => timeout(READ_MAX, self.mirror.by_name(node)).await.ok(),
         };
@@ -155,7 +155,7 @@ impl<V: SharedValue> SharedSetting<V> {
             let names = choices.flags_of_others().map(|(name, _)| name.clone());
             names.collect()
         };
-        for member in node.members() {
+        for member in node.operator().members() {
             former.retain(|name| member.state == "left" || *name != flag_name(member.id));
         }
         for name in former {
@@ -170,7 +170,7 @@ async fn store<V: SharedValue>(
     name: &[u8],
     choice: Option<SharedChoice<V>>,
 ) -> bool {
-    if node.system_data() == SystemData::Nowhere {
+    if node.requests().system_data() == SystemData::Nowhere {
         return false;
     }
     let (key, context) = (SystemMirror::<SharedChoice<V>>::key_of(name), None);

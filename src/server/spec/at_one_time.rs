@@ -29,7 +29,7 @@ impl BatchContext<'_, '_> {
         if keys.len() < 2 || node.is_in_turn() {
             return self.joined(keys.into_iter().map(read), join);
         }
-        let (mark, kept) = (node.commit_mark(), keys.clone());
+        let (mark, kept) = (node.commits().mark(), keys.clone());
         Ok(match self.joined(keys.into_iter().map(read), join)? {
             Outcome::Later(first, Wait::Steps) => {
                 let worker = self.0.worker();
@@ -39,7 +39,7 @@ impl BatchContext<'_, '_> {
                 };
                 Outcome::Later(Box::pin(work), Wait::Steps)
             }
-            Outcome::Known(Ok(first)) if node.has_committed_since(mark) => {
+            Outcome::Known(Ok(first)) if node.commits().has_committed_since(mark) => {
                 let worker = self.release().worker();
                 Outcome::Known(Ok(worker.unless_torn(first, mark, kept, (read, join))))
             }
@@ -58,11 +58,11 @@ impl Worker {
         keys: Vec<Bytes>,
         (read, join): KeyReads,
     ) -> Answer {
-        if !self.node.has_committed_since(mark) {
+        if !self.node.commits().has_committed_since(mark) {
             return first;
         }
-        let replies: Option<Vec<Reply>> = self.node.between_commits(|| {
-            let mut batch = self.node.batch();
+        let replies: Option<Vec<Reply>> = self.node.requests().between_commits(|| {
+            let mut batch = self.node.requests().batch();
             let here = |key| match self.begin_part_in(&mut batch, read(key)) {
                 Submitted::Ready(Reply::Failed(_)) => None,
                 Submitted::Ready(reply) => Some(reply),

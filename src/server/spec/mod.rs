@@ -183,7 +183,7 @@ impl<'a> Context<'a> {
             shared,
             session,
             table: shared.table,
-            batch: RefCell::new(node.batch()),
+            batch: RefCell::new(node.requests().batch()),
         }
     }
 
@@ -222,12 +222,14 @@ impl<'a> Context<'a> {
     /// The consistency of this connection's requests.
     pub fn consistency(&self) -> Consistency {
         let chosen = self.session.consistency;
-        chosen.unwrap_or_else(|| self.node.consistency())
+        chosen.unwrap_or_else(|| self.node.settings().consistency())
     }
 
     /// Which namespace each database has now.
     pub fn database_order(&self) -> DatabaseOrder {
-        self.node.database_order_in_batch(|| self.release())
+        self.node
+            .requests()
+            .database_order_in_batch(|| self.release())
     }
 
     /// The namespace of the selected database.
@@ -306,7 +308,7 @@ impl Worker {
 
     /// Goes on with the data that its database has now.
     pub fn follow_swaps(&mut self) {
-        self.order = self.node.database_order();
+        self.order = self.node.requests().database_order();
     }
 
     /// A worker for the same command in another database.
@@ -326,6 +328,7 @@ impl Worker {
         };
         succeeded(
             self.node
+                .requests()
                 .submit_noting(&self.causal_session, one, request)
                 .wait()
                 .await,
@@ -339,7 +342,7 @@ impl Worker {
 
     /// Begins a request at the connection's consistency, and publishes its keyspace event.
     pub fn submit(&self, request: Request) -> Submitted {
-        self.submit_in(&mut self.node.batch(), request)
+        self.submit_in(&mut self.node.requests().batch(), request)
     }
 
     /// The same in a request batch.
@@ -363,7 +366,7 @@ impl Worker {
 
     /// Begins a request that is part of a larger command, so it has no keyspace event.
     pub fn begin_part(&self, request: Request) -> Submitted {
-        self.begin_part_in(&mut self.node.batch(), request)
+        self.begin_part_in(&mut self.node.requests().batch(), request)
     }
 
     /// Runs a request at the connection's consistency. It is part of a larger command, so it has no

@@ -35,7 +35,7 @@ const DISK_WAIT_MAX: Duration = Duration::from_secs(2);
 /// hold nothing that other clients need.
 pub async fn await_disk(node: &Handle) {
     let begun = Instant::now();
-    while node.is_crowded() && begun.elapsed() < DISK_WAIT_MAX {
+    while node.store().is_crowded() && begun.elapsed() < DISK_WAIT_MAX {
         tokio::time::sleep(DISK_POLL).await;
     }
 }
@@ -162,7 +162,7 @@ impl Worker {
         mut begin: impl FnMut(&mut RequestBatch<'_>, Request) -> Result<bool, E>,
     ) -> Result<bool, E> {
         let pace = Pace::begin();
-        let mut batch = self.node.batch();
+        let mut batch = self.node.requests().batch();
         for request in rest {
             let is_enough = begin(&mut batch, request)?;
             if is_enough || pace.is_over() {

@@ -6,7 +6,7 @@ use super::{Args, CommandFlags, Context, Spec};
 
 /// Whether a call may begin while earlier decisions of its connection are pending, and whether the
 /// next call may begin while it is. That is so only while the node
-/// [keeps their order](netdb_runtime::Handle::keeps_order_between).
+/// [keeps their order](netdb_runtime::Requests::keeps_order_between).
 ///
 /// A call that does not wait must submit a request for the primary before its body returns, and no
 /// other request. Work that has not ended then goes on when the earlier replies are there.

@@ -25,7 +25,7 @@ pub fn with_lags(
 ) -> Outcome {
     let mut seen = node.operator().decisions();
     if let Some(partition) = partition {
-        seen.narrow_to(partition);
+        seen = seen.narrowed_to(partition);
     }
     let primaries = BTreeSet::from_iter(seen.groups.values().filter_map(|group| group.primary));
     // Each has a survey of its own, so that a silent one does not hide the answers of the others.
@@ -41,7 +41,7 @@ pub fn with_lags(
             let answers = answers_of(&result.unwrap_or_default()).unwrap_or_default();
             if let [MemberAnswer::Groups(reports)] = answers.as_slice() {
                 for report in reports {
-                    seen.adopt(report);
+                    seen = seen.with_report(report);
                 }
             }
         }

@@ -79,7 +79,7 @@ pub fn gather_by_member(
     join: fn(Vec<(MemberView, MemberAnswer)>) -> Value,
 ) -> Outcome {
     let (mut answers, mut surveys) = (Vec::new(), Vec::new());
-    for member in context.node.members() {
+    for member in context.node.operator().members() {
         match member.me {
             true => answers.push((
                 member,

@@ -82,13 +82,14 @@ pub enum MemberAnswer {
 impl MemberQuestion {
     /// Sends the question to the other members, if there are any.
     pub(crate) fn send(&self, node: &Handle) -> Option<Survey> {
-        node.survey(|| codec::encode(self).unwrap_or_default().into())
+        node.surveys()
+            .ask(|_| true, || codec::encode(self).unwrap_or_default().into())
     }
 
     /// Sends the question to one other member, if it can be reached.
     pub(crate) fn send_to(&self, node: &Handle, member: NodeId) -> Option<Survey> {
         let question = || codec::encode(self).unwrap_or_default().into();
-        node.survey_among(|id| *id == member, question)
+        node.surveys().ask(|id| *id == member, question)
     }
 
     /// Whether the answer grows with what a node has, and not only with the question.

@@ -18,27 +18,32 @@ use crate::state::ServerState;
 const COUNTED_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 /// Answers the question of another member.
-pub(crate) fn respond(shared: &Arc<ServerState>, question: &Bytes, back: SurveyReturn) {
+pub(crate) fn respond(
+    node: Handle,
+    shared: &Arc<ServerState>,
+    question: &Bytes,
+    back: SurveyReturn,
+) {
     let Ok(question) = codec::decode_message::<MemberQuestion>(question) else {
         return back.send(None);
     };
     let is_about_users = question == MemberQuestion::Users;
     if !is_about_users && !question.has_long_answer() {
-        let answer = answer(&back.node, shared, &question);
+        let answer = answer(&node, shared, &question);
         return back.send(answer.encode());
     }
     // The member's stream also carries its writes, which must not wait behind a long list or a disk.
     let shared = Arc::clone(shared);
     tokio::spawn(own_task(async move {
         let adopted = match is_about_users {
-            true => adopt_change(&back.node, &shared).await,
+            true => adopt_change(&node, &shared).await,
             false => Ok(()),
         };
         let answer = match adopted {
-            Ok(()) => answer(&back.node, &shared, &question),
+            Ok(()) => answer(&node, &shared, &question),
             Err(error) => MemberAnswer::Failed(format!(
                 "ERR the user is changed, but the member {} cannot read him: {error}",
-                back.node.own_name()
+                node.profile().name
             )),
         };
         back.send(answer.encode());

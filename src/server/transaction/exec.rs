@@ -95,7 +95,7 @@ pub fn proceed(context: &mut Context<'_>, replies: &mut Replies) -> bool {
 pub(crate) fn ask_ahead(context: &mut Context<'_>, replies: &mut Replies) -> bool {
     let batch = context.session.transaction.running();
     batch.is_some_and(|batch| batch.is_small)
-        && context.node.keeps_order()
+        && context.node.requests().keeps_order()
         && ask(context, replies) == Some(true)
 }
 
@@ -182,7 +182,7 @@ fn execute_all(context: &mut Context<'_>, is_answered: bool, replies: &mut Repli
                 _ => (None, None),
             };
         }
-        let crowds = context.node.are_links_crowded() && context.fill_links(from_ref(&command));
+        let crowds = context.node.links().are_crowded() && context.fill_links(from_ref(&command));
         words += command.len();
         let before = context.session.protocol;
         let mut args = Args::new(command);

@@ -32,7 +32,7 @@ pub struct ExecLock(Arc<CommandLock>);
 impl ExecLock {
     /// A shared guard; none while a transaction runs or waits for running bursts.
     pub(crate) fn share(&self) -> Option<RwLockReadGuard<'_, ()>> {
-        self.0.lock.try_read()
+        self.0.lock().try_read()
     }
 
     /// Whether a task that got no shared guard is to pause for [`ALONE_PAUSE`].
@@ -42,7 +42,7 @@ impl ExecLock {
 
     /// An exclusive guard; none if a burst takes long. Then pause for [`ALONE_PAUSE`].
     pub(super) fn alone(&self) -> Option<RwLockWriteGuard<'_, ()>> {
-        self.0.lock.try_write_for(ALONE_WAIT)
+        self.0.lock().try_write_for(ALONE_WAIT)
     }
 
     /// Runs `work` under an exclusive guard.

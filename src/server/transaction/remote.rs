@@ -164,7 +164,7 @@ impl Needs {
         batch.is_small
             && !self.watches
             && context.session.tracked.is_none()
-            && !context.node.lie_apart(&self.keys)
+            && !context.node.requests().lie_apart(&self.keys)
             && batch.commands().iter().all(is_settled_there)
     }
 }
@@ -239,7 +239,7 @@ fn run_with_own_watches(
     keys: &[Bytes],
     watched: &[(Bytes, u64)],
 ) -> Option<impl Future<Output = Result<Option<TurnAnswer>, RequestError>> + use<>> {
-    let (keyspace, anchor) = (context.node.keyspace(), keys.first()?);
+    let (keyspace, anchor) = (context.node.requests().keyspace(), keys.first()?);
     let is_own = |key: &Bytes| keyspace.lie_together(anchor, key);
     if !keys.iter().all(is_own) || watched.iter().all(|(key, _)| is_own(key)) {
         return None;

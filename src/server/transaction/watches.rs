@@ -47,9 +47,9 @@ fn fingerprint(reply: Reply) -> Result<u64, RequestError> {
 fn look(node: &Handle, key: Bytes) -> Submitted {
     let one = Consistency {
         read: ConsistencyLevel::One,
-        ..node.consistency()
+        ..node.settings().consistency()
     };
-    node.submit_at(one, Request::Fingerprint { key })
+    node.requests().submit_at(one, Request::Fingerprint { key })
 }
 
 /// Fingerprints of far keys, which are asked for and returned in order, some at a time.
@@ -152,7 +152,7 @@ impl Watches {
         keys: Vec<Bytes>,
     ) -> Result<Option<Work>, Failure> {
         let (mut far, mut looks) = (Vec::new(), FarLooks::new(node));
-        let order = node.database_order();
+        let order = node.requests().database_order();
         for key in keys {
             let namespace = Namespace::of(&key);
             self.databases
@@ -222,8 +222,9 @@ impl Watches {
     /// Whether the database of a key has been swapped with another.
     fn is_swapped(&self, node: &Handle) -> bool {
         let mut databases = self.databases.iter();
-        databases
-            .any(|(namespace, database)| node.database_order().namespace(*database) != *namespace)
+        databases.any(|(namespace, database)| {
+            node.requests().database_order().namespace(*database) != *namespace
+        })
     }
 
     /// Asks owners whether far keys have changed, if there are any. They are asked only once.

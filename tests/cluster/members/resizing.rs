@@ -74,7 +74,7 @@ fn full_copies_are_explained_and_kept_until_sharding_is_accepted() {
     let first = runtime.block_on(netdb_commands::start(config)).unwrap();
     first.operator().keep_full_copies();
 
-    let seed = first.status().cluster_addr.to_string();
+    let seed = first.operator().status().cluster_addr.to_string();
     let mut node = cluster.prepare().seeds([seed]);
     node.more = vec!["--partitions=4".to_owned(), "--replicas=1".to_owned()];
     node.start_first();
@@ -96,7 +96,7 @@ fn full_copies_are_explained_and_kept_until_sharding_is_accepted() {
     says(&accepted, "Each partition has 1 replica.");
     eventually("one owner", LATER, || same(owners(&node, "key").1.len(), 1));
     assert_ne!(node.status().unwrap()["full_copies"], while_kept);
-    runtime.block_on(first.shutdown());
+    runtime.block_on(first.lifecycle().shutdown());
 }
 
 #[test]

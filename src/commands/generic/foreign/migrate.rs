@@ -70,7 +70,10 @@ fn migrate(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failur
     let keys = Keys::MIGRATED.among(args.all())?;
     let mut migration = Migration::parse(args)?;
     if migration.replaces && args.integer(4)? == i64::from(context.session.database) {
-        migration.own_line = Some(format!("cluster_id:{}", context.node.status().cluster_id));
+        migration.own_line = Some(format!(
+            "cluster_id:{}",
+            context.node.operator().status().cluster_id
+        ));
     }
     let mut here = InnerClient::of(context);
     Ok(Outcome::work(async move {

@@ -65,7 +65,7 @@ fn sync(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
     (context.session.download, context.session.closing) = (Some(download), true);
     let mut snapshot = RdbSnapshot {
         here: InnerClient::of(context),
-        writer: RdbWriter::new(context.node.has_expiring_fields()),
+        writer: RdbWriter::new(context.node.operator().has_expiring_fields()),
         unsent: Vec::new(),
         weight_max: context.shared.client_memory.bytes_max(),
         pieces,

@@ -185,7 +185,7 @@ impl NewValues {
             }
             return Err(failure);
         }
-        node.tune(&self.settings);
+        node.operator().tune(&self.settings);
         shared.apply(&self.settings);
         if let Some(letters) = &self.settings.notify_keyspace_events {
             shared
@@ -252,7 +252,7 @@ fn refused(name: &str, why: &str) -> Failure {
 
 /// `CONFIG RESETSTAT`. What the node counts for itself, such as its links, goes on.
 fn reset_statistics(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
-    context.node.reset_lookups();
+    context.node.operator().reset_lookups();
     context.shared.stats.reset();
     context.shared.monitor.commands.reset();
     context.shared.monitor.errors.reset();

@@ -48,7 +48,11 @@ impl Parameter {
 
 /// All parameters, by name.
 pub(super) fn parameters(node: &Handle, shared: &ServerState) -> Vec<Parameter> {
-    let (status, tuning, tls) = (node.status(), node.settings().tuning(), node.tls());
+    let (status, tuning, tls) = (
+        node.operator().status(),
+        node.settings().tuning(),
+        &node.profile().tls,
+    );
     let (levels, access, monitor) = (tuning.consistency, &shared.access, &shared.monitor);
     let yes_or_no = |yes| if yes { "yes" } else { "no" };
     let ms = |time: Duration| format!("{}ms", time.as_millis());

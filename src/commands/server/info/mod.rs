@@ -50,11 +50,11 @@ fn info(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> 
     let wants_default = args.len() == 1 || asks("default");
     let facts = InfoSources {
         shared: context.shared,
-        status: context.node.status(),
-        databases: context.node.database_sizes(),
-        has_joined: !context.node.is_loading(),
+        status: context.node.operator().status(),
+        databases: context.node.requests().database_sizes(),
+        has_joined: !context.node.requests().is_loading(),
         database: context.session.database,
-        limited_bytes: context.node.limited_bytes(),
+        limited_bytes: context.node.operator().limited_bytes(),
         memory: process::memory(),
         now_us: context.node.wall_us(),
     };

@@ -57,25 +57,25 @@ const PAST_STARTS_MAX: usize = 64;
 /// A member as membership knows it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct FactsPeer {
-    pub(crate) identity: Identity,
-    pub(crate) is_active: bool,
+    pub identity: Identity,
+    pub is_active: bool,
 }
 
 /// What the driver has to do.
 #[derive(Debug, Default)]
 pub(crate) struct FactsEffects {
-    pub(crate) sends: Vec<(SocketAddr, FactsMessage)>,
+    pub sends: Vec<(SocketAddr, FactsMessage)>,
     /// Nodes that are active according to a member, and that membership does not know.
-    pub(crate) heard: BTreeMap<NodeId, Identity>,
+    pub heard: BTreeMap<NodeId, Identity>,
     /// Whether facts or members have changed.
-    pub(crate) has_news: bool,
+    pub has_news: bool,
     /// How often chitchat's server has ended and was replaced.
-    pub(crate) restarts: usize,
+    pub restarts: usize,
 }
 
 /// One node's part in the gossip of facts.
 pub(crate) struct Scuttlebutt {
-    pub(crate) effects: FactsEffects,
+    effects: FactsEffects,
     me: Identity,
     cluster: String,
     states: FactStates,
@@ -108,6 +108,11 @@ impl Scuttlebutt {
             may_answer: true,
             rng,
         })
+    }
+
+    /// What the driver has to do. The driver takes out what it does.
+    pub(crate) fn effects(&mut self) -> &mut FactsEffects {
+        &mut self.effects
     }
 
     /// Takes over the list of membership, which includes this node.

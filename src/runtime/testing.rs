@@ -1,11 +1,20 @@
-//! For tests of the runtime and the server: one key, read and written without a client.
+//! For tests of the runtime and the server.
 
 use bytes::Bytes;
 use netdb_node::request::{Reply, Request, RequestError};
 
-use crate::handle::{Handle, failure};
+use crate::handle::Handle;
+use crate::requests::failure;
 
+/// One key, read and written without a client.
 impl Handle {
+    /// Number of keys of database 0.
+    pub async fn key_count(&self) -> Result<u64, RequestError> {
+        self.requests()
+            .key_count(self.requests().first_namespace())
+            .await
+    }
+
     /// The value of a key.
     pub async fn get(&self, key: impl Into<Bytes>) -> Result<Option<Bytes>, RequestError> {
         match self.by_hand(Request::Get { key: key.into() }).await {
@@ -44,7 +53,8 @@ impl Handle {
     }
 
     async fn by_hand(&self, request: Request) -> Reply {
-        self.submit_to_first(self.consistency(), request)
+        self.requests()
+            .submit_to_first(self.settings().consistency(), request)
             .wait()
             .await
     }

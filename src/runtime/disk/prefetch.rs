@@ -6,15 +6,17 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use netdb_node::Data;
 use netdb_store::engine::{Engine, WARMED_MAX, WARMED_MIN};
 use parking_lot::Mutex;
 use smallvec::SmallVec;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use crate::handle::Handle;
+use super::store::Store;
+use crate::system::tasks::Tasks;
 
 /// The most threads of a node that prefetch. Each takes some megabytes of the allocator.
-pub(crate) const PREFETCH_THREADS_MAX: usize = 12;
+const PREFETCH_THREADS_MAX: usize = 12;
 
 /// The most threads for one client. More made reads no faster, and some are left for other clients.
 const THREADS_MAX: usize = 8;
@@ -33,15 +35,15 @@ const BYTES_MAX: usize = 1024 * 1024;
 /// How an engine gets rows ready.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RowPreparation {
-    /// They are on a disk: [other threads](Handle::prefetcher) read them.
+    /// They are on a disk: [other threads](PrefetchPool::prefetcher) read them.
     Read,
-    /// They are in memory, and so many that they miss the processor's cache: [`Handle::warm`].
+    /// They are in memory, and so many that they miss the processor's cache: [`PrefetchPool::warm`].
     Warm,
 }
 
 /// The right to a thread that prefetches.
 pub struct Prefetcher {
-    node: Handle,
+    pool: Arc<PrefetchPool>,
     _permit: OwnedSemaphorePermit,
 }
 
@@ -56,38 +58,62 @@ struct PrefetchState {
     threads: AtomicUsize,
 }
 
-impl Handle {
+/// The threads of a node that read rows for pipelines.
+pub struct PrefetchPool {
+    node: Arc<Data>,
+    store: Arc<Store>,
+    tasks: Tasks,
+    threads: Arc<Semaphore>,
+}
+
+impl PrefetchPool {
     /// Most keys that are [warmed](Self::warm) at once.
     pub const WARMED_MAX: usize = WARMED_MAX;
 
+    pub(crate) fn new(node: Arc<Data>, store: Arc<Store>, tasks: Tasks) -> Self {
+        let threads = Arc::new(Semaphore::new(PREFETCH_THREADS_MAX));
+        Self {
+            node,
+            store,
+            tasks,
+            threads,
+        }
+    }
+
+    #[cfg(test)]
+    pub(crate) fn is_idle(&self) -> bool {
+        self.threads.available_permits() == PREFETCH_THREADS_MAX
+    }
+
     /// What it pays to do with the rows of commands that will run soon, if anything.
     pub fn row_preparation(&self) -> Option<RowPreparation> {
-        let store = &self.core().store;
-        match store.is_in_memory {
-            true => (store.engine.load().gains_by_warming()).then_some(RowPreparation::Warm),
-            false => Some(RowPreparation::Read),
+        if !self.store.is_in_memory() {
+            return Some(RowPreparation::Read);
         }
+        self.store
+            .engine()
+            .gains_by_warming()
+            .then_some(RowPreparation::Warm)
     }
 
     /// [Warms](Engine::warm) the values of stored keys.
     pub fn warm(&self, keys: &[&[u8]]) {
         if keys.len() >= WARMED_MIN {
-            let keyspace = self.keyspace();
+            let keyspace = self.node.keyspace();
             let rows = keys.iter().map(|key| (keyspace.partition_of(key), *key));
             let rows: SmallVec<[_; WARMED_MAX]> = rows.collect();
-            self.core().store.engine.load().warm(&rows);
+            self.store.engine().warm(&rows);
         }
     }
 
     /// A thread for reads, if this node has a disk and a thread is free.
-    pub fn prefetcher(&self) -> Option<Prefetcher> {
-        let core = self.core();
-        if core.store.is_in_memory || core.stopping.is_cancelled() {
+    pub fn prefetcher(self: &Arc<Self>) -> Option<Prefetcher> {
+        if self.store.is_in_memory() || self.tasks.is_stopping() {
             return None;
         }
-        let _permit = Semaphore::try_acquire_owned(core.prefetch_threads.clone()).ok()?;
-        let node = self.clone();
-        Some(Prefetcher { node, _permit })
+        let _permit = Semaphore::try_acquire_owned(self.threads.clone()).ok()?;
+        let pool = self.clone();
+        Some(Prefetcher { pool, _permit })
     }
 }
 
@@ -113,16 +139,14 @@ impl Prefetcher {
     }
 
     fn spawn(self, work: impl FnOnce(&Self) + Send + 'static) {
-        let core = Arc::clone(self.node.core());
-        core.tasks
-            .spawn_blocking_on(move || work(&self), &core.runtime);
+        self.pool.clone().tasks.spawn_blocking(move || work(&self));
     }
 
     /// Reads until no key is left. Further threads join while values have to come from the disk.
     fn read(&self, state: &Arc<PrefetchState>) {
         while let Some((key, left)) = state.take() {
             let began = Instant::now();
-            let Some(bytes) = self.node.core().data.copies().prefetch(key) else {
+            let Some(bytes) = self.pool.node.copies().prefetch(key) else {
                 continue;
             };
             if state.bytes.fetch_add(bytes, Ordering::Relaxed) + bytes > BYTES_MAX {
@@ -132,7 +156,7 @@ impl Prefetcher {
             if bytes > 0
                 && began.elapsed() >= DISK_READ_MIN
                 && state.admits_thread(left)
-                && let Some(further) = self.node.prefetcher()
+                && let Some(further) = self.pool.prefetcher()
             {
                 let state = Arc::clone(state);
                 further.spawn(move |further| further.read(&state));
