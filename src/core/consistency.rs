@@ -27,7 +27,7 @@ impl Default for Consistency {
 }
 
 impl Consistency {
-    /// What these levels mean without regions, in words that every release knows.
+    /// What these levels mean without regions.
     #[doc(hidden)]
     #[must_use]
     pub fn without_regions(self) -> Self {

@@ -359,7 +359,6 @@ impl Draft {
             if copies.iter().all(|copy| is_valid(copy)) {
                 let drafted = copies.iter_mut().filter_map(|copy| {
                     copy.meet(&view.group(copy.id()).replicas, view.is_single());
-                    copy.allow_later_formats(true);
                     let (own, _) = self.partitions.remove(&copy.id())?;
                     Some((&mut **copy, own))
                 });

@@ -21,7 +21,7 @@ pub fn is_field_or_member(row: &[u8]) -> bool {
         && Name::collection_of(row).is_some()
 }
 
-/// Whether release e69b8ac0 cannot store a row: it is large, or says when its element was added.
+/// Whether release 0.1 cannot store a row: it is large, or says when its element was added.
 pub fn is_later_row(name: &[u8], row: &Row) -> bool {
     is_large_row(name, row) || row.versions.name_an_addition()
 }
@@ -37,18 +37,10 @@ impl Versions {
     pub fn name_an_addition(&self) -> bool {
         self.iter().any(|(_, version)| version.added.is_some())
     }
-
-    /// The same versions, as if each had added the element.
-    #[must_use]
-    pub fn without_additions(&self) -> Self {
-        let all = self.iter();
-        all.map(|(dot, version)| (dot, version.without_addition()))
-            .collect()
-    }
 }
 
 impl Version {
-    /// The version as a member of release e69b8ac0 has it.
+    /// The version as release 0.1 has stored it.
     #[must_use]
     pub fn without_addition(&self) -> Self {
         Self {

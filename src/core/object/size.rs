@@ -1,7 +1,6 @@
 //! How long the name and the value of a row may be.
 //!
-//! A row is *large* if release e69b8ac0 cannot store it. Large rows are written only when all
-//! members understand them, and raise the format of a data directory or a backup.
+//! A row is *large* if release 0.1 cannot store it. Large rows raise the format of a backup.
 
 use super::name::Name;
 use super::state::Row;

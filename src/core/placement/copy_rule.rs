@@ -24,7 +24,7 @@ pub const ROOM_ADVICE: &str = "With full copies, more members add no room. For r
     of each script and transaction a common {tag}, then: netdb replicas --accept-sharding 3";
 
 /// The version that marks full copies as the default. No fact has a lower one, so the rule that a
-/// script states replaces it, and release e69b8ac0 reads both as full copies.
+/// script states replaces it.
 const DEFAULT_VERSION: u64 = 1;
 
 /// What operators accept with sharding.

@@ -182,7 +182,6 @@ impl<'a> BatchBuilder<'a> {
             let place = index_place(batch.partition, change.index, &change.key);
             let record = change.is_set.then(|| long_name(&change.key));
             if let (Some(OrderRecord::Block(block)), Some(None)) = (&change.value, record)
-                && batch.may_patch
                 && !batch.clear
                 && block.bytes() <= OrderBlock::PATCHED_BYTES_MAX
             {

@@ -34,7 +34,6 @@ impl Copies {
             let mut shard = shard.lock();
             shard.sync.forget_idle(now.mono);
             for partition in shard.partitions.values_mut() {
-                partition.allow_later_formats(true);
                 partition.trim();
                 partition.collect(&view.group(partition.id()).replicas);
                 partition.forget(now.mono);

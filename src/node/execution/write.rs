@@ -133,7 +133,6 @@ impl Executor<'_> {
         }
         waits.quorums.check_room()?;
         copy.meet(&group.replicas, task.view.is_single());
-        copy.allow_later_formats(true);
         Ok(())
     }
 

@@ -37,7 +37,7 @@ pub struct Health {
     pub served: Finding,
     /// Whether anything is behind.
     pub behind: Finding,
-    /// Who decides, and by which rule. Nodes of release e69b8ac0 do not tell.
+    /// Who decides, and by which rule. Nodes of release 0.1 do not tell.
     pub decisions: Option<String>,
     /// The home and the lags, if there are regions.
     pub regions: Option<String>,

@@ -303,7 +303,7 @@ impl Before {
     }
 
     /// Whether the identity `last` comes from a mistaken start: it never owned a partition, and the
-    /// name of this start belongs to an owner. The last release gave a directory such an identity
+    /// name of this start belongs to an owner. The preview gave a directory such an identity
     /// if its node had been started under another name before.
     fn was_mistaken(&self, last: NodeId, (cluster, name): (&str, &str)) -> bool {
         let member = |id| self.roster.member(id);

@@ -146,7 +146,7 @@ mod tests {
         assert_eq!(node_id("c", "n", 0), node_id("c", "n", 0));
         assert_ne!(node_id("c", "n", 0), node_id("c", "m", 0));
         assert_ne!(node_id("ab", "c", 0), node_id("a", "bc", 0));
-        // Computed by the last release: its directories and members have these ids.
+        // Computed by the preview: its directories and members have these ids.
         assert_eq!(node_id("c", "n", 0), NodeId(xxh3_64(b"c\0n")));
     }
 

@@ -220,7 +220,7 @@ impl NodeIdentity {
                 .iter()
                 .map(ClusterId::to_string)
                 .collect(),
-            protocol: self.is_formed.then_some(PeerProtocol::NEWEST.0),
+            protocol: self.is_formed.then_some(PeerProtocol::OLDEST.0),
             partitions: self.cluster.partitions,
             replicas: self.cluster.replicas,
             former_replicas: self.cluster.former_replicas.clone(),
@@ -274,7 +274,7 @@ impl IdentityToml {
             former_clusters: (self.former_clusters.iter())
                 .map(|id| Some(ClusterId(u64::from_str_radix(id, 16).ok()?)))
                 .collect::<Option<_>>()?,
-            is_formed: self.protocol >= Some(PeerProtocol::NEWEST.0),
+            is_formed: self.protocol >= Some(PeerProtocol::OLDEST.0),
             members: members.collect::<Option<_>>()?,
         })
     }

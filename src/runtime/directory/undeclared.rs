@@ -1,4 +1,4 @@
-//! Finds the owner of a data directory without a file `identity`: the last release wrote none, and
+//! Finds the owner of a data directory without a file `identity`: the preview wrote none, and
 //! a file may get lost.
 //!
 //! The directory has the roster of its cluster, and the ids of the nodes that were other replicas
@@ -49,7 +49,7 @@ pub(super) fn owner(
     candidates.retain(|(id, _)| !others.contains(id));
     match candidates.as_slice() {
         [(id, _)] => return Ok(*id),
-        // The last release took a start under another name for a new node, and noted the old node
+        // The preview took a start under another name for a new node, and noted the old node
         // as another replica. This start uses the old name, so the directory belongs to the old
         // node.
         _ if is_known => return Ok(asked),
@@ -62,7 +62,7 @@ pub(super) fn owner(
     ))
 }
 
-/// Members of `roster` that are the node `owner` itself. The last release took its starts under
+/// Members of `roster` that are the node `owner` itself. The preview took its starts under
 /// another name or for a mistyped cluster for new nodes, which never owned a partition.
 pub(super) fn strays(
     roster: &Roster,
@@ -155,7 +155,7 @@ mod tests {
         }
     }
 
-    /// The last release joined as a new node then, and noted its former id as another replica.
+    /// The preview joined as a new node then, and noted its former id as another replica.
     #[test]
     fn a_start_under_another_name_is_undone_by_the_right_one() {
         let mut roster = roster(&["n1"]);

@@ -119,7 +119,7 @@ pub(crate) fn hello_before_start(profile: &NodeProfile) -> Hello {
 
 /// Checks whether the node `own` may exchange data with that peer.
 pub(crate) fn check(own: &Hello, peer: &Hello) -> Result<(), StreamError> {
-    if PeerProtocol(peer.protocol) < PeerProtocol::NEWEST {
+    if PeerProtocol(peer.protocol) < PeerProtocol::OLDEST {
         return Err(ReleaseTooOld.into());
     }
     let mut ours = own.fingerprint.clone();

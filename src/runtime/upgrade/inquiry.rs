@@ -90,7 +90,7 @@ async fn ask_one(asker: &NodeProfile, addr: SocketAddr) -> Result<InquiryReply, 
     let mut introduced = speak(&asker.keys, hello, shared, addr).await?;
     let peer = introduced.peer;
     let mut answer = None;
-    if PeerProtocol(peer.protocol) >= PeerProtocol::NEWEST {
+    if PeerProtocol(peer.protocol) >= PeerProtocol::OLDEST {
         let Frame::Answer(said) = introduced.reader.next().await? else {
             return Err(StreamError::OutOfOrder);
         };

@@ -38,8 +38,6 @@ pub struct Batch {
     /// Whether the batch may stay in the process until the next [flush](super::Engine::flush), or the next
     /// commit of a batch without this mark.
     pub is_staged: bool,
-    /// Whether a journal may have only the changes of its blocks, which e69b8ac0 cannot replay.
-    pub may_patch: bool,
     /// Index entries that are added or removed. One without a value is added only if it was not stored
     /// before this batch.
     pub indexes: Vec<IndexChange>,

@@ -13,7 +13,6 @@ pub(super) struct Committer {
     /// The snapshot below a draft of the partition, while there is one.
     snapshot: Weak<Overlay>,
     is_staging: bool,
-    has_later_formats: bool,
     /// A commit has failed: see [`StoreError::Poisoned`].
     is_poisoned: bool,
 }
@@ -29,14 +28,6 @@ impl Committer {
 
     pub(super) fn stage(&mut self, is_staging: bool) {
         self.is_staging = is_staging;
-    }
-
-    pub(super) fn has_later_formats(&self) -> bool {
-        self.has_later_formats
-    }
-
-    pub(super) fn allow_later_formats(&mut self, are_allowed: bool) {
-        self.has_later_formats = are_allowed;
     }
 
     /// Refuses all batches from now on.
@@ -81,7 +72,7 @@ impl Committer {
         preserve: impl FnOnce(&Arc<Overlay>, &Batch),
     ) -> Result<(), StoreError> {
         self.check(batch.partition)?;
-        (batch.is_staged, batch.may_patch) = (self.is_staging, self.has_later_formats);
+        batch.is_staged = self.is_staging;
         if let Some(snapshot) = self.snapshot.upgrade() {
             preserve(&snapshot, batch);
         }

@@ -7,12 +7,6 @@ use super::issue::Planned;
 use super::{Partition, Write};
 
 impl Partition {
-    /// Says whether every member of the cluster runs a later release than e69b8ac0. Until then a write
-    /// moves its element to the end, and nothing is [patched](crate::engine::Batch::may_patch).
-    pub fn allow_later_formats(&mut self, is_known_to_all: bool) {
-        self.committer.allow_later_formats(is_known_to_all);
-    }
-
     /// When the element of `row` was added, if it is there and `write` only changes it.
     pub(super) fn added_before(
         &self,
@@ -21,9 +15,7 @@ impl Partition {
         write: &Write,
         wall_ms: u64,
     ) -> Option<Hlc> {
-        if !(self.committer.has_later_formats() || versions.name_an_addition())
-            || !is_field_or_member(row)
-        {
+        if !is_field_or_member(row) {
             return None;
         }
         let is_there = match write {
@@ -43,10 +35,7 @@ impl Partition {
         let Some(version) = &mut planned.version else {
             return;
         };
-        if self.committer.has_later_formats()
-            && version.added.is_none()
-            && is_field_or_member(&planned.key)
-        {
+        if version.added.is_none() && is_field_or_member(&planned.key) {
             let now_ms = running.last_at(u64::MAX).max(version.hlc).wall_ms();
             let added = running.next(now_ms, Hlc(version.hlc.0.saturating_sub(1)));
             version.added = (added != version.hlc).then_some(added);

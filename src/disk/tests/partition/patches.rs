@@ -16,9 +16,7 @@ fn open_on(disk: &CrashingDisk, incarnation: u64) -> Partition {
         node: NodeId(1),
         incarnation,
     };
-    let mut partition = Partition::open(ID, actor, disk.engine(), options()).unwrap();
-    partition.allow_later_formats(true);
-    partition
+    Partition::open(ID, actor, disk.engine(), options()).unwrap()
 }
 
 /// Gives a member a score, or removes it.
@@ -48,7 +46,6 @@ fn the_order_is_that_of_the_rows_wherever_a_crash_comes() {
             }
             let snapshot = disk.engine().snapshot(ID).unwrap();
             for _ in 0..writes {
-                partition.allow_later_formats(rng.random_bool(0.95));
                 score(
                     &mut partition,
                     rng.random_range(0..200),
@@ -65,21 +62,15 @@ fn the_order_is_that_of_the_rows_wherever_a_crash_comes() {
 
 #[test]
 fn a_queue_journals_no_whole_blocks() {
-    let [whole, patched] = [false, true].map(|may_patch| {
-        let dir = tempfile::tempdir().unwrap();
-        let disk = CrashingDisk::new(dir.path());
-        let mut partition = open_on(&disk, 1);
-        partition.allow_later_formats(may_patch);
-        for n in 0..1_000 {
-            score(&mut partition, n + 40, Some(n));
-            score(&mut partition, n, None);
-        }
-        disk.engine().space().unwrap().unwrap().buffered_bytes / 2_000
-    });
-    assert!(
-        patched + 700 < whole,
-        "{patched} and {whole} bytes for each"
-    );
+    let dir = tempfile::tempdir().unwrap();
+    let disk = CrashingDisk::new(dir.path());
+    let mut partition = open_on(&disk, 1);
+    for n in 0..1_000 {
+        score(&mut partition, n + 40, Some(n));
+        score(&mut partition, n, None);
+    }
+    let bytes = disk.engine().space().unwrap().unwrap().buffered_bytes / 2_000;
+    assert!(bytes < 1, "{bytes} bytes for each write");
 }
 
 #[test]

@@ -84,7 +84,7 @@ impl Partition {
     }
 
     /// The pushes of a draft. Its writes are repeated only if this partition has used their dots or
-    /// changed their rows meanwhile, or must not store when elements were added.
+    /// changed their rows meanwhile.
     fn pushes_of(&mut self, mut draft: Box<Self>) -> Result<Vec<Push>, StoreError> {
         let Some(drafted) = draft.drafted.as_ref().filter(|of| !of.pushes.is_empty()) else {
             return Ok(Vec::new());
@@ -92,13 +92,10 @@ impl Partition {
         self.earlier.has_sums |= draft.earlier.has_sums;
         if drafted.begun_after == self.clock.base(self.actor)
             && drafted.is_of_only_copy == self.is_only_copy()
-            && self.committer.has_later_formats()
             && !draft.is_overtaken()
         {
             return Ok(draft.take_drafted());
         }
-        let mut fresh = self.draft(drafted.salt)?;
-        fresh.allow_later_formats(self.committer.has_later_formats());
-        fresh.repeat(draft)
+        self.draft(drafted.salt)?.repeat(draft)
     }
 }

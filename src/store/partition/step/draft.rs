@@ -43,7 +43,6 @@ impl Partition {
         draft.hlc = self.hlc.clone();
         draft.earlier = self.earlier;
         draft.removing = self.removing.as_ref().map(Removing::for_draft);
-        draft.allow_later_formats(true);
 
         draft.drafted = Some(Drafted {
             salt,

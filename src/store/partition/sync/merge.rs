@@ -198,7 +198,7 @@ fn replaced(before: &Versions, after: &Versions) -> Vec<Dot> {
 
 /// How many dots have different values here and there: their actor was reused (N01).
 pub(super) fn conflicts(here: &Versions, there: &Versions) -> u64 {
-    // A version that has come by way of a member of e69b8ac0 does not say when it was added.
+    // A stored version that once came by way of release 0.1 does not say when it was added.
     let differ = |ours: &Version, theirs: &Version| {
         ours != theirs && ours.without_addition() != theirs.without_addition()
     };

@@ -94,7 +94,6 @@ fn collections_stay_true_through_drafts_evictions_and_restarts() {
         for round in 0..300 {
             if round % 60 == 0 {
                 a.reopen();
-                a.partition.allow_later_formats(true);
             }
             let (mut draft, mut drafted) = (a.partition.draft(round).unwrap(), model.clone());
             let mut all = Vec::new();
