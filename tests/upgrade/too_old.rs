@@ -13,7 +13,9 @@ use bytes::BytesMut;
 use netdb_core::clock::NodeId;
 use netdb_core::codec;
 use netdb_core::machine::Instant;
-use netdb_gossip::membership::{ClusterCard, Fingerprint, Hello, Identity, JoinRefusal};
+use netdb_gossip::membership::{
+    ClusterCard, Fingerprint, Hello, Identity, JoinRefusal, MemberPage, RosterAsk,
+};
 use netdb_gossip::wire::{
     ClusterKey, Datagram, DatagramOpener, DatagramSealer, Established, Frame, Handshake, KeyRing,
     PEERS, PeerHello,
@@ -63,7 +65,11 @@ struct Datagrams {
 
 impl Datagrams {
     fn new(cluster: &str) -> Self {
-        let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
+        Self::at(cluster, ([127, 0, 0, 1], 0).into())
+    }
+
+    fn at(cluster: &str, addr: SocketAddr) -> Self {
+        let socket = UdpSocket::bind(addr).unwrap();
         socket.set_read_timeout(Some(SOON)).unwrap();
         let keys = keys_of(cluster);
         Self {
@@ -73,19 +79,19 @@ impl Datagrams {
         }
     }
 
-    fn send(&mut self, to: &Node, payload: &[u8]) {
+    fn send(&mut self, to: SocketAddr, payload: &[u8]) {
         let mut sealed = Vec::new();
         self.sealer
             .seal_into(rand::rng().random(), payload, &mut sealed)
             .unwrap();
-        self.socket.send_to(&sealed, to.ports.cluster).unwrap();
+        self.socket.send_to(&sealed, to).unwrap();
     }
 
-    fn receive(&mut self) -> Vec<u8> {
+    fn receive(&mut self) -> (Vec<u8>, SocketAddr) {
         let mut buffer = [0; 2_000];
-        let length = self.socket.recv(&mut buffer).unwrap();
+        let (length, from) = self.socket.recv_from(&mut buffer).unwrap();
         let opened = self.opener.open(Instant::ZERO, &buffer[..length]);
-        opened.unwrap().payload
+        (opened.unwrap().payload, from)
     }
 }
 
@@ -304,6 +310,28 @@ fn nodes_that_are_replaced_one_by_one_wait_for_the_last_and_then_form_for_good()
     );
 }
 
+/// A node once started when its seed was upgraded, although a third member still ran the preview.
+#[test]
+fn a_node_of_the_preview_learns_the_addresses_of_the_other_members_from_its_seed() {
+    let cluster = Cluster::new();
+    let [(node, _), (seed, seed_id), (third, third_id)] = sample_members(&cluster);
+    let _older = [(&seed, seed_id), (&third, third_id)]
+        .map(|(node, id)| OlderMember::instead_of(node, id, PREVIEW));
+    let mut datagrams = Datagrams::at("sample", seed.ports.cluster);
+    let mut node = node.seeds([seed.seed()]);
+    node.launch();
+    let (ask, from) = datagrams.receive();
+    let asked = codec::decode_message::<(u32, RosterAsk)>;
+    let (number, _) = asked(&older_packet(&recorded(RELEASE_0_1, "datagram-roster-ask"))).unwrap();
+    assert_eq!(asked(&older_packet(&ask)).unwrap().0, number);
+    let page = older_packet(&recorded(RELEASE_0_1, "datagram-roster-page"));
+    let (number, mut page): (u32, MemberPage) = codec::decode_message(&page).unwrap();
+    (page.entries[0].identity.addr, page.more) = (third.ports.cluster, false);
+    let page = Datagram::<()>::OlderControl(codec::encode(&(number, page)).unwrap());
+    datagrams.send(from, &page.encode().unwrap());
+    logged(&node, &["members run an older release", &third.seed()]);
+}
+
 #[test]
 fn a_node_that_runs_before_its_cluster_has_formed_gives_way_to_an_older_member() {
     let cluster = Cluster::new();
@@ -315,7 +343,7 @@ fn a_node_that_runs_before_its_cluster_has_formed_gives_way_to_an_older_member()
     let mut hello = Hello::of_older_release(&knock).unwrap();
     (hello.identity.id, hello.identity.addr) = (other_id, other.ports.cluster);
     let knock = Datagram::<()>::OlderControl(codec::encode(&(0_u32, hello)).unwrap());
-    Datagrams::new("sample").send(&node, &knock.encode().unwrap());
+    Datagrams::new("sample").send(node.ports.cluster, &knock.encode().unwrap());
     assert_waits(&node);
 
     drop(older);
@@ -333,8 +361,8 @@ fn a_cluster_that_has_formed_refuses_older_nodes_and_logs_that_seldom() {
     let (number, ..) = barred(&recorded(RELEASE_0_1, "datagram-barred-settings"));
     let mut older = Datagrams::new(&node.cluster);
     for release in [PREVIEW, RELEASE_0_1] {
-        older.send(node, &recorded(release, "datagram-knock"));
-        let refusal = barred(&older.receive());
+        older.send(node.ports.cluster, &recorded(release, "datagram-knock"));
+        let refusal = barred(&older.receive().0);
         assert!(
             matches!(&refusal, (of, 7, Some(JoinRefusal::Fingerprint(theirs)), _)
                 if *of == number && theirs.protocol == 14 && theirs.cluster == node.cluster),

@@ -15,10 +15,12 @@ use serde::{Deserialize, Serialize};
 use super::MEMBERS_MAX;
 use super::cluster::Fingerprint;
 use super::engine::Membership;
-use super::packet::{Hello, JoinRefusal};
+use super::packet::{Hello, JoinRefusal, MemberPage, RosterAsk};
 
-/// The numbers of the packets HELLO and BARRED in those releases.
+/// The numbers of packets in those releases.
 const OLDER_HELLO: u32 = 0;
+const OLDER_ROSTER_ASK: u32 = 6;
+const OLDER_ROSTER: u32 = 7;
 const OLDER_BARRED: u32 = 13;
 
 /// How long a node waits for an older member that has stopped to come back upgraded. That member
@@ -31,6 +33,30 @@ impl Hello {
     pub fn of_older_release(packet: &[u8]) -> Option<Self> {
         let (number, hello): (u32, Self) = codec::decode_message(packet).ok()?;
         (number == OLDER_HELLO).then_some(hello)
+    }
+}
+
+impl RosterAsk {
+    /// The packet that asks a node of the preview for its members with ids above `after`.
+    pub fn for_preview(after: Option<NodeId>) -> Vec<u8> {
+        let (nonce, digest) = (0, 0);
+        codec::encode(&(
+            OLDER_ROSTER_ASK,
+            Self {
+                nonce,
+                after,
+                digest,
+            },
+        ))
+        .unwrap_or_default()
+    }
+}
+
+impl MemberPage {
+    /// The page in a packet of the preview; none for any other packet.
+    pub fn of_preview(packet: &[u8]) -> Option<Self> {
+        let (number, page): (u32, Self) = codec::decode_message(packet).ok()?;
+        (number == OLDER_ROSTER).then_some(page)
     }
 }
 

@@ -14,4 +14,5 @@
 
 pub(crate) mod inquiry;
 pub(crate) mod lookout;
+mod preview;
 pub(crate) mod waiting;

@@ -28,6 +28,7 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use super::inquiry::{ADDRESSES_MAX, InquiryReply, inquire};
+use super::preview;
 use crate::gossip::seeds::SILENT_SEEDS_WAIT;
 use crate::profile::NodeProfile;
 use crate::system::limiter::Limiter;
@@ -150,7 +151,11 @@ impl MemberSearch {
             findings.addrs.clone()
         };
         let was_awaiting = self.must_wait();
+        let mut of_preview = None;
         inquire(&self.profile, &self.seeds, addrs, |reply| {
+            if reply.peer.protocol == preview::PROTOCOL {
+                of_preview = Some(reply.addr);
+            }
             self.hear(asked, reply);
             if self.told().is_formed || was_awaiting && !self.must_wait() {
                 return ControlFlow::Break(());
@@ -158,6 +163,11 @@ impl MemberSearch {
             ControlFlow::Continue(())
         })
         .await;
+        if let Some(addr) = of_preview.filter(|_| self.must_wait()) {
+            for member in preview::member_addrs(&self.profile, addr).await {
+                self.findings.lock().add(member);
+            }
+        }
     }
 
     fn hear(&self, asked: Instant, InquiryReply { addr, peer, answer }: InquiryReply) {
