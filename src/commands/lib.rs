@@ -13,7 +13,6 @@ mod hashes;
 mod hyperloglog;
 mod lists;
 mod options;
-mod ordered;
 mod rows;
 mod scripting;
 mod server;

@@ -9,7 +9,6 @@
 
 mod address;
 mod endpoint;
-mod file;
 mod given;
 mod knobs;
 mod limits;
@@ -21,7 +20,6 @@ mod password;
 mod redis_names;
 mod secret;
 mod server;
-mod settings;
 mod tls;
 mod value;
 
@@ -34,7 +32,7 @@ use thiserror::Error;
 pub use address::{AddressError, HOST_BYTES_MAX, HOST_DEFAULT};
 pub use endpoint::{Endpoint, Login, USER_DEFAULT, without_password};
 pub use given::{Given, Place, Shape, Sources, unquoted};
-pub use knobs::{KNOBS, Knob, REPLICAS_MAX, Settings};
+pub use knobs::{KNOBS, Knob, REPLICAS_MAX, SettingError, Settings};
 pub use limits::{
     ARGUMENT_BYTES_CEILING, ARGUMENT_BYTES_MAX, ARGUMENT_ENCODING_BYTES, CLIENT_MEMORY_MIN,
     EVICT_AFTER_MS_MIN, MEMORY_BUDGET_MIN, PARTITIONS_MAX,
@@ -51,7 +49,6 @@ pub use secret::{KeySource, Secret, cluster_key};
 pub use server::{
     CounterMode, INTEGER_MAX, SCRIPT_TIMEOUT_MS_MAX, SLOW_LOG_LENGTH_MAX, ServerConfig,
 };
-pub use settings::SettingError;
 pub use tls::{AuthClients, TlsClient, TlsConfig, TlsFiles};
 pub use value::{KEY_BYTES_MAX, KEY_BYTES_MIN, NAME_BYTES_MAX, PASSWORD_BYTES_MAX, ValueError};
 

@@ -165,7 +165,7 @@ const DISK: &[(&[&str], &str)] = &[
 const WAITING: &[&str] = &[
     "disk/reader.rs",
     "disk/walk.rs",
-    "disk/writes/queue.rs",
+    "disk/writes/queue/mod.rs",
     "disk/writes/queue/checkpoint.rs",
 ];
 

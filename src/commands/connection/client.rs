@@ -14,7 +14,7 @@ use netdb_server::survey::{Whom, gather};
 use super::client_kill::{self, NODE, select_node, select_type};
 use super::{client_pause, tracking};
 use crate::options::{ON_AND_OFF, OptionReader, is_first_of};
-use crate::ordered::arguments::at_least;
+use crate::elements::arguments::at_least;
 use crate::rows::{ADMIN, CONNECTION, flags};
 use crate::server::help;
 

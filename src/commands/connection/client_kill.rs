@@ -14,7 +14,7 @@ use netdb_server::survey::question::{MemberAnswer, MemberQuestion};
 use netdb_server::survey::{Whom, gather};
 
 use crate::options::{OptionReader, is_first_of};
-use crate::ordered::arguments::at_least;
+use crate::elements::arguments::at_least;
 use crate::rows::ADMIN;
 
 /// The row among the subcommands of `CLIENT`.

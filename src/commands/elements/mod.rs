@@ -5,6 +5,10 @@
 //! and other clients may be served in between. Large collections are read page by page, so such a
 //! read is no snapshot.
 
+pub(super) mod arguments;
+pub(super) mod field_expiry;
+pub(super) mod ordered;
+pub(super) mod pops;
 pub(super) mod scan_and_random;
 
 use bytes::Bytes;

@@ -10,8 +10,8 @@ use netdb_server::outcome::succeeded;
 use netdb_server::spec::{Pace, Worker};
 
 use crate::elements::{Collection, Elements, divided_pairs};
-use crate::hashes::expiry::requests::{TimedFields, divided_fields};
-use crate::ordered::requests::result_of;
+use crate::elements::field_expiry::{TimedFields, divided_fields};
+use crate::elements::ordered::result_of;
 use crate::strings::values::setting;
 
 /// Whether a key exists.

@@ -20,7 +20,7 @@ use super::copy::{Placing, busy_key, check_absent, put_value};
 use super::foreign::translation::{for_redis, from_redis, is_of_redis};
 use super::payload::{Dump, Payload, PayloadError, split_timed};
 use crate::elements::{Collection, Elements, Pages};
-use crate::hashes::expiry::requests::TimedFields;
+use crate::elements::field_expiry::TimedFields;
 use crate::options::OptionReader;
 use crate::rows::{ADD, KEY, OVERWRITE, READ, flags};
 

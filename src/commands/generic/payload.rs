@@ -26,7 +26,7 @@ use netdb_server::data_types::{DATA_TYPES, DataType};
 use thiserror::Error;
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::hashes::expiry::requests::FIELD_END_MS_MAX;
+use crate::elements::field_expiry::FIELD_END_MS_MAX;
 
 const CHECKSUM_BYTES: usize = 8;
 

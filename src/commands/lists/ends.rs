@@ -8,9 +8,9 @@ use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, BatchContext, Context, Keys, Outcome, Spec};
 
 use crate::elements::{Collection, divided_names, short_if_undivided};
-use crate::ordered::arguments::{COUNT, NUMKEYS, TIMEOUT};
-use crate::ordered::pops::{FirstPop, pop_count, pop_pipelining};
-use crate::ordered::requests::in_parts;
+use crate::elements::arguments::{COUNT, NUMKEYS, TIMEOUT};
+use crate::elements::pops::{FirstPop, pop_count, pop_pipelining};
+use crate::elements::ordered::in_parts;
 use crate::rows::{ADD_FAST, INSERT, KEY, TAKE, WRITE, WRITE_BLOCKING, WRITE_FAST, flags};
 
 /// The defaults of commands on lists.

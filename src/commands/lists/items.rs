@@ -10,8 +10,8 @@ use netdb_server::spec::{Arg, Args, BatchContext, Context, Outcome, Pipelining, 
 use super::ends::{BASE, ITEM, list};
 use crate::elements::{Collection, PAGE_ELEMENTS, count, elements_of, signed};
 use crate::options::OptionReader;
-use crate::ordered::arguments::{COUNT, START, STOP, all_if_zero, at_least, side_among};
-use crate::ordered::requests::{Excerpt, result_of};
+use crate::elements::arguments::{COUNT, START, STOP, all_if_zero, at_least, side_among};
+use crate::elements::ordered::{Excerpt, result_of};
 use crate::rows::{ADD, INSERT, INSPECT, KEY, READ, READ_FAST, REMOVE, UPDATE, WRITE};
 
 const INDEX: Arg = Arg::new("index", "integer");

@@ -11,8 +11,8 @@ use netdb_server::spec::{Arg, Args, Blocking, Context, Keys, Outcome, Pipelining
 
 use super::ends::{self, SIDES, list};
 use crate::elements::Collection;
-use crate::ordered::arguments::{DESTINATION, TIMEOUT, side, timeout};
-use crate::ordered::requests::Excerpt;
+use crate::elements::arguments::{DESTINATION, TIMEOUT, side, timeout};
+use crate::elements::ordered::Excerpt;
 use crate::rows::{ADD, ADD_BLOCKING, INSERT, TAKE};
 
 const BASE: Spec = ends::BASE

@@ -8,7 +8,7 @@ use netdb_server::spec::{Arg, Args, Context, Keys, Outcome, Spec};
 
 use super::help;
 use crate::generic::object::debug_object;
-use crate::ordered::arguments::timeout;
+use crate::elements::arguments::timeout;
 use crate::rows::{ADMIN, INSPECT, KEY};
 
 const BASE: Spec = Spec::SUBCOMMAND;

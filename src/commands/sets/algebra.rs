@@ -16,7 +16,7 @@ use super::members::{self, set, shown, size, written};
 use crate::elements::{Pages, divided_names, values_of};
 use crate::generic::copy::store_result;
 use crate::options::OptionReader;
-use crate::ordered::arguments::{all_if_zero, at_least};
+use crate::elements::arguments::{all_if_zero, at_least};
 use crate::rows::{ADD, KEY, OVERWRITE, READ, READ_VALUE};
 
 const KEYS: &[Arg] = &[KEY.multiple()];

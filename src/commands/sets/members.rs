@@ -17,7 +17,7 @@ use crate::elements::{
     Collection, Elements, altered, count, counted, divided_names, one, remove, several,
     sort_integers, values_of, whole,
 };
-use crate::ordered::pops::{pop_count, pop_pipelining};
+use crate::elements::pops::{pop_count, pop_pipelining};
 use crate::rows::{ADD_FAST, INSERT, INSPECT, KEY, READ, READ_FAST, REMOVE, TAKE, WRITE_FAST};
 
 /// The defaults of commands on sets.

@@ -17,8 +17,8 @@ use super::members::{BASE, WITH_SCORES, sorted_set};
 use crate::elements::{Collection, ElementForm, Elements, Pages, divided, values_of};
 use crate::generic::copy::store_result;
 use crate::options::OptionReader;
-use crate::ordered::arguments::{DESTINATION, NUMKEYS, all_if_zero, at_least, double};
-use crate::ordered::requests::sort_aside;
+use crate::elements::arguments::{DESTINATION, NUMKEYS, all_if_zero, at_least, double};
+use crate::elements::ordered::sort_aside;
 use crate::rows::{ADD, KEY, OVERWRITE, READ, READ_VALUE};
 use crate::sets::algebra::Operation::{self, Difference, Intersection, Union};
 

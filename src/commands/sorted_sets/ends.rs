@@ -7,8 +7,8 @@ use netdb_server::spec::{Arg, Args, Context, Keys, Outcome, Spec};
 
 use super::members::{self, sorted_set};
 use crate::elements::ElementForm;
-use crate::ordered::arguments::{COUNT, NUMKEYS, TIMEOUT};
-use crate::ordered::pops::{FirstPop, pop_count, pop_pipelining};
+use crate::elements::arguments::{COUNT, NUMKEYS, TIMEOUT};
+use crate::elements::pops::{FirstPop, pop_count, pop_pipelining};
 use crate::rows::{KEY, TAKE, WRITE, WRITE_BLOCKING, WRITE_BLOCKING_FAST, WRITE_FAST};
 
 const BASE: Spec = members::BASE.since("5.0.0").access(&[TAKE]);

@@ -16,8 +16,8 @@ use crate::elements::{
     Collection, count, divided_if_long, one, remove, several, short_if_undivided,
 };
 use crate::options::{GT, LT, NX_OR_XX};
-use crate::ordered::arguments::double;
-use crate::ordered::requests::in_parts;
+use crate::elements::arguments::double;
+use crate::elements::ordered::in_parts;
 use crate::rows::{
     ADD_FAST, INSPECT, KEY, READ, READ_AND_WRITE, READ_FAST, REMOVE, UPDATE, WRITE_FAST, flags,
 };

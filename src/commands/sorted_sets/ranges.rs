@@ -14,8 +14,8 @@ use super::members::{BASE, WITH_SCORES, sorted_set};
 use crate::elements::ElementForm;
 use crate::generic::copy::store_result;
 use crate::options::OptionReader;
-use crate::ordered::arguments::{DESTINATION, LIMIT, START, STOP, loose_double};
-use crate::ordered::requests::Excerpt;
+use crate::elements::arguments::{DESTINATION, LIMIT, START, STOP, loose_double};
+use crate::elements::ordered::Excerpt;
 use crate::rows::{ADD, KEY, OVERWRITE, READ, READ_FAST, READ_VALUE, REMOVE, WRITE};
 
 const MIN: Arg = Arg::new("min", "string");

@@ -13,7 +13,7 @@ use super::arguments::{BASE, COUNT, END, ID, START, clamped, id, ids, span};
 use super::references::{EntryRemover, REFERENCES, ReferenceRule};
 use super::steps::{StreamWorker, array_of, ids_pipelining, request, shown_entry};
 use crate::options::OptionReader;
-use crate::ordered::arguments::all_if_zero;
+use crate::elements::arguments::all_if_zero;
 use crate::rows::{ADD_FAST, INSPECT, KEY, READ, READ_FAST, REMOVE, UPDATE, WRITE, WRITE_FAST};
 
 /// Redis's `LIMIT` of a trim with `~` that names none.

@@ -12,7 +12,7 @@ use netdb_server::spec::{Arg, Args, Context, Outcome, Pace, Spec};
 use super::arguments::{CONTAINER, COUNT, GROUP, SUBCOMMAND};
 use super::steps::{StreamWorker, array_of, bad_subcommand, shown_entry};
 use crate::cluster::placement::or_null;
-use crate::ordered::arguments::all_if_zero;
+use crate::elements::arguments::all_if_zero;
 use crate::rows::{KEY, READ, flags};
 use crate::server::help::HELP;
 

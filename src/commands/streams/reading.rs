@@ -18,7 +18,7 @@ use tokio::time::Instant;
 
 use super::arguments::{BASE, CONSUMER, COUNT, GROUP, ID, clamped, id};
 use super::steps::{StreamWorker, array_of, request, shown_entry};
-use crate::ordered::arguments::all_if_zero;
+use crate::elements::arguments::all_if_zero;
 use crate::rows::{KEY, READ_VALUE, WRITE_BLOCKING, flags};
 
 const BLOCK: Arg = Arg::option("milliseconds", "integer", "BLOCK");

@@ -4,8 +4,10 @@
 //! (`--write-timeout`), the variable (`NETDB_WRITE_TIMEOUT`) and the key in the file
 //! (`write_timeout`) have the same name. Help, precedence and error messages are made from the row.
 
+mod file;
 mod generate;
 mod knob;
+mod settings;
 
 use std::path::PathBuf;
 
@@ -30,6 +32,7 @@ use super::{
 use Shape::{List, Secret, Switch, Value};
 use generate::{dashed, settings};
 pub use knob::Knob;
+pub use settings::SettingError;
 use netdb_core::eviction::{DatabaseLimits, EvictionPolicy};
 pub use netdb_core::placement::REPLICAS_MAX;
 use netdb_core::placement::WEIGHT_MAX;

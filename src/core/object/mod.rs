@@ -13,9 +13,11 @@
 
 mod amount;
 mod bits;
+mod claim;
 mod counter;
 mod database;
 mod expiry;
+mod increase;
 mod insertion;
 mod name;
 mod ordered;

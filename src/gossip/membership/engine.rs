@@ -16,9 +16,9 @@ use rand::{RngExt, SeedableRng};
 
 use super::cluster::{ClusterCard, Fingerprint};
 use super::event::{Event, Input, Output, Sender};
-use super::joining::name_conflict::Holders;
-use super::joining::rate_limit::RateLimit;
-use super::joining::retry::{JoinRetry, Questions, SeedState};
+use super::name_conflict::Holders;
+use super::rate_limit::RateLimit;
+use super::join_retry::{JoinRetry, Questions, SeedState};
 use super::member::{Identity, Member, is_reachable};
 use super::packet::Packet;
 use super::params::{Params, STARVED_DIVISOR};

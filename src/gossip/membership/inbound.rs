@@ -12,7 +12,7 @@ use netdb_core::machine::Now;
 use super::MEMBERS_MAX;
 use super::engine::{Lifecycle, Membership};
 use super::event::Sender;
-use super::joining::retry::Why;
+use super::join_retry::Why;
 use super::member::{Identity, LEFT_INCARNATION, State};
 use super::packet::{
     MemberPage, Packet, ROSTER_ENTRIES_MAX, RosterAsk, RosterEntry, SWIM_BYTES_MAX,

@@ -14,7 +14,7 @@
 //! - **Clusters** (`cluster`): two established clusters that meet stay separate.
 //! - **Known processes** ([`Membership::knows`]): only packets of processes that were admitted, or that a
 //!   member reported, are accepted.
-//! - **Names** (`joining::name_conflict`): a second live process with a node's name is detected and
+//! - **Names** (`name_conflict`): a second live process with a node's name is detected and
 //!   reported, while a restarted node is admitted.
 //!
 //! Invariants:
@@ -34,7 +34,11 @@ mod cluster;
 mod engine;
 mod event;
 mod inbound;
+mod join_replies;
+mod join_retry;
 mod joining;
+mod name_conflict;
+mod rate_limit;
 mod member;
 mod older;
 mod packet;
@@ -49,7 +53,7 @@ mod view;
 pub use cluster::{CLUSTER_BYTES_MAX, ClusterCard, Fingerprint, Mismatch};
 pub use engine::Membership;
 pub use event::{Event, Input, Output, RefusedReason, Sender};
-pub use joining::retry::{SEEDS_MAX, SeedState};
+pub use join_retry::{SEEDS_MAX, SeedState};
 pub use member::{BUMP_MAX, GENERATION_MAX, Identity, IdentityError, Member, State};
 pub use older::{OlderMember, OlderMembers, RETURN_WAIT};
 pub use packet::{

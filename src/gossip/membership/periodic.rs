@@ -13,7 +13,7 @@ use rand::{RngExt, SeedableRng};
 
 use super::engine::{LeaveState, Lifecycle, Membership};
 use super::event::Event;
-use super::joining::retry::Why;
+use super::join_retry::Why;
 use super::member::{Identity, State};
 use super::packet::{Hello, Packet};
 use super::roster::Puller;

@@ -13,7 +13,7 @@ use netdb_core::clock::NodeId;
 use netdb_core::machine::Instant;
 use rand::rngs::SmallRng;
 
-use super::joining::retry::jittered;
+use super::join_retry::jittered;
 use super::packet::{MemberPage, RosterAsk};
 use super::params::Params;
 

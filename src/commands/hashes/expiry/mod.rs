@@ -1,7 +1,6 @@
 //! Fields of hashes with an expiry time of their own.
 
 mod arguments;
-pub(crate) mod requests;
 
 use bytes::Bytes;
 use netdb_node::change::{ExpiryCondition, OnlyIf, SetExpiry};
@@ -14,7 +13,7 @@ use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, BatchContext, Outcome, Spec};
 
 use self::arguments::{TimeOption, of_expire, of_hgetex, of_hsetex, only_fields, time};
-use self::requests::{divided_fields, lives_of};
+use crate::elements::field_expiry::{divided_fields, lives_of};
 use super::fields::{self, DATA, FIELD, hash};
 use crate::elements::{divided_names, values_of};
 use crate::options::{

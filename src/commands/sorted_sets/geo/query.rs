@@ -8,7 +8,7 @@ use netdb_server::spec::Args;
 use super::area::GeoArea;
 use super::grid::GeoPoint;
 use crate::options::{OptionReader, meaning};
-use crate::ordered::arguments::double;
+use crate::elements::arguments::double;
 
 /// The units of length, in metres.
 const UNITS: [(&str, f64); 4] = [

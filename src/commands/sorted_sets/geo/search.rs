@@ -15,8 +15,8 @@ use super::places::{BASE, LATITUDE, LONGITUDE, UNIT, point_of, shown_distance, s
 use super::query::{GeoCentre, GeoOptions, GeoQuery};
 use crate::elements::{PAGE_ELEMENTS, values_of};
 use crate::generic::copy::store_result;
-use crate::ordered::arguments::{DESTINATION, ORDER};
-use crate::ordered::requests::{Excerpt, sort_aside};
+use crate::elements::arguments::{DESTINATION, ORDER};
+use crate::elements::ordered::{Excerpt, sort_aside};
 use crate::rows::{ADD, KEY, OVERWRITE, READ, READ_VALUE};
 use crate::sorted_sets::members::{MEMBER, sorted_set};
 

@@ -18,7 +18,7 @@ pub(crate) const FIELD_END_MS_MAX: u64 = (1 << 46) - 1;
 pub(crate) type TimedFields = Vec<(Bytes, Bytes, SetExpiry)>;
 
 /// The lives in a reply.
-pub(super) fn lives_of(reply: Reply) -> Vec<FieldLife> {
+pub(crate) fn lives_of(reply: Reply) -> Vec<FieldLife> {
     match reply {
         Reply::Lives(lives) => lives,
         _ => Vec::new(),
@@ -44,7 +44,7 @@ impl Collection {
         Ok(self.ask(worker, CollectionRead::NextEnd).await? != Reply::Number(0))
     }
 
-    pub(super) async fn lives(
+    pub(crate) async fn lives(
         &self,
         worker: &Worker,
         names: Vec<Bytes>,

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use netdb_core::machine::Now;
 
-use super::retry::Why;
+use super::join_retry::Why;
 use crate::membership::cluster::ClusterCard;
 use crate::membership::engine::{Lifecycle, Membership};
 use crate::membership::event::{RefusedReason, Sender};

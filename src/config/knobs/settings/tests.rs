@@ -1,6 +1,6 @@
 use std::collections::BTreeMap;
 
-use super::super::{Network, Storage};
+use crate::{Network, Storage};
 use super::*;
 
 fn flags(given: &[(&str, &[&str])]) -> Result<Settings, SettingError> {

@@ -13,7 +13,7 @@
 
 mod checkpoint;
 #[cfg(any(test, feature = "testing"))]
-#[path = "../tests/crashing.rs"]
+#[path = "../../tests/crashing.rs"]
 pub(crate) mod crashing;
 mod load;
 

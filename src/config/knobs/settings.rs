@@ -11,14 +11,14 @@ use std::path::{Path, PathBuf};
 use netdb_core::eviction::DataLimits;
 use thiserror::Error;
 
-use super::Config;
-use super::given::{Given, Place, Shape, shown, unquoted};
-use super::knobs::{KNOBS, Knob, Settings};
-use super::nearest::nearest;
-use super::password::{Password, PasswordSource};
-use super::redis_names::netdb_way;
-use super::secret::{KeySource, Secret};
-use super::value::{self, ValueError};
+use crate::Config;
+use crate::given::{Given, Place, Shape, shown, unquoted};
+use super::{KNOBS, Knob, Settings};
+use crate::nearest::nearest;
+use crate::password::{Password, PasswordSource};
+use crate::redis_names::netdb_way;
+use crate::secret::{KeySource, Secret};
+use crate::value::{self, ValueError};
 
 /// Why settings are not accepted: one line with the error and what would be valid.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]

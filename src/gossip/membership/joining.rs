@@ -1,10 +1,5 @@
 //! HELLO, WELCOME, REFUSED: which nodes are admitted.
 
-pub(super) mod name_conflict;
-pub(super) mod rate_limit;
-mod replies;
-pub(super) mod retry;
-
 use std::net::SocketAddr;
 
 use netdb_core::machine::Now;
@@ -15,8 +10,8 @@ use super::engine::{Lifecycle, Membership};
 use super::event::{Event, RefusedReason, Sender};
 use super::member::Identity;
 use super::packet::{Hello, JoinRefusal, Packet, Welcome};
-use name_conflict::{Claimant, keeps_name};
-use retry::Why;
+use super::name_conflict::{Claimant, keeps_name};
+use super::join_retry::Why;
 
 /// Maximum number of remembered processes that were admitted: as many as there may be members, and
 /// as many again that are not members yet.
@@ -78,7 +73,7 @@ impl Membership {
     }
 
     /// Records that this process was admitted, or has admitted this node.
-    fn meet(&mut self, sender: Sender) {
+    pub(super) fn meet(&mut self, sender: Sender) {
         if self.met.len() >= MET_MAX {
             self.met.retain(|id, _| self.view.member(*id).is_some());
         }
@@ -96,7 +91,7 @@ impl Membership {
         self.send(join_request.from, packet);
     }
 
-    fn is_believable(&mut self, identity: &Identity, bounded: bool) -> bool {
+    pub(super) fn is_believable(&mut self, identity: &Identity, bounded: bool) -> bool {
         let is_identity = identity.check().is_ok();
         self.stats.rejected_identity += u64::from(!is_identity);
         self.stats.rejected_oversize += u64::from(!bounded);

@@ -5,10 +5,10 @@ use std::path::Path;
 
 use toml::{Spanned, Table, Value};
 
-use super::given::{Place, Shape, shown};
-use super::knobs::{Knob, Settings};
+use crate::given::{Place, Shape, shown};
+use super::{Knob, Settings};
 use super::settings::SettingError;
-use super::value::{ValueError, boolean};
+use crate::value::{ValueError, boolean};
 
 impl Settings {
     /// Reads the text of a configuration file. `file` is used only in error messages.
