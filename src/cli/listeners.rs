@@ -20,8 +20,8 @@ const BACKLOG: i32 = 4_096;
 
 /// The file of a unix socket is removed when this is dropped.
 pub struct FurtherListeners {
-    pub clients: Vec<OwnedFd>,
-    pub sentinel: Option<TcpListener>,
+    clients: Vec<OwnedFd>,
+    sentinel: Option<TcpListener>,
     file: Option<PathBuf>,
 }
 
@@ -61,6 +61,14 @@ impl FurtherListeners {
         clients
             .chain(self.sentinel.iter().map(AsFd::as_fd))
             .collect()
+    }
+
+    pub fn take_clients(&mut self) -> Vec<OwnedFd> {
+        std::mem::take(&mut self.clients)
+    }
+
+    pub fn take_sentinel(&mut self) -> Option<TcpListener> {
+        self.sentinel.take()
     }
 }
 

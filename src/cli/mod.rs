@@ -77,7 +77,7 @@ fn dispatch(
     match command {
         CliCommand::Start(args) => {
             let plan = settings::resolve(&args, environment)?;
-            match args.is_check {
+            match args.is_check() {
                 true => settings::check::check(&plan),
                 false => start::start(plan),
             }

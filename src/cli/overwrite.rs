@@ -19,7 +19,7 @@ const NAMED_MAX: usize = 5;
 /// Shows what would change in the cluster of `node`, asks, and changes it.
 pub fn restore(node: &Endpoint, args: &RestoreArgs) -> Result<u8, ExitError> {
     let mut backup = CheckedBackup::open(args)?;
-    let (header, mut config) = (&backup.outline.header, Config::local());
+    let (header, mut config) = (&backup.outline().header, Config::local());
     (config.cluster.partitions, config.cluster.hash_seed) = (header.partitions, header.hash_seed);
     config.key_placement = Some(header.key_placement);
     let runtime = runtime()?;
@@ -27,7 +27,7 @@ pub fn restore(node: &Endpoint, args: &RestoreArgs) -> Result<u8, ExitError> {
         // A wrong address or password shows before the long part.
         ImportDestination::connect(node, true).await?;
         let scratch = ScratchNode::start(config, &std::env::temp_dir()).await?;
-        let status = overwrite(&mut backup, &scratch.endpoint, node, args).await;
+        let status = overwrite(&mut backup, scratch.endpoint(), node, args).await;
         scratch.end().await;
         status
     }));
@@ -58,7 +58,7 @@ async fn overwrite(
         }
     }
     let (origin, which) = (
-        origin(&backup.outline.header),
+        origin(&backup.outline().header),
         if pattern.is_some() || args.database.is_some() {
             "such key"
         } else {
@@ -95,7 +95,7 @@ async fn overwrite(
         destination.check()?;
         say(&format!(
             "Brought back {}.",
-            counted(destination.mended, "key")
+            counted(destination.mended(), "key")
         ))?;
     }
     backup.restore_rest(node, args).await.map(|()| 0)

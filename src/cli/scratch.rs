@@ -18,7 +18,7 @@ const MEMORY_BUDGET: u64 = 128 << 20;
 
 /// Its files are removed when it is dropped.
 pub struct ScratchNode {
-    pub endpoint: Endpoint,
+    endpoint: Endpoint,
     node: Handle,
     _folder: TempDir,
 }
@@ -49,6 +49,10 @@ impl ScratchNode {
 
     pub async fn end(self) {
         self.node.lifecycle().shutdown().await;
+    }
+
+    pub fn endpoint(&self) -> &Endpoint {
+        &self.endpoint
     }
 }
 

@@ -4,7 +4,6 @@ use std::io::{self, Write};
 use std::os::unix::process::CommandExt;
 use std::process::Command;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use netdb_config::{Config, Endpoint, KeyPlacement, Listen, REPLICAS_UNSET, Storage};
@@ -13,7 +12,6 @@ use netdb_repl::{History, Node, RemoteNode};
 use netdb_runtime::{self as runtime, Handle, StartError, Starting, Status};
 use netdb_server::scripts::make_room_for_scripts;
 use netdb_server::{ServerLimits, sentinel};
-use parking_lot::Mutex;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use super::failure::ExitError;
@@ -51,16 +49,7 @@ pub fn start(plan: StartSettings) -> Result<u8, ExitError> {
     let filter = log::filter(settings.log.as_deref(), shares_terminal)?;
     let (log, filter) = log::begin(filter, settings.log_format.unwrap_or_default(), log_file)?;
     let filter_text = log::filter_text(settings.log.as_deref(), shares_terminal);
-    let process = NodeProcess {
-        file: plan.file.clone(),
-        aclfile: plan.aclfile.clone(),
-        sources: settings.sources.clone(),
-        filter,
-        filter_text: filter_text.to_owned().into(),
-        listeners: Mutex::default(),
-        is_importing: AtomicBool::new(false),
-        new_password: None,
-    };
+    let process = NodeProcess::new(&plan, filter, filter_text);
     log::take_panics(log.clone());
     runtime::raise_open_files_limit();
     runtime::keep_files_private();
@@ -119,15 +108,12 @@ async fn run(
     };
     // Not earlier: a start that is refused prints only one line.
     tell_of_key(keyed, insecure);
-    process.listeners = std::mem::take(&mut listeners.clients).into();
-    process.is_importing = import.is_some().into();
-    if has_disk {
-        process.new_password =
-            PasswordRecord::if_changed(handle.operator().status().data.into(), password);
-    }
+    let changed = || PasswordRecord::if_changed(handle.operator().status().data.into(), password);
+    let new_password = has_disk.then(changed).flatten();
+    process.begin(listeners.take_clients(), import.is_some(), new_password);
     let process = Arc::new(process);
     handle.settings().runs_in(process.clone());
-    if let Some(listener) = listeners.sentinel.take() {
+    if let Some(listener) = listeners.take_sentinel() {
         tokio::spawn(sentinel::serve_port(
             listener,
             handle.clone(),
@@ -186,13 +172,11 @@ async fn prepare(
     process: &NodeProcess,
     import: Option<VolumeImport>,
 ) -> Result<(), ExitError> {
-    if let Some(password) = &process.new_password {
-        password.adopted().await;
-    }
+    process.password_adopted().await;
     if let Some(import) = import {
         import.run(handle).await?;
     }
-    process.is_importing.store(false, Ordering::Release);
+    process.end_import();
     Ok(())
 }
 

@@ -34,12 +34,9 @@ pub enum LinkError {
 /// A connection that has logged in.
 #[derive(Debug)]
 pub struct Link {
-    /// The server, and how to log in.
-    pub endpoint: Endpoint,
-    /// The present connection.
-    pub client: Client,
-    /// The database that a new connection selects. Whoever selects another one notes it here.
-    pub database: u64,
+    endpoint: Endpoint,
+    client: Client,
+    database: u64,
     greeting: Greeting,
     /// The error in reply to a greeting without a password, until the next call.
     refusal: Option<String>,
@@ -102,6 +99,26 @@ impl Link {
     /// The connection, and the server's refusal of the greeting if no call has followed yet.
     pub fn into_parts(self) -> (Client, Option<String>) {
         (self.client, self.refusal)
+    }
+
+    /// The server, and how to log in.
+    pub fn endpoint(&self) -> &Endpoint {
+        &self.endpoint
+    }
+
+    /// The present connection.
+    pub fn client(&mut self) -> &mut Client {
+        &mut self.client
+    }
+
+    /// The database that a new connection selects. Whoever selects another one notes it here.
+    pub fn database(&self) -> u64 {
+        self.database
+    }
+
+    /// Notes the database that a command has selected, for a later connection.
+    pub fn note_database(&mut self, database: u64) {
+        self.database = database;
     }
 }
 

@@ -19,7 +19,7 @@ fn eligible(regions: &Regions, owners: impl Iterator<Item = NodeId>) -> Vec<Vec<
     for (region, id) in owners.filter_map(|id| Some((regions.of(id)?, id))) {
         all.entry(region).or_default().push(id);
     }
-    if regions.rule.voters == VoterRegions::Home && all.contains_key(&Regions::HOME) {
+    if regions.rule().voters() == VoterRegions::Home && all.contains_key(&Regions::HOME) {
         all.retain(|region, _| *region == Regions::HOME);
     }
     all.into_values().collect()

@@ -95,7 +95,10 @@ impl Fjall {
             self.queue.empty_buffers();
         }
         // The merges run outside `with`, so the database can be closed meanwhile.
-        let keyspaces = (self.queue.held).with(|view: &DatabaseView| Ok(view.keyspaces.clone()))?;
+        let keyspaces = self
+            .queue
+            .held()
+            .with(|view: &DatabaseView| Ok(view.keyspaces.clone()))?;
         for keyspace in keyspaces.all() {
             let tables = Tables::of(keyspace);
             // The merge fails if the disk has no room for the new tables beside the old ones.
@@ -144,7 +147,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let engine = open(dir.path()).unwrap();
         let place = |view: &DatabaseView| Ok(view.keyspaces.rows.path().join("tables"));
-        let tables = engine.queue.held.with(place).unwrap();
+        let tables = engine.queue.held().with(place).unwrap();
         let bytes = || bytes_in(&tables).unwrap();
         let eventually = |is_so: &dyn Fn() -> bool| {
             eventually("the tables have that size", || {

@@ -221,7 +221,7 @@ impl Fjall {
 
 impl Engine for Fjall {
     fn reader(&self) -> &dyn Reader {
-        &self.queue.held
+        self.queue.held()
     }
 
     fn commit(&self, batch: &Batch) -> Result<(), EngineError> {
@@ -229,7 +229,7 @@ impl Engine for Fjall {
     }
 
     fn commit_all(&self, batches: &[Batch]) -> Result<(), EngineError> {
-        let done = self.queue.held.with(|view| self.write(view, batches));
+        let done = self.queue.held().with(|view| self.write(view, batches));
         done.map_err(|error| self.explain(error))
     }
 
@@ -241,7 +241,7 @@ impl Engine for Fjall {
         let mut synced = self.synced.lock();
         let number = self.queue.number();
         let kept = self.queue.written_until(number);
-        let kept = kept.and_then(|()| self.queue.held.with(|_| self.queue.force()));
+        let kept = kept.and_then(|()| self.queue.held().with(|_| self.queue.force()));
         kept.and_then(|()| self.note_synced(&mut synced, number))
             .map_err(|error| self.explain(error))
     }
@@ -255,7 +255,7 @@ impl Engine for Fjall {
     }
 
     fn reads_slowly(&self) -> bool {
-        self.queue.held.reads_slowly()
+        self.queue.held().reads_slowly()
     }
 
     fn is_crowded(&self) -> bool {
@@ -269,7 +269,7 @@ impl Engine for Fjall {
 
     fn settle(&self) -> Result<(), EngineError> {
         let synced = self.synced.lock();
-        let settled = self.queue.held.with(|_| {
+        let settled = self.queue.held().with(|_| {
             self.queue.look_failed()?;
             synced.settle()
         });
@@ -281,7 +281,7 @@ impl Engine for Fjall {
     }
 
     fn snapshot(&self, partition: PartitionId) -> Result<Arc<dyn Reader>, EngineError> {
-        self.queue.held.with(|view| {
+        self.queue.held().with(|view| {
             let snapshot = Arc::new(OpenView::new(view.snapshot(partition)));
             let mut snapshots = self.snapshots.lock();
             snapshots.retain(|snapshot| snapshot.strong_count() > 0);
@@ -296,13 +296,13 @@ impl Engine for Fjall {
     }
 
     fn metadata(&self) -> Result<Option<Bytes>, EngineError> {
-        self.queue.held.with(|_| read_note(&self.dir))
+        self.queue.held().with(|_| read_note(&self.dir))
     }
 
     fn put_metadata(&self, note: &[u8]) -> Result<(), EngineError> {
         check_note(note)?;
         let _one = self.noting.lock();
-        self.queue.held.with(|_| write_note(&self.dir, note))
+        self.queue.held().with(|_| write_note(&self.dir, note))
     }
 
     fn check(&self) -> Result<(), EngineError> {
@@ -314,7 +314,7 @@ impl Engine for Fjall {
                 false => view.check().inspect_err(|_| self.queue.fail()),
             }
         };
-        let checked = self.queue.held.with(check);
+        let checked = self.queue.held().with(check);
         checked.map_err(|error| self.explain(error))
     }
 

@@ -77,7 +77,7 @@ pub(super) fn open_database(
     let mut replayed = ReplayedBlocks::default();
     let youngest =
         journal::mend(path, &mut replayed).map_err(io("cannot mend the journal in", path))?;
-    let (seqno, mut blocks) = (replayed.seqno, JournalItems::default());
+    let (seqno, mut blocks) = (replayed.seqno(), JournalItems::default());
     for ((keyspace, place), record) in replayed.into_records() {
         blocks.put(DiskRecord {
             keyspace,

@@ -39,8 +39,7 @@ enum ReplayedBlock {
 #[derive(Default)]
 pub(crate) struct ReplayedBlocks {
     blocks: BTreeMap<BlockPlace, ReplayedBlock>,
-    /// The sequence number of the last batch.
-    pub(crate) seqno: u64,
+    seqno: u64,
 }
 
 impl ReplayedBlocks {
@@ -87,5 +86,10 @@ impl ReplayedBlocks {
             };
             Some((place, record))
         })
+    }
+
+    /// The sequence number of the last batch.
+    pub(crate) fn seqno(&self) -> u64 {
+        self.seqno
     }
 }

@@ -78,7 +78,7 @@ impl Fjall {
     pub(super) fn room(&self) -> Result<Option<Space>, EngineError> {
         let (free_bytes, total_bytes) = room_of(&self.dir)?;
         // A closed database needs no space.
-        let needed = self.queue.held.with(|view| {
+        let needed = self.queue.held().with(|view| {
             let buffered = self.queue.buffered_bytes();
             // Buffers are merged, too, as soon as they are tables.
             Ok((

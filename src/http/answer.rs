@@ -33,7 +33,7 @@ const METHODS: &str = "GET, HEAD";
 pub struct Response {
     /// The status code and its name.
     pub status: &'static str,
-    content_type: &'static str,
+    pub content_type: &'static str,
     /// The body: for people one line, with its line feed.
     pub body: Cow<'static, str>,
 }

@@ -23,7 +23,7 @@ pub(super) fn coded(text: impl Into<String>) -> Error {
 pub(super) struct NativeCall<'a> {
     pub(super) lua: &'a Lua,
     pub(super) args: MultiValue,
-    name: &'static str,
+    pub(super) name: &'static str,
 }
 
 /// Adds a function to a library.

@@ -5,10 +5,11 @@ use std::collections::BTreeSet;
 
 use netdb_core::clock::NodeId;
 
+use crate::Raft;
 use crate::fault::RaftFault;
 use crate::log::{LogPosition, Weighed};
 use crate::message::RaftMessage;
-use crate::state::{Raft, RaftRole};
+use crate::state::RaftRole;
 
 impl<D: Weighed> Raft<D> {
     /// Whether this node may stand. One whose removal is not committed may have the longest log, and

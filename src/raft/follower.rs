@@ -2,10 +2,11 @@
 
 use netdb_core::clock::NodeId;
 
+use crate::Raft;
 use crate::fault::RaftFault;
 use crate::log::{LogBase, LogPosition, Weighed};
 use crate::message::{Append, AppendResult, Appended, RaftMessage};
-use crate::state::{Following, Raft, RaftRole};
+use crate::state::{Following, RaftRole};
 
 impl<D: Weighed> Raft<D> {
     /// `from` leads in `term`, by a message that the driver passes on later. Returns whether that is

@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 
 use netdb_core::clock::NodeId;
 
+use crate::Raft;
 use crate::fault::RaftFault;
 use crate::log::{Content, LogEntry, LogPosition, Voters, Weighed};
 use crate::message::{Append, AppendResult, Appended, RaftMessage};
-use crate::state::{Follower, Leading, Raft, RaftRole};
+use crate::state::{Leading, RaftRole};
 
 /// A node is sent no further entries while it has not stored this many bytes. That fills a link of a
 /// gigabit with a round trip of 100 ms.
@@ -15,6 +16,65 @@ const WINDOW_BYTES: u64 = 16 * 1024 * 1024;
 
 /// Most bytes of the entries in one message, unless it has only one.
 const MESSAGE_BYTES_MAX: u64 = 1024 * 1024;
+
+/// What the leader knows of another node.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Follower {
+    incarnation: Option<u64>,
+    stored: u64,
+    applied: u64,
+    /// The last entry that it was sent, and the one after which that began.
+    sent: u64,
+    sent_from: u64,
+    /// The last entry that it can know to be committed by what it was sent.
+    told: u64,
+    /// The last beat that it has answered.
+    beat: u64,
+    /// Answers to earlier beats may be out of date. An answer to this one is awaited.
+    asked_at: u64,
+    /// It was sent a snapshot, and gets no entries until it answers. It would refuse them for as
+    /// long as its driver fetches the state, and each refusal would bring the snapshot again.
+    is_installing: bool,
+    owes_heartbeat: bool,
+}
+
+impl Follower {
+    /// A node that is presumed to have the entries up to `index`.
+    pub(crate) fn after(index: u64) -> Self {
+        Self {
+            sent: index,
+            sent_from: index,
+            ..Self::default()
+        }
+    }
+
+    /// Begins the leader's next `beat`, and awaits this node's answer to it.
+    fn ask_anew(&mut self, beat: &mut u64) {
+        *beat += 1;
+        (self.asked_at, self.told, self.owes_heartbeat) = (*beat, 0, true);
+    }
+
+    /// The incarnation that has answered last.
+    pub fn incarnation(&self) -> Option<u64> {
+        self.incarnation
+    }
+
+    /// The last entry that it has stored.
+    pub fn stored(&self) -> u64 {
+        self.stored
+    }
+
+    /// The last entry that it has applied.
+    pub fn applied(&self) -> u64 {
+        self.applied
+    }
+
+    /// The node can be reached again. It tells what it lacks when it gets a heartbeat.
+    pub(crate) fn reach_again(&mut self, last: u64, beat: &mut u64) {
+        self.sent = last;
+        self.ask_anew(beat);
+    }
+}
 
 impl<D: Weighed> Raft<D> {
     pub(crate) fn take_office(&mut self) {

@@ -29,8 +29,34 @@ mod state;
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeMap;
+
+use netdb_core::clock::NodeId;
+
 #[cfg(any(test, feature = "testing"))]
 pub use fault::RaftFault;
+pub use leader::Follower;
 pub use log::{Content, LogBase, LogEntry, LogPosition, RaftLog, Voters, Weighed};
 pub use message::{Append, AppendResult, Appended, RaftMessage};
-pub use state::{Follower, HardState, Raft};
+pub use state::HardState;
+
+/// One node of a group.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Raft<D> {
+    me: NodeId,
+    hard: HardState,
+    log: RaftLog<D>,
+    role: state::RaftRole,
+    /// The other nodes that get the log, and whether each can be reached.
+    peers: BTreeMap<NodeId, bool>,
+    commit: u64,
+    applied: u64,
+    /// The last entry that the driver has taken to write, and the last that it has stored.
+    written: u64,
+    stored: u64,
+    /// All nodes have applied the entries up to this one.
+    trim: u64,
+    outbox: Vec<(NodeId, RaftMessage<D>)>,
+    #[cfg(any(test, feature = "testing"))]
+    fault: Option<RaftFault>,
+}

@@ -5,7 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use netdb_core::clock::NodeId;
 use serde::{Deserialize, Serialize};
 
+use crate::Raft;
 use crate::fault::RaftFault;
+use crate::leader::Follower;
 use crate::log::{LogBase, LogEntry, LogPosition, RaftLog, Voters, Weighed};
 use crate::message::RaftMessage;
 
@@ -18,27 +20,6 @@ pub struct HardState {
     pub vote: Option<NodeId>,
     /// Names the time since the node last may have lost entries.
     pub incarnation: u64,
-}
-
-/// One node of a group.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Raft<D> {
-    pub(crate) me: NodeId,
-    pub(crate) hard: HardState,
-    pub(crate) log: RaftLog<D>,
-    pub(crate) role: RaftRole,
-    /// The other nodes that get the log, and whether each can be reached.
-    pub(crate) peers: BTreeMap<NodeId, bool>,
-    pub(crate) commit: u64,
-    pub(crate) applied: u64,
-    /// The last entry that the driver has taken to write, and the last that it has stored.
-    pub(crate) written: u64,
-    pub(crate) stored: u64,
-    /// All nodes have applied the entries up to this one.
-    pub(crate) trim: u64,
-    pub(crate) outbox: Vec<(NodeId, RaftMessage<D>)>,
-    #[cfg(any(test, feature = "testing"))]
-    fault: Option<RaftFault>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -73,30 +54,6 @@ pub(crate) struct Leading {
     pub(crate) beat: u64,
     /// The beat that a majority must have answered before it is sure to lead.
     pub(crate) doubted: u64,
-}
-
-/// What the leader knows of another node.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub struct Follower {
-    /// The incarnation that has answered last.
-    pub incarnation: Option<u64>,
-    /// The last entry that it has stored.
-    pub stored: u64,
-    /// The last entry that it has applied.
-    pub applied: u64,
-    /// The last entry that it was sent, and the one after which that began.
-    pub(crate) sent: u64,
-    pub(crate) sent_from: u64,
-    /// The last entry that it can know to be committed by what it was sent.
-    pub(crate) told: u64,
-    /// The last beat that it has answered.
-    pub(crate) beat: u64,
-    /// Answers to earlier beats may be out of date. An answer to this one is awaited.
-    pub(crate) asked_at: u64,
-    /// It was sent a snapshot, and gets no entries until it answers. It would refuse them for as
-    /// long as its driver fetches the state, and each refusal would bring the snapshot again.
-    pub(crate) is_installing: bool,
-    pub(crate) owes_heartbeat: bool,
 }
 
 impl<D: Weighed> Raft<D> {
@@ -208,9 +165,7 @@ impl<D: Weighed> Raft<D> {
             for (node, is_reachable) in &self.peers {
                 let follower = followers.entry(*node).or_insert(Follower::after(last));
                 if *is_reachable && before.get(node) != Some(&true) {
-                    // It tells what it lacks when it gets a heartbeat.
-                    follower.sent = last;
-                    follower.ask_anew(&mut leading.beat);
+                    follower.reach_again(last, &mut leading.beat);
                 }
             }
         }
@@ -355,22 +310,5 @@ impl<D: Weighed> Raft<D> {
     #[cfg(not(any(test, feature = "testing")))]
     pub(crate) const fn breaks(&self, _: RaftFault) -> bool {
         false
-    }
-}
-
-impl Follower {
-    /// A node that is presumed to have the entries up to `index`.
-    pub(crate) fn after(index: u64) -> Self {
-        Self {
-            sent: index,
-            sent_from: index,
-            ..Self::default()
-        }
-    }
-
-    /// Begins the leader's next `beat`, and awaits this node's answer to it.
-    pub(crate) fn ask_anew(&mut self, beat: &mut u64) {
-        *beat += 1;
-        (self.asked_at, self.told, self.owes_heartbeat) = (*beat, 0, true);
     }
 }

@@ -9,13 +9,13 @@ use super::redis;
 #[derive(Debug)]
 pub struct ReplEntry {
     /// Its name, then its other names.
-    pub names: &'static [&'static str],
+    pub(super) names: &'static [&'static str],
     /// The arguments after the name.
-    pub arguments: &'static str,
+    pub(super) arguments: &'static str,
     /// A description in one line.
-    pub summary: &'static str,
+    pub(super) summary: &'static str,
     /// Further details; may be empty.
-    pub details: &'static str,
+    pub(super) details: &'static str,
     /// Parses the words after the name; `None` if their number or form is wrong.
     pub(super) parse: fn(&[Vec<u8>]) -> Option<Command>,
 }

@@ -45,10 +45,8 @@ pub use session::{CallError, Node, ReplConnection, ReplSession};
 /// The result of one command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReplOutcome {
-    /// The kind of result.
-    pub kind: OutcomeKind,
-    /// The text for the user, without a line feed at the end.
-    pub text: String,
+    kind: OutcomeKind,
+    text: String,
     /// The parts of the text, if it can be laid out for a narrower terminal.
     parts: Vec<OutputPart>,
 }
@@ -105,6 +103,16 @@ impl ReplOutcome {
             self.text = output::layout::lay(&self.parts, columns);
         }
         self
+    }
+
+    /// The kind of result.
+    pub fn kind(&self) -> OutcomeKind {
+        self.kind
+    }
+
+    /// The text for the user, without a line feed at the end.
+    pub fn text(&self) -> &str {
+        &self.text
     }
 }
 

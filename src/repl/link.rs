@@ -54,8 +54,7 @@ pub trait Node: Send + Sync {
 
 /// A node, and the connection to it, if open.
 pub struct SessionLink<N: Node> {
-    /// The node.
-    pub node: N,
+    node: N,
     connection: Option<N::Connection>,
     used: Instant,
     standing: Standing,
@@ -65,7 +64,7 @@ pub struct SessionLink<N: Node> {
     /// The same for a `select` that waits for `exec`.
     queued_database: Option<Vec<u8>>,
     /// A message for the user to show before the result of the last command.
-    pub note: Option<String>,
+    note: Option<String>,
 }
 
 /// The state of a connection on the node.
@@ -232,6 +231,16 @@ impl<N: Node> SessionLink<N> {
         self.standing = standing;
         self.used = Instant::now();
         Ok(reply)
+    }
+
+    /// The node.
+    pub fn node(&self) -> &N {
+        &self.node
+    }
+
+    /// What the user has yet to be told of the connection.
+    pub fn take_note(&mut self) -> Option<String> {
+        self.note.take()
     }
 }
 

@@ -78,7 +78,7 @@ impl ReplConnection for Remote {
     async fn call(&mut self, args: &[Vec<u8>]) -> Result<Value, CallError> {
         match unless_interrupted(self.is_interruptible, self.link.call(args)).await? {
             Ok(Value::Error(words)) => Ok(Value::Error(with_advice(words))),
-            reply => reply.map_err(|error| call_error(error, &self.link.endpoint)),
+            reply => reply.map_err(|error| call_error(error, self.link.endpoint())),
         }
     }
 }

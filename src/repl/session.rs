@@ -24,11 +24,10 @@ const LINES_SHOWN_MAX: usize = 1_000;
 
 /// The commands of one user to one node.
 pub struct ReplSession<N: Node> {
-    pub(super) link: SessionLink<N>,
+    link: SessionLink<N>,
     room: OutputLimits,
     columns: usize,
-    /// Whether the user cancelled the last command.
-    pub(super) was_interrupted: bool,
+    was_interrupted: bool,
 }
 
 impl<N: Node> ReplSession<N> {
@@ -237,7 +236,7 @@ impl<N: Node> ReplSession<N> {
         format!(
             "Not here: after this no command would have its answer. In another terminal:\n  \
              redis-cli {}{}",
-            self.link.node.options(),
+            self.link.node().options(),
             words.collect::<Vec<_>>().join(" ")
         )
     }
@@ -259,6 +258,19 @@ impl<N: Node> ReplSession<N> {
         };
         let text = format!("Error: {}", text::line(&error.to_string()));
         Err(ReplOutcome::new(kind, text))
+    }
+
+    /// Whether the user cancelled the last command.
+    pub(super) fn was_interrupted(&self) -> bool {
+        self.was_interrupted
+    }
+
+    pub(super) fn take_note(&mut self) -> Option<String> {
+        self.link.take_note()
+    }
+
+    pub(super) fn is_in_transaction(&self) -> bool {
+        self.link.is_in_transaction()
     }
 }
 

@@ -37,8 +37,11 @@ impl ClientFilter {
     /// The clients of this node that match, oldest first.
     pub(crate) fn select(&self, node: &Handle, shared: &ServerState) -> Vec<Arc<ClientRecord>> {
         let mut clients: Vec<_> = match &self.ids {
-            Some(ids) => ids.iter().filter_map(|id| shared.client(*id)).collect(),
-            None => shared.clients(),
+            Some(ids) => ids
+                .iter()
+                .filter_map(|id| shared.clients.get(*id))
+                .collect(),
+            None => shared.clients.all(),
         };
         clients.retain(|client| self.includes(node, client));
         clients
@@ -51,20 +54,23 @@ impl ClientFilter {
             wanted.all(|wanted| addr.to_string().as_bytes() == wanted)
         };
         let (is_subscriber, user) = {
-            let profile = client.profile.lock();
+            let profile = client.profile();
             (profile.is_subscriber(), profile.user.clone())
         };
         let name = node.profile().name.as_bytes();
         !self.is_nobody
-            && self.spared != Some(client.id)
+            && self.spared != Some(client.id())
             && self.node.as_deref().is_none_or(|wanted| wanted == name)
             && self.user.as_ref().is_none_or(|wanted| *wanted == user)
             && self
                 .is_subscriber
                 .is_none_or(|wanted| wanted == is_subscriber)
-            && self.ids.as_ref().is_none_or(|ids| ids.contains(&client.id))
-            && client.since.elapsed().as_secs() >= self.age_min_s
-            && is(&self.addr, client.addr)
-            && is(&self.local_addr, client.local_addr)
+            && self
+                .ids
+                .as_ref()
+                .is_none_or(|ids| ids.contains(&client.id()))
+            && client.since().elapsed().as_secs() >= self.age_min_s
+            && is(&self.addr, client.addr())
+            && is(&self.local_addr, client.local_addr())
     }
 }

@@ -12,27 +12,27 @@ pub fn client_line(record: &ClientRecord) -> String {
 
 /// One line of `CLIENT LIST`, with the messages that wait for the client, and with its node.
 pub(crate) fn listed_line(node: &Handle, shared: &ServerState, record: &ClientRecord) -> String {
-    let mail = shared.subscribers.waiting_bytes(record.id);
+    let mail = shared.subscribers.waiting_bytes(record.id());
     format!("{} node={}\n", line(record, mail), node.profile().name)
 }
 
 /// The fields in Redis's order. Client libraries expect `argv-mem` and `oll`, which are always 0: a
 /// command's arguments are a part of the input, and replies wait in one buffer.
 fn line(record: &ClientRecord, mail_bytes: usize) -> String {
-    let profile = record.profile.lock().clone();
+    let profile = record.profile().clone();
     let or_minus_one = |number: Option<u64>| number.map_or(-1, i128::from);
-    let (input, input_free, output) = record.socket.buffers();
+    let (input, input_free, output) = record.socket().buffers();
     let unsent = output.saturating_add(mail_bytes);
     format!(
         "id={} addr={} laddr={} fd={} name={} age={} idle={} flags={} db={} sub={} psub={} ssub={} \
          multi={} watch={} qbuf={input} qbuf-free={input_free} argv-mem=0 obl={output} oll=0 \
          omem={unsent} tot-mem={} events={} cmd={} user={} redir={} resp={} lib-name={} lib-ver={}",
-        record.id,
-        record.addr,
-        record.local_addr,
-        record.socket.descriptor(),
+        record.id(),
+        record.addr(),
+        record.local_addr(),
+        record.socket().descriptor(),
         String::from_utf8_lossy(&profile.name),
-        record.since.elapsed().as_secs(),
+        record.since().elapsed().as_secs(),
         profile.last_at.elapsed().as_secs(),
         flags_of(record, &profile),
         profile.database,
@@ -64,7 +64,7 @@ fn flags_of(record: &ClientRecord, profile: &ClientProfile) -> String {
     let mut flags = String::new();
     flags.extend(profile.is_subscriber().then_some('P'));
     flags.extend(profile.queued.map(|_| 'x'));
-    flags.extend(record.unblocker.is_blocked().then_some('b'));
+    flags.extend(record.unblocker().is_blocked().then_some('b'));
     flags.extend(profile.is_tracking.then_some('t'));
     if flags.is_empty() {
         flags.push('N');

@@ -1,39 +1,40 @@
 //! A connected client, as other connections see it.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
 use bytes::Bytes;
 use netdb_config::USER_DEFAULT;
 use netdb_resp::Protocol;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
+use rand::RngExt;
 use tokio_util::sync::CancellationToken;
 
 use super::access::identity::EarlyLogin;
 use super::connection::unblocker::Unblocker;
 use super::socket_facts::SocketFacts;
 
+/// The ids of clients count up from a random number below this one. So they need no agreement, and
+/// those of two nodes, or of two starts, are too far apart to meet: a million clients of one overlap
+/// with a million of the other once in two billion cases. The other half of 2⁵³, up to which
+/// JavaScript and Lua count exactly, is room to count.
+const FIRST_ID_MAX: u64 = 1 << 52;
+
 /// A connected client, as other connections see it.
 #[derive(Debug)]
 pub struct ClientRecord {
-    /// The number that `CLIENT ID` returns. No other client of the cluster has it.
-    pub id: u64,
-    /// The client's end of the connection.
-    pub addr: SocketAddr,
-    /// This node's end of it.
-    pub local_addr: SocketAddr,
-    pub(super) since: Instant,
-    /// Cancelled to end the connection.
-    pub stop: CancellationToken,
-    /// Cancelled when the client has closed its side, or its connection is to end. Commands without
-    /// a deadline then stop waiting.
-    pub gone: CancellationToken,
-    /// Ends the wait of a blocked command.
-    pub unblocker: Unblocker,
-    pub(super) socket: SocketFacts,
-    /// What changes while it is connected.
-    pub profile: Mutex<ClientProfile>,
+    id: u64,
+    addr: SocketAddr,
+    local_addr: SocketAddr,
+    since: Instant,
+    stop: CancellationToken,
+    gone: CancellationToken,
+    unblocker: Unblocker,
+    socket: SocketFacts,
+    profile: Mutex<ClientProfile>,
 }
 
 /// The part of a [`ClientRecord`] that changes.
@@ -44,36 +45,45 @@ pub struct ClientProfile {
     /// The name of its user.
     pub user: Bytes,
     /// Tells that user from later ones of his name.
-    pub(super) user_remade_ms: u64,
-    pub(super) early_login: Option<EarlyLogin>,
+    pub user_remade_ms: u64,
+    /// A login that the cluster's users have yet to confirm.
+    pub early_login: Option<EarlyLogin>,
     /// The name of its client library, if it has told that.
     pub library: Bytes,
     /// The version of that library.
     pub library_version: Bytes,
-    pub(super) protocol: Protocol,
-    pub(super) database: u8,
-    /// How many channels and how many patterns the client has subscribed to.
-    pub(super) channels: usize,
-    pub(super) patterns: usize,
-    pub(super) shard_channels: usize,
-    pub(super) last_command: &'static str,
-    pub(super) last_subcommand: Option<&'static str>,
-    pub(super) last_at: Instant,
+    /// Its version of RESP.
+    pub protocol: Protocol,
+    /// The database that it has selected.
+    pub database: u8,
+    /// How many channels the client has subscribed to.
+    pub channels: usize,
+    /// How many patterns.
+    pub patterns: usize,
+    /// How many shard channels.
+    pub shard_channels: usize,
+    /// The name of its last command.
+    pub last_command: &'static str,
+    /// That command's subcommand.
+    pub last_subcommand: Option<&'static str>,
+    /// When that command ran.
+    pub last_at: Instant,
     /// Commands in the client's transaction, if it has one.
-    pub(super) queued: Option<usize>,
+    pub queued: Option<usize>,
     /// Keys that the client watches.
-    pub(super) watched: usize,
+    pub watched: usize,
     /// Whether `CLIENT TRACKING` is on.
     pub is_tracking: bool,
     /// The client that gets its invalidations then; 0 for itself.
-    pub(super) redirect: u64,
+    pub redirect: u64,
 }
 
 impl ClientRecord {
     /// A client that has just connected.
-    pub(super) fn new(
+    fn new(
         id: u64,
-        (addr, local_addr): (SocketAddr, SocketAddr),
+        addr: SocketAddr,
+        local_addr: SocketAddr,
         stop: CancellationToken,
     ) -> Arc<Self> {
         let now = Instant::now();
@@ -108,11 +118,112 @@ impl ClientRecord {
             }),
         })
     }
+
+    /// The number that `CLIENT ID` returns. No other client of the cluster has it.
+    pub fn id(&self) -> u64 {
+        self.id
+    }
+
+    /// The client's end of the connection.
+    pub fn addr(&self) -> SocketAddr {
+        self.addr
+    }
+
+    /// This node's end of it.
+    pub fn local_addr(&self) -> SocketAddr {
+        self.local_addr
+    }
+
+    pub(super) fn since(&self) -> Instant {
+        self.since
+    }
+
+    /// Cancelled to end the connection.
+    pub fn stop(&self) -> &CancellationToken {
+        &self.stop
+    }
+
+    /// Cancelled when the client has closed its side, or its connection is to end. Commands without
+    /// a deadline then stop waiting.
+    pub fn gone(&self) -> &CancellationToken {
+        &self.gone
+    }
+
+    /// Ends the wait of a blocked command.
+    pub fn unblocker(&self) -> &Unblocker {
+        &self.unblocker
+    }
+
+    pub(super) fn socket(&self) -> &SocketFacts {
+        &self.socket
+    }
+
+    /// A client for whom this node runs commands as the primary. It has no id here.
+    pub(super) fn stand_in(addr: SocketAddr) -> Arc<Self> {
+        Self::new(0, addr, addr, CancellationToken::new())
+    }
+
+    /// What changes while it is connected.
+    pub fn profile(&self) -> MutexGuard<'_, ClientProfile> {
+        self.profile.lock()
+    }
 }
 
 impl ClientProfile {
     /// Whether the client has subscribed to anything.
     pub fn is_subscriber(&self) -> bool {
         self.channels > 0 || self.patterns > 0 || self.shard_channels > 0
+    }
+}
+
+/// The clients that are connected to this node.
+#[derive(Debug)]
+pub struct ClientList {
+    by_id: Mutex<BTreeMap<u64, Arc<ClientRecord>>>,
+    last_id: AtomicU64,
+}
+
+impl Default for ClientList {
+    fn default() -> Self {
+        Self {
+            by_id: Mutex::default(),
+            last_id: AtomicU64::new(rand::rng().random_range(0..FIRST_ID_MAX)),
+        }
+    }
+}
+
+impl ClientList {
+    /// A client under a new id that is not in the list.
+    pub(super) fn unlisted(
+        &self,
+        addr: SocketAddr,
+        local_addr: SocketAddr,
+        stop: CancellationToken,
+    ) -> Arc<ClientRecord> {
+        let id = self.last_id.fetch_add(1, Ordering::Relaxed).wrapping_add(1);
+        ClientRecord::new(id, addr, local_addr, stop)
+    }
+
+    /// Every connected client, oldest first.
+    pub fn all(&self) -> Vec<Arc<ClientRecord>> {
+        self.by_id.lock().values().cloned().collect()
+    }
+
+    /// The connected client with this id.
+    pub fn get(&self, id: u64) -> Option<Arc<ClientRecord>> {
+        self.by_id.lock().get(&id).cloned()
+    }
+
+    /// The number of connected clients.
+    pub fn count(&self) -> usize {
+        self.by_id.lock().len()
+    }
+
+    pub(super) fn insert(&self, record: Arc<ClientRecord>) {
+        self.by_id.lock().insert(record.id, record);
+    }
+
+    pub(super) fn remove(&self, id: u64) {
+        self.by_id.lock().remove(&id);
     }
 }

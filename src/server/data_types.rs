@@ -29,9 +29,9 @@ pub struct DataType {
     /// The command that adds them.
     pub put: &'static str,
     /// The class of its keyspace events, as in `pubsub::keyspace_events`.
-    pub(super) event_class: u16,
+    pub event_class: u16,
     /// The keyspace event of a change to elements. Commands of several steps publish their own.
-    pub(super) event: fn(&CollectionWrite) -> &'static str,
+    pub event: fn(&CollectionWrite) -> &'static str,
 }
 
 /// Every type.

@@ -19,12 +19,9 @@ use super::state::ServerState;
 
 /// A session that is not a connection's, and all that its commands need.
 pub struct Driver {
-    /// The node on which the commands run.
-    pub node: Handle,
-    /// The state of its server.
-    pub shared: Arc<ServerState>,
-    /// The session in which they run.
-    pub session: Session,
+    node: Handle,
+    shared: Arc<ServerState>,
+    session: Session,
 }
 
 impl Driver {
@@ -54,10 +51,32 @@ impl Driver {
         begin: impl FnOnce(&mut Context<'_>) -> Result<Outcome, Failure>,
     ) -> Result<Answer, Failure> {
         // The context may hold a shard lock, so it ends before the wait.
-        let outcome = {
-            let session = &mut self.session;
-            begin(&mut Context::new(&self.node, &self.shared, session))?
-        };
+        let outcome = begin(&mut self.context())?;
         outcome.settled().await
+    }
+
+    /// The node on which the commands run.
+    pub fn node(&self) -> &Handle {
+        &self.node
+    }
+
+    /// The state of its server.
+    pub fn shared(&self) -> &Arc<ServerState> {
+        &self.shared
+    }
+
+    /// The session in which they run.
+    pub fn session(&self) -> &Session {
+        &self.session
+    }
+
+    /// The session, to change it between two commands.
+    pub fn session_mut(&mut self) -> &mut Session {
+        &mut self.session
+    }
+
+    /// The context for its next command.
+    pub(crate) fn context(&mut self) -> Context<'_> {
+        Context::new(&self.node, &self.shared, &mut self.session)
     }
 }

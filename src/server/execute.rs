@@ -44,7 +44,7 @@ fn note_keys(context: &Context<'_>, args: &Args) {
         context
             .shared
             .monitor
-            .hot_keys
+            .hot_keys()
             .note(context.session.database, &keys);
     }
 }
@@ -58,7 +58,9 @@ impl Driver {
 
     /// The same for a caller that reads the answer, in the protocol of the session.
     pub async fn value(&mut self, command: Vec<Bytes>) -> Result<Value, Failure> {
-        self.call(command).await?.into_value(self.session.protocol)
+        self.call(command)
+            .await?
+            .into_value(self.session().protocol)
     }
 }
 
@@ -108,7 +110,7 @@ fn finish(
         ReplyMode::On | ReplyMode::SkipNext => true,
     };
     if let Some(batch) = context.session.transaction.batch() {
-        batch.is_answered = is_answered;
+        batch.set_answered(is_answered);
         replies.begin_exec(batch.commands());
     } else if !matches!(
         result,
@@ -252,7 +254,7 @@ fn perform(
         .session
         .transaction
         .batch()
-        .and_then(|batch| batch.reply.take());
+        .and_then(|batch| batch.take_reply());
     Tracked::run(context, row, args, from_primary.is_some());
     let moves = EarlierMoves::of(context, row, args);
     let outcome = match (from_primary, row.blocks) {
@@ -281,7 +283,7 @@ fn show(context: &Context<'_>, row: &Spec, args: &Args) {
         // The node of its client shows a command that the primary runs.
         true if !session.is_scripted => return,
         true => described(session.database, "lua", args.all()),
-        false => described(session.database, session.record.addr, args.all()),
+        false => described(session.database, session.record.addr(), args.all()),
     };
     match &session.script_lines {
         Some(lines) => lines.add(line),
@@ -294,7 +296,7 @@ pub(super) fn show_exec(context: &Context<'_>) {
     let (shared, session) = (context.shared, &context.session);
     if shared.watchers.are_there() {
         let exec = [Bytes::from_static(b"EXEC")];
-        let line = described(session.database, session.record.addr, &exec);
+        let line = described(session.database, session.record.addr(), &exec);
         shared.watchers.show(&line, &shared.client_memory);
     }
 }
@@ -342,7 +344,8 @@ fn refused(context: &mut Context<'_>, args: &Args, failure: Failure) -> Failure 
         context.session.transaction.abort();
         return failure;
     }
-    context.session.end_transaction();
+    context.session.transaction.forget();
+    context.session.show_transaction();
     failure.of_exec()
 }
 

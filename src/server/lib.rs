@@ -1,8 +1,12 @@
 //! Redis clients: the socket that they connect to and the commands that they send.
 //!
-//! The server uses a [`Handle`] and request types, and knows nothing of the cluster behind them. It
-//! gets its table of commands when it starts (`spec`). Each connection is one task (`connection`),
-//! which executes the commands that have arrived, a *burst*, and writes their replies together.
+//! The server reaches data through a [`Handle`] and request types, and does not know where a key is
+//! stored. It deals with other members only to ask all of them a question (`survey`), and to name
+//! one of them to Sentinel clients (`sentinel`).
+//!
+//! The server gets its table of commands when it starts (`spec`). Each connection is one task
+//! (`connection`), which executes the commands that have arrived, a *burst*, and writes their
+//! replies together.
 //!
 //! Every command is found, checked and permitted in one place (`execute`, `access`). Its body has
 //! one of two styles: it submits a request under the shard lock, or it is an async function that
@@ -129,7 +133,7 @@ pub async fn serve_table(
             () = stopping.cancelled() => break,
             Some(ended) = connections.join_next() => note_end(ended),
             accepted = ports.accept() => match accepted {
-                Ok(AcceptedClient { stream, addr, tls }) if connections.len() >= shared.clients_max() => {
+                Ok(AcceptedClient { stream, addr, tls }) if connections.len() >= shared.settings.clients_max() => {
                     shared.stats.rejected.one();
                     debug!(%addr, "client rejected: there are too many");
                     // A client with TLS could not read the reason before its handshake.
@@ -193,7 +197,7 @@ fn serve_messages(node: &Handle, shared: &Arc<ServerState>) -> AbortOnDropHandle
         tokio::join!(
             shared.event_setting.follow(&node),
             follow_limits(&node, &shared),
-            sentinel::tell_switches(&node, &shared.subscribers, &shared.is_sentinel)
+            sentinel::tell_switches(&node, &shared.subscribers, &shared.settings)
         );
     };
     AbortOnDropHandle::new(tokio::spawn(own_task(following)))
@@ -225,7 +229,7 @@ fn attach(handle: &Handle, shared: &Arc<ServerState>) {
     let monitor = Arc::clone(&shared.monitor);
     handle
         .hooks()
-        .report_latencies(Box::new(move || monitor.commands.latencies()));
+        .report_latencies(Box::new(move || monitor.commands().latencies()));
     let state = Arc::clone(shared);
     handle.serve_turns(shared.exec_lock.inner(), move |node, program| {
         Box::pin(primary::turn::run(node, Arc::clone(&state), program))
@@ -293,7 +297,7 @@ fn admit(
     debug!(%addr, "client connected");
     let registration = shared.register(addr, local_addr, node.lifecycle().stopping().child_token());
     let (node, shared) = (node.clone(), Arc::clone(shared));
-    registration.record.socket.show_socket(&stream);
+    registration.record().socket().show_socket(&stream);
     Ok(Connection::new((stream, tls), node, shared, registration))
 }
 

@@ -1,23 +1,18 @@
 //! State that all connections of one server share: its limits, the list of clients, and counters.
 
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use netdb_config::log::warn;
-use netdb_config::{ARGUMENT_BYTES_CEILING, ARGUMENT_BYTES_MAX, Config, DataLimits, Knob};
+use netdb_config::{ARGUMENT_BYTES_CEILING, ARGUMENT_BYTES_MAX, Config, DataLimits};
 use netdb_node::request::RequestError;
 use netdb_resp::{BULK_BYTES_CEILING, BULK_BYTES_MAX_DEFAULT, RequestLimits};
 use netdb_runtime::{Limiter, client_memory, script_memory};
-use parking_lot::Mutex;
-use rand::RngExt;
-use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use super::access::Access;
-pub use super::client_record::{ClientProfile, ClientRecord};
+pub use super::client_record::{ClientList, ClientProfile, ClientRecord};
 use super::connection::client_memory::ClientMemory;
 use super::connection::pause::ClientPause;
 use super::monitoring::{ClientStats, Measurements, TrafficTotals};
@@ -27,16 +22,11 @@ use super::pubsub::subscribers::Subscribers;
 use super::pubsub::tracking::Tracking;
 use super::pubsub::watchers::Watchers;
 use super::scripts::Scripts;
+pub use super::settings::ServerSettings;
 use super::shared_settings::{EventBits, SharedSetting};
 use super::spec::CommandTable;
 use super::transaction::exec_lock::ExecLock;
 use crate::pubsub::subscribers::SubscriptionKind::{Channel, Pattern};
-
-/// The ids of clients count up from a random number below this one. So they need no agreement, and
-/// those of two nodes, or of two starts, are too far apart to meet: a million clients of one overlap
-/// with a million of the other once in two billion cases. The other half of 2⁵³, up to which
-/// JavaScript and Lua count exactly, is room to count.
-const FIRST_ID_MAX: u64 = 1 << 52;
 
 /// How much of a node clients may use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -92,27 +82,11 @@ impl Default for ServerLimits {
     }
 }
 
-/// State of the server as a whole.
+/// The parts of a server. Each guards its own state.
 #[derive(Debug)]
 pub struct ServerState {
     /// The commands that this server was given.
     pub table: &'static CommandTable,
-    /// See [`ServerLimits::stall`].
-    pub(super) stall: Duration,
-    /// The limits for the commands of new connections.
-    pub request_limits: Mutex<RequestLimits>,
-    pub(super) clients_max: AtomicUsize,
-    pub(super) is_cluster_enabled: AtomicBool,
-    pub(super) answer_per_node: AtomicBool,
-    /// Whether a client has sent `SENTINEL`.
-    pub is_sentinel: AtomicBool,
-    /// The values that `CONFIG SET` has changed and `CONFIG REWRITE` has yet to write, one for each
-    /// setting. Both commands hold the lock while they work.
-    pub unsaved: tokio::sync::Mutex<Vec<(&'static Knob, String)>>,
-    /// The values that clients have given to settings of Redis which have no effect here.
-    pub inert_settings: Mutex<BTreeMap<&'static str, String>>,
-    /// Held while the order of the databases is read and replaced.
-    pub swapping: tokio::sync::Mutex<()>,
     /// The users and their rights.
     pub access: Access,
     /// The scripts and libraries of the cluster.
@@ -127,7 +101,8 @@ pub struct ServerState {
     pub tracking: Arc<Tracking>,
     /// The clients that have sent `MONITOR`.
     pub watchers: Watchers,
-    pub(super) blocked_moves: Arc<BlockedMoves>,
+    /// The moves for which clients are blocked.
+    pub blocked_moves: Arc<BlockedMoves>,
     /// The keyspace events that are published.
     pub events: Arc<Events>,
     /// Keeps them the same on all nodes.
@@ -140,26 +115,33 @@ pub struct ServerState {
     pub exec_lock: ExecLock,
     /// The memory that all clients take together.
     pub client_memory: Arc<ClientMemory>,
-    /// The current value of [`ServerLimits::idle`].
-    pub idle: watch::Sender<Duration>,
-    clients: Mutex<BTreeMap<u64, Arc<ClientRecord>>>,
-    last_id: AtomicU64,
-    warnings: Limiter,
+    /// The settings that may change while the server runs.
+    pub settings: ServerSettings,
+    /// The connected clients.
+    pub clients: ClientList,
+    /// Bounds the warnings about transactions.
+    pub warnings: Limiter,
 }
 
 /// A client's entry in the list; dropping it removes the client, however its task ended.
 #[derive(Debug)]
 pub struct Registration {
     shared: Arc<ServerState>,
+    record: Arc<ClientRecord>,
+}
+
+impl Registration {
     /// The client as others see it.
-    pub record: Arc<ClientRecord>,
+    pub fn record(&self) -> &Arc<ClientRecord> {
+        &self.record
+    }
 }
 
 impl Drop for Registration {
     fn drop(&mut self) {
-        self.shared.clients.lock().remove(&self.record.id);
-        self.shared.tracking.listener_gone(self.record.id);
-        self.shared.watchers.remove(self.record.id);
+        self.shared.clients.remove(self.record.id());
+        self.shared.tracking.listener_gone(self.record.id());
+        self.shared.watchers.remove(self.record.id());
     }
 }
 
@@ -172,29 +154,19 @@ impl ServerState {
             input_bytes: stats.input_bytes.value(),
             output_bytes: stats.output_bytes.value(),
         };
-        self.monitor.rates.sample(Instant::now(), sums);
+        self.monitor.rates().sample(Instant::now(), sums);
     }
 
     /// The state of a server without clients.
     pub fn new(limits: ServerLimits, access: Access) -> Self {
         let client_memory = Arc::new(ClientMemory::new(limits.memory_bytes_max));
         let subscribers = Arc::new(Subscribers::new(Arc::clone(&client_memory)));
-        let (table, events) = (access.table, Arc::<Events>::default());
+        let (table, events) = (access.table(), Arc::<Events>::default());
         Self {
             table,
-            idle: watch::Sender::new(limits.idle),
             tracking: Arc::new(Tracking::new(Arc::clone(&subscribers), &client_memory)),
             subscribers,
             client_memory,
-            stall: limits.stall,
-            request_limits: Mutex::new(limits.request),
-            clients_max: AtomicUsize::new(limits.clients_max),
-            is_cluster_enabled: AtomicBool::new(false),
-            answer_per_node: AtomicBool::new(false),
-            is_sentinel: AtomicBool::new(false),
-            unsaved: tokio::sync::Mutex::default(),
-            inert_settings: Mutex::default(),
-            swapping: tokio::sync::Mutex::default(),
             access,
             scripts: Scripts::new(limits.script_bytes_max),
             stats: ClientStats::default(),
@@ -206,8 +178,8 @@ impl ServerState {
             events,
             pause: ClientPause::default(),
             exec_lock: ExecLock::default(),
-            clients: Mutex::new(BTreeMap::new()),
-            last_id: AtomicU64::new(rand::rng().random_range(0..FIRST_ID_MAX)),
+            settings: ServerSettings::new(&limits),
+            clients: ClientList::default(),
             warnings: Limiter::default(),
         }
     }
@@ -219,28 +191,12 @@ impl ServerState {
         local_addr: SocketAddr,
         stop: CancellationToken,
     ) -> Registration {
-        let record = self.record(addr, local_addr, stop);
-        self.clients.lock().insert(record.id, Arc::clone(&record));
+        let record = self.clients.unlisted(addr, local_addr, stop);
+        self.clients.insert(Arc::clone(&record));
         Registration {
             shared: Arc::clone(self),
             record,
         }
-    }
-
-    /// A client under a new id that is not in the list.
-    pub(super) fn record(
-        &self,
-        addr: SocketAddr,
-        local_addr: SocketAddr,
-        stop: CancellationToken,
-    ) -> Arc<ClientRecord> {
-        let id = self.last_id.fetch_add(1, Ordering::Relaxed).wrapping_add(1);
-        ClientRecord::new(id, (addr, local_addr), stop)
-    }
-
-    /// A client for whom this node runs commands as the primary. It has no id here.
-    pub(super) fn stand_in(&self, addr: SocketAddr) -> Arc<ClientRecord> {
-        ClientRecord::new(0, (addr, addr), CancellationToken::new())
     }
 
     /// Says, now and then, that a transaction runs in steps.
@@ -250,53 +206,9 @@ impl ServerState {
         }
     }
 
-    /// Every connected client, oldest first.
-    pub fn clients(&self) -> Vec<Arc<ClientRecord>> {
-        self.clients.lock().values().cloned().collect()
-    }
-
-    /// The connected client with this id.
-    pub fn client(&self, id: u64) -> Option<Arc<ClientRecord>> {
-        self.clients.lock().get(&id).cloned()
-    }
-
-    /// The most connections at once.
-    pub fn clients_max(&self) -> usize {
-        self.clients_max.load(Ordering::Relaxed)
-    }
-
-    /// Whether `CLUSTER` describes the members.
-    pub fn is_cluster_enabled(&self) -> bool {
-        self.is_cluster_enabled.load(Ordering::Relaxed)
-    }
-
-    /// Whether counts of subscribers and lists of clients cover only this node. Clients for Redis
-    /// Cluster ask every node, and add up.
-    pub fn answers_per_node(&self) -> bool {
-        self.is_set_per_node() || self.is_cluster_enabled()
-    }
-
-    /// The setting `--answer-per-node`.
-    pub fn is_set_per_node(&self) -> bool {
-        self.answer_per_node.load(Ordering::Relaxed)
-    }
-
-    /// The kind of server, as `INFO` and `HELLO` name it. Clients that read `cluster` ask for slots.
-    pub fn mode(&self) -> &'static str {
-        match self.is_cluster_enabled() {
-            true => "cluster",
-            false => "standalone",
-        }
-    }
-
-    /// The number of connected clients.
-    pub fn client_count(&self) -> usize {
-        self.clients.lock().len()
-    }
-
     /// What monitoring shows of the clients, with the names of `INFO`.
     pub(super) fn counters(&self) -> Vec<(&'static str, u64)> {
-        let (stats, denied) = (&self.stats, &self.access.denied);
+        let (stats, denied) = (&self.stats, self.access.denied());
         vec![
             ("acl_access_denied_auth", denied.logins.value()),
             ("acl_access_denied_cmd", denied.commands.value()),
@@ -304,9 +216,9 @@ impl ServerState {
             ("acl_access_denied_channel", denied.channels.value()),
             ("expired_keys", stats.expired.value()),
             ("evicted_keys", stats.evicted.value()),
-            ("total_error_replies", self.monitor.errors.sum()),
-            ("connected_clients", self.client_count() as u64),
-            ("maxclients", self.clients_max() as u64),
+            ("total_error_replies", self.monitor.errors().sum()),
+            ("connected_clients", self.clients.count() as u64),
+            ("maxclients", self.settings.clients_max() as u64),
             ("mem_clients_normal", self.client_memory.bytes() as u64),
             ("mem_clients_max", self.client_memory.bytes_max() as u64),
             (

@@ -61,8 +61,7 @@ pub struct Changes {
     /// Whether data has a limit, and the weight of the rows that were written meanwhile.
     is_weighed: AtomicBool,
     weight: AtomicU64,
-    /// How often and how lately keys were used.
-    pub history: KeyHistory,
+    history: KeyHistory,
 }
 
 impl fmt::Debug for Changes {
@@ -159,5 +158,10 @@ impl Changes {
                 listener(None);
             }
         }
+    }
+
+    /// How often and how lately keys were used.
+    pub fn history(&self) -> &KeyHistory {
+        &self.history
     }
 }

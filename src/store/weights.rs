@@ -15,7 +15,7 @@ pub(crate) fn row_weight(name: &[u8], row: &Row) -> u64 {
 /// How the weights of the namespaces with a prefix have changed, with wrapping. It is not stored, so
 /// only its differences mean something, and any two are equal.
 #[derive(Clone, Debug, Default, Eq)]
-pub struct NamespaceGrowth(pub(crate) Counts<Namespace>);
+pub struct NamespaceGrowth(Counts<Namespace>);
 
 impl PartialEq for NamespaceGrowth {
     fn eq(&self, _: &Self) -> bool {
@@ -31,5 +31,9 @@ impl NamespaceGrowth {
             self.0
                 .change(namespace, |sum| sum.wrapping_add(new).wrapping_sub(gone));
         }
+    }
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (Namespace, u64)> {
+        self.0.iter()
     }
 }

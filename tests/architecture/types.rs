@@ -20,23 +20,7 @@ const EXEMPT: &[&str] = &[
 ];
 
 /// Like `EXEMPT`, while these types are being cut. An entry that excuses nothing fails the test.
-pub const BEING_CUT: &[&str] = &[
-    // The other crates.
-    "cli::",
-    "client::",
-    "commands::",
-    "config::",
-    "core::",
-    "disk::",
-    "gossip::",
-    "http::",
-    "lua::",
-    "raft::",
-    "repl::",
-    "resp::",
-    "server::",
-    "store::",
-];
+pub const BEING_CUT: &[&str] = &[];
 
 /// Types through which a shared reference can change a field, apart from the atomics.
 const LOCKS: &[&str] = &[

@@ -324,7 +324,7 @@ fn spread_voters_survive_the_home_and_an_operator_replaces_those_at_home() -> Pl
             let were_at_home = world
                 .placement()
                 .regions()
-                .is_some_and(|it| it.rule.voters == Home);
+                .is_some_and(|it| it.rule().voters() == Home);
             assert_eq!(world.data(2).decisions().lacks_primary(), were_at_home);
             if were_at_home {
                 world.with_data(2, |data, now, effects| {

@@ -23,12 +23,26 @@ SIGHUP it reopens the file of --log-file and reads its certificates again; it en
 /// The options of `netdb start`, as given.
 #[derive(Clone, Debug, Default)]
 pub struct StartArgs {
-    /// The settings that were given, each with its values.
-    pub given: Vec<(&'static Knob, Vec<String>)>,
+    given: Vec<(&'static Knob, Vec<String>)>,
     /// The configuration file.
-    pub config: Option<String>,
+    config: Option<String>,
+    is_check: bool,
+}
+
+impl StartArgs {
     /// Whether to print only the settings that would apply.
-    pub is_check: bool,
+    pub fn is_check(&self) -> bool {
+        self.is_check
+    }
+
+    /// The settings that were given, each with its values.
+    pub fn given(&self) -> &[(&'static Knob, Vec<String>)] {
+        &self.given
+    }
+
+    pub fn config(&self) -> Option<&str> {
+        self.config.as_deref()
+    }
 }
 
 /// The option that names the configuration file. It cannot stand in that file.

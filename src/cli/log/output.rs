@@ -8,8 +8,7 @@ use std::path::{Path, PathBuf};
 /// Standard error, or a file that log rotation may move away.
 #[derive(Debug)]
 pub struct LogOutput {
-    /// The open output.
-    pub file: File,
+    file: File,
     /// The path, if the output is a named file.
     path: Option<PathBuf>,
 }
@@ -63,6 +62,11 @@ impl LogOutput {
                 "cannot reopen the log file; the log goes on in the previous one"
             ),
         }
+    }
+
+    /// The open output.
+    pub fn file(&self) -> &File {
+        &self.file
     }
 }
 

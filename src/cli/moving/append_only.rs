@@ -28,10 +28,10 @@ fn postponed(at_ms: u64) -> u64 {
 pub async fn replay(paths: &[PathBuf], node: &Endpoint, room: &Path) -> Result<(), ExitError> {
     let scratch = ScratchNode::start(Config::local(), room).await?;
     let imported = async {
-        play(paths, &scratch.endpoint)
+        play(paths, scratch.endpoint())
             .await
             .map_err(|error| error.after("nothing was imported"))?;
-        copy(&scratch.endpoint, node).await
+        copy(scratch.endpoint(), node).await
     };
     let imported = imported.await;
     scratch.end().await;
@@ -74,7 +74,7 @@ async fn play(paths: &[PathBuf], scratch: &Endpoint) -> Result<(), ExitError> {
         }
         if paths.last() != Some(path) {
             pass.check_end()?;
-        } else if pass.is_cut || is_open {
+        } else if pass.is_cut() || is_open {
             say("The last command or transaction is incomplete, and is left out, as Redis does.")?;
         }
         destination.flushed().await?;
@@ -133,6 +133,6 @@ async fn copy(scratch: &Endpoint, node: &Endpoint) -> Result<(), ExitError> {
         destination.mend(database, values).await?;
     }
     // Each key was written once.
-    destination.mended = 0;
+    destination.forget_mended();
     destination.conclude(living).await
 }

@@ -29,7 +29,7 @@ impl SourceBelongings {
     /// Those of a source, each of whose `shards` has a limit of its own.
     pub async fn of(source: &Endpoint, shards: usize) -> Result<Self, ExitError> {
         let (mut link, mut all) = (DataLink::connect(source).await?, Self::default());
-        match users::read(&mut link.0.client).await {
+        match users::read(link.client()).await {
             Ok(lines) => all.users.extend(
                 lines
                     .into_iter()
@@ -101,7 +101,7 @@ impl SourceBelongings {
         }
         match self.users.is_empty() {
             true => Ok(()),
-            false => users::give(&mut link.0.client, &self.users).await,
+            false => users::give(link.client(), &self.users).await,
         }
     }
 }

@@ -63,8 +63,7 @@ pub struct UncomparedKeys {
     bytes: usize,
     /// The last key that was taken. Going on after it reaches every key.
     taken: Option<(u64, Bytes)>,
-    /// Whether any other key may have been written too.
-    pub are_all: bool,
+    are_all: bool,
 }
 
 impl UncomparedKeys {
@@ -103,6 +102,15 @@ impl UncomparedKeys {
             self.bytes -= KEY_OVERHEAD_BYTES + key.len();
         }
         Some((database, keys))
+    }
+
+    /// Whether any other key may have been written too.
+    pub fn are_all(&self) -> bool {
+        self.are_all
+    }
+
+    pub fn add_all(&mut self) {
+        self.are_all = true;
     }
 }
 

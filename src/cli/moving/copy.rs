@@ -61,7 +61,7 @@ impl<'a> KeyCopy<'a> {
                         .1
                         .is_none_or(|pattern| glob::matches(pattern, key))
             });
-            self.tour.tell(progress, purpose, self.tour.done, *begun);
+            self.tour.tell(progress, purpose, self.tour.done(), *begun);
         }
     }
 }

@@ -29,8 +29,7 @@ const FAILED_KEYS_MAX: usize = 100;
 
 pub struct ImportDestination {
     link: DataLink,
-    /// Whether the cluster may have keys of its own.
-    pub merges: bool,
+    merges: bool,
     pipeline: Vec<CommandWords>,
     pipeline_bytes: usize,
     /// The databases that the cluster is known to have.
@@ -41,16 +40,14 @@ pub struct ImportDestination {
     refusals: BTreeMap<Bytes, String>,
     /// The keys that still differed after they were copied again, with the reason.
     failed: BTreeMap<(u64, Bytes), String>,
-    /// The keys that were loaded.
-    pub loaded: u64,
-    /// The keys that were written because they differed.
-    pub mended: u64,
+    loaded: u64,
+    mended: u64,
 }
 
 impl ImportDestination {
     pub async fn connect(node: &Endpoint, merges: bool) -> Result<Self, ExitError> {
         let mut link = DataLink::connect(node).await?;
-        let keys = KeyTour::begin(&mut link).await?.total;
+        let keys = KeyTour::begin(&mut link).await?.total();
         if keys > 0 && !merges {
             return Err(ExitError::usage(format!(
                 "the cluster of {node} has {}; give --merge to keep those that the source lacks, \
@@ -104,7 +101,7 @@ impl ImportDestination {
             // After a refusal in a pipeline, writes would go to the wrong database.
             return self.flushed().await?.select(database).await;
         }
-        if std::mem::replace(&mut self.link.0.database, database) != database {
+        if self.link.turn_to(database) {
             self.write([select(database)]).await?;
         }
         Ok(())
@@ -131,8 +128,7 @@ impl ImportDestination {
         self.pipeline_bytes = 0;
         let replies = self
             .link
-            .0
-            .client
+            .client()
             .call_all(&commands)
             .await
             .map_err(ExitError::broken)?;
@@ -231,7 +227,7 @@ impl ImportDestination {
         for (key, value) in &differing {
             self.mended += 1;
             self.write([command("DEL", [key])]).await?;
-            let mut commands = ValueCommands::new(key.clone(), value.ends_at_ms);
+            let mut commands = ValueCommands::new(key.clone(), value.ends_at_ms());
             for part in value.parts() {
                 self.write(commands.add(part)).await?;
             }
@@ -280,12 +276,37 @@ impl ImportDestination {
     /// Says how the comparison with a source of so many keys has ended.
     pub async fn conclude(&mut self, keys: u64) -> Result<(), ExitError> {
         self.check()?;
-        let here = KeyTour::begin(self.flushed().await?).await?.total;
+        let here = KeyTour::begin(self.flushed().await?).await?.total();
         say(&format!(
             "No differences: the source has {}, netdb has {here}; {} had to be copied again.",
             counted(keys, "key"),
             self.mended
         ))
+    }
+
+    /// Whether the cluster may have keys of its own.
+    pub fn merges(&self) -> bool {
+        self.merges
+    }
+
+    /// The keys that were loaded.
+    pub fn loaded(&self) -> u64 {
+        self.loaded
+    }
+
+    /// The keys that were written because they differed.
+    pub fn mended(&self) -> u64 {
+        self.mended
+    }
+
+    /// Keeps writes that were no repairs out of the report.
+    pub fn forget_mended(&mut self) {
+        self.mended = 0;
+    }
+
+    /// Adds the repairs of a part of the import to the report.
+    pub fn add_mended(&mut self, part: &Self) {
+        self.mended += part.mended;
     }
 }
 

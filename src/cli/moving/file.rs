@@ -10,7 +10,7 @@ use netdb_resp::rdb::{RdbRecord, RdbValue};
 
 use super::append_only::replay;
 use super::destination::ImportDestination;
-use super::link::{KEYS_AT_ONCE, WEIGHT_AT_ONCE, keys_since};
+use super::link::{KEYS_AT_ONCE, WEIGHT_AT_ONCE};
 use super::manifest::files_of;
 use super::pass::FilePass;
 use crate::cli::failure::ExitError;
@@ -48,7 +48,7 @@ pub async fn import_files(
         destination.load(record).await?;
     }
     destination.flushed().await?;
-    say(&format!("Copied {}.", keys_since(pass.keys, pass.begun)))?;
+    say(&format!("Copied {}.", pass.summary()))?;
     let living = compare(FilePass::open(path, "comparing")?, &mut destination).await?;
     destination.conclude(living).await
 }
@@ -68,7 +68,10 @@ async fn compare(
         }
         match record {
             RdbRecord::Database(next) => database = next,
-            RdbRecord::Key(next, ends_at_ms) => (key, value.ends_at_ms) = (next, ends_at_ms),
+            RdbRecord::Key(next, ends_at_ms) => {
+                key = next;
+                value.set_expiry(ends_at_ms, false);
+            }
             RdbRecord::Parts(parts) => value.extend(parts).map_err(|error| pass.failure(&error))?,
             RdbRecord::KeyEnd => {
                 weight += value.weight();
@@ -79,6 +82,6 @@ async fn compare(
         }
     }
     destination.mend(database, wanted).await?;
-    say(&format!("Compared {}.", keys_since(pass.keys, pass.begun)))?;
+    say(&format!("Compared {}.", pass.summary()))?;
     Ok(living)
 }

@@ -4,7 +4,7 @@ use std::fmt::Display;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use netdb_client::{Greeting, Link, LinkError};
+use netdb_client::{Client, Greeting, Link, LinkError};
 use netdb_config::Endpoint;
 use netdb_repl::{counted, wall_ms};
 use netdb_resp::Value;
@@ -40,7 +40,7 @@ const REPEAT_PAUSE: Duration = Duration::from_millis(250);
 const SHOWN_KEY_BYTES: usize = 80;
 
 /// A connection that has logged in.
-pub struct DataLink(pub Link);
+pub struct DataLink(Link);
 
 impl DataLink {
     pub async fn connect(endpoint: &Endpoint) -> Result<Self, ExitError> {
@@ -55,7 +55,7 @@ impl DataLink {
 
     /// An error of this server.
     pub fn failure(&self, words: impl Display) -> ExitError {
-        failure(words, &self.0.endpoint)
+        failure(words, self.0.endpoint())
     }
 
     /// Runs a command that may be repeated; it must succeed.
@@ -71,13 +71,13 @@ impl DataLink {
         let passes = |reply: &Value| matches!(reply, Value::Error(words) if PASSING.iter().any(|code| words.starts_with(code)));
         let begun = Instant::now();
         loop {
-            match self.0.client.call_all(commands).await {
+            match self.0.client().call_all(commands).await {
                 Ok(replies) if !replies.iter().any(passes) => return Ok(replies),
                 last if begun.elapsed() >= REPEAT_TIME => return last.map_err(ExitError::broken),
                 Ok(_) => {}
                 Err(_) => {
                     let renewed = self.0.reconnect().await;
-                    renewed.map_err(|error| broken(error, &self.0.endpoint))?;
+                    renewed.map_err(|error| broken(error, self.0.endpoint()))?;
                 }
             }
             tokio::time::sleep(REPEAT_PAUSE).await;
@@ -85,11 +85,11 @@ impl DataLink {
     }
 
     pub async fn select(&mut self, database: u64) -> Result<(), ExitError> {
-        if self.0.database != database {
+        if self.0.database() != database {
             self.ask(select(database))
                 .await
                 .map_err(|error| error.of(&format!("database {database}")))?;
-            self.0.database = database;
+            self.0.note_database(database);
         }
         Ok(())
     }
@@ -143,6 +143,21 @@ impl DataLink {
             }
         }
     }
+
+    pub fn client(&mut self) -> &mut Client {
+        self.0.client()
+    }
+
+    pub fn into_client(self) -> Client {
+        self.0.into_parts().0
+    }
+
+    /// Notes the database that a pipeline is about to select. Returns whether it is another one.
+    pub fn turn_to(&mut self, database: u64) -> bool {
+        let is_other = self.0.database() != database;
+        self.0.note_database(database);
+        is_other
+    }
 }
 
 fn broken(error: LinkError, endpoint: &Endpoint) -> ExitError {
@@ -170,10 +185,8 @@ pub struct KeyTour {
     /// The databases that are left, the current one last.
     databases: Vec<u64>,
     cursor: Option<Bytes>,
-    /// The number of keys at the beginning.
-    pub total: u64,
-    /// The number of keys so far.
-    pub done: u64,
+    total: u64,
+    done: u64,
 }
 
 impl KeyTour {
@@ -184,7 +197,7 @@ impl KeyTour {
                 // The server has fewer databases.
                 Some(Value::Error(words)) if database > 0 && words.starts_with("ERR") => break,
                 Some(Value::Error(words)) => return Err(link.failure(words)),
-                _ => link.0.database = database,
+                _ => link.0.note_database(database),
             }
             if let Value::Integer(size @ 1..) = link.ask(command("DBSIZE", [])).await? {
                 databases.insert(0, database);
@@ -225,6 +238,16 @@ impl KeyTour {
         self.cursor = cursor;
         self.done += keys.len() as u64;
         Ok(Some((database, keys)))
+    }
+
+    /// The number of keys at the beginning.
+    pub fn total(&self) -> u64 {
+        self.total
+    }
+
+    /// The number of keys so far.
+    pub fn done(&self) -> u64 {
+        self.done
     }
 }
 

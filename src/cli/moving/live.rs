@@ -28,18 +28,17 @@ const TELL_EVERY: u64 = 256;
 pub struct LiveImport {
     replica: RedisReplica,
     source: DataLink,
-    pub destination: ImportDestination,
+    destination: ImportDestination,
     /// The keys of the source at the beginning.
     total: u64,
     /// The database of the next change.
     database: u64,
     /// Changes in that database that are not sent yet.
     stretch: ChangeStretch,
-    pub uncompared: UncomparedKeys,
+    uncompared: UncomparedKeys,
     compare_at: Instant,
-    pub changes: u64,
-    /// When the last change arrived that an expiry cannot have caused.
-    pub written: Instant,
+    changes: u64,
+    written: Instant,
     progress: ProgressBar,
 }
 
@@ -50,7 +49,7 @@ impl LiveImport {
         destination: ImportDestination,
     ) -> Result<Self, ExitError> {
         let mut link = DataLink::connect(source).await?;
-        let total = KeyTour::begin(&mut link).await?.total;
+        let total = KeyTour::begin(&mut link).await?.total();
         say(&format!(
             "{source} has {}. Waiting for its snapshot.",
             counted(total, "key")
@@ -102,14 +101,14 @@ impl LiveImport {
     /// The number of keys in the source.
     pub async fn count_keys(&mut self) -> Result<u64, ExitError> {
         self.progress.clear();
-        Ok(KeyTour::begin(&mut self.source).await?.total)
+        Ok(KeyTour::begin(&mut self.source).await?.total())
     }
 
     async fn copy(&mut self, total: u64) -> Result<(), ExitError> {
         let begun = Instant::now();
         self.keep_connected().await?;
         while let Some(record) = self.replica.record().await? {
-            let loaded = self.destination.loaded;
+            let loaded = self.destination.loaded();
             if record == RdbRecord::KeyEnd && loaded.is_multiple_of(TELL_EVERY) {
                 self.progress
                     .tell("copying", loaded, total, &keys_since(loaded, begun));
@@ -117,10 +116,10 @@ impl LiveImport {
             self.destination.load(record).await?;
         }
         self.destination.flushed().await?;
-        self.database = self.replica.snapshot.database_of_changes();
+        self.database = self.replica.snapshot().database_of_changes();
         self.say(&format!(
             "Copied {}.",
-            keys_since(self.destination.loaded, begun)
+            keys_since(self.destination.loaded(), begun)
         ))
     }
 
@@ -140,7 +139,7 @@ impl LiveImport {
         for (database, key) in self.destination.failed_keys() {
             self.uncompared.add(*database, key);
         }
-        if self.uncompared.are_all {
+        if self.uncompared.are_all() {
             self.uncompared = UncomparedKeys::default();
             self.compare_all().await?;
             self.compare_own_keys().await?;
@@ -172,14 +171,14 @@ impl LiveImport {
             self.catch_up().await?;
             keys.retain(|key| !self.uncompared.contains(database, key));
             self.mend(database, keys).await?;
-            walk.tell(&mut self.progress, "comparing", walk.done, begun);
+            walk.tell(&mut self.progress, "comparing", walk.done(), begun);
         }
-        self.say(&format!("Compared {}.", keys_since(walk.done, begun)))
+        self.say(&format!("Compared {}.", keys_since(walk.done(), begun)))
     }
 
     /// Finds keys that the source no longer has.
     async fn compare_own_keys(&mut self) -> Result<(), ExitError> {
-        if self.destination.merges {
+        if self.destination.merges() {
             return Ok(());
         }
         let (begun, mut walk) = (
@@ -188,7 +187,7 @@ impl LiveImport {
         );
         while let Some((database, keys)) = walk.next(self.destination.flushed().await?).await? {
             self.mend(database, keys).await?;
-            walk.tell(&mut self.progress, "comparing back", walk.done, begun);
+            walk.tell(&mut self.progress, "comparing back", walk.done(), begun);
         }
         Ok(())
     }
@@ -206,11 +205,11 @@ impl LiveImport {
     pub async fn catch_up(&mut self) -> Result<Duration, ExitError> {
         let (begun, goal) = (Instant::now(), self.source_offset().await?);
         self.keep_connected().await?;
-        while self.replica.offset < goal {
+        while self.replica.offset() < goal {
             if (self.changes + 1).is_multiple_of(TELL_EVERY) && begun.elapsed() > IN_STEP_TIME {
                 self.progress.wait(&format!(
                     "catching up: {} behind",
-                    bytes(goal - self.replica.offset)
+                    bytes(goal - self.replica.offset())
                 ));
             }
             let change = self.replica.change().await?;
@@ -232,7 +231,7 @@ impl LiveImport {
         }
         let offset = field("master_repl_offset:").and_then(|offset| offset.parse().ok());
         offset
-            .filter(|offset| *offset >= self.replica.offset)
+            .filter(|offset| *offset >= self.replica.offset())
             .ok_or_else(|| {
                 self.source
                     .failure("it has lost its history, as after a restart")
@@ -250,7 +249,7 @@ impl LiveImport {
                     database.ok_or_else(|| self.source.failure("it selects no database"))?;
                 return Ok(());
             }
-            b"flushall" | b"flushdb" | b"swapdb" if self.destination.merges => {
+            b"flushall" | b"flushdb" | b"swapdb" if self.destination.merges() => {
                 let name = change[0].escape_ascii();
                 return Err(self.source.failure(format!(
                     "it ran {name}, which would also hit the keys that --merge keeps, or those of other shards"
@@ -265,7 +264,7 @@ impl LiveImport {
             Some(keys) => keys
                 .into_iter()
                 .for_each(|(database, key)| self.uncompared.add(database, key)),
-            None => self.uncompared.are_all = true,
+            None => self.uncompared.add_all(),
         }
         self.changes += 1;
         self.destination.select(self.database).await?;
@@ -275,5 +274,22 @@ impl LiveImport {
     fn say(&mut self, line: &str) -> Result<(), ExitError> {
         self.progress.clear();
         say(line)
+    }
+
+    pub fn destination(&self) -> &ImportDestination {
+        &self.destination
+    }
+
+    pub fn changes(&self) -> u64 {
+        self.changes
+    }
+
+    /// When the last change arrived that an expiry cannot have caused.
+    pub fn written(&self) -> Instant {
+        self.written
+    }
+
+    pub fn uncompared(&self) -> &UncomparedKeys {
+        &self.uncompared
     }
 }

@@ -32,10 +32,9 @@ pub struct FilePass<'a> {
     length: u64,
     buffer: BytesMut,
     decoder: RdbDecoder,
-    /// Whether the file ends within a command.
-    pub is_cut: bool,
-    pub keys: u64,
-    pub begun: Instant,
+    is_cut: bool,
+    keys: u64,
+    begun: Instant,
     progress: ProgressBar,
 }
 
@@ -163,5 +162,15 @@ impl<'a> FilePass<'a> {
 
     pub fn failure(&self, error: &RdbError) -> ExitError {
         unreadable(&self.decoder, error).of(&self.path.to_string_lossy())
+    }
+
+    /// Whether the file ends within a command.
+    pub fn is_cut(&self) -> bool {
+        self.is_cut
+    }
+
+    /// How many keys were read, and how fast.
+    pub fn summary(&self) -> String {
+        keys_since(self.keys, self.begun)
     }
 }

@@ -22,12 +22,12 @@ pub struct RedisReplica {
     source: Endpoint,
     spool: Spool,
     buffer: BytesMut,
-    pub snapshot: RdbDecoder,
+    snapshot: RdbDecoder,
     /// The line before the snapshot: its length, or the mark that follows it.
     frame: String,
     /// The source's name for its history, and the bytes of it that have been read.
     history: String,
-    pub offset: u64,
+    offset: u64,
 }
 
 impl RedisReplica {
@@ -161,10 +161,18 @@ impl RedisReplica {
     fn failure(&self, words: impl Display) -> ExitError {
         ExitError::broken(format!("{}: {words}", self.source))
     }
+
+    pub fn snapshot(&self) -> &RdbDecoder {
+        &self.snapshot
+    }
+
+    pub fn offset(&self) -> u64 {
+        self.offset
+    }
 }
 
 async fn request(source: &Endpoint, history: &str, offset: &str) -> Result<Spool, ExitError> {
-    let mut client = DataLink::connect(source).await?.0.client;
+    let mut client = DataLink::connect(source).await?.into_client();
     // With `eof` the source needs no disk. Valkey sends the expiries of fields only to a replica of
     // version 9. Older servers refuse these, and work without.
     let abilities = [

@@ -105,11 +105,9 @@ async fn copy_all(
     let (mut keys, mut changes) = (0, 0);
     for import in &mut imports {
         keys += import.count_keys().await?;
-        import.destination.check().map_err(incomplete)?;
-        (changes, whole.mended) = (
-            changes + import.changes,
-            whole.mended + import.destination.mended,
-        );
+        import.destination().check().map_err(incomplete)?;
+        changes += import.changes();
+        whole.add_mended(import.destination());
     }
     say(&format!("Followed {}.", counted(changes, "change")))?;
     if !args.with_settings {
@@ -159,7 +157,7 @@ async fn follow(imports: &mut [LiveImport], phase: &Cell<ImportPhase>) -> Result
     let written = |imports: &[LiveImport]| {
         imports
             .iter()
-            .map(|one| one.written)
+            .map(LiveImport::written)
             .max()
             .unwrap_or_else(Instant::now)
     };
@@ -171,8 +169,8 @@ async fn follow(imports: &mut [LiveImport], phase: &Cell<ImportPhase>) -> Result
             import.catch_up().await?;
             import.compare_some().await?;
             (changes, uncompared) = (
-                changes + import.changes,
-                uncompared + import.uncompared.count(),
+                changes + import.changes(),
+                uncompared + import.uncompared().count(),
             );
         }
         let state = match phase.get() {

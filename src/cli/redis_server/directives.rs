@@ -44,7 +44,7 @@ impl Directive {
 /// The directives that are not dealt with yet, in their order.
 #[derive(Default)]
 pub struct Directives {
-    pub all: Vec<Directive>,
+    all: Vec<Directive>,
     files: usize,
 }
 
@@ -184,6 +184,14 @@ impl Directives {
             _ => Err(one.refused("it takes yes or no")),
         };
         self.take(name).map(is_on).transpose()
+    }
+
+    pub fn all(&self) -> &[Directive] {
+        &self.all
+    }
+
+    pub fn extend(&mut self, more: impl IntoIterator<Item = Directive>) {
+        self.all.extend(more);
     }
 }
 

@@ -70,11 +70,11 @@ pub fn settings(
     );
     let is_append_only = directives.is_on("appendonly")?.unwrap_or(false);
     let found = data_of_redis(&mut directives, is_append_only)?;
-    let last_save = directives.all.iter().rfind(|one| one.name == "save");
+    let last_save = directives.all().iter().rfind(|one| one.name == "save");
     let wants_no_disk =
         !is_append_only && last_save.is_some_and(|save| save.values.concat().is_empty());
     let (mut given, mut notes) = (Settings::default(), Vec::new());
-    while let Some(name) = directives.all.first().map(|first| first.name.clone()) {
+    while let Some(name) = directives.all().first().map(|first| first.name.clone()) {
         let same = directives.take_all(&name);
         match layer_of(&same)? {
             Some(mut layer) => {

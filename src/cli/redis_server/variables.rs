@@ -66,17 +66,17 @@ pub fn directives(environment: &Environment) -> Result<Directives, ExitError> {
         )
     };
     if is_among(ALLOW_EMPTY_PASSWORD, YES)? {
-        directives.all.push(of(
+        directives.extend([of(
             ALLOW_EMPTY_PASSWORD.to_owned(),
             "protected-mode",
             "no".to_owned(),
-        ));
+        )]);
     }
     for prefix in REDIS_PREFIXES {
         let named = |rest| format!("{prefix}{rest}");
         for (rest, values, name, value) in CHOICES {
             if is_among(&named(rest), values)? {
-                directives.all.push(of(named(rest), name, value.to_owned()));
+                directives.extend([of(named(rest), name, value.to_owned())]);
             }
         }
         let has_tls = is_among(&named("TLS_ENABLED"), YES)?;
@@ -84,7 +84,7 @@ pub fn directives(environment: &Environment) -> Result<Directives, ExitError> {
             .into_iter()
             .chain(WITH_TLS.into_iter().filter(|_| has_tls))
         {
-            directives.all.extend(
+            directives.extend(
                 environment
                     .text(&named(rest))?
                     .map(|value| of(named(rest), name, value)),

@@ -16,25 +16,63 @@ use netdb_runtime::{Program, UsersFile};
 use parking_lot::Mutex;
 use tempfile::NamedTempFile;
 
-use super::files;
 use super::last_password::PasswordRecord;
+use super::{StartSettings, files};
 use crate::cli::failure::ExitError;
 use crate::cli::log::{self, FilterHandle};
 
 /// The process of `netdb start`.
 pub struct NodeProcess {
     /// The file of `--config`.
-    pub file: Option<PathBuf>,
-    pub aclfile: Option<Arc<AclFile>>,
+    file: Option<PathBuf>,
+    aclfile: Option<Arc<AclFile>>,
     /// Where the settings of this start came from.
-    pub sources: Sources,
-    pub filter: FilterHandle,
-    pub filter_text: Mutex<String>,
+    sources: Sources,
+    filter: FilterHandle,
+    filter_text: Mutex<String>,
     /// Further sockets for clients, until the server takes them.
-    pub listeners: Mutex<Vec<OwnedFd>>,
-    pub is_importing: AtomicBool,
+    listeners: Mutex<Vec<OwnedFd>>,
+    is_importing: AtomicBool,
     /// The password of this start, if it has changed.
-    pub new_password: Option<PasswordRecord>,
+    new_password: Option<PasswordRecord>,
+}
+
+impl NodeProcess {
+    pub fn new(plan: &StartSettings, filter: FilterHandle, filter_text: &str) -> Self {
+        Self {
+            file: plan.file.clone(),
+            aclfile: plan.aclfile.clone(),
+            sources: plan.settings.sources.clone(),
+            filter,
+            filter_text: filter_text.to_owned().into(),
+            listeners: Mutex::default(),
+            is_importing: AtomicBool::new(false),
+            new_password: None,
+        }
+    }
+
+    /// Adds what is known only once the node has started.
+    pub fn begin(
+        &mut self,
+        listeners: Vec<OwnedFd>,
+        is_importing: bool,
+        new_password: Option<PasswordRecord>,
+    ) {
+        self.listeners = listeners.into();
+        self.is_importing = is_importing.into();
+        self.new_password = new_password;
+    }
+
+    /// Waits until the cluster has the password of this start, if that has changed.
+    pub async fn password_adopted(&self) {
+        if let Some(password) = &self.new_password {
+            password.adopted().await;
+        }
+    }
+
+    pub fn end_import(&self) {
+        self.is_importing.store(false, Ordering::Release);
+    }
 }
 
 impl Program for NodeProcess {

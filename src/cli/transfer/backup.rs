@@ -48,7 +48,7 @@ async fn take(
     mut target: Target,
     has_users: bool,
 ) -> Result<[String; 2], ExitError> {
-    let path = target.path.display().to_string();
+    let path = target.path().display().to_string();
     let begun = Instant::now();
     let mut progress = ProgressBar::new();
     let work = Work {
@@ -59,7 +59,7 @@ async fn take(
     let header = header(Named::of(reply)?)?;
     let libraries = libraries_of(node).await?;
     let users = match has_users {
-        true => users::read(&mut Steps::connect(node).await?.client).await?,
+        true => users::read(Steps::connect(node).await?.client()).await?,
         false => Vec::new(),
     };
     nodes.cover(0..header.partitions, &mut progress).await?;

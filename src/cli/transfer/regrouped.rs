@@ -55,7 +55,12 @@ impl RegroupedBackup {
                     all.put(partition, false, &rows)?;
                 }
             }
-            progress.tell("sorting", source.read, source.length, &bytes(source.read));
+            progress.tell(
+                "sorting",
+                source.position(),
+                source.length(),
+                &bytes(source.position()),
+            );
         }
         for (partition, (rows, end)) in (0..header.partitions).zip(regrouping.finish()) {
             if let Some(rows) = rows {

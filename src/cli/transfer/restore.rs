@@ -51,7 +51,7 @@ pub fn restore(node: &Endpoint, args: &RestoreArgs) -> Result<u8, ExitError> {
 /// A backup that was read to its end, and is whole.
 pub struct CheckedBackup {
     source: BackupFile,
-    pub outline: BackupOutline,
+    outline: BackupOutline,
 }
 
 impl CheckedBackup {
@@ -85,7 +85,7 @@ impl CheckedBackup {
         let covered = nodes.cover(0..header.partitions, &mut progress).await;
         covered.map_err(nothing)?;
         offer_order(node, header.databases).await.map_err(nothing)?;
-        let length = source.length;
+        let length = source.length();
         let next = || match &mut regrouped {
             Some(regrouped) => regrouped.next(),
             None => source.next(),
@@ -110,12 +110,16 @@ impl CheckedBackup {
                 .map_err(late)?;
         }
         match args.users {
-            true => users::give(&mut Steps::connect(node).await?.client, &self.outline.users)
+            true => users::give(Steps::connect(node).await?.client(), &self.outline.users)
                 .await
                 .map_err(late),
             false if self.outline.users.is_empty() => Ok(()),
             false => say("The backup has users too; --users restores them."),
         }
+    }
+
+    pub fn outline(&self) -> &BackupOutline {
+        &self.outline
     }
 }
 

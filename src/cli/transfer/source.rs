@@ -20,9 +20,8 @@ pub struct BackupFile {
     reader: BackupReader,
     buffer: BytesMut,
     /// Bytes read so far.
-    pub read: u64,
-    /// Length of the file in bytes.
-    pub length: u64,
+    read: u64,
+    length: u64,
 }
 
 impl BackupFile {
@@ -108,6 +107,16 @@ impl BackupFile {
             flaw @ Flaw::Format(_) => format!("{path} cannot be read: {flaw}"),
             _ => format!("{path} is damaged at {damage}"),
         })
+    }
+
+    /// Length of the file in bytes.
+    pub fn length(&self) -> u64 {
+        self.length
+    }
+
+    /// The bytes that were read so far.
+    pub fn position(&self) -> u64 {
+        self.read
     }
 }
 

@@ -13,7 +13,7 @@ use crate::cli::failure::ExitError;
 
 /// A connection to the node. The backup or restore on the node ends with it.
 pub struct Steps {
-    pub client: Client,
+    client: Client,
 }
 
 impl Steps {
@@ -32,7 +32,7 @@ impl Steps {
                 format!("{endpoint}: {}", refusal(&words))
             }
         });
-        let client = link.map_err(ExitError::broken)?.client;
+        let client = link.map_err(ExitError::broken)?.into_parts().0;
         Ok(Self { client })
     }
 
@@ -56,6 +56,10 @@ impl Steps {
     pub async fn function(&mut self, words: [&[u8]; 2]) -> Result<Value, ExitError> {
         let command = [b"FUNCTION", words[0], words[1]];
         self.client.call(&command).await.map_err(ExitError::broken)
+    }
+
+    pub fn client(&mut self) -> &mut Client {
+        &mut self.client
     }
 }
 

@@ -10,8 +10,7 @@ use crate::cli::remote::say_aside;
 
 /// An incomplete file. It is removed if it is dropped before it is [kept](Self::keep).
 pub struct Target {
-    /// Where it will be.
-    pub path: PathBuf,
+    path: PathBuf,
     temporary: PathBuf,
     file: File,
     replaces: bool,
@@ -147,6 +146,11 @@ impl Target {
         let directory = self.temporary.parent().unwrap_or(&self.temporary);
         let synced = File::open(directory).and_then(|directory| directory.sync_all());
         synced.map_err(|error| broken(directory, &error))
+    }
+
+    /// Where it will be.
+    pub fn path(&self) -> &Path {
+        &self.path
     }
 }
 

@@ -29,7 +29,7 @@ pub fn verify(path: &Path) -> Result<u8, ExitError> {
         path.display(),
         counted(totals.versions, "value"),
         counted(totals.partitions, "partition"),
-        bytes(source.read)
+        bytes(source.position())
     ))?;
     say(&format!(
         "Backup of {}, by netdb {}; key placement {}, hash seed {}.",
@@ -71,7 +71,12 @@ pub fn check(
             BackupPart::Users(found) => outline.users = found,
             _ => {}
         }
-        progress.tell("checking", source.read, source.length, &bytes(source.read));
+        progress.tell(
+            "checking",
+            source.position(),
+            source.length(),
+            &bytes(source.position()),
+        );
     }
     progress.clear();
     Ok(outline)

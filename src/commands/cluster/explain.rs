@@ -35,7 +35,7 @@ pub(super) struct OwnerCopy {
 }
 
 fn explain(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
-    let (key, node) = (context.stored_key(args.take(1)), context.worker().node);
+    let (key, node) = (context.stored_key(args.take(1)), context.node.clone());
     Ok(Outcome::work(async move {
         let OwnersView {
             partition,

@@ -165,8 +165,8 @@ fn status(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
     let counters = status.counters.iter();
     let counters = counters.map(|(name, count)| (*name, Value::number(*count)));
     let clients = [
-        ("connected_clients", Value::number(shared.client_count())),
-        ("maxclients", Value::number(shared.clients_max())),
+        ("connected_clients", Value::number(shared.clients.count())),
+        ("maxclients", Value::number(shared.settings.clients_max())),
         ("client_access", Value::bulk(shared.access.word())),
     ];
     let group = decisions::status_fields(&context.node.operator().decisions());

@@ -130,7 +130,7 @@ fn restore_databases(context: &Context<'_>, order: &[u8]) -> Result<Outcome, Fai
     }
     let (node, shared) = context.detached();
     Ok(Outcome::work(async move {
-        let _alone = shared.swapping.lock().await;
+        let _alone = shared.settings.lock_database_order().await;
         let stored = node
             .requests()
             .stored_database_order(ConsistencyLevel::Quorum)
@@ -154,7 +154,7 @@ fn restore_databases(context: &Context<'_>, order: &[u8]) -> Result<Outcome, Fai
 
 fn answer(context: &mut Context<'_>, request: TransferRequest) -> Result<Outcome, Failure> {
     context.session.transfers = true;
-    let client = context.session.record.id;
+    let client = context.session.record.id();
     let reply = context.node.requests().transfer(client, request);
     let reply = reply.map_err(|error| failure(&error))?;
     Ok(match reply {
@@ -192,7 +192,7 @@ fn answer(context: &mut Context<'_>, request: TransferRequest) -> Result<Outcome
 /// slow. Null if the client has `gone`: its restore ends then.
 fn go_on(context: &Context<'_>, mut request: TransferRequest) -> Outcome {
     let (node, record) = (context.node.clone(), &context.session.record);
-    let (client, gone) = (record.id, record.gone.clone());
+    let (client, gone) = (record.id(), record.gone().clone());
     Outcome::work(async move {
         loop {
             if timeout(LOOK_AGAIN, gone.cancelled()).await.is_ok() {

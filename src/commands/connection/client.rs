@@ -13,8 +13,8 @@ use netdb_server::survey::{Whom, gather};
 
 use super::client_kill::{self, NODE, select_node, select_type};
 use super::{client_pause, tracking};
-use crate::options::{ON_AND_OFF, OptionReader, is_first_of};
 use crate::elements::arguments::at_least;
+use crate::options::{ON_AND_OFF, OptionReader, is_first_of};
 use crate::rows::{ADMIN, CONNECTION, flags};
 use crate::server::help;
 
@@ -32,7 +32,7 @@ pub(super) const SUBCOMMANDS: &[Spec] = &[
     help::HELP,
     BASE.command("id", CONNECTION)
         .summary("Returns the unique client id of the connection.")
-        .run(|context, _| Ok(Value::number(context.session.record.id).into())),
+        .run(|context, _| Ok(Value::number(context.session.record.id()).into())),
     BASE.command("info", CONNECTION)
         .summary("Returns information about the connection.")
         .run(client_info),
@@ -89,7 +89,7 @@ pub(super) const SUBCOMMANDS: &[Spec] = &[
 const ON_OR_OFF: Arg = Arg::one_of("enabled", ON_AND_OFF);
 
 fn client_getname(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
-    let name = context.session.record.profile.lock().name.clone();
+    let name = context.session.record.profile().name.clone();
     Ok(if name.is_empty() {
         Value::Null.into()
     } else {
@@ -100,13 +100,13 @@ fn client_getname(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Fa
 fn client_setname(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
     let name = args.take(2);
     check_name(&name, "Client names")?;
-    context.session.record.profile.lock().name = name;
+    context.session.record.profile().name = name;
     Ok(Outcome::OK)
 }
 
 fn client_setinfo(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
     let value = args.take(3);
-    let mut profile = context.session.record.profile.lock();
+    let mut profile = context.session.record.profile();
     if args.is(2, "lib-name") {
         check_name(&value, "lib-name")?;
         profile.library = value;

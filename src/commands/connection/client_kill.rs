@@ -13,8 +13,8 @@ use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
 use netdb_server::survey::question::{MemberAnswer, MemberQuestion};
 use netdb_server::survey::{Whom, gather};
 
-use crate::options::{OptionReader, is_first_of};
 use crate::elements::arguments::at_least;
+use crate::options::{OptionReader, is_first_of};
 use crate::rows::ADMIN;
 
 /// The row among the subcommands of `CLIENT`.
@@ -59,7 +59,7 @@ pub(super) const NODE: Arg = Arg::option("node", "string", "NODE");
 
 /// The filters after `CLIENT KILL`, and who is asked.
 fn parse(context: &Context<'_>, args: &mut Args) -> Result<(ClientFilter, Whom), Failure> {
-    let me = context.session.record.id;
+    let me = context.session.record.id();
     let mut filter = ClientFilter {
         spared: Some(me),
         ..ClientFilter::default()
@@ -152,7 +152,7 @@ fn kill(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> 
     // The client's own connection ends only after the reply.
     let kills_own = filter.includes(context.node, &context.session.record);
     context.session.closing |= kills_own;
-    filter.spared = Some(context.session.record.id);
+    filter.spared = Some(context.session.record.id());
     let join = move |answers: Vec<MemberAnswer>| {
         let killed = MemberAnswer::sum(&answers).saturating_add(kills_own.into());
         match is_old_form {

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use netdb_config::USER_DEFAULT;
 use netdb_resp::{Protocol, Value};
 use netdb_server::failure::{Failure, quoted};
-use netdb_server::spec::{Arg, Args, CommandFlags, Context, Outcome, ReplyMode, Spec};
+use netdb_server::spec::{Arg, Args, CommandFlags, Context, Outcome, ReplyMode, Session, Spec};
 use netdb_server::state::ClientRecord;
 
 use super::client;
@@ -82,7 +82,7 @@ fn quit(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
 }
 
 fn reset(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
-    context.session.end_transaction();
+    netdb_server::transaction::exec::forget(context.session);
     context.session.replies = ReplyMode::On;
     context.session.consistency = None;
     context.session.causal_session.set_counter_mode(None);
@@ -90,11 +90,11 @@ fn reset(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
     context.session.show_database();
     context.session.subscriptions.clear();
     context.session.show_subscriptions();
-    context.shared.watchers.remove(context.session.record.id);
+    context.shared.watchers.remove(context.session.record.id());
     context.session.tracked = None;
     context.session.show_tracking();
-    context.session.set_protocol(Protocol::Resp2);
-    context.session.record.profile.lock().name = Bytes::new();
+    set_protocol(context.session, Protocol::Resp2);
+    context.session.record.profile().name = Bytes::new();
     context.shared.access.begin(context.session);
     Ok(Value::simple("RESET").into())
 }
@@ -159,11 +159,16 @@ fn hello(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure>
              the RESP protocol version at the same time",
         ));
     }
-    context.session.set_protocol(protocol);
+    set_protocol(context.session, protocol);
     if let Some(name) = name {
-        context.session.record.profile.lock().name = name;
+        context.session.record.profile().name = name;
     }
-    Ok(greeting(&context.session.record, protocol, context.shared.mode()).into())
+    Ok(greeting(
+        &context.session.record,
+        protocol,
+        context.shared.settings.mode(),
+    )
+    .into())
 }
 
 /// The reply to `HELLO`.
@@ -173,9 +178,18 @@ fn greeting(record: &ClientRecord, protocol: Protocol, mode: &'static str) -> Va
         ("version", Value::bulk(netdb_resp::REDIS_VERSION)),
         ("netdb_version", Value::bulk(env!("CARGO_PKG_VERSION"))),
         ("proto", Value::Integer(protocol.number())),
-        ("id", Value::number(record.id)),
+        ("id", Value::number(record.id())),
         ("mode", Value::bulk(mode)),
         ("role", Value::bulk("master")),
         ("modules", Value::Array(Vec::new())),
     ])
+}
+
+fn set_protocol(session: &mut Session, protocol: Protocol) {
+    session.protocol = protocol;
+    // Any client may redirect its invalidations to one that speaks RESP3.
+    if protocol == Protocol::Resp3 && !session.is_scripted {
+        session.subscriptions.open_mailbox();
+    }
+    session.show_protocol();
 }

@@ -54,7 +54,7 @@ fn after(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure>
     };
     let (node, token) = (context.node.clone(), args.take(1));
     let session = Arc::clone(&context.session.causal_session);
-    let gone = context.session.record.gone.clone();
+    let gone = context.session.record.gone().clone();
     Ok(Outcome::work(async move {
         let after = tokio::select! {
             after = node.requests().after(&session, &token, deadline) => after,

@@ -183,11 +183,13 @@ fn tracking(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failu
         return Ok(Outcome::OK);
     }
     let before = context.session.tracked.as_ref();
-    let mode = options.mode(before.map(|before| &before.mode))?;
+    let mode = options.mode(before.map(|before| before.mode()))?;
     let mailbox = context.session.subscriptions.open_mailbox();
     let listener = match options.redirect {
         None => Listener::Itself(mailbox),
-        Some(other) if context.shared.client(other).is_some() => Listener::Other(other, mailbox),
+        Some(other) if context.shared.clients.get(other).is_some() => {
+            Listener::Other(other, mailbox)
+        }
         Some(other) => Listener::Far(Relay::to(other), mailbox),
     };
     let outcome = match &listener {
@@ -216,14 +218,14 @@ fn find(relay: Arc<Relay>, node: Handle) -> Outcome {
 fn caching(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
     let wanted = is_first_of(args.bytes(2), ["yes", "no"])?;
     let tracked = context.session.tracked.as_mut();
-    let chosen = tracked.filter(|tracked| matches!(tracked.mode, Mode::OptIn | Mode::OptOut));
+    let chosen = tracked.filter(|tracked| matches!(tracked.mode(), Mode::OptIn | Mode::OptOut));
     let Some(tracked) = chosen else {
         return Err(Failure::new(
             "ERR CLIENT CACHING can be called only when the client is in tracking mode with OPTIN \
              or OPTOUT mode enabled",
         ));
     };
-    match (&tracked.mode, wanted) {
+    match (tracked.mode(), wanted) {
         (Mode::OptOut, true) => Err(Failure::new(
             "ERR CLIENT CACHING YES is only valid when tracking is enabled in OPTIN mode.",
         )),
@@ -242,7 +244,7 @@ fn redirected(tracked: Option<&Tracked>) -> Value {
     let Some(tracked) = tracked else {
         return Value::Integer(-1);
     };
-    Value::number(tracked.redirect.unwrap_or_default())
+    Value::number(tracked.redirect().unwrap_or_default())
 }
 
 fn trackinginfo(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
@@ -253,20 +255,20 @@ fn trackinginfo(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Fail
         None => flags.push("off"),
         Some(tracked) => {
             flags.push("on");
-            flags.extend(match &tracked.mode {
+            flags.extend(match tracked.mode() {
                 Mode::Read => None,
                 Mode::OptIn => Some("optin"),
                 Mode::OptOut => Some("optout"),
                 Mode::Broadcast(_) => Some("bcast"),
             });
-            flags.extend(tracked.caching.map(|caching| match caching {
+            flags.extend(tracked.caching().map(|caching| match caching {
                 true => "caching-yes",
                 false => "caching-no",
             }));
-            flags.extend(tracked.spares_own.then_some("noloop"));
+            flags.extend(tracked.spares_own().then_some("noloop"));
             let is_broken = tracked.is_broken(context.shared);
             flags.extend(is_broken.then_some("broken_redirect"));
-            if let Mode::Broadcast(all) = &tracked.mode {
+            if let Mode::Broadcast(all) = tracked.mode() {
                 prefixes.extend(all.iter().cloned().map(Value::Bulk));
             }
         }

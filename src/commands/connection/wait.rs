@@ -129,7 +129,7 @@ fn until<F: Future<Output = Result<Value, Failure>> + Send>(
 ) -> Outcome {
     let node = context.node.clone();
     let session = Arc::clone(&context.session.causal_session);
-    let gone = context.session.record.gone.clone();
+    let gone = context.session.record.gone().clone();
     Outcome::work(async move {
         tokio::select! {
             reached = wait(node.clone(), session.clone(), deadline) => reached,

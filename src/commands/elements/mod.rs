@@ -242,7 +242,7 @@ pub(crate) async fn all(worker: &Worker, collection: Collection) -> Result<Eleme
     let mut found = Elements::new();
     let mut pages = Pages::of(worker, collection);
     while let Some(page) = pages.next().await? {
-        worker.memory.take_all(&page)?;
+        worker.memory().take_all(&page)?;
         found.extend(page);
     }
     Ok(found)
@@ -303,7 +303,7 @@ impl<'a> Pages<'a> {
             false => PAGE_ELEMENTS,
         };
         let ask = move || collection.ask(worker, CollectionRead::Page { from, count });
-        let (page, next) = page_within(&worker.memory, ask).await?;
+        let (page, next) = page_within(worker.memory(), ask).await?;
         self.from = next;
         Ok(Some(page))
     }

@@ -117,8 +117,8 @@ impl Collection {
         loop {
             let read = self.clone().read(excerpt.clone().read());
             let ask = move || worker.run_part(read.clone());
-            let (page, next) = page_within(&worker.memory, ask).await?;
-            worker.memory.take_all(&page)?;
+            let (page, next) = page_within(worker.memory(), ask).await?;
+            worker.memory().take_all(&page)?;
             let next = next.filter(|_| !page.is_empty());
             excerpt.count = excerpt.count.saturating_sub(page.len() as u64);
             found.extend(page);

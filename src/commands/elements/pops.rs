@@ -50,10 +50,10 @@ impl Collection {
             };
             left = left.saturating_sub(elements.len());
             let is_last = left == 0 || is_emptied || elements.is_empty();
-            let is_full = worker.memory.take_all(&elements).is_err();
+            let is_full = worker.memory().take_all(&elements).is_err();
             popped.elements.extend(elements);
             popped.is_emptied = is_emptied;
-            if is_last || is_full || worker.memory.ready().await.is_err() {
+            if is_last || is_full || worker.memory().ready().await.is_err() {
                 return Ok(popped);
             }
             tokio::task::yield_now().await;
@@ -70,11 +70,11 @@ impl Collection {
     ) -> Result<Popped, Failure> {
         loop {
             let stored = worker.namespace().stored_key(self.key.clone());
-            let delivery = (!worker.node.is_in_turn()).then(|| {
+            let delivery = (!worker.node().is_in_turn()).then(|| {
                 worker
-                    .node
+                    .node()
                     .requests()
-                    .delivery(worker.consistency, stored, self.kind)
+                    .delivery(worker.consistency(), stored, self.kind)
             });
             let take = CollectionWrite::Take {
                 side,
@@ -115,7 +115,7 @@ impl Collection {
         if !popped.elements.is_empty() {
             self.tell_change(worker, pop_event(self.kind, side), popped.is_emptied);
         }
-        worker.outbox.add(popped.deliveries);
+        worker.outbox().add(popped.deliveries);
         Ok(popped.elements)
     }
 }
@@ -139,9 +139,9 @@ pub(crate) fn pop_pipelining(args: &Args) -> Pipelining {
 #[derive(Debug)]
 pub(crate) struct FirstPop {
     pub(crate) among: Blocking,
-    side: Side,
+    pub(crate) side: Side,
     /// None for the commands that take one element, and return it without an array around it.
-    count: Option<u64>,
+    pub(crate) count: Option<u64>,
 }
 
 impl FirstPop {

@@ -177,18 +177,18 @@ async fn repeated(
     }
     if !among.is_empty() {
         let least = wanted.saturating_mul(ARG_OVERHEAD_BYTES);
-        worker.memory.check(least)?;
+        worker.memory().check(least)?;
     }
     for n in 1..=wanted {
         if n.is_multiple_of(PAGE_ELEMENTS) {
             tokio::task::yield_now().await;
         }
-        worker.memory.ready().await?;
+        worker.memory().ready().await?;
         let Some((element, value)) = among.choose(&mut rand::rng()) else {
             break;
         };
         worker
-            .memory
+            .memory()
             .take(element.len().saturating_add(value.len()))?;
         chosen.push((element.clone(), value.clone()));
     }

@@ -9,9 +9,9 @@ use netdb_server::failure::Failure;
 use netdb_server::outcome::succeeded;
 use netdb_server::spec::{Pace, Worker};
 
-use crate::elements::{Collection, Elements, divided_pairs};
 use crate::elements::field_expiry::{TimedFields, divided_fields};
 use crate::elements::ordered::result_of;
+use crate::elements::{Collection, Elements, divided_pairs};
 use crate::strings::values::setting;
 
 /// Whether a key exists.

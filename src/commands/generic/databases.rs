@@ -58,7 +58,7 @@ fn swapdb(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure
     }
     let (node, shared) = context.detached();
     Ok(Outcome::work(async move {
-        let _alone = shared.swapping.lock().await;
+        let _alone = shared.settings.lock_database_order().await;
         node.requests()
             .reorder_databases(|order| order.swapped(one, other))
             .await?;

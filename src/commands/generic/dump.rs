@@ -19,8 +19,8 @@ use netdb_server::spec::{Arg, Args, Context, Keys, Outcome, Spec, Worker};
 use super::copy::{Placing, busy_key, check_absent, put_value};
 use super::foreign::translation::{for_redis, from_redis, is_of_redis};
 use super::payload::{Dump, Payload, PayloadError, split_timed};
-use crate::elements::{Collection, Elements, Pages};
 use crate::elements::field_expiry::TimedFields;
+use crate::elements::{Collection, Elements, Pages};
 use crate::options::OptionReader;
 use crate::rows::{ADD, KEY, OVERWRITE, READ, flags};
 
@@ -115,7 +115,7 @@ async fn dump_elements(
             page.iter()
                 .for_each(|(element, value)| dump.put_element(element, value));
         }
-        worker.memory.resize(dump.len().min(PAYLOAD_BYTES_MAX))?;
+        worker.memory().resize(dump.len().min(PAYLOAD_BYTES_MAX))?;
         if dump.len() > PAYLOAD_BYTES_MAX {
             let DataType { scan, put, .. } = DataType::of(Some(kind));
             return Err(Failure::new(format!(
@@ -188,18 +188,18 @@ fn begin_restore(
     let (worker, key, bytes) = (context.worker(), args.take(1), args.take(3));
     let payload = match RdbPayload::open(&bytes) {
         Some(foreign) => aside(bytes.len() > QUICK_BYTES_MAX, || {
-            from_redis(foreign, &worker.memory)
+            from_redis(foreign, worker.memory())
         })?,
         None => Payload::open(&bytes)?,
     };
     Ok(Outcome::work(async move {
         check_absent(&worker, &key, only_if).await?;
-        check(&payload, &key, worker.node.requests().row_limits()).await?;
+        check(&payload, &key, worker.node().requests().row_limits()).await?;
         // The check of many elements takes long, and nothing else decides about their key.
         if payload.kind.is_some() {
             check_absent(&worker, &key, only_if).await?;
         }
-        if ends_at_ms.is_some_and(|at_ms| at_ms <= worker.node.wall_ms()) {
+        if ends_at_ms.is_some_and(|at_ms| at_ms <= worker.node().wall_ms()) {
             if only_if == OnlyIf::Always {
                 worker.run(Request::Delete { key, context: None }).await?;
             }

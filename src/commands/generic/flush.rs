@@ -37,7 +37,7 @@ fn flush(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure>
     let (worker, is_of_all) = (context.worker(), args.is(0, "flushall"));
     Ok(Outcome::work(async move {
         let namespace = (!is_of_all).then(|| worker.namespace());
-        let emptying = worker.node.requests().emptying(namespace);
+        let emptying = worker.node().requests().emptying(namespace);
         empty(&worker, emptying).await?;
         Ok(Value::ok())
     }))
@@ -68,7 +68,7 @@ async fn empty(worker: &Worker, partitions: Vec<Request>) -> Result<(), RequestE
             Reply::Failed(error) => return Err(error),
             _ => None,
         };
-        await_disk(&worker.node).await;
+        await_disk(worker.node()).await;
         if let Some(next) = next
             && let Request::Empty { after, .. }
             | Request::InNamespace {

@@ -114,7 +114,7 @@ async fn carry(
 ) -> Result<Carried, Failure> {
     let inspect = Request::Inspect { key: from.clone() };
     if let Reply::Object(object) = worker.read(inspect).await?
-        && let Some(version) = object.versions.value_at(worker.node.wall_ms())
+        && let Some(version) = object.versions.value_at(worker.node().wall_ms())
     {
         let (value, ends_at_ms) = (version.value, version.expire_at_ms);
         return Ok(

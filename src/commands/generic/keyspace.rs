@@ -83,7 +83,11 @@ pub(crate) const NETDB_KEYS: Spec = Spec::subfamily("generic")
 fn dbsize(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
     let worker = context.worker();
     Ok(Outcome::work(async move {
-        let count = worker.node.requests().key_count(worker.namespace()).await?;
+        let count = worker
+            .node()
+            .requests()
+            .key_count(worker.namespace())
+            .await?;
         Ok(Value::number(count))
     }))
 }
@@ -112,11 +116,11 @@ async fn matching(worker: &Worker, pattern: &[u8]) -> Result<Value, Failure> {
     let prefix = glob::literal_prefix(pattern);
     let mut found = Vec::new();
     let mut after: Option<Bytes> = None;
-    worker.memory.enter().await;
+    worker.memory().enter().await;
     loop {
-        worker.memory.ready().await?;
+        worker.memory().ready().await?;
         let page = worker
-            .node
+            .node()
             .requests()
             .list(
                 worker.namespace(),
@@ -128,7 +132,7 @@ async fn matching(worker: &Worker, pattern: &[u8]) -> Result<Value, Failure> {
         let is_last = page.len() < SCAN_COUNT_MAX;
         after = page.last().cloned();
         for key in page.into_iter().filter(|key| glob::matches(pattern, key)) {
-            worker.memory.take(key.len())?;
+            worker.memory().take(key.len())?;
             found.push(key);
         }
         if is_last {
@@ -154,7 +158,7 @@ fn netdb_keys(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Fai
     let (prefix, worker) = (args.take(2), context.worker());
     Ok(Outcome::work(async move {
         let keys = worker
-            .node
+            .node()
             .requests()
             .list(worker.namespace(), &prefix, after.as_deref(), count)
             .await?;
@@ -164,10 +168,10 @@ fn netdb_keys(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Fai
 
 /// The options of a `SCAN`.
 pub(crate) struct ScanOptions {
-    pattern: Option<Bytes>,
+    pub(crate) pattern: Option<Bytes>,
     pub(crate) count: usize,
     /// The `TYPE` option, in lower case.
-    kind: Option<String>,
+    pub(crate) kind: Option<String>,
     pub(crate) with_values: bool,
 }
 
@@ -177,7 +181,7 @@ fn scan(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> 
     let worker = context.worker();
     Ok(Outcome::work(async move {
         let mut page = worker
-            .node
+            .node()
             .requests()
             .scan(worker.namespace(), cursor, options.count)
             .await?;

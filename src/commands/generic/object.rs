@@ -86,7 +86,7 @@ fn ask(
     Ok(Outcome::work(async move {
         let subject = content(&worker, &key).await?;
         Ok(subject.map_or(Value::Null, |subject| {
-            shape(&subject, worker.node.wall_ms())
+            shape(&subject, worker.node().wall_ms())
         }))
     }))
 }
@@ -108,7 +108,7 @@ pub(crate) fn debug_object(context: &mut Context<'_>, args: &mut Args) -> Result
         let subject = content(&worker, &key).await?;
         let subject = subject.ok_or(Failure::new("ERR no such key"))?;
         let encoding = encoding(&worker, key, &subject).await?;
-        let idle = idle(&subject, worker.node.wall_ms());
+        let idle = idle(&subject, worker.node().wall_ms());
         let length = match subject {
             KeyContent::Value(version) => version.value.len() as u64,
             KeyContent::Elements(_, count) => count,

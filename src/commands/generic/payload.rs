@@ -125,7 +125,7 @@ pub(super) struct Payload {
     pub(super) kind: Option<CollectionKind>,
     /// Whether its values [begin with their expiry](split_timed).
     pub(super) is_timed: bool,
-    body: Bytes,
+    pub(super) body: Bytes,
 }
 
 impl Payload {

@@ -11,10 +11,10 @@ use netdb_server::spec::args::sort_values;
 use netdb_server::spec::{Arg, Args, Context, Keys, Outcome, Pace, Spec, Worker};
 
 use super::copy::store_result;
-use crate::elements::{Collection, all, content, values_of};
-use crate::options::OptionReader;
 use crate::elements::arguments::{DESTINATION, LIMIT, ORDER, loose_double};
 use crate::elements::ordered::{Excerpt, sort_aside};
+use crate::elements::{Collection, all, content, values_of};
+use crate::options::OptionReader;
 use crate::rows::{ADD, KEY, OVERWRITE, READ, READ_VALUE, flags};
 
 const BASE: Spec = Spec::family("generic").keys(Keys::FIRST);
@@ -136,8 +136,8 @@ impl SortOptions {
         if self.is_alpha {
             // An element that is its own weight is counted already.
             if let (Some(text), Some(_)) = (&text, &self.by) {
-                worker.memory.take(text.len())?;
-                worker.memory.ready().await?;
+                worker.memory().take(text.len())?;
+                worker.memory().ready().await?;
             }
             return Ok(SortWeight::Text(text));
         }
@@ -186,15 +186,15 @@ fn sort(context: &mut Context<'_>, args: &mut Args, may_store: bool) -> Result<O
         let elements = options.elements(&worker, key).await?;
         let (mut found, mut pace) = (Vec::new(), Pace::begin());
         // The reply takes the place of the elements, which stay counted until it is longer.
-        let (gathered, mut bytes) = (worker.memory.bytes(), 0);
+        let (gathered, mut bytes) = (worker.memory().bytes(), 0);
         for element in elements {
             for pattern in &options.gets {
                 pace.step_of(found.len()).await;
                 let value = look_up(&worker, pattern, &element).await?;
                 bytes += value.as_ref().map_or(0, Bytes::len) + ARG_OVERHEAD_BYTES;
                 if bytes > gathered {
-                    worker.memory.resize(bytes)?;
-                    worker.memory.ready().await?;
+                    worker.memory().resize(bytes)?;
+                    worker.memory().ready().await?;
                 }
                 found.push(value);
             }

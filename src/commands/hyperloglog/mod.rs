@@ -136,7 +136,7 @@ impl StoredSketch {
         let Reply::Object(object) = worker.run_part(inspect).await? else {
             return Err(Failure::NO_HYPERLOGLOG);
         };
-        let wall_ms = worker.node.wall_ms();
+        let wall_ms = worker.node().wall_ms();
         let values = object.versions.values_at(wall_ms);
         if values.is_empty() {
             // Fails if the key holds another type: `Inspect` sees only values.

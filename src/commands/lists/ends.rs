@@ -7,10 +7,10 @@ use netdb_resp::Value;
 use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, BatchContext, Context, Keys, Outcome, Spec};
 
-use crate::elements::{Collection, divided_names, short_if_undivided};
 use crate::elements::arguments::{COUNT, NUMKEYS, TIMEOUT};
-use crate::elements::pops::{FirstPop, pop_count, pop_pipelining};
 use crate::elements::ordered::in_parts;
+use crate::elements::pops::{FirstPop, pop_count, pop_pipelining};
+use crate::elements::{Collection, divided_names, short_if_undivided};
 use crate::rows::{ADD_FAST, INSERT, KEY, TAKE, WRITE, WRITE_BLOCKING, WRITE_FAST, flags};
 
 /// The defaults of commands on lists.

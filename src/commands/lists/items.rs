@@ -8,10 +8,10 @@ use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, BatchContext, Context, Outcome, Pipelining, Spec, Worker};
 
 use super::ends::{BASE, ITEM, list};
-use crate::elements::{Collection, PAGE_ELEMENTS, count, elements_of, signed};
-use crate::options::OptionReader;
 use crate::elements::arguments::{COUNT, START, STOP, all_if_zero, at_least, side_among};
 use crate::elements::ordered::{Excerpt, result_of};
+use crate::elements::{Collection, PAGE_ELEMENTS, count, elements_of, signed};
+use crate::options::OptionReader;
 use crate::rows::{ADD, INSERT, INSPECT, KEY, READ, READ_FAST, REMOVE, UPDATE, WRITE};
 
 const INDEX: Arg = Arg::new("index", "integer");
@@ -250,7 +250,7 @@ impl ItemSearch {
                 }
                 continue;
             }
-            worker.memory.ready().await?;
+            worker.memory().ready().await?;
             let page = Excerpt {
                 stretch: Stretch::ALL,
                 from: self.from,
@@ -268,7 +268,7 @@ impl ItemSearch {
                 if !is_match || matches < self.rank {
                     continue;
                 }
-                worker.memory.take(0)?;
+                worker.memory().take(0)?;
                 found.push(Value::number(match self.from {
                     Side::First => seen - 1,
                     Side::Last => length.saturating_sub(seen),

@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use netdb_config::log::{debug, info, warn};
-use netdb_lua::{Interpreter, Script, ScriptError, ScriptHost};
+use netdb_lua::{Interpreter, Script, ScriptError, ScriptFlags, ScriptHost};
 use netdb_resp::{Protocol, Value};
 use netdb_server::access::rights::CommandCall;
 use netdb_server::driver::Driver;
@@ -42,11 +42,11 @@ struct RunState {
 
 /// Whom a script runs for, and on what.
 pub(super) struct ScriptCaller {
-    pub(super) driver: Driver,
-    pub(super) may_write: bool,
+    driver: Driver,
+    may_write: bool,
     /// The error for commands that add data, if the node is full and the script has not written.
     /// Once it has, it may finish what it has begun: a job that it has popped must go somewhere.
-    pub(super) full: Option<Failure>,
+    full: Option<Failure>,
 }
 
 impl ScriptCaller {
@@ -77,16 +77,16 @@ impl ScriptCaller {
         + Send
         + 'static,
     ) -> Result<T, Failure> {
-        let (node, shared) = (self.driver.node.clone(), Arc::clone(&self.driver.shared));
+        let (node, shared) = (self.driver.node().clone(), Arc::clone(self.driver.shared()));
 
         let scripts = &shared.scripts;
         let is_large = match &need {
             MemoryNeed::Small => false,
             MemoryNeed::Large => true,
-            MemoryNeed::Of(script) => scripts.memory.outgrown.has(&script.sha),
+            MemoryNeed::Of(script) => scripts.memory().has_outgrown(&script.sha),
         };
         let state = Arc::new(RunState {
-            grant: scripts.memory.grant(is_large).await,
+            grant: scripts.memory().grant(is_large).await,
             undone: OnceLock::new(),
         });
         let runtime = tokio::runtime::Handle::try_current().map_err(Failure::err)?;
@@ -97,18 +97,18 @@ impl ScriptCaller {
             && !is_large
             && let Some(turn) = node.turn()
             && turn.with_draft(|draft| draft.is_first_attempt()) == Some(true)
-            && !scripts.slow.has(&script.sha)
-            && let Some(permit) = scripts.threads.permit_here()
+            && !scripts.slow().has(&script.sha)
+            && let Some(permit) = scripts.threads().permit_here()
         {
             let host = host(ScriptEnd::Short(OnceLock::new()));
             let run = || {
                 scripts
-                    .threads
+                    .threads()
                     .run(&permit, |interpreter| work(interpreter, host))
             };
             let result = catch_unwind(AssertUnwindSafe(run)).unwrap_or_else(|_| failed());
             if matches!(result, Err(ScriptError::Killed(_))) && state.undone.get().is_none() {
-                scripts.slow.note(&script.sha);
+                scripts.slow().note(&script.sha);
                 turn.with_draft(|draft| draft.repeat());
             }
             result
@@ -119,10 +119,10 @@ impl ScriptCaller {
                 host(ScriptEnd::Stop(stop.clone())),
             );
             let result = scripts
-                .threads
+                .threads()
                 .begin(|interpreter| work(interpreter, host))
                 .await?;
-            let watch = running::watch(&scripts.long, &node, function, scripts.time_max(), &stop);
+            let watch = running::watch(scripts.long(), &node, function, scripts.time_max(), &stop);
             tokio::select! {
                 biased;
                 why = Box::pin(watch) => Err(ScriptError::Killed(why)),
@@ -138,7 +138,7 @@ impl ScriptCaller {
             result => matches!(result, Err(ScriptError::NeedsRoom)),
         };
         if let (true, MemoryNeed::Of(script), Some(turn)) = (has_outgrown, &need, node.turn()) {
-            scripts.memory.outgrown.note(&script.sha);
+            scripts.memory().note_outgrown(&script.sha);
             turn.with_draft(|draft| draft.repeat());
         }
         Ok(result?)
@@ -147,7 +147,7 @@ impl ScriptCaller {
     /// The error for a command that a full node does not take from this script.
     fn refusal_when_full(&mut self, command: &[Bytes]) -> Option<Failure> {
         let full = self.full.as_ref()?;
-        let row = CommandCall::of(self.driver.shared.table, command)?.row;
+        let row = CommandCall::of(self.driver.shared().table, command)?.row;
         if row.is(CommandFlags::DENYOOM) {
             return Some(full.clone());
         }
@@ -159,7 +159,7 @@ impl ScriptCaller {
 
     /// Refuses what no user may do in this script.
     fn check(&self, command: &[Bytes]) -> Result<(), &'static str> {
-        let call = CommandCall::of(self.driver.shared.table, command);
+        let call = CommandCall::of(self.driver.shared().table, command);
         let row = call
             .ok_or("ERR Unknown Redis command called from script")?
             .row;
@@ -171,6 +171,37 @@ impl ScriptCaller {
         }
         if !self.may_write && row.is(CommandFlags::WRITE | CommandFlags::SPREADS) {
             return Err("ERR Write commands are not allowed from read-only scripts.");
+        }
+        Ok(())
+    }
+
+    pub(super) fn driver(&self) -> &Driver {
+        &self.driver
+    }
+
+    /// Checks that a script with these flags may run now, and notes what it may do.
+    pub(super) fn admit(
+        &mut self,
+        flags: Option<ScriptFlags>,
+        is_read_only: bool,
+    ) -> Result<(), Failure> {
+        self.may_write = flags.map_or(!is_read_only, ScriptFlags::may_write);
+        if self.may_write && is_read_only {
+            return Err(Failure::new(
+                "ERR Can not execute a script with write flag using *_ro command.",
+            ));
+        }
+        if let Err(full) = self
+            .driver
+            .node()
+            .requests()
+            .check_memory(self.driver.session().database)
+        {
+            match flags {
+                None => self.full = Some(full.into()),
+                Some(flags) if flags.runs_when_full() => {}
+                Some(_) => return Err(full.into()),
+            }
         }
         Ok(())
     }
@@ -207,9 +238,7 @@ impl ScriptClient {
         runtime: tokio::runtime::Handle,
         end: ScriptEnd,
     ) -> Box<Self> {
-        let Driver {
-            shared, session, ..
-        } = &caller.driver;
+        let (shared, session) = (caller.driver.shared(), caller.driver.session());
         let mut meter = Meter::of_script(Arc::clone(&shared.monitor), Arc::clone(&session.record));
         if matches!(end, ScriptEnd::Short(_)) {
             meter.hold_back();
@@ -226,7 +255,7 @@ impl ScriptClient {
     }
 
     fn write_line(&self, level: u8, text: &str) {
-        let lines = &self.caller.driver.shared.scripts.lines;
+        let lines = self.caller.driver.shared().scripts.lines();
         if level < 2 {
             debug!(text, "a script says");
         } else if level == 2
@@ -250,13 +279,13 @@ impl ScriptHost for ScriptClient {
             return Value::error(full.line());
         }
         let (driver, meter) = (&mut self.caller.driver, &mut self.meter);
-        driver.session.protocol = protocol;
+        driver.session_mut().protocol = protocol;
         meter.begin(&command);
         let result = self
             .end
             .finish(&self.runtime, driver.value(command))
             .unwrap_or(Ok(Value::Null));
-        if let Some(called) = driver.session.called.take() {
+        if let Some(called) = driver.session_mut().called.take() {
             meter.found(called);
         }
         meter.end(result.is_err());
@@ -271,9 +300,7 @@ impl ScriptHost for ScriptClient {
     }
 
     fn permits(&self, command: &[Bytes]) -> Option<bool> {
-        let Driver {
-            shared, session, ..
-        } = &self.caller.driver;
+        let (shared, session) = (self.caller.driver.shared(), self.caller.driver.session());
         let call = CommandCall::of(shared.table, command)?;
         Some(session.identity.as_ref().is_some_and(|user| user.may(call)))
     }

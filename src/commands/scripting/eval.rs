@@ -100,25 +100,7 @@ impl ScriptCall {
         script: Arc<Script>,
         function: Option<String>,
     ) -> Result<Value, Failure> {
-        self.caller.may_write = flags.map_or(!self.is_read_only, ScriptFlags::may_write);
-        if self.caller.may_write && self.is_read_only {
-            return Err(Failure::new(
-                "ERR Can not execute a script with write flag using *_ro command.",
-            ));
-        }
-        if let Err(full) = self
-            .caller
-            .driver
-            .node
-            .requests()
-            .check_memory(self.caller.driver.session.database)
-        {
-            match flags {
-                None => self.caller.full = Some(full.into()),
-                Some(flags) if flags.runs_when_full() => {}
-                Some(_) => return Err(full.into()),
-            }
-        }
+        self.caller.admit(flags, self.is_read_only)?;
         let need = MemoryNeed::Of(Arc::clone(&script));
         let invocation = Invocation {
             script,
@@ -145,16 +127,16 @@ fn eval(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> 
 
 /// The script with this text. A new one is kept, and runs even if that fails.
 async fn learn(caller: &ScriptCaller, source: &[u8]) -> Result<Arc<Script>, Failure> {
-    let (node, scripts) = (&caller.driver.node, &caller.driver.shared.scripts);
+    let (node, scripts) = (caller.driver().node(), &caller.driver().shared().scripts);
     // Texts with the same SHA-1 can be made.
-    if let Ok(Some(kept)) = scripts.kept.get(node, &sha1_hex(source)).await
-        && kept.script.source == source
+    if let Ok(Some(kept)) = scripts.kept().get(node, &sha1_hex(source)).await
+        && kept.script().source == source
     {
         scripts.note_use(node, &kept).await;
-        return Ok(Arc::clone(&kept.script));
+        return Ok(Arc::clone(kept.script()));
     }
     let script = compiled(caller.again(), source).await?;
-    let memory = &caller.driver.shared.client_memory;
+    let memory = &caller.driver().shared().client_memory;
     if let Err(failure) = scripts.keep(node, memory, Arc::clone(&script), false).await {
         debug!(error = %failure.line(), "a script is not kept");
     }
@@ -165,12 +147,12 @@ fn evalsha(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failur
     let call = ScriptCall::parse(context, args, "evalsha_ro")?;
     let sha = args.take(1);
     Ok(Outcome::work(async move {
-        let (node, shared) = (&call.caller.driver.node, &call.caller.driver.shared);
+        let (node, shared) = (call.caller.driver().node(), call.caller.driver().shared());
         let kept = find(node, shared, &sha).await?.ok_or(Failure::new(
             "NOSCRIPT No matching script. Please use EVAL.",
         ))?;
         shared.scripts.note_use(node, &kept).await;
-        let script = Arc::clone(&kept.script);
+        let script = Arc::clone(kept.script());
         call.run(script.flags, script, None).await
     }))
 }
@@ -180,7 +162,10 @@ fn fcall(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure>
         .map_err(|_| Failure::new("ERR Bad number of keys provided"))?;
     let (call, name) = (ScriptCall::parse(context, args, "fcall_ro")?, args.take(1));
     Ok(Outcome::work(async move {
-        let (node, scripts) = (&call.caller.driver.node, &call.caller.driver.shared.scripts);
+        let (node, scripts) = (
+            call.caller.driver().node(),
+            &call.caller.driver().shared().scripts,
+        );
         let library = scripts.library_with(node, &name).await?;
         let found = library
             .as_ref()

@@ -12,7 +12,7 @@ use netdb_resp::Value;
 use netdb_resp::rdb::RdbPayload;
 use netdb_server::failure::{Failure, quoted};
 use netdb_server::glob;
-use netdb_server::scripts::records::{FunctionLibrary, pack, unpack};
+use netdb_server::scripts::records::{FunctionLibrary, pack, unpack, write_records};
 use netdb_server::scripts::running;
 use netdb_server::scripts::store::check_library_bytes;
 use netdb_server::spec::{Arg, Args, CommandFlags, Context, Outcome, Spec};
@@ -117,7 +117,10 @@ async fn check_together(
     new: &[FunctionLibrary],
     leaving: &BTreeSet<&str>,
 ) -> Result<(), Failure> {
-    let (node, present) = (&caller.driver.node, &caller.driver.shared.scripts.libraries);
+    let (node, present) = (
+        caller.driver().node(),
+        caller.driver().shared().scripts.libraries(),
+    );
     let (mut names, mut functions) = (BTreeSet::new(), BTreeSet::new());
     for library in new {
         let name = library.name.as_str();
@@ -148,9 +151,9 @@ async fn install(
     new: &[FunctionLibrary],
     policy: LibraryPolicy,
 ) -> Result<(), Failure> {
-    let (node, shared) = (&caller.driver.node, &caller.driver.shared);
-    let present = &shared.scripts.libraries;
-    let _alone = shared.scripts.changing.lock().await;
+    let (node, shared) = (caller.driver().node(), caller.driver().shared());
+    let present = shared.scripts.libraries();
+    let _alone = shared.scripts.lock_libraries().await;
     let mut old = Vec::new();
     match policy {
         LibraryPolicy::Append => {}
@@ -175,7 +178,7 @@ async fn install(
     let mut changes: Vec<(&str, Option<&FunctionLibrary>)> = Vec::new();
     changes.extend(leaving.into_iter().map(|name| (name, None)));
     changes.extend(new.iter().map(|new| (new.name.as_str(), Some(new))));
-    present.write(node, Durability::Always, &changes).await
+    write_records(node, Durability::Always, &changes).await
 }
 
 fn load(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
@@ -223,7 +226,7 @@ fn restore(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failur
     Ok(Outcome::work(async move {
         let (mut libraries, mut bytes) = (Vec::new(), 0);
         for source in &sources {
-            check_library_bytes(&caller.driver.shared.client_memory, bytes)?;
+            check_library_bytes(&caller.driver().shared().client_memory, bytes)?;
             let library = registered(&caller, source, LibraryOrigin::Stored).await?;
             bytes += library.bytes();
             libraries.push(library);
@@ -249,16 +252,14 @@ fn flush(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure>
 fn delete(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
     let ((node, shared), name) = (context.detached(), args.take(2));
     Ok(Outcome::work(async move {
-        let libraries = &shared.scripts.libraries;
+        let libraries = shared.scripts.libraries();
         let name = str::from_utf8(&name).unwrap_or_default();
-        let _alone = shared.scripts.changing.lock().await;
+        let _alone = shared.scripts.lock_libraries().await;
         libraries
             .get(&node, name)
             .await?
             .ok_or(Failure::new("ERR Library not found"))?;
-        libraries
-            .write(&node, Durability::Always, &[(name, None)])
-            .await?;
+        write_records::<FunctionLibrary>(&node, Durability::Always, &[(name, None)]).await?;
         Ok(Value::ok())
     }))
 }
@@ -269,7 +270,7 @@ fn of_all(
     reply: impl FnOnce(Vec<Arc<FunctionLibrary>>) -> Value + Send + 'static,
 ) -> Outcome {
     let (node, shared) = context.detached();
-    Outcome::work(async move { Ok(reply(shared.scripts.libraries.all(&node).await?)) })
+    Outcome::work(async move { Ok(reply(shared.scripts.libraries().all(&node).await?)) })
 }
 
 fn dump(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
@@ -340,8 +341,8 @@ fn described(library: &FunctionLibrary, has_code: bool) -> Value {
 fn stats(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
     let (node, shared) = context.detached();
     Ok(Outcome::work(async move {
-        let libraries = shared.scripts.libraries.all(&node).await?;
-        let long = running::list(&shared.scripts.long, &node, true).await?;
+        let libraries = shared.scripts.libraries().all(&node).await?;
+        let long = running::list(shared.scripts.long(), &node, true).await?;
         let longest = long
             .iter()
             .min_by_key(|one| one.since_ms)

@@ -7,7 +7,7 @@ use netdb_node::request::Durability;
 use netdb_resp::Value;
 use netdb_runtime::Handle;
 use netdb_server::failure::Failure;
-use netdb_server::scripts::records::KeptScript;
+use netdb_server::scripts::records::{KeptScript, write_records};
 use netdb_server::scripts::running;
 use netdb_server::spec::{Arg, Args, Context, Outcome, Pace, Spec};
 use netdb_server::state::ServerState;
@@ -113,13 +113,12 @@ fn flush(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure>
     }
     let (node, shared) = context.detached();
     Ok(Outcome::work(async move {
-        let kept = &shared.scripts.kept;
-        let all = kept.all(&node).await?;
+        let all = shared.scripts.kept().all(&node).await?;
         let changes: Vec<_> = all
             .iter()
-            .map(|one| (one.script.sha.as_str(), None))
+            .map(|one| (one.script().sha.as_str(), None))
             .collect();
-        kept.write(&node, Durability::Always, &changes).await?;
+        write_records::<KeptScript>(&node, Durability::Always, &changes).await?;
         Ok(Value::ok())
     }))
 }
@@ -129,7 +128,7 @@ pub(super) fn kill(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome
     let (node, shared) = context.detached();
     let of_functions = args.is(0, "function");
     Ok(Outcome::work(async move {
-        running::kill(&shared.scripts.long, &node, of_functions).await?;
+        running::kill(shared.scripts.long(), &node, of_functions).await?;
         Ok(Value::ok())
     }))
 }
@@ -139,7 +138,7 @@ fn load(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> 
     Ok(Outcome::work(async move {
         let script = compiled(caller.again(), &source).await?;
         let sha = Value::text(&script.sha);
-        let (node, shared) = (&caller.driver.node, &caller.driver.shared);
+        let (node, shared) = (caller.driver().node(), caller.driver().shared());
         let memory = &shared.client_memory;
         shared.scripts.keep(node, memory, script, true).await?;
         Ok(sha)

@@ -245,7 +245,7 @@ fn dryrun(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure
 }
 
 fn log(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
-    let log = &context.shared.access.log;
+    let log = context.shared.access.log();
     if args.is(2, "reset") {
         log.clear();
         return Ok(Outcome::OK);

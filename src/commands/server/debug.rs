@@ -7,8 +7,8 @@ use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, Context, Keys, Outcome, Spec};
 
 use super::help;
-use crate::generic::object::debug_object;
 use crate::elements::arguments::timeout;
+use crate::generic::object::debug_object;
 use crate::rows::{ADMIN, INSPECT, KEY};
 
 const BASE: Spec = Spec::SUBCOMMAND;
@@ -77,7 +77,7 @@ fn protocol(_: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
 
 fn sleep(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
     let time = timeout(args, 2)?.unwrap_or(Duration::ZERO);
-    let gone = context.session.record.gone.clone();
+    let gone = context.session.record.gone().clone();
     Ok(Outcome::work(async move {
         gone.run_until_cancelled(tokio::time::sleep(time)).await;
         Ok(Value::ok())

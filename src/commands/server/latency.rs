@@ -41,24 +41,24 @@ pub(super) const COMMANDS: &[Spec] = &[BASE
     .summary("A container for latency diagnostics commands.")];
 
 fn latest(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
-    let events = context.shared.monitor.latency.all().into_iter();
+    let events = context.shared.monitor.latency().all().into_iter();
     let events = events.map(|(name, samples)| {
-        let (at, ms) = samples.all.back().copied().unwrap_or_default();
+        let (at, ms) = samples.all().back().copied().unwrap_or_default();
         Value::Array(vec![
             Value::bulk(name),
             Value::number(at),
             Value::number(ms),
-            Value::number(samples.longest),
+            Value::number(samples.longest()),
         ])
     });
     Ok(Value::Array(events.collect()).into())
 }
 
 fn history(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
-    let events = context.shared.monitor.latency.all().into_iter();
+    let events = context.shared.monitor.latency().all().into_iter();
     let samples = events
         .filter(|(name, _)| args.is(2, name))
-        .flat_map(|(_, event)| event.all);
+        .flat_map(|(_, event)| event.all().clone());
     let samples = samples.map(|(at, ms)| Value::Array(vec![Value::number(at), Value::number(ms)]));
     Ok(Value::Array(samples.collect()).into())
 }
@@ -67,18 +67,18 @@ fn history(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failur
 fn graph(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
     /// Characters of the longest bar: a line fits into 80 columns.
     const WIDTH: u64 = 50;
-    let mut events = context.shared.monitor.latency.all().into_iter();
+    let mut events = context.shared.monitor.latency().all().into_iter();
     let Some((name, samples)) = events.find(|(name, _)| args.is(2, name)) else {
         let name = quoted(args.bytes(2), 128);
         return Err(Failure::err(format!(
             "No samples available for event '{name}'"
         )));
     };
-    let times = samples.all.iter().map(|(_, ms)| *ms);
+    let times = samples.all().iter().map(|(_, ms)| *ms);
     let (high, low) = (times.clone().max().unwrap_or(0), times.min().unwrap_or(0));
-    let (longest, now) = (samples.longest, context.node.wall_ms() / 1_000);
+    let (longest, now) = (samples.longest(), context.node.wall_ms() / 1_000);
     let mut text = format!("{name} - high {high} ms, low {low} ms (all time high {longest} ms)\n");
-    for (at, ms) in samples.all {
+    for &(at, ms) in samples.all() {
         let bar = "#".repeat(ms.saturating_mul(WIDTH).div_ceil(high.max(1)) as usize);
         text.push_str(&format!(
             "{:>7} s ago {ms:>7} ms {bar}\n",
@@ -90,7 +90,7 @@ fn graph(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure>
 
 fn reset(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
     let is_wanted = |name: &str| args.len() == 2 || (2..args.len()).any(|at| args.is(at, name));
-    Ok(Value::number(context.shared.monitor.latency.reset(is_wanted)).into())
+    Ok(Value::number(context.shared.monitor.latency().reset(is_wanted)).into())
 }
 
 /// The names of containers stand for all their subcommands, as in Redis.
@@ -99,7 +99,7 @@ fn histogram(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Fail
         let container = name.split('|').next().unwrap_or(name);
         args.len() == 2 || (2..args.len()).any(|at| args.is(at, name) || args.is(at, container))
     };
-    let commands = context.shared.monitor.commands.called();
+    let commands = context.shared.monitor.commands().called();
     let commands = commands.filter(|command| command.calls > 0 && is_wanted(command.name));
     let shown = commands.map(|command| (Value::text(command.name), distribution(&command)));
     Ok(Value::Map(shown.collect()).into())
@@ -115,7 +115,7 @@ fn distribution(command: &CommandTimes<'_>) -> Value {
 }
 
 fn doctor(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
-    let latency = &context.shared.monitor.latency;
+    let latency = context.shared.monitor.latency();
     let (threshold, events) = (latency.threshold(), latency.all());
     let mut text = match threshold {
         0 => "Latency monitoring is off. CONFIG SET latency-monitor-threshold <milliseconds> \
@@ -125,8 +125,8 @@ fn doctor(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
         _ => String::new(),
     };
     for (name, samples) in &events {
-        let (count, longest) = (samples.all.len(), samples.longest);
-        let (at, ms) = samples.all.back().copied().unwrap_or_default();
+        let (count, longest) = (samples.all().len(), samples.longest());
+        let (at, ms) = samples.all().back().copied().unwrap_or_default();
         text.push_str(&format!(
             "{name}: took long in {count} of the seconds that are kept (at most {SAMPLES_MAX}); \
              the longest took {longest} ms, the last one {ms} ms at the Unix time {at}.\n"

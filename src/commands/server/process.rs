@@ -80,7 +80,7 @@ fn replica_of(_: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> 
 
 fn monitor(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
     let mailbox = context.session.subscriptions.open_mailbox();
-    let client = context.session.record.id;
+    let client = context.session.record.id();
     context.shared.watchers.add(client, mailbox);
     Ok(Outcome::OK)
 }

@@ -79,7 +79,7 @@ const SUBCOMMANDS: &[Spec] = &[
 /// Clients that work with both kinds of servers compare this text, and then use the node as a single
 /// server.
 fn enabled(context: &Context<'_>) -> Result<(), Failure> {
-    match context.shared.is_cluster_enabled() {
+    match context.shared.settings.is_cluster_enabled() {
         true => Ok(()),
         false => Err(Failure::new(
             "ERR This instance has cluster support disabled",

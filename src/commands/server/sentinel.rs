@@ -1,7 +1,5 @@
 //! `SENTINEL` on the client port.
 
-use std::sync::atomic::Ordering;
-
 use crate::rows::flags;
 use netdb_server::failure::Failure;
 use netdb_server::sentinel::SentinelView;
@@ -57,10 +55,10 @@ const SUBCOMMANDS: &[Spec] = &[
 ];
 
 fn answer(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
-    context.shared.is_sentinel.store(true, Ordering::Relaxed);
+    context.shared.settings.become_sentinel();
     let view = SentinelView {
         node: context.node,
-        reached_at: context.session.record.local_addr.ip(),
+        reached_at: context.session.record.local_addr().ip(),
         is_encrypted: context.session.is_encrypted,
         own_port: None,
     };

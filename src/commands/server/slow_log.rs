@@ -24,7 +24,7 @@ pub(super) const COMMANDS: &[Spec] = &[BASE
         help::HELP,
         BASE.command("len", flags!(ADMIN | LOADING | STALE))
             .summary("Returns the number of entries in the slow log.")
-            .run(|context, _| Ok(Value::number(context.shared.monitor.slow_log.length()).into())),
+            .run(|context, _| Ok(Value::number(context.shared.monitor.slow_log().length()).into())),
         BASE.command("reset", flags!(ADMIN | LOADING | STALE))
             .summary("Clears all entries from the slow log.")
             .run(reset),
@@ -41,7 +41,7 @@ fn get(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
         },
         _ => return Err(Failure::arity("slowlog|get")),
     };
-    let entries = context.shared.monitor.slow_log.latest(count);
+    let entries = context.shared.monitor.slow_log().latest(count);
     let entries = entries.into_iter().map(|entry| {
         let since_epoch = entry.at.duration_since(UNIX_EPOCH);
         Value::Array(vec![
@@ -57,6 +57,6 @@ fn get(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
 }
 
 fn reset(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
-    context.shared.monitor.slow_log.clear();
+    context.shared.monitor.slow_log().clear();
     Ok(Outcome::OK)
 }

@@ -13,10 +13,10 @@ use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, Context, Keys, Outcome, Pace, Spec, Worker};
 
 use super::members::{self, set, shown, size, written};
+use crate::elements::arguments::{all_if_zero, at_least};
 use crate::elements::{Pages, divided_names, values_of};
 use crate::generic::copy::store_result;
 use crate::options::OptionReader;
-use crate::elements::arguments::{all_if_zero, at_least};
 use crate::rows::{ADD, KEY, OVERWRITE, READ, READ_VALUE};
 
 const KEYS: &[Arg] = &[KEY.multiple()];
@@ -153,7 +153,7 @@ async fn combined(
     let mut found = Vec::new();
     while let Some(members) = kept.next().await? {
         for member in &members {
-            worker.memory.take(member.len())?;
+            worker.memory().take(member.len())?;
         }
         found.extend(members);
     }
@@ -168,7 +168,7 @@ async fn union(worker: &Worker, keys: Vec<Bytes>) -> Result<Vec<Bytes>, Failure>
             pace.step().await;
             for (member, _) in page {
                 if !found.contains(&member) {
-                    worker.memory.take(member.len())?;
+                    worker.memory().take(member.len())?;
                     found.insert(member);
                 }
             }

@@ -12,12 +12,12 @@ use netdb_server::spec::{
 };
 use rand::RngExt;
 
+use crate::elements::pops::{pop_count, pop_pipelining};
 use crate::elements::scan_and_random::{SCAN, random, scan};
 use crate::elements::{
     Collection, Elements, altered, count, counted, divided_names, one, remove, several,
     sort_integers, values_of, whole,
 };
-use crate::elements::pops::{pop_count, pop_pipelining};
 use crate::rows::{ADD_FAST, INSERT, INSPECT, KEY, READ, READ_FAST, REMOVE, TAKE, WRITE_FAST};
 
 /// The defaults of commands on sets.
@@ -202,10 +202,10 @@ async fn taken(worker: &Worker, key: Bytes, count: usize) -> Result<Vec<Bytes>, 
             Err(_) => break,
             Ok(reply) => altered(reply),
         };
-        let is_full = (step.taken.iter()).any(|member| worker.memory.take(member.len()).is_err());
+        let is_full = (step.taken.iter()).any(|member| worker.memory().take(member.len()).is_err());
         let is_last = step.taken.is_empty() || step.is_emptied;
         taken.extend(step.taken);
-        if is_full || is_last || taken.len() >= count || worker.memory.ready().await.is_err() {
+        if is_full || is_last || taken.len() >= count || worker.memory().ready().await.is_err() {
             break;
         }
         tokio::task::yield_now().await;

@@ -14,11 +14,11 @@ use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, Context, Keys, Outcome, Pace, Spec, Worker};
 
 use super::members::{BASE, WITH_SCORES, sorted_set};
+use crate::elements::arguments::{DESTINATION, NUMKEYS, all_if_zero, at_least, double};
+use crate::elements::ordered::sort_aside;
 use crate::elements::{Collection, ElementForm, Elements, Pages, divided, values_of};
 use crate::generic::copy::store_result;
 use crate::options::OptionReader;
-use crate::elements::arguments::{DESTINATION, NUMKEYS, all_if_zero, at_least, double};
-use crate::elements::ordered::sort_aside;
 use crate::rows::{ADD, KEY, OVERWRITE, READ, READ_VALUE};
 use crate::sets::algebra::Operation::{self, Difference, Intersection, Union};
 
@@ -299,7 +299,7 @@ impl<'a> Combination<'a> {
 
     /// The result in its order.
     async fn members(&self) -> Result<Elements, Failure> {
-        let (mut found, memory) = (BTreeMap::new(), &self.worker.memory);
+        let (mut found, memory) = (BTreeMap::new(), self.worker.memory());
         let visit = |member: Bytes, score: Score| {
             match found.entry(member) {
                 Entry::Occupied(mut known) => {

@@ -11,13 +11,13 @@ use netdb_server::data_types::shown_score;
 use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, BatchContext, Keys, Outcome, Pipelining, Spec};
 
+use crate::elements::arguments::double;
+use crate::elements::ordered::in_parts;
 use crate::elements::scan_and_random::{SCAN, random, scan};
 use crate::elements::{
     Collection, count, divided_if_long, one, remove, several, short_if_undivided,
 };
 use crate::options::{GT, LT, NX_OR_XX};
-use crate::elements::arguments::double;
-use crate::elements::ordered::in_parts;
 use crate::rows::{
     ADD_FAST, INSPECT, KEY, READ, READ_AND_WRITE, READ_FAST, REMOVE, UPDATE, WRITE_FAST, flags,
 };

@@ -12,10 +12,10 @@ use netdb_server::spec::{Arg, Args, BatchContext, Context, Keys, Outcome, Spec};
 
 use super::members::{BASE, WITH_SCORES, sorted_set};
 use crate::elements::ElementForm;
-use crate::generic::copy::store_result;
-use crate::options::OptionReader;
 use crate::elements::arguments::{DESTINATION, LIMIT, START, STOP, loose_double};
 use crate::elements::ordered::Excerpt;
+use crate::generic::copy::store_result;
+use crate::options::OptionReader;
 use crate::rows::{ADD, KEY, OVERWRITE, READ, READ_FAST, READ_VALUE, REMOVE, WRITE};
 
 const MIN: Arg = Arg::new("min", "string");

@@ -12,8 +12,8 @@ use netdb_server::spec::{Arg, Args, Context, Outcome, Pipelining, Spec};
 use super::arguments::{BASE, COUNT, END, ID, START, clamped, id, ids, span};
 use super::references::{EntryRemover, REFERENCES, ReferenceRule};
 use super::steps::{StreamWorker, array_of, ids_pipelining, request, shown_entry};
-use crate::options::OptionReader;
 use crate::elements::arguments::all_if_zero;
+use crate::options::OptionReader;
 use crate::rows::{ADD_FAST, INSPECT, KEY, READ, READ_FAST, REMOVE, UPDATE, WRITE, WRITE_FAST};
 
 /// Redis's `LIMIT` of a trim with `~` that names none.
@@ -218,8 +218,8 @@ fn xadd(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> 
         return Ok(Outcome::begin(add_and_trim(stream, add, trim, references)));
     }
     let added = stream
-        .worker
-        .submit(request(stream.key.clone(), StreamStep::Write(add)));
+        .worker()
+        .submit(request(stream.key().clone(), StreamStep::Write(add)));
     // Only a trim takes more steps. Without one the next command need not wait for the replicas.
     let wait = match trim {
         None => Wait::of(std::slice::from_ref(&added)),
@@ -240,8 +240,8 @@ async fn add_and_trim(
     references: ReferenceRule,
 ) -> Result<Value, Failure> {
     let mut remover = EntryRemover::of(&mut stream, references).await?;
-    let id = remover.stream.write(add).await?.id;
-    remover.stream.tell_if(id.is_some(), "xadd");
+    let id = remover.stream().write(add).await?.id;
+    remover.stream().tell_if(id.is_some(), "xadd");
     // The client must hear of its entry, even if the trim fails.
     let count = remover.trim(trim).await.unwrap_or(0);
     stream.tell_if(count > 0, "xtrim");

@@ -169,7 +169,7 @@ impl StreamReading {
         for (at, (key, after)) in self.streams.iter().enumerate() {
             if after.is_none() && self.member.is_none() {
                 let summary = request(key.clone(), StreamStep::Read(StreamRead::Summary));
-                self.asked.insert(at, stream.worker.begin_part(summary));
+                self.asked.insert(at, stream.worker().begin_part(summary));
             }
         }
     }
@@ -179,7 +179,7 @@ impl StreamReading {
         let (mut pace, keys) = (Pace::begin(), self.streams.len());
         for (at, (key, after)) in self.streams.iter_mut().enumerate() {
             pace.step_of(keys).await;
-            stream.key = key.clone();
+            stream.turn_to(key);
             match &self.member {
                 Some((group, _)) if keys > 1 => {
                     drop(stream.read(StreamRead::Group(group.clone())).await?)
@@ -207,7 +207,7 @@ impl StreamReading {
         while let Some(&at) = self.newest.last() {
             pace.step_of(keys).await;
             let (key, after) = &mut self.streams[at];
-            stream.key = key.clone();
+            stream.turn_to(key);
             let read = StreamRead::Entries(StreamSpan::end(Side::Last));
             if let Some(last) = stream.read(read).await?.entries.pop() {
                 *after = last.id.previous().or(*after);
@@ -247,7 +247,7 @@ impl StreamReading {
         let mut has_delivered = false;
         for (key, after) in &self.streams {
             pace.step_of(self.streams.len()).await;
-            stream.key = key.clone();
+            stream.turn_to(key);
             let entries = match self.entries(stream, *after).await {
                 Err(_) if has_delivered => break,
                 entries => entries?,
@@ -278,7 +278,7 @@ impl StreamReader {
     async fn read(&mut self) -> Result<Value, Failure> {
         let read = self.reading.attempt(&mut self.stream).await;
         // The client may block now.
-        self.stream.worker.memory.clear();
+        self.stream.worker().memory().clear();
         read.map_err(|error| match (&self.reading.member, &error) {
             (Some((group, _)), RequestError::Stream(_)) => {
                 let failure = self.stream.about_either(group, error);

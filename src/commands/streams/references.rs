@@ -53,7 +53,7 @@ impl ReferenceRule {
 
 /// Removes entries of one stream for one command.
 pub(super) struct EntryRemover<'a> {
-    pub(super) stream: &'a mut StreamWorker,
+    stream: &'a mut StreamWorker,
     references: ReferenceRule,
     /// The groups that matter.
     groups: Vec<GroupSummary>,
@@ -159,5 +159,9 @@ impl<'a> EntryRemover<'a> {
             removed += self.stream.write(write).await?.count;
         }
         Ok(removed)
+    }
+
+    pub(super) fn stream(&mut self) -> &mut StreamWorker {
+        self.stream
     }
 }

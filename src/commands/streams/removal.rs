@@ -79,7 +79,7 @@ fn remove(
             pace.step().await;
             if let Some(group) = &group {
                 let write = StreamWrite::Group(group.clone(), GroupWrite::Acknowledge(vec![id]));
-                if remover.stream.write(write).await?.count == 0 {
+                if remover.stream().write(write).await?.count == 0 {
                     fates.push(Value::Integer(MISSING));
                     continue;
                 }
@@ -89,7 +89,12 @@ fn remove(
                 fates.push(Value::Integer(STILL_NEEDED));
                 continue;
             }
-            let was_there = remover.stream.write(StreamWrite::Delete(free)).await?.count > 0;
+            let was_there = remover
+                .stream()
+                .write(StreamWrite::Delete(free))
+                .await?
+                .count
+                > 0;
             has_deleted |= was_there;
             fates.push(Value::Integer(match was_there || group.is_some() {
                 true => DELETED,

@@ -4,9 +4,9 @@ use bytes::Bytes;
 use netdb_core::object::CollectionKind::Stream;
 use netdb_core::object::StreamId;
 use netdb_node::request::{
-    CollectionRead, CollectionWrite, ConsistencyLevel, ConsumerWrite, GroupWrite, Reply, Request,
-    RequestError, STREAM_STEP_MAX, StreamEntry, StreamRead, StreamRefusal, StreamResult,
-    StreamSpan, StreamStep, StreamWrite,
+    CollectionRead, CollectionWrite, ConsumerWrite, GroupWrite, Reply, Request, RequestError,
+    STREAM_STEP_MAX, StreamEntry, StreamRead, StreamRefusal, StreamResult, StreamSpan, StreamStep,
+    StreamWrite,
 };
 use netdb_resp::{ARG_OVERHEAD_BYTES, Value};
 use netdb_runtime::Submitted;
@@ -36,9 +36,8 @@ pub(super) fn ids_pipelining(ids: &[Bytes]) -> Pipelining {
 
 /// Runs the steps of one command.
 pub(super) struct StreamWorker {
-    pub(super) worker: Worker,
-    /// The stream of the next steps.
-    pub(super) key: Bytes,
+    worker: Worker,
+    key: Bytes,
     /// Why the reply may not grow. Then the command takes no further step.
     no_room: Option<Failure>,
     reads_copy: bool,
@@ -46,9 +45,8 @@ pub(super) struct StreamWorker {
 
 impl StreamWorker {
     pub(super) fn of(context: &Context<'_>, key: Bytes) -> Self {
-        let mut worker = context.worker();
         // No quorum knows more than the primary.
-        worker.consistency.read = ConsistencyLevel::One;
+        let worker = context.worker().reading_one();
         Self {
             worker,
             key,
@@ -87,7 +85,7 @@ impl StreamWorker {
 
     /// Counts the result of a step, and waits until there is room for another.
     async fn count(&mut self, bytes: usize) {
-        let memory = &self.worker.memory;
+        let memory = self.worker.memory();
         let room = match memory.grow(bytes) {
             Ok(()) if memory.is_counted() => memory.ready().await,
             grown => grown,
@@ -131,8 +129,8 @@ impl StreamWorker {
                 return Ok(result);
             };
             tokio::task::yield_now().await;
-            if writes && !self.worker.node.is_in_turn() {
-                await_disk(&self.worker.node).await;
+            if writes && !self.worker.node().is_in_turn() {
+                await_disk(self.worker.node()).await;
             }
             begun = self.worker.begin_part(self.request(step));
         }
@@ -159,14 +157,14 @@ impl StreamWorker {
     /// All entries of a span.
     pub(super) async fn entries(&mut self, span: StreamSpan) -> Result<Vec<StreamEntry>, Failure> {
         let read = StreamStep::Read(StreamRead::Entries(span));
-        if self.worker.memory.must_enter() {
+        if self.worker.memory().must_enter() {
             let first = self.request(read.clone());
             if let Reply::Stream(first) = self.worker.run_part(first).await?
                 && first.rest.is_none()
             {
                 return Ok(first.entries);
             }
-            self.worker.memory.enter().await;
+            self.worker.memory().enter().await;
         }
         let entries = self.run(read).await?.entries;
         self.no_room.take().map_or(Ok(entries), Err)
@@ -201,7 +199,7 @@ impl StreamWorker {
 
     /// The milliseconds since a time.
     pub(super) fn since(&self, ms: u64) -> Value {
-        Value::number(self.worker.node.wall_ms().saturating_sub(ms))
+        Value::number(self.worker.node().wall_ms().saturating_sub(ms))
     }
 
     /// Acts for a consumer, and publishes the event if that creates it.
@@ -243,6 +241,20 @@ impl StreamWorker {
             ),
             error => error.into(),
         }
+    }
+
+    pub(super) fn worker(&self) -> &Worker {
+        &self.worker
+    }
+
+    /// The stream of the next steps.
+    pub(super) fn key(&self) -> &Bytes {
+        &self.key
+    }
+
+    /// The next steps are for this stream.
+    pub(super) fn turn_to(&mut self, key: &Bytes) {
+        self.key = key.clone();
     }
 }
 

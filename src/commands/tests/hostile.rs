@@ -163,13 +163,13 @@ impl Client {
         let registration = shared.register(addr, addr, CancellationToken::new());
 
         // The client has closed its sending half: nothing waits for ever.
-        registration.record.gone.cancel();
-        let limits = *shared.request_limits.lock();
+        registration.record().gone().cancel();
+        let limits = shared.settings.request_limits();
         let late = Arc::new(Late::new(NODE.1.clone()));
         Self {
             node: NODE.1.with_stand_in(late.clone()),
             late,
-            session: Session::new(Arc::clone(&registration.record), &shared),
+            session: Session::new(Arc::clone(registration.record()), &shared),
             decoder: RequestDecoder::new(limits),
             shared,
             input: BytesMut::new(),

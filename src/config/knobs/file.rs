@@ -5,9 +5,9 @@ use std::path::Path;
 
 use toml::{Spanned, Table, Value};
 
-use crate::given::{Place, Shape, shown};
-use super::{Knob, Settings};
 use super::settings::SettingError;
+use super::{Knob, Settings};
+use crate::given::{Place, Shape, shown};
 use crate::value::{ValueError, boolean};
 
 impl Settings {

@@ -18,7 +18,7 @@ pub struct Knob {
     /// Its meaning, in full sentences.
     pub help: &'static str,
     /// Parses the text of one value and stores it in the layer.
-    pub(crate) set: fn(&mut Settings, &str) -> Result<(), ValueError>,
+    pub set: fn(&mut Settings, &str) -> Result<(), ValueError>,
 }
 
 impl Knob {

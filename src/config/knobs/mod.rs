@@ -32,10 +32,10 @@ use super::{
 use Shape::{List, Secret, Switch, Value};
 use generate::{dashed, settings};
 pub use knob::Knob;
-pub use settings::SettingError;
 use netdb_core::eviction::{DatabaseLimits, EvictionPolicy};
 pub use netdb_core::placement::REPLICAS_MAX;
 use netdb_core::placement::WEIGHT_MAX;
+pub use settings::SettingError;
 
 settings! {
     /// The node's name, which must be unique in the cluster. It may change at a restart, but a node

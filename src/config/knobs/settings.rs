@@ -11,9 +11,9 @@ use std::path::{Path, PathBuf};
 use netdb_core::eviction::DataLimits;
 use thiserror::Error;
 
+use super::{KNOBS, Knob, Settings};
 use crate::Config;
 use crate::given::{Given, Place, Shape, shown, unquoted};
-use super::{KNOBS, Knob, Settings};
 use crate::nearest::nearest;
 use crate::password::{Password, PasswordSource};
 use crate::redis_names::netdb_way;

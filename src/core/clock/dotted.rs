@@ -235,11 +235,7 @@ impl Clock {
         &'a self,
         context: &'a VersionVector,
     ) -> impl Iterator<Item = (ActorId, u64)> + 'a {
-        let settled = context.settled.unlike(&self.settled);
-        let settled = settled.map(|(actor, entry)| (actor, entry.base()));
-        // If the context has raised an entry since, the new value is among its other entries.
-        let settled = settled.filter(|&(actor, n)| n > self.base(actor) && n == context.get(actor));
-        settled.chain(context.entries.iter().copied())
+        context.above(&self.settled, |actor| self.base(actor))
     }
 
     /// The actors that are settled in this clock but not in `context`. None, at no cost, if both
@@ -248,10 +244,7 @@ impl Clock {
         &'a self,
         context: &'a VersionVector,
     ) -> impl Iterator<Item = ActorId> + 'a {
-        let differs = !context.settled.is(&self.settled);
-        let entries = differs.then_some(&context.entries).into_iter().flatten();
-        let actors = entries.map(|(actor, _)| *actor);
-        actors.filter(|actor| self.settled.base(*actor) > 0)
+        context.unsettled_of(&self.settled)
     }
 
     /// The entries that have holes.

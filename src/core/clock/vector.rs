@@ -17,8 +17,8 @@ use super::{ACTORS_MAX, ActorId, COUNTER_MAX, ClockError, Dot};
 #[derive(Clone, Default)]
 pub struct VersionVector {
     /// Each entry is greater than the settled one of its actor.
-    pub(super) entries: Vec<(ActorId, u64)>,
-    pub(super) settled: Settled,
+    entries: Vec<(ActorId, u64)>,
+    settled: Settled,
 }
 
 impl VersionVector {
@@ -174,6 +174,30 @@ impl VersionVector {
     fn position(&self, actor: ActorId) -> Result<usize, usize> {
         self.entries
             .binary_search_by_key(&actor, |(known, _)| *known)
+    }
+
+    /// The entries above the bases of a clock with these `settled` entries, and possibly some others.
+    pub(super) fn above<'a>(
+        &'a self,
+        settled: &'a Settled,
+        base: impl Fn(ActorId) -> u64 + 'a,
+    ) -> impl Iterator<Item = (ActorId, u64)> + 'a {
+        let unlike = self.settled.unlike(settled);
+        let unlike = unlike.map(|(actor, entry)| (actor, entry.base()));
+        // If this vector has raised an entry since, the new value is among its other entries.
+        let unlike = unlike.filter(move |&(actor, n)| n > base(actor) && n == self.get(actor));
+        unlike.chain(self.entries.iter().copied())
+    }
+
+    /// The actors of `settled` that are not settled in this vector.
+    pub(super) fn unsettled_of<'a>(
+        &'a self,
+        settled: &'a Settled,
+    ) -> impl Iterator<Item = ActorId> + 'a {
+        let differs = !self.settled.is(settled);
+        let entries = differs.then_some(&self.entries).into_iter().flatten();
+        let actors = entries.map(|(actor, _)| *actor);
+        actors.filter(|actor| settled.base(*actor) > 0)
     }
 }
 

@@ -21,8 +21,7 @@ use crate::clock::{ActorId, Dot, Hlc};
 /// What a key shows: a value, or the base and the sums of a counter together.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Current {
-    /// The result as one value.
-    pub version: Version,
+    version: Version,
     /// The write that began the counter; none if it began without a base.
     epoch: Option<Dot>,
     /// The dot of the base, if there is one.
@@ -259,6 +258,16 @@ impl Current {
             Some((epoch, _)) => epoch == self.epoch,
             None => Some(dot) == self.base,
         }
+    }
+
+    /// The result as one value.
+    pub fn version(&self) -> &Version {
+        &self.version
+    }
+
+    /// The result as one value, to keep.
+    pub fn into_version(self) -> Version {
+        self.version
     }
 }
 

@@ -185,7 +185,7 @@ impl Versions {
         if self.kinds().any(VersionKind::is_of_ordered) {
             return self.ordered_value();
         }
-        self.current_at(wall_ms).map(|current| current.version)
+        self.current_at(wall_ms).map(super::Current::into_version)
     }
 
     /// The same without a copy of the value.

@@ -127,10 +127,10 @@ impl Placement {
             copy_rule,
             roster_version: roster.version(),
             fingerprint: 0,
-            current: owners(replicas.count, &|claim| claim.phase.is_current()),
-            target: changes.then(|| owners(replicas.next, &is_target)),
+            current: owners(replicas.count(), &|claim| claim.phase.is_current()),
+            target: changes.then(|| owners(replicas.next(), &is_target)),
             successors: (joins && leaves)
-                .then(|| owners(replicas.next, &|claim| claim.phase == Phase::Active)),
+                .then(|| owners(replicas.next(), &|claim| claim.phase == Phase::Active)),
             members,
             regions,
         };
@@ -146,10 +146,10 @@ impl Placement {
     /// Number of replicas of each partition, if there are enough members.
     pub fn replicas(&self) -> u8 {
         if !self.copy_rule.keeps_full_copies() {
-            return self.replicas.count;
+            return self.replicas.count();
         }
         let owners = u8::try_from(self.current(PartitionId(0)).len()).unwrap_or(u8::MAX);
-        owners.max(self.replicas.count)
+        owners.max(self.replicas.count())
     }
 
     /// What decides the number of replicas.
@@ -237,7 +237,7 @@ impl Placement {
         let mut hash = Xxh3Default::new();
         hash.update(&self.keyspace.partitions.to_le_bytes());
         hash.update(&self.keyspace.hash_seed.to_le_bytes());
-        hash.update(&[self.replicas.count]);
+        hash.update(&[self.replicas.count()]);
         for partition in self.keyspace.all() {
             for owners in [self.current(partition), self.target(partition)] {
                 hash.update(&(owners.len() as u64).to_le_bytes());

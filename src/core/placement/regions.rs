@@ -40,10 +40,8 @@ impl VoterRegions {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RegionRule {
     home: u64,
-    /// Where the voters are.
-    pub voters: VoterRegions,
-    /// Whether `local-quorum` is the default level of writes: the cluster began with regions.
-    pub writes_locally: bool,
+    voters: VoterRegions,
+    writes_locally: bool,
 }
 
 impl RegionRule {
@@ -93,6 +91,22 @@ impl RegionRule {
             writes_locally: fact >> HOME_BITS & 1 == 1,
         })
     }
+
+    /// Where the voters are.
+    pub fn voters(&self) -> VoterRegions {
+        self.voters
+    }
+
+    /// Whether `local-quorum` is the default level of writes: the cluster began with regions.
+    pub fn writes_locally(&self) -> bool {
+        self.writes_locally
+    }
+
+    /// The same rule with voters in these regions.
+    #[must_use]
+    pub fn with_voters(self, voters: VoterRegions) -> Self {
+        Self { voters, ..self }
+    }
 }
 
 fn hash_of(region: &str) -> u64 {
@@ -102,8 +116,7 @@ fn hash_of(region: &str) -> u64 {
 /// The regions of a cluster's members. Members without one share the region with the empty name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Regions {
-    /// The rule.
-    pub rule: RegionRule,
+    rule: RegionRule,
     names: Vec<String>,
     of_members: BTreeMap<NodeId, usize>,
 }
@@ -149,6 +162,11 @@ impl Regions {
         self.of_members
             .iter()
             .filter_map(move |(id, of)| (*of == region).then_some(*id))
+    }
+
+    /// The rule.
+    pub fn rule(&self) -> RegionRule {
+        self.rule
     }
 }
 

@@ -24,10 +24,8 @@ const STEPS_MAX: u32 = (1 << (48 - FORMER_BITS - 2 * COUNT_BITS)) - 1;
 /// The number of replicas of each partition, if there are enough members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Replicas {
-    /// The number now.
-    pub count: u8,
-    /// The number after the change under way; equal to `count` if there is none.
-    pub next: u8,
+    count: u8,
+    next: u8,
     /// The former numbers, one bit each. The lowest bit stands for one replica.
     former: u16,
     /// How many times a change has begun or ended.
@@ -122,6 +120,16 @@ impl Replicas {
         let can_be = |count| (1..=REPLICAS_MAX).contains(&count);
         (can_be(replicas.count) && can_be(replicas.next) && replicas.step <= STEPS_MAX)
             .then_some(replicas)
+    }
+
+    /// The number now.
+    pub fn count(&self) -> u8 {
+        self.count
+    }
+
+    /// The number after the change under way; equal to `count` if there is none.
+    pub fn next(&self) -> u8 {
+        self.next
     }
 }
 

@@ -190,7 +190,7 @@ impl RaftGroup {
                     .trial
                     .get_or_insert_with(|| (*to, lead.append_trial(context, raft)));
                 let follower = raft.followers().and_then(|all| all.get(to));
-                follower.is_some_and(|follower| follower.stored >= index)
+                follower.is_some_and(|follower| follower.stored() >= index)
             }
         };
         if let Some((to, reason)) = successor.filter(may_take_over) {
@@ -302,8 +302,8 @@ pub(crate) fn fit_voters<'a>(
     let followers = raft.followers().into_iter().flatten();
     followers.filter_map(|(id, follower)| {
         let is_fit = standings.get(id)?.0.fitness == Fitness::Fit;
-        (is_fit && raft.log().voters().has(*id, follower.incarnation?))
-            .then_some((*id, follower.stored))
+        (is_fit && raft.log().voters().has(*id, follower.incarnation()?))
+            .then_some((*id, follower.stored()))
     })
 }
 
@@ -322,7 +322,7 @@ fn prospects(
         let follower = raft.followers().and_then(|followers| followers.get(&id));
         let is_leaving = context.view().leaving.contains(&id);
         Prospect {
-            incarnation: follower.and_then(|follower| follower.incarnation),
+            incarnation: follower.and_then(|follower| follower.incarnation()),
             stays: context.scope().stays(context.view(), id),
             is_preferred: first == Some(&id),
             is_leaving,
@@ -332,11 +332,11 @@ fn prospects(
                 .is_some_and(|at| context.has_passed(LONG_GONE, *at)),
             is_stopping: standings.get(&id).is_some_and(|(of, _)| of.is_stopping),
             is_current: follower.is_some_and(|follower| {
-                follower.stored >= raft.log().base().position.index
-                    && raft.log().bytes_between(follower.stored, raft.commit())
+                follower.stored() >= raft.log().base().position.index
+                    && raft.log().bytes_between(follower.stored(), raft.commit())
                         <= CURRENT_WITHIN_BYTES
             }),
-            knows_voters: follower.is_some_and(|of| !raft.log().changes_voters_after(of.stored)),
+            knows_voters: follower.is_some_and(|of| !raft.log().changes_voters_after(of.stored())),
         }
     };
     let peers = raft.followers().into_iter().flat_map(BTreeMap::keys);

@@ -63,7 +63,7 @@ impl RaftGroup {
         ids.retain(|_| !seat.is_outsider());
         let member = |id: NodeId| {
             let follower = raft.followers().and_then(|all| all.get(&id));
-            let applied = follower.map(|of| of.applied);
+            let applied = follower.map(|of| of.applied());
             let applied = applied.or((id == view.me).then(|| raft.applied()));
             GroupMember {
                 id,

@@ -105,14 +105,14 @@ impl Releases {
         let followers = raft.followers().into_iter().flatten();
         // An owner that is about to depart has given up its log, and its successor stands for it.
         let has_quit = |(id, of): &(&NodeId, &Follower)| {
-            !context.scope().is_whole() && of.stored == 0 && context.view().leaving.contains(id)
+            !context.scope().is_whole() && of.stored() == 0 && context.view().leaving.contains(id)
         };
         let is_succeeded = followers.clone().any(|one| has_quit(&one));
         let counts = |id: NodeId| is_succeeded && context.scope().stays(context.view(), id);
         let is_counted = owners.is_owner || counts(context.me());
         let others = followers.filter(|(id, _)| owners.owners.contains(id) || counts(**id));
         let others: Vec<_> = others
-            .map(|(id, of)| (of.stored, of.applied, context.view().is_far(*id)))
+            .map(|(id, of)| (of.stored(), of.applied(), context.view().is_far(*id)))
             .collect();
         let (applied, mut told): (Vec<_>, Vec<_>) = (self.waiting.drain(..count).collect(), vec![]);
         let mut kept = Vec::new();

@@ -148,17 +148,17 @@ pub(super) fn look(
         }
         Err(error) => return Err(error),
     };
-    let batch = scratch_copy.as_ref().map_or(0, |copy| copy.batch);
+    let batch = scratch_copy.as_ref().map_or(0, ScratchCopy::batch);
     if problem.is_none() {
         let checked = check_synced(dir, batch, synced.unwrap_or(0));
         problem = checked.err().map(|error| error.to_string());
     }
-    let mut looked = ExaminedCopy {
+    let looked = ExaminedCopy {
         examined: Examined {
             keyspace,
             batch,
             synced,
-            is_torn: scratch_copy.as_ref().is_some_and(|copy| copy.is_torn),
+            is_torn: scratch_copy.as_ref().is_some_and(ScratchCopy::is_torn),
             problem,
             sums: DirectoryTotals::default(),
             bad: Vec::new(),
@@ -169,12 +169,11 @@ pub(super) fn look(
         loaded: BTreeMap::new(),
         only_copies: Vec::new(),
     };
-    looked.check_partitions(dir, tell)?;
-    Ok(looked)
+    looked.with_partitions(dir, tell)
 }
 
 impl ExaminedCopy {
-    fn check_partitions(&mut self, dir: &Path, tell: OnProgress<'_>) -> Result<(), EngineError> {
+    fn with_partitions(mut self, dir: &Path, tell: OnProgress<'_>) -> Result<Self, EngineError> {
         let noted = read_replicated(dir)?.unwrap_or_default();
         for partition in reported(self.examined.keyspace, "checking", tell) {
             let checked = match &self.scratch_copy {
@@ -182,7 +181,7 @@ impl ExaminedCopy {
                 None => Err("the database cannot be opened".to_owned()),
             };
             let loaded = self.scratch_copy.as_ref().and_then(|scratch_copy| {
-                let loaded = guarded(|| scratch_copy.view.load(partition));
+                let loaded = guarded(|| scratch_copy.view().load(partition));
                 loaded.ok()
             });
             let has_another = |loaded: &Loaded| !loaded.peers.is_empty() || loaded.rebuilding;
@@ -208,7 +207,7 @@ impl ExaminedCopy {
             }
             self.loaded.extend(loaded.map(|loaded| (partition, loaded)));
         }
-        Ok(())
+        Ok(self)
     }
 
     /// Whether `partition` is damaged.
@@ -224,7 +223,7 @@ impl ExaminedCopy {
 /// # Errors
 /// As [`check`].
 fn check_log(scratch_copy: &ScratchCopy) -> Result<Option<String>, EngineError> {
-    let mut pieces = row_pieces(&scratch_copy.view, LogStore::PLACE, Piece::SCAN);
+    let mut pieces = row_pieces(scratch_copy.view(), LogStore::PLACE, Piece::SCAN);
     match guarded(|| pieces.try_for_each(|rows| rows.map(drop))) {
         Err(error) if error.is_format() => Err(error),
         read => Ok(read.err().map(|error| error.to_string())),
@@ -240,7 +239,7 @@ fn check(
     partition: PartitionId,
     keyspace: Keyspace,
 ) -> Result<Result<Totals, String>, EngineError> {
-    let verified = guarded(|| Ok(verify(&scratch_copy.view, partition, keyspace)));
+    let verified = guarded(|| Ok(verify(scratch_copy.view(), partition, keyspace)));
     Ok(match verified {
         Ok(Ok(totals)) => Ok(totals),
         Ok(Err(StoreError::Engine(error))) if error.is_format() => return Err(error),

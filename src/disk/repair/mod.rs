@@ -244,7 +244,7 @@ impl Builder<'_> {
                 incarnation: self.how.incarnation,
             };
             let keyspace = looked.examined.keyspace;
-            let from = looked.scratch_copy.as_ref().map(|copy| &copy.view);
+            let from = looked.scratch_copy.as_ref().map(ScratchCopy::view);
             let salvaged = salvage(from, partition, keyspace, actor, self.engine)?;
             self.done.salvaged.push(salvaged);
             return Ok(());
@@ -268,7 +268,7 @@ impl Builder<'_> {
 
     /// Copies an intact partition, in batches of limited size.
     fn copy(&self, id: PartitionId, loaded: Loaded, rebuilding: bool) -> Result<(), EngineError> {
-        let Some(ScratchCopy { view, .. }) = &self.looked.scratch_copy else {
+        let Some(view) = self.looked.scratch_copy.as_ref().map(ScratchCopy::view) else {
             return Ok(());
         };
         // An operation in progress has set data aside.

@@ -65,7 +65,7 @@ pub fn other_replicas(dir: &Path) -> Result<BTreeSet<NodeId>, EngineError> {
     let _lock = lock_to_read(dir)?;
     guarded(|| {
         let scratch_copy = ScratchCopy::open(&dir.join("fjall"), &dir.join(SCRATCH_COPY))?;
-        scratch_copy.view.with(|view| {
+        scratch_copy.view().with(|view| {
             let mut replicas = BTreeSet::new();
             for item in view.keyspaces.marks.iter() {
                 if let Mark::Peer(node) = mark_of(&item.key().map_err(engine_error)?)? {

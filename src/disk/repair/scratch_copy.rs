@@ -23,12 +23,10 @@ const UNCHANGING: [&str; 2] = ["tables", "blobs"];
 
 /// An open copy. Its directory is removed when this is dropped.
 pub(super) struct ScratchCopy {
-    /// The number of the last batch in the database.
-    pub(super) batch: u64,
-    /// Whether the journal had to be cut.
-    pub(super) is_torn: bool,
+    batch: u64,
+    is_torn: bool,
     // The order matters: the database must be closed before its directory is removed.
-    pub(super) view: OpenView,
+    view: OpenView,
     _scratch: Scratch,
 }
 
@@ -45,6 +43,20 @@ impl ScratchCopy {
             view: OpenView::new(opened.view),
             _scratch: scratch,
         })
+    }
+
+    /// The number of the last batch in the database.
+    pub(super) fn batch(&self) -> u64 {
+        self.batch
+    }
+
+    /// Whether the journal had to be cut.
+    pub(super) fn is_torn(&self) -> bool {
+        self.is_torn
+    }
+
+    pub(super) fn view(&self) -> &OpenView {
+        &self.view
     }
 }
 

@@ -53,7 +53,7 @@ impl CrashingDisk {
     /// Begins a checkpoint, or takes its next step.
     pub fn step_checkpoint(&mut self) {
         let (queue, (number, _)) = (&self.engine.queue, self.position());
-        let left = queue.held.with(|view| match self.checkpoint.take() {
+        let left = queue.held().with(|view| match self.checkpoint.take() {
             None => queue.freeze(view).map(Some),
             Some(frozen) => queue.write_some(view, frozen),
         });

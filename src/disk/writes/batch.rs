@@ -34,9 +34,9 @@ pub(super) struct Numbered {
     /// Its place among all changes of the database, which numbers those of its tables too.
     pub(super) seqno: SeqNo,
     pub(super) items: JournalItems,
-    blocks: Vec<(Vec<u8>, LiveBlock)>,
+    pub(super) blocks: Vec<(Vec<u8>, LiveBlock)>,
     /// A range in which this batch leaves no rows: its first place, and the first place after it.
-    emptied: Option<(Vec<u8>, Vec<u8>)>,
+    pub(super) emptied: Option<(Vec<u8>, Vec<u8>)>,
     /// About how many bytes it takes in the write buffers.
     pub(super) bytes: u64,
 }

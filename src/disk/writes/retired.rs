@@ -82,7 +82,7 @@ mod tests {
     use crate::tests::{batch, eventually, open, row, rows};
 
     fn keyspaces(engine: &Fjall) -> Keyspaces {
-        let cloned = engine.queue.held.with(|view| Ok(view.keyspaces.clone()));
+        let cloned = engine.queue.held().with(|view| Ok(view.keyspaces.clone()));
         cloned.unwrap()
     }
 

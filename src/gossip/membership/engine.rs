@@ -1,6 +1,6 @@
 //! The membership state machine: it takes inputs and returns outputs.
 //!
-//! This file holds the state and the timers. `joining` handles HELLO and its replies, `inbound` all
+//! This file begins and ends each step, and runs the timers. `joining` handles HELLO and its replies, `inbound` all
 //! other packets, and `periodic` the actions that no packet triggers. Every step ends in `settle`,
 //! which carries out foca's effects and updates the view.
 
@@ -8,20 +8,20 @@ use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use foca::Timer;
 use netdb_core::clock::NodeId;
 use netdb_core::machine::{Instant, Machine, Now};
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 
+use super::Membership;
 use super::cluster::{ClusterCard, Fingerprint};
 use super::event::{Event, Input, Output, Sender};
-use super::name_conflict::Holders;
-use super::rate_limit::RateLimit;
 use super::join_retry::{JoinRetry, Questions, SeedState};
 use super::member::{Identity, Member, is_reachable};
+use super::name_conflict::Holders;
 use super::packet::Packet;
 use super::params::{Params, STARVED_DIVISOR};
+use super::rate_limit::RateLimit;
 use super::roster::Puller;
 use super::stats::Stats;
 use super::swim::Swim;
@@ -73,37 +73,6 @@ pub(super) struct LeaveState {
     pub(super) unconfirmed: BTreeMap<NodeId, SocketAddr>,
     pub(super) due: Instant,
     pub(super) sent: u32,
-}
-
-/// SWIM and everything built around it, in one value.
-pub struct Membership {
-    pub(super) fingerprint: Fingerprint,
-    pub(super) params: Params,
-    pub(super) rng: SmallRng,
-    pub(super) phase: Lifecycle,
-    pub(super) swim: Swim,
-    pub(super) view: MemberTable,
-    pub(super) timers: Timers<Timer<Identity>>,
-    pub(super) join_retry: JoinRetry,
-    pub(super) questions: Questions,
-    pub(super) buddies: Buddies,
-    pub(super) puller: Puller,
-    pub(super) holders: Holders,
-    /// The last session of each node that was admitted, or that admitted this node.
-    pub(super) met: BTreeMap<NodeId, u64>,
-    /// The cluster that this node belongs to, as far as it knows.
-    pub(super) card: ClusterCard,
-    pub(super) strangers_asked: RateLimit,
-    pub(super) reported: RateLimit,
-    pub(super) burials_asked: RateLimit,
-    pub(super) namesakes_asked: RateLimit,
-    renewed: Option<Instant>,
-    /// This node counts as starved until its rounds were on time for the length of a suspicion.
-    pub(super) starved_until: Instant,
-    /// The round trips to the members that are further away than the parameters expect.
-    pub(super) round_trips: BTreeMap<NodeId, Duration>,
-    pub(super) stats: Stats,
-    outputs: VecDeque<Output>,
 }
 
 impl Membership {
@@ -273,7 +242,7 @@ impl Machine for Membership {
             Input::Heard(identities) => self.heard(now, identities),
             Input::Cluster(card) => {
                 if let Some(replicas) = card.replicas {
-                    self.fingerprint.replicas = replicas.count;
+                    self.fingerprint.replicas = replicas.count();
                 }
                 self.card = card;
             }

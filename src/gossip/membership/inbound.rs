@@ -10,7 +10,8 @@ use foca::Message;
 use netdb_core::machine::Now;
 
 use super::MEMBERS_MAX;
-use super::engine::{Lifecycle, Membership};
+use super::Membership;
+use super::engine::Lifecycle;
 use super::event::Sender;
 use super::join_retry::Why;
 use super::member::{Identity, LEFT_INCARNATION, State};

@@ -5,8 +5,9 @@ use std::net::SocketAddr;
 use netdb_core::machine::Now;
 
 use super::join_retry::Why;
+use crate::membership::Membership;
 use crate::membership::cluster::ClusterCard;
-use crate::membership::engine::{Lifecycle, Membership};
+use crate::membership::engine::Lifecycle;
 use crate::membership::event::{RefusedReason, Sender};
 use crate::membership::member::Identity;
 use crate::membership::packet::{JoinRefusal, Welcome};

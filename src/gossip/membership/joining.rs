@@ -5,13 +5,14 @@ use std::net::SocketAddr;
 use netdb_core::machine::Now;
 
 use super::MEMBERS_MAX;
+use super::Membership;
 use super::cluster::{ClusterCard, Fingerprint, Mismatch};
-use super::engine::{Lifecycle, Membership};
+use super::engine::Lifecycle;
 use super::event::{Event, RefusedReason, Sender};
-use super::member::Identity;
-use super::packet::{Hello, JoinRefusal, Packet, Welcome};
-use super::name_conflict::{Claimant, keeps_name};
 use super::join_retry::Why;
+use super::member::Identity;
+use super::name_conflict::{Claimant, keeps_name};
+use super::packet::{Hello, JoinRefusal, Packet, Welcome};
 
 /// Maximum number of remembered processes that were admitted: as many as there may be members, and
 /// as many again that are not members yet.

@@ -37,21 +37,26 @@ mod inbound;
 mod join_replies;
 mod join_retry;
 mod joining;
-mod name_conflict;
-mod rate_limit;
 mod member;
+mod name_conflict;
 mod older;
 mod packet;
 mod params;
 mod periodic;
+mod rate_limit;
 mod roster;
 mod stats;
 mod swim;
 mod verdicts;
 mod view;
 
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+use netdb_core::clock::NodeId;
+use netdb_core::machine::Instant;
+
 pub use cluster::{CLUSTER_BYTES_MAX, ClusterCard, Fingerprint, Mismatch};
-pub use engine::Membership;
 pub use event::{Event, Input, Output, RefusedReason, Sender};
 pub use join_retry::{SEEDS_MAX, SeedState};
 pub use member::{BUMP_MAX, GENERATION_MAX, Identity, IdentityError, Member, State};
@@ -66,6 +71,37 @@ pub use stats::Stats;
 /// Maximum number of members of one cluster, failed ones included. Every node has a link to each
 /// member, and each step of membership reads the whole list.
 pub const MEMBERS_MAX: usize = 1_000;
+
+/// SWIM and everything built around it, in one value.
+pub struct Membership {
+    fingerprint: Fingerprint,
+    params: Params,
+    rng: rand::rngs::SmallRng,
+    phase: engine::Lifecycle,
+    swim: swim::Swim,
+    view: view::MemberTable,
+    timers: swim::timers::Timers<foca::Timer<Identity>>,
+    join_retry: join_retry::JoinRetry,
+    questions: join_retry::Questions,
+    buddies: swim::buddy::Buddies,
+    puller: roster::Puller,
+    holders: name_conflict::Holders,
+    /// The last session of each node that was admitted, or that admitted this node.
+    met: BTreeMap<NodeId, u64>,
+    /// The cluster that this node belongs to, as far as it knows.
+    card: ClusterCard,
+    strangers_asked: rate_limit::RateLimit,
+    reported: rate_limit::RateLimit,
+    burials_asked: rate_limit::RateLimit,
+    namesakes_asked: rate_limit::RateLimit,
+    renewed: Option<Instant>,
+    /// This node counts as starved until its rounds were on time for the length of a suspicion.
+    starved_until: Instant,
+    /// The round trips to the members that are further away than the parameters expect.
+    round_trips: BTreeMap<NodeId, Duration>,
+    stats: Stats,
+    outputs: VecDeque<Output>,
+}
 
 #[cfg(test)]
 mod tests;

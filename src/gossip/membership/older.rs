@@ -13,8 +13,8 @@ use netdb_core::machine::Instant;
 use serde::{Deserialize, Serialize};
 
 use super::MEMBERS_MAX;
+use super::Membership;
 use super::cluster::Fingerprint;
-use super::engine::Membership;
 use super::packet::{Hello, JoinRefusal, MemberPage, RosterAsk};
 
 /// The numbers of packets in those releases.

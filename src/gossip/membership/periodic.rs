@@ -11,7 +11,8 @@ use rand::rngs::SmallRng;
 use rand::seq::IteratorRandom;
 use rand::{RngExt, SeedableRng};
 
-use super::engine::{LeaveState, Lifecycle, Membership};
+use super::Membership;
+use super::engine::{LeaveState, Lifecycle};
 use super::event::Event;
 use super::join_retry::Why;
 use super::member::{Identity, State};

@@ -7,7 +7,7 @@ use foca::Timer;
 use netdb_core::clock::NodeId;
 use netdb_core::machine::{Instant, Now};
 
-use super::engine::Membership;
+use super::Membership;
 use super::member::{Identity, Member};
 use super::params::STARVED_PATIENCE;
 

@@ -173,9 +173,7 @@ impl Timekeeper {
         for (id, addr) in members.into_iter().filter(|(id, _)| *id != self.me) {
             let peer = self.peers.entry(id);
             let peer = peer.or_insert_with(|| Peer::new(addr, now.mono));
-            if peer.addr != addr {
-                (peer.addr, peer.ask_at) = (addr, now.mono);
-            }
+            peer.move_to(addr, now.mono);
         }
         self.ask(now.mono);
     }
@@ -226,16 +224,16 @@ impl Timekeeper {
     /// Lets all members be asked in the next round. Not at once: otherwise a clock that jumps all
     /// the time would keep two nodes busy.
     fn ask_again(&mut self, now: Instant) {
-        self.peers.values_mut().for_each(|peer| peer.ask_at = now);
+        self.peers.values_mut().for_each(|peer| peer.ask_at(now));
     }
 
     fn ask(&mut self, now: Instant) {
         let interval = self.ask_interval();
-        for peer in self.peers.values_mut().filter(|peer| peer.ask_at <= now) {
-            let Some(to) = peer.addr else { continue };
+        for peer in self.peers.values_mut() {
+            let Some(to) = peer.due(now) else { continue };
             // Questions wait for a round, so the last answer may be that much older.
             let is_known = peer.is_heard(now, interval + ROUND);
-            peer.ask_at = now + if is_known { interval } else { ROUND };
+            peer.ask_at(now + if is_known { interval } else { ROUND });
             self.next_token = self.next_token.wrapping_add(1);
             peer.ask(now, self.next_token);
             let message = TimeMessage::Ask {

@@ -18,9 +18,9 @@ const DRIFT: i64 = 2_000;
 #[derive(Clone, Debug)]
 pub(super) struct Peer {
     /// The member's address, while it is reachable.
-    pub(super) addr: Option<SocketAddr>,
+    addr: Option<SocketAddr>,
     /// When to ask the member again.
-    pub(super) ask_at: Instant,
+    ask_at: Instant,
     /// The token of the open question, and when it was sent.
     open: Option<(u64, Instant)>,
     reading: Option<Reading>,
@@ -119,6 +119,22 @@ impl Peer {
     pub(super) fn guide(&self) -> Option<OffsetMs> {
         let reading = self.reading?;
         Some(reading.clock.saturating_add(reading.guide_ms?))
+    }
+
+    /// Notes the member's address. At a new one it is asked in the next round.
+    pub(super) fn move_to(&mut self, addr: Option<SocketAddr>, now: Instant) {
+        if self.addr != addr {
+            (self.addr, self.ask_at) = (addr, now);
+        }
+    }
+
+    pub(super) fn ask_at(&mut self, at: Instant) {
+        self.ask_at = at;
+    }
+
+    /// Where to ask the member, if that is due.
+    pub(super) fn due(&self, now: Instant) -> Option<SocketAddr> {
+        self.addr.filter(|_| self.ask_at <= now)
     }
 }
 

@@ -68,9 +68,9 @@ impl DatagramOpener {
 
     fn authenticate(&self, datagram: &[u8]) -> Result<(Opened, u64), DatagramError> {
         let parts = Parts::split(datagram)?;
-        let mut candidates = self.keys.candidates(parts.key_id).peekable();
+        let mut candidates = self.keys.candidates(parts.key_id()).peekable();
         if candidates.peek().is_none() {
-            return Err(DatagramError::UnknownKey { id: parts.key_id });
+            return Err(DatagramError::UnknownKey { id: parts.key_id() });
         }
         let plain = candidates
             .find_map(|key| parts.decrypt(key))

@@ -157,7 +157,7 @@ impl DatagramSealer {
 /// A datagram's fields, not yet authenticated.
 pub(super) struct Parts<'a> {
     header: &'a [u8; HEADER_BYTES],
-    pub(super) key_id: KeyId,
+    key_id: KeyId,
     nonce: &'a [u8; NONCE_BYTES],
     sealed: &'a [u8],
     tag: &'a [u8; TAG_BYTES],
@@ -202,5 +202,9 @@ impl<'a> Parts<'a> {
             .decrypt_in_place_detached(self.nonce.into(), self.header, &mut plain, self.tag.into())
             .ok()?;
         Some(plain)
+    }
+
+    pub(super) fn key_id(&self) -> KeyId {
+        self.key_id
     }
 }

@@ -60,6 +60,6 @@ pub async fn run(node: &Handle, caller: &Caller, body: &[u8]) -> Result<Response
     )
     .await;
     Ok(Response::json(
-        &json!({ "text": outcome.text, "is_error": outcome.kind.is_error() }),
+        &json!({ "text": outcome.text(), "is_error": outcome.kind().is_error() }),
     ))
 }

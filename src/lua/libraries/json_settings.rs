@@ -41,7 +41,7 @@ pub(super) struct JsonSettings {
     /// Whether arrays that are read stay arrays when they are empty.
     pub(super) marks_arrays: bool,
     /// Only reported: no buffer outlasts a call.
-    keeps_buffer: bool,
+    pub(super) keeps_buffer: bool,
     /// Whether a sparse array becomes an object, or an error.
     pub(super) converts_sparse: bool,
     /// An array is sparse if it is longer than `sparse_safe`, and than its items times this.

@@ -3,9 +3,9 @@
 
 use std::ops::Range;
 
-use mlua::Result;
+use mlua::{Result, Value};
 
-use crate::host::go_on;
+use crate::host::{append, go_on};
 use crate::native::NativeCall;
 
 /// Most captures of a pattern. Lua's own limit.
@@ -19,7 +19,7 @@ const STEPS_AT_ONCE: usize = 10_000;
 
 /// What a pair of parentheses has matched.
 #[derive(Clone)]
-pub(super) enum PatternCapture {
+enum PatternCapture {
     /// It begins here, and is not closed yet.
     Open(usize),
     Text(Range<usize>),
@@ -29,10 +29,10 @@ pub(super) enum PatternCapture {
 
 /// Searches one text.
 pub(super) struct PatternMatcher<'a> {
-    pub(super) call: &'a NativeCall<'a>,
-    pub(super) text: &'a [u8],
+    call: &'a NativeCall<'a>,
+    text: &'a [u8],
     /// The captures of the last match.
-    pub(super) captures: Vec<PatternCapture>,
+    captures: Vec<PatternCapture>,
     steps: usize,
 }
 
@@ -265,6 +265,51 @@ impl<'a> PatternMatcher<'a> {
             Some(PatternCapture::Position(_)) => Ok(None),
             _ => Err(self.call.error("invalid capture index")),
         }
+    }
+
+    /// Searches; a pattern without parentheses captures its whole match.
+    pub(super) fn capture(&mut self, pattern: &[u8], from: usize) -> Result<Option<Range<usize>>> {
+        let found = self.search(pattern, from)?;
+        if self.captures.is_empty() {
+            self.captures
+                .extend(found.clone().map(PatternCapture::Text));
+        }
+        Ok(found)
+    }
+
+    /// The captures of the last match.
+    pub(super) fn captures(&self) -> impl Iterator<Item = Result<Value>> {
+        self.captures.iter().map(|capture| match capture {
+            PatternCapture::Text(range) => self.call.string(&self.text[range.clone()]),
+            PatternCapture::Position(at) => Ok(Value::Number((at + 1) as f64)),
+            PatternCapture::Open(_) => Err(self.call.error("unfinished capture")),
+        })
+    }
+
+    /// Appends the replacement of one match.
+    pub(super) fn expand(&self, with: &[u8], whole: &[u8], out: &mut Vec<u8>) -> Result<()> {
+        let mut bytes = with.iter().copied();
+        while let Some(byte) = bytes.next() {
+            if byte != b'%' {
+                append(out, &[byte])?;
+                continue;
+            }
+            match bytes.next().unwrap_or(0) {
+                b'0' => append(out, whole)?,
+                digit @ b'1'..=b'9' => match self.captures.get(usize::from(digit - b'1')) {
+                    Some(PatternCapture::Text(range)) => append(out, &self.text[range.clone()])?,
+                    Some(PatternCapture::Position(at)) => {
+                        append(out, (at + 1).to_string().as_bytes())?
+                    }
+                    Some(PatternCapture::Open(_)) => {
+                        return Err(self.call.error("unfinished capture"));
+                    }
+                    None => return Err(self.call.error("invalid capture index")),
+                },
+                other => append(out, &[other])?,
+            }
+        }
+        Ok(())
     }
 }
 

@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use mlua::{Lua, MultiValue, Result, Table, Value};
 
-use super::pattern::{PatternCapture, PatternMatcher};
+use super::pattern::PatternMatcher;
 use crate::host::append;
 use crate::native::{NativeCall, define};
 
@@ -41,7 +41,7 @@ fn find(call: &NativeCall<'_>) -> Result<MultiValue> {
         false => matcher.search(&pattern, from)?,
     };
     found.map_or_else(no_match, |found| {
-        ends(&found).chain(captures(&matcher)).collect()
+        ends(&found).chain(matcher.captures()).collect()
     })
 }
 
@@ -49,46 +49,25 @@ fn first_match(call: &NativeCall<'_>) -> Result<MultiValue> {
     let (text, pattern) = (call.bytes(0)?, call.bytes(1)?);
     let from = start(call, text.len())?.min(text.len());
     let mut matcher = PatternMatcher::new(call, &text);
-    capture(&mut matcher, &pattern, from)?.map_or_else(no_match, |_| captures(&matcher).collect())
+    matcher
+        .capture(&pattern, from)?
+        .map_or_else(no_match, |_| matcher.captures().collect())
 }
 
 /// The ends of a match and what `match` returns of it; nothing from behind the end of the text.
 fn search(call: &NativeCall<'_>) -> Result<MultiValue> {
     let (text, pattern) = (call.bytes(0)?, call.bytes(1)?);
     let mut matcher = PatternMatcher::new(call, &text);
-    let found = capture(&mut matcher, &pattern, start(call, text.len())?)?;
+    let found = matcher.capture(&pattern, start(call, text.len())?)?;
     found.map_or_else(no_match, |found| {
-        ends(&found).chain(captures(&matcher)).collect()
+        ends(&found).chain(matcher.captures()).collect()
     })
-}
-
-/// Searches; a pattern without parentheses captures its whole match.
-fn capture(
-    matcher: &mut PatternMatcher<'_>,
-    pattern: &[u8],
-    from: usize,
-) -> Result<Option<Range<usize>>> {
-    let found = matcher.search(pattern, from)?;
-    if matcher.captures.is_empty() {
-        matcher
-            .captures
-            .extend(found.clone().map(PatternCapture::Text));
-    }
-    Ok(found)
 }
 
 fn ends(found: &Range<usize>) -> impl Iterator<Item = Result<Value>> {
     [found.start + 1, found.end]
         .into_iter()
         .map(|at| Ok(Value::Number(at as f64)))
-}
-
-fn captures(matcher: &PatternMatcher<'_>) -> impl Iterator<Item = Result<Value>> {
-    matcher.captures.iter().map(|capture| match capture {
-        PatternCapture::Text(range) => matcher.call.string(&matcher.text[range.clone()]),
-        PatternCapture::Position(at) => Ok(Value::Number((at + 1) as f64)),
-        PatternCapture::Open(_) => Err(matcher.call.error("unfinished capture")),
-    })
 }
 
 /// `gsub` with a string as the replacement.
@@ -106,42 +85,13 @@ fn gsub(call: &NativeCall<'_>) -> Result<(Value, i64)> {
     let mut matcher = PatternMatcher::new(call, &text);
     let (mut out, mut count, mut from, mut copied) = (Vec::new(), 0, 0, 0);
     while count < most
-        && let Some(found) = capture(&mut matcher, &pattern, from)?
+        && let Some(found) = matcher.capture(&pattern, from)?
     {
         matcher.step(with.len())?;
         append(&mut out, &text[copied..found.start])?;
         (count, from, copied) = (count + 1, found.end.max(found.start + 1), found.end);
-        expand(&matcher, &with, &text[found], &mut out)?;
+        matcher.expand(&with, &text[found], &mut out)?;
     }
     append(&mut out, &text[copied..])?;
     Ok((call.string(&out)?, count))
-}
-
-/// Appends the replacement of one match.
-fn expand(
-    matcher: &PatternMatcher<'_>,
-    with: &[u8],
-    whole: &[u8],
-    out: &mut Vec<u8>,
-) -> Result<()> {
-    let mut bytes = with.iter().copied();
-    while let Some(byte) = bytes.next() {
-        if byte != b'%' {
-            append(out, &[byte])?;
-            continue;
-        }
-        match bytes.next().unwrap_or(0) {
-            b'0' => append(out, whole)?,
-            digit @ b'1'..=b'9' => match matcher.captures.get(usize::from(digit - b'1')) {
-                Some(PatternCapture::Text(range)) => append(out, &matcher.text[range.clone()])?,
-                Some(PatternCapture::Position(at)) => append(out, (at + 1).to_string().as_bytes())?,
-                Some(PatternCapture::Open(_)) => {
-                    return Err(matcher.call.error("unfinished capture"));
-                }
-                None => return Err(matcher.call.error("invalid capture index")),
-            },
-            other => append(out, &[other])?,
-        }
-    }
-    Ok(())
 }

@@ -44,7 +44,7 @@ impl Cluster {
     pub fn note_seeds(&self, missing: MissingSeeds) {
         self.inbox
             .seeds()
-            .note(match self.replicas().count >= MAJORITY_FROM {
+            .note(match self.replicas().count() >= MAJORITY_FROM {
                 true => missing,
                 false => MissingSeeds::None,
             });

@@ -46,7 +46,7 @@ impl Cluster {
     ) -> Result<(), RegionError> {
         let view = self.copies.view();
         let regions = view.placement.regions().ok_or(RegionError::NoRegions)?;
-        let mut rule = regions.rule;
+        let mut rule = regions.rule();
         if let Some(home) = home {
             let region = regions.names().iter().position(|name| name == home);
             let region = region.ok_or_else(|| RegionError::Unknown(regions.names().to_vec()))?;
@@ -55,8 +55,8 @@ impl Cluster {
             }
             rule = rule.at_home(home);
         }
-        rule.voters = voters.unwrap_or(rule.voters);
-        if rule != regions.rule {
+        rule = rule.with_voters(voters.unwrap_or(rule.voters()));
+        if rule != regions.rule() {
             self.state_regions(&mut Call::new(now, effects), rule)?;
         }
         Ok(())
@@ -106,7 +106,7 @@ impl Cluster {
         if let Some(regions) = self.copies.view().placement.regions()
             && !self.reaches_region(regions, Regions::HOME)
         {
-            self.bring_home(call, |own| regions.rule.at_home(own));
+            self.bring_home(call, |own| regions.rule().at_home(own));
         }
     }
 

@@ -287,7 +287,7 @@ impl Copies {
         if let Some(key) = request.key()
             && !matches!(request, Request::Exists { .. } | Request::Describe { .. })
         {
-            self.changes.history.note_read(key);
+            self.changes.history().note_read(key);
         }
     }
 

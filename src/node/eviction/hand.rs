@@ -72,7 +72,7 @@ impl EvictionHand {
             // The rows of values have the names of their keys.
             copies
                 .changes()
-                .history
+                .history()
                 .warm(found.iter().map(|name| &name[..]));
             for name in found {
                 let (partition, key) = (copy.id(), shared_key_of(&name));
@@ -145,6 +145,6 @@ fn worth(
         Some(VictimOrder::Ttl) => ends_at_ms()?.map(|at_ms| at_ms.saturating_sub(wall_ms)),
         Some(_) if matches!(policy, EvictionPolicy::Volatile(_)) && ends_at_ms()?.is_none() => None,
         Some(VictimOrder::Random) => Some(xxh3_64_with_seed(key, wall_ms) % RANDOM_WORTH_MAX),
-        Some(order) => Some(copies.changes().history.worth(key, order)),
+        Some(order) => Some(copies.changes().history().worth(key, order)),
     })
 }

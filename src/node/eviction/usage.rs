@@ -125,7 +125,7 @@ impl Evictor {
         let written = read | usage.those(|policy, _| policy.order() == Some(VictimOrder::Lrm));
         copies
             .changes()
-            .history
+            .history()
             .follow((written, read), usage.keys(written));
         usage
     }

@@ -169,7 +169,7 @@ impl Run {
         let voters = raft.log().voters();
         // The leader goes by the incarnations that it has heard of.
         let heard = |node: usize| match raft.followers().and_then(|all| all.get(&id(node))) {
-            Some(follower) => follower.incarnation,
+            Some(follower) => follower.incarnation(),
             None => Some(raft.hard().incarnation),
         };
         let is_wrong = |node: &usize| heard(*node).is_some_and(|of| !voters.has(id(*node), of));

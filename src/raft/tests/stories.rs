@@ -98,7 +98,7 @@ fn a_late_answer_brings_no_incarnation_back() {
     world.settle(|_| true);
     deliver(&mut world, &earlier);
     let followers = world.raft(A).followers().unwrap();
-    assert_eq!(followers[&id(C)].incarnation, Some(1));
+    assert_eq!(followers[&id(C)].incarnation(), Some(1));
     assert!(!world.node_mut(A).raft.hand_over(id(C)), "it has no vote");
 }
 

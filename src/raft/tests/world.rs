@@ -263,7 +263,7 @@ impl World {
         let mut next = raft.log().voters().clone();
         if next.nodes.remove(&id(other)).is_none() {
             let known = raft.followers()?.get(&id(other));
-            let incarnation = known.map_or(Some(raft.hard().incarnation), |it| it.incarnation);
+            let incarnation = known.map_or(Some(raft.hard().incarnation), |it| it.incarnation());
             next.nodes.insert(id(other), incarnation?);
         }
         Some(next)

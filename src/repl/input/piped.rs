@@ -34,7 +34,7 @@ pub fn run_piped<N: Node>(
             continue;
         };
         let outcome = runtime.block_on(session.answer(command));
-        if let Some(note) = session.link.note.take() {
+        if let Some(note) = session.take_note() {
             writeln!(errors, "{note}")?;
         }
         if outcome.kind.is_error() {

@@ -130,7 +130,7 @@ impl<N: Node> Prompt<'_, N> {
     }
 
     fn text(&self) -> &'static str {
-        match self.session.link.is_in_transaction() {
+        match self.session.is_in_transaction() {
             true => PROMPT_IN_TRANSACTION,
             false => PROMPT,
         }
@@ -184,14 +184,14 @@ impl<N: Node> Prompt<'_, N> {
         let command = command.map(Command::confirmed);
         self.session.set_columns(screen::columns());
         let outcome = self.runtime.block_on(self.session.answer(command));
-        if let Some(note) = self.session.link.note.take() {
+        if let Some(note) = self.session.take_note() {
             say(&note)?;
         }
         say(&outcome.text)?;
         Ok(match outcome.kind {
             OutcomeKind::Quit => AfterCommand::Quit,
             OutcomeKind::Unreachable => AfterCommand::Ask,
-            _ if self.session.was_interrupted => AfterCommand::Ask,
+            _ if self.session.was_interrupted() => AfterCommand::Ask,
             _ => AfterCommand::GoOn,
         })
     }

@@ -23,15 +23,17 @@ pub struct Rebalancing {
     pub bytes: u64,
     /// Whether the change is complete on all members.
     pub is_settled: bool,
-    node: String,
+    /// The name of the node that has reported.
+    pub node: String,
     /// The table of members. Its last column has remarks.
-    members: Rows,
-    waits_for: Vec<PendingMove>,
+    pub members: Rows,
+    /// The moves that are not finished.
+    pub waits_for: Vec<PendingMove>,
 }
 
 /// A member that needs a copy before the node can drop its own, and has not confirmed it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct PendingMove {
+pub struct PendingMove {
     name: String,
     state: String,
     since_ms: u64,

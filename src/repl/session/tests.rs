@@ -324,7 +324,7 @@ fn members_are_a_table_in_both_protocols() {
 #[test]
 fn a_recovery_is_sent_only_when_it_is_confirmed() {
     let mut session = answering(Value::ok());
-    let fake = session.link.node.clone();
+    let fake = session.link.node().clone();
     let refused = say(&mut session, "decisions --recover");
     assert_eq!(refused.kind, OutcomeKind::Usage);
     assert!(fake.0.lock().unwrap().calls.is_empty());
@@ -377,7 +377,7 @@ fn status_is_a_list_of_names_and_values() {
             .starts_with("node-1 is well.")
     );
     // A program gets every field.
-    let mut piped = ReplSession::new(session.link.node.clone(), usize::MAX);
+    let mut piped = ReplSession::new(session.link.node().clone(), usize::MAX);
     assert_eq!(say(&mut piped, "status"), say(&mut piped, "status --all"));
 }
 
@@ -429,10 +429,10 @@ fn a_lost_connection_is_made_again_once() {
     fake.0.lock().unwrap().lost = vec![CallError::Lost("closed".to_owned())];
     assert_eq!(say(&mut session, "get k").text, "Value: v");
     assert_eq!(
-        session.link.note.take().unwrap(),
+        session.take_note().unwrap(),
         "Connection lost (closed); connected again."
     );
-    assert_eq!(session.link.note.take(), None);
+    assert_eq!(session.take_note(), None);
 
     fake.0.lock().unwrap().lost = vec![CallError::Lost("closed".to_owned())];
     fake.0.lock().unwrap().refusals = vec![CallError::Failed("cannot connect".to_owned())];

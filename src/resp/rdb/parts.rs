@@ -116,11 +116,10 @@ impl RdbPart {
 /// The whole value of a key; without parts if there is no such key.
 #[derive(Clone, Debug, Default)]
 pub struct RdbValue {
-    pub(super) parts: Vec<RdbPart>,
-    /// When the key expires.
-    pub ends_at_ms: Option<u64>,
+    parts: Vec<RdbPart>,
+    ends_at_ms: Option<u64>,
     /// Whether the expiry was computed from the time that was left.
-    pub(super) is_expiry_rough: bool,
+    is_expiry_rough: bool,
     weight: usize,
 }
 
@@ -213,5 +212,26 @@ impl RdbValue {
                 .ok()
                 .map(|_| (*id, &pending.consumer, pending.deliveries))
         })
+    }
+
+    /// When the key expires.
+    pub fn ends_at_ms(&self) -> Option<u64> {
+        self.ends_at_ms
+    }
+
+    /// Says when the key expires, and whether that was computed from the time that was left.
+    pub fn set_expiry(&mut self, ends_at_ms: Option<u64>, is_rough: bool) {
+        (self.ends_at_ms, self.is_expiry_rough) = (ends_at_ms, is_rough);
+    }
+
+    /// The parts, for adding what later replies tell of them.
+    pub(super) fn parts_mut(&mut self) -> &mut [RdbPart] {
+        &mut self.parts
+    }
+
+    /// Removes the fields that expired at time 0, which stands for gone.
+    pub(super) fn drop_gone_fields(&mut self) {
+        self.parts
+            .retain(|part| !matches!(part, RdbPart::Field(.., Some(0))));
     }
 }

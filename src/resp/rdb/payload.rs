@@ -86,9 +86,9 @@ impl<'a> RdbPayload<'a> {
 
 /// A payload for `RESTORE`, without the expiries of fields; none if there is no value.
 pub fn payload_of(value: &RdbValue) -> Option<Bytes> {
-    let tag = type_of(value.parts.first()?);
+    let tag = type_of(value.parts().first()?);
     let mut bytes = vec![tag];
-    put_value(&mut bytes, tag, &value.parts);
+    put_value(&mut bytes, tag, value.parts());
     // A Redis refuses versions above its own.
     let version = match tag {
         tag::STREAM_COUNTED => tag::VERSION_REDIS_7,
@@ -100,7 +100,7 @@ pub fn payload_of(value: &RdbValue) -> Option<Bytes> {
 /// A payload with all of a value, in the lowest version that holds it; none if there is no value.
 pub fn whole_payload_of(value: &RdbValue) -> Option<Bytes> {
     let needs = value
-        .parts
+        .parts()
         .iter()
         .zip(0..)
         .map(|(part, before)| match part {
@@ -122,7 +122,7 @@ pub fn whole_payload_of(value: &RdbValue) -> Option<Bytes> {
         });
     let (version, tag) = needs.max()?;
     let mut bytes = vec![tag];
-    put_value(&mut bytes, tag, &value.parts);
+    put_value(&mut bytes, tag, value.parts());
     Some(sealed(bytes, version))
 }
 

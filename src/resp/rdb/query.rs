@@ -73,7 +73,7 @@ impl ValueQuery {
 
     /// The next command; none if the value is complete.
     pub fn ask(&self) -> Option<CommandWords> {
-        let (key, parts, page) = (&self.key, &self.value.parts, || decimal(self.page));
+        let (key, parts, page) = (&self.key, self.value.parts(), || decimal(self.page));
         Some(match &self.question {
             ValueQuestion::Type => command("TYPE", [key]),
             ValueQuestion::Text => command("GET", [key]),
@@ -210,8 +210,8 @@ impl ValueQuery {
             ValueQuestion::Expiry | ValueQuestion::TimeLeft => {
                 let is_rough = matches!(self.question, ValueQuestion::TimeLeft);
                 let base = if is_rough { now_ms } else { 0 };
-                self.value.ends_at_ms = number(reply).map(|ms| ms.saturating_add(base));
-                self.value.is_expiry_rough = is_rough;
+                self.value
+                    .set_expiry(number(reply).map(|ms| ms.saturating_add(base)), is_rough);
                 if *reply == GONE {
                     self.value = RdbValue::default();
                 }
@@ -228,7 +228,7 @@ impl ValueQuery {
             "ZSCAN" => scored_members(&words)?,
             _ => words.into_iter().map(RdbPart::Member).collect(),
         })?;
-        Ok(match (cursor, self.value.parts.first()) {
+        Ok(match (cursor, self.value.parts().first()) {
             (Some(cursor), _) => ValueQuestion::Scan(name, cursor),
             (None, Some(RdbPart::Field(..))) => ValueQuestion::FieldEnds(0),
             (None, _) => ValueQuestion::Expiry,
@@ -236,7 +236,7 @@ impl ValueQuery {
     }
 
     fn field_ends(&mut self, from: usize, ends: &[Value]) -> ValueQuestion {
-        let parts = &mut self.value.parts;
+        let parts = self.value.parts_mut();
         for (part, reply) in parts[from..].iter_mut().zip(ends) {
             if let RdbPart::Field(.., end) = part {
                 *end = if *reply == GONE {
@@ -249,7 +249,7 @@ impl ValueQuery {
         if from + PAGE < parts.len() {
             return ValueQuestion::FieldEnds(from + PAGE);
         }
-        parts.retain(|part| !matches!(part, RdbPart::Field(.., Some(0))));
+        self.value.drop_gone_fields();
         ValueQuestion::Expiry
     }
 
@@ -266,11 +266,12 @@ impl ValueQuery {
 
     fn stream(&mut self, reply: &Value) -> Result<ValueQuestion, RdbError> {
         let last = id(named(reply, "last-generated-id"))?;
-        if matches!(self.value.parts.last(), Some(RdbPart::Entry(top, _)) if *top > last) {
+        if matches!(self.value.parts().last(), Some(RdbPart::Entry(top, _)) if *top > last) {
             return self.restart();
         }
         let deleted = id(named(reply, "max-deleted-entry-id")).unwrap_or_default();
-        let added = number(named(reply, "entries-added")).unwrap_or(self.value.parts.len() as u64);
+        let added =
+            number(named(reply, "entries-added")).unwrap_or(self.value.parts().len() as u64);
         self.value.extend(vec![RdbPart::Stream {
             last,
             deleted,
@@ -290,7 +291,7 @@ impl ValueQuery {
             }));
         }
         groups.sort_by(|a, b| a.name.cmp(&b.name));
-        let first = self.value.parts.len();
+        let first = self.value.parts().len();
         self.value
             .extend(groups.into_iter().map(RdbPart::Group).collect())?;
         Ok(self.about_group(first))
@@ -325,14 +326,14 @@ impl ValueQuery {
     }
 
     fn group_name(&self, at: usize) -> Option<&Bytes> {
-        match self.value.parts.get(at)? {
+        match self.value.parts().get(at)? {
             RdbPart::Group(group) => Some(&group.name),
             _ => None,
         }
     }
 
     fn group(&mut self, at: usize) -> Result<&mut RdbGroup, RdbError> {
-        match self.value.parts.get_mut(at) {
+        match self.value.parts_mut().get_mut(at) {
             Some(RdbPart::Group(group)) => Ok(group),
             _ => Err(BAD_REPLY),
         }

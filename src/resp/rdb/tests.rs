@@ -20,12 +20,12 @@ fn read(file: &[u8], piece: usize) -> Result<Vec<(Bytes, RdbValue)>, RdbError> {
             None => buffer.extend_from_slice(pieces.next().ok_or(RdbError::Short)?),
             Some(RdbRecord::Key(key, end)) => {
                 keys.push((key, RdbValue::default()));
-                keys.last_mut().unwrap().1.ends_at_ms = end;
+                keys.last_mut().unwrap().1.set_expiry(end, false);
             }
             Some(RdbRecord::Parts(parts)) => keys.last_mut().unwrap().1.extend(parts)?,
             Some(RdbRecord::KeyEnd) => {
                 let value: &mut RdbValue = &mut keys.last_mut().unwrap().1;
-                value.parts.sort_by(|a, b| a.name().cmp(&b.name()));
+                value.parts().sort_by(|a, b| a.name().cmp(&b.name()));
             }
             Some(RdbRecord::End) => break,
             Some(_) => {}
@@ -39,7 +39,7 @@ fn read(file: &[u8], piece: usize) -> Result<Vec<(Bytes, RdbValue)>, RdbError> {
 fn lines(file: &[u8]) -> Vec<String> {
     let mut all = Vec::new();
     for (key, value) in read(file, 1).unwrap() {
-        let mut commands = ValueCommands::new(key, value.ends_at_ms);
+        let mut commands = ValueCommands::new(key, value.ends_at_ms());
         all.extend(value.parts().iter().flat_map(|part| commands.add(part)));
         all.extend(commands.finish());
     }
@@ -171,7 +171,7 @@ fn values_are_alike_only_with_the_same_content_and_expiries() {
         }
         assert_eq!(value.is_like(&plain[n].1, 0), !key.ends_with(b"hash"));
         let mut brief = value.clone();
-        brief.ends_at_ms = Some(5);
+        brief.set_expiry(Some(5), false);
         assert!(!brief.is_like(value, 4) && !brief.is_like(&RdbValue::default(), 4));
         assert!(brief.is_like(&RdbValue::default(), 5));
     }

@@ -47,20 +47,20 @@ impl RdbWriter {
 
     /// Adds a key, if it has a value. Returns the number of fields whose expiry was left out.
     pub fn key(&mut self, key: &[u8], value: &RdbValue) -> usize {
-        let Some(first) = value.parts.first() else {
+        let Some(first) = value.parts().first() else {
             return 0;
         };
-        if let Some(end) = value.ends_at_ms {
+        if let Some(end) = value.ends_at_ms() {
             self.bytes.push(tag::EXPIRY_MS);
             self.bytes.put_u64_le(end);
         }
-        let (tag, left_out) = match field_ends(&value.parts).count() {
+        let (tag, left_out) = match field_ends(value.parts()).count() {
             1.. if self.has_field_expiry => (tag::HASH_EXPIRY, 0),
             count => (type_of(first), count),
         };
         self.bytes.push(tag);
         put_string(&mut self.bytes, key);
-        put_value(&mut self.bytes, tag, &value.parts);
+        put_value(&mut self.bytes, tag, value.parts());
         left_out
     }
 

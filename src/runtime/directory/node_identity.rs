@@ -97,7 +97,7 @@ impl ClusterSettings {
     /// These settings with the present and former numbers of replicas, if the roster has them.
     pub(crate) fn following(mut self, roster: &Roster) -> Self {
         if let Some(replicas) = roster.replicas() {
-            self.replicas = replicas.count;
+            self.replicas = replicas.count();
             self.former_replicas = replicas.former().collect();
         }
         self

@@ -190,7 +190,7 @@ impl Members {
     /// The settings by which this node recognises members of its cluster.
     pub(crate) fn fingerprint(&self) -> Fingerprint {
         Fingerprint {
-            replicas: self.node.cluster().replicas().count,
+            replicas: self.node.cluster().replicas().count(),
             ..self.profile.fingerprint.clone()
         }
     }

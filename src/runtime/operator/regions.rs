@@ -85,7 +85,7 @@ impl Operator {
                 }
             });
         RegionsView {
-            voters: Some(regions.rule.voters),
+            voters: Some(regions.rule().voters()),
             regions: all.collect(),
             unplaced,
         }

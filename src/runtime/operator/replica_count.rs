@@ -52,8 +52,8 @@ impl Operator {
             0
         };
         ReplicasView {
-            count: replicas.count.max(least),
-            next: replicas.next.max(least),
+            count: replicas.count().max(least),
+            next: replicas.next().max(least),
             full_copies,
             full_copies_by_default: self.copy_rule() == CopyRule::FullByDefault,
             waits_for: waits_for
@@ -152,7 +152,7 @@ impl Operator {
             .plane
             .act(|now, effects| self.node.cluster().settle_replicas(now, change, effects))
         {
-            let (before, replicas) = (change.count, change.next);
+            let (before, replicas) = (change.count(), change.next());
             info!(before, replicas, "the number of replicas has changed");
         }
     }

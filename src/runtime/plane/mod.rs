@@ -306,9 +306,9 @@ impl DataPlane {
             .view()
             .placement
             .regions()
-            .map(|regions| regions.rule);
+            .map(|regions| regions.rule());
         settings.default_to(match rule {
-            Some(rule) if rule.writes_locally => ConsistencyLevel::LocalQuorum,
+            Some(rule) if rule.writes_locally() => ConsistencyLevel::LocalQuorum,
             _ => ConsistencyLevel::default(),
         });
         if rule.is_some() {

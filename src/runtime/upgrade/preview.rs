@@ -12,7 +12,7 @@ use rand::RngExt;
 use tokio::net::UdpSocket;
 use tokio::time::timeout;
 
-use crate::core::NodeProfile;
+use crate::profile::NodeProfile;
 use crate::system::clock::wall_ms;
 
 /// The protocol in the introduction of the preview.

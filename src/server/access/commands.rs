@@ -13,7 +13,7 @@ pub(super) struct UnknownCommand;
 /// The commands that a user may run: the last rule that speaks of a command decides.
 #[derive(Clone, Debug)]
 pub(super) struct CommandRules {
-    pub(super) table: &'static CommandTable,
+    table: &'static CommandTable,
     /// The first is `+@all` or `-@all`. A rule without effect stays: it may have one on a member
     /// with another release, whose commands and categories differ.
     rules: Vec<String>,
@@ -143,6 +143,10 @@ impl CommandRules {
     /// The rules as one text.
     pub(super) fn text(&self) -> String {
         self.rules.join(" ")
+    }
+
+    pub(super) fn table(&self) -> &'static CommandTable {
+        self.table
     }
 }
 

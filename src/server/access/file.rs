@@ -5,7 +5,6 @@
 //! After that, only `ACL LOAD` makes a file count.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use netdb_config::USER_DEFAULT;
 use netdb_config::log::warn;
@@ -29,10 +28,8 @@ impl Access {
     /// As of [`FileUsers::parse`].
     pub(crate) fn use_file(&self, node: &Handle) -> Result<(), String> {
         if let Some(file) = file_of(node) {
-            let _ = self
-                .file
-                .first
-                .set(FileUsers::parse(self.table, file.first_text())?);
+            self.file
+                .begin(FileUsers::parse(self.table, file.first_text())?);
             self.use_settings();
         }
         Ok(())
@@ -67,7 +64,7 @@ impl Access {
         }
         // From here on the table is made without the file, so the mirror must have its users.
         self.mirror.read_stale(node).await?;
-        self.file.is_settled.store(true, Ordering::Relaxed);
+        self.file.settle();
         if !first.changes(&self.users()).is_empty() {
             warn!(
                 "the users in this node's aclfile are not the cluster's, which count; ACL LOAD \
@@ -85,7 +82,7 @@ pub async fn load(node: &Handle, shared: &ServerState) -> Result<(), Failure> {
         "ERR This Redis instance is not configured to use an ACL file. Start the node with \
          --aclfile, or use ACL SETUSER: the cluster keeps its users by itself.",
     ))?;
-    let _alone = shared.access.file.in_use.lock().await;
+    let _alone = shared.access.file.lock().await;
     let table = shared.table;
     let read = spawn_blocking(move || {
         let users = FileUsers::parse(table, &file.read()?);
@@ -102,7 +99,7 @@ pub async fn save(node: &Handle, shared: &ServerState) -> Result<(), Failure> {
     let Some(file) = file_of(node) else {
         return Ok(());
     };
-    let _alone = shared.access.file.in_use.lock().await;
+    let _alone = shared.access.file.lock().await;
     let (table, users) = (shared.table, shared.access.users());
     let saved = spawn_blocking(move || file.replace(&text(table, &users)?));
     saved.await.map_err(Failure::err)?.map_err(Failure::err)

@@ -20,11 +20,11 @@ pub struct FileUsers(BTreeMap<Bytes, Arc<User>>);
 #[derive(Debug, Default)]
 pub(super) struct FileOfNode {
     /// The users that it had at the start.
-    pub(super) first: OnceLock<FileUsers>,
+    first: OnceLock<FileUsers>,
     /// Whether they were founded, or the cluster turned out to have its own.
-    pub(super) is_settled: AtomicBool,
+    is_settled: AtomicBool,
     /// Held by `ACL LOAD` and `ACL SAVE`: half of a load must not be saved.
-    pub(super) in_use: tokio::sync::Mutex<()>,
+    in_use: tokio::sync::Mutex<()>,
 }
 
 impl FileUsers {
@@ -118,6 +118,18 @@ impl FileOfNode {
         let mut users = first.map(|first| first.0.clone()).unwrap_or_default();
         users.retain(|name, _| !is_stored(name));
         users
+    }
+
+    pub(super) fn begin(&self, first: FileUsers) {
+        let _ = self.first.set(first);
+    }
+
+    pub(super) fn settle(&self) {
+        self.is_settled.store(true, Ordering::Relaxed);
+    }
+
+    pub(super) async fn lock(&self) -> tokio::sync::MutexGuard<'_, ()> {
+        self.in_use.lock().await
     }
 }
 

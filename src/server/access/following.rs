@@ -66,7 +66,7 @@ async fn refresh(node: &Handle, shared: &ServerState) -> Result<bool, RequestErr
         return Ok(false);
     }
     let is_founded = access.found_file(node).await?;
-    let new_password = *access.new_password.0.lock();
+    let new_password = access.new_password.get();
     if is_founded && new_password.is_some() {
         adopt_password(node, shared, new_password).await;
         return Ok(false);
@@ -77,7 +77,7 @@ async fn refresh(node: &Handle, shared: &ServerState) -> Result<bool, RequestErr
     for (name, stored) in all {
         records::forget(node, &name, stored).await?;
     }
-    Ok(is_founded && access.users().is_final)
+    Ok(is_founded && access.users().is_final())
 }
 
 /// Tries to give the cluster a password that has changed since this node's last start.
@@ -88,7 +88,7 @@ async fn adopt_password(node: &Handle, shared: &ServerState, password: Option<Pa
             "the new password is not on all members yet"
         );
     }
-    *shared.access.new_password.0.lock() = None;
+    shared.access.new_password.set(None);
     if let Some(program) = node.settings().program() {
         aside(true, || program.record_password());
     }

@@ -12,11 +12,11 @@ use super::user::User;
 /// As whom a session runs commands.
 #[derive(Clone, Debug)]
 pub struct Principal {
-    pub(super) name: Bytes,
-    pub(super) user: Arc<User>,
-    pub(super) may_everything: bool,
+    pub(crate) name: Bytes,
+    pub(crate) user: Arc<User>,
+    pub(crate) may_everything: bool,
     /// Whether this is the prompt of the node's own process, whose rights never change.
-    pub(super) is_prompt: bool,
+    pub(crate) is_prompt: bool,
 }
 
 impl Principal {
@@ -45,7 +45,7 @@ impl Principal {
 
 /// A login from before the node was sure of the users of its cluster. It is checked again then.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct EarlyLogin {
+pub struct EarlyLogin {
     /// The password that the client gave, if any.
     pub(super) password: Option<Password>,
 }
@@ -53,7 +53,7 @@ pub(crate) struct EarlyLogin {
 impl EarlyLogin {
     /// Whether the login would have worked for this user of the cluster.
     pub(super) fn holds_for(self, user: &User) -> bool {
-        let is_known = |password| user.is_on && user.passwords.contains(&password);
+        let is_known = |password| user.is_on() && user.has_password(password);
         user.is_open() || self.password.is_some_and(is_known)
     }
 }

@@ -67,8 +67,7 @@ pub(super) const DENIED: &str = "DENIED Redis is running in protected mode becau
 /// The rules for clients, and the users.
 #[derive(Debug)]
 pub struct Access {
-    /// The commands of which the rules speak.
-    pub(super) table: &'static CommandTable,
+    table: &'static CommandTable,
     /// Who may do everything, whatever becomes of the users.
     unlimited: Principal,
     /// This node's own settings, which `CONFIG SET` may change.
@@ -92,10 +91,8 @@ pub struct Access {
     prompt: Option<Password>,
     /// Where clients need no certificate, if anywhere.
     open_addr: Option<SocketAddr>,
-    /// How often clients were refused.
-    pub denied: DeniedCounters,
-    /// The last refusals, for `ACL LOG`.
-    pub log: RefusalLog,
+    denied: DeniedCounters,
+    log: RefusalLog,
     warnings: Limiter,
 }
 
@@ -195,19 +192,19 @@ impl Access {
                 Some(user) => *identity = Principal::new(&identity.name, user),
                 None => {
                     session.identity = None;
-                    session.record.stop.cancel();
+                    session.record.stop().cancel();
                 }
             },
             None => self.begin(session),
         }
-        let is_known = users.source == UserSource::Established;
+        let is_known = users.source() == UserSource::Established;
         session.rights_version = if is_known { version } else { UNSURE };
         Ok(())
     }
 
     /// Whether the node's cluster has users that the table lacks, and that cannot be read at once.
     fn awaits_users(&self, node: &Handle) -> bool {
-        let source = self.users().source;
+        let source = self.users().source();
         source != UserSource::Established
             && match node.requests().system_data() {
                 SystemData::Nowhere => false,
@@ -222,8 +219,8 @@ impl Access {
         let (name, user) = users.default();
         session.identity = user.is_open().then(|| Principal::new(name, user));
         match session.identity {
-            Some(_) => session.show_user(&users, users.early_login(None)),
-            None => session.record.profile.lock().user = session.user_name(),
+            Some(_) => show_user(session, &users, users.early_login(None)),
+            None => session.record.profile().user = session.user_name(),
         }
     }
 
@@ -262,7 +259,7 @@ impl Access {
 
     /// Whether the user `default` needs a password.
     pub fn has_password(&self) -> bool {
-        !self.users().default().1.has_no_password
+        self.users().default().1.needs_password()
     }
 
     /// Whether clients of other machines are refused while there is no password.
@@ -293,7 +290,7 @@ impl Access {
         let Some(identity) = identity else {
             self.refuse_login(session, name);
             if let Some(more) = self.warnings.admit("login") {
-                let client = session.record.addr;
+                let client = session.record.addr();
                 warn!(%client, more, "a client gave a wrong user or password");
             }
             return Err(Failure::WRONGPASS);
@@ -302,7 +299,7 @@ impl Access {
             .early_login(Some(password))
             .filter(|_| !identity.is_prompt);
         session.identity = Some(identity);
-        session.show_user(&users, early);
+        show_user(session, &users, early);
         Ok(())
     }
 
@@ -334,31 +331,20 @@ impl Access {
             );
         }
     }
-}
 
-impl Session {
-    /// Whether the client is the node's own process.
-    pub(super) fn is_prompt(&self) -> bool {
-        self.identity.as_ref().is_some_and(|one| one.is_prompt)
+    /// The commands of which the rules speak.
+    pub(super) fn table(&self) -> &'static CommandTable {
+        self.table
     }
 
-    /// The name of the user, unless he may do everything.
-    pub(super) fn limited_user(&self) -> Option<Bytes> {
-        let is_unlimited = self.identity.as_ref().is_some_and(|one| one.may_everything);
-        (!is_unlimited).then(|| self.user_name())
+    /// How often clients were refused.
+    pub fn denied(&self) -> &DeniedCounters {
+        &self.denied
     }
 
-    /// The name of the user; `default` before a login, as in Redis.
-    pub fn user_name(&self) -> Bytes {
-        let name = self.identity.as_ref().map(|identity| identity.name.clone());
-        name.unwrap_or(Bytes::from_static(USER_DEFAULT.as_bytes()))
-    }
-
-    /// Shows the user to other clients.
-    fn show_user(&self, users: &Users, early_login: Option<EarlyLogin>) {
-        let mut profile = self.record.profile.lock();
-        (profile.user, profile.early_login) = (self.user_name(), early_login);
-        profile.user_remade_ms = users.remade_ms(&profile.user);
+    /// The last refusals, for `ACL LOG`.
+    pub fn log(&self) -> &RefusalLog {
+        &self.log
     }
 }
 
@@ -367,11 +353,18 @@ fn runs_without_users(session: &Session, row: &Spec) -> bool {
     let tells_state =
         row.is(CommandFlags::LOADING) && !row.is(CommandFlags::ADMIN | CommandFlags::PUBSUB);
 
-    let repairs = is_loopback(session.record.addr.ip()) && row.is(CommandFlags::REPAIRS);
+    let repairs = is_loopback(session.record.addr().ip()) && row.is(CommandFlags::REPAIRS);
     row.is(CommandFlags::NO_AUTH) || tells_state || session.is_prompt() || repairs
 }
 
 /// An IPv4 client of an IPv6 socket has a mapped address.
 fn is_loopback(ip: IpAddr) -> bool {
     ip.to_canonical().is_loopback()
+}
+
+/// Shows the user of a session to other clients.
+fn show_user(session: &Session, users: &Users, early_login: Option<EarlyLogin>) {
+    let mut profile = session.record.profile();
+    (profile.user, profile.early_login) = (session.user_name(), early_login);
+    profile.user_remade_ms = users.remade_ms(&profile.user);
 }

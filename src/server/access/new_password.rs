@@ -7,14 +7,21 @@ use parking_lot::Mutex;
 use super::user::User;
 
 #[derive(Debug, Default)]
-pub(super) struct NewPassword(pub(super) Mutex<Option<Password>>);
+pub(super) struct NewPassword(Mutex<Option<Password>>);
 
 impl NewPassword {
     /// Gives it to the user `default`, in place of his others.
     pub(super) fn give_to(&self, default: &mut User) {
-        if let Some(password) = *self.0.lock() {
-            default.has_no_password = false;
-            default.passwords = [password].into_iter().collect();
+        if let Some(password) = self.get() {
+            default.set_password(Some(password));
         }
+    }
+
+    pub(super) fn get(&self) -> Option<Password> {
+        *self.0.lock()
+    }
+
+    pub(super) fn set(&self, password: Option<Password>) {
+        *self.0.lock() = password;
     }
 }

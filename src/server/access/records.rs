@@ -142,7 +142,7 @@ pub(super) struct Stored {
     /// The time of the last deletion before this user was made; 0 if none is known. A node that has
     /// not seen the user missing learns from it that his connections are those of another.
     pub(super) remade_ms: u64,
-    context: Arc<VersionVector>,
+    pub(super) context: Arc<VersionVector>,
 }
 
 impl Stored {

@@ -10,9 +10,9 @@ use crate::spec::{CommandFlags, CommandTable, Spec};
 /// Commands, and the keys and channels with which they may be used.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Rights {
-    pub(super) commands: CommandRules,
-    pub(super) keys: Patterns,
-    pub(super) channels: Patterns,
+    commands: CommandRules,
+    keys: Patterns,
+    channels: Patterns,
 }
 
 /// What a user may not use.
@@ -82,7 +82,7 @@ impl Rights {
 
     pub(super) fn check(&self, call: CommandCall<'_>) -> Result<(), Denied> {
         let CommandCall { row, args, .. } = call;
-        let number = self.commands.table.row_number(call.command, row);
+        let number = self.commands.table().row_number(call.command, row);
         let first = args.get(1).map(|first| &**first);
         if !self.commands.allow(number, first) && !row.is(CommandFlags::NO_AUTH) {
             return Err(Denied::Command);
@@ -136,8 +136,8 @@ impl Rights {
             b"resetchannels" => self.channels = Patterns::default(),
             // Valkey saves this with every user. No rule here takes a database away.
             b"alldbs" => {}
-            b"allcommands" => self.commands = CommandRules::all(self.commands.table),
-            b"nocommands" => self.commands = CommandRules::none(self.commands.table),
+            b"allcommands" => self.commands = CommandRules::all(self.commands.table()),
+            b"nocommands" => self.commands = CommandRules::none(self.commands.table()),
             [b'+' | b'-', _, ..] => {
                 let rule = String::from_utf8_lossy(&lower).into_owned();
                 let added = self.commands.add(rule);
@@ -180,6 +180,28 @@ impl Rights {
         rules.extend(self.channels.channels());
         rules.push(self.commands.text().into_bytes());
         rules.join(&b' ')
+    }
+
+    pub(super) fn commands(&self) -> &CommandRules {
+        &self.commands
+    }
+
+    pub(super) fn may_listen(&self, name: &[u8], is_pattern: bool) -> bool {
+        if is_pattern {
+            self.channels.allow_pattern(name)
+        } else {
+            self.channels.allow(name, false, false)
+        }
+    }
+
+    /// The rules about commands, keys and channels.
+    pub(super) fn texts(&self) -> [Vec<u8>; 3] {
+        let (keys, channels) = (self.keys.keys(), self.channels.channels());
+        [
+            self.commands.text().into_bytes(),
+            keys.join(&b' '),
+            channels.join(&b' '),
+        ]
     }
 }
 

@@ -19,24 +19,24 @@ pub(super) fn end_sessions(shared: &ServerState) {
     let now = shared.access.users();
     let before = enforced.replace(Arc::clone(&now));
     let mut doubtful = BTreeMap::new();
-    for client in shared.clients() {
+    for client in shared.clients.all() {
         let (name, is_subscriber) = {
-            let profile = client.profile.lock();
+            let profile = client.profile();
             (profile.user.clone(), profile.is_subscriber())
         };
         let is_refused = !now.confirm(&client);
         if is_refused {
-            shared.watchers.remove(client.id);
+            shared.watchers.remove(client.id());
         }
         let earlier = before.as_ref().and_then(|before| before.get(&name));
         match now.user_of(&client) {
             Some(_) if !is_subscriber => {}
             Some(user) if !is_refused => {
                 if earlier != Some(user) {
-                    doubtful.insert(client.id, (client, user));
+                    doubtful.insert(client.id(), (client, user));
                 }
             }
-            _ => client.stop.cancel(),
+            _ => client.stop().cancel(),
         }
     }
     if doubtful.is_empty() {
@@ -46,7 +46,7 @@ pub(super) fn end_sessions(shared: &ServerState) {
         if let Some((client, user)) = doubtful.get(&id)
             && !user.may_listen(name, kind == SubscriptionKind::Pattern)
         {
-            client.stop.cancel();
+            client.stop().cancel();
         }
     });
 }
@@ -62,7 +62,7 @@ pub fn check_subscribed(context: &Context<'_>, kind: SubscriptionKind, names: &[
     let (users, is_pattern) = (access.users(), kind == SubscriptionKind::Pattern);
     let user = users.user_of(&session.record);
     if !user.is_some_and(|user| names.iter().all(|name| user.may_listen(name, is_pattern))) {
-        session.record.stop.cancel();
+        session.record.stop().cancel();
     }
 }
 
@@ -82,6 +82,6 @@ mod tests {
         let addr = "127.0.0.1:1".parse().unwrap();
         let client = shared.register(addr, addr, Default::default());
         end_sessions(&shared);
-        assert!(!client.record.stop.is_cancelled());
+        assert!(!client.record().stop().is_cancelled());
     }
 }

@@ -46,7 +46,7 @@ pub(crate) async fn adopt_change(node: &Handle, shared: &ServerState) -> Result<
         return Ok(());
     }
     let read = catch_up(node, shared).await;
-    match shared.access.users().source {
+    match shared.access.users().source() {
         // A node that is still joining serves nobody.
         UserSource::Settings => Ok(()),
         UserSource::Provisional | UserSource::Established => read,

@@ -33,9 +33,8 @@ const RULES_BYTES_MAX: usize = 64 * 1024;
 #[derive(Debug)]
 pub struct Users {
     by_name: BTreeMap<Bytes, Arc<User>>,
-    pub(super) source: UserSource,
-    /// Whether logins by this table need no second check.
-    pub(super) is_final: bool,
+    source: UserSource,
+    is_final: bool,
     /// For the users who were made again after a deletion: its time.
     remade_ms: BTreeMap<Bytes, u64>,
 }
@@ -71,7 +70,7 @@ impl Users {
 
     /// The user as whom a client has logged in, unless he was deleted since.
     pub(super) fn user_of(&self, client: &ClientRecord) -> Option<&Arc<User>> {
-        let profile = client.profile.lock();
+        let profile = client.profile();
         let is_same = self.remade_ms(&profile.user) <= profile.user_remade_ms;
         self.get(&profile.user).filter(|_| is_same)
     }
@@ -98,7 +97,7 @@ impl Users {
         if !self.is_final {
             return true;
         }
-        let mut profile = client.profile.lock();
+        let mut profile = client.profile();
         let user = self.get(&profile.user);
         profile
             .early_login
@@ -110,6 +109,15 @@ impl Users {
     pub fn iter(&self) -> impl Iterator<Item = (&Bytes, &User)> {
         self.by_name.iter().map(|(name, user)| (name, &**user))
     }
+
+    pub(super) fn source(&self) -> UserSource {
+        self.source
+    }
+
+    /// Whether logins by this table need no second check.
+    pub(super) fn is_final(&self) -> bool {
+        self.is_final
+    }
 }
 
 impl Access {
@@ -120,7 +128,8 @@ impl Access {
             .settings()
             .program()
             .is_some_and(|program| program.has_new_password());
-        *self.new_password.0.lock() = self.settings.read().password.filter(|_| is_new);
+        self.new_password
+            .set(self.settings.read().password.filter(|_| is_new));
         self.doubt.begin(node.requests().system_reach());
     }
 
@@ -218,7 +227,7 @@ impl Access {
             return records::replace(node, name, read, &record).await;
         };
         if let Some(user) = record.user()
-            && !user.passwords.contains(&password)
+            && !user.has_password(password)
             && self.warnings.admit("password file").is_some()
         {
             warn!(
@@ -362,8 +371,7 @@ pub async fn require_password(
     }
     let set = |user: Option<User>| {
         let mut user = user.unwrap_or_else(|| User::new(shared.table));
-        user.has_no_password = password.is_none();
-        user.passwords = password.into_iter().collect();
+        user.set_password(password);
         Ok(Some(user))
     };
     change(node, shared, USER_DEFAULT.as_bytes(), set).await?;

@@ -33,7 +33,7 @@ pub(crate) struct AclRefusal {
 
 /// The refusals of one turn on the primary.
 #[derive(Debug, Default)]
-pub(crate) struct TurnRefusals(Mutex<Vec<AclRefusal>>);
+pub struct TurnRefusals(Mutex<Vec<AclRefusal>>);
 
 impl TurnRefusals {
     pub(super) fn add(&self, refusal: AclRefusal) {

@@ -16,10 +16,10 @@ const SELECTORS_MAX: usize = 64;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct User {
     /// Whether he can log in.
-    pub(super) is_on: bool,
+    is_on: bool,
     /// Whether any password will do.
-    pub(super) has_no_password: bool,
-    pub(super) passwords: BTreeSet<Password>,
+    has_no_password: bool,
+    passwords: BTreeSet<Password>,
     /// The rights of the user's own rules.
     own: Rights,
     /// Each of these allows more: a command must be allowed by one of them alone.
@@ -93,10 +93,8 @@ impl User {
 
     /// Whether any of the user's rights has this channel, or this pattern of channels.
     pub(super) fn may_listen(&self, name: &[u8], is_pattern: bool) -> bool {
-        self.all_rights().any(|rights| match is_pattern {
-            true => rights.channels.allow_pattern(name),
-            false => rights.channels.allow(name, false, false),
-        })
+        self.all_rights()
+            .any(|rights| rights.may_listen(name, is_pattern))
     }
 
     /// Changes the user by the arguments of `ACL SETUSER`.
@@ -168,7 +166,7 @@ impl User {
     }
 
     fn table(&self) -> &'static CommandTable {
-        self.own.commands.table
+        self.own.commands().table()
     }
 
     fn add(&mut self, password: Password) {
@@ -190,7 +188,7 @@ impl User {
         for one in self.all_rights() {
             for other in other.all_rights() {
                 let rights = one.and(other);
-                if both.is_empty() || !(rights.commands.are_none() || both.contains(&rights)) {
+                if both.is_empty() || !(rights.commands().are_none() || both.contains(&rights)) {
                     both.push(rights);
                 }
             }
@@ -220,11 +218,7 @@ impl User {
 
     /// The rules about commands, keys and channels: the user's own, then those of each selector.
     pub fn rights(&self) -> impl Iterator<Item = [Vec<u8>; 3]> + '_ {
-        self.all_rights().map(|rights| {
-            let commands = rights.commands.text().into_bytes();
-            let (keys, channels) = (rights.keys.keys(), rights.channels.channels());
-            [commands, keys.join(&b' '), channels.join(&b' ')]
-        })
+        self.all_rights().map(Rights::texts)
     }
 
     /// The rules that make this user out of a new one.
@@ -238,6 +232,24 @@ impl User {
         let more = more.map(|rights| [b"(", &*rights.rules(), b")"].concat());
         let rules = flags.chain(hashes).chain([self.own.rules()]).chain(more);
         rules.collect::<Vec<_>>().join(&b' ')
+    }
+
+    pub(super) fn is_on(&self) -> bool {
+        self.is_on
+    }
+
+    pub(super) fn needs_password(&self) -> bool {
+        !self.has_no_password
+    }
+
+    pub(super) fn has_password(&self, password: Password) -> bool {
+        self.passwords.contains(&password)
+    }
+
+    /// Replaces all passwords by this one. With none, any password will do.
+    pub(super) fn set_password(&mut self, password: Option<Password>) {
+        self.has_no_password = password.is_none();
+        self.passwords = password.into_iter().collect();
     }
 }
 

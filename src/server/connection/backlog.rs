@@ -23,8 +23,7 @@ pub(super) struct Backlog {
     /// In pieces, so that memory is freed as the commands run, and no argument keeps all of it.
     pieces: VecDeque<Vec<u8>>,
     bytes: usize,
-    /// Whether the client sends nothing behind these bytes.
-    pub(super) has_ended: bool,
+    has_ended: bool,
 }
 
 impl Backlog {
@@ -56,5 +55,14 @@ impl Backlog {
 
     pub(super) fn clear(&mut self) {
         (self.pieces, self.bytes) = (VecDeque::new(), 0);
+    }
+
+    /// Whether the client sends nothing behind these bytes.
+    pub(super) fn has_ended(&self) -> bool {
+        self.has_ended
+    }
+
+    pub(super) fn end(&mut self) {
+        self.has_ended = true;
     }
 }

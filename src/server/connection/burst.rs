@@ -70,7 +70,7 @@ impl Connection {
     /// Runs the rest of a transaction whose client has gone after its `EXEC`.
     pub(super) async fn finish_transaction(&mut self) {
         while let Some(batch) = self.session.transaction.batch() {
-            batch.is_answered = false;
+            batch.set_answered(false);
             match self.execute_batch() {
                 Rest::NoGuard => tokio::time::sleep(ALONE_PAUSE).await,
                 Rest::Sends => self.node.await_links().await,

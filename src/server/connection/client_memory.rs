@@ -10,8 +10,10 @@
 //! So each of these two kinds may fill only a part of the memory ([`KEPT_PART`],
 //! [`MESSAGES_PART`]): some always remains for requests and replies.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Weak};
+
+use parking_lot::Mutex;
 
 use super::reply_ledger::ReplyLedger;
 use crate::failure::Failure;
@@ -32,13 +34,12 @@ const MESSAGES_PART: usize = 4;
 #[derive(Debug)]
 pub struct ClientMemory {
     /// All bytes in use.
-    pub(super) bytes: AtomicUsize,
+    bytes: AtomicUsize,
     /// The part of `bytes` that is kept as long as clients like.
     kept: AtomicUsize,
     /// The part of `bytes` for messages that wait for subscribers.
     messages: AtomicUsize,
-    /// The part of `bytes` for replies under construction.
-    pub(super) replies: ReplyLedger,
+    replies: ReplyLedger,
     bytes_max: AtomicUsize,
 }
 
@@ -144,6 +145,17 @@ impl ClientMemory {
     /// Takes `more` bytes if they fit.
     fn try_take(&self, more: usize) -> bool {
         try_add(&self.bytes, more, self.bytes_max())
+    }
+
+    /// The part of `bytes` for replies under construction.
+    pub(super) fn replies(&self) -> &ReplyLedger {
+        &self.replies
+    }
+
+    /// Adds to the bytes of replies under construction; a decrease wraps.
+    pub(super) fn count_reply(&self, more: usize, is_pooled: bool) {
+        self.bytes.fetch_add(more, Ordering::Relaxed);
+        self.replies.count(more, is_pooled);
     }
 }
 
@@ -307,6 +319,22 @@ impl Drop for Account {
     }
 }
 
+/// The account in which a connection's answers count before they are encoded. A session without a
+/// connection has none, and an answer may come after the connection has ended.
+#[derive(Clone, Debug, Default)]
+pub struct AnswerAccount(Weak<Mutex<Account>>);
+
+impl AnswerAccount {
+    pub(super) fn of(account: &Arc<Mutex<Account>>) -> Self {
+        Self(Arc::downgrade(account))
+    }
+
+    pub(crate) fn add_unsent(&self, bytes: usize) {
+        if let Some(account) = self.0.upgrade() {
+            account.lock().add_unsent(bytes);
+        }
+    }
+}
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -28,7 +28,7 @@ pub async fn run(
     asked: LocalCommands,
 ) -> Vec<Result<Value, LocalFailure>> {
     shared.access.admits_clients().await;
-    let record = shared.record(
+    let record = shared.clients.unlisted(
         asked.client,
         asked.client,
         node.lifecycle().stopping().child_token(),
@@ -44,7 +44,7 @@ pub async fn run(
     let mut replies = Vec::with_capacity(asked.commands.len());
     for command in asked.commands {
         let is_auth = |name: &Bytes| name.eq_ignore_ascii_case(b"auth");
-        let is_stranger = needs_certificate && driver.session.user_name() == USER_DEFAULT;
+        let is_stranger = needs_certificate && driver.session().user_name() == USER_DEFAULT;
         let result = match is_stranger && !command.first().is_some_and(is_auth) {
             true => Err(Failure::new(NO_CERTIFICATE)),
             false => shared.exec_lock.steps(driver.value(command)).await,
@@ -54,6 +54,6 @@ pub async fn run(
             line: failure.line().to_owned(),
         }));
     }
-    driver.session.outbox.wrote(0, 0, false);
+    driver.session().outbox.wrote(0, 0, false);
     replies
 }

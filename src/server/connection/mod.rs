@@ -60,7 +60,7 @@ use crate::spec::{Session, await_disk};
 use crate::state::{Registration, ServerState};
 use crate::transaction::exec_lock::ALONE_PAUSE;
 use backlog::Backlog;
-use client_memory::{Account, SessionMemory};
+use client_memory::{Account, AnswerAccount, SessionMemory};
 use lookahead::Lookahead;
 use pause::PauseScope;
 use replies::Replies;
@@ -137,7 +137,7 @@ impl Connection {
         shared: Arc<ServerState>,
         registration: Registration,
     ) -> Self {
-        let record = Arc::clone(&registration.record);
+        let record = Arc::clone(registration.record());
 
         let meter = Meter::new(Arc::clone(&shared.monitor), Arc::clone(&record));
         let mut session = Session::new(record, &shared);
@@ -146,8 +146,8 @@ impl Connection {
         let _ = shared.access.renew(&node, &mut session, None);
         session.is_encrypted = tls.is_some();
         let answers = Arc::new(Mutex::new(shared.client_memory.account()));
-        session.answers = Arc::downgrade(&answers);
-        let limits = *shared.request_limits.lock();
+        session.answers = AnswerAccount::of(&answers);
+        let limits = shared.settings.request_limits();
         let mut input = BytesMut::new();
         if let Some(tls) = &mut tls {
             tls.take_input(&mut input);
@@ -158,7 +158,7 @@ impl Connection {
             node,
             session,
             decoder: RequestDecoder::new(limits),
-            idle: shared.idle.subscribe(),
+            idle: shared.settings.idle(),
             account: shared.client_memory.account(),
             answers,
             session_memory: shared.client_memory.keep(),
@@ -183,17 +183,17 @@ impl Connection {
         let (Ok(end) | Err(end)) = self.run().await;
         self.finish_transaction().await;
         if self.session.transfers {
-            let client = self.session.record.id;
+            let client = self.session.record.id();
             self.node.requests().forget_transfers(client);
         }
         if let Some(tls) = &mut self.tls {
             tls.end(&self.stream);
         }
         match &end {
-            Disconnect::Protocol => linger(&mut self.stream, self.shared.stall).await,
+            Disconnect::Protocol => linger(&mut self.stream, self.shared.settings.stall()).await,
             Disconnect::LongPipeline => {
                 self.shared.stats.stalled_dropped.one();
-                linger(&mut self.stream, self.shared.stall).await;
+                linger(&mut self.stream, self.shared.settings.stall()).await;
             }
             Disconnect::Stalled => self.shared.stats.stalled_dropped.one(),
             Disconnect::Idle => self.shared.stats.idle_dropped.one(),
@@ -268,14 +268,16 @@ impl Connection {
         tokio::select! {
             biased;
             () = &mut settled => return,
-            () = closed(&self.stream) => self.session.record.gone.cancel(),
+            () = closed(&self.stream) => self.session.record.gone().cancel(),
         }
         settled.await;
     }
 
     /// Waits until the socket is ready, and reads: for the decoder if input is wanted, else ahead.
     async fn wait(&mut self, want_input: bool) -> Result<(), Disconnect> {
-        self.backlog.has_ended |= self.tls.as_ref().is_some_and(Encryption::has_ended);
+        if self.tls.as_ref().is_some_and(Encryption::has_ended) {
+            self.backlog.end();
+        }
         let want_output = !self.replies.output().is_empty() || self.encrypted_unsent() > 0;
         if want_input && self.take_backlog() || want_output && self.check_stall()? {
             return Ok(());
@@ -293,10 +295,10 @@ impl Connection {
         // If no input is wanted, no message is either; only an overrun mailbox ends the wait.
         let mailbox = self.session.subscriptions.mailbox();
         let mailbox = mailbox.filter(|_| self.end.is_none());
-        let look = self.shared.stall.min(STALL_LOOK);
+        let look = self.shared.settings.stall().min(STALL_LOOK);
         let ready = tokio::select! {
             biased;
-            () = record.stop.cancelled() => return Err(Disconnect::Stopped),
+            () = record.stop().cancelled() => return Err(Disconnect::Stopped),
             ready = ready(&self.stream, interest, deadline) => ready?,
             () = messages(mailbox, want_input) => return Ok(()),
             // The idle timeout was changed.
@@ -316,7 +318,7 @@ impl Connection {
         let is_bounded = !idle.is_zero() && self.session.subscriptions.count() == 0;
         let (pause, end) = match self.account.is_reading() && !has_output {
             // Memory is reserved for the rest of the command.
-            true => (self.shared.stall, Disconnect::Stalled),
+            true => (self.shared.settings.stall(), Disconnect::Stalled),
             false => (Some(idle).filter(|_| is_bounded)?, Disconnect::Idle),
         };
         Some((self.active_at.checked_add(pause)?, end))
@@ -338,7 +340,7 @@ impl Connection {
         match read {
             None => {}
             // The client may have closed only its sending half: all replies are still sent.
-            Some(0) => self.backlog.has_ended = true,
+            Some(0) => self.backlog.end(),
             Some(read) => {
                 self.active_at = Instant::now();
                 if let Some(meter) = self.replies.meter() {

@@ -41,18 +41,18 @@ impl Connection {
         &mut self,
         mut pieces: mpsc::Receiver<Bytes>,
     ) -> Result<Disconnect, Disconnect> {
-        let stop = self.session.record.stop.clone();
+        let stop = self.session.record.stop().clone();
         while let Some(piece) = stop.run_until_cancelled(pieces.recv()).await.flatten() {
             self.replies.output().extend_from_slice(&piece);
             while !self.replies.output().is_empty() || self.encrypted_unsent() > 0 {
-                timeout(self.shared.stall, self.stream.writable())
+                timeout(self.shared.settings.stall(), self.stream.writable())
                     .await
                     .map_err(|_| Disconnect::Stalled)??;
                 self.write()?;
             }
         }
         // The client acknowledges what it has got, and unread input would reset the connection.
-        linger(&mut self.stream, self.shared.stall).await;
+        linger(&mut self.stream, self.shared.settings.stall()).await;
         Ok(Disconnect::Closed)
     }
 
@@ -66,7 +66,7 @@ impl Connection {
         let _blocked = BlockedClient::new(&self.shared.monitor);
         tokio::select! {
             biased;
-            () = self.session.record.stop.cancelled() => Err(Disconnect::Stopped),
+            () = self.session.record.stop().cancelled() => Err(Disconnect::Stopped),
             () = closed(&self.stream) => Err(Disconnect::Closed),
             () = self.shared.pause.outlast(scope) => Ok(()),
             () = messages(self.session.subscriptions.mailbox(), true) => Ok(()),
@@ -86,7 +86,7 @@ impl Connection {
         }
         let (input, free) = (self.input.len(), self.input.capacity() - self.input.len());
         let unsent = self.replies.pending_bytes() + self.encrypted_unsent();
-        let socket = &self.session.record.socket;
+        let socket = self.session.record.socket();
         socket.show_buffers(input + self.backlog.bytes(), free, unsent);
     }
 }

@@ -31,10 +31,10 @@ impl Connection {
     /// Returns false if the socket has to be asked.
     pub(super) fn take_backlog(&mut self) -> bool {
         let Some(piece) = self.backlog.pop() else {
-            if self.backlog.has_ended {
+            if self.backlog.has_ended() {
                 self.end = Some(Disconnect::Closed);
             }
-            return self.backlog.has_ended;
+            return self.backlog.has_ended();
         };
         self.input.reserve(self.decoder.bytes_missing(&self.input));
         self.input.extend_from_slice(&piece);
@@ -49,7 +49,7 @@ impl Connection {
             Some(since) if since.elapsed() >= STALL_LOOK => !self.is_memory_short(),
             _ => memory.bytes() < memory.bytes_max() / STREAMING_PART,
         };
-        !self.backlog.has_ended && (self.backlog.bytes() == 0 || has_room)
+        !self.backlog.has_ended() && (self.backlog.bytes() == 0 || has_room)
     }
 
     /// Reads into the backlog. If the connection is ending, the input is dropped: that lets its
@@ -73,7 +73,8 @@ impl Connection {
     pub(super) fn check_stall(&mut self) -> Result<bool, Disconnect> {
         let since = *self.stalled_since.get_or_insert_with(Instant::now);
         let has_failed = !matches!(self.end, None | Some(Disconnect::Closed));
-        if since.elapsed() < self.shared.stall || !has_failed && !self.is_memory_short() {
+        if since.elapsed() < self.shared.settings.stall() || !has_failed && !self.is_memory_short()
+        {
             return Ok(false);
         }
         let is_amid_reply = self.is_amid_message || self.session.transaction.is_running();
@@ -82,7 +83,7 @@ impl Connection {
         }
         // The client may be stuck in its write. It gets the replies so far, and then the reason.
         self.backlog.clear();
-        self.session.end_transaction();
+        crate::transaction::exec::forget(&mut self.session);
         self.replies.push_failure(&Failure::new(TOO_LONG));
         self.end = Some(Disconnect::LongPipeline);
         self.stalled_since = None;

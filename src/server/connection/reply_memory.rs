@@ -14,7 +14,6 @@
 //! several, the command drops it, and waits at the *entrance* with nothing in its hands.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -174,7 +173,7 @@ impl ReplyMemory {
     /// Waits, in the order of arrival, until the pool has room for a first page.
     pub async fn enter(&self) {
         let wait = async {
-            let _first = self.client_memory.replies.entrance.lock().await;
+            let _first = self.client_memory.replies().queue_at_entrance().await;
             while !self.has_pool_room(0) {
                 sleep(LOOK_AGAIN).await;
             }
@@ -201,13 +200,9 @@ impl ReplyMemory {
     }
 
     async fn wait(&self, leads: bool) -> Result<(), Failure> {
-        let (ledger, since) = (&self.client_memory.replies, Instant::now());
+        let since = Instant::now();
         if !leads {
-            let lead = match self.is_in_turn {
-                true => &ledger.lead_in_turn,
-                false => &ledger.lead,
-            };
-            let lead = Arc::clone(lead).lock_owned().await;
+            let lead = self.client_memory.replies().lead(self.is_in_turn).await;
             self.begin_to_lead(lead);
         }
         self.await_room(since).await
@@ -215,7 +210,7 @@ impl ReplyMemory {
 
     fn has_pool_room(&self, bytes: usize) -> bool {
         let memory = &self.client_memory;
-        let pooled = memory.replies.pooled.load(Ordering::Relaxed);
+        let pooled = memory.replies().pooled();
         let pool = memory.bytes_max() / POOL_PART;
         match bytes < SHORT_REPLY_BYTES {
             true => pooled <= pool,
@@ -231,8 +226,7 @@ impl ReplyMemory {
 
     fn begin_to_lead(&self, lead: OwnedMutexGuard<Option<Instant>>) {
         let mut state = self.state.lock();
-        let pooled = &self.client_memory.replies.pooled;
-        pooled.fetch_sub(state.counted, Ordering::Relaxed);
+        self.client_memory.replies().leave_pool(state.counted);
         state.lead = Some(lead);
     }
 
@@ -263,10 +257,9 @@ impl ReplyMemory {
     fn filled(&self) -> usize {
         let memory = &self.client_memory;
         let (ignored, own) = match self.is_in_turn {
-            true => (&memory.replies.building, self.bytes()),
-            false => (&memory.replies.pooled, 0),
+            true => (memory.replies().building(), self.bytes()),
+            false => (memory.replies().pooled(), 0),
         };
-        let ignored = ignored.load(Ordering::Relaxed);
         memory.bytes().saturating_sub(ignored) + own
     }
 
@@ -288,12 +281,7 @@ impl ReplyMemory {
         if more == 0 {
             return;
         }
-        let memory = &self.client_memory;
-        memory.bytes.fetch_add(more, Ordering::Relaxed);
-        memory.replies.building.fetch_add(more, Ordering::Relaxed);
-        if state.lead.is_none() {
-            memory.replies.pooled.fetch_add(more, Ordering::Relaxed);
-        }
+        self.client_memory.count_reply(more, state.lead.is_none());
     }
 }
 
@@ -338,7 +326,7 @@ mod tests {
         }
         readers.join_all().await;
         assert_eq!(client_memory.bytes(), 0);
-        assert_eq!(client_memory.replies.pooled.load(Ordering::Relaxed), 0);
+        assert_eq!(client_memory.replies().pooled(), 0);
     }
 
     #[tokio::test]

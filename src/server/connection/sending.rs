@@ -44,7 +44,7 @@ impl Connection {
             setting.catch_up(node).await;
             return Ok(());
         }
-        let stop = &self.session.record.stop;
+        let stop = self.session.record.stop();
         let ready = stop.run_until_cancelled(node.await_links());
         ready.await.ok_or(Disconnect::Stopped)
     }

@@ -4,19 +4,19 @@ use std::sync::{Arc, Weak};
 use std::time::Instant;
 
 use bytes::Bytes;
+use netdb_config::USER_DEFAULT;
 use netdb_node::request::Consistency;
 use netdb_resp::Protocol;
 use netdb_runtime::CausalSession;
-use parking_lot::Mutex;
 
-use super::client_memory::Account;
+use super::client_memory::AnswerAccount;
 use crate::access::identity::{Principal, UNSURE};
 use crate::access::turn_refusals::TurnRefusals;
 use crate::gathering::CallGathering;
 use crate::monitoring::Called;
 use crate::primary::outbox::ItemOutbox;
 use crate::primary::pipeline::PipelinedCall;
-use crate::pubsub::audience::{KnownAudiences, PendingAudience};
+use crate::pubsub::audience::{PendingAudience, SharedAudiences};
 use crate::pubsub::keyspace_events::{Events, OrderedEvents};
 use crate::pubsub::subscribers::SubscriptionKind;
 use crate::pubsub::subscriptions::Subscriptions;
@@ -25,7 +25,8 @@ use crate::pubsub::watchers::ScriptLines;
 use crate::state::{ClientRecord, ServerState};
 use crate::transaction::queue::Transaction;
 
-/// The state of a connection between commands.
+/// The state of a connection between commands, which its commands read and change. A part that has
+/// rules of its own, such as the transaction, is a type that keeps them.
 #[derive(Debug)]
 pub struct Session {
     /// What other connections see of this client.
@@ -42,11 +43,11 @@ pub struct Session {
     /// The user who has logged in, or `default` if he needs no password.
     pub identity: Option<Principal>,
     /// The version of the users when the rights of this one were looked up.
-    pub(crate) rights_version: u64,
+    pub rights_version: u64,
     /// Where its refusals go, if not into this node's log.
-    pub(crate) refusals: Option<Arc<TurnRefusals>>,
+    pub refusals: Option<Arc<TurnRefusals>>,
     /// Where the commands of its scripts are shown, if not to this node's watchers.
-    pub(crate) script_lines: Option<Arc<ScriptLines>>,
+    pub script_lines: Option<Arc<ScriptLines>>,
     /// Whether a script sends the commands. Then none of them waits for other clients.
     pub is_scripted: bool,
     /// Whether the client speaks TLS.
@@ -54,18 +55,20 @@ pub struct Session {
     /// No further command is read. The replies to earlier commands are sent, then the connection is
     /// closed.
     pub closing: bool,
-    pub(crate) last_command: &'static str,
-    pub(crate) last_subcommand: Option<&'static str>,
+    /// The last command, for `CLIENT LIST`.
+    pub last_command: &'static str,
+    /// Its subcommand.
+    pub last_subcommand: Option<&'static str>,
     /// The index of the last command in the table.
-    pub(crate) last_found: usize,
+    pub last_found: usize,
     /// The current command, once it was found in the table.
     pub called: Option<Called>,
     /// The same, if it has begun as one of a pipeline of decisions.
-    pub(crate) pipelined: Option<PipelinedCall>,
+    pub pipelined: Option<PipelinedCall>,
     /// The pending calls that later ones of their command can join.
     pub gathering: CallGathering,
     /// Where the answers to its programs count until its connection counts them, if it has one.
-    pub(crate) answers: Weak<Mutex<Account>>,
+    pub answers: AnswerAccount,
     /// The consistency that the client chose instead of the node's default.
     pub consistency: Option<Consistency>,
     /// Whether the client has begun a backup or a restore, which end with the connection.
@@ -77,19 +80,21 @@ pub struct Session {
     /// The channels and patterns to which it listens.
     pub subscriptions: Subscriptions,
     /// What a script has learnt of the subscribers on other nodes.
-    pub(crate) audiences: Option<Arc<Mutex<KnownAudiences>>>,
+    pub audiences: Option<SharedAudiences>,
     /// The count that the last `PUBLISH` waits for.
-    pub(crate) pending_audience: Weak<PendingAudience>,
+    pub pending_audience: Weak<PendingAudience>,
     /// The options of `CLIENT TRACKING`, while it is on.
     pub tracked: Option<Tracked>,
-    pub(crate) notifier: Arc<OrderedEvents>,
+    /// Keeps its keyspace events in order.
+    pub notifier: Arc<OrderedEvents>,
     /// Its queued commands and watched keys.
     pub transaction: Transaction,
-    pub(crate) outbox: Arc<ItemOutbox>,
+    /// Where its popped items wait until their reply is written.
+    pub outbox: Arc<ItemOutbox>,
     /// The key for which a blocked command was called: it pops from no other.
     pub called_for: Option<Bytes>,
     /// The keyspace events to publish, if not those of this node.
-    pub(crate) events: Option<Arc<Events>>,
+    pub events: Option<Arc<Events>>,
     /// The writes and reads of this connection.
     pub causal_session: Arc<CausalSession>,
 }
@@ -98,7 +103,7 @@ impl Session {
     /// The session of a client that has just connected.
     pub fn new(record: Arc<ClientRecord>, shared: &ServerState) -> Self {
         Self {
-            subscriptions: Subscriptions::new(record.id, Arc::clone(&shared.subscribers)),
+            subscriptions: Subscriptions::new(record.id(), Arc::clone(&shared.subscribers)),
             record,
             audiences: None,
             pending_audience: Weak::new(),
@@ -121,7 +126,7 @@ impl Session {
             called: None,
             pipelined: None,
             gathering: CallGathering::default(),
-            answers: Weak::new(),
+            answers: AnswerAccount::default(),
             consistency: None,
             transfers: false,
             snapshot_wishes: (false, false),
@@ -152,15 +157,9 @@ impl Session {
         }
     }
 
-    /// Forgets the transaction and the watched keys.
-    pub fn end_transaction(&mut self) {
-        self.transaction.forget();
-        self.show_transaction();
-    }
-
     /// Shows the last command to other clients, and when it ran.
     pub fn show_last_command(&self, at: Instant) {
-        let mut profile = self.record.profile.lock();
+        let mut profile = self.record.profile();
         profile.last_command = self.last_command;
         profile.last_subcommand = self.last_subcommand;
         profile.last_at = at;
@@ -168,32 +167,22 @@ impl Session {
 
     /// Shows the sizes of the transaction to other clients.
     pub fn show_transaction(&self) {
-        let mut profile = self.record.profile.lock();
+        let mut profile = self.record.profile();
         profile.queued = self.transaction.queued();
         profile.watched = self.transaction.watched();
-    }
-
-    /// Changes the protocol, and shows that to other clients.
-    pub fn set_protocol(&mut self, protocol: Protocol) {
-        self.protocol = protocol;
-        // Any client may redirect its invalidations to one that speaks RESP3.
-        if protocol == Protocol::Resp3 && !self.is_scripted {
-            self.subscriptions.open_mailbox();
-        }
-        self.record.profile.lock().protocol = protocol;
     }
 
     /// Shows the selected database to other clients.
     pub fn show_database(&self) {
         // A script shares the record of its caller, but selects only for itself.
         if !self.is_scripted {
-            self.record.profile.lock().database = self.database;
+            self.record.profile().database = self.database;
         }
     }
 
     /// Shows the number of subscriptions to other clients.
     pub fn show_subscriptions(&self) {
-        let mut profile = self.record.profile.lock();
+        let mut profile = self.record.profile();
         profile.channels = self.subscriptions.count_of(SubscriptionKind::Channel);
         profile.patterns = self.subscriptions.count_of(SubscriptionKind::Pattern);
         profile.shard_channels = self.subscriptions.count_of(SubscriptionKind::Shard);
@@ -201,8 +190,8 @@ impl Session {
 
     /// Shows to other clients whether tracking is on.
     pub fn show_tracking(&self) {
-        let redirect = self.tracked.as_ref().and_then(|tracked| tracked.redirect);
-        let mut profile = self.record.profile.lock();
+        let redirect = self.tracked.as_ref().and_then(|tracked| tracked.redirect());
+        let mut profile = self.record.profile();
         profile.is_tracking = self.tracked.is_some();
         profile.redirect = redirect.unwrap_or_default();
     }
@@ -211,6 +200,28 @@ impl Session {
     /// then it may only change its subscriptions, and little else.
     pub fn only_listens(&self) -> bool {
         self.protocol == Protocol::Resp2 && self.subscriptions.count() > 0
+    }
+
+    /// Shows the protocol to other clients.
+    pub fn show_protocol(&self) {
+        self.record.profile().protocol = self.protocol;
+    }
+
+    /// Whether the client is the node's own process.
+    pub(crate) fn is_prompt(&self) -> bool {
+        self.identity.as_ref().is_some_and(|one| one.is_prompt)
+    }
+
+    /// The name of the user, unless he may do everything.
+    pub(crate) fn limited_user(&self) -> Option<Bytes> {
+        let is_unlimited = self.identity.as_ref().is_some_and(|one| one.may_everything);
+        (!is_unlimited).then(|| self.user_name())
+    }
+
+    /// The name of the user; `default` before a login, as in Redis.
+    pub fn user_name(&self) -> Bytes {
+        let name = self.identity.as_ref().map(|identity| identity.name.clone());
+        name.unwrap_or(Bytes::from_static(USER_DEFAULT.as_bytes()))
     }
 }
 

@@ -53,7 +53,8 @@ pub struct CommandTimes<'a> {
     pub rejected: u64,
     /// Calls that ran and returned an error.
     pub failed: u64,
-    times: Option<Histogram>,
+    /// How long the calls took.
+    pub times: Option<Histogram>,
 }
 
 impl CommandStats {

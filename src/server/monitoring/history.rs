@@ -64,7 +64,7 @@ impl MemberLoad {
             .find(|(name, _)| *name == "data_bytes");
         let figures = [
             ("commands", Some(shared.monitor.rates.per_second().commands)),
-            ("clients", Some(shared.client_count() as u64)),
+            ("clients", Some(shared.clients.count() as u64)),
             ("keys", Some(status.keys)),
             ("data_bytes", data_bytes.map(|(_, bytes)| *bytes)),
             ("memory_bytes", resident_bytes()),

@@ -23,10 +23,8 @@ pub struct LatencyEvents {
 /// The samples of one event.
 #[derive(Clone, Debug, Default)]
 pub struct Samples {
-    /// Seconds since the Unix epoch, and the longest time in that second, in milliseconds.
-    pub all: VecDeque<(u64, u64)>,
-    /// The longest time since the last reset, in milliseconds.
-    pub longest: u64,
+    all: VecDeque<(u64, u64)>,
+    longest: u64,
 }
 
 impl LatencyEvents {
@@ -80,6 +78,16 @@ impl Samples {
             self.all.pop_front();
         }
         self.all.push_back((now, ms));
+    }
+
+    /// The longest time since the last reset, in milliseconds.
+    pub fn longest(&self) -> u64 {
+        self.longest
+    }
+
+    /// Seconds since the Unix epoch, and the longest time in that second, in milliseconds.
+    pub fn all(&self) -> &VecDeque<(u64, u64)> {
+        &self.all
     }
 }
 

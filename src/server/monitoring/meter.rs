@@ -258,8 +258,8 @@ impl Meter {
         }
         latency.note(took, || commands.is_fast(row));
         if slow_log.wants(took) && !note.is_empty() {
-            let name = self.client.profile.lock().name.clone();
-            slow_log.add(took, note, (self.client.addr, name));
+            let name = self.client.profile().name.clone();
+            slow_log.add(took, note, (self.client.addr(), name));
         }
     }
 }

@@ -17,7 +17,7 @@ pub mod process;
 mod rates;
 mod slow_log;
 
-use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use parking_lot::Mutex;
 
@@ -40,19 +40,13 @@ pub use slow_log::SlowLog;
 /// Everything that is measured, shared by all connections.
 #[derive(Debug)]
 pub struct Measurements {
-    /// Calls and times of each command.
-    pub commands: CommandStats,
-    /// Error replies by their codes.
-    pub errors: ErrorStats,
-    /// The commands that took long.
-    pub slow_log: SlowLog,
-    /// The times at which something took long.
-    pub latency: LatencyEvents,
-    /// Commands and bytes per second.
-    pub rates: Rates,
-    /// Clients that wait in a blocking command, such as `WAIT`.
-    pub blocked: AtomicUsize,
-    pub(crate) hot_keys: HotKeys,
+    commands: CommandStats,
+    errors: ErrorStats,
+    slow_log: SlowLog,
+    latency: LatencyEvents,
+    rates: Rates,
+    blocked: AtomicUsize,
+    hot_keys: HotKeys,
     history: Mutex<history::NodeHistory>,
 }
 
@@ -68,5 +62,39 @@ impl Measurements {
             hot_keys: HotKeys::default(),
             history: Mutex::default(),
         }
+    }
+
+    /// Calls and times of each command.
+    pub fn commands(&self) -> &CommandStats {
+        &self.commands
+    }
+
+    /// Error replies by their codes.
+    pub fn errors(&self) -> &ErrorStats {
+        &self.errors
+    }
+
+    /// The commands that took long.
+    pub fn slow_log(&self) -> &SlowLog {
+        &self.slow_log
+    }
+
+    /// The times at which something took long.
+    pub fn latency(&self) -> &LatencyEvents {
+        &self.latency
+    }
+
+    /// Commands and bytes per second.
+    pub fn rates(&self) -> &Rates {
+        &self.rates
+    }
+
+    pub(crate) fn hot_keys(&self) -> &HotKeys {
+        &self.hot_keys
+    }
+
+    /// The clients that wait in a blocking command, such as `WAIT`.
+    pub fn blocked(&self) -> usize {
+        self.blocked.load(Ordering::Relaxed)
     }
 }

@@ -31,7 +31,7 @@ pub struct SlowCommand {
     pub client: SocketAddr,
     pub client_name: Bytes,
     /// See [`arguments`].
-    note: Box<[u8]>,
+    pub note: Box<[u8]>,
 }
 
 impl Default for SlowLog {

@@ -92,12 +92,12 @@ pub fn block<A: Attempt>(
     let (node, client) = (context.node.clone(), Arc::clone(&context.session.record));
     let monitor = Arc::clone(&context.shared.monitor);
     let mut command = BlockedCommand::of(context, args);
-    let (id, database) = (client.id, context.session.database);
+    let (id, database) = (client.id(), context.session.database);
     let partitions = partitions_of(context, &attempt);
     let enqueue = move |attempt: &A| node.requests().enqueue(id, database, attempt.keys(), kind);
     let mut queues: Option<InQueue> = A::IS_ORDERED.then(|| enqueue(&attempt));
     let work = async move {
-        let mut unblocked = A::IS_ORDERED.then(|| client.unblocker.block());
+        let mut unblocked = A::IS_ORDERED.then(|| client.unblocker().block());
         let mut called = match &mut queues {
             Some(queues) => {
                 let end = deadline.map(|at| at.max(Instant::now() + LOOK_WAIT_MIN));
@@ -115,7 +115,7 @@ pub fn block<A: Attempt>(
                 }
                 let end = deadline.filter(|_| attempt.may_give_up());
                 let asked = partitions.get(key..=key).filter(|_| A::IS_ORDERED);
-                let end = until_stranded(&command.driver.node, asked.unwrap_or(&partitions), end);
+                let end = until_stranded(command.driver.node(), asked.unwrap_or(&partitions), end);
                 let Some(result) = before(end, attempt.run(key)).await else {
                     break;
                 };
@@ -123,7 +123,10 @@ pub fn block<A: Attempt>(
                     Err(failure) if is_outlasted(&attempt, &failure) => has_failed = true,
                     Ok(answer) if answer.is_null() => tokio::task::yield_now().await,
                     // The system would take the reply although nobody reads it.
-                    _ if blocked.is_some() && client.gone.is_cancelled() && attempt.withdraw() => {
+                    _ if blocked.is_some()
+                        && client.gone().is_cancelled()
+                        && attempt.withdraw() =>
+                    {
                         break;
                     }
                     result => return result,
@@ -149,8 +152,8 @@ pub fn block<A: Attempt>(
             };
             called = tokio::select! {
                 biased;
-                () = client.gone.cancelled() => break,
-                ending = unblocked.get_or_insert_with(|| client.unblocker.block()) => {
+                () = client.gone().cancelled() => break,
+                ending = unblocked.get_or_insert_with(|| client.unblocker().block()) => {
                     break ending.unwrap_or(Ok(()))?;
                 }
                 () = until(deadline) => break,
@@ -172,15 +175,14 @@ impl BlockedCommand {
     fn of(context: &Context<'_>, args: &Args) -> Self {
         let mut driver = Driver::within(context);
         // A refusal is logged as one of the connection.
-        driver.session.is_scripted = false;
+        driver.session_mut().is_scripted = false;
         let args = args.all().to_vec();
         Self { driver, args }
     }
 
     /// Checks the command against the rights that its user has now.
     fn permit(&mut self) -> Result<(), Failure> {
-        let driver = &mut self.driver;
-        let mut context = Context::new(&driver.node, &driver.shared, &mut driver.session);
+        let mut context = self.driver.context();
         let call = CommandCall::of(context.table, &self.args);
         call.map_or(Ok(()), |call| permit(&mut context, call))
     }

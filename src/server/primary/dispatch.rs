@@ -110,7 +110,7 @@ type Way = fn(&mut Context<'_>, &'static Spec, &mut Args) -> Result<Outcome, Fai
 impl Postponed {
     fn of(context: &Context<'_>, row: &'static Spec, args: &Args) -> Self {
         let mut driver = Driver::within(context);
-        driver.session.protocol = context.session.protocol;
+        driver.session_mut().protocol = context.session.protocol;
         let args = args.all().to_vec();
         Self { driver, row, args }
     }
@@ -146,15 +146,13 @@ impl Attempt for BlockedPop {
     }
 
     async fn run(&mut self, called: usize) -> Result<Answer, Failure> {
-        self.call.driver.session.called_for = self.keys.get(called).cloned();
+        self.call.driver.session_mut().called_for = self.keys.get(called).cloned();
         self.call.run(attempt).await
     }
 
     fn begin_to_wait(&mut self) {
         if !self.only_claims() {
-            let Driver {
-                shared, session, ..
-            } = &self.call.driver;
+            let (shared, session) = (self.call.driver.shared(), self.call.driver.session());
             let add = |key: &Bytes| shared.blocked_moves.add(session.database, key.clone());
             self.moves.extend(self.keys.iter().map(add));
         }
@@ -171,7 +169,7 @@ impl Attempt for BlockedPop {
 
     fn withdraw(&self) -> bool {
         if self.only_claims() {
-            self.call.driver.session.outbox.withdraw();
+            self.call.driver.session().outbox.withdraw();
         }
         self.only_claims()
     }

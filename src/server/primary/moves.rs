@@ -31,7 +31,7 @@ type MoveName = (u8, Bytes, u64);
 
 /// The moves that wait. While there are none, a command costs one atomic read.
 #[derive(Debug, Default)]
-pub(crate) struct BlockedMoves {
+pub struct BlockedMoves {
     are_there: AtomicBool,
     waiting: Mutex<WaitingMoves>,
 }

@@ -29,7 +29,7 @@ const PENDING_REPLY_BYTES_MAX: usize = 8 * 1024 * 1024;
 
 /// A call that need not wait for earlier decisions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct PipelinedCall {
+pub struct PipelinedCall {
     name: &'static str,
     is_program: bool,
     pipelining: Pipelining,

@@ -1,7 +1,7 @@
 //! Commands that the primary runs as one, and its answer, as they travel between nodes.
 
 use std::net::SocketAddr;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use netdb_core::codec;
@@ -18,20 +18,20 @@ use crate::state::{ClientRecord, ServerState};
 /// Commands, and what they need of their client's session.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct TurnProgram {
-    pub(super) client: SocketAddr,
+    pub(crate) client: SocketAddr,
     /// None for a client that may do everything.
-    pub(super) user: Option<Bytes>,
-    pub(super) database: u8,
-    pub(super) speaks_resp3: bool,
+    pub(crate) user: Option<Bytes>,
+    pub(crate) database: u8,
+    pub(crate) speaks_resp3: bool,
     /// The keyspace events that the client's node publishes.
-    pub(super) events: u16,
+    pub(crate) events: u16,
     /// Whether it is a script or transaction, which cannot run in steps if its keys lie apart.
-    pub(super) needs_together: bool,
+    pub(crate) needs_together: bool,
     /// Whether the answer is to list the commands that scripts have run, for `MONITOR`.
-    pub(super) is_monitored: bool,
+    pub(crate) is_monitored: bool,
     /// Stored keys, with the fingerprints that they must still have.
     pub(crate) watched: Vec<(Bytes, u64)>,
-    pub(super) commands: Vec<Vec<Bytes>>,
+    pub(crate) commands: Vec<Vec<Bytes>>,
 }
 
 /// What became of a program.
@@ -81,7 +81,7 @@ impl TurnProgram {
     ) -> Self {
         let session = &context.session;
         Self {
-            client: session.record.addr,
+            client: session.record.addr(),
             user: session.limited_user(),
             database: session.database,
             speaks_resp3: session.protocol == Protocol::Resp3,
@@ -110,7 +110,7 @@ impl TurnProgram {
             .clone()
             .map(|user| (Arc::clone(shared), Arc::clone(client), user));
         let client_memory = Arc::clone(&context.shared.client_memory);
-        let answers = Weak::clone(&context.session.answers);
+        let answers = context.session.answers.clone();
         let request = codec::encode(self).map(|program| Request::Run {
             keys,
             program: program.into(),
@@ -136,8 +136,8 @@ impl TurnProgram {
                     Ok(TurnAnswer::Aborted(line.into()))
                 }
                 Reply::Ran { answer, .. } => {
-                    if let Some(account) = answers.upgrade().filter(|_| at_once) {
-                        account.lock().add_unsent(answer.len());
+                    if at_once {
+                        answers.add_unsent(answer.len());
                     }
                     TurnAnswer::decode(&answer, limited)
                 }

@@ -20,7 +20,7 @@ use crate::failure::Code;
 use crate::pubsub::keyspace_events::Events;
 use crate::pubsub::watchers::ScriptLines;
 use crate::spec::Session;
-use crate::state::ServerState;
+use crate::state::{ClientRecord, ServerState};
 
 /// A program of more commands and watched keys keeps its thread for milliseconds.
 const QUICK_STEPS_MAX: usize = 1_024;
@@ -104,7 +104,7 @@ async fn answer(
         replies.push(reply);
         lines.extend(
             driver
-                .session
+                .session()
                 .script_lines
                 .as_deref()
                 .map(ScriptLines::take),
@@ -127,7 +127,7 @@ fn session_of(
     shared: &ServerState,
     program: &TurnProgram,
 ) -> Result<Session, RequestError> {
-    let record = shared.stand_in(program.client);
+    let record = ClientRecord::stand_in(program.client);
 
     let mut session = Session::new(record, shared);
     shared

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use netdb_runtime::{Handle, Survey, SurveyResult};
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::OnceCell;
 
 use super::mailbox::SHARD_MARK;
@@ -25,7 +25,7 @@ const WAITED_MAX: Duration = Duration::from_millis(20);
 /// What a script has learnt of the subscribers on other nodes. It holds its keys while it waits for
 /// members, so it asks seldom. In Redis no client subscribes during a script either.
 #[derive(Debug, Default)]
-pub(crate) struct KnownAudiences {
+pub(super) struct KnownAudiences {
     /// Receivers by channel. Those of `patterns` are not among them.
     channels: HashMap<Bytes, u64>,
     patterns: Vec<(Bytes, u64)>,
@@ -33,6 +33,16 @@ pub(crate) struct KnownAudiences {
     has_all: bool,
     has_asked_for_all: bool,
     waited: Duration,
+}
+
+/// Shared by a script's session and the surveys that it waits for.
+#[derive(Clone, Debug, Default)]
+pub struct SharedAudiences(Arc<Mutex<KnownAudiences>>);
+
+impl SharedAudiences {
+    pub(super) fn lock(&self) -> MutexGuard<'_, KnownAudiences> {
+        self.0.lock()
+    }
 }
 
 impl KnownAudiences {
@@ -84,7 +94,7 @@ impl KnownAudiences {
 
 /// A question about one channel that is on its way. Further messages of a pipeline to that channel
 /// share it: a connection reads nothing while a reply is pending, so they were sent before it too.
-pub(crate) struct PendingAudience {
+pub struct PendingAudience {
     channel: Bytes,
     survey: Mutex<Option<Survey>>,
     count: OnceCell<u64>,

@@ -343,7 +343,7 @@ impl KeyspaceEvent {
 
 /// Publishes the events of one connection in the order of its commands, even if some wait.
 #[derive(Debug, Default)]
-pub(crate) struct OrderedEvents {
+pub struct OrderedEvents {
     /// Closed when the last waiting event has been published.
     last: Mutex<Option<oneshot::Receiver<()>>>,
 }

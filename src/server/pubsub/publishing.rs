@@ -3,13 +3,12 @@
 //! The question leaves before the message, on the same links. So a subscriber is counted if its
 //! subscription was acknowledged before, even if it leaves as soon as it has the message.
 
-use std::sync::{Arc, Weak};
+use std::sync::Weak;
 
 use bytes::Bytes;
 use netdb_resp::Value;
-use parking_lot::Mutex;
 
-use super::audience::{KnownAudiences, PendingAudience, receivers};
+use super::audience::{PendingAudience, receivers};
 use crate::outcome::{Outcome, Wait};
 use crate::spec::{Context, ReplyMode};
 use crate::survey::question::{MemberQuestion, answers_of};
@@ -20,7 +19,8 @@ const LONG_BYTES: usize = 16 * 1024;
 
 /// Publishes a message, and counts its receivers. Later commands do not wait for the count.
 pub fn publish(context: &mut Context<'_>, channel: Bytes, payload: &Bytes) -> Outcome {
-    let asks = !context.shared.answers_per_node() && context.session.replies == ReplyMode::On;
+    let asks =
+        !context.shared.settings.answers_per_node() && context.session.replies == ReplyMode::On;
     if context.node.is_in_turn() {
         return publish_in_turn(context, channel, payload, asks);
     }
@@ -51,8 +51,7 @@ fn publish_in_turn(
     let node = context.node;
     node.publish(&channel, payload);
     let here = context.shared.subscribers.receivers(&channel);
-    let audiences = context.session.audiences.get_or_insert_default();
-    let known: Arc<Mutex<KnownAudiences>> = Arc::clone(audiences);
+    let known = context.session.audiences.get_or_insert_default().clone();
     let elsewhere = known.lock().of(&channel);
     let survey = match asks && elsewhere.is_none() {
         true => MemberQuestion::Receivers(channel.clone()).send(node),

@@ -27,8 +27,7 @@ const RETRY: Duration = Duration::from_secs(1);
 /// The way to a client of another node.
 #[derive(Debug, Default)]
 pub struct Relay {
-    /// The id of that client.
-    pub(super) receiver: u64,
+    receiver: u64,
     waiting: Mutex<WaitingKeys>,
     arrived: Notify,
     /// The last survey has not reached the client.
@@ -115,6 +114,11 @@ impl Relay {
             }
         }));
         task
+    }
+
+    /// The id of that client.
+    pub(super) fn receiver(&self) -> u64 {
+        self.receiver
     }
 }
 

@@ -33,19 +33,15 @@ pub struct Tracked {
     client: u64,
     /// Names the client as the author of its changes, if it wants no invalidations for them.
     causal_session: Arc<CausalSession>,
-    /// Which keys the client is told about.
-    pub mode: Mode,
-    /// The client that receives the invalidations instead.
-    pub redirect: Option<u64>,
+    mode: Mode,
+    redirect: Option<u64>,
     listener: Listener,
     /// Passes the invalidations on, if that client is not one of this node.
     relaying: Option<RelayTask>,
-    /// Whether the client gets no invalidations for its own writes.
-    pub spares_own: bool,
+    spares_own: bool,
     /// The options before these, which hold again if no node has the client for the invalidations.
     earlier: Option<(Mode, Listener, bool)>,
-    /// The choice of `CLIENT CACHING` for the next command, or for the next transaction.
-    pub caching: Option<bool>,
+    caching: Option<bool>,
     /// Whether that command has begun.
     is_spent: bool,
 }
@@ -60,7 +56,7 @@ impl Tracked {
         let tracked = session.tracked.get_or_insert_with(|| Self {
             tracking: Arc::clone(&context.shared.tracking),
             node: context.node.clone(),
-            client: session.record.id,
+            client: session.record.id(),
             causal_session: Arc::clone(&session.causal_session),
             mode: Mode::Read,
             redirect: None,
@@ -83,7 +79,7 @@ impl Tracked {
             Listener::Other(other, _) => (Some(*other), None),
             Listener::Far(relay, own) => {
                 let task = Arc::clone(relay).begin(self.node.clone(), Arc::clone(own));
-                (Some(relay.receiver), Some(task))
+                (Some(relay.receiver()), Some(task))
             }
         };
         let prefixes = match &mode {
@@ -105,7 +101,9 @@ impl Tracked {
     pub fn is_broken(&self, shared: &ServerState) -> bool {
         match &self.listener {
             Listener::Far(relay, _) => relay.is_broken(),
-            _ => self.redirect.is_some_and(|id| shared.client(id).is_none()),
+            _ => self
+                .redirect
+                .is_some_and(|id| shared.clients.get(id).is_none()),
         }
     }
 
@@ -168,6 +166,26 @@ impl Tracked {
                 }
             }
         }
+    }
+
+    /// Which keys the client is told about.
+    pub fn mode(&self) -> &Mode {
+        &self.mode
+    }
+
+    /// The client that receives the invalidations instead.
+    pub fn redirect(&self) -> Option<u64> {
+        self.redirect
+    }
+
+    /// Whether the client gets no invalidations for its own writes.
+    pub fn spares_own(&self) -> bool {
+        self.spares_own
+    }
+
+    /// The choice of `CLIENT CACHING` for the next command, or for the next transaction.
+    pub fn caching(&self) -> Option<bool> {
+        self.caching
     }
 }
 

@@ -65,7 +65,7 @@ pub(crate) fn described(database: u8, client: impl Display, args: &[Bytes]) -> S
 
 /// The commands of the scripts in a turn, for the watchers on the node of its client.
 #[derive(Debug, Default)]
-pub(crate) struct ScriptLines {
+pub struct ScriptLines {
     lines: Mutex<Vec<String>>,
     bytes: AtomicUsize,
 }

@@ -34,7 +34,7 @@ pub struct ScriptMemory {
     large: usize,
     rest: Arc<tokio::sync::Mutex<()>>,
     /// The scripts that have outgrown their share.
-    pub outgrown: LatelyNoted,
+    outgrown: LatelyNoted,
 }
 
 impl ScriptMemory {
@@ -60,6 +60,16 @@ impl ScriptMemory {
             rest: Arc::clone(&self.rest),
             held,
         }
+    }
+
+    /// Whether the script has lately needed more than its share.
+    pub fn has_outgrown(&self, sha: &str) -> bool {
+        self.outgrown.has(sha)
+    }
+
+    /// Notes that the script has needed more than its share.
+    pub fn note_outgrown(&self, sha: &str) {
+        self.outgrown.note(sha);
     }
 }
 

@@ -35,22 +35,14 @@ const SLOW_FOR: Duration = Duration::from_secs(1);
 /// What a server knows of scripts.
 #[derive(Debug)]
 pub struct Scripts {
-    /// By SHA-1.
-    pub kept: Arc<SystemMirror<KeptScript>>,
-    /// By name.
-    pub libraries: Arc<SystemMirror<FunctionLibrary>>,
-    /// Held while libraries are changed here: the next change must know this one.
-    pub changing: tokio::sync::Mutex<()>,
-    /// By a random name.
-    pub long: Arc<SystemMirror<LongScript>>,
-    /// The threads that run scripts.
-    pub threads: Arc<ScriptThreads>,
-    /// The memory that they may take.
-    pub memory: ScriptMemory,
-    /// The scripts that have taken too long for the thread of their turn.
-    pub slow: LatelyNoted,
-    /// Bounds what scripts log.
-    pub lines: Limiter,
+    kept: Arc<SystemMirror<KeptScript>>,
+    libraries: Arc<SystemMirror<FunctionLibrary>>,
+    changing: tokio::sync::Mutex<()>,
+    long: Arc<SystemMirror<LongScript>>,
+    threads: Arc<ScriptThreads>,
+    memory: ScriptMemory,
+    slow: LatelyNoted,
+    lines: Limiter,
     /// The setting `script-timeout`, once the server is configured.
     timeout_ms: Mutex<Option<u64>>,
 }
@@ -116,5 +108,45 @@ impl Scripts {
             // Nobody is ahead if it has arrived meanwhile.
             None => first(self.libraries.with_label(node, &label).await?),
         })
+    }
+
+    /// By SHA-1.
+    pub fn kept(&self) -> &Arc<SystemMirror<KeptScript>> {
+        &self.kept
+    }
+
+    /// By name.
+    pub fn libraries(&self) -> &Arc<SystemMirror<FunctionLibrary>> {
+        &self.libraries
+    }
+
+    /// By a random name.
+    pub fn long(&self) -> &Arc<SystemMirror<LongScript>> {
+        &self.long
+    }
+
+    /// The threads that run scripts.
+    pub fn threads(&self) -> &Arc<ScriptThreads> {
+        &self.threads
+    }
+
+    /// The memory that they may take.
+    pub fn memory(&self) -> &ScriptMemory {
+        &self.memory
+    }
+
+    /// The scripts that have taken too long for the thread of their turn.
+    pub fn slow(&self) -> &LatelyNoted {
+        &self.slow
+    }
+
+    /// Bounds what scripts log.
+    pub fn lines(&self) -> &Limiter {
+        &self.lines
+    }
+
+    /// To be held while libraries are changed here: the next change must know this one.
+    pub async fn lock_libraries(&self) -> tokio::sync::MutexGuard<'_, ()> {
+        self.changing.lock().await
     }
 }

@@ -60,46 +60,43 @@ impl<R: ScriptRecord> SystemRecord for R {
     }
 }
 
-impl<R: ScriptRecord> SystemMirror<R> {
-    /// Sets or deletes records, and waits until all reachable members have that.
-    pub async fn write(
-        &self,
-        node: &Handle,
-        durability: Durability,
-        changes: &[(&str, Option<&R>)],
-    ) -> Result<(), Failure> {
-        for changes in changes.chunks(RECORDS_AT_ONCE) {
-            if node.requests().system_data() == SystemData::Nowhere {
-                return Err(Failure::new(NOWHERE));
-            }
-            let mut begun = Vec::new();
-            for (name, record) in changes {
-                begun.push(submit_to_all(node, durability, Self::change(name, *record)));
-            }
-            for write in begun {
-                match write.wait().await {
-                    // A member that has just died must not stop programs. The write stands, and
-                    // the member gets it when it is back.
-                    Reply::Stored(_)
-                    | Reply::Deleted(_)
-                    | Reply::Failed(RequestError::Unconfirmed { confirmed: 1.., .. }) => {}
-                    other => return Err(failure(other).into()),
-                }
+/// Sets or deletes records, and waits until all reachable members have that.
+pub async fn write_records<R: ScriptRecord>(
+    node: &Handle,
+    durability: Durability,
+    changes: &[(&str, Option<&R>)],
+) -> Result<(), Failure> {
+    for changes in changes.chunks(RECORDS_AT_ONCE) {
+        if node.requests().system_data() == SystemData::Nowhere {
+            return Err(Failure::new(NOWHERE));
+        }
+        let mut begun = Vec::new();
+        for (name, record) in changes {
+            begun.push(submit_to_all(node, durability, change(name, *record)));
+        }
+        for write in begun {
+            match write.wait().await {
+                // A member that has just died must not stop programs. The write stands, and
+                // the member gets it when it is back.
+                Reply::Stored(_)
+                | Reply::Deleted(_)
+                | Reply::Failed(RequestError::Unconfirmed { confirmed: 1.., .. }) => {}
+                other => return Err(failure(other).into()),
             }
         }
-        Ok(())
     }
+    Ok(())
+}
 
-    fn change(name: &str, record: Option<&R>) -> Request {
-        let (key, context) = (Self::key_of(name.as_bytes()), None);
-        match record.map(|record| pack(record.words()).freeze()) {
-            Some(value) => Request::Put {
-                key,
-                value,
-                context,
-            },
-            None => Request::Delete { key, context },
-        }
+fn change<R: ScriptRecord>(name: &str, record: Option<&R>) -> Request {
+    let (key, context) = (SystemMirror::<R>::key_of(name.as_bytes()), None);
+    match record.map(|record| pack(record.words()).freeze()) {
+        Some(value) => Request::Put {
+            key,
+            value,
+            context,
+        },
+        None => Request::Delete { key, context },
     }
 }
 
@@ -129,12 +126,9 @@ fn word(value: impl ToString) -> Bytes {
 /// A script that `EVALSHA` finds.
 #[derive(Debug)]
 pub struct KeptScript {
-    /// Its source and name.
-    pub script: Arc<Script>,
-    /// Whether it came with `SCRIPT LOAD`, and so stays until `SCRIPT FLUSH`.
-    pub(crate) is_loaded: bool,
-    /// When it was stored, in milliseconds since the Unix epoch.
-    pub(crate) at_ms: u64,
+    script: Arc<Script>,
+    is_loaded: bool,
+    at_ms: u64,
     /// When it last ran on this node, if that was later. This is not stored.
     used_ms: AtomicU64,
 }
@@ -161,6 +155,21 @@ impl KeptScript {
     /// About the memory that it takes.
     pub(super) fn bytes(&self) -> usize {
         self.script.source.len() + OVERHEAD_BYTES
+    }
+
+    /// Its source and name.
+    pub fn script(&self) -> &Arc<Script> {
+        &self.script
+    }
+
+    /// Whether it came with `SCRIPT LOAD`, and so stays until `SCRIPT FLUSH`.
+    pub(crate) fn is_loaded(&self) -> bool {
+        self.is_loaded
+    }
+
+    /// When it was stored, in milliseconds since the Unix epoch.
+    pub(crate) fn at_ms(&self) -> u64 {
+        self.at_ms
     }
 }
 
@@ -276,11 +285,11 @@ impl ScriptRecord for FunctionLibrary {
 #[derive(Debug)]
 pub struct LongScript {
     /// The name of the record.
-    pub(crate) id: String,
+    pub id: String,
     /// In milliseconds since the Unix epoch.
     pub since_ms: u64,
     /// When its time is over. A record that is still there then was left by a member that died.
-    pub(crate) until_ms: u64,
+    pub until_ms: u64,
     /// Its name, if it is a function.
     pub function: Option<String>,
 }

@@ -10,7 +10,7 @@ use rand::RngExt;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::records::LongScript;
+use super::records::{LongScript, write_records};
 use crate::failure::Failure;
 use crate::mirror::SystemMirror;
 
@@ -90,7 +90,7 @@ async fn announce(
         .filter(|other| other.until_ms < record.since_ms);
     let mut changes: Vec<_> = left.map(|other| (other.id.as_str(), None)).collect();
     changes.push((&record.id, Some(&record)));
-    long.write(&node, durability, &changes).await?;
+    write_records(&node, durability, &changes).await?;
     let time_max_ms = record.until_ms.saturating_sub(record.since_ms);
     let mut earlier: Option<LongScript> = None;
     while timeout(LOOK_AGAIN, stop.cancelled()).await.is_err() {
@@ -113,13 +113,13 @@ async fn announce(
             if let Some(earlier) = &earlier {
                 changes.push((&earlier.id, None));
             }
-            long.write(&node, durability, &changes).await?;
+            write_records(&node, durability, &changes).await?;
             earlier = Some(replace(&mut record, next));
         }
     }
     let own = earlier.iter().chain([&record]);
     let changes: Vec<_> = own.map(|one| (one.id.as_str(), None)).collect();
-    long.write(&node, durability, &changes).await
+    write_records::<LongScript>(&node, durability, &changes).await
 }
 
 /// The long functions of all members, or their long scripts.
@@ -144,6 +144,5 @@ pub async fn kill(
         return Err(Failure::new("NOTBUSY No scripts in execution right now."));
     }
     let changes: Vec<_> = all.iter().map(|one| (one.id.as_str(), None)).collect();
-    long.write(node, node.settings().consistency().durability, &changes)
-        .await
+    write_records::<LongScript>(node, node.settings().consistency().durability, &changes).await
 }

@@ -15,7 +15,7 @@ use netdb_node::request::Durability;
 use netdb_runtime::Handle;
 
 use super::Scripts;
-use super::records::{KeptScript, UNLOADED};
+use super::records::{KeptScript, UNLOADED, write_records};
 use crate::connection::client_memory::ClientMemory;
 use crate::failure::Failure;
 
@@ -45,7 +45,7 @@ impl Scripts {
         is_loaded: bool,
     ) -> Result<(), Failure> {
         let same = self.kept.get(node, &script.sha).await?;
-        if same.as_ref().is_some_and(|same| same.is_loaded) {
+        if same.as_ref().is_some_and(|same| same.is_loaded()) {
             return Ok(());
         }
         let new = KeptScript::new(script, is_loaded, node.wall_ms());
@@ -56,7 +56,7 @@ impl Scripts {
             true => Vec::new(),
             false => self.kept.with_label(node, UNLOADED).await?,
         };
-        unloaded.retain(|other| other.script.sha != new.script.sha);
+        unloaded.retain(|other| other.script().sha != new.script().sha);
         let staying_max = UNLOADED_MAX - usize::from(!is_loaded);
         let Some(evicted) = evicted(unloaded, staying_max, excess) else {
             return Err(Failure::new(format!(
@@ -66,19 +66,19 @@ impl Scripts {
         };
         let mut changes: Vec<(&str, Option<&KeptScript>)> = evicted
             .iter()
-            .map(|old| (old.script.sha.as_str(), None))
+            .map(|old| (old.script().sha.as_str(), None))
             .collect();
-        changes.push((new.script.sha.as_str(), Some(&new)));
+        changes.push((new.script().sha.as_str(), Some(&new)));
         let durability = match is_loaded {
             true => Durability::Always,
             false => node.settings().consistency().durability,
         };
-        self.kept.write(node, durability, &changes).await
+        write_records(node, durability, &changes).await
     }
 
     /// Notes that a script is about to run.
     pub async fn note_use(&self, node: &Handle, kept: &KeptScript) {
-        if kept.is_loaded {
+        if kept.is_loaded() {
             return;
         }
         let now_ms = node.wall_ms();
@@ -88,14 +88,19 @@ impl Scripts {
         let Ok(unloaded) = self.kept.with_label(node, UNLOADED).await else {
             return;
         };
-        let is_there = unloaded.iter().any(|one| one.script.sha == kept.script.sha);
-        let younger = unloaded.iter().filter(|one| one.at_ms > kept.at_ms).count();
+        let is_there = unloaded
+            .iter()
+            .any(|one| one.script().sha == kept.script().sha);
+        let younger = unloaded
+            .iter()
+            .filter(|one| one.at_ms() > kept.at_ms())
+            .count();
         if is_there && younger >= UNLOADED_MAX / 2 {
-            let again = KeptScript::new(Arc::clone(&kept.script), false, now_ms);
-            let change = [(again.script.sha.as_str(), Some(&again))];
+            let again = KeptScript::new(Arc::clone(kept.script()), false, now_ms);
+            let change = [(again.script().sha.as_str(), Some(&again))];
             let durability = node.settings().consistency().durability;
             // The script runs all the same, and its next use tries again.
-            let _ = self.kept.write(node, durability, &change).await;
+            let _ = write_records(node, durability, &change).await;
         }
     }
 }
@@ -142,7 +147,7 @@ mod tests {
         all[0].note_use(9);
         let gone = |staying_max, excess| -> Option<Vec<u64>> {
             let evicted = evicted(all.clone(), staying_max, excess)?;
-            Some(evicted.iter().map(|old| old.at_ms).collect())
+            Some(evicted.iter().map(|old| old.at_ms()).collect())
         };
         let bytes = all[0].bytes();
         assert_eq!(gone(4, 0), Some(vec![]));

@@ -1,7 +1,6 @@
 //! Tells clients when another member is the master.
 
 use std::net::Ipv4Addr;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -10,6 +9,7 @@ use netdb_runtime::Handle;
 use super::answers::SentinelView;
 use crate::pubsub::subscribers::Subscribers;
 use crate::pubsub::subscribers::SubscriptionKind::Channel;
+use crate::state::ServerSettings;
 
 pub(super) static CHANNEL: Bytes = Bytes::from_static(b"+switch-master");
 
@@ -51,9 +51,13 @@ pub(super) async fn watch(node: &Handle, mut tell: impl FnMut(Bytes)) {
 
 /// Tells the subscribers on the client port, once a client has used this node as a Sentinel. Until
 /// then a program that listens to all channels hears only what programs publish.
-pub(crate) async fn tell_switches(node: &Handle, subscribers: &Subscribers, is_asked: &AtomicBool) {
+pub(crate) async fn tell_switches(
+    node: &Handle,
+    subscribers: &Subscribers,
+    settings: &ServerSettings,
+) {
     watch(node, |message| {
-        if is_asked.load(Ordering::Relaxed) || subscribers.count(Channel, &CHANNEL) > 0 {
+        if settings.is_sentinel() || subscribers.count(Channel, &CHANNEL) > 0 {
             subscribers.deliver(&CHANNEL, &message);
         }
     })

@@ -74,8 +74,8 @@ impl<V: SharedValue> SystemRecord for SharedChoice<V> {
 #[derive(Debug, Default)]
 pub(super) struct SharedChoices<V> {
     /// The node's own flag, and the name of its record.
-    pub(super) flag: SharedChoice<V>,
-    pub(super) name: Bytes,
+    flag: SharedChoice<V>,
+    name: Bytes,
     /// The last `CONFIG SET`, stored or not.
     chosen: SharedChoice<V>,
     stored: Mirrored<SharedChoice<V>>,
@@ -130,5 +130,9 @@ impl<V: SharedValue> SharedChoices<V> {
             unwritten.push((self.name.clone(), flag));
         }
         unwritten
+    }
+
+    pub(super) fn set_flag(&mut self, flag: SharedChoice<V>, name: Bytes) {
+        (self.flag, self.name) = (flag, name);
     }
 }

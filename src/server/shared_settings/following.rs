@@ -59,7 +59,7 @@ impl<V: SharedValue> SharedSetting<V> {
             value,
         };
         let name = flag_name(node.operator().status().id);
-        self.change(node, |choices| (choices.flag, choices.name) = (flag, name));
+        self.change(node, |choices| choices.set_flag(flag, name));
         // The mirror listens first, so it knows of every change that is counted.
         self.mirror.follow(node);
         let prefix = SystemMirror::<SharedChoice<V>>::key_of(b"");

@@ -21,7 +21,7 @@ impl<'a> BatchContext<'_, 'a> {
         let Context { node, session, .. } = self.0;
         let event = self.0.events().event_of(node, session.database, &request);
         request.enter(self.0.namespace());
-        let mut batch = self.0.batch.borrow_mut();
+        let mut batch = self.0.batch.0.borrow_mut();
         let submitted = batch.submit(Some(&session.causal_session), self.0.consistency(), request);
         match event {
             None => submitted,
@@ -44,7 +44,7 @@ impl<'a> BatchContext<'_, 'a> {
             return self.submit(request);
         }
         request.enter(self.0.namespace());
-        let mut batch = self.0.batch.borrow_mut();
+        let mut batch = self.0.batch.0.borrow_mut();
         batch.submit_or_join(&session.causal_session, self.0.consistency(), request)
     }
 

@@ -172,8 +172,13 @@ pub struct Context<'a> {
     pub session: &'a mut Session,
     /// The commands of the server.
     pub table: &'static CommandTable,
-    batch: RefCell<RequestBatch<'a>>,
+    /// The requests that share a shard lock.
+    pub batch: OpenBatch<'a>,
 }
+
+/// The request batch of a context. It may hold a shard lock, so commands reach it only through a
+/// [`BatchContext`].
+pub struct OpenBatch<'a>(RefCell<RequestBatch<'a>>);
 
 impl<'a> Context<'a> {
     /// The context for the next commands of a session.
@@ -183,7 +188,7 @@ impl<'a> Context<'a> {
             shared,
             session,
             table: shared.table,
-            batch: RefCell::new(node.requests().batch()),
+            batch: OpenBatch(RefCell::new(node.requests().batch())),
         }
     }
 
@@ -194,7 +199,7 @@ impl<'a> Context<'a> {
 
     /// Releases the shard lock, and sends what earlier requests have left to send.
     pub(super) fn release(&self) {
-        self.batch.borrow_mut().release();
+        self.batch.0.borrow_mut().release();
     }
 
     /// The keyspace events that this connection's writes publish.
@@ -287,15 +292,11 @@ pub struct Worker {
     database: u8,
     /// The order when the command began: a swap does not divide its steps between two namespaces.
     order: DatabaseOrder,
-    /// The node that has the data.
-    pub node: Handle,
-    /// The consistency of the connection when the command began.
-    pub consistency: Consistency,
-    /// What the command has gathered.
-    pub memory: Arc<ReplyMemory>,
+    node: Handle,
+    consistency: Consistency,
+    memory: Arc<ReplyMemory>,
     events: Arc<Events>,
-    /// Where taken items wait until their reply is written.
-    pub outbox: Arc<ItemOutbox>,
+    outbox: Arc<ItemOutbox>,
     notifier: Arc<OrderedEvents>,
     causal_session: Arc<CausalSession>,
 }
@@ -391,5 +392,32 @@ impl Worker {
         let class = DataType::of(kind.into()).event_class;
         self.events
             .tell(&self.node, self.database, class, event, key);
+    }
+
+    /// The node that has the data.
+    pub fn node(&self) -> &Handle {
+        &self.node
+    }
+
+    /// The consistency of the connection when the command began.
+    pub fn consistency(&self) -> Consistency {
+        self.consistency
+    }
+
+    /// What the command has gathered.
+    pub fn memory(&self) -> &Arc<ReplyMemory> {
+        &self.memory
+    }
+
+    /// Where taken items wait until their reply is written.
+    pub fn outbox(&self) -> &Arc<ItemOutbox> {
+        &self.outbox
+    }
+
+    /// A worker whose reads ask only one replica.
+    #[must_use]
+    pub fn reading_one(mut self) -> Self {
+        self.consistency.read = ConsistencyLevel::One;
+        self
     }
 }

@@ -30,7 +30,7 @@ pub enum Whom {
 impl Whom {
     /// Those whom counts and lists cover, unless the command says otherwise.
     pub fn usually(context: &Context<'_>) -> Self {
-        match context.shared.answers_per_node() {
+        match context.shared.settings.answers_per_node() {
             true => Self::ThisNode,
             false => Self::AllNodes,
         }
@@ -38,7 +38,7 @@ impl Whom {
 
     /// Those among whom the client with this id is.
     pub fn for_client(context: &Context<'_>, id: u64) -> Self {
-        match context.shared.client(id) {
+        match context.shared.clients.get(id) {
             Some(_) => Self::ThisNode,
             None => Self::AllNodes,
         }

@@ -76,7 +76,7 @@ pub(super) fn answer(
         MemberQuestion::Kill(filter) => {
             let clients = filter.select(node, shared);
             for client in &clients {
-                client.stop.cancel();
+                client.stop().cancel();
             }
             MemberAnswer::Count(clients.len() as u64)
         }
@@ -87,18 +87,18 @@ pub(super) fn answer(
                 )),
                 false => Ok(()),
             };
-            let client = shared.client(*client);
-            let was_blocked = client.is_some_and(|client| client.unblocker.unblock(ending));
+            let client = shared.clients.get(*client);
+            let was_blocked = client.is_some_and(|client| client.unblocker().unblock(ending));
             MemberAnswer::Count(was_blocked.into())
         }
         MemberQuestion::Invalidate { client, keys } => {
             subscribers.tell_redirected(*client, keys);
-            MemberAnswer::Count(shared.client(*client).is_some().into())
+            MemberAnswer::Count(shared.clients.get(*client).is_some().into())
         }
         MemberQuestion::Groups => MemberAnswer::Groups(node.operator().decisions().reports()),
         MemberQuestion::Users => MemberAnswer::Done,
         MemberQuestion::Load(after_s) => MemberAnswer::Load(MemberLoad::of(node, shared, *after_s)),
-        MemberQuestion::HotKeys => MemberAnswer::HotKeys(shared.monitor.hot_keys.hottest()),
+        MemberQuestion::HotKeys => MemberAnswer::HotKeys(shared.monitor.hot_keys().hottest()),
         MemberQuestion::Subscriptions => match subscribers.counts(COUNTED_BYTES_MAX) {
             Some(all) => MemberAnswer::Subscriptions(all),
             None => MemberAnswer::Failed("ERR too many subscriptions".to_owned()),

@@ -31,7 +31,7 @@ impl DetachedBatch {
         let (monitor, client) = (&context.shared.monitor, &context.session.record);
         Self {
             commands: batch.commands().to_vec(),
-            on_primary: Arc::clone(&batch.on_primary),
+            on_primary: Arc::clone(batch.on_primary()),
             protocol: context.session.protocol,
             table: context.table,
             meter: Meter::new(Arc::clone(monitor), Arc::clone(client)),

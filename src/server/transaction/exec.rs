@@ -29,12 +29,11 @@ use netdb_resp::Value;
 
 use super::detached::DetachedBatch;
 use super::queue::{ExecBatch, OnPrimary};
-use super::remote::{RunsOn, ask_primary, where_it_runs};
-use super::watches::Watches;
+use super::remote::{ask_primary, where_it_runs};
 use crate::connection::replies::Replies;
 use crate::execute::{answer, run, show_exec};
 use crate::outcome::{Outcome, Wait};
-use crate::spec::{Args, Context};
+use crate::spec::{Args, Context, Session};
 
 /// A long batch is divided when this many of its commands wait for other nodes: as many as in a
 /// pipeline. All at once would overflow the queues of the links.
@@ -59,18 +58,16 @@ pub fn proceed(context: &mut Context<'_>, replies: &mut Replies) -> bool {
     let Some(batch) = context.session.transaction.batch() else {
         return true;
     };
-    if let Some(check) = batch.watches.check_far(node) {
+    if let Some(check) = batch.watches_mut().check_far(node) {
         replies.push_unanswered(check);
         return true;
     }
     let Some(_guard) = shared.exec_lock.alone() else {
         return false;
     };
-    let is_answered = batch.is_answered;
-    if !batch.is_begun {
-        batch.is_begun = true;
-        let count = batch.count;
-        if batch.watches.is_changed(node) {
+    let is_answered = batch.is_answered();
+    if let Some(count) = batch.begin() {
+        if batch.watches().is_changed(node) {
             if is_answered {
                 replies.push_frame(&Value::NULL_ARRAY, context.session.protocol);
             }
@@ -94,7 +91,7 @@ pub fn proceed(context: &mut Context<'_>, replies: &mut Replies) -> bool {
 /// pipeline of decisions may admit a later command. Before that begins, call [`detach`].
 pub(crate) fn ask_ahead(context: &mut Context<'_>, replies: &mut Replies) -> bool {
     let batch = context.session.transaction.running();
-    batch.is_some_and(|batch| batch.is_small)
+    batch.is_some_and(ExecBatch::is_small)
         && context.node.requests().keeps_order()
         && ask(context, replies) == Some(true)
 }
@@ -105,7 +102,7 @@ pub(crate) fn detach(context: &mut Context<'_>, replies: &mut Replies) {
     let Some(batch) = context.session.transaction.running() else {
         return;
     };
-    let (protocol, is_answered) = (context.session.protocol, batch.is_answered);
+    let (protocol, is_answered) = (context.session.protocol, batch.is_answered());
     let detached = DetachedBatch::of(context, batch);
     end(context);
     // Work is polled in its order, so the primary has answered by then.
@@ -116,7 +113,7 @@ pub(crate) fn detach(context: &mut Context<'_>, replies: &mut Replies) {
 
 /// Asks the primary, if that is due. Returns whether a later decision may travel with the request.
 fn ask(context: &mut Context<'_>, replies: &mut Replies) -> Option<bool> {
-    let count = context.session.transaction.batch()?.unasked.take()?;
+    let count = context.session.transaction.batch()?.take_unasked()?;
     let batch = context.session.transaction.running()?;
     let (work, call) = ask_primary(context, batch, count, replies.pipeline())?;
     replies.push_unanswered(work);
@@ -136,28 +133,25 @@ fn place(context: &mut Context<'_>, replies: &mut Replies) -> bool {
     let Some(batch) = context.session.transaction.batch() else {
         return false;
     };
-    let mut on_primary = batch.on_primary.lock();
-    let only_reply = match std::mem::take(&mut *on_primary) {
-        OnPrimary::Nothing => return true,
+    let only_reply = match batch.hear_primary() {
+        OnPrimary::Nothing | OnPrimary::Done(..) => return true,
         OnPrimary::InSteps(why) => {
             shared.warn_of_steps(&why);
             return true;
         }
-        OnPrimary::Shorter(count) => {
+        OnPrimary::Shorter(_) => {
             shared.warn_of_steps(&RequestError::TurnTooLarge);
-            batch.unasked = Some(count);
             return false;
-        }
-        done @ OnPrimary::Done(..) => {
-            *on_primary = done;
-            batch.watches = Watches::default();
-            return true;
         }
         OnPrimary::Ended(result) => Ok(Outcome::Known(result)),
     };
-    drop(on_primary);
     let has_failed = matches!(only_reply, Ok(Outcome::Known(Err(_))));
-    answer(only_reply, (protocol, protocol), batch.is_answered, replies);
+    answer(
+        only_reply,
+        (protocol, protocol),
+        batch.is_answered(),
+        replies,
+    );
     replies.end_exec(has_failed);
     end(context);
     false
@@ -172,16 +166,9 @@ fn execute_all(context: &mut Context<'_>, is_answered: bool, replies: &mut Repli
         .batch()
         .and_then(ExecBatch::next)
     {
-        let mut of_script: Option<Vec<String>> = None;
-        if let Some(batch) = context.session.transaction.batch()
-            && let OnPrimary::Done(done, lines) = &mut *batch.on_primary.lock()
-        {
-            (batch.reply, of_script) = match where_it_runs(context.table, &command) {
-                Some((_, RunsOn::Primary)) => (done.next(), lines.next()),
-                Some((_, RunsOn::Both)) => (done.next().and(None), lines.next()),
-                _ => (None, None),
-            };
-        }
+        let batch = context.session.transaction.batch();
+        let runs_on = || Some(where_it_runs(context.table, &command)?.1);
+        let of_script = batch.and_then(|batch| batch.fetch_reply(runs_on));
         let crowds = context.node.links().are_crowded() && context.fill_links(from_ref(&command));
         words += command.len();
         let before = context.session.protocol;
@@ -216,5 +203,11 @@ fn execute_all(context: &mut Context<'_>, is_answered: bool, replies: &mut Repli
 
 fn end(context: &mut Context<'_>) {
     show_exec(context);
-    context.session.end_transaction();
+    forget(context.session);
+}
+
+/// Forgets the transaction and the watched keys of a session.
+pub fn forget(session: &mut Session) {
+    session.transaction.forget();
+    session.show_transaction();
 }

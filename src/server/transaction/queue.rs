@@ -13,6 +13,7 @@ use netdb_resp::ARG_OVERHEAD_BYTES;
 use netdb_runtime::Handle;
 use parking_lot::Mutex;
 
+use super::remote::RunsOn;
 use super::watches::Watches;
 use crate::answer::Answer;
 use crate::connection::client_memory::{ClientMemory, SessionMemory};
@@ -65,21 +66,18 @@ pub(crate) struct ExecBatch {
     /// The share of the client memory, until all commands are done.
     _kept: Option<SessionMemory>,
     /// How many commands it has in all.
-    pub(super) count: usize,
+    count: usize,
     is_long: bool,
-    /// Whether it is [small](SMALL_BYTES_MAX).
-    pub(super) is_small: bool,
-    /// The keys that must not have changed.
-    pub(super) watches: Watches,
-    /// Whether the client wants replies.
-    pub(crate) is_answered: bool,
+    is_small: bool,
+    watches: Watches,
+    is_answered: bool,
     /// Whether the reply to `EXEC` has begun.
-    pub(super) is_begun: bool,
+    is_begun: bool,
     /// How many of its first commands the primary is to be asked for; none once that is done.
-    pub(super) unasked: Option<usize>,
-    pub(super) on_primary: Arc<Mutex<OnPrimary>>,
+    unasked: Option<usize>,
+    on_primary: Arc<Mutex<OnPrimary>>,
     /// The primary's reply to the current command, which then does not run again.
-    pub(crate) reply: Option<Result<Answer, Failure>>,
+    reply: Option<Result<Answer, Failure>>,
 }
 
 /// What the primary has done with a batch.
@@ -111,6 +109,79 @@ impl ExecBatch {
     /// The next command to execute.
     pub(super) fn next(&mut self) -> Option<Vec<Bytes>> {
         self.commands.next()
+    }
+
+    /// Whether it is [small](SMALL_BYTES_MAX).
+    pub(super) fn is_small(&self) -> bool {
+        self.is_small
+    }
+
+    /// Whether the client wants replies.
+    pub(crate) fn is_answered(&self) -> bool {
+        self.is_answered
+    }
+
+    pub(super) fn on_primary(&self) -> &Arc<Mutex<OnPrimary>> {
+        &self.on_primary
+    }
+
+    /// The keys that must not have changed.
+    pub(super) fn watches(&self) -> &Watches {
+        &self.watches
+    }
+
+    pub(super) fn watches_mut(&mut self) -> &mut Watches {
+        &mut self.watches
+    }
+
+    pub(crate) fn set_answered(&mut self, is_answered: bool) {
+        self.is_answered = is_answered;
+    }
+
+    /// Begins the reply to `EXEC`. Returns the number of commands, unless it has begun already.
+    pub(super) fn begin(&mut self) -> Option<usize> {
+        (!std::mem::replace(&mut self.is_begun, true)).then_some(self.count)
+    }
+
+    pub(super) fn take_unasked(&mut self) -> Option<usize> {
+        self.unasked.take()
+    }
+
+    /// Acts on what the primary has done, and returns what is left to do about it. Replies stay
+    /// here, for [`fetch_reply`](Self::fetch_reply).
+    pub(super) fn hear_primary(&mut self) -> OnPrimary {
+        let mut on_primary = self.on_primary.lock();
+        match *on_primary {
+            OnPrimary::Done(..) => {
+                self.watches = Watches::default();
+                return OnPrimary::Nothing;
+            }
+            OnPrimary::Shorter(count) => self.unasked = Some(count),
+            _ => {}
+        }
+        std::mem::take(&mut *on_primary)
+    }
+
+    /// Makes the primary's reply to the current command [ready](Self::take_reply), if it has run
+    /// the batch. Returns the lines of `MONITOR` that follow the command.
+    pub(super) fn fetch_reply(
+        &mut self,
+        runs_on: impl FnOnce() -> Option<RunsOn>,
+    ) -> Option<Vec<String>> {
+        let OnPrimary::Done(done, lines) = &mut *self.on_primary.lock() else {
+            return None;
+        };
+        let of_script;
+        (self.reply, of_script) = match runs_on() {
+            Some(RunsOn::Primary) => (done.next(), lines.next()),
+            Some(RunsOn::Both) => (done.next().and(None), lines.next()),
+            _ => (None, None),
+        };
+        of_script
+    }
+
+    pub(crate) fn take_reply(&mut self) -> Option<Result<Answer, Failure>> {
+        self.reply.take()
     }
 }
 

@@ -161,7 +161,7 @@ impl Needs {
                 || row.is_program(&args) && row.pipelining_of(&args, true) == Pipelining::Last;
             (self.takes || !may_use_many) && EarlierMoves::of(context, row, &args).is_none()
         };
-        batch.is_small
+        batch.is_small()
             && !self.watches
             && context.session.tracked.is_none()
             && !context.node.requests().lie_apart(&self.keys)
@@ -178,7 +178,7 @@ pub(super) fn ask_primary(
     count: usize,
     pending: &DecisionPipeline,
 ) -> Option<(Work, Option<PipelinedCall>)> {
-    let watched = batch.watches.fingerprints(context.node)?;
+    let watched = batch.watches().fingerprints(context.node)?;
     let mut needs = Needs::of(context, batch.commands().get(..count)?, &watched);
     // A client can cache only what it has read from the copy whose changes it is told.
     let fills_cache = context.session.tracked.is_some() && !needs.writes && !needs.watches;
@@ -193,7 +193,7 @@ pub(super) fn ask_primary(
             _ => "before the write of a watched key in a transaction",
         };
         let failure = Failure::err(format!("{name} cannot be {place}: send it by itself"));
-        *batch.on_primary.lock() = OnPrimary::Ended(Err(failure));
+        *batch.on_primary().lock() = OnPrimary::Ended(Err(failure));
         return None;
     }
     let mut program = TurnProgram::of(context, take(&mut needs.commands), true);
@@ -208,7 +208,7 @@ pub(super) fn ask_primary(
     let call = PipelinedCall::of_transaction(context, &needs.keys, pending);
     let followed = call.filter(|_| needs.may_be_followed(context, batch));
     let ran = program.run(context, take(&mut needs.keys), call.is_some());
-    let result = Arc::clone(&batch.on_primary);
+    let result = Arc::clone(batch.on_primary());
     let work: Work = Box::pin(async move {
         let ran = match (ran.await, if_apart) {
             (Err(RequestError::Apart), Some(again)) => again.await,

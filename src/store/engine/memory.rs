@@ -124,11 +124,11 @@ impl Engine for Memory {
             if let Some(slot) = self.slot(*partition).try_read()
                 && let Ok(disk) = RwLockReadGuard::try_map(slot, |slot| slot.get(partition))
             {
-                locked.push((disk.rows.hash(key), disk));
+                locked.push((disk.hash_of(key), disk));
             }
         }
         for (hash, disk) in &locked {
-            disk.rows.touch(*hash);
+            disk.touch(*hash);
         }
     }
 

@@ -21,9 +21,9 @@ use crate::order::OrderRecord;
 pub struct MemoryPartition {
     /// The keys that have a row or an entry in `hashes`, marked with the number of these entries. A
     /// key has one hash; a mark that has reached its maximum stays.
-    pub(super) rows: RowMap<u8>,
+    rows: RowMap<u8>,
     /// The keys that have a row, in order.
-    pub(super) names: KeyOrder,
+    names: KeyOrder,
     /// The entries of the hash index: nearly all index entries, so they are stored compactly.
     hashes: BTreeSet<HashEntry>,
     /// All other index entries. They come after the hash index.
@@ -39,7 +39,7 @@ pub struct MemoryPartition {
     unfinished: Option<Unfinished>,
     summary: Summary,
     /// Rows that cannot be read until they are written again: injected by tests.
-    pub(super) damaged: BTreeSet<Bytes>,
+    damaged: BTreeSet<Bytes>,
 }
 
 /// Bytes of a row besides its key and its packed form: tree nodes, index entries, and the gaps of the
@@ -239,6 +239,20 @@ impl MemoryPartition {
             _ => Bound::Included(prefix),
         });
         names.take_while(move |key| key.starts_with(prefix))
+    }
+
+    pub(super) fn hash_of(&self, key: &[u8]) -> u32 {
+        self.rows.hash(key)
+    }
+
+    /// Brings the row with this hash into the processor's cache.
+    pub(super) fn touch(&self, hash: u32) {
+        self.rows.touch(hash);
+    }
+
+    #[cfg(any(test, feature = "testing"))]
+    pub(super) fn damage(&mut self, key: &[u8]) {
+        self.damaged.insert(Bytes::copy_from_slice(key));
     }
 }
 

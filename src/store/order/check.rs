@@ -7,10 +7,10 @@ use netdb_core::object::{Name, Row};
 use netdb_core::placement::Keyspace;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
+use super::OrderTree;
 use super::block::OrderBlock;
 use super::index::{OrderIndex, broken};
 use super::records::{Contribution, OrderHead, OrderTally, TALLY, block_name};
-use super::tree::OrderTree;
 use crate::derived::{Index, Totals};
 use crate::engine::EngineError;
 
@@ -88,7 +88,7 @@ impl OrderTree<'_> {
         );
         let mut sum = 0_u64;
         for (at, slot) in block.slots().enumerate() {
-            let from = if at == 0 && block.level > 0 {
+            let from = if at == 0 && block.level() > 0 {
                 low
             } else {
                 slot.key
@@ -96,7 +96,7 @@ impl OrderTree<'_> {
             let until = block.key(at + 1).or(high);
             holds(from >= low && until.is_none_or(|until| from < until))?;
             sum = sum.wrapping_add(match slot.weight {
-                Some(weight) if block.level == 0 => xxh3_64_with_seed(from, weight.newest_ms),
+                Some(weight) if block.level() == 0 => xxh3_64_with_seed(from, weight.newest_ms),
                 weight => {
                     let child = self.child(block, slot)?;
                     holds(weight.is_none() || weight == child.weight())?;

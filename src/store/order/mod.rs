@@ -16,11 +16,27 @@ mod records;
 mod tree;
 mod update;
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+
 pub use block::OrderBlock;
 pub use check::OrderCheck;
 pub use index::{OrderIndex, StoredOrder};
+use records::OrderHead;
 pub use records::{OrderRecord, is_block_name};
-pub(super) use records::{OrderTally, TALLY, row_of};
-pub(super) use tree::OrderTree;
+pub(super) use records::{OrderTally, TALLY};
 pub use tree::rows_in_order;
 pub use update::OrderUpdate;
+
+/// The tree of one collection.
+pub(crate) struct OrderTree<'a> {
+    index: &'a dyn OrderIndex,
+    collection: Bytes,
+    head: OrderHead,
+    /// Reads pass over elements that were written before this time.
+    gone_before_ms: u64,
+    /// Blocks that are not stored yet. An empty one is to be removed.
+    changed: BTreeMap<u64, Arc<OrderBlock>>,
+}

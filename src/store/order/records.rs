@@ -66,15 +66,15 @@ pub struct OrderHead {
     /// Rows with versions, claimed ones included.
     pub(crate) rows: u64,
     /// Sort keys in the tree.
-    pub(super) shown: u64,
+    pub(crate) shown: u64,
     /// A hash of the versions that no claim hides.
     pub(crate) fingerprint: u64,
     /// No item has an ordinal outside these two. They cover claimed items, which may come back.
     pub(crate) ordinals: (u64, u64),
     /// The number of the root block; 0 if the tree is empty.
-    pub(super) root: u64,
+    pub(crate) root: u64,
     /// The last number that a block got.
-    pub(super) last_block: u64,
+    pub(crate) last_block: u64,
 }
 
 impl OrderHead {
@@ -188,8 +188,8 @@ pub(super) struct Contribution {
     /// The sort key and the time of the last write, unless the element is hidden.
     pub(super) shown: Option<(Bytes, u64)>,
     pub(super) claims: u64,
-    fingerprint: u64,
-    ordinal: u64,
+    pub(super) fingerprint: u64,
+    pub(super) ordinal: u64,
 }
 
 impl Contribution {

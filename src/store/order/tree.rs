@@ -7,21 +7,11 @@ use std::sync::Arc;
 use bytes::Bytes;
 use netdb_core::placement::PartitionId;
 
+use super::OrderTree;
 use super::block::{BlockSlot, OrderBlock};
 use super::index::{OrderIndex, StoredOrder, broken};
-use super::records::{OrderHead, row_of};
+use super::records::row_of;
 use crate::engine::{EngineError, LONG_NAMES_BYTES_MAX, Reader};
-
-/// The tree of one collection.
-pub(crate) struct OrderTree<'a> {
-    pub(super) index: &'a dyn OrderIndex,
-    pub(crate) collection: Bytes,
-    pub(crate) head: OrderHead,
-    /// Reads pass over elements that were written before this time.
-    gone_before_ms: u64,
-    /// Blocks that are not stored yet. An empty one is to be removed.
-    pub(super) changed: BTreeMap<u64, Arc<OrderBlock>>,
-}
 
 /// A walk that collects keys.
 struct KeyWalk {
@@ -48,6 +38,16 @@ impl<'a> OrderTree<'a> {
         })
     }
 
+    /// No item has an ordinal outside these two; none if there are no rows.
+    pub(crate) fn ordinals(&self) -> Option<(u64, u64)> {
+        (self.head.rows > 0).then_some(self.head.ordinals)
+    }
+
+    /// The name of the row with this sort key.
+    pub(crate) fn row_of(&self, key: &[u8]) -> Bytes {
+        row_of(&self.collection, key)
+    }
+
     /// The number of elements.
     pub(crate) fn count(&self) -> Result<u64, EngineError> {
         if self.gone_before_ms == 0 {
@@ -63,7 +63,7 @@ impl<'a> OrderTree<'a> {
         loop {
             let at = block.slot_for(key);
             rank += self.count_in(&block, at)?;
-            if block.level == 0 {
+            if block.level() == 0 {
                 return Ok(rank);
             }
             block = self.child(&block, block.slot(at))?;
@@ -110,7 +110,7 @@ impl<'a> OrderTree<'a> {
             let Some(slot) = next else { break };
             match self.known_count(slot) {
                 Some(count) if count <= walk.skip => walk.skip -= count,
-                _ if block.level == 0 => {
+                _ if block.level() == 0 => {
                     walk.room = walk.room.saturating_sub(slot.key.len());
                     walk.keys.push(Bytes::copy_from_slice(slot.key));
                 }
@@ -142,7 +142,7 @@ impl<'a> OrderTree<'a> {
             match slot.weight {
                 _ if keys.len() >= count || *bytes >= LONG_NAMES_BYTES_MAX => break,
                 Some(of) if of.newest_ms < span.start || of.oldest_ms >= span.end => {}
-                _ if block.level == 0 => {
+                _ if block.level() == 0 => {
                     *bytes += self.collection.len() + slot.key.len();
                     keys.push(Bytes::copy_from_slice(slot.key));
                 }
@@ -204,7 +204,7 @@ impl<'a> OrderTree<'a> {
         slot: BlockSlot<'_>,
     ) -> Result<Arc<OrderBlock>, EngineError> {
         let child = self.block(slot.child)?;
-        match parent.level.checked_sub(1) == Some(child.level) {
+        match parent.level().checked_sub(1) == Some(child.level()) {
             true => Ok(child),
             false => Err(broken()),
         }

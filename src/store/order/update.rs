@@ -12,10 +12,10 @@ use bytes::Bytes;
 use netdb_core::object::{CollectionKind, Name, Row};
 use netdb_core::placement::Keyspace;
 
+use super::OrderTree;
 use super::block::{BlockSlot, OrderBlock, Weight};
 use super::index::{OrderIndex, broken};
 use super::records::{Contribution, OrderRecord, TALLY, block_name};
-use super::tree::OrderTree;
 use crate::derived::{Index, IndexChange, Totals};
 use crate::engine::EngineError;
 
@@ -120,7 +120,7 @@ impl OrderTree<'_> {
             self.head.root = self.next_number();
         }
         while top.is_oversized() {
-            let mut parent = OrderBlock::at_level(top.level.checked_add(1).ok_or_else(broken)?);
+            let mut parent = OrderBlock::at_level(top.level().checked_add(1).ok_or_else(broken)?);
             parent.insert(
                 0,
                 BlockSlot {
@@ -135,7 +135,7 @@ impl OrderTree<'_> {
         }
         let mut root = Arc::new(top);
         self.changed.insert(self.head.root, root.clone());
-        while root.level > 0 && root.len() == 1 {
+        while root.level() > 0 && root.len() == 1 {
             let only = root.slot(0);
             self.changed.insert(self.head.root, Arc::default());
             (self.head.root, root) = (only.child, self.child(&root, only)?);
@@ -155,7 +155,7 @@ impl OrderTree<'_> {
         mut keys: &[KeyChange<'_>],
         (is_first, is_last): Edges,
     ) -> Result<Option<OrderBlock>, EngineError> {
-        if block.level == 0 {
+        if block.level() == 0 {
             return leaf_with(block, keys).map(Some);
         }
         let mut parent = Cow::Borrowed(block);

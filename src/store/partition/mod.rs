@@ -260,10 +260,7 @@ impl Partition {
             has_to_strip,
             is_clearing: loaded.unfinished == Some(Unfinished::Clearing),
             closings: Closings::new(loaded.frozen, loaded.peers),
-            recovery: Recovery {
-                rebuilding: loaded.rebuilding,
-                ..Recovery::default()
-            },
+            recovery: Recovery::new(loaded.rebuilding),
             is_scattered: loaded.is_scattered,
             ..Self::of_table((id, actor), engine, options, clock, table)
         };

@@ -83,7 +83,7 @@ fn is_at_rest(
         if regions.of(*primary) != Some(Regions::HOME) {
             return Err("the primary is not at home");
         }
-        if regions.rule.voters == VoterRegions::Home {
+        if regions.rule().voters() == VoterRegions::Home {
             eligible = count_in(Regions::HOME, owners);
             if count_in(Regions::HOME, &elected) < elected.len() {
                 return Err("a voter is abroad");

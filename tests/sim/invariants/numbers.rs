@@ -38,7 +38,7 @@ fn shown(world: &World, key: u8) -> Result<Value, String> {
                 let object = partition.object(&bytes).expect("a readable disk");
                 let current = object.versions.current_at(0);
                 let text = current.map_or(String::from("0"), |current| {
-                    String::from_utf8_lossy(&current.version.value).into_owned()
+                    String::from_utf8_lossy(&current.version().value).into_owned()
                 });
                 here = Some(text);
             }

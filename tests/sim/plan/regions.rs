@@ -50,7 +50,7 @@ impl Profile {
 
     pub fn region_rule(&self) -> Option<RegionRule> {
         let mut rule = RegionRule::new(&region_name(0), true);
-        rule.voters = self.regions?.voters;
+        rule = rule.with_voters(self.regions?.voters);
         Some(rule)
     }
 

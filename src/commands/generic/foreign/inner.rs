@@ -11,7 +11,7 @@ use super::translation::refusal;
 
 /// A session for commands that the server itself has put together.
 pub(super) struct InnerClient {
-    pub(super) worker: Worker,
+    worker: Worker,
     driver: Driver,
     pace: Pace,
 }
@@ -20,7 +20,7 @@ impl InnerClient {
     /// The caller's rights to the outer command and its keys cover the steps.
     pub(super) fn of(context: &Context<'_>) -> Self {
         let mut driver = Driver::within(context);
-        let identity = &mut driver.session.identity;
+        let identity = &mut driver.session_mut().identity;
         *identity = identity.take().map(|user| user.for_steps());
         Self {
             worker: context.worker(),
@@ -45,7 +45,7 @@ impl InnerClient {
         while let Some(command) = query.ask() {
             let reply = self.call(command).await.unwrap_or_else(Value::from);
             query
-                .answer(&reply, self.worker.node.wall_ms())
+                .answer(&reply, self.worker.node().wall_ms())
                 .map_err(refusal)?;
             if query.weight() > weight_max {
                 return Err(Failure::err(format!(
@@ -54,5 +54,9 @@ impl InnerClient {
             }
         }
         Ok(query.finish())
+    }
+
+    pub(super) fn worker(&self) -> &Worker {
+        &self.worker
     }
 }

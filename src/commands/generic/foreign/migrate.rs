@@ -80,9 +80,10 @@ fn migrate(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failur
         let (mut reply, mut refusal) = (Value::simple("NOKEY"), None);
         for key in keys {
             let fingerprint = || Request::Fingerprint { key: key.clone() };
-            let before = here.worker.read(fingerprint()).await?;
+            let before = here.worker().read(fingerprint()).await?;
             let value = here.read(&key, WEIGHT_MAX).await?;
-            let Some(restore) = migration.restore(&key, &value, here.worker.node.wall_ms()) else {
+            let Some(restore) = migration.restore(&key, &value, here.worker().node().wall_ms())
+            else {
                 continue;
             };
             reply = Value::ok();
@@ -90,8 +91,8 @@ fn migrate(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failur
                 refusal.get_or_insert(refused);
             } else if migration.keeps {
                 continue;
-            } else if here.worker.read(fingerprint()).await? == before {
-                here.worker
+            } else if here.worker().read(fingerprint()).await? == before {
+                here.worker()
                     .run(Request::Delete { key, context: None })
                     .await?;
             } else {
@@ -144,7 +145,7 @@ impl Migration {
     /// The command for the target; none if there is no value.
     fn restore(&self, key: &Bytes, value: &RdbValue, now_ms: u64) -> Option<CommandWords> {
         let left_ms = value
-            .ends_at_ms
+            .ends_at_ms()
             .map_or(0, |end| end.saturating_sub(now_ms).max(1));
         let mut words = command(
             "RESTORE",

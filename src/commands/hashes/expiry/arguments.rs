@@ -6,9 +6,9 @@ use netdb_node::change::{ExpiryCondition, OnlyIf};
 use netdb_server::failure::{Failure, quoted};
 use netdb_server::spec::Args;
 
+use crate::elements::arguments::at_least;
 use crate::elements::field_expiry::FIELD_END_MS_MAX;
 use crate::options::{Unit, invalid_time, meaning};
-use crate::elements::arguments::at_least;
 
 /// Most bytes of an unknown argument that an error repeats.
 const QUOTED_BYTES_MAX: usize = 128;

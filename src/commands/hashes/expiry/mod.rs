@@ -13,8 +13,8 @@ use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, BatchContext, Outcome, Spec};
 
 use self::arguments::{TimeOption, of_expire, of_hgetex, of_hsetex, only_fields, time};
-use crate::elements::field_expiry::{divided_fields, lives_of};
 use super::fields::{self, DATA, FIELD, hash};
+use crate::elements::field_expiry::{divided_fields, lives_of};
 use crate::elements::{divided_names, values_of};
 use crate::options::{
     AT_MS, AT_SECONDS, CONDITION, EXPIRY_OR_KEEPTTL, EXPIRY_OR_PERSIST, MS, SECONDS, Unit,

@@ -7,7 +7,7 @@ use super::spelling::{integer, switch};
 
 /// The values that a setting takes.
 #[derive(Clone, Copy)]
-enum InertForm {
+pub(super) enum InertForm {
     Switch,
     /// A number from the first to the second.
     Between(i64, u64),
@@ -21,7 +21,7 @@ pub(super) struct InertSetting {
     pub(super) names: &'static [&'static str],
     /// Redis's default.
     pub(super) default: &'static str,
-    form: InertForm,
+    pub(super) form: InertForm,
 }
 
 const INT_MAX: u64 = i32::MAX as u64;

@@ -161,7 +161,7 @@ impl NewValues {
     }
 
     async fn apply(self, node: &Handle, shared: &ServerState) -> Result<Value, Failure> {
-        let mut unsaved = shared.unsaved.lock().await;
+        let mut unsaved = shared.settings.unsaved().lock().await;
         if let Some(asked) = self.settings.clients_max {
             let most = clients_within_limit(asked);
             if most < asked {
@@ -197,7 +197,7 @@ impl NewValues {
             let limits = self.settings.data_limits().over(shared.data_limits.value());
             shared.data_limits.choose(node, limits).await;
         }
-        shared.inert_settings.lock().extend(self.inert);
+        shared.settings.set_inert(self.inert);
         for (knob, text) in self.texts {
             netdb_config::log::info!(
                 setting = knob.key,
@@ -217,7 +217,7 @@ fn rewrite(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> 
         Arc::clone(context.shared),
     );
     let rewrite = move || {
-        let mut unsaved = shared.unsaved.blocking_lock();
+        let mut unsaved = shared.settings.unsaved().blocking_lock();
         Some(program?.rewrite(&unsaved)?.map(|()| unsaved.clear()))
     };
     Ok(Outcome::work(async move {
@@ -254,7 +254,7 @@ fn refused(name: &str, why: &str) -> Failure {
 fn reset_statistics(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
     context.node.operator().reset_lookups();
     context.shared.stats.reset();
-    context.shared.monitor.commands.reset();
-    context.shared.monitor.errors.reset();
+    context.shared.monitor.commands().reset();
+    context.shared.monitor.errors().reset();
     Ok(Outcome::OK)
 }

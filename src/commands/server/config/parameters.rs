@@ -62,27 +62,33 @@ pub(super) fn parameters(node: &Handle, shared: &ServerState) -> Vec<Parameter> 
         .ca
         .as_ref()
         .map_or(AuthClients::No, |_| tls.auth_clients);
-    let argument_max = shared.request_limits.lock().bulk_bytes_max;
+    let argument_max = shared.settings.request_limits().bulk_bytes_max;
     // Rounded up, because 0 means for ever.
-    let idle_s = shared.idle.borrow().as_millis().div_ceil(1_000);
+    let idle_s = shared.settings.idle().borrow().as_millis().div_ceil(1_000);
     let aclfile = node
         .settings()
         .program()
         .and_then(|program| program.users_file());
     let mut all = vec![
         shown("aclfile", path(&aclfile.map(|file| file.path().to_owned()))),
-        shown("answer-per-node", yes_or_no(shared.is_set_per_node()))
-            .sets("answer_per_node", switch),
+        shown(
+            "answer-per-node",
+            yes_or_no(shared.settings.is_set_per_node()),
+        )
+        .sets("answer_per_node", switch),
         shown("appendfsync", fsync_word(levels.durability)).sets("durability", fsync),
         shown("appendonly", yes_or_no(status.data != "memory")),
         shown("bind", status.client_addr.ip()),
-        shown("cluster-enabled", yes_or_no(shared.is_cluster_enabled()))
-            .sets("cluster_enabled", switch),
+        shown(
+            "cluster-enabled",
+            yes_or_no(shared.settings.is_cluster_enabled()),
+        )
+        .sets("cluster_enabled", switch),
         shown("databases", DATABASES),
         shown("evict-after", ms(tuning.evict_after)).sets("evict_after", own),
-        shown("latency-monitor-threshold", monitor.latency.threshold())
+        shown("latency-monitor-threshold", monitor.latency().threshold())
             .sets("latency_monitor_threshold", count),
-        shown("maxclients", shared.clients_max()).sets("clients_max", count),
+        shown("maxclients", shared.settings.clients_max()).sets("clients_max", count),
         shown("maxmemory-clients", shared.client_memory.bytes_max()).sets("client_memory", bytes),
         shown("notify-keyspace-events", shared.events.letters())
             .sets("notify_keyspace_events", events),
@@ -93,9 +99,9 @@ pub(super) fn parameters(node: &Handle, shared: &ServerState) -> Vec<Parameter> 
         shown(PASSWORD, if access.has_password() { HIDDEN } else { "" }),
         shown("save", ""),
         shown("script-timeout", ms(shared.scripts.time_max())).sets("script_timeout", own),
-        shown("slowlog-log-slower-than", monitor.slow_log.slower_than())
+        shown("slowlog-log-slower-than", monitor.slow_log().slower_than())
             .sets("slowlog_log_slower_than", count_or_off),
-        shown("slowlog-max-len", monitor.slow_log.length_max())
+        shown("slowlog-max-len", monitor.slow_log().length_max())
             .sets("slowlog_max_len", slow_log_length),
         shown("sync-interval", ms(tuning.sync_interval)).sets("sync_interval", own),
         shown("sync-rate", tuning.sync_rate).sets("sync_rate", own),
@@ -123,10 +129,10 @@ pub(super) fn parameters(node: &Handle, shared: &ServerState) -> Vec<Parameter> 
 }
 
 fn inert_parameters(shared: &ServerState) -> Vec<Parameter> {
-    let (changed, mut all) = (shared.inert_settings.lock(), Vec::new());
+    let mut all = Vec::new();
     for setting in INERT {
-        let value = changed.get(setting.key());
-        let value = value.map_or(setting.default, String::as_str);
+        let value = shared.settings.inert(setting.key());
+        let value = value.as_deref().unwrap_or(setting.default);
         all.extend(setting.names.iter().map(|&name| Parameter {
             inert: Some(setting),
             ..shown(name, value)

@@ -66,5 +66,5 @@ fn info(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> 
             write(&facts, &mut text);
         }
     }
-    Ok(Value::verbatim(text.0).into())
+    Ok(Value::verbatim(text.into_string()).into())
 }

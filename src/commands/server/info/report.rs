@@ -35,7 +35,7 @@ impl InfoSources<'_> {
 
 /// Lines of `name:value` under titles.
 #[derive(Default)]
-pub(super) struct Text(pub(super) String);
+pub(super) struct Text(String);
 
 impl Text {
     pub(super) fn title(&mut self, name: &str) {
@@ -53,6 +53,10 @@ impl Text {
     pub(super) fn bytes(&mut self, name: &str, bytes: u64) {
         self.line(name, bytes);
         self.line(&format!("{name}_human"), human(bytes));
+    }
+
+    pub(super) fn into_string(self) -> String {
+        self.0
     }
 }
 

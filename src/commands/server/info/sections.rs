@@ -1,7 +1,5 @@
 //! The sections about the server, its memory, its data and its cluster.
 
-use std::sync::atomic::Ordering;
-
 use netdb_server::monitoring::process;
 
 use super::report::{InfoSources, Text, human, percent};
@@ -10,7 +8,7 @@ pub(super) fn server(facts: &InfoSources<'_>, text: &mut Text) {
     let status = &facts.status;
     text.line("redis_version", netdb_resp::REDIS_VERSION);
     text.line("netdb_version", status.version);
-    text.line("redis_mode", facts.shared.mode());
+    text.line("redis_mode", facts.shared.settings.mode());
     text.line("os", std::env::consts::OS);
     text.line("arch_bits", usize::BITS);
     text.line("process_id", std::process::id());
@@ -22,13 +20,12 @@ pub(super) fn server(facts: &InfoSources<'_>, text: &mut Text) {
 }
 
 pub(super) fn clients(facts: &InfoSources<'_>, text: &mut Text) {
-    let clients = facts.shared.clients();
-    let tracking = clients.iter().filter(|c| c.profile.lock().is_tracking);
+    let clients = facts.shared.clients.all();
+    let tracking = clients.iter().filter(|c| c.profile().is_tracking);
     text.line("connected_clients", clients.len());
     text.line("cluster_connections", 0);
-    text.line("maxclients", facts.shared.clients_max());
-    let blocked = &facts.shared.monitor.blocked;
-    text.line("blocked_clients", blocked.load(Ordering::Relaxed));
+    text.line("maxclients", facts.shared.settings.clients_max());
+    text.line("blocked_clients", facts.shared.monitor.blocked());
     text.line("tracking_clients", tracking.count());
 }
 
@@ -114,7 +111,7 @@ pub(super) fn replication(_: &InfoSources<'_>, text: &mut Text) {
 pub(super) fn cluster(facts: &InfoSources<'_>, text: &mut Text) {
     text.line(
         "cluster_enabled",
-        u8::from(facts.shared.is_cluster_enabled()),
+        u8::from(facts.shared.settings.is_cluster_enabled()),
     );
     text.line("cluster_name", &facts.status.cluster);
     text.line("cluster_id", &facts.status.cluster_id);

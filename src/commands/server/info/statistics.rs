@@ -11,7 +11,7 @@ const PERCENTILES: [(&str, f64); 3] = [("p50", 0.5), ("p99", 0.99), ("p99.9", 0.
 /// No data is ever evicted, and the process never forks.
 pub(super) fn stats(facts: &InfoSources<'_>, text: &mut Text) {
     let stats = &facts.shared.stats;
-    let rates = facts.shared.monitor.rates.per_second();
+    let rates = facts.shared.monitor.rates().per_second();
     let kilobytes = |bytes: u64| format!("{:.2}", bytes as f64 / 1_024.0);
     text.line("total_connections_received", stats.connections.value());
     text.line("total_commands_processed", stats.commands.value());
@@ -37,14 +37,14 @@ pub(super) fn stats(facts: &InfoSources<'_>, text: &mut Text) {
     text.line("pubsub_channels", subscribers.name_count(Channel));
     text.line("pubsub_patterns", subscribers.name_count(Pattern));
     text.line("pubsubshard_channels", subscribers.name_count(Shard));
-    let denied = &facts.shared.access.denied;
+    let denied = facts.shared.access.denied();
     text.line("acl_access_denied_auth", denied.logins.value());
     text.line("acl_access_denied_cmd", denied.commands.value());
     text.line("acl_access_denied_key", denied.keys.value());
     text.line("acl_access_denied_channel", denied.channels.value());
     text.line("latest_fork_usec", 0);
     text.line("total_forks", 0);
-    text.line("total_error_replies", facts.shared.monitor.errors.sum());
+    text.line("total_error_replies", facts.shared.monitor.errors().sum());
     text.line("protocol_errors", stats.protocol_errors.value());
     text.line("http_requests_dropped", stats.http_dropped.value());
     text.line("stalled_clients_dropped", stats.stalled_dropped.value());
@@ -67,7 +67,7 @@ pub(super) fn cpu(_: &InfoSources<'_>, text: &mut Text) {
 }
 
 pub(super) fn commands(facts: &InfoSources<'_>, text: &mut Text) {
-    for command in facts.shared.monitor.commands.called() {
+    for command in facts.shared.monitor.commands().called() {
         let (calls, usec) = (command.calls, command.microseconds);
         let per_call = match calls {
             0 => 0.0,
@@ -85,13 +85,13 @@ pub(super) fn commands(facts: &InfoSources<'_>, text: &mut Text) {
 }
 
 pub(super) fn errors(facts: &InfoSources<'_>, text: &mut Text) {
-    for (code, count) in facts.shared.monitor.errors.by_code() {
+    for (code, count) in facts.shared.monitor.errors().by_code() {
         text.line(&format!("errorstat_{code}"), format_args!("count={count}"));
     }
 }
 
 pub(super) fn latencies(facts: &InfoSources<'_>, text: &mut Text) {
-    for command in facts.shared.monitor.commands.called() {
+    for command in facts.shared.monitor.commands().called() {
         let times = PERCENTILES.iter().filter_map(|(name, part)| {
             let microseconds = command.quantile(*part)?;
             Some(format!("{name}={microseconds:.3}"))

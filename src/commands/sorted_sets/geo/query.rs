@@ -7,8 +7,8 @@ use netdb_server::spec::Args;
 
 use super::area::GeoArea;
 use super::grid::GeoPoint;
-use crate::options::{OptionReader, meaning};
 use crate::elements::arguments::double;
+use crate::options::{OptionReader, meaning};
 
 /// The units of length, in metres.
 const UNITS: [(&str, f64); 4] = [
@@ -95,7 +95,7 @@ impl GeoOptions {
     }
 
     /// Reads the current option, which all searches have.
-    fn read(&mut self, words: &mut OptionReader<'_>) -> Result<(), Failure> {
+    fn with(mut self, words: &mut OptionReader<'_>) -> Result<Self, Failure> {
         let switches = [
             ("any", &mut self.takes_any),
             ("withdist", &mut self.with_distance),
@@ -114,7 +114,7 @@ impl GeoOptions {
         } else {
             return Err(Failure::SYNTAX);
         }
-        Ok(())
+        Ok(self)
     }
 
     /// Checks the options against each other. `storing` is what errors call the wish to store.
@@ -163,7 +163,7 @@ impl GeoQuery {
                 options.stores_distance = words.is("storedist");
                 options.target = Some(words.take()?);
             } else {
-                options.read(words)?;
+                options = options.with(words)?;
             }
         }
         let options = options.checked("STORE option in GEORADIUS")?;
@@ -198,7 +198,7 @@ impl GeoQuery {
             } else if words.is("storedist") && stores {
                 options.stores_distance = true;
             } else {
-                options.read(words)?;
+                options = options.with(words)?;
             }
         }
         let name = String::from_utf8_lossy(args.bytes(0));

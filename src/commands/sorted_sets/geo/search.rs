@@ -13,10 +13,10 @@ use netdb_server::spec::{Arg, Args, Context, Keys, Outcome, Spec, Worker};
 use super::grid::{GeoCell, GeoPoint};
 use super::places::{BASE, LATITUDE, LONGITUDE, UNIT, point_of, shown_distance, shown_point};
 use super::query::{GeoCentre, GeoOptions, GeoQuery};
-use crate::elements::{PAGE_ELEMENTS, values_of};
-use crate::generic::copy::store_result;
 use crate::elements::arguments::{DESTINATION, ORDER};
 use crate::elements::ordered::{Excerpt, sort_aside};
+use crate::elements::{PAGE_ELEMENTS, values_of};
+use crate::generic::copy::store_result;
 use crate::rows::{ADD, KEY, OVERWRITE, READ, READ_VALUE};
 use crate::sorted_sets::members::{MEMBER, sorted_set};
 
@@ -159,7 +159,7 @@ async fn centre(worker: &Worker, query: &GeoQuery) -> Result<Option<GeoPoint>, F
 
 /// The wanted places in their order. With a count, at most twice as many are in memory.
 async fn find(worker: &Worker, query: &GeoQuery) -> Result<Vec<GeoMatch>, Failure> {
-    let (mut found, memory) = (Vec::new(), &worker.memory);
+    let (mut found, memory) = (Vec::new(), worker.memory());
     let Some(centre) = centre(worker, query).await? else {
         return Ok(found);
     };
@@ -236,10 +236,10 @@ impl CellPages {
             count: PAGE_ELEMENTS as u64,
             ..Excerpt::of(Stretch::Scores(Bound::Included(from), Bound::Excluded(end)))
         };
-        let kept = worker.memory.bytes();
+        let kept = worker.memory().bytes();
         let page = sorted_set(key.clone()).excerpt(worker, excerpt).await?;
         // Only the places that match stay in memory.
-        worker.memory.resize(kept)?;
+        worker.memory().resize(kept)?;
         let scored = |(member, value): (_, Bytes)| Some((member, Score::of_value(&value)?));
         let page: Vec<_> = page.into_iter().filter_map(scored).collect();
         if let Some(&(_, last)) = page.get(PAGE_ELEMENTS - 1) {

@@ -1,7 +1,7 @@
 use std::collections::BTreeMap;
 
-use crate::{Network, Storage};
 use super::*;
+use crate::{Network, Storage};
 
 fn flags(given: &[(&str, &[&str])]) -> Result<Settings, SettingError> {
     let owned: Vec<(&'static Knob, Vec<String>)> = given

@@ -95,7 +95,7 @@ fn an_index_entry_that_came_and_went_leaves_no_tombstone() {
     verify(engine.reader(), ID, options().keyspace).unwrap();
     let tombstones = engine
         .queue
-        .held
+        .held()
         .with(|view| Ok(view.keyspaces.indexes.tree.tombstone_count()));
     assert_eq!(tombstones.unwrap(), 1);
 }

@@ -49,8 +49,7 @@ const SLOW_AFTER: Duration = Duration::from_secs(1);
 
 /// Writes batches to the journal, in order.
 pub(crate) struct WriteQueue {
-    /// The current state of the database.
-    pub(crate) held: OpenView,
+    held: OpenView,
     /// The folder of the journals, and the number of the first that this opening writes.
     dir: PathBuf,
     first_journal: u64,
@@ -348,6 +347,11 @@ impl WriteQueue {
         }
         state.is_served = false;
         self.progress.notify_all();
+    }
+
+    /// The current state of the database.
+    pub(crate) fn held(&self) -> &OpenView {
+        &self.held
     }
 }
 

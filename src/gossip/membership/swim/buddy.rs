@@ -18,8 +18,8 @@ use crate::membership::params::Params;
 pub(crate) struct OpenSuspicion {
     pub(crate) target: Identity,
     pub(crate) incarnation: u16,
-    sent: u32,
-    due: Instant,
+    pub(crate) sent: u32,
+    pub(crate) due: Instant,
 }
 
 /// The pending notices: at most one per member.

@@ -51,7 +51,7 @@ impl LocalMember {
     pub(crate) fn change_replicas(&mut self, next: u8) -> Result<bool, ReplicasError> {
         let now = self.replicas();
         let divides = (1..self.placement.replicas()).contains(&next)
-            && !(now.is_changing() && next == now.count);
+            && !(now.is_changing() && next == now.count());
         match self.roster().copy_rule() {
             CopyRule::FullCopies if divides => return Err(ReplicasError::KeepsFullCopies(next)),
             // No script relies on the full copies, so the number alone says enough.
@@ -60,13 +60,13 @@ impl LocalMember {
             }
             _ => {}
         }
-        if next == now.next {
+        if next == now.next() {
             return Ok(false);
         }
-        if now.is_changing() && next != now.count {
+        if now.is_changing() && next != now.count() {
             return Err(ReplicasError::UnderWay {
-                from: now.count,
-                to: now.next,
+                from: now.count(),
+                to: now.next(),
             });
         }
         if self.phase().is_none() {
@@ -86,7 +86,9 @@ impl LocalMember {
         self.changed();
         // Whoever began to lower the number was not told what would fail.
         let now = self.replicas();
-        let taken_back = now.towards(now.count).filter(|_| now.next < now.count);
+        let taken_back = now
+            .towards(now.count())
+            .filter(|_| now.next() < now.count());
         taken_back.map_or(Ok(()), |replicas| self.state_replicas(replicas))
     }
 

@@ -184,9 +184,7 @@ impl Simulated {
     pub fn damage(&self, partition: PartitionId, key: &[u8]) {
         let mut state = self.state.lock();
         let disk = state.current.entry(partition).or_default();
-        Arc::make_mut(disk)
-            .damaged
-            .insert(Bytes::copy_from_slice(key));
+        Arc::make_mut(disk).damage(key);
     }
 
     /// The state of the disk, unless this opening has ended.

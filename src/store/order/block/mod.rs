@@ -80,8 +80,7 @@ pub(super) struct BlockSlot<'a> {
 /// A block. A stored one is never empty. Its slots stay encoded: a change touches only one of them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct OrderBlock {
-    /// 0 for a leaf, otherwise one more than that of its children.
-    pub(super) level: u8,
+    level: u8,
     encoded: Vec<u8>,
     /// Where each slot begins.
     starts: Vec<usize>,
@@ -298,6 +297,11 @@ impl OrderBlock {
             encoded: encoded.to_vec(),
             starts,
         })
+    }
+
+    /// 0 for a leaf, otherwise one more than that of its children.
+    pub(super) fn level(&self) -> u8 {
+        self.level
     }
 }
 

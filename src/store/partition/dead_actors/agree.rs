@@ -44,7 +44,7 @@ impl Partition {
     /// Notes the incarnation through which `peer` sent a digest or request.
     pub fn note_opening(&mut self, peer: NodeId, opening: ActorId) {
         if opening.node == peer && peer != self.actor.node {
-            self.closings.openings.insert(peer, opening);
+            self.closings.note_opening(opening);
             self.peers.note_writer(opening);
         }
     }
@@ -52,11 +52,7 @@ impl Partition {
     /// Notes whether `peer` says that it holds data of the partition. "Nothing" only counts while
     /// all members are reachable, because the peer may have received data since.
     pub fn note_holding(&mut self, peer: NodeId, holds: bool) {
-        match holds {
-            true => drop(self.closings.empty.remove(&peer)),
-            false if self.closings.settled => drop(self.closings.empty.insert(peer)),
-            false => {}
-        }
+        self.closings.note_holding(peer, holds);
     }
 
     /// The actors that would be closed now if they were known to be dead, or are being closed.
@@ -65,27 +61,24 @@ impl Partition {
             return BTreeSet::new();
         }
         let mut actors = self.interest();
-        actors.extend(self.closings.frozen.keys());
+        actors.extend(self.closings.frozen());
         actors
     }
 
     /// These actors of groups write no more, and this copy has all that their logs will bring.
     pub fn note_retired(&mut self, actors: &BTreeSet<ActorId>) {
-        self.closings.retired.clone_from(actors);
+        self.closings.note_retired(actors);
     }
 
     /// What to tell about dead actors with a digest; none if there is nothing to tell.
     pub fn closing(&self) -> Option<Closing> {
-        let quiet = self.closings.frozen.is_empty() && self.interest().is_empty();
+        let quiet = self.closings.frozen().len() == 0 && self.interest().is_empty();
         (!quiet).then(|| self.closing_answer())
     }
 
     /// The reply to a peer that has sent something about dead actors.
     pub fn closing_answer(&self) -> Closing {
-        let made = self.closings.frozen.iter().filter_map(|(actor, promise)| {
-            let entry = promise.made.clone()?;
-            Some((*actor, entry))
-        });
+        let made = self.closings.promised();
         Closing {
             partition: self.id,
             from: self.actor,
@@ -107,9 +100,7 @@ impl Partition {
             return Err(Refusal::ForgedDot);
         }
         self.note_opening(peer, closing.from);
-        if self.closings.openings.get(&peer) == Some(&closing.from) {
-            self.closings.heard.insert(peer, closing);
-        }
+        self.closings.hear(peer, closing);
         Ok(())
     }
 
@@ -121,18 +112,7 @@ impl Partition {
             return;
         }
         let mine = self.closing_answer();
-        let Some(&from) = self.closings.openings.get(&peer) else {
-            return;
-        };
-        let before = self.closings.heard.remove(&peer);
-        let wanted = before.filter(|before| before.from == from);
-        let wanted = wanted.map(|before| before.wanted).unwrap_or_default();
-        let heard = Closing {
-            from,
-            wanted,
-            ..mine
-        };
-        self.closings.heard.insert(peer, heard);
+        self.closings.hear_same(peer, mine);
     }
 
     /// The hash that two replicas compare to see whether they must sync: it covers the clock, the
@@ -157,17 +137,17 @@ impl Partition {
             return 0;
         }
         let interest = self.interest();
-        if self.closings.frozen.is_empty() && interest.is_empty() {
+        if self.closings.frozen().len() == 0 && interest.is_empty() {
             return 0;
         }
         let view = match self.closings.view(self.actor) {
             0 => hash_of(std::iter::once(self.actor)),
             view => view,
         };
-        let promised = self.closings.frozen.iter().filter_map(|(&actor, promise)| {
+        let promised = self.closings.promised().map(|(actor, entry)| {
             let mut clock = Clock::new();
-            clock.set(actor, promise.made.clone()?);
-            Some(clock.hash() ^ hash_of(std::iter::once(actor)))
+            clock.set(actor, entry);
+            clock.hash() ^ hash_of(std::iter::once(actor))
         });
         promised
             .fold(hash_of(interest.into_iter()) ^ view, u64::wrapping_add)
@@ -177,8 +157,7 @@ impl Partition {
     /// Dead actors that left residual contexts or holes here. Those of living actors disappear when
     /// the missing dots arrive.
     pub(super) fn wanted(&self) -> impl Iterator<Item = ActorId> + '_ {
-        let openings = &self.closings.openings;
-        let lives = |actor: ActorId| openings.get(&actor.node) == Some(&actor);
+        let lives = |actor: ActorId| self.closings.opening_of(actor.node) == Some(actor);
         self.table
             .residual_actors()
             .chain(self.clock.holed().map(|(actor, _)| actor))

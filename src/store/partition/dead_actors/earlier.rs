@@ -68,7 +68,7 @@ impl Partition {
         if self.earlier.is_over || !self.earlier.has_sums {
             return;
         }
-        let mut replicas = self.closings.replicas.iter();
+        let mut replicas = self.closings.replicas().iter();
         self.earlier.is_over = replicas.all(|peer| {
             let Some(clock) = self.peers.clock(*peer) else {
                 return false;

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use netdb_core::clock::{ActorId, Entry, NodeId};
+use netdb_core::clock::{ActorId, Clock, Entry, NodeId};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::engine::Batch;
@@ -12,33 +12,32 @@ use crate::exchange::Closing;
 #[derive(Debug, Default)]
 pub(crate) struct Closings {
     /// The frozen actors. Durable.
-    pub(crate) frozen: BTreeMap<ActorId, Promise>,
+    frozen: BTreeMap<ActorId, Promise>,
     /// All other nodes that ever were replicas, as far as is known. Durable.
-    pub(crate) peers: BTreeSet<NodeId>,
+    peers: BTreeSet<NodeId>,
     /// Actors of groups that the log of decisions has last called dead.
-    pub(super) retired: BTreeSet<ActorId>,
-    /// The other replicas according to membership.
-    pub(super) replicas: BTreeSet<NodeId>,
+    retired: BTreeSet<ActorId>,
+    replicas: BTreeSet<NodeId>,
     /// The other members, which may still hold copies.
-    pub(super) others: BTreeSet<NodeId>,
+    others: BTreeSet<NodeId>,
     /// Those of `others` that have said, since `settled` is true, that they hold nothing.
-    pub(super) empty: BTreeSet<NodeId>,
+    empty: BTreeSet<NodeId>,
     /// Whether membership says that these are all members and that all are reachable.
-    pub(super) settled: bool,
+    settled: bool,
     /// The last known incarnation of each peer. A late message of an earlier one does no harm: the
     /// present one sends again.
-    pub(crate) openings: BTreeMap<NodeId, ActorId>,
+    openings: BTreeMap<NodeId, ActorId>,
     /// The last message of each peer.
-    pub(super) heard: BTreeMap<NodeId, Closing>,
+    heard: BTreeMap<NodeId, Closing>,
 }
 
 /// Which dots of a frozen actor this replica promises to hold.
 #[derive(Debug, Default)]
-pub(crate) struct Promise {
+struct Promise {
     /// To be sent once it is durable.
-    pub(super) pending: Option<Entry>,
+    pending: Option<Entry>,
     /// Durable, and sent to peers.
-    pub(super) made: Option<Entry>,
+    made: Option<Entry>,
 }
 
 /// What is known of the counter sums that earlier incarnations of this replica have left.
@@ -49,7 +48,7 @@ pub(crate) struct Earlier {
     /// A counter has such sums.
     pub(crate) has_sums: bool,
     /// All earlier incarnations are closed everywhere, unknown ones included.
-    pub(super) is_over: bool,
+    pub(crate) is_over: bool,
 }
 
 impl Closings {
@@ -115,6 +114,143 @@ impl Closings {
     pub(super) fn all(&self, view: u64, holds: impl Fn(&Closing) -> bool) -> bool {
         let agreeing = self.voices().filter(|voice| voice.view == view);
         view != 0 && agreeing.filter(|voice| holds(voice)).count() == self.replicas.len()
+    }
+
+    /// The other replicas according to membership.
+    pub(super) fn replicas(&self) -> &BTreeSet<NodeId> {
+        &self.replicas
+    }
+
+    pub(crate) fn frozen(&self) -> impl ExactSizeIterator<Item = ActorId> {
+        self.frozen.keys().copied()
+    }
+
+    /// The frozen actors that have turned out to be present incarnations.
+    pub(super) fn frozen_living(&self) -> impl Iterator<Item = ActorId> {
+        self.openings
+            .values()
+            .copied()
+            .filter(|actor| self.is_frozen(*actor))
+    }
+
+    pub(super) fn is_retired(&self, actor: ActorId) -> bool {
+        self.retired.contains(&actor)
+    }
+
+    pub(crate) fn has_peers(&self) -> bool {
+        !self.peers.is_empty()
+    }
+
+    /// The replicas that are not among the durable peers yet.
+    pub(super) fn new_peers(&self) -> Vec<NodeId> {
+        self.replicas.difference(&self.peers).copied().collect()
+    }
+
+    pub(crate) fn opening_of(&self, peer: NodeId) -> Option<ActorId> {
+        self.openings.get(&peer).copied()
+    }
+
+    pub(super) fn note_opening(&mut self, opening: ActorId) {
+        self.openings.insert(opening.node, opening);
+    }
+
+    pub(super) fn note_retired(&mut self, actors: &BTreeSet<ActorId>) {
+        self.retired.clone_from(actors);
+    }
+
+    pub(super) fn note_holding(&mut self, peer: NodeId, holds: bool) {
+        if holds {
+            self.empty.remove(&peer);
+        } else if self.settled {
+            self.empty.insert(peer);
+        }
+    }
+
+    /// Takes over the membership, and forgets what former replicas have said.
+    pub(super) fn note_members(
+        &mut self,
+        replicas: &BTreeSet<NodeId>,
+        others: &BTreeSet<NodeId>,
+        settled: bool,
+    ) {
+        self.replicas.clone_from(replicas);
+        self.others.clone_from(others);
+        self.settled = settled;
+        if !settled {
+            self.empty.clear();
+        }
+        self.heard.retain(|peer, _| replicas.contains(peer));
+        self.openings.retain(|peer, _| replicas.contains(peer));
+    }
+
+    /// An injected fault: no other member is asked whether it holds a copy.
+    pub(super) fn presume_others_empty(&mut self) {
+        self.empty.clone_from(&self.others);
+    }
+
+    /// Keeps a message of the present incarnation of `peer`.
+    pub(super) fn hear(&mut self, peer: NodeId, closing: Closing) {
+        if self.opening_of(peer) == Some(closing.from) {
+            self.heard.insert(peer, closing);
+        }
+    }
+
+    /// Notes that `peer` has the view and the promises of this replica's message.
+    pub(super) fn hear_same(&mut self, peer: NodeId, mine: Closing) {
+        let Some(from) = self.opening_of(peer) else {
+            return;
+        };
+        let before = self.heard.remove(&peer);
+        let wanted = before.filter(|before| before.from == from);
+        let wanted = wanted.map(|before| before.wanted).unwrap_or_default();
+        self.heard.insert(
+            peer,
+            Closing {
+                from,
+                wanted,
+                ..mine
+            },
+        );
+    }
+
+    /// The promises that are durable.
+    pub(super) fn promised(&self) -> impl Iterator<Item = (ActorId, Entry)> {
+        self.frozen
+            .iter()
+            .filter_map(|(actor, promise)| Some((*actor, promise.made.clone()?)))
+    }
+
+    /// Prepares to promise the dots that `clock` has of frozen actors. Returns whether any promise is new.
+    pub(super) fn prepare_promises(&mut self, clock: &Clock) -> bool {
+        let mut any = false;
+        for (&actor, promise) in &mut self.frozen {
+            let entry = clock.entry(actor).unwrap_or_default();
+            if promise.made.as_ref() != Some(&entry) {
+                promise.pending = Some(entry);
+                any = true;
+            }
+        }
+        any
+    }
+
+    /// Makes the prepared promises, whose dots are durable now.
+    pub(super) fn confirm(&mut self) {
+        for promise in self.frozen.values_mut() {
+            if let Some(entry) = promise.pending.take() {
+                promise.made = Some(entry);
+            }
+        }
+    }
+
+    /// The actors of which all replicas have promised exactly the dots in `clock`.
+    pub(super) fn agreed(&self, me: ActorId, clock: &Clock) -> Vec<ActorId> {
+        let view = self.view(me);
+        let agreed = self.frozen.iter().filter(|(actor, promise)| {
+            let own = clock.entry(**actor).unwrap_or_default();
+            let promised = |voice: &Closing| voice.frozen.get(actor) == Some(&own);
+            promise.made.as_ref() == Some(&own) && self.all(view, promised)
+        });
+        agreed.map(|(actor, _)| *actor).collect()
     }
 }
 

@@ -7,7 +7,6 @@ use netdb_core::clock::{ActorId, Dot, Entry, NodeId};
 
 use crate::StoreError;
 use crate::engine::Batch;
-use crate::exchange::Closing;
 use crate::injected_fault::InjectedFault;
 use crate::partition::{Advance, Partition};
 
@@ -32,20 +31,12 @@ impl Partition {
             // The merge or removal in progress will change which dots of dead actors are here.
             return Ok(false);
         }
-        self.closings.replicas.clone_from(replicas);
-        self.closings.others.clone_from(others);
-        self.closings.settled = settled;
-        if !settled {
-            self.closings.empty.clear();
-        }
+        self.closings.note_members(replicas, others, settled);
         if self.options.breaks(InjectedFault::IgnoreFormerReplicas) {
-            self.closings.empty.clone_from(others);
+            self.closings.presume_others_empty();
         }
-        let closings = &mut self.closings;
-        closings.heard.retain(|peer, _| replicas.contains(peer));
-        closings.openings.retain(|peer, _| replicas.contains(peer));
         self.settle();
-        let new = replicas.difference(&self.closings.peers).copied().collect();
+        let new = self.closings.new_peers();
         self.commit_marks(Vec::new(), new)?;
         self.adopt_closed()?;
         if self.closings.is_complete() {
@@ -54,28 +45,12 @@ impl Partition {
             self.seal_agreed()?;
             self.look_back();
         }
-        Ok(self.prepare_promises())
+        Ok(self.closings.prepare_promises(&self.clock))
     }
 
     /// Call this once everything that [`tend`](Self::tend) prepared is durable.
     pub fn confirm(&mut self) {
-        for promise in self.closings.frozen.values_mut() {
-            if let Some(entry) = promise.pending.take() {
-                promise.made = Some(entry);
-            }
-        }
-    }
-
-    fn prepare_promises(&mut self) -> bool {
-        let mut any = false;
-        for (&actor, promise) in &mut self.closings.frozen {
-            let entry = self.clock.entry(actor).unwrap_or_default();
-            if promise.made.as_ref() != Some(&entry) {
-                promise.pending = Some(entry);
-                any = true;
-            }
-        }
-        any
+        self.closings.confirm();
     }
 
     /// Closes actors that a peer has closed and whose dots are all here. The replicas have agreed
@@ -102,9 +77,11 @@ impl Partition {
 
     /// Undoes the freezing of actors that turn out to be alive.
     fn thaw_living(&mut self) -> Result<(), StoreError> {
-        let living = self.closings.openings.values();
-        let thawed = living.filter(|actor| self.closings.is_frozen(**actor));
-        let thawed = thawed.map(|actor| (*actor, false)).collect();
+        let thawed = self
+            .closings
+            .frozen_living()
+            .map(|actor| (actor, false))
+            .collect();
         self.commit_marks(thawed, Vec::new())
     }
 
@@ -128,13 +105,7 @@ impl Partition {
 
     /// Closes actors for which all replicas have promised the same dots.
     fn seal_agreed(&mut self) -> Result<(), StoreError> {
-        let view = self.closings.view(self.actor);
-        let agreed = self.closings.frozen.iter().filter(|(actor, promise)| {
-            let own = self.clock.entry(**actor).unwrap_or_default();
-            let promised = |voice: &Closing| voice.frozen.get(actor) == Some(&own);
-            promise.made.as_ref() == Some(&own) && self.closings.all(view, promised)
-        });
-        let agreed: Vec<ActorId> = agreed.map(|(actor, _)| *actor).collect();
+        let agreed = self.closings.agreed(self.actor, &self.clock);
         #[cfg(any(test, feature = "testing"))]
         let agreed = self.with_unfrozen_dead(agreed);
         for actor in agreed {
@@ -168,7 +139,7 @@ impl Partition {
         if actor.node == self.actor.node {
             return actor != self.actor;
         }
-        if self.closings.retired.contains(&actor) {
+        if self.closings.is_retired(actor) {
             return true;
         }
         let mut voices = self.closings.voices();
@@ -180,7 +151,7 @@ impl Partition {
 
     pub(crate) fn is_same_everywhere(&self, actor: ActorId) -> bool {
         let own = self.clock.entry(actor);
-        self.closings.replicas.iter().all(|peer| {
+        self.closings.replicas().iter().all(|peer| {
             let known = self.peers.clock(*peer);
             known.is_some_and(|clock| clock.entry(actor) == own)
         })

@@ -50,9 +50,9 @@ impl DotLog {
         for (&actor, line) in &self.rows {
             if (actor != dot.actor || dot.n < line.last())
                 && let Some(last) = line.of_key(key).next()
-                && is_included(Dot { actor, n: last.n })
+                && is_included(last.dot(actor))
             {
-                last.is_included.set(true);
+                last.set_included(true);
             }
         }
         self.insert(dot, Some(key));
@@ -63,19 +63,19 @@ impl DotLog {
     pub(crate) fn frontier<'a>(&'a self, key: &'a [u8]) -> impl Iterator<Item = Dot> {
         self.rows.iter().filter_map(|(&actor, line)| {
             let last = line.of_key(key).next()?;
-            (!last.is_included.get()).then_some(Dot { actor, n: last.n })
+            (!last.is_included()).then_some(last.dot(actor))
         })
     }
 
     /// Marks each of `dots` as included in another write that is in the clock.
     pub(crate) fn include(&mut self, dots: impl IntoIterator<Item = Dot>) {
         let row = |dot: Dot| self.rows.get(&dot.actor)?.get(dot.n);
-        (dots.into_iter().filter_map(row)).for_each(|row| row.is_included.set(true));
+        (dots.into_iter().filter_map(row)).for_each(|row| row.set_included(true));
     }
 
     /// Undoes all such marks.
     pub(crate) fn forget_included(&mut self) {
         let rows = self.rows.values().flat_map(|line| line.range(0, u64::MAX));
-        rows.for_each(|row| row.is_included.set(false));
+        rows.for_each(|row| row.set_included(false));
     }
 }

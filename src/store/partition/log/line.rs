@@ -7,6 +7,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 
 use hashbrown::HashTable;
+use netdb_core::clock::{ActorId, Dot};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::maps::PackedName;
@@ -24,11 +25,11 @@ const PASSED_MAX: usize = 64;
 /// The write of one counter.
 #[derive(Debug)]
 pub(super) struct LoggedWrite {
-    pub(super) n: u64,
+    n: u64,
     /// None if the dot is void.
-    pub(super) key: Option<PackedName>,
+    key: Option<PackedName>,
     /// Whether another write is known to include it. Later rows of its key do so in any case.
-    pub(super) is_included: Cell<bool>,
+    is_included: Cell<bool>,
     /// The counter of the row before it whose key has the same hash, once it is linked.
     earlier: Cell<u64>,
 }
@@ -36,6 +37,22 @@ pub(super) struct LoggedWrite {
 impl LoggedWrite {
     fn bytes(&self) -> usize {
         LOG_ROW_BYTES + self.key.as_deref().map_or(0, <[u8]>::len)
+    }
+
+    pub(super) fn dot(&self, actor: ActorId) -> Dot {
+        Dot { actor, n: self.n }
+    }
+
+    pub(super) fn key(&self) -> Option<&[u8]> {
+        self.key.as_deref()
+    }
+
+    pub(super) fn is_included(&self) -> bool {
+        self.is_included.get()
+    }
+
+    pub(super) fn set_included(&self, is_included: bool) {
+        self.is_included.set(is_included);
     }
 }
 

@@ -76,13 +76,13 @@ impl DotLog {
         let line = self.rows.get(&actor);
         line.into_iter()
             .flat_map(move |line| line.range(start, last))
-            .map(move |row| (Dot { actor, n: row.n }, row.key.as_deref()))
+            .map(move |row| (row.dot(actor), row.key()))
     }
 
     /// All dots of `key` that have a row.
     pub(super) fn dots_of<'a>(&'a self, key: &'a [u8]) -> impl Iterator<Item = Dot> {
         self.rows.iter().flat_map(|(&actor, line)| {
-            let dots = Vec::from_iter(line.of_key(key).map(|row| Dot { actor, n: row.n }));
+            let dots = Vec::from_iter(line.of_key(key).map(|row| row.dot(actor)));
             dots.into_iter().rev()
         })
     }
@@ -92,7 +92,7 @@ impl DotLog {
         self.rows.iter().flat_map(move |(&actor, line)| {
             let last = line.last();
             let range = line.range(last.saturating_sub(count), last);
-            range.map(move |row| Dot { actor, n: row.n })
+            range.map(move |row| row.dot(actor))
         })
     }
 

@@ -55,7 +55,7 @@ impl Partition {
 
     /// The deleted range whose rows still have to be removed.
     pub fn removed_range(&self) -> Option<&NameRange> {
-        Some(&self.removing.as_ref()?.deleted.range)
+        Some(&self.removing.as_ref()?.deleted().range)
     }
 
     /// Whether deleting this many rows as a range is better than one by one.
@@ -136,12 +136,7 @@ impl Partition {
         };
         let shelf = self.shelves.take();
         shelf.record(RANGE, &deleted)?;
-        self.removing = Some(Removing {
-            shelf: Some(shelf),
-            after: deleted.range.after.clone(),
-            survivors: None,
-            deleted,
-        });
+        self.removing = Some(Removing::begin(shelf, deleted));
         // R45: any other write of this replica may be in the range.
         if deletion.clock.dominates(&self.clock)
             || self.options.breaks(InjectedFault::HideConcurrentWrites)
@@ -165,8 +160,11 @@ impl Partition {
     /// returned as it is.
     pub(super) fn left_of(&self, key: &[u8], row: Row) -> Option<Row> {
         let removing = self.removing.as_ref();
-        match removing.filter(|removing| removing.deleted.has(key, &row)) {
-            Some(Removing { deleted, .. }) => {
+        match removing
+            .map(Removing::deleted)
+            .filter(|deleted| deleted.has(key, &row))
+        {
+            Some(deleted) => {
                 let context = row.own_context();
                 let mut versions = row.versions;
                 versions.retain(|dot, _| !deleted.clock.contains(dot));
@@ -186,14 +184,14 @@ impl Partition {
             bytes: self.options.delta_bytes,
         };
         let reader = self.engine.reader();
-        let found = reader.rows(self.id, Some(&removing.after), piece)?;
+        let found = reader.rows(self.id, Some(removing.after()), piece)?;
         let last = found.last().map(|(key, _)| key.clone());
-        let last = last.filter(|last| removing.deleted.range.contains(last));
+        let last = last.filter(|last| removing.deleted().range.contains(last));
         let (mut rows, mut before) = (Vec::new(), Vec::new());
         let mut is_empty = true;
         for (key, row) in found {
-            if !removing.deleted.has(&key, &row) {
-                is_empty &= !removing.deleted.range.contains(&key);
+            if !removing.deleted().has(&key, &row) {
+                is_empty &= !removing.deleted().range.contains(&key);
                 continue;
             }
             let left = self.left_of(&key, row.clone());
@@ -206,16 +204,16 @@ impl Partition {
         let none = Advance::new(&self.clock);
         let mut batch = self.step_of_stored(rows, &before, none)?;
         let emptied = last.clone().filter(|_| is_empty);
-        batch.emptied = emptied.map(|last| (removing.after.clone(), last));
+        batch.emptied = emptied.map(|last| (removing.after().clone(), last));
         let ended = self.removing.take_if(|_| last.is_none());
         if let (Some(last), Some(removing)) = (last, &mut self.removing) {
-            removing.after = last;
+            removing.go_on_after(last);
         }
         self.commit(batch)?;
-        if let Some(left) = ended.as_ref().and_then(|ended| ended.survivors.as_ref()) {
+        if let Some(left) = ended.as_ref().and_then(Removing::survivors) {
             netdb_core::invariant!(
                 self.table
-                    .elements(&left.collection)
+                    .elements(left.collection())
                     .ok()
                     .is_none_or(|stored| stored.rows == left.count()),
                 "the survivors of a range are all that is left"

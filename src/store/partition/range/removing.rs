@@ -6,7 +6,7 @@ use netdb_core::object::Row;
 use serde::{Deserialize, Serialize};
 
 use super::survivors::Survivors;
-use crate::engine::EngineError;
+use crate::engine::{Batch, EngineError};
 use crate::exchange::NameRange;
 use crate::partition::sync::shelf::{RANGE, Shelf, Shelves};
 
@@ -14,12 +14,11 @@ use crate::partition::sync::shelf::{RANGE, Shelf, Shelves};
 #[derive(Debug)]
 pub(crate) struct Removing {
     /// Holds the record with which the next incarnation continues the removal. A draft has none.
-    pub(super) shelf: Option<Shelf>,
-    pub(super) deleted: Deleted,
-    /// The last name that was processed.
-    pub(super) after: Bytes,
+    shelf: Option<Shelf>,
+    deleted: Deleted,
+    after: Bytes,
     /// Known only for some sets and hashes.
-    pub(crate) survivors: Option<Survivors>,
+    survivors: Option<Survivors>,
 }
 
 /// All versions in `range` that `clock` contains.
@@ -39,12 +38,7 @@ impl Removing {
     /// Continues a removal that an earlier incarnation began.
     pub(crate) fn again(shelves: &mut Shelves, number: u64) -> Result<Self, EngineError> {
         let deleted: Deleted = shelves.record(RANGE, number)?;
-        Ok(Self {
-            shelf: Some(shelves.open(number)),
-            after: deleted.range.after.clone(),
-            survivors: None,
-            deleted,
-        })
+        Ok(Self::begin(shelves.open(number), deleted))
     }
 
     pub(crate) fn number(&self) -> Option<u64> {
@@ -58,6 +52,45 @@ impl Removing {
             deleted: self.deleted.clone(),
             after: self.after.clone(),
             survivors: self.survivors.clone(),
+        }
+    }
+
+    pub(super) fn deleted(&self) -> &Deleted {
+        &self.deleted
+    }
+
+    /// The last name that was processed.
+    pub(super) fn after(&self) -> &Bytes {
+        &self.after
+    }
+
+    pub(super) fn begin(shelf: Shelf, deleted: Deleted) -> Self {
+        Self {
+            shelf: Some(shelf),
+            after: deleted.range.after.clone(),
+            survivors: None,
+            deleted,
+        }
+    }
+
+    pub(super) fn go_on_after(&mut self, last: Bytes) {
+        self.after = last;
+    }
+
+    pub(super) fn survivors(&self) -> Option<&Survivors> {
+        self.survivors.as_ref()
+    }
+
+    pub(super) fn set_survivors(&mut self, found: Option<Survivors>) {
+        self.survivors = found;
+    }
+
+    /// Keeps the survivors in step with a committed batch.
+    pub(crate) fn follow(&mut self, batch: &Batch) {
+        if let Some(left) = &mut self.survivors {
+            for (name, row) in &batch.rows {
+                left.follow(name, row.as_ref());
+            }
         }
     }
 }

@@ -17,7 +17,7 @@ const HIDDEN_ROWS_MAX: u64 = 8 << 20;
 /// The rows of one collection that have versions.
 #[derive(Clone, Debug)]
 pub(crate) struct Survivors {
-    pub(crate) collection: Bytes,
+    collection: Bytes,
     rows: BTreeSet<Bytes>,
 }
 
@@ -51,6 +51,10 @@ impl Survivors {
             self.rows.insert(Bytes::copy_from_slice(name));
         }
     }
+
+    pub(crate) fn collection(&self) -> &Bytes {
+        &self.collection
+    }
 }
 
 impl Partition {
@@ -67,7 +71,7 @@ impl Partition {
     }
 
     pub(crate) fn survivors(&self) -> Option<&Survivors> {
-        self.removing.as_ref()?.survivors.as_ref()
+        self.removing.as_ref()?.survivors()
     }
 
     pub(crate) fn survivors_of(&self, collection: &[u8]) -> Option<&Survivors> {
@@ -80,7 +84,7 @@ impl Partition {
         // The removal meets the same unreadable row, and reports it.
         let found = self.read_survivors(covers_all).unwrap_or_default();
         if let Some(removing) = &mut self.removing {
-            removing.survivors = found;
+            removing.set_survivors(found);
         }
     }
 

@@ -85,7 +85,7 @@ impl Partition {
             weights: Default::default(),
             rest: None,
         };
-        for (namespace, growth) in totals.growth.0.iter() {
+        for (namespace, growth) in totals.growth.iter() {
             census.add(namespace, growth.wrapping_neg());
         }
         match Namespace::all().find(|one| self.share(*one).keys == totals.keys) {
@@ -98,7 +98,7 @@ impl Partition {
     /// The weight of each namespace now; none if the census is of another opening.
     pub fn weights(&self, census: &NamespaceCensus) -> Option<[u64; DATABASES as usize]> {
         let mut weights = (census.of == (self.id, self.actor)).then_some(census.weights)?;
-        for (namespace, growth) in self.table.totals().growth.0.iter() {
+        for (namespace, growth) in self.table.totals().growth.iter() {
             let weight = &mut weights[namespace.index()];
             *weight = weight.wrapping_add(growth);
         }

@@ -105,9 +105,9 @@ impl Partition {
         self.check_readable()?;
         let mut ended = self.count_hidden(namespace)?;
         if let Some(left) = self.survivors().filter(|left| left.count() == 0)
-            && Namespace::of_row(&left.collection) == namespace
+            && Namespace::of_row(left.collection()) == namespace
         {
-            ended += u64::from(self.table.elements(&left.collection)?.rows > 0);
+            ended += u64::from(self.table.elements(left.collection())?.rows > 0);
         }
         let mut seen = BTreeSet::new();
         for row in self.table.ending(0, wall_ms, EXPIRE_KEYS_MAX)? {

@@ -8,7 +8,7 @@ use netdb_core::clock::ActorId;
 use netdb_core::object::{CollectionKind, Expiry, PositionStamp, Score, Ticket, key_of};
 use xxhash_rust::xxh3::{Xxh3, xxh3_64_with_seed};
 
-use crate::order::{OrderTree, row_of};
+use crate::order::OrderTree;
 use crate::partition::Partition;
 use crate::{InjectedFault, StoreError};
 
@@ -84,7 +84,7 @@ impl OrderedView<'_> {
 
     /// The name of the row with this sort key.
     pub fn row(&self, key: &[u8]) -> Bytes {
-        row_of(&self.tree.collection, key)
+        self.tree.row_of(key)
     }
 
     /// The name and the value of the element with one of the [`keys`](Self::keys). None if a large
@@ -165,7 +165,7 @@ impl OrderedView<'_> {
 
     /// Bounds of the ordinals of all items, claimed ones included; none if there are no items.
     pub fn ordinals(&self) -> Option<(u64, u64)> {
-        (self.tree.head.rows > 0).then_some(self.tree.head.ordinals)
+        self.tree.ordinals()
     }
 }
 

@@ -65,7 +65,7 @@ impl Partition {
             actors: self.clock.len(),
             settled: self.clock.len() - self.clock.unsettled(),
             holes: self.clock.runs(),
-            frozen: self.closings.frozen.len(),
+            frozen: self.closings.frozen().len(),
             closed: self.clock.closed(),
             bytes: count(totals.bytes),
             oversized: count(totals.oversized),

@@ -14,7 +14,7 @@ pub(super) mod loss;
 
 use std::sync::Arc;
 
-use netdb_core::clock::{ActorId, Clock, Entry, RUNS_MAX};
+use netdb_core::clock::{ActorId, Clock, Entry};
 
 use crate::StoreError;
 use crate::engine::{Batch, Engine, Unfinished};
@@ -28,14 +28,13 @@ const ROW_BYTES: u64 = 256;
 impl Partition {
     /// Whether this copy is incomplete: a key that is missing here may exist elsewhere.
     pub fn is_rebuilding(&self) -> bool {
-        self.recovery.rebuilding || self.recovery.presumed
+        self.recovery.is_rebuilding()
     }
 
     /// Treats this copy as incomplete until a peer says otherwise, because the node remembers no
     /// cluster. Writes nothing to disk.
     pub fn presume_rebuilding(&mut self) {
-        self.recovery.presumed = true;
-        self.recovery.is_first_opening = true;
+        self.recovery.presume_rebuilding();
     }
 
     /// Whether this copy is complete and its rows match its clock.
@@ -45,7 +44,7 @@ impl Partition {
 
     /// Whether the durable mark for rebuilding has this value.
     pub fn is_marked(&self, rebuilding: bool) -> bool {
-        self.recovery.rebuilding == rebuilding
+        self.recovery.is_marked() == rebuilding
     }
 
     /// Marks this copy as incomplete, or as complete.
@@ -53,7 +52,7 @@ impl Partition {
     /// # Errors
     /// The engine failed; the mark is unchanged.
     pub fn set_rebuilding(&mut self, rebuilding: bool) -> Result<(), StoreError> {
-        self.recovery.presumed = false;
+        self.recovery.end_presumption();
         if self.is_marked(rebuilding) {
             return Ok(());
         }
@@ -78,7 +77,7 @@ impl Partition {
     /// lacks. Returns how many are new. Does nothing while rebuilding: the copy is known to be
     /// incomplete then, and a dropped copy is no loss.
     pub fn note_lost(&mut self, theirs: &Clock) -> u64 {
-        if self.is_rebuilding() || self.is_arriving() || self.recovery.is_first_opening {
+        if self.is_arriving() || !self.recovery.may_have_lost() {
             return 0;
         }
         let before = self.writes_lost();
@@ -87,10 +86,7 @@ impl Partition {
                 continue;
             }
             let own = self.clock.entry(actor).unwrap_or_default();
-            let (missing, lost) = (entry.minus(&own), &mut self.recovery.lost);
-            if lost.len() + missing.len() <= RUNS_MAX {
-                lost.insert_runs(actor, &missing);
-            }
+            self.recovery.note_lost(actor, &entry, &own);
         }
         self.writes_lost().saturating_sub(before)
     }
@@ -111,7 +107,7 @@ impl Partition {
 
     /// Whether the partition ever had another replica, as far as is known.
     pub fn has_had_peers(&self) -> bool {
-        !self.closings.peers.is_empty()
+        self.closings.has_peers()
     }
 
     /// N15: drops a copy as soon as others were asked about it.
@@ -121,7 +117,7 @@ impl Partition {
 
     /// How many writes this replica had once and later lacked while others had them.
     pub fn writes_lost(&self) -> u64 {
-        self.recovery.lost.count()
+        self.recovery.writes_lost()
     }
 
     /// Refuses reads while a missing key does not prove that the key is absent.
@@ -142,7 +138,7 @@ impl Partition {
         let mut fresh = fresh.telling(self.committer.changes().clone());
         fresh.hlc = self.hlc.clone();
         fresh.dot_conflicts = self.dot_conflicts;
-        fresh.recovery.presumed = self.recovery.presumed;
+        fresh.recovery.keep_presumption_of(&self.recovery);
         Ok(fresh)
     }
 

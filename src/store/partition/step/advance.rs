@@ -5,9 +5,9 @@ use netdb_core::clock::{ACTORS_MAX, ActorId, Clock, Dot, Entry, RUNS_MAX};
 /// A clock, and the entries that a step changes in it.
 #[derive(Debug)]
 pub(crate) struct Advance<'a> {
-    pub(crate) clock: &'a Clock,
+    clock: &'a Clock,
     /// The changed entries, sorted by actor; usually one.
-    pub(crate) entries: Vec<(ActorId, Entry)>,
+    entries: Vec<(ActorId, Entry)>,
 }
 
 impl<'a> Advance<'a> {
@@ -127,5 +127,14 @@ impl<'a> Advance<'a> {
     fn position(&self, actor: ActorId) -> Result<usize, usize> {
         self.entries
             .binary_search_by_key(&actor, |(known, _)| *known)
+    }
+
+    pub(crate) fn clock(&self) -> &'a Clock {
+        self.clock
+    }
+
+    /// The entries that change.
+    pub(crate) fn into_entries(self) -> Vec<(ActorId, Entry)> {
+        self.entries
     }
 }

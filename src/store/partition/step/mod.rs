@@ -49,7 +49,7 @@ impl Partition {
         }
         let (totals, indexes) = self.table.derive(&self.clock, &rows, before)?;
         let clock = advance.hash();
-        let entries = advance.entries;
+        let entries = advance.into_entries();
         let closed = entries.iter().filter(|(_, entry)| entry.is_closed());
         let thawed = closed.filter(|(actor, _)| self.closings.is_frozen(*actor));
         Ok(Batch {
@@ -184,14 +184,8 @@ impl Partition {
     pub(super) fn install(&mut self, batch: &mut Batch) {
         self.closings.install(batch);
         self.recovery.install(batch);
-        if let Some(left) = self
-            .removing
-            .as_mut()
-            .and_then(|removing| removing.survivors.as_mut())
-        {
-            for (name, row) in &batch.rows {
-                left.follow(name, row.as_ref());
-            }
+        if let Some(removing) = &mut self.removing {
+            removing.follow(batch);
         }
         if batch.entries.iter().any(|(_, entry)| entry.is_closed()) {
             // Dots that were void to other replicas may have taken effect here.

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::restore::{RenamedActors, Restored};
 use super::shelf::{END, Shelf, Shelves, record_of};
-use crate::engine::{EngineError, Reader};
+use crate::engine::{EngineError, Piece, Reader};
 
 /// How to merge the staged rows.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -16,7 +16,7 @@ pub(super) struct MergePlan {
     /// The clock of the copy that the rows belong to.
     clock: Clock,
     /// The actors that its renamed dots get here.
-    pub(super) names: RenamedActors,
+    names: RenamedActors,
 }
 
 /// The progress of a merge.
@@ -33,13 +33,13 @@ pub(super) enum At {
 /// A complete staged copy of the partition that is being merged in.
 #[derive(Debug)]
 pub(crate) struct Arrival {
-    pub(super) shelf: Shelf,
-    pub(super) end: MergePlan,
+    shelf: Shelf,
+    end: MergePlan,
     /// Live dots that came without their rows.
     live: DotSet,
-    pub(super) at: At,
+    at: At,
     /// What happened to its versions so far.
-    pub(super) restored: Restored,
+    restored: Restored,
 }
 
 /// The result of one step.
@@ -122,5 +122,51 @@ impl Arrival {
             is_live || !self.end.clock.contains(dot)
         });
         Object { versions, context }
+    }
+
+    /// The keys to join next, and where to go on after them; none when only the clock is left.
+    pub(super) fn next_keys(
+        &self,
+        reader: &dyn Reader,
+        partition: PartitionId,
+        piece: Piece,
+    ) -> Result<Option<(Vec<Bytes>, At)>, EngineError> {
+        Ok(match &self.at {
+            At::Here(after) => {
+                let rows = reader.rows(partition, after.as_deref(), piece)?;
+                let next = rows.last().map(|(key, _)| At::Here(Some(key.clone())));
+                let known = |row: &Row| row.versions.dots().any(|dot| self.clock().contains(dot));
+                let keys = rows.into_iter().filter(|(_, row)| known(row));
+                Some((
+                    keys.map(|(key, _)| key).collect(),
+                    next.unwrap_or(At::Aside(None)),
+                ))
+            }
+            At::Aside(after) => {
+                let rows = self.shelf.rows(after.as_ref(), piece)?;
+                let next = rows.last().map(|(key, _)| At::Aside(Some(key.clone())));
+                let keys = rows.into_iter().map(|(key, _)| key);
+                Some((keys.collect(), next.unwrap_or(At::Clock)))
+            }
+            At::Clock => None,
+        })
+    }
+
+    pub(super) fn go_on_at(&mut self, next: At) {
+        self.at = next;
+    }
+
+    pub(super) fn is_at_stored_rows(&self) -> bool {
+        matches!(self.at, At::Here(_))
+    }
+
+    /// Counts what the join of one row has done with the staged versions.
+    pub(super) fn count(&mut self, aside: &Row, before: &Row, after: &Row, wall_ms: u64) {
+        self.restored
+            .count(&self.end.names, aside, before, after, wall_ms);
+    }
+
+    pub(super) fn restored(&self) -> Restored {
+        self.restored
     }
 }

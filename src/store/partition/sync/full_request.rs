@@ -54,11 +54,8 @@ impl Partition {
         #[cfg(any(test, feature = "testing"))]
         self.apply_before_end(&piece.rows);
         let running = self.stage.as_ref();
-        if piece.sequence == 0 && running.is_none_or(|stage| stage.session != piece.session) {
-            self.stage = Some(Stage {
-                session: piece.session,
-                ..Stage::default()
-            });
+        if piece.sequence == 0 && running.is_none_or(|stage| stage.session() != piece.session) {
+            self.stage = Some(Stage::of(piece.session));
         }
         let mut stage = self.stage.take().ok_or(Refusal::UnknownSession)?;
         let taken = stage.take(piece, self.aside());
@@ -73,8 +70,8 @@ impl Partition {
     pub fn staged(&self) -> Option<FullNext> {
         self.stage.as_ref().map(|stage| FullNext {
             partition: self.id,
-            session: stage.session,
-            sequence: stage.next,
+            session: stage.session(),
+            sequence: stage.next(),
         })
     }
 
@@ -93,7 +90,7 @@ impl Partition {
         if let Err(refusal) = self.check_end(&end) {
             return Ok(Applied::Refused(refusal));
         }
-        let stage = match self.stage.take() {
+        let mut stage = match self.stage.take() {
             Some(stage) => stage,
             None if self.options.breaks(InjectedFault::FullSyncWithoutRows) => Stage::default(),
             None => return Ok(Applied::Refused(Refusal::UnknownSession)),
@@ -102,9 +99,9 @@ impl Partition {
         if self.refuses_clock(&end.clock, &missing) {
             return Ok(Applied::Refused(Refusal::Frozen));
         }
-        match stage.shelf {
-            Some(shelf) => {
-                self.begin_arrival(shelf, stage.live, end.clock, RenamedActors::default())
+        match stage.take_shelf() {
+            Some((shelf, live)) => {
+                self.begin_arrival(shelf, live, end.clock, RenamedActors::default())
             }
             None => {
                 let taken = self.take_whole(&stage, &RenamedActors::default(), &end.clock, wall_ms);
@@ -134,7 +131,7 @@ impl Partition {
         for (key, object) in merged {
             let before = self.row(&key)?;
             let row = self.strip(object.versions, &object.context, &advance);
-            let (aside, after) = (stage.rows.get(&key), row.as_ref().unwrap_or(&none));
+            let (aside, after) = (stage.rows().get(&key), row.as_ref().unwrap_or(&none));
             restored.count(names, aside.unwrap_or(&none), &before, after, wall_ms);
             // During a large merge, the stored row may differ from what is seen of it.
             if *after != before || self.is_arriving() {
@@ -147,7 +144,7 @@ impl Partition {
         let batch = self.step(rows, &[], advance)?;
         self.commit(batch)?;
         self.raise_floor(&missing);
-        let versions = stage.rows.values().map(|row| &row.versions);
+        let versions = stage.rows().values().map(|row| &row.versions);
         self.learn(versions, conflicts, wall_ms);
         Ok((Applied::New, restored))
     }
@@ -168,7 +165,7 @@ impl Partition {
             return Ok(());
         }
         let stage = self.stage.as_ref().ok_or(Refusal::UnknownSession)?;
-        if stage.session != end.session {
+        if stage.session() != end.session {
             return Err(Refusal::UnknownSession);
         }
         let limited = self.options.breaks(InjectedFault::LiveSetOfDigestOnly);
@@ -188,10 +185,10 @@ impl Partition {
     ) -> Result<(BTreeMap<Bytes, Object>, u64), StoreError> {
         let base = source.base_vector();
         let shared = SharedContext::new(&base, advance);
-        let gone = |dot| source.contains(dot) && !stage.live.contains(dot);
+        let gone = |dot| source.contains(dot) && !stage.live().contains(dot);
         let mut touched = BTreeMap::new();
         let mut broken = 0;
-        for (key, row) in &stage.rows {
+        for (key, row) in stage.rows() {
             let local = self.row(key)?;
             let remote = shared.object(row, &local.versions);
             broken += conflicts(&local.versions, &row.versions);

@@ -150,7 +150,7 @@ pub(super) struct SharedContext<'a> {
 
 impl<'a> SharedContext<'a> {
     pub(super) fn new(base: &'a VersionVector, advance: &Advance<'_>) -> Self {
-        let above = advance.clock.exceeded_by(base);
+        let above = advance.clock().exceeded_by(base);
         let excess = above.filter(|&(actor, n)| n > advance.base(actor));
         Self {
             base,

@@ -24,14 +24,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use netdb_core::clock::{
-    ActorId, Clock, Dot, DotSet, Entry, MAX_DRIFT_MS, NodeId, RunSet, VersionVector,
-};
+use netdb_core::clock::{ActorId, Clock, Dot, Entry, MAX_DRIFT_MS, NodeId, RunSet, VersionVector};
 use netdb_core::object::{Row, VersionKind};
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::stage::Stage;
+use super::stage::{Stage, live_dots};
 use crate::Refusal;
 use crate::partition::{Applied, ApplyError, Partition};
 
@@ -155,8 +153,8 @@ impl Partition {
             return Err(Refusal::Incomplete.into());
         }
         let (clock, names) = self.names_for(&end.clock)?;
-        if let Some(shelf) = stage.shelf {
-            return match self.begin_arrival(shelf, stage.live, clock, names)? {
+        if let Some((shelf, live)) = stage.take_shelf() {
+            return match self.begin_arrival(shelf, live, clock, names)? {
                 Applied::Refused(refusal) => Err(refusal.into()),
                 _ => Ok(None),
             };
@@ -253,8 +251,7 @@ impl RenamedActors {
         if self.moved.is_empty() {
             return;
         }
-        stage.rows.values_mut().for_each(|row| self.rename_row(row));
-        stage.live = live_dots(stage.rows.values());
+        stage.change_rows(|row| self.rename_row(row));
     }
 
     /// Renames the dots of a row.
@@ -289,8 +286,4 @@ impl RenamedActors {
         }
         all
     }
-}
-
-fn live_dots<'a>(rows: impl Iterator<Item = &'a Row>) -> DotSet {
-    rows.flat_map(|row| row.versions.dots()).collect()
 }

@@ -15,20 +15,17 @@ use crate::partition::table::row_bytes;
 /// The received pieces of a running full sync.
 #[derive(Debug, Default)]
 pub(crate) struct Stage {
-    pub(super) session: u64,
-    pub(super) next: u32,
-    /// The rows, unless they are on the shelf.
-    pub(super) rows: BTreeMap<Bytes, Row>,
-    /// All live dots. If the rows are on the shelf: only those that came without their rows and
-    /// that the clock here contains.
-    pub(super) live: DotSet,
-    pub(super) shelf: Option<Shelf>,
-    pub(super) bytes: usize,
+    session: u64,
+    next: u32,
+    rows: BTreeMap<Bytes, Row>,
+    live: DotSet,
+    shelf: Option<Shelf>,
+    bytes: usize,
     /// Counts of rows and live dots on the shelf.
-    pub(super) rows_aside: u64,
-    pub(super) live_aside: u64,
+    rows_aside: u64,
+    live_aside: u64,
     /// Whether a piece contradicts itself.
-    pub(super) is_odd: bool,
+    is_odd: bool,
 }
 
 /// Where and when to put pieces on a shelf.
@@ -132,4 +129,45 @@ impl Stage {
         self.live.join(&alone);
         Ok(())
     }
+
+    pub(super) fn session(&self) -> u64 {
+        self.session
+    }
+
+    pub(super) fn next(&self) -> u32 {
+        self.next
+    }
+
+    /// The rows, unless they are on the shelf.
+    pub(super) fn rows(&self) -> &BTreeMap<Bytes, Row> {
+        &self.rows
+    }
+
+    /// All live dots. If the rows are on the shelf: only those that came without their rows and
+    /// that the clock here contains.
+    pub(super) fn live(&self) -> &DotSet {
+        &self.live
+    }
+
+    pub(super) fn of(session: u64) -> Self {
+        Self {
+            session,
+            ..Self::default()
+        }
+    }
+
+    /// The shelf and the live dots that go with it, if the rows are there.
+    pub(super) fn take_shelf(&mut self) -> Option<(Shelf, DotSet)> {
+        Some((self.shelf.take()?, std::mem::take(&mut self.live)))
+    }
+
+    /// Changes the rows in memory. The live dots are then those of the changed rows.
+    pub(super) fn change_rows(&mut self, change: impl FnMut(&mut Row)) {
+        self.rows.values_mut().for_each(change);
+        self.live = live_dots(self.rows.values());
+    }
+}
+
+pub(super) fn live_dots<'a>(rows: impl Iterator<Item = &'a Row>) -> DotSet {
+    rows.flat_map(|row| row.versions.dots()).collect()
 }

@@ -22,7 +22,7 @@ use bytes::Bytes;
 use netdb_core::clock::{ActorId, Clock, DotSet, VersionVector};
 use netdb_core::object::Row;
 
-use super::arrival::{Arrival, At, TakenIn};
+use super::arrival::{Arrival, TakenIn};
 use super::restore::RenamedActors;
 use super::shelf::Shelf;
 use crate::derived::{Index, IndexChange};
@@ -100,30 +100,12 @@ impl Partition {
             rows: ROWS_MAX,
             bytes: self.options.delta_bytes,
         };
-        let (keys, next) = match &arrival.at {
-            At::Here(after) => {
-                let reader = self.engine.reader();
-                let rows = reader.rows(self.id, after.as_deref(), piece)?;
-                let next = rows.last().map(|(key, _)| At::Here(Some(key.clone())));
-                let known =
-                    |row: &Row| row.versions.dots().any(|dot| arrival.clock().contains(dot));
-                let keys = rows.into_iter().filter(|(_, row)| known(row));
-                (
-                    keys.map(|(key, _)| key).collect(),
-                    next.unwrap_or(At::Aside(None)),
-                )
-            }
-            At::Aside(after) => {
-                let rows = arrival.shelf.rows(after.as_ref(), piece)?;
-                let next = rows.last().map(|(key, _)| At::Aside(Some(key.clone())));
-                let keys: Vec<Bytes> = rows.into_iter().map(|(key, _)| key).collect();
-                (keys, next.unwrap_or(At::Clock))
-            }
-            At::Clock => return self.end_arrival(),
+        let Some((keys, next)) = arrival.next_keys(self.engine.reader(), self.id, piece)? else {
+            return self.end_arrival();
         };
         self.join_rows(keys, wall_ms)?;
         if let Some(arrival) = &mut self.arrival {
-            arrival.at = next;
+            arrival.go_on_at(next);
         }
         Ok(TakenIn::Some)
     }
@@ -153,7 +135,7 @@ impl Partition {
         let mut rows = Vec::new();
         let joined = keys.into_iter().try_for_each(|key| {
             let aside = arrival.row(&key)?;
-            if matches!(arrival.at, At::Here(_)) && !aside.is_empty() {
+            if arrival.is_at_stored_rows() && !aside.is_empty() {
                 // It is handled with the staged rows.
                 return Ok(());
             }
@@ -163,8 +145,7 @@ impl Partition {
             }
             let after = self.join_row(&arrival, &before, &aside);
             let changed = after.clone().unwrap_or_default();
-            let names = &arrival.end.names;
-            (arrival.restored).count(names, &aside, &before, &changed, wall_ms);
+            arrival.count(&aside, &before, &changed, wall_ms);
             if changed != before {
                 rows.push((key.clone(), after));
             }
@@ -229,7 +210,7 @@ impl Partition {
         self.commit(batch)?;
         self.table.expect(None);
         self.raise_floor(&missing);
-        let restored = arrival.map(|arrival| arrival.restored);
+        let restored = arrival.map(|arrival| arrival.restored());
         Ok(TakenIn::All(restored.unwrap_or_default()))
     }
 }

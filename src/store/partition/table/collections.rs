@@ -87,7 +87,7 @@ pub(super) struct KnownCollections {
     count: u64,
     stored: u64,
     /// The index entry after which further collections are to be loaded, while all may fit.
-    pub(super) loaded_to: Option<(Index, Bytes)>,
+    loaded_to: Option<(Index, Bytes)>,
 }
 
 impl KnownCollections {
@@ -223,5 +223,14 @@ impl KnownCollections {
         // A few collections are loaded again in one read.
         self.loaded_to =
             (self.stored <= LOADED_AT_ONCE as u64).then_some((Index::Elements, Bytes::new()));
+    }
+
+    /// Where the loading goes on, if it does. Taken, so that no other reader loads the same records.
+    pub(super) fn take_cursor(&mut self) -> Option<(Index, Bytes)> {
+        self.loaded_to.take()
+    }
+
+    pub(super) fn set_cursor(&mut self, loaded_to: Option<(Index, Bytes)>) {
+        self.loaded_to = loaded_to;
     }
 }

@@ -7,12 +7,16 @@ use bytes::Bytes;
 use netdb_core::object::Name;
 
 use crate::derived::{IndexChange, Totals};
+use crate::engine::long_bytes;
+
+/// The most hashes whose counts are kept: more than are in use at a time. None has a long name.
+const COUNTED_MAX: usize = 256;
 
 /// What is known about the index of fields that expire without reading it.
 pub(super) struct FieldEnds {
     /// Whether any field may expire; none until that was looked up.
-    pub(super) is_used: Cell<Option<bool>>,
-    pub(super) counted: RefCell<BTreeMap<Bytes, EndedFields>>,
+    is_used: Cell<Option<bool>>,
+    counted: RefCell<BTreeMap<Bytes, EndedFields>>,
 }
 
 /// The entries of one hash up to a time.
@@ -32,11 +36,6 @@ impl FieldEnds {
         }
     }
 
-    /// Notes that nothing will expire.
-    pub(super) fn note_none(&self) {
-        self.is_used.set(Some(false));
-    }
-
     /// Follows a committed change of an entry with this time.
     pub(super) fn follow(&mut self, change: &IndexChange, at_ms: u64) {
         if change.is_set {
@@ -51,6 +50,40 @@ impl FieldEnds {
             (true, false) => ended.count = ended.count.saturating_sub(1),
             (false, true) => ended.next_ms = ended.next_ms.min(at_ms),
             (false, false) => {}
+        }
+    }
+
+    /// A draft has other rows, so the counts do not hold for it.
+    pub(super) fn for_draft(&self) -> Self {
+        Self {
+            is_used: self.is_used.clone(),
+            counted: RefCell::default(),
+        }
+    }
+
+    pub(super) fn is_used(&self) -> Option<bool> {
+        self.is_used.get()
+    }
+
+    pub(super) fn note_use(&self, is_used: bool) {
+        self.is_used.set(Some(is_used));
+    }
+
+    pub(super) fn counted(&self, collection: &[u8]) -> EndedFields {
+        self.counted
+            .borrow()
+            .get(collection)
+            .copied()
+            .unwrap_or_default()
+    }
+
+    pub(super) fn keep(&self, collection: &[u8], ended: EndedFields) {
+        let mut counted = self.counted.borrow_mut();
+        if counted.len() >= COUNTED_MAX {
+            counted.clear();
+        }
+        if long_bytes(collection.len()) == 0 {
+            counted.insert(Bytes::copy_from_slice(collection), ended);
         }
     }
 }

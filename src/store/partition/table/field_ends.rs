@@ -11,10 +11,6 @@ use super::RowTable;
 use super::ended_counts::EndedFields;
 use crate::StoreError;
 use crate::derived::Index;
-use crate::engine::long_bytes;
-
-/// The most hashes whose counts are kept: more than are in use at a time. None has a long name.
-const COUNTED_MAX: usize = 256;
 
 /// The most index entries that are in memory at once while they are counted.
 const ENTRIES_MAX: usize = 1_024;
@@ -26,7 +22,7 @@ impl RowTable {
     }
 
     fn has_field_ends(&self) -> Result<bool, StoreError> {
-        if let Some(is_used) = self.field_ends.is_used.get() {
+        if let Some(is_used) = self.field_ends.is_used() {
             return Ok(is_used);
         }
         self.look_for_field_ends()
@@ -35,7 +31,7 @@ impl RowTable {
     pub(crate) fn look_for_field_ends(&self) -> Result<bool, StoreError> {
         let last = Index::FieldEnd(u64::MAX, u64::MAX);
         let is_used = !self.between(Index::FieldEnd(0, 0), last, 1)?.is_empty();
-        self.field_ends.is_used.set(Some(is_used));
+        self.field_ends.note_use(is_used);
         Ok(is_used)
     }
 
@@ -46,8 +42,7 @@ impl RowTable {
 
     /// How many rows of a hash show nothing at `wall_ms`, by their own expiry times.
     pub(crate) fn ended_fields(&self, collection: &[u8], wall_ms: u64) -> Result<u64, StoreError> {
-        let mut counted = self.field_ends.counted.borrow_mut();
-        let known = counted.get(collection).copied().unwrap_or_default();
+        let known = self.field_ends.counted(collection);
         if wall_ms < known.until_ms && known.count > 0 {
             let since = self.count_ends(collection, wall_ms + 1, known.until_ms)?;
             return Ok(known.count.saturating_sub(since.count));
@@ -57,12 +52,7 @@ impl RowTable {
         }
         let mut ended = self.count_ends(collection, known.next_ms, wall_ms)?;
         ended.count += known.count;
-        if counted.len() >= COUNTED_MAX {
-            counted.clear();
-        }
-        if long_bytes(collection.len()) == 0 {
-            counted.insert(Bytes::copy_from_slice(collection), ended);
-        }
+        self.field_ends.keep(collection, ended);
         Ok(ended.count)
     }
 

@@ -133,7 +133,7 @@ impl RowTable {
             let first = self.between(Index::Expiry(0), Index::Expiry(u64::MAX), 1)?;
             match first.first() {
                 Some((Index::Expiry(at_ms), _)) => self.ends_from.set(*at_ms),
-                _ => self.field_ends.note_none(),
+                _ => self.field_ends.note_use(false),
             }
         }
         Ok(found.into_iter().map(|(_, key)| key).collect())

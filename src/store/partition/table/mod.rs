@@ -108,10 +108,7 @@ impl RowTable {
             tally: self.tally.clone(),
             unseen: self.unseen.clone(),
             ends_from: self.ends_from.clone(),
-            field_ends: FieldEnds {
-                is_used: self.field_ends.is_used.clone(),
-                counted: RefCell::default(),
-            },
+            field_ends: self.field_ends.for_draft(),
             residuals_from: RefCell::default(),
             unread: Cell::new(0),
             ahead: None,

@@ -148,10 +148,7 @@ impl RowTable {
 
     /// Brings the next collections into memory, so that in the end the absence of one costs no read.
     fn load_collections(&self) -> Result<(), EngineError> {
-        let Some((index, after)) = self
-            .cache
-            .lock()
-            .collections(|known| known.loaded_to.take())
+        let Some((index, after)) = self.cache.lock().collections(|known| known.take_cursor())
         else {
             return Ok(());
         };
@@ -171,10 +168,10 @@ impl RowTable {
             }
         }
         self.cache.lock().collections(|known| {
-            known.loaded_to = match records.len() {
+            known.set_cursor(match records.len() {
                 LOADED_AT_ONCE => entries.last().cloned(),
                 _ => (index == Index::Elements).then_some((Index::Order, Bytes::new())),
-            };
+            });
             for (name, record) in records {
                 if known.get(name).is_none() {
                     known.put(name, record);

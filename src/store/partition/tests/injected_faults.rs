@@ -296,8 +296,7 @@ impl Partition {
             let known = self.clock.entries().map(|(actor, _)| actor);
             let candidates = self.interest().into_iter().chain(known);
             agreed.extend(candidates.filter(|&actor| {
-                let presents = &self.closings.openings;
-                let present = presents.get(&actor.node).copied().unwrap_or(self.actor);
+                let present = self.closings.opening_of(actor.node).unwrap_or(self.actor);
                 present.node == actor.node
                     && present != actor
                     && !self.clock.is_closed(actor)
