@@ -1,4 +1,4 @@
-//! The common interface of all protocols in this crate.
+//! The interface of a protocol as a state machine, and the time that all pure crates are given.
 //!
 //! A protocol is a value: it gets events with their time, and returns the actions to take. It has
 //! no socket, no disk, no clock and no random source of its own; its driver has those. So the same
