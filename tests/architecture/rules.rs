@@ -61,7 +61,7 @@ pub const ROOMS: &[(&str, &[&str])] = &[
 ];
 
 /// The crates whose folders form circles today. An entry without a circle fails the test.
-pub const TANGLED: &[&str] = &["cli", "commands", "server", "store"];
+pub const TANGLED: &[&str] = &["commands", "server", "store"];
 
 /// Maximum length of a file, in lines without tests.
 pub const FILE_LINES_MAX: usize = 1000;

@@ -16,7 +16,7 @@ use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand, ValueEnum};
 use super::failure::ExitError;
 pub use decisions::{DecisionsArgs, RegionsArgs};
 pub use moving::{BackupArgs, ExportArgs, ImportArgs, RestoreArgs};
-pub use start::StartArgs;
+pub use start::{CONFIG, StartArgs};
 
 /// A leaderless, gossip-clustered, eventually consistent key-value store that speaks the
 /// Redis protocol.

@@ -6,7 +6,8 @@ use clap::builder::NonEmptyStringValueParser;
 use clap::{Arg, ArgAction, ArgMatches, Args, FromArgMatches};
 use netdb_config::{KNOBS, Knob, Shape, netdb_way};
 
-use crate::cli::settings::environment::CONFIG;
+/// The configuration file of `netdb start`.
+pub const CONFIG: &str = "NETDB_CONFIG";
 
 /// The help text about all options.
 pub const HELP: &str = "\

@@ -6,13 +6,11 @@ use std::path::PathBuf;
 
 use netdb_config::{KNOBS, nearest, netdb_way, unquoted};
 
+use crate::cli::args::CONFIG;
 use crate::cli::failure::ExitError;
 
 /// The prefix of all netdb variables.
 const PREFIX: &str = "NETDB_";
-
-/// The configuration file of `netdb start`.
-pub const CONFIG: &str = "NETDB_CONFIG";
 
 /// The node for `netdb repl` and `netdb exec`.
 pub const NODE: &str = "NETDB_NODE";

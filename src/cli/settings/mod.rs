@@ -15,7 +15,7 @@ use netdb_config::{
 };
 use netdb_repl::History;
 
-use super::args::StartArgs;
+use super::args::{CONFIG, StartArgs};
 use super::failure::ExitError;
 use super::key::is_guessable;
 use environment::Environment;
@@ -199,7 +199,7 @@ fn from_file(
 ) -> Result<Option<(PathBuf, Settings)>, ExitError> {
     let named = match config {
         Some(path) => Some(("--config", path.to_owned())),
-        None => (environment.text(environment::CONFIG)?).map(|path| (environment::CONFIG, path)),
+        None => (environment.text(CONFIG)?).map(|path| (CONFIG, path)),
     };
     let Some((named_by, path)) = named else {
         return Ok(None);
