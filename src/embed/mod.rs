@@ -96,7 +96,7 @@ pub async fn start_with(
     let mut config = config.convert();
     for (name, value) in settings {
         let name = name.as_ref().to_owned();
-        let set = config.set(&name, value.as_ref());
+        let set = netdb_config::Settings::change(&mut config, &name, value.as_ref());
         set.map_err(|problem| StartWithError::Setting { name, problem })?;
     }
     Handle::start(config).await.map_err(StartWithError::Start)

@@ -64,9 +64,9 @@ impl LogOutput {
         }
     }
 
-    /// The open output.
-    pub fn file(&self) -> &File {
-        &self.file
+    /// Writes some of the bytes, and returns how many.
+    pub fn write(&self, bytes: &[u8]) -> io::Result<usize> {
+        io::Write::write(&mut &self.file, bytes)
     }
 }
 

@@ -175,7 +175,7 @@ impl LogThread {
             if self.print_beside() {
                 continue;
             }
-            match self.output.file().write(self.rest()) {
+            match self.output.write(self.rest()) {
                 Ok(0) => self.pause(&io::ErrorKind::WriteZero.into()),
                 Ok(bytes) => {
                     self.written += bytes;

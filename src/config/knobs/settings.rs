@@ -180,18 +180,16 @@ impl Settings {
         self.move_to(config);
         Ok(())
     }
-}
 
-impl Config {
-    /// Changes the setting with this key, for a program that embeds a node.
+    /// Changes the setting with this key in `config`, for a program that embeds a node.
     ///
     /// # Errors
     /// What is wrong, in words that continue the key. They never contain `text`, which may be secret.
-    pub fn set(&mut self, key: &str, text: &str) -> Result<(), String> {
+    pub fn change(config: &mut Config, key: &str, text: &str) -> Result<(), String> {
         let knob = Knob::by_key(key).ok_or_else(|| format!("is unknown{}", meant(key)))?;
-        let mut one = Settings::default();
+        let mut one = Self::default();
         one.set(knob, text).map_err(|problem| problem.to_string())?;
-        if one.apply(self, |_| Err(())).is_err() || one != Settings::default() {
+        if one.apply(config, |_| Err(())).is_err() || one != Self::default() {
             return Err("is a setting of the netdb program, not of an embedded node".to_owned());
         }
         Ok(())

@@ -25,7 +25,7 @@ fn read(file: &[u8], piece: usize) -> Result<Vec<(Bytes, RdbValue)>, RdbError> {
             Some(RdbRecord::Parts(parts)) => keys.last_mut().unwrap().1.extend(parts)?,
             Some(RdbRecord::KeyEnd) => {
                 let value: &mut RdbValue = &mut keys.last_mut().unwrap().1;
-                value.parts().sort_by(|a, b| a.name().cmp(&b.name()));
+                value.parts_mut().sort_by(|a, b| a.name().cmp(&b.name()));
             }
             Some(RdbRecord::End) => break,
             Some(_) => {}

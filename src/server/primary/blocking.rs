@@ -97,6 +97,7 @@ pub fn block<A: Attempt>(
     let enqueue = move |attempt: &A| node.requests().enqueue(id, database, attempt.keys(), kind);
     let mut queues: Option<InQueue> = A::IS_ORDERED.then(|| enqueue(&attempt));
     let work = async move {
+        let gone = client.gone();
         let mut unblocked = A::IS_ORDERED.then(|| client.unblocker().block());
         let mut called = match &mut queues {
             Some(queues) => {
@@ -123,10 +124,7 @@ pub fn block<A: Attempt>(
                     Err(failure) if is_outlasted(&attempt, &failure) => has_failed = true,
                     Ok(answer) if answer.is_null() => tokio::task::yield_now().await,
                     // The system would take the reply although nobody reads it.
-                    _ if blocked.is_some()
-                        && client.gone().is_cancelled()
-                        && attempt.withdraw() =>
-                    {
+                    _ if blocked.is_some() && gone.is_cancelled() && attempt.withdraw() => {
                         break;
                     }
                     result => return result,
@@ -152,7 +150,7 @@ pub fn block<A: Attempt>(
             };
             called = tokio::select! {
                 biased;
-                () = client.gone().cancelled() => break,
+                () = gone.cancelled() => break,
                 ending = unblocked.get_or_insert_with(|| client.unblocker().block()) => {
                     break ending.unwrap_or(Ok(()))?;
                 }
