@@ -16,6 +16,8 @@ readonly STOP_WAIT=10         # seconds between asking a node to stop and ending
 readonly PORT_TRIES=20        # other port pairs to try when somebody holds the first
 readonly PORT_LOW=17000       # below the range that systems hand out by themselves, so
 readonly PORT_SPAN=12000      # that no outgoing connection sits on a stopped node's port
+readonly USUAL_CLIENT=7379    # netdb's own defaults, for node 1 in the default directory:
+readonly USUAL_CLUSTER=7979   # the README names them, and `netdb status` finds them
 readonly ROUND_TRIP_MS=80     # between regions: across the Atlantic
 
 usage() {
@@ -39,7 +41,9 @@ usage: scripts/cluster.sh [--dir DIR] [--base-port PORT] [--wait SECONDS] COMMAN
   logs [I] [-f]  the last lines of node I's log (default: of every node); -f follows
 
   --dir DIR          where the cluster lives (default: .cluster in the project)
-  --base-port PORT   first port to try (default: depends on DIR)
+  --base-port PORT   first port to try. Without it, clients of the default DIR find node 1
+                     at 7379, node 2 at 7380 and so on. If one of the first three is
+                     taken, and for other DIRs, the ports depend on DIR
   --wait SECONDS     how long to wait for the members (default: 30)
 
 Environment: NETDB_BIN is the binary to use instead of a quick build of this tree;
@@ -165,6 +169,19 @@ first_port() {
     fi
 }
 
+# Whether node 1 has the usual ports, or there is none yet and three nodes can have them.
+has_usual_ports() {
+    local port
+    [ "$dir" = "$root/.cluster" ] && [ -z "$base_port" ] || return 1
+    if [ -r "$dir/n1/ports" ]; then
+        [ "$(client_addr 1)" = "127.0.0.1:$USUAL_CLIENT" ]
+        return
+    fi
+    for port in $(seq "$USUAL_CLIENT" $((USUAL_CLIENT + 2))) $(seq "$USUAL_CLUSTER" $((USUAL_CLUSTER + 2))); do
+        if answers "$port"; then return 1; fi
+    done
+}
+
 # The relay is kept like a node that has this in place of a number.
 readonly RELAY=-relay
 
@@ -226,7 +243,7 @@ show_failure() {
 # Starts node $1 for the first time. Somebody else may take a port between our look and
 # the node's bind, or hold it for UDP only: then the node ends and the next ports are tried.
 create() {
-    local i=$1 try port ports
+    local i=$1 try port ports relayed
     mkdir -p "$dir/n$i"
     [ ! -r "$dir/regions" ] || say "r$(((i - 1) % $(cat "$dir/regions") + 1))" >"$dir/n$i/region"
     port=$(($(first_port) + 2 * (i - 1)))
@@ -234,7 +251,11 @@ create() {
         rm -f "$dir/n$i/ports"
         port=$(free_port "$port")
         ports="$port $(free_port $((port + 1)))"
-        [ ! -r "$dir/regions" ] || ports="$ports $(free_port $((${ports#* } + 1)))"
+        relayed=$(free_port $((${ports#* } + 1)))
+        if [ "$try" -eq 1 ] && has_usual_ports; then
+            ports="$(free_port $((USUAL_CLUSTER + i - 1))) $(free_port $((USUAL_CLIENT + i - 1)))"
+        fi
+        [ ! -r "$dir/regions" ] || ports="$ports $relayed"
         say "$ports" >"$dir/n$i/ports"
         launch "$i"
         if await_ready "$i"; then return; fi
@@ -249,9 +270,14 @@ create() {
 
 # Starts node $1, new or known.
 start_node() {
+    local port
     if [ ! -r "$dir/n$1/ports" ]; then
         create "$1"
     else
+        for port in $(cut -d' ' -f1,2 "$dir/n$1/ports"); do
+            ! answers "$port" || die "port $port of node $1 is taken, perhaps by the cluster of another clone:" \
+                "stop that, or remove this cluster and its data with wipe, and up finds other ports"
+        done
         launch "$1"
         await_ready "$1" || { show_failure "$1"; return 1; }
     fi
@@ -368,6 +394,8 @@ how_to_connect() {
     say "      or   $bin repl $(client_addr "$(running_nodes | sed -n 1p)")"
     say "      or   redis-cli -p $(client_addr "$(running_nodes | sed -n 1p)" | cut -d: -f2)"
     say "stop:      $self$options down"
+    [ -n "$options$base_port" ] || has_usual_ports ||
+        say "note:      these are not the README's ports $USUAL_CLIENT and up, which were taken or not asked for"
 }
 
 # Keeps the number of regions $1, their round trip $2 and loss $3, as far as they are given.

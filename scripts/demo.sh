@@ -11,7 +11,7 @@ case ${1:-} in
     -h | --help)
         printf 'usage: scripts/demo.sh\n\n'
         sed -n '2,6s/^# //p' "$0"
-        printf '\nEnvironment: NETDB_BIN is the binary to use instead of a release build of this tree.\n'
+        printf '\nEnvironment: NETDB_BIN is the binary to use instead of a quick build of this tree.\n'
         exit 0
         ;;
     *)

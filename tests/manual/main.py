@@ -2,7 +2,7 @@
 
 Each story has a directory, a network and processes of its own, by `unshare`. Needs ip, curl, openssl,
 redis-server, redis-cli and helm; `connecting` needs what test-programs.sh does.
-NETDB_BIN is the program to test, by default that of `cargo build --release`.
+NETDB_BIN is the program to test, by default that of `cargo build --release`; `clean_clone` builds its own.
 """
 
 import argparse
@@ -19,8 +19,8 @@ import stories
 
 STORIES = {story.__name__: story for story in [*stories.STORIES, frameworks.connecting]}
 
-# The gate runs the first, and test-package.sh the others.
-ELSEWHERE = [("README", "cargo test"), ("installing", "apt install"), ("installing", "systemctl")]
+# test-package.sh runs these.
+ELSEWHERE = [("installing", "apt install"), ("installing", "systemctl")]
 
 
 def main():
@@ -34,7 +34,7 @@ def main():
     if unknown := set(options.stories) - set(STORIES):
         parser.error(f"no story is called {unknown.pop()}")
     with tempfile.TemporaryDirectory(prefix="manual-") as work:
-        program = Path(os.environ.get("NETDB_BIN", reader.ROOT / "target/release/netdb")).resolve(strict=True)
+        program = Path(os.environ.get("NETDB_BIN", reader.ROOT / "target/release/netdb")).resolve(strict=options.stories != ["clean_clone"])
         Path(work, "netdb").symlink_to(program)
         os.environ.setdefault("NETDB_PROGRAMS_CACHE", f"{work}/cache")
         os.environ.update(NETDB_BIN=str(program), PATH=f"{work}:{os.environ['PATH']}", MANUAL_USED=f"{work}/used")
@@ -51,6 +51,8 @@ def main():
 def tell(name, directory):
     if name == "connecting":
         frameworks.install()
+    if name == "clean_clone":
+        subprocess.run(["cargo", "fetch", "--locked"], cwd=reader.ROOT, check=True)
     apart = ["unshare", "--map-root-user", "--net", "--pid", "--kill-child", "--mount-proc"]
     # The shell collects the processes that end without a parent.
     story = ["bash", "-c", '"$@"; exit', "-", sys.executable, "-B", Path(__file__).resolve(), "--inside", name]

@@ -45,6 +45,14 @@ def paste(page, words, **options):
     return sh(text, **options)
 
 
+def converse(page, words):
+    """Types the commands (`$ `) and lines of the REPL (`> `) of a block, and compares the answers."""
+    for command, *lines in map(str.splitlines, re.split(r"^\$ ", block(page, words), flags=re.M)[1:]):
+        said = sh(command, "".join(f"{line[2:]}\n" for line in lines if line.startswith("> ")))
+        # Into a file, redis-cli prints no quotes.
+        assert said == "\n".join(line.strip('"') for line in lines if not line.startswith("> ")), f"{command}\n{said}"
+
+
 def start(line, **options):
     log = open("log", "a")
     return subprocess.Popen(["bash", "-c", f"exec {line}"], **{"stdin": subprocess.DEVNULL, "stdout": log, "stderr": log, **options})

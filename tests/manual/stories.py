@@ -1,22 +1,49 @@
 """Each story follows pages of the manual, and checks what they promise."""
 
 import os
-import re
 import signal
 import subprocess
 from pathlib import Path
 
-from reader import ROOT, Nodes, block, paste, sh, start, until
+from reader import ROOT, Nodes, block, converse, paste, sh, start, until
 
 
 def quick_start():
     sh(f"cp -R {ROOT}/scripts .")
-    first, second, _ = re.findall(r"clients \S+:(\d+)", paste("README", "cluster.sh up"))
-    session = block("README", "greeting").replace("18960", first).replace("18962", second) + block("README", "repl 1")
-    for command, *lines in map(str.splitlines, re.split(r"^\$ ", session, flags=re.M)[1:]):
-        said = sh(command, "".join(f"{line[2:]}\n" for line in lines if line.startswith("> ")))
-        assert said.endswith("\n".join(line.strip('"') for line in lines if not line.startswith("> "))), said
-    sh("./scripts/cluster.sh down")
+    first_screen()
+
+
+def clean_clone():
+    """Like quick_start, but in a clone of HEAD that builds its own program."""
+    sh(f"git clone -q {ROOT} netdb")
+    os.chdir("netdb")
+    del os.environ["NETDB_BIN"]
+    os.environ["CARGO_NET_OFFLINE"] = "true"
+    first_screen()
+
+
+def first_screen():
+    assert "note:" not in paste("README", "cluster.sh up", seconds=3600)
+    converse("README", "repl 3")
+    converse("README", "redis-cli -p")
+    assert "The story is true" in paste("README", "demo.sh")
+
+
+def taken_ports():
+    """A second clone gets other ports and its own data. A cluster that has lost its ports says so."""
+    sh(f"mkdir one two; cp -R {ROOT}/scripts one; cp -R {ROOT}/scripts two; one/scripts/cluster.sh up")
+    os.chdir("two")
+    assert "not the README's ports" in paste("README", "cluster.sh up")
+    converse("README", "repl 3")
+    assert sh("redis-cli -p 7379 dbsize") == "0"
+    sh("../one/scripts/cluster.sh down; scripts/cluster.sh wipe; scripts/cluster.sh up")
+    assert "port 7979 of node 1 is taken" in sh("! ../one/scripts/cluster.sh up")
+
+
+def several_machines():
+    Nodes()
+    del os.environ["NETDB_NODE"], os.environ["NETDB_PASSWORD_FILE"]
+    converse("README", "netdb put")
 
 
 def one_node():
@@ -154,4 +181,4 @@ def building():
         paste(page, words, cwd=ROOT, env=env, seconds=3600)
 
 
-STORIES = [quick_start, one_node, tls, migrating, recovering, members, regions, kubernetes, building]
+STORIES = [quick_start, clean_clone, taken_ports, several_machines, one_node, tls, migrating, recovering, members, regions, kubernetes, building]

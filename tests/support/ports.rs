@@ -7,7 +7,7 @@
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
 use std::sync::atomic::{AtomicU16, Ordering};
 
-/// First port of the tests; `scripts/cluster.sh` uses the ports from 17,000.
+/// First port of the tests; `scripts/cluster.sh` uses ports below 8,000 and from 17,000.
 const LOW: u16 = 10_000;
 
 /// How many ports there are.
