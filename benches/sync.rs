@@ -1,6 +1,6 @@
 //! The cost of anti-entropy between two replicas: bytes and time, by the amount of difference.
 //!
-//! Two nodes hold every partition. `node::Data`, its synchroniser and the frames are the real ones;
+//! Two nodes hold every partition. `node::Node`, its synchroniser and the frames are the real ones;
 //! time is virtual, and a frame arrives at once. Each difference is repaired twice: by deltas from
 //! the dot log, and by full syncs after the log was truncated.
 //!
@@ -22,7 +22,7 @@ use netdb_core::machine::{Instant, Now};
 use netdb_core::placement::{Keyspace, Profile};
 use netdb_node::replication::{Durability, PeerMessage, SyncParams};
 use netdb_node::request::{Consistency, Reply, Request};
-use netdb_node::{Data, DataParams, Effect, MemberParams, Note, settled};
+use netdb_node::{Effect, MemberParams, Node, NodeParams, Note, settled};
 use netdb_store::Options;
 use netdb_store::engine::{Engine, Memory};
 use rand::SeedableRng;
@@ -58,7 +58,7 @@ struct Args {
 /// A node, and the time spent in it.
 struct Side {
     id: NodeId,
-    data: Data,
+    data: Node,
     busy: Duration,
 }
 
@@ -132,7 +132,7 @@ impl Pair {
         let names = ["one", "two"];
         let ids = names.map(|name| NodeId(xxhash_rust::xxh3::xxh3_64(name.as_bytes())));
         let sides = ids.map(|id| {
-            let params = DataParams {
+            let params = NodeParams {
                 me: id,
                 member: MemberParams {
                     profile: Profile::new(id, &id.to_string()),
@@ -157,7 +157,7 @@ impl Pair {
             let note = settled(&ids).expect("two members");
             engine.put_metadata(&note).expect("memory keeps it");
             let rng = SmallRng::seed_from_u64(id.0);
-            let data = Data::open(&params, &engine, rng, now).expect("memory opens");
+            let data = Node::open(&params, &engine, rng, now).expect("memory opens");
             Side {
                 id,
                 data,

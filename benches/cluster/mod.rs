@@ -29,7 +29,7 @@ pub const REPLICAS: usize = 3;
 /// Anti-entropy that needs more intervals than this never ends.
 const INTERVALS_MAX: u32 = 1_000;
 
-/// One node: the role of `netdb_node::Data`, for a node that holds some partitions.
+/// One node: the role of `netdb_node::Node`, for a node that holds some partitions.
 struct Node {
     partitions: BTreeMap<PartitionId, Partition>,
     sync: Synchronizer,

@@ -1,4 +1,4 @@
-//! How a simulated node handles a message: as `netdb_node::Data`, but only for the partitions that
+//! How a simulated node handles a message: as `netdb_node::Node`, but only for the partitions that
 //! two nodes share.
 
 use std::collections::BTreeMap;
@@ -246,7 +246,7 @@ impl Cluster {
     }
 }
 
-/// The same hash that `node::Data` compares.
+/// The same hash that `node::Node` compares.
 fn root_of(hashes: &[(PartitionId, u64)]) -> u64 {
     let bytes: Vec<u8> = hashes
         .iter()

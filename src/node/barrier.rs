@@ -346,7 +346,7 @@ fn millis(at: Instant) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use crate::Data;
+    use crate::Node;
 
     use std::time::Duration;
 
@@ -368,7 +368,7 @@ mod tests {
         };
         let engine = remembering(Memory::new(), &[me, peers[0], peers[1]]);
         let rng = SmallRng::seed_from_u64(1);
-        let node: Data = Data::open(&params(me), &engine, rng, now).unwrap();
+        let node: Node = Node::open(&params(me), &engine, rng, now).unwrap();
         let (channel, payload) = (Bytes::from_static(b"news"), Bytes::from_static(b"hello"));
         let mut effects = Vec::new();
         node.barrier().publish(&channel, &payload, &mut effects);

@@ -1,6 +1,6 @@
 //! One node, without input and output.
 //!
-//! A [`Data`] is called with a client's request, a peer's message or the time, and returns
+//! A [`Node`] is called with a client's request, a peer's message or the time, and returns
 //! [`Effect`]s. A request that must wait leaves its [`Waiter`] here, and gets it back with the reply.
 //! The node only passes inputs and outputs between its parts. Each part owns its state, and is built
 //! from the parts before it:
@@ -69,7 +69,7 @@ pub use copies::stats::DataStats;
 pub use eviction::Eviction;
 pub use netdb_decisions::{Decisions, Draft, MissingSeeds, TurnLimits};
 pub use netdb_replication as replication;
-pub use node::{Data, DataParams, Tuning};
+pub use node::{Node, NodeParams, Tuning};
 pub use replication::{
     Effect, FoundingReason, Gate, GroupMember, GroupNote, GroupStatus, HandoverReason, LongWait,
     LossReason, Note, RecoverError, ReplicaSet, Requester, View, VoterChange, Waiter,

@@ -42,9 +42,9 @@ const HOUSEKEEPING_INTERVAL: Duration = Duration::from_secs(1);
 /// request of the shard is served.
 const TOGETHER_MAX: usize = 64;
 
-/// Settings of [`Data`].
+/// Settings of [`Node`].
 #[derive(Clone, Debug)]
-pub struct DataParams {
+pub struct NodeParams {
     /// This node's id.
     pub me: NodeId,
     /// How this node describes itself to the cluster.
@@ -65,7 +65,7 @@ pub struct DataParams {
     pub options: Options,
 }
 
-impl DataParams {
+impl NodeParams {
     fn of_partitions(&self) -> Options {
         Options {
             keyspace: self.keyspace,
@@ -109,7 +109,7 @@ pub struct Tuning {
 ///
 /// Each part is built only from parts that come before it here, and many threads may call it. They
 /// take locks in the order of [`Rank`].
-pub struct Data {
+pub struct Node {
     copies: Arc<Copies>,
     eviction: Arc<Eviction>,
     anti_entropy: Arc<AntiEntropy>,
@@ -122,14 +122,14 @@ pub struct Data {
     housekeeping_due: Ordered<Instant>,
 }
 
-impl Data {
+impl Node {
     /// Opens every partition of `engine`, each under a fresh actor (PROTOCOL R1). If the node
     /// remembers no cluster, its copies count as incomplete.
     ///
     /// # Errors
     /// The engine's error if a partition cannot be read completely.
     pub fn open(
-        params: &DataParams,
+        params: &NodeParams,
         engine: &Arc<dyn Engine>,
         rng: SmallRng,
         now: Now,
@@ -143,7 +143,7 @@ impl Data {
     /// The engine's error if a partition cannot be read completely.
     pub fn open_behind(
         gate: Arc<Gate>,
-        params: &DataParams,
+        params: &NodeParams,
         engine: &Arc<dyn Engine>,
         mut rng: SmallRng,
         now: Now,

@@ -24,7 +24,7 @@ use crate::waits::UNAWAITED;
 #[cfg_attr(feature = "testing", derive(PartialEq))]
 pub enum Effect {
     /// Send this to a peer. If it is dropped, report that
-    /// (`Data::dropped`).
+    /// (`Coordinator::dropped`).
     Send {
         /// The peer.
         to: NodeId,
@@ -39,19 +39,19 @@ pub enum Effect {
         reply: Reply,
     },
     /// Force what was committed to disk soon: a client or peer waits for it
-    /// (`Data::begin_fsync`).
+    /// (`Copies::begin_fsync`).
     FsyncNow,
     /// A large copy or range is to be installed or removed, or a copy is to be
     /// asked again: call `handle_timeout` soon.
     TakeIn,
     /// The request has not taken effect yet: it waits for the group or for writes that were seen.
     Queued,
-    /// Call `Data::step_decisions` soon.
+    /// Call `Node::step_decisions` soon.
     Decide,
     /// Publish the messages of a script or transaction, whose writes are in effect here.
     Publish(Vec<(Bytes, Bytes)>),
-    /// Run a script or transaction, between `Data::begin_turn` and
-    /// `Data::end_turn`.
+    /// Run a script or transaction, between `Decisions::begin_turn` and
+    /// `Decisions::end_turn`.
     Run {
         /// The name of the turn.
         turn: u64,

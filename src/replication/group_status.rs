@@ -112,7 +112,7 @@ pub enum FoundingReason {
     /// All voters are there, but too few are sure to have their log.
     #[error("a majority of the voters may have lost entries; this node has the most")]
     Forgotten,
-    /// By `Data::recover`.
+    /// By `Node::recover`.
     #[error("an operator has given up the other voters")]
     Operator,
 }
@@ -168,7 +168,7 @@ pub enum VoterChange {
     Stops,
 }
 
-/// Why `Data::recover` has done nothing.
+/// Why `Node::recover` has done nothing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum RecoverError {
     /// There is nothing to recover.

@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::RwLock;
 
-/// An open or closed gate. The code that may close it shares it with `Data`.
+/// An open or closed gate. The code that may close it shares it with `Node`.
 #[derive(Debug, Default)]
 pub struct Gate {
     closed: RwLock<Option<Closed>>,

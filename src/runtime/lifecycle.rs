@@ -8,7 +8,7 @@ use netdb_config::log::{info, warn};
 use netdb_core::placement::{PartitionId, Phase, Regions};
 use netdb_gossip::membership::{Input, Member, State};
 use netdb_gossip::timekeeping::Agreement;
-use netdb_node::Data;
+use netdb_node::Node;
 use thiserror::Error;
 use tokio::sync::OnceCell;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
@@ -75,7 +75,7 @@ pub enum NotReady {
 /// Tells when a node is ready, and stops it.
 pub struct Lifecycle {
     plane: Arc<DataPlane>,
-    node: Arc<Data>,
+    node: Arc<Node>,
     members: Arc<Members>,
     seeds: Arc<Seeds>,
     settings: Arc<LiveSettings>,

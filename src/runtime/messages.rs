@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use bytes::Bytes;
 use netdb_core::object::{Lapse, Namespace, user_key};
-use netdb_node::{Data, Effect};
+use netdb_node::{Effect, Node};
 use netdb_store::{ChangeListener, Changes};
 use parking_lot::{Mutex, RwLock};
 
@@ -52,7 +52,7 @@ pub struct ListenerId(u64);
 
 /// The published messages of one node, and who listens to them.
 pub struct Messages {
-    node: Arc<Data>,
+    node: Arc<Node>,
     /// One for each server in front of the node, and for each subscription of the program around it.
     listeners: RwLock<Vec<(ListenerId, Listener)>>,
     last_id: AtomicU64,
@@ -66,7 +66,7 @@ pub struct Messages {
 }
 
 impl Messages {
-    pub(crate) fn new(node: Arc<Data>) -> Self {
+    pub(crate) fn new(node: Arc<Node>) -> Self {
         Self {
             node,
             listeners: RwLock::default(),

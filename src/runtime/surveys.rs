@@ -17,7 +17,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use netdb_core::clock::NodeId;
 use netdb_gossip::membership::State;
-use netdb_node::Data;
+use netdb_node::Node;
 use netdb_node::replication::{PeerMessage, SurveyMessage};
 use parking_lot::{Mutex, RwLock};
 use rand::RngExt;
@@ -123,7 +123,7 @@ type Respondent = Arc<dyn Fn(Bytes, SurveyReturn) + Send + Sync>;
 
 /// The open surveys of this node, and who answers those of others.
 pub struct Surveys {
-    node: Arc<Data>,
+    node: Arc<Node>,
     members: Arc<Members>,
     links: Arc<Links>,
     settings: Arc<LiveSettings>,
@@ -150,7 +150,7 @@ struct OpenSurvey {
 
 impl Surveys {
     pub(crate) fn new(
-        node: Arc<Data>,
+        node: Arc<Node>,
         members: Arc<Members>,
         links: Arc<Links>,
         settings: Arc<LiveSettings>,

@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use netdb_core::placement::SplitRule;
-use netdb_node::Data;
+use netdb_node::Node;
 use netdb_node::replication::{Consistency, Durability, PeerMessage, Request, WithinGroup};
 use netdb_store::InjectedFault;
 
@@ -88,7 +88,7 @@ pub fn with(fault: InjectedFault, kept: Profile) -> [Profile; 2] {
 }
 
 impl World {
-    pub fn data(&self, node: usize) -> &Data {
+    pub fn data(&self, node: usize) -> &Node {
         &self.nodes[node].process.as_ref().expect("it runs").data
     }
 
@@ -170,7 +170,7 @@ fn a_stale_decision_must_not_undo_acknowledged_ones() {
 fn a_kill_must_not_leave_a_part_of_a_decision() {
     let profiles = with(InjectedFault::ApplyWriteByWrite, quiet());
     notices("no_copy_shows_a_part_of_a_decision", profiles, |world| {
-        let applied = |data: &Data| data.decisions().group_status().map(|of| of.applied);
+        let applied = |data: &Node| data.decisions().group_status().map(|of| of.applied);
         let (before, deadline) = (applied(world.data(0)), world.now + Duration::from_secs(1));
         world.call(0, Transfer, 0)?;
         // Each node dies just before the last commit with which it applies the decision.

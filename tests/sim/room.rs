@@ -17,7 +17,7 @@ use netdb_node::replication::{
     CollectionWrite, Consistency, EntryPayload, OrderedWrite, PeerMessage, ProposalResult, Reply,
     Request, Side, WithinGroup,
 };
-use netdb_node::{Data, Effect, GroupNote, Note};
+use netdb_node::{Effect, GroupNote, Node, Note};
 use netdb_raft::{Append, AppendResult, RaftMessage};
 use netdb_store::LogStore;
 use rand::SeedableRng;
@@ -45,7 +45,7 @@ const ROUNDS_MAX: usize = 10_000;
 struct Table {
     nodes: Vec<Host>,
     /// None for a node that was killed.
-    data: Vec<Option<Data>>,
+    data: Vec<Option<Node>>,
     elapsed: Duration,
     letters: VecDeque<(usize, usize, PeerMessage)>,
     /// The nodes that have asked for a step of their decisions.
@@ -116,7 +116,7 @@ impl Table {
     }
 
     /// Calls a node if it runs, and carries out the effects.
-    fn call(&mut self, node: usize, call: impl FnOnce(&Data, Now, &mut Vec<Effect>)) {
+    fn call(&mut self, node: usize, call: impl FnOnce(&Node, Now, &mut Vec<Effect>)) {
         let Some(data) = &self.data[node] else { return };
         let (name, mut effects) = (NAMES[node], Vec::new());
         call(data, at(self.elapsed), &mut effects);
@@ -151,7 +151,7 @@ impl Table {
                 self.call(node, |data, now, effects| {
                     data.step_decisions(now, effects);
                 });
-                self.call(node, Data::apply_decisions);
+                self.call(node, Node::apply_decisions);
                 continue;
             }
             let Some((from, to, message)) = self.letters.pop_front() else {
@@ -341,7 +341,7 @@ fn at(elapsed: Duration) -> Now {
 }
 
 /// Disks take no time here.
-fn fsync(data: &Data, now: Now, effects: &mut Vec<Effect>) {
+fn fsync(data: &Node, now: Now, effects: &mut Vec<Effect>) {
     if let Some(syncing) = data.copies().begin_fsync() {
         data.end_fsync(now, syncing, true, effects);
     }

@@ -13,7 +13,7 @@ use crate::shard::quorum::Confirmation;
 
 /// All confirmations that wait for one fsync. It must begin after this was taken.
 #[derive(Debug)]
-#[must_use = "what is in it waits until `Data::end_fsync`"]
+#[must_use = "what is in it waits until `Node::end_fsync`"]
 pub struct FsyncBatch {
     confirmations: Vec<Confirmation>,
     number: u64,

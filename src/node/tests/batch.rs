@@ -8,15 +8,15 @@ use rand::rngs::SmallRng;
 
 use super::support::{at, params, remembering};
 use crate::request::{Consistency, Reply, Request};
-use crate::{Data, Effect, Waiter};
+use crate::{Effect, Node, Waiter};
 use netdb_replication::{ConsistencyLevel, PeerMessage};
 
 const ME: NodeId = NodeId(1);
 const PEER: NodeId = NodeId(2);
 
-fn node() -> Data {
+fn node() -> Node {
     let engine = remembering(Memory::new(), &[ME, PEER]);
-    let node = Data::open(&params(ME), &engine, SmallRng::seed_from_u64(1), at(0)).unwrap();
+    let node = Node::open(&params(ME), &engine, SmallRng::seed_from_u64(1), at(0)).unwrap();
     node.cluster().reach(at(0), [PEER].into(), &mut Vec::new());
     node
 }

@@ -17,7 +17,7 @@ use rand::rngs::SmallRng;
 use super::support::{ALONE, START_MS, TestCluster, at, meet, params, remembering};
 use crate::change::{Change, Changed, ExpiryCondition, OnlyIf, SetExpiry};
 use crate::request::{Consistency, Reply, Request, RequestError};
-use crate::{Data, DataParams, Effect, Waiter};
+use crate::{Effect, Node, NodeParams, Waiter};
 use netdb_replication::{
     CLEARED_MAX, CollectionRead, CollectionResult, CollectionWrite, ConsistencyLevel, ELEMENTS_MAX,
     KEYS_BYTES_MAX, KeySummary, PutMode,
@@ -40,11 +40,11 @@ impl Pair {
         let engines = [(); 2].map(|()| remembering(Memory::new(), &[ONE, TWO]));
         let open = |me: NodeId, engine, peer: NodeId| {
             let rng = SmallRng::seed_from_u64(me.0);
-            let params = DataParams {
+            let params = NodeParams {
                 options,
                 ..params(me)
             };
-            let node = Data::open(&params, engine, rng, at(0)).unwrap();
+            let node = Node::open(&params, engine, rng, at(0)).unwrap();
             meet(&node, peer);
             node
         };

@@ -8,23 +8,23 @@ use rand::rngs::SmallRng;
 
 use super::support::{at, params, remembering};
 use crate::request::{Consistency, Reply, Request, RequestError};
-use crate::{Data, Effect, Waiter};
+use crate::{Effect, Node, Waiter};
 use netdb_replication::{ConsistencyLevel, Durability, PeerMessage};
 
 const ME: NodeId = NodeId(1);
 const PEER: NodeId = NodeId(2);
 
-fn node(me: NodeId) -> Data {
+fn node(me: NodeId) -> Node {
     opening(me, me.0)
 }
 
 /// A node whose actors depend on a seed.
-fn opening(me: NodeId, seed: u64) -> Data {
+fn opening(me: NodeId, seed: u64) -> Node {
     let engine = remembering(Memory::new(), &[ME, PEER]);
-    Data::open(&params(me), &engine, SmallRng::seed_from_u64(seed), at(0)).unwrap()
+    Node::open(&params(me), &engine, SmallRng::seed_from_u64(seed), at(0)).unwrap()
 }
 
-fn sees_peer(node: &Data) {
+fn sees_peer(node: &Node) {
     node.cluster().reach(at(0), [PEER].into(), &mut Vec::new());
 }
 
@@ -38,7 +38,7 @@ fn sent(effects: Vec<Effect>, is_it: impl Fn(&PeerMessage) -> bool) -> PeerMessa
 }
 
 fn put(
-    node: &Data,
+    node: &Node,
     write: ConsistencyLevel,
     durability: Durability,
     effects: &mut Vec<Effect>,
@@ -57,7 +57,7 @@ fn put(
 }
 
 /// The reply to the `n`-th write of a node.
-fn stored(node: &Data, n: u64) -> Effect {
+fn stored(node: &Node, n: u64) -> Effect {
     Effect::Reply {
         waiter: Waiter::new("client"),
         reply: Reply::Stored(dot(node, n)),
@@ -65,7 +65,7 @@ fn stored(node: &Data, n: u64) -> Effect {
 }
 
 /// The dot of the `n`-th write in a node's only partition.
-fn dot(node: &Data, n: u64) -> Dot {
+fn dot(node: &Node, n: u64) -> Dot {
     let mut dot = Dot::default();
     node.inspect(|partition| {
         let actor = partition.actor();
@@ -75,7 +75,7 @@ fn dot(node: &Data, n: u64) -> Dot {
 }
 
 /// Runs an fsync, which succeeds if `kept`. Returns its effects.
-fn sync(node: &Data, kept: bool) -> Vec<Effect> {
+fn sync(node: &Node, kept: bool) -> Vec<Effect> {
     let mut effects = Vec::new();
     let syncing = node.copies().begin_fsync().expect("something to force");
     node.end_fsync(at(5), syncing, kept, &mut effects);

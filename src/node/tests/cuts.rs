@@ -7,7 +7,7 @@ use rand::SeedableRng;
 use rand::rngs::SmallRng;
 
 use super::support::{ALONE, TestCluster, at, id, params, remembering};
-use crate::Data;
+use crate::Node;
 use netdb_replication::{
     CollectionRead, CollectionWrite, NewStreamId, Reply, Request, StreamWrite,
 };
@@ -19,7 +19,7 @@ fn pair(mutation: Option<InjectedFault>) -> TestCluster {
         let mut params = params(id(n));
         params.options.mutation = mutation;
         let engine = remembering(Simulated::new(), &[id(0), id(1)]);
-        Data::open(&params, &engine, SmallRng::seed_from_u64(n as u64), at(0)).unwrap()
+        Node::open(&params, &engine, SmallRng::seed_from_u64(n as u64), at(0)).unwrap()
     };
     let mut nodes = TestCluster::of([0, 1].map(node), ()).deciding();
     nodes.connect(&[0, 1]);

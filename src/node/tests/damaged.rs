@@ -13,7 +13,7 @@ use rand::rngs::SmallRng;
 
 use super::support::{ALONE, TestCluster, id, params};
 use crate::request::{Consistency, Reply, Request, RequestError};
-use crate::{Data, DataParams, Note, settled};
+use crate::{Node, NodeParams, Note, settled};
 use netdb_replication::PeerMessage;
 
 /// Nodes with one partition each.
@@ -57,8 +57,8 @@ impl Nodes {
     }
 }
 
-fn node(at: usize, engine: &Arc<dyn Engine>, opening: u64) -> Data {
-    let params = DataParams {
+fn node(at: usize, engine: &Arc<dyn Engine>, opening: u64) -> Node {
+    let params = NodeParams {
         options: Options {
             log_rows_max: 4,
             ..Options::default()
@@ -66,7 +66,7 @@ fn node(at: usize, engine: &Arc<dyn Engine>, opening: u64) -> Data {
         ..params(id(at))
     };
     let rng = SmallRng::seed_from_u64(at as u64 * 100 + opening);
-    Data::open(&params, engine, rng, Now::default()).unwrap()
+    Node::open(&params, engine, rng, Now::default()).unwrap()
 }
 
 fn whole() -> Arc<dyn Engine> {
@@ -154,7 +154,7 @@ fn what_no_member_has_whole_is_taken_for_whole_when_all_are_there() {
     for hidden in [false, true] {
         let mut nodes = Nodes::on(&[damaged(), damaged(), damaged()]);
         if hidden {
-            nodes.nodes[1] = nodes.nodes[1].take().map(Data::beside_a_quarantine);
+            nodes.nodes[1] = nodes.nodes[1].take().map(Node::beside_a_quarantine);
         }
         nodes.store(1, "left");
         nodes.connect(&[0, 1]);

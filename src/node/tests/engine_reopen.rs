@@ -12,19 +12,17 @@ use rand::rngs::SmallRng;
 use super::support::params;
 use crate::request::{Consistency, Reply, Request, RequestError};
 use crate::transfer::{TransferError, TransferRequest};
-use crate::{Data, Effect, Gate, Waiter, settled};
+use crate::{Effect, Gate, Node, Waiter, settled};
 use netdb_replication::{ConsistencyLevel, Durability, PeerMessage};
 
 const A: NodeId = NodeId(1);
 const B: NodeId = NodeId(2);
 
-type Node = Data;
-
 fn node(me: NodeId, disk: &Arc<Simulated>, gate: &Arc<Gate>) -> Node {
     let engine: Arc<dyn Engine> = disk.clone();
     engine.put_metadata(&settled(&[A, B]).unwrap()).unwrap();
     let rng = SmallRng::seed_from_u64(me.0);
-    let node = Data::open_behind(gate.clone(), &params(me), &engine, rng, Now::default()).unwrap();
+    let node = Node::open_behind(gate.clone(), &params(me), &engine, rng, Now::default()).unwrap();
 
     let peers = [NodeId(3 - me.0)].into();
     node.cluster().reach(Now::default(), peers, &mut Vec::new());

@@ -15,7 +15,7 @@ use rand::rngs::SmallRng;
 
 use super::support::{at, params, remembering};
 use crate::request::{Consistency, Reply, Request, RequestError};
-use crate::{Data, Effect};
+use crate::{Effect, Node};
 use netdb_replication::{ConsistencyLevel, PeerMessage};
 
 const ME: NodeId = NodeId(1);
@@ -28,15 +28,15 @@ const SILENCE_MAX: Duration = Duration::from_secs(5);
 type Effects = Vec<Effect>;
 
 /// One of three members, just started with its data.
-fn started() -> Data {
+fn started() -> Node {
     let engine = remembering(Memory::new(), &[ME, OTHERS[0], OTHERS[1]]);
-    let node = Data::open(&params(ME), &engine, SmallRng::seed_from_u64(1), at(0)).unwrap();
+    let node = Node::open(&params(ME), &engine, SmallRng::seed_from_u64(1), at(0)).unwrap();
     let node = node.awaiting_members(SILENCE_MAX);
     node.handle_timeout(at(0), &mut Vec::new());
     node
 }
 
-fn put(node: &Data, ms: u64, write: ConsistencyLevel, effects: &mut Effects) -> Option<Reply> {
+fn put(node: &Node, ms: u64, write: ConsistencyLevel, effects: &mut Effects) -> Option<Reply> {
     let put = Request::Put {
         key: Bytes::from_static(b"key"),
         value: Bytes::from_static(b"value"),
@@ -68,7 +68,7 @@ fn reply(effects: &Effects) -> Option<&Reply> {
     })
 }
 
-fn opening(node: &Data) -> ActorId {
+fn opening(node: &Node) -> ActorId {
     let mut opening = None;
     node.inspect(|partition| opening = Some(partition.actor()));
     opening.unwrap()

@@ -17,7 +17,7 @@ use rand::SeedableRng;
 use rand::rngs::SmallRng;
 
 use super::support::{ALONE, TestCluster, at, id, params, remembering};
-use crate::{Data, Note};
+use crate::{Node, Note};
 
 const ONE: PartitionId = PartitionId(0);
 const ALL: [usize; 5] = [0, 1, 2, 3, 4];
@@ -48,7 +48,7 @@ impl FiveVoters {
             let mut params = params(me);
             change(&mut params.options);
             let engine = remembering(Memory::new(), &ids);
-            Data::open(&params, &engine, SmallRng::seed_from_u64(me.0), at(0)).unwrap()
+            Node::open(&params, &engine, SmallRng::seed_from_u64(me.0), at(0)).unwrap()
         });
         let mut five = Self {
             nodes: TestCluster::of(opened, ()),
@@ -62,7 +62,7 @@ impl FiveVoters {
             });
         }
         five.nodes.connect(&ALL);
-        let is_at_rest = |node: &Data| {
+        let is_at_rest = |node: &Node| {
             let members = node
                 .decisions()
                 .group_status()

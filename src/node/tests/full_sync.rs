@@ -17,7 +17,7 @@ use rand::rngs::SmallRng;
 use super::support::{ALONE, TestCluster, id, params, remembering};
 use crate::request::Request;
 use crate::shard::sync::Brought;
-use crate::{Data, DataParams, Note, settled};
+use crate::{Node, NodeParams, Note, settled};
 
 const ASKER: usize = 0;
 const SOURCE: usize = 1;
@@ -85,7 +85,7 @@ impl Pair {
     }
 }
 
-fn node(at: usize, sync_rate: NonZeroU64) -> Data {
+fn node(at: usize, sync_rate: NonZeroU64) -> Node {
     let engine = remembering(Memory::new(), &[id(0), id(1)]);
     node_on(&engine, at, sync_rate, Options::default().stage_memory_max)
 }
@@ -95,8 +95,8 @@ fn node_on(
     at: usize,
     sync_rate: NonZeroU64,
     stage_memory_max: usize,
-) -> Data {
-    let params = DataParams {
+) -> Node {
+    let params = NodeParams {
         sync_rate,
         options: Options {
             log_rows_max: 8,
@@ -107,7 +107,7 @@ fn node_on(
         ..params(id(at))
     };
     let rng = SmallRng::seed_from_u64(at as u64);
-    Data::open(&params, engine, rng, Now::default()).unwrap()
+    Node::open(&params, engine, rng, Now::default()).unwrap()
 }
 
 /// Loses the messages of one kind with these numbers, counted from the first of that kind.

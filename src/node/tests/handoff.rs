@@ -16,7 +16,7 @@ use rand::SeedableRng;
 use rand::rngs::SmallRng;
 
 use super::support::{TestCluster, at, params, remembering};
-use crate::{Data, DataParams, Effect, Note, settled};
+use crate::{Effect, Node, NodeParams, Note, settled};
 use netdb_replication::{PeerMessage, Reply, Request};
 
 const IDS: [NodeId; 2] = [NodeId(1), NodeId(2)];
@@ -25,13 +25,13 @@ fn now(seconds: u64) -> Now {
     at(seconds * 1_000)
 }
 
-fn node(me: NodeId, engine: &Arc<dyn Engine>, opening: u64) -> Data {
-    let params = DataParams {
+fn node(me: NodeId, engine: &Arc<dyn Engine>, opening: u64) -> Node {
+    let params = NodeParams {
         replicas: 1,
         ..params(me)
     };
     let rng = SmallRng::seed_from_u64(me.0 * 100 + opening);
-    Data::open(&params, engine, rng, now(0)).unwrap()
+    Node::open(&params, engine, rng, now(0)).unwrap()
 }
 
 /// Lets both nodes do the work that is due, and delivers their messages until there are none.
@@ -65,7 +65,7 @@ fn push() -> Push {
     push.unwrap().unwrap()
 }
 
-fn is_rebuilding(node: &Data) -> bool {
+fn is_rebuilding(node: &Node) -> bool {
     let mut found = false;
     node.inspect(|partition| found |= partition.is_rebuilding());
     found

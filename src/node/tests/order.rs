@@ -11,7 +11,7 @@ use rand::SeedableRng;
 use rand::rngs::SmallRng;
 
 use super::support::{ALONE, TestCluster, at, id, params, remembering};
-use crate::Data;
+use crate::Node;
 use netdb_replication::{
     CollectionWrite, OrderedWrite, PeerMessage, QueuePlace, QueueStep, Reply, Request, Side,
 };
@@ -25,9 +25,9 @@ fn cluster(members: usize, replicas: u8) -> TestCluster {
         let mut params = params(*me);
         (params.replicas, params.options.range_rows_min) = (replicas, 100);
         let engine = remembering(Memory::new(), &ids);
-        Data::open(&params, &engine, SmallRng::seed_from_u64(me.0), at(0)).unwrap()
+        Node::open(&params, &engine, SmallRng::seed_from_u64(me.0), at(0)).unwrap()
     };
-    let mut opened: Vec<Data> = ids.iter().map(open).collect();
+    let mut opened: Vec<Node> = ids.iter().map(open).collect();
     let order = opened[0].view().placement.current(PartitionId(0)).to_vec();
     opened.sort_by_key(|node| order.iter().position(|id| *id == node.view().me));
     let ids = opened.iter().map(|node| node.view().me).collect();

@@ -14,7 +14,7 @@ use rand::rngs::SmallRng;
 use super::support::{TestCluster, id, params};
 use crate::request::{Consistency, Reply, Request, RequestError};
 use crate::{
-    CancelError, Data, DataParams, JoinError, LeaveError, MemberParams, Note, Removal, RemoveError,
+    CancelError, JoinError, LeaveError, MemberParams, Node, NodeParams, Note, Removal, RemoveError,
     ReplicasError,
 };
 use netdb_replication::PeerMessage;
@@ -68,7 +68,7 @@ impl Nodes {
     }
 
     fn start(&mut self, at: usize, replace: Option<NodeId>) {
-        let params = DataParams {
+        let params = NodeParams {
             member: MemberParams {
                 profile: Profile::new(id(at), &format!("n{at}")),
                 generation: 1 + self.elapsed.as_secs(),
@@ -82,7 +82,7 @@ impl Nodes {
             ..params(id(at))
         };
         let rng = SmallRng::seed_from_u64(at as u64 * 1_000 + self.elapsed.as_secs());
-        let node = Data::open(&params, &self.extra.0[at], rng, self.now()).unwrap();
+        let node = Node::open(&params, &self.extra.0[at], rng, self.now()).unwrap();
         self.nodes[at] = Some(node);
         self.connect_all();
     }
@@ -494,7 +494,7 @@ fn what_the_only_owner_acknowledges_outlives_it_once_others_join() {
 #[test]
 fn one_that_left_unheard_hears_that_others_know() {
     let mut nodes = Nodes::settled(3);
-    let others: Vec<Option<Data>> = nodes.nodes.drain(..2).collect();
+    let others: Vec<Option<Node>> = nodes.nodes.drain(..2).collect();
     nodes.nodes.splice(0..0, [None, None]);
     nodes.connect_all();
     let mut effects = Vec::new();

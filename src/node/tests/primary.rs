@@ -15,7 +15,7 @@ use rand::rngs::SmallRng;
 use super::support::{TestCluster, at, params, remembering};
 use crate::change::{Change, OnlyIf, SetExpiry};
 use crate::request::{Consistency, Reply, Request, RequestError};
-use crate::{Data, DataParams, MissingSeeds};
+use crate::{MissingSeeds, Node, NodeParams};
 
 const ONE: PartitionId = PartitionId(0);
 
@@ -38,13 +38,13 @@ impl Nodes {
         let open = |id: &NodeId| {
             let engine = remembering(Memory::new(), &ids);
             let rng = SmallRng::seed_from_u64(id.0);
-            let params = DataParams {
+            let params = NodeParams {
                 replicas,
                 ..params(*id)
             };
-            Data::open(&params, &engine, rng, at(0)).unwrap()
+            Node::open(&params, &engine, rng, at(0)).unwrap()
         };
-        let mut opened: Vec<Data> = ids.iter().map(open).collect();
+        let mut opened: Vec<Node> = ids.iter().map(open).collect();
         let order = opened[0].view().placement.current(ONE).to_vec();
         opened.sort_by_key(|node| order.iter().position(|id| *id == node.view().me));
         let ids = opened.iter().map(|node| node.view().me).collect();
@@ -709,11 +709,11 @@ fn owners_that_all_lack_what_was_seen_say_so() {
 /// A node without data that has founded a provisional cluster, because it has joined no seed.
 fn without_seeds(replicas: u8, missing: MissingSeeds) -> Nodes {
     let engine: Arc<dyn Engine> = Arc::new(Memory::new());
-    let params = DataParams {
+    let params = NodeParams {
         replicas,
         ..params(NodeId(1))
     };
-    let node = Data::open(&params, &engine, SmallRng::seed_from_u64(1), at(0)).unwrap();
+    let node = Node::open(&params, &engine, SmallRng::seed_from_u64(1), at(0)).unwrap();
     node.cluster().note_seeds(missing);
     let mut nodes = Nodes::of([node], Owners { loses: |_| false }).deciding();
     assert!(nodes.call(0, |node, now, effects| {

@@ -14,7 +14,7 @@ use rand::rngs::SmallRng;
 use super::support::{TestCluster, at, id, params, remembering};
 use crate::request::{Consistency, Reply, Request};
 use crate::transfer::{Layout, TransferError, TransferReply, TransferRequest};
-use crate::{Data, DataParams};
+use crate::{Node, NodeParams};
 use netdb_replication::PeerMessage;
 
 /// The client of most tests.
@@ -26,16 +26,16 @@ type Pair = TestCluster<EightPartitions>;
 struct EightPartitions;
 
 /// A node whose actors differ from those of all other tests.
-fn node(me: NodeId, replicas: u8) -> Data {
+fn node(me: NodeId, replicas: u8) -> Node {
     static SEED: AtomicU64 = AtomicU64::new(0);
     let seed = SEED.fetch_add(1, Ordering::Relaxed);
-    let params = DataParams {
+    let params = NodeParams {
         keyspace: Keyspace::by_hash(8, 0),
         replicas,
         ..params(me)
     };
     let engine = remembering(Memory::new(), &[id(0), id(1)]);
-    Data::open(&params, &engine, SmallRng::seed_from_u64(seed), at(0)).unwrap()
+    Node::open(&params, &engine, SmallRng::seed_from_u64(seed), at(0)).unwrap()
 }
 
 impl Pair {

@@ -14,7 +14,7 @@ use rand::SeedableRng;
 use rand::rngs::SmallRng;
 
 use super::support::{ALONE, START_MS, TestCluster, at, id, params, remembering};
-use crate::{Data, Draft, settled};
+use crate::{Draft, Node, settled};
 use netdb_replication::{
     Change, CollectionRead, CollectionWrite, Consistency, ExpiryCondition, PeerMessage,
     PrimaryMessage, PutMode, Reply, Request, RequestError, Side,
@@ -89,7 +89,7 @@ impl Nodes {
             disk.put_metadata(&settled(&ids).unwrap()).unwrap();
             let engine: Arc<dyn Engine> = disk.clone();
             (
-                Data::open(&params, &engine, SmallRng::seed_from_u64(me.0), at(0)).unwrap(),
+                Node::open(&params, &engine, SmallRng::seed_from_u64(me.0), at(0)).unwrap(),
                 disk,
             )
         });
@@ -355,7 +355,7 @@ fn where_a_majority_must_decide_a_first_group_waits_for_all_members_or_an_operat
         ),
         "{refused:?}"
     );
-    nodes.call(1, Data::recover).unwrap();
+    nodes.call(1, Node::recover).unwrap();
     nodes.count(2);
     nodes.pass(3);
     assert_eq!(nodes.sums(), [1]);
@@ -598,7 +598,7 @@ fn in_a_sharded_cluster_the_primaries_answer_reads_after_a_pop() {
     let open = |me: NodeId| {
         let mut params = params(me);
         (params.keyspace.partitions, params.replicas) = (16, 2);
-        Data::open(
+        Node::open(
             &params,
             &remembering(Simulated::new(), &ids),
             SmallRng::seed_from_u64(me.0),

@@ -13,7 +13,7 @@ use super::support::{START_MS, TestCluster, at, meet, params, remembering};
 use crate::change::{Change, ExpiryCondition, OnlyIf, SetExpiry};
 use crate::request::{Consistency, Reply, Request, RequestError};
 
-use crate::{Data, Effect};
+use crate::{Effect, Node};
 use netdb_replication::{ConsistencyLevel, PeerMessage};
 
 /// The primary, if both can be reached.
@@ -21,10 +21,10 @@ const ME: NodeId = NodeId(2);
 const PEER: NodeId = NodeId(1);
 
 /// A node with a peer, which can be reached or not.
-fn node(me: NodeId, peer: NodeId, reachable: bool) -> Data {
+fn node(me: NodeId, peer: NodeId, reachable: bool) -> Node {
     let engine = remembering(Memory::new(), &[me, peer]);
     let rng = SmallRng::seed_from_u64(me.0);
-    let node = Data::open(&params(me), &engine, rng, at(0)).unwrap();
+    let node = Node::open(&params(me), &engine, rng, at(0)).unwrap();
     meet(&node, peer);
     let reachable = reachable.then_some(peer).into_iter().collect();
     node.cluster().reach(at(0), reachable, &mut Vec::new());
@@ -32,7 +32,7 @@ fn node(me: NodeId, peer: NodeId, reachable: bool) -> Data {
 }
 
 /// How many keys have a value.
-fn count(node: &Data, now: Now) -> u64 {
+fn count(node: &Node, now: Now) -> u64 {
     let count = Request::Count {
         partition: PartitionId(0),
     };
@@ -44,7 +44,7 @@ fn count(node: &Data, now: Now) -> u64 {
 }
 
 fn change(
-    node: &Data,
+    node: &Node,
     now: Now,
     write: ConsistencyLevel,
     change: Change,
@@ -61,7 +61,7 @@ fn change(
     node.submit(now, request, consistency, || "client", effects)
 }
 
-fn get(node: &Data, now: Now) -> Option<Bytes> {
+fn get(node: &Node, now: Now) -> Option<Bytes> {
     let request = Request::Get {
         key: Bytes::from_static(b"key"),
     };
@@ -82,7 +82,7 @@ fn set(value: &'static str, ends: SetExpiry, only_if: OnlyIf) -> Change {
 }
 
 /// Delivers one node's messages to the other. Returns the effects there.
-fn deliver(effects: Vec<Effect>, from: NodeId, to: &Data, now: Now) -> Vec<Effect> {
+fn deliver(effects: Vec<Effect>, from: NodeId, to: &Node, now: Now) -> Vec<Effect> {
     let mut answers = Vec::new();
     for effect in effects {
         if let Effect::Send { message, .. } = effect {
@@ -239,7 +239,7 @@ fn memory_that_is_full_refuses_what_adds() {
     let me = NodeId(1);
     let engine = remembering(Memory::within(10_000), &[me]);
     let rng = SmallRng::seed_from_u64(1);
-    let node = Data::open(&params(me), &engine, rng, at(0)).unwrap();
+    let node = Node::open(&params(me), &engine, rng, at(0)).unwrap();
     let one = Consistency {
         write: ConsistencyLevel::One,
         ..Consistency::default()

@@ -11,7 +11,7 @@ use rand::SeedableRng;
 use rand::rngs::SmallRng;
 
 use super::support::{TestCluster, at, id, params, remembering};
-use crate::{Data, DataParams, Holder, Requester};
+use crate::{Holder, Node, NodeParams, Requester};
 use netdb_replication::{PeerMessage, Reply, Request, RequestError};
 
 const ONE: PartitionId = PartitionId(0);
@@ -23,15 +23,15 @@ const LACKS: Reply = Reply::Exists(false);
 fn after_a_write(replicas: u8) -> (TestCluster, DotSet) {
     let ids = [0, 1, 2].map(id);
     let mut opened = ids.map(|me| {
-        let params = DataParams {
+        let params = NodeParams {
             replicas,
             ..params(me)
         };
         let engine = remembering(Memory::new(), &ids);
-        Data::open(&params, &engine, SmallRng::seed_from_u64(me.0), at(0)).unwrap()
+        Node::open(&params, &engine, SmallRng::seed_from_u64(me.0), at(0)).unwrap()
     });
     let order = opened[0].view().placement.current(ONE).to_vec();
-    let rank = |node: &Data| order.iter().position(|id| *id == node.view().me);
+    let rank = |node: &Node| order.iter().position(|id| *id == node.view().me);
     opened.sort_by_key(|node| rank(node).unwrap_or(usize::MAX));
     let ids = opened.iter().map(|node| node.view().me).collect();
     let mut nodes = TestCluster::of(opened, ());

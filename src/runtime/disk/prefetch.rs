@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use netdb_node::Data;
+use netdb_node::Node;
 use netdb_store::engine::{Engine, WARMED_MAX, WARMED_MIN};
 use parking_lot::Mutex;
 use smallvec::SmallVec;
@@ -60,7 +60,7 @@ struct PrefetchState {
 
 /// The threads of a node that read rows for pipelines.
 pub struct PrefetchPool {
-    node: Arc<Data>,
+    node: Arc<Node>,
     store: Arc<Store>,
     tasks: Tasks,
     threads: Arc<Semaphore>,
@@ -70,7 +70,7 @@ impl PrefetchPool {
     /// Most keys that are [warmed](Self::warm) at once.
     pub const WARMED_MAX: usize = WARMED_MAX;
 
-    pub(crate) fn new(node: Arc<Data>, store: Arc<Store>, tasks: Tasks) -> Self {
+    pub(crate) fn new(node: Arc<Node>, store: Arc<Store>, tasks: Tasks) -> Self {
         let threads = Arc::new(Semaphore::new(PREFETCH_THREADS_MAX));
         Self {
             node,

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use arc_swap::{ArcSwap, Guard};
 use netdb_config::log::{debug, error, warn};
-use netdb_node::Data;
+use netdb_node::Node;
 use netdb_node::request::RequestError;
 use netdb_store::engine::{Engine, EngineError};
 use tokio::task::spawn_blocking;
@@ -136,7 +136,7 @@ impl Store {
 
     /// Checks the disk again and again. Blocking calls run on a thread of their own: a disk that hangs
     /// delays nothing else.
-    pub(crate) async fn watch(self: Arc<Self>, node: Arc<Data>) {
+    pub(crate) async fn watch(self: Arc<Self>, node: Arc<Node>) {
         loop {
             let (store, node) = (self.clone(), node.clone());
             if let Err(error) = spawn_blocking(move || store.look(&node)).await {
@@ -167,7 +167,7 @@ impl Store {
         }
     }
 
-    fn look(&self, node: &Data) {
+    fn look(&self, node: &Node) {
         let engine = self.engine.load_full();
         engine.look();
         if self.health.has_failed() {
@@ -185,7 +185,7 @@ impl Store {
     }
 
     /// Opens engine and partitions again. An error says why that is not possible now.
-    fn reopen(&self, node: &Data, failed: &FailStopEngine) -> Result<(), String> {
+    fn reopen(&self, node: &Node, failed: &FailStopEngine) -> Result<(), String> {
         // Reopening closes the old engine. If the new one could not open, even reads would fail.
         if descriptors::are_short() {
             return Err("too few file descriptors are left to open the data again".to_owned());

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use netdb_core::clock::NodeId;
 use netdb_core::placement::{ClusterId, Founding};
-use netdb_node::Data;
+use netdb_node::Node;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
@@ -22,7 +22,7 @@ const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 const WRITE_WAIT: Duration = Duration::from_secs(1);
 
 /// Keeps this node's file up to date until the node has stopped. A node in memory has no file.
-pub(crate) async fn keep(members: Arc<Members>, node: Arc<Data>, stopped: CancellationToken) {
+pub(crate) async fn keep(members: Arc<Members>, node: Arc<Node>, stopped: CancellationToken) {
     let Some(file) = members.opening().identity.clone() else {
         return;
     };
@@ -43,7 +43,7 @@ pub(crate) async fn keep(members: Arc<Members>, node: Arc<Data>, stopped: Cancel
 }
 
 /// Writes the members and the cluster into the file, if they have changed.
-async fn write(known: &Members, node: &Data, file: Arc<IdentityFile>) -> std::io::Result<bool> {
+async fn write(known: &Members, node: &Node, file: Arc<IdentityFile>) -> std::io::Result<bool> {
     let (cluster, roster, processes) = (
         node.cluster().founding(),
         node.cluster().roster(),

@@ -24,7 +24,7 @@ use netdb_gossip::membership::{
     Fingerprint, Identity, Input, Member, Membership, RefusedReason, SeedState, State,
 };
 use netdb_gossip::timekeeping::Agreement;
-use netdb_node::Data;
+use netdb_node::Node;
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, watch};
 
@@ -65,7 +65,7 @@ fn place(roster: &Roster, id: NodeId) -> Option<bool> {
 pub(crate) struct Members {
     profile: Arc<NodeProfile>,
     opening: Opening,
-    node: Arc<Data>,
+    node: Arc<Node>,
     clock: TimeSource,
     snapshot: watch::Sender<Arc<MemberSnapshot>>,
     /// Members that have failed or stopped, as membership last saw them.
@@ -81,7 +81,7 @@ impl Members {
     pub(crate) fn new(
         profile: Arc<NodeProfile>,
         opening: Opening,
-        node: Arc<Data>,
+        node: Arc<Node>,
         clock: TimeSource,
         membership: &Membership,
         commands: mpsc::Sender<Input>,

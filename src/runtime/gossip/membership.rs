@@ -17,7 +17,7 @@ use netdb_gossip::membership::{
     Event, Hello, Identity, Input, Member, Membership, Output, Packet, RefusedReason, Sender,
 };
 use netdb_gossip::wire::{DATAGRAM_BYTES_MAX, Datagram, DatagramError, DatagramOpener};
-use netdb_node::Data;
+use netdb_node::Node;
 use tokio::net::UdpSocket;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, timeout};
@@ -59,7 +59,7 @@ pub(crate) struct MembershipChannels {
 /// The state of the membership task.
 pub(crate) struct MembershipTask {
     members: Arc<Members>,
-    node: Arc<Data>,
+    node: Arc<Node>,
     clock: TimeSource,
     counters: Arc<Counters>,
     limiter: Limiter,
@@ -107,7 +107,7 @@ impl MembershipTask {
     /// A task that reads the socket of `outbox`.
     pub(crate) fn new(
         members: Arc<Members>,
-        node: Arc<Data>,
+        node: Arc<Node>,
         links: Arc<Links>,
         tasks: Tasks,
         outbox: Arc<Outbox>,

@@ -16,7 +16,7 @@ use netdb_config::log::{debug, warn};
 use netdb_config::{Config, HostPort};
 use netdb_gossip::membership::{Input, SeedState};
 use netdb_gossip::wire::{Handshake, PEERS};
-use netdb_node::{Data, MissingSeeds};
+use netdb_node::{MissingSeeds, Node};
 use parking_lot::Mutex;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -57,7 +57,7 @@ type NamedSeed = (HostPort, Result<Vec<SocketAddr>, String>);
 /// The seeds of this node.
 pub(crate) struct Seeds {
     members: Arc<Members>,
-    node: Arc<Data>,
+    node: Arc<Node>,
     named: Mutex<Vec<NamedSeed>>,
     /// Addresses on its own machine that a node without seeds tries.
     guessed: Vec<SocketAddr>,
@@ -65,7 +65,7 @@ pub(crate) struct Seeds {
 }
 
 impl Seeds {
-    pub(crate) fn new(config: &Config, members: Arc<Members>, node: Arc<Data>) -> Self {
+    pub(crate) fn new(config: &Config, members: Arc<Members>, node: Arc<Node>) -> Self {
         let unknown = || Err("its address is being looked up".to_owned());
         let named = config.seeds.iter().map(|seed| (seed.clone(), unknown()));
         let guessed = ports::automatic_seeds(config, members.profile().cluster_addr);

@@ -13,7 +13,7 @@ use netdb_core::machine::Machine;
 use netdb_gossip::membership::Membership;
 use netdb_gossip::timekeeping::{Agreement, Input, Notice, Output, TimeMessage, Timekeeper};
 use netdb_gossip::wire::Datagram;
-use netdb_node::Data;
+use netdb_node::Node;
 
 use super::members::{Clocks, Members};
 use super::udp_sender::Outbox;
@@ -22,7 +22,7 @@ use crate::transport::links::Links;
 /// Sends and answers clock messages, and sets the node's time.
 pub(crate) struct Timekeeping {
     members: Arc<Members>,
-    node: Arc<Data>,
+    node: Arc<Node>,
     links: Arc<Links>,
     outbox: Arc<Outbox>,
     keeper: Timekeeper,
@@ -33,7 +33,7 @@ pub(crate) struct Timekeeping {
 impl Timekeeping {
     pub(crate) fn new(
         members: Arc<Members>,
-        node: Arc<Data>,
+        node: Arc<Node>,
         links: Arc<Links>,
         outbox: Arc<Outbox>,
     ) -> Self {

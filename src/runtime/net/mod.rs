@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use netdb_core::protocol::PeerProtocol;
 use netdb_gossip::membership::Identity;
-use netdb_node::Data;
+use netdb_node::Node;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
@@ -32,7 +32,7 @@ const KNOWN_WAIT: Duration = Duration::from_secs(5);
 pub(crate) struct Peers {
     members: Arc<Members>,
     plane: Arc<DataPlane>,
-    node: Arc<Data>,
+    node: Arc<Node>,
     links: Arc<Links>,
     surveys: Arc<Surveys>,
     counters: Arc<Counters>,

@@ -259,7 +259,7 @@ impl Operator {
         }
     }
 
-    /// See [`Data::set_split_rule`](netdb_node::Data::set_split_rule).
+    /// See [`Node::set_split_rule`](netdb_node::Node::set_split_rule).
     ///
     /// # Errors
     /// This node is no member yet, or the roster is full.
@@ -270,7 +270,7 @@ impl Operator {
         Ok(())
     }
 
-    /// See [`Data::recover`](netdb_node::Data::recover).
+    /// See [`Node::recover`](netdb_node::Node::recover).
     ///
     /// # Errors
     /// See [`RecoverError`].

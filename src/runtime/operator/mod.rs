@@ -16,7 +16,7 @@ use netdb_config::Settings;
 use netdb_core::eviction::DataLimits;
 use netdb_core::machine::Now;
 use netdb_core::object::DATABASES;
-use netdb_node::Data;
+use netdb_node::Node;
 
 use crate::counters::Counters;
 use crate::disk::store::Store;
@@ -29,7 +29,7 @@ use crate::transport::links::Links;
 /// The reports and commands for operators. It has no way to a script's draft.
 pub struct Operator {
     plane: Arc<DataPlane>,
-    node: Arc<Data>,
+    node: Arc<Node>,
     members: Arc<Members>,
     seeds: Arc<Seeds>,
     settings: Arc<LiveSettings>,

@@ -91,7 +91,7 @@ impl Operator {
         }
     }
 
-    /// See [`Data::set_regions`](netdb_node::Data::set_regions).
+    /// See [`Node::set_regions`](netdb_node::Node::set_regions).
     ///
     /// # Errors
     /// See [`RegionError`].

@@ -78,7 +78,7 @@ impl Operator {
             .act(|now, effects| self.node.cluster().change_replicas(now, count, effects))
     }
 
-    /// See [`Data::keep_full_copies`](netdb_node::Data::keep_full_copies).
+    /// See [`Node::keep_full_copies`](netdb_node::Node::keep_full_copies).
     pub fn keep_full_copies(&self) {
         self.plane
             .act(|now, effects| self.node.cluster().keep_full_copies(now, effects));
@@ -96,7 +96,7 @@ impl Operator {
         (is_large && view.placement.copy_rule().keeps_full_copies()).then_some(ROOM_ADVICE)
     }
 
-    /// See [`Data::accept_sharding`](netdb_node::Data::accept_sharding).
+    /// See [`Node::accept_sharding`](netdb_node::Node::accept_sharding).
     ///
     /// # Errors
     /// See [`ReplicasError`].

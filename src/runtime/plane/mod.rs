@@ -15,7 +15,7 @@ use netdb_core::machine::Now;
 use netdb_node::long_traffic::LongTraffic;
 use netdb_node::replication::{PeerMessage, Reply};
 use netdb_node::request::ConsistencyLevel;
-use netdb_node::{Ahead, Data, Effect};
+use netdb_node::{Ahead, Effect, Node};
 use parking_lot::RwLock;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
@@ -45,7 +45,7 @@ const PAUSE_MIN: Duration = Duration::from_millis(5);
 
 /// The node's data with the time, and the parts to which its effects go.
 pub(crate) struct DataPlane {
-    node: Arc<Data>,
+    node: Arc<Node>,
     clock: TimeSource,
     store: Arc<Store>,
     links: Arc<Links>,
@@ -66,7 +66,7 @@ pub(crate) struct DataPlane {
 
 impl DataPlane {
     pub(crate) fn new(
-        node: Arc<Data>,
+        node: Arc<Node>,
         members: Arc<Members>,
         store: Arc<Store>,
         links: Arc<Links>,
@@ -92,7 +92,7 @@ impl DataPlane {
     }
 
     /// The data. Calls that have effects go through [`act`](Self::act).
-    pub(crate) fn node(&self) -> &Arc<Data> {
+    pub(crate) fn node(&self) -> &Arc<Node> {
         &self.node
     }
 

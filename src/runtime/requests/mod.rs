@@ -23,7 +23,7 @@ use std::sync::{Arc, Weak};
 use bytes::Bytes;
 use netdb_config::CounterMode;
 use netdb_core::placement::{Keyspace, PartitionId};
-use netdb_node::Data;
+use netdb_node::Node;
 use netdb_node::replication::RowLimits;
 use netdb_node::request::{Consistency, Reply, Request, RequestError};
 use netdb_node::transfer::{TransferError, TransferReply, TransferRequest};
@@ -44,7 +44,7 @@ use wait_queue::Crowds;
 /// What all requests of one node share.
 pub(crate) struct RequestPath {
     plane: Arc<DataPlane>,
-    node: Arc<Data>,
+    node: Arc<Node>,
     profile: Arc<NodeProfile>,
     settings: Arc<LiveSettings>,
     store: Arc<Store>,

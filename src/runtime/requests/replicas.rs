@@ -189,7 +189,7 @@ impl Requests<'_> {
         self.ask_owner(owner, Request::Progress { partition, on_disk })
     }
 
-    /// Begins [the wait](netdb_node::Data::wait_for_writes). Dropping the result ends it.
+    /// Begins [the wait](netdb_node::Node::wait_for_writes). Dropping the result ends it.
     pub(super) fn wait_for_writes(
         self,
         copy: (Holder, PartitionId),

@@ -9,7 +9,7 @@ use netdb_config::{Config, Network};
 use netdb_core::clock::NodeId;
 use netdb_gossip::membership::{Identity, Input, Membership, Params};
 use netdb_gossip::wire::DatagramSealer;
-use netdb_node::Data;
+use netdb_node::Node;
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 
@@ -43,7 +43,7 @@ use crate::upgrade::lookout::Lookout;
 struct Base {
     profile: Arc<NodeProfile>,
     settings: Arc<LiveSettings>,
-    node: Arc<Data>,
+    node: Arc<Node>,
     store: Arc<Store>,
     members: Arc<Members>,
     seeds: Arc<Seeds>,

@@ -9,7 +9,7 @@ use netdb_config::log::info;
 use netdb_core::placement::{Keyspace, Profile as Member};
 use netdb_disk::quarantine_of;
 use netdb_node::replication::SyncParams;
-use netdb_node::{Data, DataParams, MemberParams};
+use netdb_node::{MemberParams, Node, NodeParams};
 use netdb_store::Options;
 use netdb_store::engine::Engine;
 
@@ -31,7 +31,7 @@ use crate::system::memory;
 pub(super) struct Opened {
     pub store: Store,
     pub opening: Opening,
-    pub node: Data,
+    pub node: Node,
     pub clock: TimeSource,
 }
 
@@ -63,7 +63,7 @@ pub(super) fn open_store(
     let engine = Arc::new(FailStopEngine::new(engine, disk.clone()));
     engine.look();
     let shared: Arc<dyn Engine> = engine.clone();
-    let mut data = Data::open_behind(disk.gate(), &params, &shared, rand::make_rng(), clock.now())
+    let mut data = Node::open_behind(disk.gate(), &params, &shared, rand::make_rng(), clock.now())
         .map_err(|error| StartError::Storage(error.to_string()))?;
     data.copies()
         .allow_values(value_bytes_within(config.argument_max));
@@ -96,14 +96,14 @@ pub(super) fn open_store(
     })
 }
 
-fn data_params(config: &Config, profile: &NodeProfile) -> DataParams {
+fn data_params(config: &Config, profile: &NodeProfile) -> NodeParams {
     let keyspace = Keyspace {
         partitions: config.cluster.partitions,
         hash_seed: config.cluster.hash_seed,
         key_placement: profile.fingerprint.key_placement(),
     };
     let partitions = u64::from(config.cluster.partitions).max(1);
-    DataParams {
+    NodeParams {
         me: profile.id,
         member: MemberParams {
             profile: Member {

@@ -12,7 +12,7 @@ use std::time::Duration;
 use netdb_config::log::warn;
 use netdb_core::clock::NodeId;
 use netdb_gossip::wire::{BatchPacker, WireError};
-use netdb_node::Data;
+use netdb_node::Node;
 use netdb_node::replication::PeerMessage;
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::{Mutex as AsyncMutex, Notify};
@@ -192,7 +192,7 @@ impl Links {
     /// single request is not delayed.
     pub(crate) async fn run_flusher(
         self: Arc<Self>,
-        node: Arc<Data>,
+        node: Arc<Node>,
         requests_waiting: impl Fn() -> usize,
     ) {
         loop {
@@ -205,7 +205,7 @@ impl Links {
     }
 
     /// Writes what waits, as far as that takes no time.
-    pub(crate) fn write_queued(&self, node: &Data) {
+    pub(crate) fn write_queued(&self, node: &Node) {
         for outgoing in self.take_queued() {
             outgoing.flush_or_hand_over(&|| _ = node.copies().flush());
         }

@@ -11,7 +11,7 @@ use netdb_core::clock::NodeId;
 use netdb_core::protocol::ReleaseTooOld;
 use netdb_gossip::membership::ClusterCard;
 use netdb_gossip::wire::NodeAnswer;
-use netdb_node::Data;
+use netdb_node::Node;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
@@ -29,7 +29,7 @@ const INQUIRY_PAUSE: Duration = Duration::from_secs(1);
 /// Answers inquiries, and looks for older members.
 pub(crate) struct Lookout {
     members: Arc<Members>,
-    node: Arc<Data>,
+    node: Arc<Node>,
     seeds: Arc<Seeds>,
     links: Arc<Links>,
     stopping: CancellationToken,
@@ -38,7 +38,7 @@ pub(crate) struct Lookout {
 impl Lookout {
     pub(crate) fn new(
         members: Arc<Members>,
-        node: Arc<Data>,
+        node: Arc<Node>,
         seeds: Arc<Seeds>,
         links: Arc<Links>,
         stopping: CancellationToken,

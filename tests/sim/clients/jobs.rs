@@ -17,7 +17,7 @@ use netdb_node::replication::{
     CollectionRead, CollectionWrite, Consistency, ConsistencyLevel, Durability, OrderedWrite,
     Reply, Request, ScoreCondition, Side,
 };
-use netdb_node::{Data, Draft};
+use netdb_node::{Draft, Node};
 use rand::RngExt;
 
 use crate::clients::{decode, encode};
@@ -154,7 +154,7 @@ fn items(reply: &Reply) -> Vec<u64> {
 }
 
 /// The items in a node's copy of a queue; none if it has no copy.
-fn stored(data: &Data, now: Now, profile: &Profile, (name, kind): Queue) -> Option<Vec<u64>> {
+fn stored(data: &Node, now: Now, profile: &Profile, (name, kind): Queue) -> Option<Vec<u64>> {
     let ask = CollectionRead::Page {
         from: 0,
         count: 10_000,

@@ -9,7 +9,7 @@ use netdb_node::change::{Change, OnlyIf, SetExpiry};
 use netdb_node::replication::{
     CollectionRead, CollectionWrite, OrderedWrite, PutMode, Reply, Request, Side,
 };
-use netdb_node::{Data, Draft};
+use netdb_node::{Draft, Node};
 
 use crate::checker::decisions::queue::LISTS;
 use crate::checker::decisions::{ACCOUNTS, Object, Step};
@@ -66,13 +66,13 @@ impl Keys {
     }
 
     /// The balances in a node's own copies, if it has all and does not take them for torn.
-    pub fn balances_at(&self, data: &Data, now: Now) -> Option<Vec<i64>> {
+    pub fn balances_at(&self, data: &Node, now: Now) -> Option<Vec<i64>> {
         let answered = |name: &String| data.has_untorn_copy_of(&self.key(name));
         let names = (0..ACCOUNTS).map(|number| Some(account(number)).filter(answered));
         names.map(|name| self.in_copy(data, now, &name?)).collect()
     }
 
-    fn in_copy(&self, data: &Data, now: Now, name: &str) -> Option<i64> {
+    fn in_copy(&self, data: &Node, now: Now, name: &str) -> Option<i64> {
         let (key, me) = (self.key(name), data.view().me);
         let reply =
             data.coordinator()
@@ -161,7 +161,7 @@ pub fn numbers(reply: &Reply) -> Vec<i64> {
 
 /// A script that a primary runs.
 pub struct Script<'a> {
-    pub data: &'a Data,
+    pub data: &'a Node,
     pub now: Now,
     pub draft: &'a mut Draft,
     pub keys: &'a Keys,

@@ -6,7 +6,7 @@ use netdb_core::machine::Now;
 use netdb_core::placement::PartitionId;
 use netdb_node::replication::{GroupMessage, PeerMessage, WithinGroup};
 use netdb_node::{
-    Data, Effect, FoundingReason, GroupNote, HandoverReason, LossReason, VoterChange,
+    Effect, FoundingReason, GroupNote, HandoverReason, LossReason, Node, VoterChange,
 };
 
 use crate::invariants::{self, Broken};
@@ -66,7 +66,7 @@ impl World {
         self.with_data(node, |data, now, effects| {
             data.step_decisions(now, effects);
         });
-        self.with_data(node, Data::apply_decisions);
+        self.with_data(node, Node::apply_decisions);
         let Some(process) = &mut self.nodes[node].process else {
             return;
         };
@@ -79,7 +79,7 @@ impl World {
     }
 
     /// Calls a node's data, and carries out the effects.
-    pub fn with_data(&mut self, node: usize, call: impl FnOnce(&Data, Now, &mut Vec<Effect>)) {
+    pub fn with_data(&mut self, node: usize, call: impl FnOnce(&Node, Now, &mut Vec<Effect>)) {
         self.act(node, |process, now| {
             let mut effects = Vec::new();
             call(&process.data, now, &mut effects);

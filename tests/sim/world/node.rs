@@ -14,7 +14,7 @@ use netdb_gossip::membership::{
 };
 use netdb_gossip::timekeeping::Timekeeper;
 use netdb_node::replication::{Durability, PeerMessage, SyncParams};
-use netdb_node::{Data, DataParams, Effect, MemberParams, settled_in};
+use netdb_node::{Effect, MemberParams, Node, NodeParams, settled_in};
 use netdb_store::engine::{Engine, Simulated};
 use netdb_store::{Partition, verify};
 use rand::rngs::SmallRng;
@@ -40,7 +40,7 @@ pub struct Actions {
 /// The process of a node.
 pub struct Process {
     pub membership: Membership,
-    pub data: Data,
+    pub data: Node,
     /// Keeps the node's time, if members agree on the time.
     pub time: Option<Timekeeper>,
     /// When it started.
@@ -209,8 +209,8 @@ impl Host {
     }
 
     /// Opens the data on the node's disk.
-    pub fn open(&self, now: Now, profile: &Profile, rng: &mut SmallRng) -> Data {
-        let data_params = DataParams {
+    pub fn open(&self, now: Now, profile: &Profile, rng: &mut SmallRng) -> Node {
+        let data_params = NodeParams {
             me: self.id,
             member: MemberParams {
                 profile: placement::Profile::new(self.id, &self.id.to_string())
@@ -234,7 +234,7 @@ impl Host {
         }
         let engine = self.storage();
         let data_rng = SmallRng::seed_from_u64(rng.next_u64());
-        Data::open(&data_params, &engine, data_rng, now).expect("a readable disk")
+        Node::open(&data_params, &engine, data_rng, now).expect("a readable disk")
     }
 
     /// Ends the process in order.

@@ -9,9 +9,9 @@ use netdb_replication::{PeerMessage, Request};
 use netdb_store::Partition;
 
 use crate::cluster::member::persisted_state::PersistedState;
-use crate::{Data, Effect};
+use crate::{Effect, Node};
 
-impl Data {
+impl Node {
     /// The requests that this node has decided with a write since the last call, each with its dot
     /// and the clock after it.
     pub fn take_decisions(&self) -> Vec<(Request, Dot, Clock)> {

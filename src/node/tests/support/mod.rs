@@ -15,7 +15,7 @@ use netdb_replication::{
 use netdb_store::Options;
 use netdb_store::engine::Engine;
 
-use crate::{Data, DataParams, Effect, MemberParams, Note, settled};
+use crate::{Effect, MemberParams, Node, NodeParams, Note, settled};
 
 /// The wall clock at the start of a test, in milliseconds since the Unix epoch.
 pub(super) const START_MS: u64 = 1_000_000;
@@ -29,8 +29,8 @@ pub(super) fn at(ms: u64) -> Now {
 }
 
 /// A node with one partition and no limits of its own.
-pub(crate) fn params(me: NodeId) -> DataParams {
-    DataParams {
+pub(crate) fn params(me: NodeId) -> NodeParams {
+    NodeParams {
         me,
         member: MemberParams {
             profile: Profile::new(me, &me.to_string()),
@@ -51,7 +51,7 @@ pub(crate) fn params(me: NodeId) -> DataParams {
 }
 
 /// `node` reaches `peer` and finds itself in sync: it no longer counts as just started.
-pub(super) fn meet(node: &Data, peer: NodeId) {
+pub(super) fn meet(node: &Node, peer: NodeId) {
     node.cluster().reach(at(0), [peer].into(), &mut Vec::new());
     node.anti_entropy()
         .handle(&mut Call::new(at(0), &mut Vec::new()), Input::Same(peer));
@@ -67,7 +67,7 @@ pub(crate) fn remembering<E: Engine + 'static>(engine: E, members: &[NodeId]) ->
 /// test file adds. Nodes have the ids 1, 2, 3 and so on, unless a test sorts them.
 pub(super) struct TestCluster<X = ()> {
     /// `None`: the node is stopped.
-    pub(super) nodes: Vec<Option<Data>>,
+    pub(super) nodes: Vec<Option<Node>>,
     pub(super) ids: Vec<NodeId>,
     pub(super) elapsed: Duration,
     /// The messages under way, each with its sender and its receiver.
@@ -89,7 +89,7 @@ pub(super) fn id(at: usize) -> NodeId {
 }
 
 impl<X> TestCluster<X> {
-    pub(super) fn of(nodes: impl IntoIterator<Item = Data>, extra: X) -> Self {
+    pub(super) fn of(nodes: impl IntoIterator<Item = Node>, extra: X) -> Self {
         let nodes: Vec<_> = nodes.into_iter().map(Some).collect();
         Self {
             ids: (0..nodes.len()).map(id).collect(),
@@ -109,7 +109,7 @@ impl<X> TestCluster<X> {
         at(self.elapsed.as_millis() as u64)
     }
 
-    pub(super) fn node(&self, at: usize) -> &Data {
+    pub(super) fn node(&self, at: usize) -> &Node {
         self.nodes[at].as_ref().expect("it runs")
     }
 
@@ -122,7 +122,7 @@ impl<X> TestCluster<X> {
     pub(super) fn call<T>(
         &mut self,
         at: usize,
-        step: impl FnOnce(&Data, Now, &mut Vec<Effect>) -> T,
+        step: impl FnOnce(&Node, Now, &mut Vec<Effect>) -> T,
     ) -> T {
         let mut effects = Vec::new();
         let done = step(self.node(at), self.now(), &mut effects);
