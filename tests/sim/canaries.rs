@@ -463,7 +463,7 @@ fn a_voter_that_has_forgotten_is_admitted_anew() {
 
 /// It gets the roster and the data, and then loses its links before it has found the group.
 #[test]
-fn a_wiped_node_does_not_decide_by_the_rules_without_a_group() {
+fn a_wiped_node_does_not_decide_alone() {
     let held = play("wiped", quiet(), |world| {
         let ([_, node, _], disk) = (world.cast(), Disk::Wiped);
         world.net.leak = Some(Leak(Some(node), |message| {

@@ -386,7 +386,7 @@ fn without_a_majority_numbers_are_given_twice() {
         jobs: 4,
         ..Profile::decisions(3)
     };
-    assert!(is_seen(&profile, 2, "numbers_are_unique_and_in_order"));
+    assert!(is_seen(&profile, 1, "numbers_are_unique_and_in_order"));
 }
 
 #[test]
@@ -484,7 +484,7 @@ fn without_waiting_for_slow_disks_confirmed_writes_are_lost() {
 fn without_a_flush_confirmed_writes_are_lost() {
     let mut profile = Profile::slow_disks();
     profile.options.mutation = Some(InjectedFault::NeverFlush);
-    assert!(is_seen(&profile, 1, "no_forced_write_is_forgotten"));
+    assert!(is_seen(&profile, 12, "no_forced_write_is_forgotten"));
 }
 
 /// Squalls are used to find broken rules, so they must hold when no rule is broken.

@@ -20,7 +20,7 @@ const CAUGHT: [(InjectedFault, u64); 27] = [
     (InjectedFault::ReuseActorAfterDiskLoss, 0),
     (InjectedFault::PushClaimsItsContext, 0),
     (InjectedFault::PushWithoutSiblings, 0),
-    (InjectedFault::ClientContextEntersClock, 0),
+    (InjectedFault::ClientContextEntersClock, 1),
     (InjectedFault::DeltaCoversWholeClock, 0),
     (InjectedFault::DeltaOfTwoSnapshots, 0),
     (InjectedFault::MergeDropsLosers, 0),
@@ -28,21 +28,21 @@ const CAUGHT: [(InjectedFault, u64); 27] = [
     (InjectedFault::ForgottenDotsAreVoid, 0),
     (InjectedFault::DeleteWithoutDot, 0),
     (InjectedFault::PruneDeadActors, 0),
-    (InjectedFault::CommitClockBeforeRows, 12),
+    (InjectedFault::CommitClockBeforeRows, 26),
     (InjectedFault::ReuseActorAfterDrop, 0),
-    (InjectedFault::CloseWithoutFreeze, 10),
-    (InjectedFault::StripUpToMaximum, 1),
+    (InjectedFault::CloseWithoutFreeze, 44),
+    (InjectedFault::StripUpToMaximum, 0),
     (InjectedFault::FillUpToMaximum, 0),
-    (InjectedFault::FullSyncWithoutRows, 0),
+    (InjectedFault::FullSyncWithoutRows, 3),
     (InjectedFault::LiveSetOfDigestOnly, 2),
     (InjectedFault::MergeClockBeforeRows, 0),
     (InjectedFault::AcceptStaleWholeClock, 0),
     (InjectedFault::FullSyncRowsBeforeEnd, 4),
-    (InjectedFault::DeltaSplitsKey, 0),
+    (InjectedFault::DeltaSplitsKey, 3),
     (InjectedFault::TakeOverSumsTooEarly, 13),
-    (InjectedFault::WriteMissesArrivingRows, 7),
-    (InjectedFault::DeleteClaimsUnseenWrites, 21),
-    (InjectedFault::DeleteRangeTooEarly, 80),
+    (InjectedFault::WriteMissesArrivingRows, 1),
+    (InjectedFault::DeleteClaimsUnseenWrites, 28),
+    (InjectedFault::DeleteRangeTooEarly, 24),
 ];
 
 /// A mutation that the simulator need not catch.
@@ -146,7 +146,7 @@ fn tell(mutation: InjectedFault, catch: &Catch) {
 #[test]
 fn dropping_on_hope_is_caught() {
     let mutation = InjectedFault::DropUnconfirmedCopy;
-    for (drops_watched, seed) in [(true, 0), (false, 7)] {
+    for (drops_watched, seed) in [(true, 0), (false, 10)] {
         let profile = |mutation| Profile {
             drops_watched,
             ..Profile::resharding(mutation)
