@@ -85,7 +85,7 @@ fn folders_form_no_circles() {
 
 #[test]
 fn types_own_their_state() {
-    assert_none(types::violations(&SOURCES, types::BEING_CUT));
+    assert_none(types::violations(&SOURCES));
 }
 
 #[test]

@@ -88,10 +88,7 @@ fn a_type_with_too_many_methods_is_found() {
         let methods = "fn f(&self, _: impl Fn() -> u8) { fn nested() {} }".repeat(count);
         let inherent = format!("impl<T: Into<u8>> Big<T> where T: Copy {{ {methods} }}");
         let other = "impl Big { const fn new() {} } impl Drop for Big { fn drop(&mut self) {} }";
-        violations(
-            &sources(&[("lua/a.rs", &inherent), ("lua/b.rs", other)]),
-            &[],
-        )
+        violations(&sources(&[("lua/a.rs", &inherent), ("lua/b.rs", other)]))
     };
     assert_eq!(found(METHODS_MAX - 1), [""; 0]);
     assert!(found(METHODS_MAX)[0].contains("lua::Big has 81 methods"));
@@ -101,7 +98,7 @@ fn a_type_with_too_many_methods_is_found() {
 fn a_type_in_too_many_files_is_found() {
     let found = |count| {
         let file = |n| Source::new(&format!("lua/f{n}.rs"), "impl Wide { fn f() {} }");
-        violations(&(0..count).map(file).collect::<Vec<_>>(), &[])
+        violations(&(0..count).map(file).collect::<Vec<_>>())
     };
     assert_eq!(found(FILES_MAX), [""; 0]);
     assert!(found(FILES_MAX + 1)[0].contains("in 11 files"));
@@ -111,7 +108,7 @@ fn a_type_in_too_many_files_is_found() {
 fn methods_in_another_folder_are_found() {
     let found = |path| {
         let methods = (path, "impl super::Far { fn f() {} }");
-        violations(&sources(&[("lua/a/mod.rs", "enum Far {}"), methods]), &[])
+        violations(&sources(&[("lua/a/mod.rs", "enum Far {}"), methods]))
     };
     assert_eq!(found("lua/a/more.rs"), [""; 0]);
     for path in ["lua/b.rs", "lua/b/mod.rs", "lua/a/inner/mod.rs"] {
@@ -121,7 +118,7 @@ fn methods_in_another_folder_are_found() {
 
 #[test]
 fn only_plain_data_shows_its_fields() {
-    let found = |text| violations(&sources(&[("lua/a.rs", text)]), &[]).len();
+    let found = |text| violations(&sources(&[("lua/a.rs", text)])).len();
     for planted in [
         "struct S { pub a: u8, b: u8 }",
         "struct S { pub a: u8, #[doc(hidden)] pub(crate) b: u8 }",
@@ -148,17 +145,15 @@ fn only_plain_data_shows_its_fields() {
 }
 
 #[test]
-fn exceptions_excuse_only_what_they_name() {
-    let found = |path, name: &str, being_cut: &[&str]| {
+fn only_the_adapters_and_the_partition_are_exempt() {
+    let found = |path, name: &str| {
         let text = format!("struct {name} {{ pub a: A, b: B }}");
-        violations(&sources(&[(path, &text)]), being_cut).len()
+        violations(&sources(&[(path, &text)])).len()
     };
-    assert_eq!(found("embed/a.rs", "Adapter", &[]), 0);
-    assert_eq!(found("store/a.rs", "Partition", &[]), 0);
-    assert_eq!(found("store/a.rs", "Partitions", &[]), 1);
-    assert_eq!(found("lua/a.rs", "Partition", &[]), 1);
-    assert_eq!(found("lua/a.rs", "S", &["lua::"]), 0);
-    assert_eq!(found("lua/a.rs", "S", &["lua::", "resp::"]), 1);
+    assert_eq!(found("embed/a.rs", "Adapter"), 0);
+    assert_eq!(found("store/a.rs", "Partition"), 0);
+    assert_eq!(found("store/a.rs", "Partitions"), 1);
+    assert_eq!(found("lua/a.rs", "Partition"), 1);
 }
 
 #[test]

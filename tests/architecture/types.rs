@@ -19,9 +19,6 @@ const EXEMPT: &[&str] = &[
     "store::Partition ",
 ];
 
-/// Like `EXEMPT`, while these types are being cut. An entry that excuses nothing fails the test.
-pub const BEING_CUT: &[&str] = &[];
-
 /// Types through which a shared reference can change a field, apart from the atomics.
 const LOCKS: &[&str] = &[
     "Mutex", "RwLock", "Cell", "RefCell", "OnceCell", "OnceLock", "ArcSwap",
@@ -52,21 +49,15 @@ struct Field<'a> {
     kind: &'a [Token],
 }
 
-/// Violations that `being_cut` does not excuse, and entries of `being_cut` that excuse nothing.
-pub fn violations(sources: &[Source], being_cut: &[&str]) -> Vec<String> {
+/// One sentence for each violation.
+pub fn violations(sources: &[Source]) -> Vec<String> {
     let mut wrong = Vec::new();
     for (name, it) in read_types(sources) {
         let faults = [it.excess(), it.scattering(), it.exposure()];
         wrong.extend(faults.iter().flatten().map(|why| format!("{name} {why}")));
     }
-    let excuses = |list: &[&str], line: &str| list.iter().any(|it| line.starts_with(it));
-    let is_needless = |entry: &&&str| !wrong.iter().any(|line| line.starts_with(**entry));
-    let needless = being_cut.iter().filter(is_needless);
-    let needless: Vec<String> = needless
-        .map(|entry| format!("`{entry}` keeps the rules: remove it from BEING_CUT"))
-        .collect();
-    wrong.retain(|line| !excuses(EXEMPT, line) && !excuses(being_cut, line));
-    [wrong, needless].concat()
+    wrong.retain(|line| !EXEMPT.iter().any(|name| line.starts_with(name)));
+    wrong
 }
 
 impl Type<'_> {
