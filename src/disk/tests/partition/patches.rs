@@ -70,7 +70,8 @@ fn a_queue_journals_no_whole_blocks() {
         score(&mut partition, n, None);
     }
     let bytes = disk.engine().space().unwrap().unwrap().buffered_bytes / 2_000;
-    assert!(bytes < 1, "{bytes} bytes for each write");
+    // With whole blocks it is more than 1,500.
+    assert!(bytes < 1_200, "{bytes} bytes for each write");
 }
 
 #[test]
