@@ -131,9 +131,10 @@ class Session:
             code = str(error).split()[0]
             self.note_failure(code)
             return None, None if code in UNCERTAIN else False
-        except OSError:
+        except OSError as error:
             self.client = None
-            self.note_failure("connection lost" if sent else "connection refused")
+            cause = "connection lost" if sent else "connection refused"
+            self.note_failure("no answer" if isinstance(error, TimeoutError) else cause)
             return None, None if sent else False
         self.seen[kind].append((sent, time.monotonic()))
         return answer, True

@@ -10,7 +10,8 @@ import subprocess
 import time
 
 START_WAIT = 90  # seconds until a node is ready, and until all see each other; a busy machine needs some
-ANSWER_WAIT = 15  # seconds; longer than a node lets any request wait
+# Seconds. A client must not give up before its node: a late reply to a pop would lose its job.
+ANSWER_WAIT = 90
 # Below the ports of outgoing connections, which could take that of a stopped node, and above those of
 # `cargo test`, whose nodes dial the addresses that a sample remembers.
 PORTS = range(20_000, 30_000)

@@ -146,6 +146,7 @@ class Upgrade:
         unexcused = again - collections.Counter(self.clients.all("popped last"))
         self.check(not unexcused, f"jobs came again after their delivery was reported: {list(unexcused)}")
         errors = collections.Counter(self.clients.all("errors"))
+        self.check(not errors["no answer"], f"a command got no answer in {nodes.ANSWER_WAIT} s")
         self.figures |= {
             "commands done": sum(len(self.clients.served(kind)) for kind in SERVICES),
             "errors": ", ".join(f"{count} {kind}" for kind, count in sorted(errors.items())),
