@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use netdb_core::clock::NodeId;
 use netdb_node::request::{
     Consistency, ConsistencyLevel, Durability, Reply, Request, RequestError,
 };
@@ -41,6 +42,42 @@ pub trait SystemRecord: Sized + Send + Sync + 'static {
     /// What the mirror adds up and looks up. It is the same at every call.
     fn facts(&self) -> RecordFacts {
         RecordFacts::default()
+    }
+}
+
+/// A record that is the plain value of its key: of concurrent writes, one holds.
+pub trait ValueRecord: Sized + Send + Sync + 'static {
+    /// The beginning of the keys of such records.
+    const PREFIX: &'static str;
+
+    /// The value that is stored.
+    fn encode(&self) -> Bytes;
+
+    /// The record in a value; none if this release cannot read the value.
+    fn decode(value: &[u8]) -> Option<Self>;
+
+    /// What the mirror adds up and looks up.
+    fn record_facts(&self) -> RecordFacts {
+        RecordFacts::default()
+    }
+}
+
+impl<R: ValueRecord> SystemRecord for R {
+    const PREFIX: &'static str = <R as ValueRecord>::PREFIX;
+
+    fn request(key: Bytes) -> Request {
+        Request::Find { key }
+    }
+
+    fn of_reply(reply: Reply) -> Result<Option<Self>, RequestError> {
+        match reply {
+            Reply::Value(value) => Ok(value.and_then(|value| R::decode(&value))),
+            other => Err(failure(other)),
+        }
+    }
+
+    fn facts(&self) -> RecordFacts {
+        self.record_facts()
     }
 }
 
@@ -154,7 +191,7 @@ impl<R: SystemRecord> SystemMirror<R> {
     /// a table without users lets everybody in.
     pub(super) async fn by_name(&self, node: &Handle) -> Result<Mirrored<R>, RequestError> {
         self.read_stale(node).await?;
-        Ok(self.state.lock().records.by_name().clone())
+        Ok(self.as_last_read())
     }
 
     /// One record, as all reachable members together have it.
@@ -179,11 +216,8 @@ impl<R: SystemRecord> SystemMirror<R> {
         if node.requests().system_data() == SystemData::Nowhere {
             return Ok(None);
         }
-        let mut names = BTreeSet::new();
-        for member in node.requests().ahead_in_system().await? {
-            names.extend(Self::names(|request| node.requests().ask_owner(member, request)).await?);
-        }
-        for name in names {
+        let ahead = node.requests().ahead_in_system().await?;
+        for name in Self::names_on(node, &ahead).await? {
             // All copies are merged, so a member that has missed a deletion brings nothing back.
             if let Some(record) = self.ask_all(node, &name).await?.filter(&is_wanted) {
                 return Ok(Some(record));
@@ -199,13 +233,7 @@ impl<R: SystemRecord> SystemMirror<R> {
 
     /// All records in this node's copy. This waits for no other reader, and leaves the mirror as it is.
     pub(super) async fn read_copy(node: &Handle) -> Result<Mirrored<R>, RequestError> {
-        let names =
-            Self::names(|request| submit(node, node.settings().consistency(), request)).await?;
-        let mut records = BTreeMap::new();
-        for names in names.chunks(RECORDS_AT_ONCE) {
-            records.extend(Self::read_many(node, ConsistencyLevel::One, names).await?);
-        }
-        Ok(records)
+        Self::read_own(node, &Self::own_names(node).await?).await
     }
 
     /// Adds what reachable members have and this node's copy still lacks. If none is ahead, this
@@ -221,26 +249,18 @@ impl<R: SystemRecord> SystemMirror<R> {
             return self.read_stale(node).await.map(|()| true);
         }
         let before = self.state.lock().changes;
-        let mut names: BTreeSet<Bytes> = BTreeSet::new();
-        names.extend(
-            Self::names(|request| submit(node, node.settings().consistency(), request)).await?,
-        );
-        for member in &ahead {
-            names.extend(Self::names(|request| node.requests().ask_owner(*member, request)).await?);
-        }
-        let names: Vec<Bytes> = names.into_iter().collect();
-        let mut records: Mirrored<R> = BTreeMap::new();
-        for names in names.chunks(RECORDS_AT_ONCE) {
-            records.extend(Self::read_many(node, ConsistencyLevel::One, names).await?);
-            for member in &ahead {
-                let ask = |name: &Bytes| {
-                    node.requests()
-                        .ask_owner(*member, R::request(Self::key_of(name)))
-                };
-                for (name, theirs) in Self::gather(names, ask).await? {
-                    let merged = records.get(&name).map(|own| Arc::new(merge(own, &theirs)));
-                    records.insert(name, merged.unwrap_or(theirs));
-                }
+        let mut names = Self::names_on(node, &ahead).await?;
+        names.extend(Self::own_names(node).await?);
+        let names = Vec::from_iter(names);
+        let mut records = Self::read_own(node, &names).await?;
+        for member in ahead {
+            let ask = |name: &Bytes| {
+                node.requests()
+                    .ask_owner(member, R::request(Self::key_of(name)))
+            };
+            for (name, theirs) in Self::gather(&names, ask).await? {
+                let merged = records.get(&name).map(|own| Arc::new(merge(own, &theirs)));
+                records.insert(name, merged.unwrap_or(theirs));
             }
         }
         let _alone = self.reading.lock().await;
@@ -274,11 +294,10 @@ impl<R: SystemRecord> SystemMirror<R> {
         let _alone = self.reading.lock().await;
         let is_here = Self::is_here(node);
         let stale = self.state.lock().stale.clone();
-        let names = match stale.contains_key(&None) {
-            true => {
-                Self::names(|request| submit(node, node.settings().consistency(), request)).await?
-            }
-            false => stale.keys().flatten().cloned().collect(),
+        let names = if stale.contains_key(&None) {
+            Self::own_names(node).await?
+        } else {
+            stale.keys().flatten().cloned().collect()
         };
         let mut read = Vec::new();
         for names in names.chunks(RECORDS_AT_ONCE) {
@@ -286,7 +305,7 @@ impl<R: SystemRecord> SystemMirror<R> {
             for _ in names {
                 tokio::task::consume_budget().await;
             }
-            read.extend(Self::read_many(node, ConsistencyLevel::One, names).await?);
+            read.extend(Self::read_own(node, names).await?);
         }
         let mut state = self.state.lock();
         for name in stale.keys() {
@@ -302,6 +321,20 @@ impl<R: SystemRecord> SystemMirror<R> {
             .stale
             .retain(|name, change| !is_here || stale.get(name) != Some(change));
         Ok(())
+    }
+
+    /// The names in this node's copy.
+    async fn own_names(node: &Handle) -> Result<Vec<Bytes>, RequestError> {
+        Self::names(|request| submit(node, node.settings().consistency(), request)).await
+    }
+
+    /// The names that any of these members has.
+    async fn names_on(node: &Handle, members: &[NodeId]) -> Result<BTreeSet<Bytes>, RequestError> {
+        let mut names = BTreeSet::new();
+        for member in members {
+            names.extend(Self::names(|request| node.requests().ask_owner(*member, request)).await?);
+        }
+        Ok(names)
     }
 
     async fn names(ask: impl Fn(Request) -> Submitted) -> Result<Vec<Bytes>, RequestError> {
@@ -329,24 +362,23 @@ impl<R: SystemRecord> SystemMirror<R> {
         R::of_reply(Self::ask(node, level, name).wait().await)
     }
 
-    async fn read_many(
-        node: &Handle,
-        level: ConsistencyLevel,
-        names: &[Bytes],
-    ) -> Result<Vec<(Bytes, Arc<R>)>, RequestError> {
-        Self::gather(names, |name| Self::ask(node, level, name)).await
+    async fn read_own(node: &Handle, names: &[Bytes]) -> Result<Mirrored<R>, RequestError> {
+        Self::gather(names, |name| Self::ask(node, ConsistencyLevel::One, name)).await
     }
 
-    /// Asks for all these records at once, and returns those that exist.
+    /// Asks for these records, [many at once](RECORDS_AT_ONCE), and returns those that exist.
     async fn gather(
         names: &[Bytes],
         ask: impl Fn(&Bytes) -> Submitted,
-    ) -> Result<Vec<(Bytes, Arc<R>)>, RequestError> {
-        let asked: Vec<_> = names.iter().map(ask).collect();
-        let mut read = Vec::new();
-        for (name, asked) in names.iter().zip(asked) {
-            let record = R::of_reply(asked.wait().await)?;
-            read.extend(record.map(|record| (name.clone(), Arc::new(record))));
+    ) -> Result<Mirrored<R>, RequestError> {
+        let mut read = BTreeMap::new();
+        for names in names.chunks(RECORDS_AT_ONCE) {
+            let asked: Vec<_> = names.iter().map(&ask).collect();
+            for (name, asked) in names.iter().zip(asked) {
+                if let Some(record) = R::of_reply(asked.wait().await)? {
+                    read.insert(name.clone(), Arc::new(record));
+                }
+            }
         }
         Ok(read)
     }
@@ -368,6 +400,25 @@ pub(super) fn submit_to_all(node: &Handle, durability: Durability, request: Requ
         ..node.settings().consistency()
     };
     submit(node, level, request)
+}
+
+/// Begins to set a record on all reachable members, or to delete it there.
+pub(super) fn begin_write<R: ValueRecord>(
+    node: &Handle,
+    durability: Durability,
+    name: &[u8],
+    record: Option<&R>,
+) -> Submitted {
+    let (key, context) = (SystemMirror::<R>::key_of(name), None);
+    let request = match record.map(R::encode) {
+        Some(value) => Request::Put {
+            key,
+            value,
+            context,
+        },
+        None => Request::Delete { key, context },
+    };
+    submit_to_all(node, durability, request)
 }
 
 /// The number or other value in a word of a record.

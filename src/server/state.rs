@@ -83,7 +83,6 @@ impl Default for ServerLimits {
 }
 
 /// The parts of a server. Each guards its own state.
-#[derive(Debug)]
 pub struct ServerState {
     /// The commands that this server was given.
     pub table: &'static CommandTable,
@@ -124,7 +123,6 @@ pub struct ServerState {
 }
 
 /// A client's entry in the list; dropping it removes the client, however its task ended.
-#[derive(Debug)]
 pub struct Registration {
     shared: Arc<ServerState>,
     record: Arc<ClientRecord>,

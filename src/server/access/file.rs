@@ -12,11 +12,10 @@ use netdb_node::request::RequestError;
 use netdb_runtime::{Handle, UsersFile};
 use tokio::task::spawn_blocking;
 
-use super::Access;
 use super::file_users::FileUsers;
-use super::records::{self, UserRecord};
 use super::table::{Users, change_all};
 use super::user::User;
+use super::{Access, records};
 use crate::failure::Failure;
 use crate::spec::CommandTable;
 use crate::state::ServerState;
@@ -55,11 +54,7 @@ impl Access {
         let default = records::stored(self.table, node, USER_DEFAULT.as_bytes()).await?;
         if default.record.is_none() {
             for (name, user) in first.in_order() {
-                let read = records::stored(self.table, node, name).await?;
-                if read.record.is_none() {
-                    let record = UserRecord::Founding(User::clone(user));
-                    records::replace(node, name, read, &record).await?;
-                }
+                records::found(self.table, node, name, User::clone(user)).await?;
             }
         }
         // From here on the table is made without the file, so the mirror must have its users.

@@ -8,12 +8,13 @@ use std::time::Duration;
 
 use netdb_config::Password;
 use netdb_config::log::{debug, info};
+use netdb_core::object::Object;
 use netdb_node::request::RequestError;
 use netdb_runtime::{Handle, SystemData, aside};
 use tokio::time::timeout;
 
 use super::identity::UserSource;
-use super::records::{self, UserVersions};
+use super::records;
 use super::sessions::end_sessions;
 use super::spreading::catch_up;
 use super::table::require_password;
@@ -54,7 +55,7 @@ async fn refresh(node: &Handle, shared: &ServerState) -> Result<bool, RequestErr
     // Other members may take long to answer.
     catch_up(node, shared).await?;
     let (source, reach) = (UserSource::of(node), node.requests().system_reach());
-    let is_asked = access.mirror.ask_others(node, UserVersions::merge).await?;
+    let is_asked = access.mirror.ask_others(node, Object::merge).await?;
     let mut all = access.remake(source);
     if is_asked && !access.doubt.is_over() {
         // Only now: the clients that this lets in must find the new table.
@@ -66,7 +67,7 @@ async fn refresh(node: &Handle, shared: &ServerState) -> Result<bool, RequestErr
         return Ok(false);
     }
     let is_founded = access.found_file(node).await?;
-    let new_password = access.new_password.get();
+    let new_password = *access.new_password.lock();
     if is_founded && new_password.is_some() {
         adopt_password(node, shared, new_password).await;
         return Ok(false);
@@ -88,7 +89,7 @@ async fn adopt_password(node: &Handle, shared: &ServerState, password: Option<Pa
             "the new password is not on all members yet"
         );
     }
-    shared.access.new_password.set(None);
+    *shared.access.new_password.lock() = None;
     if let Some(program) = node.settings().program() {
         aside(true, || program.record_password());
     }

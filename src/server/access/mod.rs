@@ -13,7 +13,6 @@ pub mod file_users;
 mod following;
 pub(super) mod identity;
 mod log;
-mod new_password;
 mod patterns;
 mod records;
 mod refusals;
@@ -26,6 +25,7 @@ mod tests;
 pub(crate) mod turn_refusals;
 pub mod user;
 
+use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -37,22 +37,22 @@ use netdb_node::request::RequestError;
 use netdb_runtime::{Counter, Handle, Limiter, SystemData};
 use parking_lot::{Mutex, RwLock};
 
-use self::new_password::NewPassword;
 use super::connection::session::Session;
 use super::failure::Failure;
 use super::spec::{CommandFlags, CommandTable, Context, Spec};
 use doubt::Doubt;
 use file_users::FileOfNode;
-pub use following::follow;
 use identity::{EarlyLogin, Principal, UNSURE, UserSource};
 use log::RefusalLog;
 use records::UserMirror;
 use rights::CommandCall;
+use user::User;
+
+pub use following::follow;
 pub use sessions::check_subscribed;
 pub(crate) use spreading::adopt_change;
 pub use table::Users;
 pub use table::{change, require_password};
-use user::User;
 
 /// The first words are Redis's, which clients and people search for. The rest says what helps here.
 pub(super) const DENIED: &str = "DENIED Redis is running in protected mode because protected mode \
@@ -73,7 +73,10 @@ pub struct Access {
     /// This node's own settings, which `CONFIG SET` may change.
     settings: RwLock<ClientAccess>,
     file: FileOfNode,
-    new_password: NewPassword,
+    /// A password that the operator has changed since the node's last start. It holds on this node
+    /// from its first client on, and becomes the cluster's as soon as that can be written.
+    new_password: Mutex<Option<Password>>,
+
     mirror: Arc<UserMirror>,
     /// What the records in the mirror mean.
     users: RwLock<Arc<Users>>,
@@ -143,10 +146,15 @@ impl Access {
                 is_prompt: true,
                 ..Principal::new(&name, &Arc::new(User::unlimited(table, None)))
             },
-            users: RwLock::new(Arc::new(Users::of_settings(table, &settings))),
+            users: RwLock::new(Arc::new(Users::with_default(
+                table,
+                BTreeMap::new(),
+                settings.password,
+                UserSource::Settings,
+            ))),
             settings: RwLock::new(settings),
             file: FileOfNode::default(),
-            new_password: NewPassword::default(),
+            new_password: Mutex::default(),
             mirror: Arc::default(),
             making: Mutex::default(),
             enforced: Mutex::default(),

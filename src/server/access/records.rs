@@ -106,21 +106,10 @@ impl UserRecord {
     }
 }
 
-/// The versions of a user, as the system partition has them.
-#[derive(Debug)]
-pub(super) struct UserVersions(Object);
-
-impl UserVersions {
-    /// What two copies have together.
-    pub(super) fn merge(&self, other: &Self) -> Self {
-        Self(self.0.merge(&other.0))
-    }
-}
-
 /// The versions of all users, deleted ones too.
-pub(super) type UserMirror = SystemMirror<UserVersions>;
+pub(super) type UserMirror = SystemMirror<Object>;
 
-impl SystemRecord for UserVersions {
+impl SystemRecord for Object {
     const PREFIX: &'static str = "user:";
 
     fn request(key: Bytes) -> Request {
@@ -129,7 +118,7 @@ impl SystemRecord for UserVersions {
 
     fn of_reply(reply: Reply) -> Result<Option<Self>, RequestError> {
         match reply {
-            Reply::Object(object) => Ok(Some(Self(object))),
+            Reply::Object(object) => Ok(Some(object)),
             other => Err(failure(other)),
         }
     }
@@ -147,11 +136,10 @@ pub(super) struct Stored {
 
 impl Stored {
     /// What the versions mean together.
-    pub(super) fn of(table: &'static CommandTable, UserVersions(object): &UserVersions) -> Self {
-        let versions = object.versions.iter();
-        let versions = versions.map(|(_, version)| UserRecord::decode(table, &version.value));
-        let times = object.versions.iter();
-        let times = times.map(|(_, version)| UserRecord::remade_ms(&version.value));
+    pub(super) fn of(table: &'static CommandTable, object: &Object) -> Self {
+        let texts = || object.versions.iter().map(|(_, version)| &version.value);
+        let versions = texts().map(|text| UserRecord::decode(table, text));
+        let times = texts().map(|text| UserRecord::remade_ms(text));
         Self {
             record: UserRecord::resolved(versions),
             remade_ms: times.max().unwrap_or_default(),
@@ -187,6 +175,20 @@ pub(super) async fn replace(
         context: Some(read.context),
     };
     write(node, put).await
+}
+
+/// Stores a user of this node's settings or file, unless the cluster has a record of that name.
+pub(super) async fn found(
+    table: &'static CommandTable,
+    node: &Handle,
+    name: &[u8],
+    user: User,
+) -> Result<(), RequestError> {
+    let read = stored(table, node, name).await?;
+    if read.record.is_some() {
+        return Ok(());
+    }
+    replace(node, name, read, &UserRecord::Founding(user)).await
 }
 
 /// Removes the record of a user who was deleted long ago. Without a record nothing is left of him.

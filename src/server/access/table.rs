@@ -8,13 +8,14 @@ use std::task::{Context as TaskContext, Poll, Waker};
 
 use bytes::Bytes;
 use netdb_config::log::warn;
-use netdb_config::{ClientAccess, Password, USER_DEFAULT};
+use netdb_config::{Password, USER_DEFAULT};
+use netdb_core::object::Object;
 use netdb_node::request::RequestError;
 use netdb_runtime::{Handle, SystemData};
 
 use super::Access;
 use super::identity::{EarlyLogin, UserSource};
-use super::records::{self, Stored, UserMirror, UserRecord, UserVersions};
+use super::records::{self, Stored, UserMirror, UserRecord};
 use super::spreading::{catch_up, spread};
 use super::user::User;
 use crate::failure::Failure;
@@ -40,13 +41,8 @@ pub struct Users {
 }
 
 impl Users {
-    /// Only the user `default`, with the password of the settings.
-    pub(super) fn of_settings(table: &'static CommandTable, settings: &ClientAccess) -> Self {
-        let source = UserSource::Settings;
-        Self::with_default(table, BTreeMap::new(), settings.password, source)
-    }
-
-    fn with_default(
+    /// These users, and a user `default` with `password` if they include none.
+    pub(super) fn with_default(
         table: &'static CommandTable,
         mut by_name: BTreeMap<Bytes, Arc<User>>,
         password: Option<Password>,
@@ -128,8 +124,7 @@ impl Access {
             .settings()
             .program()
             .is_some_and(|program| program.has_new_password());
-        self.new_password
-            .set(self.settings.read().password.filter(|_| is_new));
+        *self.new_password.lock() = self.settings.read().password.filter(|_| is_new);
         self.doubt.begin(node.requests().system_reach());
     }
 
@@ -162,15 +157,16 @@ impl Access {
     }
 
     /// Makes the table of users, and returns their records.
-    fn take(&self, all: Mirrored<UserVersions>, source: UserSource) -> BTreeMap<Bytes, Stored> {
+    fn take(&self, all: Mirrored<Object>, source: UserSource) -> BTreeMap<Bytes, Stored> {
         let all: BTreeMap<_, _> = all
             .into_iter()
             .map(|(name, versions)| (name, Stored::of(self.table, &versions)))
             .collect();
+        let new_password = *self.new_password.lock();
         let users = all.iter().filter_map(|(name, stored)| {
             let mut user = stored.record.as_ref()?.user()?.clone();
-            if name == USER_DEFAULT {
-                self.new_password.give_to(&mut user);
+            if name == USER_DEFAULT && new_password.is_some() {
+                user.set_password(new_password);
             }
             Some((name.clone(), Arc::new(user)))
         });
@@ -178,15 +174,13 @@ impl Access {
         let is_stored = |name: &[u8]| all.get(name).is_some_and(|stored| stored.record.is_some());
         let users = users.chain(self.file.unfounded(is_stored));
         let remade = all.iter().filter(|(_, stored)| stored.remade_ms > 0);
-        let users = Users {
+        self.install(Users {
             is_final: source == UserSource::Established && self.doubt.is_over(),
             remade_ms: remade
                 .map(|(name, stored)| (name.clone(), stored.remade_ms))
                 .collect(),
             ..Users::with_default(self.table, users.collect(), password, source)
-        };
-        *self.users.write() = Arc::new(users);
-        self.version.fetch_add(1, Ordering::AcqRel);
+        });
         all
     }
 
@@ -203,7 +197,15 @@ impl Access {
             self.file.unfounded(|_| false),
             self.settings.read().password,
         );
-        let users = Users::with_default(self.table, users, password, UserSource::Settings);
+        self.install(Users::with_default(
+            self.table,
+            users,
+            password,
+            UserSource::Settings,
+        ));
+    }
+
+    fn install(&self, users: Users) {
         *self.users.write() = Arc::new(users);
         self.version.fetch_add(1, Ordering::AcqRel);
     }
@@ -219,12 +221,8 @@ impl Access {
         };
         let name = USER_DEFAULT.as_bytes();
         let Some(record) = all.get(name).and_then(|stored| stored.record.as_ref()) else {
-            let read = records::stored(self.table, node, name).await?;
-            if read.record.is_some() {
-                return Ok(());
-            }
-            let record = UserRecord::Founding(User::unlimited(self.table, Some(password)));
-            return records::replace(node, name, read, &record).await;
+            let user = User::unlimited(self.table, Some(password));
+            return records::found(self.table, node, name, user).await;
         };
         if let Some(user) = record.user()
             && !user.has_password(password)

@@ -7,12 +7,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use bytes::{Bytes, BytesMut};
 use netdb_core::formats;
 use netdb_lua::{FunctionEntry, Script, ScriptFlags};
-use netdb_node::request::{Durability, Reply, Request, RequestError};
+use netdb_node::request::{Durability, Reply, RequestError};
 use netdb_resp::{Decoded, Protocol, RequestDecoder, Value, encode};
 use netdb_runtime::{Handle, SystemData, failure};
 
 use crate::failure::Failure;
-use crate::mirror::{RECORDS_AT_ONCE, SystemMirror, SystemRecord, parsed, submit_to_all};
+use crate::mirror::{RECORDS_AT_ONCE, ValueRecord, begin_write, parsed};
 use crate::mirror_index::RecordFacts;
 
 /// The label of scripts that only came with `EVAL`.
@@ -24,44 +24,8 @@ const OVERHEAD_BYTES: usize = 256;
 const NOWHERE: &str = "ERR scripts and functions are kept by the cluster: this node has not joined \
     one yet, or a member is down; NETDB MEMBERS shows them";
 
-/// A record that is stored as words.
-pub trait ScriptRecord: Sized + Send + Sync + 'static {
-    /// The beginning of the keys of such records.
-    const PREFIX: &'static str;
-
-    /// What is stored of it.
-    fn words(&self) -> Vec<Bytes>;
-
-    /// The record again; none if the words are not one.
-    fn from_words(words: &[Bytes]) -> Option<Self>;
-
-    /// What the mirror adds up and looks up.
-    fn record_facts(&self) -> RecordFacts {
-        RecordFacts::default()
-    }
-}
-
-impl<R: ScriptRecord> SystemRecord for R {
-    const PREFIX: &'static str = <R as ScriptRecord>::PREFIX;
-
-    fn request(key: Bytes) -> Request {
-        Request::Find { key }
-    }
-
-    fn of_reply(reply: Reply) -> Result<Option<Self>, RequestError> {
-        match reply {
-            Reply::Value(value) => Ok(value.and_then(|value| R::from_words(&unpack(&value)?))),
-            other => Err(failure(other)),
-        }
-    }
-
-    fn facts(&self) -> RecordFacts {
-        self.record_facts()
-    }
-}
-
 /// Sets or deletes records, and waits until all reachable members have that.
-pub async fn write_records<R: ScriptRecord>(
+pub async fn write_records<R: ValueRecord>(
     node: &Handle,
     durability: Durability,
     changes: &[(&str, Option<&R>)],
@@ -72,7 +36,7 @@ pub async fn write_records<R: ScriptRecord>(
         }
         let mut begun = Vec::new();
         for (name, record) in changes {
-            begun.push(submit_to_all(node, durability, change(name, *record)));
+            begun.push(begin_write(node, durability, name.as_bytes(), *record));
         }
         for write in begun {
             match write.wait().await {
@@ -86,18 +50,6 @@ pub async fn write_records<R: ScriptRecord>(
         }
     }
     Ok(())
-}
-
-fn change<R: ScriptRecord>(name: &str, record: Option<&R>) -> Request {
-    let (key, context) = (SystemMirror::<R>::key_of(name.as_bytes()), None);
-    match record.map(|record| pack(record.words()).freeze()) {
-        Some(value) => Request::Put {
-            key,
-            value,
-            context,
-        },
-        None => Request::Delete { key, context },
-    }
 }
 
 /// Words behind the number of their format.
@@ -173,18 +125,20 @@ impl KeptScript {
     }
 }
 
-impl ScriptRecord for KeptScript {
+impl ValueRecord for KeptScript {
     const PREFIX: &'static str = "script:";
 
-    fn words(&self) -> Vec<Bytes> {
-        vec![
+    fn encode(&self) -> Bytes {
+        pack([
             self.script.source.clone(),
             word(self.is_loaded),
             word(self.at_ms),
-        ]
+        ])
+        .freeze()
     }
 
-    fn from_words(words: &[Bytes]) -> Option<Self> {
+    fn decode(value: &[u8]) -> Option<Self> {
+        let words = unpack(value)?;
         let [source, is_loaded, at_ms] = words.first_chunk()?;
         let script = Arc::new(Script::parse(source).ok()?);
         Some(Self::new(script, parsed(is_loaded)?, parsed(at_ms)?))
@@ -229,10 +183,10 @@ impl FunctionLibrary {
     }
 }
 
-impl ScriptRecord for FunctionLibrary {
+impl ValueRecord for FunctionLibrary {
     const PREFIX: &'static str = "library:";
 
-    fn words(&self) -> Vec<Bytes> {
+    fn encode(&self) -> Bytes {
         let functions = self.functions.iter().flat_map(|function| {
             let flags: Vec<_> = function.flags.names().collect();
             [
@@ -241,12 +195,11 @@ impl ScriptRecord for FunctionLibrary {
                 word(flags.join(",")),
             ]
         });
-        std::iter::once(self.script.source.clone())
-            .chain(functions)
-            .collect()
+        pack(std::iter::once(self.script.source.clone()).chain(functions)).freeze()
     }
 
-    fn from_words(words: &[Bytes]) -> Option<Self> {
+    fn decode(value: &[u8]) -> Option<Self> {
+        let words = unpack(value)?;
         let (source, functions) = words.split_first()?;
         let (name, script) = Script::parse_library(source).ok()?;
         let functions = functions
@@ -294,16 +247,16 @@ pub struct LongScript {
     pub function: Option<String>,
 }
 
-impl ScriptRecord for LongScript {
+impl ValueRecord for LongScript {
     const PREFIX: &'static str = "running:";
 
-    fn words(&self) -> Vec<Bytes> {
-        let mut words = vec![word(&self.id), word(self.since_ms), word(self.until_ms)];
-        words.extend(self.function.as_ref().map(word));
-        words
+    fn encode(&self) -> Bytes {
+        let words = [word(&self.id), word(self.since_ms), word(self.until_ms)];
+        pack(words.into_iter().chain(self.function.as_ref().map(word))).freeze()
     }
 
-    fn from_words(words: &[Bytes]) -> Option<Self> {
+    fn decode(value: &[u8]) -> Option<Self> {
+        let words = unpack(value)?;
         let ([id, since_ms, until_ms], function) = words.split_first_chunk()?;
         Some(Self {
             id: parsed(id)?,

@@ -3,7 +3,7 @@
 
 use std::cell::Cell;
 use std::sync::{Arc, mpsc};
-use std::{fmt, thread};
+use std::thread;
 
 use netdb_lua::{Interpreter, STACK_BYTES};
 use parking_lot::Mutex;
@@ -43,12 +43,6 @@ impl Default for ScriptThreads {
             idle: Mutex::default(),
             interpreters: Mutex::default(),
         }
-    }
-}
-
-impl fmt::Debug for ScriptThreads {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("ScriptThreads").finish_non_exhaustive()
     }
 }
 

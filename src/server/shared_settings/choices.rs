@@ -5,10 +5,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use netdb_core::formats::Format;
-use netdb_node::request::{Reply, Request, RequestError};
-use netdb_runtime::failure;
 
-use crate::mirror::{Mirrored, SystemRecord, parsed};
+use crate::mirror::{Mirrored, ValueRecord, parsed};
 
 /// The value of a setting of the cluster. The default stands for a flag that is not given.
 pub trait SharedValue: Copy + Debug + Default + Ord + Send + Sync + 'static {
@@ -39,34 +37,21 @@ pub(super) struct SharedChoice<V> {
     pub(super) value: V,
 }
 
-impl<V: SharedValue> SharedChoice<V> {
+impl<V: SharedValue> ValueRecord for SharedChoice<V> {
+    const PREFIX: &'static str = V::PREFIX;
+
     /// The format, the time, and the value: `1 1700000000000 xE`.
-    pub(super) fn encode(self) -> Bytes {
+    fn encode(&self) -> Bytes {
         format!("{} {} {}", V::FORMAT.written, self.at_ms, self.value.text()).into()
     }
 
     /// None for a format that this release does not read.
-    pub(super) fn decode(text: &[u8]) -> Option<Self> {
+    fn decode(text: &[u8]) -> Option<Self> {
         let mut words = text.splitn(3, |byte| *byte == b' ');
         V::FORMAT.check(parsed(words.next()?)?).ok()?;
         let at_ms = parsed(words.next()?)?;
         let value = V::of_text(str::from_utf8(words.next()?).ok()?);
         Some(Self { at_ms, value })
-    }
-}
-
-impl<V: SharedValue> SystemRecord for SharedChoice<V> {
-    const PREFIX: &'static str = V::PREFIX;
-
-    fn request(key: Bytes) -> Request {
-        Request::Find { key }
-    }
-
-    fn of_reply(reply: Reply) -> Result<Option<Self>, RequestError> {
-        match reply {
-            Reply::Value(value) => Ok(value.and_then(|value| Self::decode(&value))),
-            other => Err(failure(other)),
-        }
     }
 }
 

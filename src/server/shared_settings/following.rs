@@ -1,6 +1,5 @@
 //! Keeps a node and the records of one setting in step.
 
-use std::fmt;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -8,13 +7,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use netdb_config::log::debug;
 use netdb_core::clock::NodeId;
-use netdb_node::request::{Durability, Reply, Request};
+use netdb_node::request::{Durability, Reply};
 use netdb_runtime::{Handle, SystemData};
 use parking_lot::Mutex;
 use tokio::time::timeout;
 
 use super::choices::{SharedChoice, SharedChoices, SharedValue};
-use crate::mirror::{SystemMirror, submit_to_all};
+use crate::mirror::{SystemMirror, begin_write};
 
 /// How long the records may take to be read. Commands wait meanwhile; a copy here takes microseconds.
 const READ_MAX: Duration = Duration::from_secs(1);
@@ -173,25 +172,10 @@ async fn store<V: SharedValue>(
     if node.requests().system_data() == SystemData::Nowhere {
         return false;
     }
-    let (key, context) = (SystemMirror::<SharedChoice<V>>::key_of(name), None);
-    let request = match choice.map(SharedChoice::encode) {
-        Some(value) => Request::Put {
-            key,
-            value,
-            context,
-        },
-        None => Request::Delete { key, context },
-    };
-    let submitted = submit_to_all(node, Durability::Interval, request);
+    let submitted = begin_write(node, Durability::Interval, name, choice.as_ref());
     let Reply::Failed(error) = submitted.wait().await else {
         return true;
     };
     debug!(%error, setting = V::PREFIX, "a setting is not on all members yet");
     false
-}
-
-impl<V: SharedValue> fmt::Debug for SharedSetting<V> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.choices.fmt(f)
-    }
 }

@@ -1,7 +1,7 @@
 //! The table of all commands.
 
 use std::collections::BTreeMap;
-use std::fmt;
+use std::fmt::Debug;
 
 use bytes::Bytes;
 
@@ -12,6 +12,7 @@ use super::access::CATEGORIES;
 pub type RowSet = Vec<u64>;
 
 /// Every command, sorted by name.
+#[derive(Debug)]
 pub struct CommandTable {
     commands: Vec<&'static Spec>,
     /// The [number](Self::row_number) of each command's own row.
@@ -22,12 +23,6 @@ pub struct CommandTable {
     sets: BTreeMap<String, RowSet>,
     /// For a command of Redis, the rows of ours that are [like](Spec::like) it.
     alike: BTreeMap<&'static str, RowSet>,
-}
-
-impl fmt::Debug for CommandTable {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("CommandTable").finish_non_exhaustive()
-    }
 }
 
 impl CommandTable {
