@@ -50,8 +50,9 @@ impl ClientFilter {
     /// Whether a client of this node matches.
     pub fn includes(&self, node: &Handle, client: &ClientRecord) -> bool {
         let is = |wanted: &Option<Bytes>, addr: SocketAddr| {
-            let mut wanted = wanted.iter();
-            wanted.all(|wanted| addr.to_string().as_bytes() == wanted)
+            wanted
+                .as_ref()
+                .is_none_or(|wanted| *wanted == addr.to_string())
         };
         let (is_subscriber, user) = {
             let profile = client.profile();

@@ -26,7 +26,7 @@ use crate::monitoring::HotKeys;
 /// Executes one command of a connection and adds its reply to `replies`.
 pub fn execute(context: &mut Context<'_>, mut args: Args, replies: &mut Replies) {
     replies.begin(&args);
-    if HotKeys::is_due() && !context.shared.access.is_stranger(context.session) {
+    if HotKeys::is_due() && context.session.identity.is_some() {
         note_keys(context, &args);
     }
     let before = begin(context.session);

@@ -298,7 +298,7 @@ fn admit(
     let registration = shared.register(addr, local_addr, node.lifecycle().stopping().child_token());
     let (node, shared) = (node.clone(), Arc::clone(shared));
     registration.record().socket().show_socket(&stream);
-    Ok(Connection::new((stream, tls), node, shared, registration))
+    Ok(Connection::new(stream, tls, node, shared, registration))
 }
 
 /// Sends the reason and closes. The socket is new, so there is room for one line.

@@ -16,7 +16,7 @@ use crate::state::{ServerLimits, ServerState};
 type Unsaved = Vec<(&'static Knob, String)>;
 
 /// The settings of a server that belong to none of its other parts.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct ServerSettings {
     stall: Duration,
     idle: watch::Sender<Duration>,
@@ -37,12 +37,7 @@ impl ServerSettings {
             idle: watch::Sender::new(limits.idle),
             request_limits: Mutex::new(limits.request),
             clients_max: AtomicUsize::new(limits.clients_max),
-            is_cluster_enabled: AtomicBool::new(false),
-            answer_per_node: AtomicBool::new(false),
-            is_sentinel: AtomicBool::new(false),
-            unsaved: tokio::sync::Mutex::default(),
-            inert: Mutex::default(),
-            swapping: tokio::sync::Mutex::default(),
+            ..Self::default()
         }
     }
 
@@ -140,7 +135,7 @@ impl ServerSettings {
     }
 }
 
-fn size(bytes: u64) -> usize {
+pub(super) fn size(bytes: u64) -> usize {
     usize::try_from(bytes).unwrap_or(usize::MAX)
 }
 

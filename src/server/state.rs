@@ -12,7 +12,6 @@ use netdb_runtime::{Limiter, client_memory, script_memory};
 use tokio_util::sync::CancellationToken;
 
 use super::access::Access;
-pub use super::client_record::{ClientList, ClientProfile, ClientRecord};
 use super::connection::client_memory::ClientMemory;
 use super::connection::pause::ClientPause;
 use super::monitoring::{ClientStats, Measurements, TrafficTotals};
@@ -22,11 +21,14 @@ use super::pubsub::subscribers::Subscribers;
 use super::pubsub::tracking::Tracking;
 use super::pubsub::watchers::Watchers;
 use super::scripts::Scripts;
-pub use super::settings::ServerSettings;
 use super::shared_settings::{EventBits, SharedSetting};
 use super::spec::CommandTable;
 use super::transaction::exec_lock::ExecLock;
 use crate::pubsub::subscribers::SubscriptionKind::{Channel, Pattern};
+use crate::settings::size;
+
+pub use super::client_record::{ClientList, ClientProfile, ClientRecord};
+pub use super::settings::ServerSettings;
 
 /// How much of a node clients may use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,7 +56,7 @@ impl ServerLimits {
     pub fn of(config: &Config) -> Self {
         const { assert!(ARGUMENT_BYTES_MAX == BULK_BYTES_MAX_DEFAULT as u64) };
         const { assert!(ARGUMENT_BYTES_CEILING == BULK_BYTES_CEILING as u64) };
-        let size = |bytes| usize::try_from(bytes).unwrap_or(usize::MAX);
+
         Self {
             request: RequestLimits {
                 bulk_bytes_max: size(config.argument_max),
@@ -159,7 +161,7 @@ impl ServerState {
     pub fn new(limits: ServerLimits, access: Access) -> Self {
         let client_memory = Arc::new(ClientMemory::new(limits.memory_bytes_max));
         let subscribers = Arc::new(Subscribers::new(Arc::clone(&client_memory)));
-        let (table, events) = (access.table(), Arc::<Events>::default());
+        let table = access.table();
         Self {
             table,
             tracking: Arc::new(Tracking::new(Arc::clone(&subscribers), &client_memory)),
@@ -173,7 +175,7 @@ impl ServerState {
             blocked_moves: Arc::default(),
             event_setting: SharedSetting::default(),
             data_limits: SharedSetting::default(),
-            events,
+            events: Arc::default(),
             pause: ClientPause::default(),
             exec_lock: ExecLock::default(),
             settings: ServerSettings::new(&limits),

@@ -152,7 +152,7 @@ fn hello(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure>
     }
     if let Some((user, password)) = login {
         access.log_in(context.session, args.bytes(user), args.bytes(password))?;
-    } else if access.is_stranger(context.session) {
+    } else if context.session.identity.is_none() {
         return Err(Failure::new(
             "NOAUTH HELLO must be called with the client already authenticated, otherwise the \
              HELLO AUTH <user> <pass> option can be used to authenticate the client and select \

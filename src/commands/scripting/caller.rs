@@ -13,7 +13,6 @@ use netdb_server::driver::Driver;
 use netdb_server::failure::{Code, Failure};
 use netdb_server::monitoring::Meter;
 use netdb_server::scripts::memory::MemoryGrant;
-use netdb_server::scripts::running;
 use netdb_server::spec::{CommandFlags, Context};
 use tokio_util::sync::CancellationToken;
 
@@ -83,7 +82,7 @@ impl ScriptCaller {
         let is_large = match &need {
             MemoryNeed::Small => false,
             MemoryNeed::Large => true,
-            MemoryNeed::Of(script) => scripts.memory().has_outgrown(&script.sha),
+            MemoryNeed::Of(script) => scripts.memory().outgrown().has(&script.sha),
         };
         let state = Arc::new(RunState {
             grant: scripts.memory().grant(is_large).await,
@@ -122,7 +121,7 @@ impl ScriptCaller {
                 .threads()
                 .begin(|interpreter| work(interpreter, host))
                 .await?;
-            let watch = running::watch(scripts.long(), &node, function, scripts.time_max(), &stop);
+            let watch = scripts.watch(&node, function, &stop);
             tokio::select! {
                 biased;
                 why = Box::pin(watch) => Err(ScriptError::Killed(why)),
@@ -138,7 +137,7 @@ impl ScriptCaller {
             result => matches!(result, Err(ScriptError::NeedsRoom)),
         };
         if let (true, MemoryNeed::Of(script), Some(turn)) = (has_outgrown, &need, node.turn()) {
-            scripts.memory().note_outgrown(&script.sha);
+            scripts.memory().outgrown().note(&script.sha);
             turn.with_draft(|draft| draft.repeat());
         }
         Ok(result?)

@@ -13,7 +13,6 @@ use netdb_resp::rdb::RdbPayload;
 use netdb_server::failure::{Failure, quoted};
 use netdb_server::glob;
 use netdb_server::scripts::records::{FunctionLibrary, pack, unpack, write_records};
-use netdb_server::scripts::running;
 use netdb_server::scripts::store::check_library_bytes;
 use netdb_server::spec::{Arg, Args, CommandFlags, Context, Outcome, Spec};
 use xxhash_rust::xxh3::xxh3_64;
@@ -342,7 +341,7 @@ fn stats(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
     let (node, shared) = context.detached();
     Ok(Outcome::work(async move {
         let libraries = shared.scripts.libraries().all(&node).await?;
-        let long = running::list(shared.scripts.long(), &node, true).await?;
+        let long = shared.scripts.running(&node, true).await?;
         let longest = long
             .iter()
             .min_by_key(|one| one.since_ms)

@@ -8,7 +8,6 @@ use netdb_resp::Value;
 use netdb_runtime::Handle;
 use netdb_server::failure::Failure;
 use netdb_server::scripts::records::{KeptScript, write_records};
-use netdb_server::scripts::running;
 use netdb_server::spec::{Arg, Args, Context, Outcome, Pace, Spec};
 use netdb_server::state::ServerState;
 
@@ -128,7 +127,7 @@ pub(super) fn kill(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome
     let (node, shared) = context.detached();
     let of_functions = args.is(0, "function");
     Ok(Outcome::work(async move {
-        running::kill(shared.scripts.long(), &node, of_functions).await?;
+        shared.scripts.kill(&node, of_functions).await?;
         Ok(Value::ok())
     }))
 }

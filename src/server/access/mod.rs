@@ -260,11 +260,6 @@ impl Access {
         Ok(())
     }
 
-    /// Whether the session has yet to log in.
-    pub fn is_stranger(&self, session: &Session) -> bool {
-        session.identity.is_none()
-    }
-
     /// Whether the user `default` needs a password.
     pub fn has_password(&self) -> bool {
         self.users().default().1.needs_password()
@@ -290,9 +285,9 @@ impl Access {
     ) -> Result<(), Failure> {
         let users = self.users();
         let user = users.get(name).filter(|user| user.admits(password));
-        let mut prompt = self.prompt.iter();
+
         let mut identity = user.map(|user| Principal::new(&Bytes::copy_from_slice(name), user));
-        if name == USER_DEFAULT.as_bytes() && prompt.any(|own| own.is(password)) {
+        if name == USER_DEFAULT.as_bytes() && self.prompt.is_some_and(|own| own.is(password)) {
             identity = Some(self.unlimited.clone());
         }
         let Some(identity) = identity else {

@@ -18,13 +18,13 @@ use crate::state::ClientRecord;
 
 impl AclRefusal {
     fn of(session: &Session, reason: RefusedFor, object: &[u8]) -> Self {
-        let transaction = &session.transaction;
-        let place = match transaction.is_queueing() || transaction.is_running() {
-            _ if session.is_scripted => RefusedIn::Script,
-            // Outside of scripts, the primary refuses only what was allowed when it was queued.
-            _ if session.refusals.is_some() => RefusedIn::Transaction,
-            true => RefusedIn::Transaction,
-            false => RefusedIn::Connection,
+        // Outside of scripts, the primary refuses only what was allowed when it was queued.
+        let place = if session.is_scripted {
+            RefusedIn::Script
+        } else if session.refusals.is_some() || session.transaction.queued().is_some() {
+            RefusedIn::Transaction
+        } else {
+            RefusedIn::Connection
         };
         let object = object.get(..OBJECT_BYTES_MAX).unwrap_or(object);
         Self {
@@ -44,21 +44,22 @@ impl Access {
         denied: &Denied,
         call: CommandCall<'_>,
     ) -> Failure {
-        let (refusal, what) = match denied {
-            Denied::Command => {
-                let name = call.full_name(self.table);
-                let refusal = AclRefusal::of(session, RefusedFor::Command, name.as_bytes());
-                (refusal, format!("run the '{name}' command"))
-            }
+        let name = call.full_name(self.table);
+        let to_run = format!("run the '{name}' command");
+        let (reason, object, what): (_, &[u8], &str) = match denied {
+            Denied::Command => (RefusedFor::Command, name.as_bytes(), &to_run),
             Denied::Key(key) => (
-                AclRefusal::of(session, RefusedFor::Key, key),
-                "access one of the keys used as arguments".to_owned(),
+                RefusedFor::Key,
+                key,
+                "access one of the keys used as arguments",
             ),
             Denied::Channel(channel) => (
-                AclRefusal::of(session, RefusedFor::Channel, channel),
-                "access one of the channels used as arguments".to_owned(),
+                RefusedFor::Channel,
+                channel,
+                "access one of the channels used as arguments",
             ),
         };
+        let refusal = AclRefusal::of(session, reason, object);
         match &session.refusals {
             Some(of_turn) => of_turn.add(refusal),
             None => self.note(&session.record, &session.user_name(), refusal),

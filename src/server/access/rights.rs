@@ -115,11 +115,7 @@ impl Rights {
                     .filter(|_| is_pattern || row.is(CommandFlags::OF_CHANNELS)),
             };
             for channel in channels.unwrap_or_default() {
-                let is_allowed = match is_pattern {
-                    true => self.channels.allow_pattern(channel),
-                    false => self.channels.allow(channel, false, false),
-                };
-                if !is_allowed {
+                if !self.may_listen(channel, is_pattern) {
                     return Err(Denied::Channel(channel.clone()));
                 }
             }

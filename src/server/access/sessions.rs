@@ -55,8 +55,7 @@ pub(super) fn end_sessions(shared: &ServerState) {
 /// command was permitted, and before others could see the subscriptions.
 pub fn check_subscribed(context: &Context<'_>, kind: SubscriptionKind, names: &[Bytes]) {
     let (access, session) = (&context.shared.access, &*context.session);
-    let is_prompt = session.identity.as_ref().is_some_and(|one| one.is_prompt);
-    if is_prompt || access.version.load(Ordering::Acquire) == session.rights_version {
+    if session.is_prompt() || access.version.load(Ordering::Acquire) == session.rights_version {
         return;
     }
     let (users, is_pattern) = (access.users(), kind == SubscriptionKind::Pattern);

@@ -64,8 +64,7 @@ impl User {
 
     /// Whether this is the password of a user who may log in.
     pub(super) fn admits(&self, password: &[u8]) -> bool {
-        let is_known = || self.passwords.contains(&Password::hashed(password));
-        self.is_on && (self.has_no_password || is_known())
+        self.is_open() || self.is_on && self.has_password(Password::hashed(password))
     }
 
     /// Whether clients are this user without a login.
@@ -118,10 +117,7 @@ impl User {
             b"" => {}
             b"on" => self.is_on = true,
             b"off" => self.is_on = false,
-            b"nopass" => {
-                self.has_no_password = true;
-                self.passwords.clear();
-            }
+            b"nopass" => self.set_password(None),
             b"resetpass" => {
                 self.has_no_password = false;
                 self.passwords.clear();

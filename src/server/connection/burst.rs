@@ -104,7 +104,7 @@ impl Connection {
                 let ahead = self.lookahead.look(&context, &self.decoder, &self.input);
                 looked_at = executed.saturating_add(ahead);
             }
-            let is_stranger = self.shared.access.is_stranger(context.session);
+            let is_stranger = context.session.identity.is_none();
             self.decoder.restrict(is_stranger);
             let admit = |bytes| self.account.admit(bytes);
             let next = match (self.held.take(), self.held_error.take()) {

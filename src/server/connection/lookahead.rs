@@ -52,7 +52,7 @@ impl Lookahead {
             return 1;
         }
         match context.node.prefetch().row_preparation() {
-            _ if context.shared.access.is_stranger(context.session) => {}
+            _ if context.session.identity.is_none() => {}
             // The keys of other databases are stored with a prefix, and would have to be copied.
             Some(RowPreparation::Warm) if context.namespace() == Namespace::PLAIN => {
                 return warm(context, input).max(1);

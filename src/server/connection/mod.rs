@@ -132,7 +132,8 @@ pub(super) struct Connection {
 
 impl Connection {
     pub(super) fn new(
-        (stream, mut tls): (TcpStream, Option<Encryption>),
+        stream: TcpStream,
+        mut tls: Option<Encryption>,
         node: Handle,
         shared: Arc<ServerState>,
         registration: Registration,

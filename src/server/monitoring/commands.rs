@@ -6,7 +6,7 @@ use std::time::Duration;
 use histogram::{AtomicHistogram, Histogram};
 use netdb_runtime::{CommandLatency, Counter, Striped};
 
-use crate::spec::{CommandFlags, CommandTable, Keys};
+use crate::spec::CommandTable;
 
 /// Each doubling of the time has two to the power of this many buckets, so a percentile is at most
 /// an eighth too high. One more would double the memory of each command that is used: 2.4 KB.
@@ -17,16 +17,15 @@ const TIME_POWER: u8 = 40;
 const TIME_MAX: u64 = (1 << TIME_POWER) - 1;
 
 /// The statistics of all commands, by the number of their row.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct CommandStats(Vec<CommandCounters>);
 
 /// One row of the command table.
 #[derive(Debug)]
 struct CommandCounters {
     name: String,
-    is_fast: bool,
-    is_blocking: bool,
-    has_keys: bool,
+    spec: &'static Spec,
+
     /// In nanoseconds. Allocated when the command is first used.
     times: Striped<OnceLock<Option<AtomicHistogram>>>,
     nanoseconds: Counter,
@@ -61,9 +60,7 @@ impl CommandStats {
     pub(super) fn new(table: &CommandTable) -> Self {
         let rows = table.rows().map(|(spec, name)| CommandCounters {
             name,
-            is_fast: spec.is(CommandFlags::FAST),
-            is_blocking: spec.is(CommandFlags::BLOCKING),
-            has_keys: spec.keys != Keys::NONE,
+            spec,
             times: Striped::default(),
             nanoseconds: Counter::default(),
             failed: Counter::default(),
@@ -94,26 +91,15 @@ impl CommandStats {
         }
     }
 
-    /// Whether the command is one that Redis calls fast: it takes the same time for any data.
-    pub(super) fn is_fast(&self, row: usize) -> bool {
-        self.0.get(row).is_some_and(|row| row.is_fast)
-    }
-
-    /// Whether the command waits because its client wants to wait.
-    pub(super) fn is_blocking(&self, row: usize) -> bool {
-        self.0.get(row).is_some_and(|row| row.is_blocking)
-    }
-
-    /// Whether the command names keys.
-    pub(super) fn has_keys(&self, row: usize) -> bool {
-        self.0.get(row).is_some_and(|row| row.has_keys)
+    /// The row of the table that has this number.
+    pub(super) fn spec(&self, row: usize) -> Option<&'static Spec> {
+        Some(self.0.get(row)?.spec)
     }
 
     /// Every command that was called, in the order of names.
     pub fn called(&self) -> impl Iterator<Item = CommandTimes<'_>> {
         let all = self.0.iter().map(|row| {
-            let times = row.histograms().map(AtomicHistogram::load);
-            let times = times.reduce(|sum, more| sum.wrapping_add(&more).unwrap_or(sum));
+            let times = summed(row.histograms());
             let calls = |times: &Histogram| times.iter().map(|bucket| bucket.count()).sum();
             CommandTimes {
                 name: &row.name,
@@ -129,12 +115,7 @@ impl CommandStats {
 
     /// The times of all commands together.
     pub(super) fn all_times(&self) -> Option<Histogram> {
-        let times = self
-            .0
-            .iter()
-            .flat_map(CommandCounters::histograms)
-            .map(AtomicHistogram::load);
-        times.reduce(|sum, more| sum.wrapping_add(&more).unwrap_or(sum))
+        summed(self.0.iter().flat_map(CommandCounters::histograms))
     }
 
     /// The times of each command that was called, for monitors.
@@ -173,6 +154,11 @@ impl CommandStats {
             row.rejected.reset();
         }
     }
+}
+
+fn summed<'a>(all: impl Iterator<Item = &'a AtomicHistogram>) -> Option<Histogram> {
+    all.map(AtomicHistogram::load)
+        .reduce(|sum, more| sum.wrapping_add(&more).unwrap_or(sum))
 }
 
 impl CommandTimes<'_> {

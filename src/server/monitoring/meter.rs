@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 
 use super::{Measurements, arguments};
+use crate::spec::{CommandFlags, Keys};
 use crate::state::ClientRecord;
 
 /// Bytes that an idle connection may keep for notes of arguments. Most commands need fewer, so most
@@ -165,17 +166,16 @@ impl Meter {
     /// Takes the command, because its reply has to be waited for. As in Redis, the time that the
     /// client of a blocking command wants to wait does not count.
     pub(crate) fn wait(&mut self) -> (Option<RunningCall>, Option<BlockedClient>) {
-        let (mut call, commands) = (self.call.take(), &self.monitor.commands);
-        let blocking = call
-            .as_mut()
-            .filter(|call| commands.is_blocking(call.called.row));
-        let Some(blocking) = blocking else {
-            return (call, None);
-        };
-        blocking.blocked = Some(Instant::now());
-        // A client that waits for keys counts only when it can miss nothing of them any more.
-        let is_blocked = !commands.has_keys(blocking.called.row);
-        (call, is_blocked.then(|| BlockedClient::new(&self.monitor)))
+        let mut blocked = None;
+        if let Some(call) = &mut self.call
+            && let Some(row) = self.monitor.commands.spec(call.called.row)
+            && row.is(CommandFlags::BLOCKING)
+        {
+            call.blocked = Some(Instant::now());
+            // A client that waits for keys counts only when it can miss nothing of them any more.
+            blocked = (row.keys == Keys::NONE).then(|| BlockedClient::new(&self.monitor));
+        }
+        (self.call.take(), blocked)
     }
 
     /// Takes the command, which is the `EXEC` of these. The slow log gets their first words.
@@ -195,7 +195,7 @@ impl Meter {
     }
 
     pub(crate) fn end_exec(&self, exec: &RunningExec, has_failed: bool) {
-        self.record((&exec.call, &exec.note), Instant::now(), has_failed);
+        self.record(&exec.call, &exec.note, Instant::now(), has_failed);
     }
 
     /// Counts an error reply.
@@ -214,7 +214,7 @@ impl Meter {
             return held.push((call.called, now - call.began, has_failed));
         }
         match call.called.has_run {
-            true => self.record(self.with_note(&call), now, has_failed),
+            true => self.record(&call, self.note_of(&call), now, has_failed),
             false if has_failed => self.monitor.commands.rejected(call.called.row),
             false => {}
         }
@@ -228,7 +228,7 @@ impl Meter {
             self.now = None;
         }
         let now = *self.now.get_or_insert_with(Instant::now);
-        self.record(self.with_note(call), now, has_failed);
+        self.record(call, self.note_of(call), now, has_failed);
     }
 
     /// All replies are there: the connection now waits for its client, or other clients are
@@ -239,11 +239,11 @@ impl Meter {
         self.notes.shrink_to(NOTES_KEPT);
     }
 
-    fn with_note<'a>(&'a self, call: &'a RunningCall) -> (&'a RunningCall, &'a [u8]) {
-        (call, self.notes.get(call.note.clone()).unwrap_or_default())
+    fn note_of(&self, call: &RunningCall) -> &[u8] {
+        self.notes.get(call.note.clone()).unwrap_or_default()
     }
 
-    fn record(&self, (call, note): (&RunningCall, &[u8]), now: Instant, has_failed: bool) {
+    fn record(&self, call: &RunningCall, note: &[u8], now: Instant, has_failed: bool) {
         let Measurements {
             commands,
             slow_log,
@@ -256,7 +256,11 @@ impl Meter {
         if self.is_scripted {
             return;
         }
-        latency.note(took, || commands.is_fast(row));
+        latency.note(took, || {
+            commands
+                .spec(row)
+                .is_some_and(|row| row.is(CommandFlags::FAST))
+        });
         if slow_log.wants(took) && !note.is_empty() {
             let name = self.client.profile().name.clone();
             slow_log.add(took, note, (self.client.addr(), name));

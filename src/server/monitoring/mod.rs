@@ -38,7 +38,7 @@ pub(super) use rates::{Rates, TrafficTotals};
 pub use slow_log::SlowLog;
 
 /// Everything that is measured, shared by all connections.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Measurements {
     commands: CommandStats,
     errors: ErrorStats,
@@ -54,13 +54,7 @@ impl Measurements {
     pub(super) fn new(table: &CommandTable) -> Self {
         Self {
             commands: CommandStats::new(table),
-            errors: ErrorStats::default(),
-            slow_log: SlowLog::default(),
-            latency: LatencyEvents::default(),
-            rates: Rates::default(),
-            blocked: AtomicUsize::new(0),
-            hot_keys: HotKeys::default(),
-            history: Mutex::default(),
+            ..Self::default()
         }
     }
 

@@ -121,7 +121,11 @@ pub fn block<A: Attempt>(
                     break;
                 };
                 match result {
-                    Err(failure) if is_outlasted(&attempt, &failure) => has_failed = true,
+                    Err(failure)
+                        if failure.code().is_passing() && attempt.outlasts(failure.code()) =>
+                    {
+                        has_failed = true
+                    }
                     Ok(answer) if answer.is_null() => tokio::task::yield_now().await,
                     // The system would take the reply although nobody reads it.
                     _ if blocked.is_some() && gone.is_cancelled() && attempt.withdraw() => {
@@ -192,10 +196,6 @@ fn partitions_of(context: &Context<'_>, attempt: &impl Attempt) -> Vec<Partition
     let keys = attempt.keys().into_iter();
     keys.map(|(key, _)| keyspace.partition_of(&context.stored_key(key)))
         .collect()
-}
-
-fn is_outlasted(attempt: &impl Attempt, failure: &Failure) -> bool {
-    failure.code().is_passing() && attempt.outlasts(failure.code())
 }
 
 /// The output of `work`, unless the `end` comes first.

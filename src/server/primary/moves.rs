@@ -131,14 +131,11 @@ impl EarlierMoves {
         let (worker, database) = (context.worker(), context.session.database);
         let moves = Arc::clone(&context.shared.blocked_moves);
         let deadline = Instant::now() + SERVED_WITHIN;
-        let Self {
-            sources,
-            last_number,
-        } = self;
+
         let work = async move {
             let result = outcome.settled().await;
-            for source in sources {
-                let name = (database, source, last_number);
+            for source in self.sources {
+                let name = (database, source, self.last_number);
                 moves.served(&worker, name, deadline).await;
             }
             result

@@ -108,7 +108,7 @@ impl Events {
 
     /// The setting, if it publishes events of that class.
     fn telling(&self, class: u16) -> Option<u16> {
-        let bits = self.0.load(Ordering::Relaxed);
+        let bits = self.bits();
         let is_told = bits & class != 0 && bits & (Self::BY_KEY | Self::BY_EVENT) != 0;
         is_told.then_some(bits)
     }
@@ -297,20 +297,23 @@ pub(crate) struct KeyspaceEvent {
 impl KeyspaceEvent {
     /// Publishes the event, if the reply says that the write took effect.
     fn tell(&self, reply: &Reply) {
-        let (is_done, was_there) = match reply {
-            Reply::Stored(_) | Reply::Fields(_) => (true, true),
-            Reply::Deleted(dot) => (dot.is_some(), true),
-            Reply::Changed(changed) => (changed.done, changed.before.is_some()),
+        let is_done = match (reply, self.what) {
+            (Reply::Stored(_) | Reply::Fields(_), _) => true,
+            (Reply::Deleted(dot), _) => dot.is_some(),
+            (Reply::Changed(changed), EventKind::SetTooLate) => {
+                changed.done && changed.before.is_some()
+            }
+            (Reply::Changed(changed), _) => changed.done,
             // A member that exists already is written again, without an event.
-            Reply::Altered(altered) => match self.what {
-                EventKind::Elements(data_type, _) if !data_type.has_values => {
-                    (altered.count > 0, true)
-                }
-                _ => (altered.done, true),
-            },
-            Reply::Stream(result) => (result.id.is_some(), true),
-            Reply::Ordered(result) => (result.count > 0 || result.changed > 0, true),
-            _ => (false, false),
+            (Reply::Altered(altered), EventKind::Elements(data_type, _))
+                if !data_type.has_values =>
+            {
+                altered.count > 0
+            }
+            (Reply::Altered(altered), _) => altered.done,
+            (Reply::Stream(result), _) => result.id.is_some(),
+            (Reply::Ordered(result), _) => result.count > 0 || result.changed > 0,
+            _ => false,
         };
         if !is_done {
             return;
@@ -327,8 +330,7 @@ impl KeyspaceEvent {
                 tell(Events::STRING, "set");
                 tell(Events::GENERIC, "expire");
             }
-            EventKind::SetTooLate if was_there => tell(Events::GENERIC, "del"),
-            EventKind::SetTooLate => {}
+            EventKind::SetTooLate => tell(Events::GENERIC, "del"),
             EventKind::Fields(events) => {
                 if let Reply::Fields(result) = reply {
                     events.tell(result, tell);

@@ -167,40 +167,36 @@ impl Delivery {
     /// The frame for the client, if it gets one. RESP2 has invalidations only as messages to a
     /// subscriber, for the caches of other clients.
     pub(crate) fn into_frame(self, protocol: Protocol, is_subscriber: bool) -> Option<Value> {
-        let words = match (self, protocol) {
-            (
-                Self::Published {
-                    pattern, message, ..
-                },
-                _,
-            ) => {
-                return Some(message.frame(pattern, message.payload.clone()));
+        let is_resp3 = protocol == Protocol::Resp3;
+        match self {
+            Self::Published {
+                pattern, message, ..
+            } => Some(message.frame(pattern, message.payload.clone())),
+            Self::Watched(message) => {
+                Some(Value::simple(String::from_utf8_lossy(&message.payload)))
             }
-            (Self::Watched(message), _) => {
-                let line = String::from_utf8_lossy(&message.payload);
-                return Some(Value::Simple(line.into_owned()));
-            }
-            (
-                Self::Invalid {
-                    key, is_redirected, ..
-                },
-                _,
-            ) => {
-                let keys = key.map_or(Value::Null, |key| Value::Array(vec![Value::Bulk(key)]));
-                match protocol {
-                    Protocol::Resp3 => vec![Value::bulk("invalidate"), keys],
-                    Protocol::Resp2 if is_redirected && is_subscriber => {
-                        vec![Value::bulk("message"), Value::bulk(INVALIDATIONS), keys]
-                    }
-                    Protocol::Resp2 => return None,
+            Self::Invalid {
+                key, is_redirected, ..
+            } => {
+                let keys = key.map_or(Value::Null, |key| Value::bulks([key]));
+                if is_resp3 {
+                    return Some(Value::Push(vec![Value::bulk("invalidate"), keys]));
                 }
+                (is_redirected && is_subscriber).then(|| {
+                    Value::Push(vec![
+                        Value::bulk("message"),
+                        Value::bulk(INVALIDATIONS),
+                        keys,
+                    ])
+                })
             }
-            (Self::ListenerGone(client), Protocol::Resp3) => {
-                vec![Value::bulk("tracking-redir-broken"), Value::number(client)]
-            }
-            (Self::ListenerGone(_), Protocol::Resp2) => return None,
-        };
-        Some(Value::Push(words))
+            Self::ListenerGone(client) => is_resp3.then(|| {
+                Value::Push(vec![
+                    Value::bulk("tracking-redir-broken"),
+                    Value::number(client),
+                ])
+            }),
+        }
     }
 }
 

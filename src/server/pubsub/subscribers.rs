@@ -140,9 +140,9 @@ impl Subscribers {
     /// subscriptions gets the message once for each.
     pub(crate) fn deliver(&self, channel: &Bytes, payload: &Bytes) -> usize {
         let table = self.table.read();
-        let mut targets: Vec<(Option<&Bytes>, &Mailbox)> = Vec::new();
+        let mut targets = Vec::new();
         for (pattern, group) in table.groups_for(channel) {
-            targets.extend(group.values().map(|mailbox| (pattern, &**mailbox)));
+            targets.extend(group.values().map(|mailbox| (pattern, mailbox)));
         }
         if targets.is_empty() {
             return 0;

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use netdb_core::object::Namespace;
 use netdb_runtime::{CausalSession, Handle};
 
 use super::relay::RelayTask;
@@ -34,7 +33,6 @@ pub struct Tracked {
     /// Names the client as the author of its changes, if it wants no invalidations for them.
     causal_session: Arc<CausalSession>,
     mode: Mode,
-    redirect: Option<u64>,
     listener: Listener,
     /// Passes the invalidations on, if that client is not one of this node.
     relaying: Option<RelayTask>,
@@ -59,7 +57,7 @@ impl Tracked {
             client: session.record.id(),
             causal_session: Arc::clone(&session.causal_session),
             mode: Mode::Read,
-            redirect: None,
+
             listener: listener.clone(),
             relaying: None,
             spares_own,
@@ -74,13 +72,11 @@ impl Tracked {
 
     fn change(&mut self, (mode, listener, spares_own): (Mode, Listener, bool)) {
         self.causal_session.sign(spares_own.then_some(self.client));
-        (self.redirect, self.relaying) = match &listener {
-            Listener::Itself(_) => (None, None),
-            Listener::Other(other, _) => (Some(*other), None),
+        self.relaying = match &listener {
             Listener::Far(relay, own) => {
-                let task = Arc::clone(relay).begin(self.node.clone(), Arc::clone(own));
-                (Some(relay.receiver()), Some(task))
+                Some(Arc::clone(relay).begin(self.node.clone(), Arc::clone(own)))
             }
+            _ => None,
         };
         let prefixes = match &mode {
             Mode::Broadcast(prefixes) => Some(prefixes.clone()),
@@ -101,9 +97,8 @@ impl Tracked {
     pub fn is_broken(&self, shared: &ServerState) -> bool {
         match &self.listener {
             Listener::Far(relay, _) => relay.is_broken(),
-            _ => self
-                .redirect
-                .is_some_and(|id| shared.clients.get(id).is_none()),
+            Listener::Other(id, _) => shared.clients.get(*id).is_none(),
+            Listener::Itself(_) => false,
         }
     }
 
@@ -130,39 +125,29 @@ impl Tracked {
             session.show_tracking();
             return Self::run(context, command, args, has_run);
         }
-        tracked.note(command, args, namespace, (is_in_batch, has_run));
-    }
-
-    fn note(
-        &mut self,
-        command: &Spec,
-        args: &Args,
-        namespace: Namespace,
-        (is_in_batch, has_run): (bool, bool),
-    ) {
         if !is_in_batch && command.group != "connection" && command.name != "multi" {
-            if self.is_spent {
-                self.caching = None;
+            if tracked.is_spent {
+                tracked.caching = None;
             }
-            self.is_spent = true;
+            tracked.is_spent = true;
         }
-        let is_remembered = match self.mode {
+        let is_remembered = match tracked.mode {
             Mode::Read => true,
-            Mode::OptIn => self.caching == Some(true),
-            Mode::OptOut => self.caching != Some(false),
+            Mode::OptIn => tracked.caching == Some(true),
+            Mode::OptOut => tracked.caching != Some(false),
             Mode::Broadcast(_) => false,
         };
         if is_remembered && command.is(CommandFlags::READONLY) {
             // A command with a wrong number of keys is refused when it runs.
             for key in command.keys.among(args.all()).unwrap_or_default() {
                 match !has_run
-                    && self
+                    && tracked
                         .node
                         .requests()
                         .has_copy(&namespace.stored_key(key.clone()))
                 {
-                    true => self.tracking.note(self.client, &key),
-                    false => self.tracking.invalid_at_once(self.client, Some(key)),
+                    true => tracked.tracking.note(tracked.client, &key),
+                    false => tracked.tracking.invalid_at_once(tracked.client, Some(key)),
                 }
             }
         }
@@ -175,7 +160,11 @@ impl Tracked {
 
     /// The client that receives the invalidations instead.
     pub fn redirect(&self) -> Option<u64> {
-        self.redirect
+        match &self.listener {
+            Listener::Itself(_) => None,
+            Listener::Other(other, _) => Some(*other),
+            Listener::Far(relay, _) => Some(relay.receiver()),
+        }
     }
 
     /// Whether the client gets no invalidations for its own writes.

@@ -62,14 +62,9 @@ impl ScriptMemory {
         }
     }
 
-    /// Whether the script has lately needed more than its share.
-    pub fn has_outgrown(&self, sha: &str) -> bool {
-        self.outgrown.has(sha)
-    }
-
-    /// Notes that the script has needed more than its share.
-    pub fn note_outgrown(&self, sha: &str) {
-        self.outgrown.note(sha);
+    /// The scripts that have lately needed more than their share.
+    pub fn outgrown(&self) -> &LatelyNoted {
+        &self.outgrown
     }
 }
 

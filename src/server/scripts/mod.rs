@@ -8,16 +8,16 @@
 mod lately;
 pub mod memory;
 pub mod records;
-pub mod running;
+mod running;
 pub mod store;
 mod threads;
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use netdb_config::ServerConfig;
 use netdb_runtime::{Handle, Limiter};
-use parking_lot::Mutex;
 
 use self::lately::LatelyNoted;
 use crate::failure::Failure;
@@ -33,7 +33,6 @@ pub use self::threads::make_room_for_scripts;
 const SLOW_FOR: Duration = Duration::from_secs(1);
 
 /// What a server knows of scripts.
-#[derive(Debug)]
 pub struct Scripts {
     kept: Arc<SystemMirror<KeptScript>>,
     libraries: Arc<SystemMirror<FunctionLibrary>>,
@@ -43,8 +42,8 @@ pub struct Scripts {
     memory: ScriptMemory,
     slow: LatelyNoted,
     lines: Limiter,
-    /// The setting `script-timeout`, once the server is configured.
-    timeout_ms: Mutex<Option<u64>>,
+    /// The setting `script-timeout`.
+    timeout_ms: AtomicU64,
 }
 
 impl Scripts {
@@ -59,18 +58,17 @@ impl Scripts {
             memory: ScriptMemory::new(memory_bytes),
             slow: LatelyNoted::kept_for(SLOW_FOR),
             lines: Limiter::default(),
-            timeout_ms: Mutex::default(),
+            timeout_ms: ServerConfig::default().script_timeout_ms.into(),
         }
     }
 
     /// How long a script may run.
     pub fn time_max(&self) -> Duration {
-        let ms = *self.timeout_ms.lock();
-        Duration::from_millis(ms.unwrap_or_else(|| ServerConfig::default().script_timeout_ms))
+        Duration::from_millis(self.timeout_ms.load(Ordering::Relaxed))
     }
 
     pub(super) fn set_time_max(&self, ms: u64) {
-        *self.timeout_ms.lock() = Some(ms);
+        self.timeout_ms.store(ms, Ordering::Relaxed);
     }
 
     /// Learns of the changes that other members make from now on.
@@ -118,11 +116,6 @@ impl Scripts {
     /// By name.
     pub fn libraries(&self) -> &Arc<SystemMirror<FunctionLibrary>> {
         &self.libraries
-    }
-
-    /// By a random name.
-    pub fn long(&self) -> &Arc<SystemMirror<LongScript>> {
-        &self.long
     }
 
     /// The threads that run scripts.

@@ -10,6 +10,7 @@ use rand::RngExt;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
+use super::Scripts;
 use super::records::{LongScript, write_records};
 use crate::failure::Failure;
 use crate::mirror::SystemMirror;
@@ -25,48 +26,72 @@ const LOOK_AGAIN: Duration = Duration::from_millis(10);
 /// run away for long: the memory bounds its writes. Its turn is extended by more.
 const BYTES_PER_TIME_MAX: usize = 64 * 1024 * 1024;
 
-/// Waits while a script may run, and returns why it may no longer, in the words of its error. The
-/// caller cancels `stop` when the script ends, however it does.
-pub async fn watch(
-    long: &Arc<SystemMirror<LongScript>>,
-    node: &Handle,
-    function: Option<String>,
-    time_max: Duration,
-    stop: &CancellationToken,
-) -> String {
-    let command = if function.is_some() {
-        "FUNCTION"
-    } else {
-        "SCRIPT"
-    };
-    let killed = async {
-        sleep(ANNOUNCED_AFTER).await;
-        let since_ms = (node.wall_us() / 1_000).saturating_sub(ANNOUNCED_AFTER.as_millis() as u64);
-        let record = LongScript {
-            id: new_id(),
-            since_ms,
-            until_ms: since_ms.saturating_add(time_max.as_millis() as u64),
-            function,
+impl Scripts {
+    /// Waits while a script may run, and returns why it may no longer, in the words of its error. The
+    /// caller cancels `stop` when the script ends, however it does.
+    pub async fn watch(
+        &self,
+        node: &Handle,
+        function: Option<String>,
+        stop: &CancellationToken,
+    ) -> String {
+        let time_max = self.time_max();
+        let command = if function.is_some() {
+            "FUNCTION"
+        } else {
+            "SCRIPT"
         };
-        // A task of its own, because it removes the record after the script has been answered.
-        tokio::spawn(announce(
-            Arc::clone(long),
-            node.clone(),
-            record,
-            stop.clone(),
-        ));
-        stop.cancelled().await;
-    };
-    let (mut killed, mut times) = (pin!(killed), 0);
-    while timeout(time_max, &mut killed).await.is_err() {
-        times += 1;
-        let written = |turn: &Turn| turn.with_draft(|draft| draft.written_bytes());
-        if node.turn().and_then(written).unwrap_or(0) / BYTES_PER_TIME_MAX < times {
-            let ms = time_max.as_millis() * times as u128;
-            return format!(": it ran for more than {ms} ms");
+        let killed = async {
+            sleep(ANNOUNCED_AFTER).await;
+            let since_ms =
+                (node.wall_us() / 1_000).saturating_sub(ANNOUNCED_AFTER.as_millis() as u64);
+            let record = LongScript {
+                id: new_id(),
+                since_ms,
+                until_ms: since_ms.saturating_add(time_max.as_millis() as u64),
+                function,
+            };
+            // A task of its own, because it removes the record after the script has been answered.
+            tokio::spawn(announce(
+                Arc::clone(&self.long),
+                node.clone(),
+                record,
+                stop.clone(),
+            ));
+            stop.cancelled().await;
+        };
+        let (mut killed, mut times) = (pin!(killed), 0);
+        while timeout(time_max, &mut killed).await.is_err() {
+            times += 1;
+            let written = |turn: &Turn| turn.with_draft(|draft| draft.written_bytes());
+            if node.turn().and_then(written).unwrap_or(0) / BYTES_PER_TIME_MAX < times {
+                let ms = time_max.as_millis() * times as u128;
+                return format!(": it ran for more than {ms} ms");
+            }
         }
+        format!(" by user with {command} KILL...")
     }
-    format!(" by user with {command} KILL...")
+
+    /// The long functions of all members, or their long scripts.
+    pub async fn running(
+        &self,
+        node: &Handle,
+        of_functions: bool,
+    ) -> Result<Vec<Arc<LongScript>>, Failure> {
+        let mut all = self.long.all(node).await?;
+        all.retain(|one| one.function.is_some() == of_functions && one.until_ms > node.wall_ms());
+        Ok(all)
+    }
+
+    /// Kills all that [`running`](Self::running) returns.
+    pub async fn kill(&self, node: &Handle, of_functions: bool) -> Result<(), Failure> {
+        let all = self.running(node, of_functions).await?;
+        if all.is_empty() {
+            return Err(Failure::new("NOTBUSY No scripts in execution right now."));
+        }
+        let changes: Vec<_> = all.iter().map(|one| (one.id.as_str(), None)).collect();
+        write_records::<LongScript>(node, node.settings().consistency().durability, &changes).await
+    }
 }
 
 fn new_id() -> String {
@@ -120,29 +145,4 @@ async fn announce(
     let own = earlier.iter().chain([&record]);
     let changes: Vec<_> = own.map(|one| (one.id.as_str(), None)).collect();
     write_records::<LongScript>(&node, durability, &changes).await
-}
-
-/// The long functions of all members, or their long scripts.
-pub async fn list(
-    long: &SystemMirror<LongScript>,
-    node: &Handle,
-    of_functions: bool,
-) -> Result<Vec<Arc<LongScript>>, Failure> {
-    let mut all = long.all(node).await?;
-    all.retain(|one| one.function.is_some() == of_functions && one.until_ms > node.wall_ms());
-    Ok(all)
-}
-
-/// Kills all that [`list`] returns.
-pub async fn kill(
-    long: &SystemMirror<LongScript>,
-    node: &Handle,
-    of_functions: bool,
-) -> Result<(), Failure> {
-    let all = list(long, node, of_functions).await?;
-    if all.is_empty() {
-        return Err(Failure::new("NOTBUSY No scripts in execution right now."));
-    }
-    let changes: Vec<_> = all.iter().map(|one| (one.id.as_str(), None)).collect();
-    write_records::<LongScript>(node, node.settings().consistency().durability, &changes).await
 }

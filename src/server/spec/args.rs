@@ -204,9 +204,9 @@ impl Keys {
     /// # Errors
     /// The command states a number of keys that its arguments cannot hold.
     pub fn among(self, command: &[Bytes]) -> Result<Vec<Bytes>, Failure> {
+        let wrong = || Failure::new("ERR Invalid arguments specified for command");
         if self.streams != 0 {
-            let wrong = Failure::new("ERR Invalid arguments specified for command");
-            return read_streams(command).map(<[_]>::to_vec).ok_or(wrong);
+            return read_streams(command).map(<[_]>::to_vec).ok_or_else(wrong);
         }
         if self == Self::MIGRATED
             && let Some(keys) = migrated_keys(command)
@@ -225,8 +225,7 @@ impl Keys {
                     .filter(|number| *number > 0)
                     .and_then(|number| (number - 1).checked_mul(self.step.max(1))?.checked_add(1));
                 let fits = |reach: &i64| *reach < count.saturating_sub(at);
-                let wrong = Failure::new("ERR Invalid arguments specified for command");
-                let reach = reach.filter(fits).ok_or(wrong)?;
+                let reach = reach.filter(fits).ok_or_else(wrong)?;
                 (at.saturating_add(1), at.saturating_add(reach))
             }
         };

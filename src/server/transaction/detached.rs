@@ -11,6 +11,7 @@ use netdb_resp::{Protocol, encode_array_header};
 use parking_lot::Mutex;
 
 use super::queue::{ExecBatch, OnPrimary};
+use crate::access::rights::CommandCall;
 use crate::answer::{Answer, encode_result};
 use crate::failure::Failure;
 use crate::monitoring::{Called, Meter};
@@ -55,8 +56,9 @@ impl DetachedBatch {
         for (command, result) in self.commands.iter().zip(results) {
             let (before, has_failed) = (out.len(), result.is_err());
             self.meter.begin(command);
-            if let Some(called) = called(self.table, command) {
-                self.meter.found(called);
+            if let Some(call) = CommandCall::of(self.table, command) {
+                let row = self.table.row_number(call.command, call.row);
+                self.meter.found(Called { row, has_run: true });
             }
             encode_result(result, self.protocol, &mut out);
             if has_failed {
@@ -67,14 +69,4 @@ impl DetachedBatch {
         }
         Ok(Answer::Encoded(out.freeze()))
     }
-}
-
-fn called(table: &CommandTable, command: &[Bytes]) -> Option<Called> {
-    let mut found = 0;
-    table.find_from(&mut found, command.first()?)?;
-    let (_, row) = table.find_call(command)?;
-    Some(Called {
-        row: table.row_number(found, row),
-        has_run: true,
-    })
 }

@@ -143,11 +143,11 @@ fn place(context: &mut Context<'_>, replies: &mut Replies) -> bool {
             shared.warn_of_steps(&RequestError::TurnTooLarge);
             return false;
         }
-        OnPrimary::Ended(result) => Ok(Outcome::Known(result)),
+        OnPrimary::Ended(result) => result,
     };
-    let has_failed = matches!(only_reply, Ok(Outcome::Known(Err(_))));
+    let has_failed = only_reply.is_err();
     answer(
-        only_reply,
+        Ok(Outcome::Known(only_reply)),
         (protocol, protocol),
         batch.is_answered(),
         replies,
