@@ -282,7 +282,7 @@ const PERSIST: Arg = Arg::word("persist", "PERSIST");
 const KEEPTTL: Arg = Arg::word("keepttl", "KEEPTTL");
 
 /// The positions of a switch.
-pub(crate) const ON_AND_OFF: &[Arg] = &[Arg::word("on", "ON"), Arg::word("off", "OFF")];
+pub(crate) const ON_AND_OFF: &[&str] = &["ON", "OFF"];
 
 /// The login of `HELLO` and `MIGRATE`.
 pub(crate) const USER_AND_PASSWORD: &[Arg] = &[
@@ -291,7 +291,7 @@ pub(crate) const USER_AND_PASSWORD: &[Arg] = &[
 ];
 
 /// The modes of the commands that flush. Both do the same.
-pub(crate) const FLUSH_MODES: &[Arg] = &[Arg::word("async", "ASYNC"), Arg::word("sync", "SYNC")];
+pub(crate) const FLUSH_MODES: &[&str] = &["ASYNC", "SYNC"];
 
 /// Whether the arguments end before the `at`-th, or with one of these modes there.
 pub(crate) fn has_flush_mode(args: &Args, at: usize) -> bool {

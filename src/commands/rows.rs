@@ -27,8 +27,14 @@ pub(crate) const WRITE_BLOCKING: CommandFlags = flags!(WRITE | BLOCKING);
 pub(crate) const WRITE_BLOCKING_FAST: CommandFlags = flags!(WRITE | BLOCKING | FAST);
 pub(crate) const ADD_BLOCKING: CommandFlags = flags!(WRITE | DENYOOM | BLOCKING);
 
-/// The first argument of most commands.
+/// The arguments that several families have.
 pub(crate) const KEY: Arg = Arg::new("key", "key");
+pub(crate) const VALUE: Arg = Arg::new("value", "string");
+pub(crate) const MEMBER: Arg = Arg::new("member", "string");
+pub(crate) const SOURCE: Arg = Arg::new("source", "key");
+pub(crate) const DESTINATION: Arg = Arg::new("destination", "key");
+pub(crate) const NUMKEYS: Arg = Arg::new("numkeys", "integer");
+pub(crate) const START: Arg = Arg::new("start", "integer");
 
 /// Flags of other commands.
 pub(crate) const ANY_TIME: CommandFlags = flags!(LOADING | STALE);

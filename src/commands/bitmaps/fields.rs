@@ -24,16 +24,11 @@ const OFFSET: Arg = Arg::new("offset", "integer");
 const ENCODING: Arg = Arg::new("encoding", "string");
 const NUMBER: Arg = Arg::new("value", "integer");
 const GET: Arg = Arg::block("get-block", &[ENCODING, OFFSET]).token("GET");
-const OVERFLOWS: &[Arg] = &[
-    Arg::word("wrap", "WRAP"),
-    Arg::word("sat", "SAT"),
-    Arg::word("fail", "FAIL"),
-];
 const OPERATIONS: &[Arg] = &[
     GET,
     Arg::block("set-block", &[ENCODING, OFFSET, NUMBER]).token("SET"),
     Arg::block("incrby-block", &[ENCODING, OFFSET, NUMBER]).token("INCRBY"),
-    Arg::one_of("overflow-block", OVERFLOWS).token("OVERFLOW"),
+    Arg::choice("overflow-block", &["WRAP", "SAT", "FAIL"]).token("OVERFLOW"),
 ];
 
 pub(super) const COMMANDS: &[Spec] = &[

@@ -12,7 +12,7 @@ use netdb_server::spec::{Arg, Args, BatchContext, Context, Keys, Outcome, Pace, 
 
 use super::fields::BASE;
 use super::operations::{BitCombination, BitOperation};
-use crate::rows::{ADD, KEY, OVERWRITE, READ, READ_VALUE};
+use crate::rows::{ADD, KEY, OVERWRITE, READ, READ_VALUE, START};
 use crate::strings::ranges::{positions, value_of};
 use crate::strings::values::setting;
 
@@ -20,21 +20,9 @@ use crate::strings::values::setting;
 /// another thread.
 const QUICK_BYTES_MAX: usize = 1024 * 1024;
 
-const START: Arg = Arg::new("start", "integer");
 const END: Arg = Arg::new("end", "integer");
-const UNITS: &[Arg] = &[Arg::word("byte", "BYTE"), Arg::word("bit", "BIT")];
-const UNIT: Arg = Arg::one_of("unit", UNITS).optional();
+const UNIT: Arg = Arg::choice("unit", &["BYTE", "BIT"]).optional();
 const END_AND_UNIT: Arg = Arg::block("end-unit-block", &[END, UNIT]).optional();
-const OPERATIONS: &[Arg] = &[
-    Arg::word("and", "AND"),
-    Arg::word("or", "OR"),
-    Arg::word("xor", "XOR"),
-    Arg::word("not", "NOT"),
-    Arg::word("diff", "DIFF"),
-    Arg::word("diff1", "DIFF1"),
-    Arg::word("andor", "ANDOR"),
-    Arg::word("one", "ONE"),
-];
 
 pub(super) const COMMANDS: &[Spec] = &[
     BASE.command("bitcount", READ)
@@ -44,7 +32,10 @@ pub(super) const COMMANDS: &[Spec] = &[
         .run_in_batch(bitcount),
     BASE.command("bitop", ADD)
         .args(&[
-            Arg::one_of("operation", OPERATIONS),
+            Arg::choice(
+                "operation",
+                &["AND", "OR", "XOR", "NOT", "DIFF", "DIFF1", "ANDOR", "ONE"],
+            ),
             Arg::new("destkey", "key"),
             KEY.multiple(),
         ])

@@ -9,7 +9,7 @@ use netdb_resp::Value;
 use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, BatchContext, Context, Keys, Outcome, Spec};
 
-use crate::rows::{ADD, DELETE, KEY, OVERWRITE, READ, WRITE, flags};
+use crate::rows::{ADD, DELETE, KEY, OVERWRITE, READ, VALUE, WRITE, flags};
 
 const BASE: Spec = Spec::family("string")
     .keys(Keys::FIRST)
@@ -34,7 +34,7 @@ pub(super) const COMMANDS: &[Spec] = &[
     BASE.command("netdb.set", ADD)
         .like(&["set"])
         .access(&[OVERWRITE])
-        .args(&[KEY, Arg::new("value", "string"), CONTEXT])
+        .args(&[KEY, VALUE, CONTEXT])
         .summary("Sets a key in the place of exactly the values that came with a context.")
         .run_in_batch(set),
 ];

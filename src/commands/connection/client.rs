@@ -56,14 +56,7 @@ pub(super) const SUBCOMMANDS: &[Spec] = &[
     client_pause::PAUSE,
     // Not in a transaction: the array of replies to `EXEC` would lack elements.
     BASE.command("reply", flags!(NOSCRIPT | LOADING | STALE | NO_MULTI))
-        .args(&[Arg::one_of(
-            "action",
-            &[
-                Arg::word("on", "ON"),
-                Arg::word("off", "OFF"),
-                Arg::word("skip", "SKIP"),
-            ],
-        )])
+        .args(&[Arg::choice("action", &["ON", "OFF", "SKIP"])])
         .summary("Instructs the server whether to reply to commands.")
         .run(client_reply),
     BASE.command("setinfo", CONNECTION)
@@ -86,7 +79,7 @@ pub(super) const SUBCOMMANDS: &[Spec] = &[
     client_pause::UNPAUSE,
 ];
 
-const ON_OR_OFF: Arg = Arg::one_of("enabled", ON_AND_OFF);
+const ON_OR_OFF: Arg = Arg::choice("enabled", ON_AND_OFF);
 
 fn client_getname(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
     let name = context.session.record.profile().name.clone();

@@ -32,14 +32,12 @@ pub(super) const KILL: Spec = Spec::subfamily("connection")
     .run(kill);
 
 /// The filter by the kind of a connection.
-pub(super) const CLIENT_TYPE: Arg = Arg::one_of("client-type", TYPES).token("TYPE").optional();
-const TYPES: &[Arg] = &[
-    Arg::word("normal", "NORMAL"),
-    Arg::word("master", "MASTER"),
-    Arg::word("slave", "SLAVE"),
-    Arg::word("replica", "REPLICA"),
-    Arg::word("pubsub", "PUBSUB"),
-];
+pub(super) const CLIENT_TYPE: Arg = Arg::choice(
+    "client-type",
+    &["NORMAL", "MASTER", "SLAVE", "REPLICA", "PUBSUB"],
+)
+.token("TYPE")
+.optional();
 
 const FILTERS: &[Arg] = &[
     Arg::option("client-id", "integer", "ID"),
@@ -47,7 +45,7 @@ const FILTERS: &[Arg] = &[
     Arg::option("username", "string", "USER"),
     Arg::option("addr", "string", "ADDR"),
     Arg::option("laddr", "string", "LADDR"),
-    Arg::one_of("skipme", &[Arg::word("yes", "YES"), Arg::word("no", "NO")])
+    Arg::choice("skipme", &["YES", "NO"])
         .token("SKIPME")
         .optional(),
     Arg::option("maxage", "integer", "MAXAGE"),

@@ -15,14 +15,11 @@ use crate::rows::{ADMIN, flags};
 
 const BASE: Spec = Spec::subfamily("connection");
 
-const MODES: &[Arg] = &[Arg::word("write", "WRITE"), Arg::word("all", "ALL")];
-const ENDINGS: &[Arg] = &[Arg::word("timeout", "TIMEOUT"), Arg::word("error", "ERROR")];
-
 pub(super) const PAUSE: Spec = BASE
     .command("pause", ADMIN)
     .args(&[
         Arg::new("timeout", "integer"),
-        Arg::one_of("mode", MODES).optional(),
+        Arg::choice("mode", &["WRITE", "ALL"]).optional(),
     ])
     .since("3.0.0")
     .summary("Holds back the commands of this node's clients, or their writes, for a time.")
@@ -32,7 +29,7 @@ pub(super) const UNBLOCK: Spec = BASE
     .command("unblock", ADMIN)
     .args(&[
         Arg::new("client-id", "integer"),
-        Arg::one_of("unblock-type", ENDINGS).optional(),
+        Arg::choice("unblock-type", &["TIMEOUT", "ERROR"]).optional(),
     ])
     .since("5.0.0")
     .summary("Ends the wait of a client for an element.")

@@ -34,6 +34,9 @@ const SUBSCRIBE: CommandFlags =
 const PUBLISH: CommandFlags = flags!(PUBSUB | LOADING | STALE | FAST | SPREADS | TO_CHANNEL);
 const SHOW: CommandFlags = flags!(PUBSUB | LOADING | STALE);
 
+const CHANNEL: Arg = Arg::new("channel", "string");
+const PATTERN: Arg = Arg::new("pattern", "pattern");
+const MESSAGE: Arg = Arg::new("message", "string");
 const SHARD_CHANNEL: Arg = Arg::new("shardchannel", "string");
 
 const BASE: Spec = Spec::family("pubsub").since("2.0.0");
@@ -41,11 +44,11 @@ const BASE: Spec = Spec::family("pubsub").since("2.0.0");
 pub(super) const COMMANDS: &[Spec] = &[
     BASE.command("psubscribe", SUBSCRIBE)
         .and(flags!(DENYOOM | OF_PATTERNS))
-        .args(&[Arg::new("pattern", "pattern").multiple()])
+        .args(&[PATTERN.multiple()])
         .summary("Listens for messages published to channels that match one or more patterns.")
         .run(|context, args| subscribe(context, args, Pattern)),
     BASE.command("publish", PUBLISH)
-        .args(&[Arg::new("channel", "string"), Arg::new("message", "string")])
+        .args(&[CHANNEL, MESSAGE])
         .summary("Posts a message to a channel.")
         .run(|context, args| publish(context, args, Channel)),
     BASE.command("pubsub", flags!())
@@ -53,13 +56,13 @@ pub(super) const COMMANDS: &[Spec] = &[
         .since("2.8.0")
         .summary("A container for Pub/Sub commands."),
     BASE.command("punsubscribe", SUBSCRIBE)
-        .args(&[Arg::new("pattern", "pattern").optional().multiple()])
+        .args(&[PATTERN.optional().multiple()])
         .summary(
             "Stops listening to messages published to channels that match one or more patterns.",
         )
         .run(|context, args| Ok(unsubscribe(context, args, Pattern))),
     BASE.command("spublish", PUBLISH)
-        .args(&[SHARD_CHANNEL, Arg::new("message", "string")])
+        .args(&[SHARD_CHANNEL, MESSAGE])
         .since("7.0.0")
         .summary("Like PUBLISH, for a shard channel.")
         .run(|context, args| publish(context, args, Shard)),
@@ -71,7 +74,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .run(|context, args| subscribe(context, args, Shard)),
     BASE.command("subscribe", SUBSCRIBE)
         .and(flags!(DENYOOM | OF_CHANNELS))
-        .args(&[Arg::new("channel", "string").multiple()])
+        .args(&[CHANNEL.multiple()])
         .summary("Listens for messages published to channels.")
         .run(|context, args| subscribe(context, args, Channel)),
     BASE.command("sunsubscribe", SUBSCRIBE)
@@ -80,7 +83,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .summary("Like UNSUBSCRIBE, for shard channels.")
         .run(|context, args| Ok(unsubscribe(context, args, Shard))),
     BASE.command("unsubscribe", SUBSCRIBE)
-        .args(&[Arg::new("channel", "string").optional().multiple()])
+        .args(&[CHANNEL.optional().multiple()])
         .summary("Stops listening to messages posted to channels.")
         .run(|context, args| Ok(unsubscribe(context, args, Channel))),
 ];
@@ -90,7 +93,7 @@ const SUBCOMMAND: Spec = Spec::subfamily("pubsub").since("2.8.0");
 const SUBCOMMANDS: &[Spec] = &[
     SUBCOMMAND
         .command("channels", SHOW)
-        .args(&[Arg::new("pattern", "pattern").optional()])
+        .args(&[PATTERN.optional()])
         .summary("Returns the channels with subscribers.")
         .run(|context, args| channels(context, args, Channel)),
     help::HELP,
@@ -100,12 +103,12 @@ const SUBCOMMANDS: &[Spec] = &[
         .run(numpat),
     SUBCOMMAND
         .command("numsub", SHOW)
-        .args(&[Arg::new("channel", "string").optional().multiple()])
+        .args(&[CHANNEL.optional().multiple()])
         .summary("Returns a count of subscribers to channels.")
         .run(|context, args| numsub(context, args, Channel)),
     SUBCOMMAND
         .command("shardchannels", SHOW)
-        .args(&[Arg::new("pattern", "pattern").optional()])
+        .args(&[PATTERN.optional()])
         .since("7.0.0")
         .summary("Returns the shard channels with subscribers.")
         .run(|context, args| channels(context, args, Shard)),

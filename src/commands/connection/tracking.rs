@@ -24,10 +24,7 @@ const BASE: Spec = Spec::subfamily("connection").since("6.0.0");
 
 pub(super) const CACHING: Spec = BASE
     .command("caching", CONNECTION)
-    .args(&[Arg::one_of(
-        "mode",
-        &[Arg::word("yes", "YES"), Arg::word("no", "NO")],
-    )])
+    .args(&[Arg::choice("mode", &["YES", "NO"])])
     .summary("Instructs the server whether to track the keys in the next request.")
     .run(caching);
 
@@ -41,13 +38,13 @@ pub(super) const GETREDIR: Spec = BASE
 pub(super) const TRACKING: Spec = BASE
     .command("tracking", CONNECTION)
     .args(&[
-        Arg::one_of("status", ON_AND_OFF),
+        Arg::choice("status", ON_AND_OFF),
         Arg::option("client-id", "integer", "REDIRECT"),
         Arg::option("prefix", "string", "PREFIX").multiple(),
-        Arg::word("bcast", "BCAST").optional(),
-        Arg::word("optin", "OPTIN").optional(),
-        Arg::word("optout", "OPTOUT").optional(),
-        Arg::word("noloop", "NOLOOP").optional(),
+        Arg::switch("BCAST"),
+        Arg::switch("OPTIN"),
+        Arg::switch("OPTOUT"),
+        Arg::switch("NOLOOP"),
     ])
     .summary("Controls server-assisted client-side caching for the connection.")
     .run(tracking);

@@ -11,9 +11,11 @@ const FLAGS: CommandFlags = flags!(NOSCRIPT | LOADING | STALE | FAST | ALLOW_BUS
 
 const BASE: Spec = Spec::family("transactions").since("1.2.0");
 
+const AT_ONCE: Spec = BASE.and(flags!(AT_ONCE));
+
 pub(super) const COMMANDS: &[Spec] = &[
-    BASE.command("discard", FLAGS)
-        .and(flags!(AT_ONCE))
+    AT_ONCE
+        .command("discard", FLAGS)
         .since("2.0.0")
         .summary("Discards a transaction.")
         .run(discard),
@@ -23,16 +25,16 @@ pub(super) const COMMANDS: &[Spec] = &[
     )
     .summary("Executes all commands in a transaction.")
     .run(exec),
-    BASE.command("multi", FLAGS)
-        .and(flags!(AT_ONCE))
+    AT_ONCE
+        .command("multi", FLAGS)
         .summary("Starts a transaction.")
         .run(multi),
     BASE.command("unwatch", FLAGS)
         .since("2.2.0")
         .summary("Forgets about watched keys of a transaction.")
         .run(unwatch),
-    BASE.command("watch", FLAGS)
-        .and(flags!(AT_ONCE))
+    AT_ONCE
+        .command("watch", FLAGS)
         .args(&[KEY.multiple()])
         .since("2.2.0")
         .summary("Monitors changes to keys to determine the execution of a transaction.")

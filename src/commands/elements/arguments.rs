@@ -11,14 +11,10 @@ use netdb_server::spec::{Arg, Args};
 use crate::options::is_first_of;
 
 pub(crate) const COUNT: Arg = Arg::new("count", "integer").optional();
-pub(crate) const DESTINATION: Arg = Arg::new("destination", "key");
-pub(crate) const NUMKEYS: Arg = Arg::new("numkeys", "integer");
-pub(crate) const START: Arg = Arg::new("start", "integer");
 pub(crate) const STOP: Arg = Arg::new("stop", "integer");
 pub(crate) const TIMEOUT: Arg = Arg::new("timeout", "double");
 
-const ORDERS: &[Arg] = &[Arg::word("asc", "ASC"), Arg::word("desc", "DESC")];
-pub(crate) const ORDER: Arg = Arg::one_of("order", ORDERS).optional();
+pub(crate) const ORDER: Arg = Arg::choice("order", &["ASC", "DESC"]).optional();
 const OFFSET_AND_COUNT: &[Arg] = &[Arg::new("offset", "integer"), Arg::new("count", "integer")];
 pub(crate) const LIMIT: Arg = Arg::block("limit", OFFSET_AND_COUNT)
     .token("LIMIT")

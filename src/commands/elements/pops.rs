@@ -135,6 +135,16 @@ pub(crate) fn pop_pipelining(args: &Args) -> Pipelining {
     }
 }
 
+/// Reads `key [key ...] timeout`.
+pub(crate) fn keys_and_timeout(args: &Args, kind: CollectionKind) -> Result<Blocking, Failure> {
+    let last = args.len().saturating_sub(1);
+    Ok(Blocking {
+        keys: args.all().get(1..last).unwrap_or_default().to_vec(),
+        kind,
+        timeout: timeout(args, last)?,
+    })
+}
+
 /// A pop from the first of several keys that has elements.
 #[derive(Debug)]
 pub(crate) struct FirstPop {
@@ -145,18 +155,10 @@ pub(crate) struct FirstPop {
 }
 
 impl FirstPop {
-    /// Reads `key [key ...] timeout`.
+    /// A pop of one element, with the arguments `key [key ...] timeout`.
     pub(crate) fn of_one(args: &Args, kind: CollectionKind, side: Side) -> Result<Self, Failure> {
-        let last = args.len().saturating_sub(1);
-        let timeout = timeout(args, last)?;
-        let keys = args.all().get(1..last).unwrap_or_default().to_vec();
-        let among = Blocking {
-            keys,
-            kind,
-            timeout,
-        };
         Ok(Self {
-            among,
+            among: keys_and_timeout(args, kind)?,
             side,
             count: None,
         })

@@ -23,7 +23,7 @@ const CHOSEN_THERE_MAX: usize = 64;
 const CURSOR: Arg = Arg::new("cursor", "integer");
 const MATCH: Arg = Arg::option("pattern", "pattern", "MATCH");
 const COUNT: Arg = Arg::option("count", "integer", "COUNT");
-const NOVALUES: Arg = Arg::word("novalues", "NOVALUES").optional();
+const NOVALUES: Arg = Arg::switch("NOVALUES");
 
 /// The arguments of commands that return page by page.
 pub(crate) const SCAN: &[Arg] = &[KEY, CURSOR, MATCH, COUNT];

@@ -51,8 +51,8 @@ pub(super) const COMMANDS: &[Spec] = &[
             KEY,
             Arg::new("ttl", "integer"),
             Arg::new("serialized-value", "string"),
-            Arg::word("replace", "REPLACE").optional(),
-            Arg::word("absttl", "ABSTTL").optional(),
+            Arg::switch("REPLACE"),
+            Arg::switch("ABSTTL"),
             Arg::option("seconds", "integer", "IDLETIME"),
             Arg::option("frequency", "integer", "FREQ"),
         ])

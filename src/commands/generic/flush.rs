@@ -19,7 +19,7 @@ const EMPTIED_AT_ONCE: usize = 16;
 
 const BASE: Spec = Spec::NONE
     .and(flags!(DANGEROUS | KEYSPACE))
-    .args(&[Arg::one_of("flush-type", FLUSH_MODES).optional()])
+    .args(&[Arg::choice("flush-type", FLUSH_MODES).optional()])
     .run(flush);
 
 pub(super) const COMMANDS: &[Spec] = &[

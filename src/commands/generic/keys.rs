@@ -46,7 +46,7 @@ pub(super) const COMMANDS: &[Spec] = &[
             Arg::new("source", "key"),
             Arg::new("destination", "key"),
             Arg::option("destination-db", "integer", "DB"),
-            Arg::word("replace", "REPLACE").optional(),
+            Arg::switch("REPLACE"),
         ])
         .since("6.2.0")
         .summary("Copies the value of a key to a new key.")

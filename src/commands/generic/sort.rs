@@ -11,11 +11,11 @@ use netdb_server::spec::args::sort_values;
 use netdb_server::spec::{Arg, Args, Context, Keys, Outcome, Pace, Spec, Worker};
 
 use super::copy::store_result;
-use crate::elements::arguments::{DESTINATION, LIMIT, ORDER, loose_double};
+use crate::elements::arguments::{LIMIT, ORDER, loose_double};
 use crate::elements::ordered::{Excerpt, sort_aside};
 use crate::elements::{Collection, all, content, values_of};
 use crate::options::OptionReader;
-use crate::rows::{ADD, KEY, OVERWRITE, READ, READ_VALUE, flags};
+use crate::rows::{ADD, DESTINATION, KEY, OVERWRITE, READ, READ_VALUE, flags};
 
 const BASE: Spec = Spec::family("generic").keys(Keys::FIRST);
 

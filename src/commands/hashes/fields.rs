@@ -14,7 +14,8 @@ use crate::elements::{
     whole,
 };
 use crate::rows::{
-    ADD_FAST, INSERT, INSPECT, KEY, READ, READ_AND_WRITE, READ_FAST, REMOVE, UPDATE, WRITE_FAST,
+    ADD_FAST, INSERT, INSPECT, KEY, READ, READ_AND_WRITE, READ_FAST, REMOVE, UPDATE, VALUE,
+    WRITE_FAST,
 };
 use crate::strings::numbers::decimal;
 use crate::strings::values::value_or_null;
@@ -23,16 +24,12 @@ use crate::strings::values::value_or_null;
 pub(super) const BASE: Spec = Spec::family("hash").keys(Keys::FIRST).since("2.0.0");
 
 pub(super) const FIELD: Arg = Arg::new("field", "string");
-const VALUE: Arg = Arg::new("value", "string");
 
 pub(super) const DATA: Arg = Arg::block("data", &[FIELD, VALUE]).multiple();
 
 const RANDOM: Arg = Arg::block(
     "options",
-    &[
-        Arg::new("count", "integer"),
-        Arg::word("withvalues", "WITHVALUES").optional(),
-    ],
+    &[Arg::new("count", "integer"), Arg::switch("WITHVALUES")],
 );
 
 pub(super) const COMMANDS: &[Spec] = &[

@@ -7,11 +7,11 @@ use netdb_resp::Value;
 use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, BatchContext, Context, Keys, Outcome, Spec};
 
-use crate::elements::arguments::{COUNT, NUMKEYS, TIMEOUT};
+use crate::elements::arguments::{COUNT, TIMEOUT};
 use crate::elements::ordered::in_parts;
-use crate::elements::pops::{FirstPop, pop_count, pop_pipelining};
+use crate::elements::pops::{FirstPop, keys_and_timeout, pop_count, pop_pipelining};
 use crate::elements::{Collection, divided_names, short_if_undivided};
-use crate::rows::{ADD_FAST, INSERT, KEY, TAKE, WRITE, WRITE_BLOCKING, WRITE_FAST, flags};
+use crate::rows::{ADD_FAST, INSERT, KEY, NUMKEYS, TAKE, WRITE, WRITE_BLOCKING, WRITE_FAST, flags};
 
 /// The defaults of commands on lists.
 pub(super) const BASE: Spec = Spec::family("list")
@@ -19,8 +19,8 @@ pub(super) const BASE: Spec = Spec::family("list")
     .and(flags!(WHOLE_ONLY));
 
 pub(super) const ITEM: Arg = Arg::new("element", "string");
-pub(super) const SIDES: &[Arg] = &[Arg::word("left", "LEFT"), Arg::word("right", "RIGHT")];
-const SIDE: Arg = Arg::one_of("where", SIDES);
+pub(super) const SIDES: &[&str] = &["LEFT", "RIGHT"];
+const SIDE: Arg = Arg::choice("where", SIDES);
 
 const PUSH: Spec = BASE.args(&[KEY, ITEM.multiple()]).access(&[INSERT]);
 const PUSH_IF_EXISTS: Spec = PUSH
@@ -32,7 +32,10 @@ const BLOCKING_POP: Spec = BASE
     .args(&[KEY.multiple(), TIMEOUT])
     .since("2.0.0")
     .keys(Keys::ALL_BUT_LAST)
+    .blocks(|args| keys_and_timeout(args, List))
     .access(&[TAKE]);
+
+const PLAIN_POP: Spec = POP.args(&[KEY, COUNT]).pipelined(pop_pipelining);
 
 pub(super) const COMMANDS: &[Spec] = &[
     POP.command("blmpop", WRITE_BLOCKING)
@@ -45,12 +48,10 @@ pub(super) const COMMANDS: &[Spec] = &[
     BLOCKING_POP
         .command("blpop", WRITE_BLOCKING)
         .summary("Takes the first item of the first list that has any, and waits if none has.")
-        .blocks(|args| Ok(FirstPop::of_one(args, List, Side::First)?.among))
         .run(|context, args| FirstPop::of_one(args, List, Side::First)?.attempt(context)),
     BLOCKING_POP
         .command("brpop", WRITE_BLOCKING)
         .summary("Takes the last item of the first list that has any, and waits if none has.")
-        .blocks(|args| Ok(FirstPop::of_one(args, List, Side::Last)?.among))
         .run(|context, args| FirstPop::of_one(args, List, Side::Last)?.attempt(context)),
     POP.command("lmpop", WRITE)
         .args(&[NUMKEYS, KEY.multiple(), SIDE, COUNT.token("COUNT")])
@@ -58,10 +59,9 @@ pub(super) const COMMANDS: &[Spec] = &[
         .summary("Takes items from the first list that has any.")
         .keys(Keys::COUNTED)
         .run(|context, args| FirstPop::counted(args, 1, List)?.attempt(context)),
-    POP.command("lpop", WRITE_FAST)
-        .args(&[KEY, COUNT])
+    PLAIN_POP
+        .command("lpop", WRITE_FAST)
         .summary("Takes the first items of a list.")
-        .pipelined(pop_pipelining)
         .run(|context, args| pop(context, args, Side::First, "lpop")),
     PUSH.command("lpush", ADD_FAST)
         .summary("Adds items before the first one of a list.")
@@ -70,10 +70,9 @@ pub(super) const COMMANDS: &[Spec] = &[
         .command("lpushx", ADD_FAST)
         .summary("Adds items before the first one of a list, if the list exists.")
         .run_in_batch(|context, args| push(context, args, Side::First, true)),
-    POP.command("rpop", WRITE_FAST)
-        .args(&[KEY, COUNT])
+    PLAIN_POP
+        .command("rpop", WRITE_FAST)
         .summary("Takes the last items of a list.")
-        .pipelined(pop_pipelining)
         .run(|context, args| pop(context, args, Side::Last, "rpop")),
     PUSH.command("rpush", ADD_FAST)
         .summary("Adds items behind the last one of a list.")

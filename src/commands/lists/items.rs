@@ -8,14 +8,13 @@ use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, BatchContext, Context, Outcome, Pipelining, Spec, Worker};
 
 use super::ends::{BASE, ITEM, list};
-use crate::elements::arguments::{COUNT, START, STOP, all_if_zero, at_least, side_among};
+use crate::elements::arguments::{COUNT, STOP, all_if_zero, at_least, side_among};
 use crate::elements::ordered::{Excerpt, result_of};
 use crate::elements::{Collection, PAGE_ELEMENTS, count, elements_of, signed};
 use crate::options::OptionReader;
-use crate::rows::{ADD, INSERT, INSPECT, KEY, READ, READ_FAST, REMOVE, UPDATE, WRITE};
+use crate::rows::{ADD, INSERT, INSPECT, KEY, READ, READ_FAST, REMOVE, START, UPDATE, WRITE};
 
 const INDEX: Arg = Arg::new("index", "integer");
-const BESIDE: &[Arg] = &[Arg::word("before", "BEFORE"), Arg::word("after", "AFTER")];
 
 const NO_SUCH_KEY: &str = "ERR no such key";
 
@@ -27,7 +26,7 @@ pub(super) const COMMANDS: &[Spec] = &[
     BASE.command("linsert", ADD)
         .args(&[
             KEY,
-            Arg::one_of("where", BESIDE),
+            Arg::choice("where", &["BEFORE", "AFTER"]),
             Arg::new("pivot", "string"),
             ITEM,
         ])

@@ -11,44 +11,42 @@ use netdb_server::spec::{Arg, Args, Blocking, Context, Keys, Outcome, Pipelining
 
 use super::ends::{self, SIDES, list};
 use crate::elements::Collection;
-use crate::elements::arguments::{DESTINATION, TIMEOUT, side, timeout};
+use crate::elements::arguments::{TIMEOUT, side};
 use crate::elements::ordered::Excerpt;
-use crate::rows::{ADD, ADD_BLOCKING, INSERT, TAKE};
+use crate::elements::pops::keys_and_timeout;
+use crate::rows::{ADD, ADD_BLOCKING, DESTINATION, INSERT, SOURCE, TAKE};
 
 const BASE: Spec = ends::BASE
     .keys(Keys::FIRST_TWO)
     .access(&[TAKE, INSERT])
     .atomic();
 
-const SOURCE: Arg = Arg::new("source", "key");
-const FROM: Arg = Arg::one_of("wherefrom", SIDES);
-const TO: Arg = Arg::one_of("whereto", SIDES);
+const FROM: Arg = Arg::choice("wherefrom", SIDES);
+const TO: Arg = Arg::choice("whereto", SIDES);
+
+const BLOCKING_MOVE: Spec = BASE.blocks(blocking).run(attempt);
+
+const MOVE: Spec = BASE.pipelined(|_| Pipelining::Long).run(lmove);
 
 pub(super) const COMMANDS: &[Spec] = &[
-    BASE.command("blmove", ADD_BLOCKING)
+    BLOCKING_MOVE
+        .command("blmove", ADD_BLOCKING)
         .args(&[SOURCE, DESTINATION, FROM, TO, TIMEOUT])
         .since("6.2.0")
-        .summary("Moves an item from an end of a list to an end of another, and waits for one.")
-        .blocks(blocking)
-        .run(attempt),
-    BASE.command("brpoplpush", ADD_BLOCKING)
+        .summary("Moves an item from an end of a list to an end of another, and waits for one."),
+    BLOCKING_MOVE
+        .command("brpoplpush", ADD_BLOCKING)
         .args(&[SOURCE, DESTINATION, TIMEOUT])
         .since("2.2.0")
-        .summary("Moves the last item of a list to the front of another, and waits for one.")
-        .blocks(blocking)
-        .run(attempt),
-    BASE.command("lmove", ADD)
+        .summary("Moves the last item of a list to the front of another, and waits for one."),
+    MOVE.command("lmove", ADD)
         .args(&[SOURCE, DESTINATION, FROM, TO])
         .since("6.2.0")
-        .summary("Moves an item from an end of a list to an end of another.")
-        .pipelined(|_| Pipelining::Long)
-        .run(lmove),
-    BASE.command("rpoplpush", ADD)
+        .summary("Moves an item from an end of a list to an end of another."),
+    MOVE.command("rpoplpush", ADD)
         .args(&[SOURCE, DESTINATION])
         .since("1.2.0")
-        .summary("Moves the last item of a list to the front of another.")
-        .pipelined(|_| Pipelining::Long)
-        .run(lmove),
+        .summary("Moves the last item of a list to the front of another."),
 ];
 
 /// The end of the source and that of the destination. The older commands name none.
@@ -61,11 +59,9 @@ fn sides(args: &Args) -> Result<(Side, Side), Failure> {
 
 fn blocking(args: &Args) -> Result<Blocking, Failure> {
     sides(args)?;
-    Ok(Blocking {
-        keys: args.all().get(1..2).unwrap_or_default().to_vec(),
-        kind: List,
-        timeout: timeout(args, args.len().saturating_sub(1))?,
-    })
+    let mut source = keys_and_timeout(args, List)?;
+    source.keys.truncate(1);
+    Ok(source)
 }
 
 fn attempt(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {

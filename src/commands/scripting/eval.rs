@@ -12,7 +12,7 @@ use rand::RngExt;
 
 use super::caller::{MemoryNeed, ScriptCaller};
 use super::script::{compiled, find};
-use crate::rows::{KEY, READ_AND_WRITE, READ_VALUE, flags};
+use crate::rows::{KEY, NUMKEYS, READ_AND_WRITE, READ_VALUE, flags};
 
 const FLAGS: CommandFlags = flags!(NOSCRIPT | STALE | SKIP_MONITOR | NO_MANDATORY_KEYS);
 
@@ -27,7 +27,7 @@ const READING: Spec = BASE.and(flags!(READONLY)).access(&[READ_VALUE]);
 const fn arguments(first: &'static str) -> [Arg; 4] {
     [
         Arg::new(first, "string"),
-        Arg::new("numkeys", "integer"),
+        NUMKEYS,
         KEY.optional().multiple(),
         Arg::new("arg", "string").optional().multiple(),
     ]

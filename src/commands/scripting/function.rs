@@ -27,12 +27,6 @@ use crate::strings::values::value_or_null;
 const ADDS: CommandFlags = flags!(WRITE | DENYOOM | NOSCRIPT);
 const REMOVES: CommandFlags = flags!(WRITE | NOSCRIPT);
 
-const POLICIES: &[Arg] = &[
-    Arg::word("flush", "FLUSH"),
-    Arg::word("append", "APPEND"),
-    Arg::word("replace", "REPLACE"),
-];
-
 const BASE: Spec = Spec::subfamily("scripting")
     .and(flags!(WHOLE_ONLY))
     .since("7.0.0");
@@ -58,21 +52,18 @@ pub(super) const COMMANDS: &[Spec] = &[BASE
         BASE.command("list", flags!(NOSCRIPT))
             .args(&[
                 Arg::option("pattern", "string", "LIBRARYNAME"),
-                Arg::word("withcode", "WITHCODE").optional(),
+                Arg::switch("WITHCODE"),
             ])
             .summary("Describes the libraries.")
             .run(list),
         BASE.command("load", ADDS)
-            .args(&[
-                Arg::word("replace", "REPLACE").optional(),
-                Arg::new("function-code", "string"),
-            ])
+            .args(&[Arg::switch("REPLACE"), Arg::new("function-code", "string")])
             .summary("Gives a library to all members.")
             .run(load),
         BASE.command("restore", ADDS)
             .args(&[
                 Arg::new("payload", "string"),
-                Arg::one_of("policy", POLICIES).optional(),
+                Arg::choice("policy", &["FLUSH", "APPEND", "REPLACE"]).optional(),
             ])
             .summary("Loads the libraries of a payload.")
             .run(restore),

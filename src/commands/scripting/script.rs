@@ -22,7 +22,7 @@ const SHA_DIGITS: usize = 40;
 /// A text up to this length is compiled within the memory that every thread has, whatever it says.
 const SMALL_SOURCE_BYTES: usize = 128 * 1024;
 
-pub(super) const FLUSH_MODE: Arg = Arg::one_of("mode", FLUSH_MODES).optional();
+pub(super) const FLUSH_MODE: Arg = Arg::choice("mode", FLUSH_MODES).optional();
 
 const BASE: Spec = Spec::subfamily("scripting")
     .and(flags!(WHOLE_ONLY))

@@ -186,7 +186,7 @@ fn arguments(args: &[Arg], last_keys: usize) -> Value {
 /// Describes an argument; if it is a key, it belongs to the range `range`.
 fn argument(arg: &Arg, range: usize) -> Value {
     let mut fields = vec![
-        ("name", Value::bulk(arg.name)),
+        ("name", Value::bulk(arg.name.to_ascii_lowercase())),
         ("type", Value::bulk(arg.kind)),
     ];
     if !matches!(arg.kind, "block" | "oneof" | "pure-token") {
@@ -206,8 +206,8 @@ fn argument(arg: &Arg, range: usize) -> Value {
     if !flags.is_empty() {
         fields.push(("flags", words(flags.into_iter())));
     }
-    if !arg.parts.is_empty() {
-        fields.push(("arguments", arguments(arg.parts, range)));
+    if let inner @ [_, ..] = &arg.inner()[..] {
+        fields.push(("arguments", arguments(inner, range)));
     }
     Value::map(fields)
 }

@@ -41,7 +41,7 @@ fn syntax(args: &[Arg]) -> String {
 fn one(arg: &Arg) -> String {
     let inner = match arg.kind {
         "pure-token" => String::new(),
-        "oneof" => arg.parts.iter().map(one).collect::<Vec<_>>().join(" | "),
+        "oneof" => arg.inner().iter().map(one).collect::<Vec<_>>().join(" | "),
         "block" => syntax(arg.parts),
         _ => arg.name.to_owned(),
     };

@@ -17,24 +17,26 @@ use crate::elements::arguments::{all_if_zero, at_least};
 use crate::elements::{Pages, divided_names, values_of};
 use crate::generic::copy::store_result;
 use crate::options::OptionReader;
-use crate::rows::{ADD, KEY, OVERWRITE, READ, READ_VALUE};
+use crate::rows::{ADD, DESTINATION, KEY, NUMKEYS, OVERWRITE, READ, READ_VALUE};
 
 const KEYS: &[Arg] = &[KEY.multiple()];
-const TO_AND_KEYS: &[Arg] = &[Arg::new("destination", "key"), KEY.multiple()];
 
 /// The defaults of commands on several sets.
 const BASE: Spec = members::BASE.keys(Keys::ALL);
+
+const STORING: Spec = BASE
+    .args(&[DESTINATION, KEY.multiple()])
+    .access(&[OVERWRITE, READ_VALUE])
+    .atomic();
 
 pub(super) const COMMANDS: &[Spec] = &[
     BASE.command("sdiff", READ)
         .args(KEYS)
         .summary("Returns the difference of multiple sets.")
         .run(|context, args| read(context, args, Operation::Difference)),
-    BASE.command("sdiffstore", ADD)
-        .args(TO_AND_KEYS)
+    STORING
+        .command("sdiffstore", ADD)
         .summary("Stores the difference of multiple sets in a key.")
-        .access(&[OVERWRITE, READ_VALUE])
-        .atomic()
         .run(|context, args| store(context, args, Operation::Difference, "sdiffstore")),
     BASE.command("sinter", READ)
         .args(KEYS)
@@ -42,7 +44,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .run(|context, args| read(context, args, Operation::Intersection)),
     BASE.command("sintercard", READ)
         .args(&[
-            Arg::new("numkeys", "integer"),
+            NUMKEYS,
             KEY.multiple(),
             Arg::option("limit", "integer", "LIMIT"),
         ])
@@ -50,21 +52,17 @@ pub(super) const COMMANDS: &[Spec] = &[
         .summary("Returns the number of members of the intersect of multiple sets.")
         .keys(Keys::COUNTED)
         .run(sintercard),
-    BASE.command("sinterstore", ADD)
-        .args(TO_AND_KEYS)
+    STORING
+        .command("sinterstore", ADD)
         .summary("Stores the intersect of multiple sets in a key.")
-        .access(&[OVERWRITE, READ_VALUE])
-        .atomic()
         .run(|context, args| store(context, args, Operation::Intersection, "sinterstore")),
     BASE.command("sunion", READ)
         .args(KEYS)
         .summary("Returns the union of multiple sets.")
         .run(|context, args| read(context, args, Operation::Union)),
-    BASE.command("sunionstore", ADD)
-        .args(TO_AND_KEYS)
+    STORING
+        .command("sunionstore", ADD)
         .summary("Stores the union of multiple sets in a key.")
-        .access(&[OVERWRITE, READ_VALUE])
-        .atomic()
         .run(|context, args| store(context, args, Operation::Union, "sunionstore")),
 ];
 

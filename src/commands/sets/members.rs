@@ -7,24 +7,23 @@ use netdb_node::change::integer;
 use netdb_node::request::{CollectionRead, CollectionWrite, ELEMENTS_MAX, PutMode, Reply};
 use netdb_resp::Value;
 use netdb_server::failure::Failure;
-use netdb_server::spec::{
-    Arg, Args, BatchContext, Context, Keys, Outcome, Pipelining, Spec, Worker,
-};
+use netdb_server::spec::{Args, BatchContext, Context, Keys, Outcome, Pipelining, Spec, Worker};
 use rand::RngExt;
 
+use crate::elements::arguments::COUNT;
 use crate::elements::pops::{pop_count, pop_pipelining};
 use crate::elements::scan_and_random::{SCAN, random, scan};
 use crate::elements::{
     Collection, Elements, altered, count, counted, divided_names, one, remove, several,
     sort_integers, values_of, whole,
 };
-use crate::rows::{ADD_FAST, INSERT, INSPECT, KEY, READ, READ_FAST, REMOVE, TAKE, WRITE_FAST};
+use crate::rows::{
+    ADD_FAST, DESTINATION, INSERT, INSPECT, KEY, MEMBER, READ, READ_FAST, REMOVE, SOURCE, TAKE,
+    WRITE_FAST,
+};
 
 /// The defaults of commands on sets.
 pub(super) const BASE: Spec = Spec::family("set").keys(Keys::FIRST);
-
-const MEMBER: Arg = Arg::new("member", "string");
-const COUNT: Arg = Arg::new("count", "integer").optional();
 
 /// Most members of a set of integers that Redis keeps sorted, by default.
 const INTEGERS_MAX: usize = 512;
@@ -60,11 +59,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .summary("Determines whether multiple members belong to a set.")
         .run_in_batch(|context, args| several(context, args, CollectionKind::Set, is_there)),
     BASE.command("smove", WRITE_FAST)
-        .args(&[
-            Arg::new("source", "key"),
-            Arg::new("destination", "key"),
-            MEMBER,
-        ])
+        .args(&[SOURCE, DESTINATION, MEMBER])
         .summary("Moves a member from one set to another.")
         .keys(Keys::FIRST_TWO)
         .access(&[TAKE, INSERT])

@@ -14,22 +14,17 @@ use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, Context, Keys, Outcome, Pace, Spec, Worker};
 
 use super::members::{BASE, WITH_SCORES, sorted_set};
-use crate::elements::arguments::{DESTINATION, NUMKEYS, all_if_zero, at_least, double};
+use crate::elements::arguments::{all_if_zero, at_least, double};
 use crate::elements::ordered::sort_aside;
 use crate::elements::{Collection, ElementForm, Elements, Pages, divided, values_of};
 use crate::generic::copy::store_result;
 use crate::options::OptionReader;
-use crate::rows::{ADD, KEY, OVERWRITE, READ, READ_VALUE};
+use crate::rows::{ADD, DESTINATION, KEY, NUMKEYS, OVERWRITE, READ, READ_VALUE};
 use crate::sets::algebra::Operation::{self, Difference, Intersection, Union};
 
 const KEYS: Arg = KEY.multiple();
 const WEIGHTS: Arg = Arg::option("weight", "double", "WEIGHTS").multiple();
-const AGGREGATES: &[Arg] = &[
-    Arg::word("sum", "SUM"),
-    Arg::word("min", "MIN"),
-    Arg::word("max", "MAX"),
-];
-const AGGREGATE: Arg = Arg::one_of("aggregate", AGGREGATES)
+const AGGREGATE: Arg = Arg::choice("aggregate", &["SUM", "MIN", "MAX"])
     .token("AGGREGATE")
     .optional();
 const LIMIT: Arg = Arg::option("limit", "integer", "LIMIT");

@@ -7,18 +7,20 @@ use netdb_server::spec::{Arg, Args, Context, Keys, Outcome, Spec};
 
 use super::members::{self, sorted_set};
 use crate::elements::ElementForm;
-use crate::elements::arguments::{COUNT, NUMKEYS, TIMEOUT};
-use crate::elements::pops::{FirstPop, pop_count, pop_pipelining};
-use crate::rows::{KEY, TAKE, WRITE, WRITE_BLOCKING, WRITE_BLOCKING_FAST, WRITE_FAST};
+use crate::elements::arguments::{COUNT, TIMEOUT};
+use crate::elements::pops::{FirstPop, keys_and_timeout, pop_count, pop_pipelining};
+use crate::rows::{KEY, NUMKEYS, TAKE, WRITE, WRITE_BLOCKING, WRITE_BLOCKING_FAST, WRITE_FAST};
 
 const BASE: Spec = members::BASE.since("5.0.0").access(&[TAKE]);
 
 const BLOCKING_POP: Spec = BASE
     .args(&[KEY.multiple(), TIMEOUT])
-    .keys(Keys::ALL_BUT_LAST);
+    .keys(Keys::ALL_BUT_LAST)
+    .blocks(|args| keys_and_timeout(args, SortedSet));
 
-const SIDES: &[Arg] = &[Arg::word("min", "MIN"), Arg::word("max", "MAX")];
-const SIDE: Arg = Arg::one_of("where", SIDES);
+const SIDE: Arg = Arg::choice("where", &["MIN", "MAX"]);
+
+const POP: Spec = BASE.args(&[KEY, COUNT]).pipelined(pop_pipelining);
 
 pub(super) const COMMANDS: &[Spec] = &[
     BASE.command("bzmpop", WRITE_BLOCKING)
@@ -31,12 +33,10 @@ pub(super) const COMMANDS: &[Spec] = &[
     BLOCKING_POP
         .command("bzpopmax", WRITE_BLOCKING_FAST)
         .summary("Takes the highest member of the first sorted set that has any, or waits.")
-        .blocks(|args| Ok(FirstPop::of_one(args, SortedSet, Side::Last)?.among))
         .run(|context, args| FirstPop::of_one(args, SortedSet, Side::Last)?.attempt(context)),
     BLOCKING_POP
         .command("bzpopmin", WRITE_BLOCKING_FAST)
         .summary("Takes the lowest member of the first sorted set that has any, or waits.")
-        .blocks(|args| Ok(FirstPop::of_one(args, SortedSet, Side::First)?.among))
         .run(|context, args| FirstPop::of_one(args, SortedSet, Side::First)?.attempt(context)),
     BASE.command("zmpop", WRITE)
         .args(&[NUMKEYS, KEY.multiple(), SIDE, COUNT.token("COUNT")])
@@ -44,15 +44,11 @@ pub(super) const COMMANDS: &[Spec] = &[
         .summary("Takes members from an end of the first sorted set that has any.")
         .keys(Keys::COUNTED)
         .run(|context, args| FirstPop::counted(args, 1, SortedSet)?.attempt(context)),
-    BASE.command("zpopmax", WRITE_FAST)
-        .args(&[KEY, COUNT])
+    POP.command("zpopmax", WRITE_FAST)
         .summary("Takes the members of a sorted set that have the highest scores.")
-        .pipelined(pop_pipelining)
         .run(|context, args| pop(context, args, Side::Last)),
-    BASE.command("zpopmin", WRITE_FAST)
-        .args(&[KEY, COUNT])
+    POP.command("zpopmin", WRITE_FAST)
         .summary("Takes the members of a sorted set that have the lowest scores.")
-        .pipelined(pop_pipelining)
         .run(|context, args| pop(context, args, Side::First)),
 ];
 

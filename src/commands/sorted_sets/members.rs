@@ -19,7 +19,8 @@ use crate::elements::{
 };
 use crate::options::{GT, LT, NX_OR_XX};
 use crate::rows::{
-    ADD_FAST, INSPECT, KEY, READ, READ_AND_WRITE, READ_FAST, REMOVE, UPDATE, WRITE_FAST, flags,
+    ADD_FAST, INSPECT, KEY, MEMBER, READ, READ_AND_WRITE, READ_FAST, REMOVE, UPDATE, WRITE_FAST,
+    flags,
 };
 
 /// The defaults of commands on sorted sets.
@@ -28,9 +29,8 @@ pub(super) const BASE: Spec = Spec::family("sorted-set")
     .and(flags!(WHOLE_ONLY))
     .since("1.2.0");
 
-pub(super) const WITH_SCORES: Arg = Arg::word("withscores", "WITHSCORES").optional();
-pub(super) const MEMBER: Arg = Arg::new("member", "string");
-const RANK: &[Arg] = &[KEY, MEMBER, Arg::word("withscore", "WITHSCORE").optional()];
+pub(super) const WITH_SCORES: Arg = Arg::switch("WITHSCORES");
+const RANK: &[Arg] = &[KEY, MEMBER, Arg::switch("WITHSCORE")];
 const CHOICE: &[Arg] = &[Arg::new("count", "integer"), WITH_SCORES];
 
 pub(super) const COMMANDS: &[Spec] = &[

@@ -12,17 +12,18 @@ use netdb_server::spec::{Arg, Args, BatchContext, Context, Keys, Outcome, Spec};
 
 use super::members::{BASE, WITH_SCORES, sorted_set};
 use crate::elements::ElementForm;
-use crate::elements::arguments::{DESTINATION, LIMIT, START, STOP, loose_double};
+use crate::elements::arguments::{LIMIT, STOP, loose_double};
 use crate::elements::ordered::Excerpt;
 use crate::generic::copy::store_result;
 use crate::options::OptionReader;
-use crate::rows::{ADD, KEY, OVERWRITE, READ, READ_FAST, READ_VALUE, REMOVE, WRITE};
+use crate::rows::{
+    ADD, DESTINATION, KEY, OVERWRITE, READ, READ_FAST, READ_VALUE, REMOVE, START, WRITE,
+};
 
 const MIN: Arg = Arg::new("min", "string");
 const MAX: Arg = Arg::new("max", "string");
-const SCALES: &[Arg] = &[Arg::word("byscore", "BYSCORE"), Arg::word("bylex", "BYLEX")];
-const BY: Arg = Arg::one_of("sortby", SCALES).optional();
-const REV: Arg = Arg::word("rev", "REV").optional();
+const BY: Arg = Arg::choice("sortby", &["BYSCORE", "BYLEX"]).optional();
+const REV: Arg = Arg::switch("REV");
 
 const REMOVAL: Spec = BASE.access(&[REMOVE]).atomic();
 

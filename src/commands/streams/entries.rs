@@ -14,7 +14,9 @@ use super::references::{EntryRemover, REFERENCES, ReferenceRule};
 use super::steps::{StreamWorker, array_of, ids_pipelining, request, shown_entry};
 use crate::elements::arguments::all_if_zero;
 use crate::options::OptionReader;
-use crate::rows::{ADD_FAST, INSPECT, KEY, READ, READ_FAST, REMOVE, UPDATE, WRITE, WRITE_FAST};
+use crate::rows::{
+    ADD_FAST, INSPECT, KEY, READ, READ_FAST, REMOVE, UPDATE, VALUE, WRITE, WRITE_FAST,
+};
 
 /// Redis's `LIMIT` of a trim with `~` that names none.
 const ROUGH_LIMIT: u64 = 10_000;
@@ -22,27 +24,24 @@ const ROUGH_LIMIT: u64 = 10_000;
 const TRIM: Arg = Arg::block(
     "trim",
     &[
-        Arg::one_of(
-            "strategy",
-            &[Arg::word("maxlen", "MAXLEN"), Arg::word("minid", "MINID")],
-        ),
+        Arg::choice("strategy", &["MAXLEN", "MINID"]),
         Arg::one_of(
             "operator",
             &[Arg::word("equal", "="), Arg::word("approximately", "~")],
         )
         .optional(),
         Arg::new("threshold", "string"),
-        Arg::option("count", "integer", "LIMIT"),
+        COUNT.token("LIMIT"),
     ],
 );
 const NEW_ID: Arg = Arg::one_of("id-selector", &[Arg::word("auto-id", "*"), ID]);
-const PAIR: &[Arg] = &[Arg::new("field", "string"), Arg::new("value", "string")];
+const PAIR: &[Arg] = &[Arg::new("field", "string"), VALUE];
 
 pub(super) const COMMANDS: &[Spec] = &[
     BASE.command("xadd", ADD_FAST)
         .args(&[
             KEY,
-            Arg::word("nomkstream", "NOMKSTREAM").optional(),
+            Arg::switch("NOMKSTREAM"),
             REFERENCES,
             TRIM.optional(),
             NEW_ID,

@@ -28,13 +28,7 @@ pub(super) const COMMANDS: &[Spec] = &[CONTAINER
 const SUBCOMMANDS: &[Spec] = &[
     SUBCOMMAND
         .command("create", ADD)
-        .args(&[
-            KEY,
-            GROUP,
-            AFTER,
-            Arg::word("mkstream", "MKSTREAM").optional(),
-            ENTRIES_READ,
-        ])
+        .args(&[KEY, GROUP, AFTER, Arg::switch("MKSTREAM"), ENTRIES_READ])
         .access(&[INSERT])
         .summary("Creates a group that delivers the entries after an id.")
         .run(place),

@@ -23,7 +23,7 @@ const CLAIMED_MAX: u64 = i64::MAX as u64 / 16;
 const ATTEMPTS_EACH: u64 = 10;
 
 const MIN_IDLE: Arg = Arg::new("min-idle-time", "integer");
-const JUST_ID: Arg = Arg::word("justid", "JUSTID").optional();
+const JUST_ID: Arg = Arg::switch("JUSTID");
 const FILTERS: &[Arg] = &[
     MIN_IDLE.token("IDLE").optional(),
     START,
@@ -56,7 +56,7 @@ pub(super) const COMMANDS: &[Spec] = &[
             Arg::option("ms", "integer", "IDLE"),
             Arg::option("unix-time-milliseconds", "unix-time", "TIME"),
             Arg::option("count", "integer", "RETRYCOUNT"),
-            Arg::word("force", "FORCE").optional(),
+            Arg::switch("FORCE"),
             JUST_ID,
             Arg::option("lastid", "string", "LASTID"),
         ])

@@ -45,7 +45,7 @@ pub(super) const COMMANDS: &[Spec] = &[
             Arg::block("group-block", &[GROUP, CONSUMER]).token("GROUP"),
             COUNT,
             BLOCK,
-            Arg::word("noack", "NOACK").optional(),
+            Arg::switch("NOACK"),
             STREAMS,
         ])
         .keys(Keys::streams_from(4))

@@ -18,15 +18,8 @@ use netdb_server::spec::{Arg, Pace};
 use super::steps::StreamWorker;
 use crate::options::meaning;
 
-pub(super) const REFERENCES: Arg = Arg::one_of(
-    "condition",
-    &[
-        Arg::word("keepref", "KEEPREF"),
-        Arg::word("delref", "DELREF"),
-        Arg::word("acked", "ACKED"),
-    ],
-)
-.optional();
+pub(super) const REFERENCES: Arg =
+    Arg::choice("condition", &["KEEPREF", "DELREF", "ACKED"]).optional();
 
 /// What a removal does about groups that have an entry pending, or have not delivered it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -10,11 +10,11 @@ use netdb_resp::Value;
 use netdb_runtime::aside;
 use netdb_server::failure::Failure;
 use netdb_server::outcome::succeeded;
-use netdb_server::spec::{Arg, Args, BatchContext, Context, Keys, Outcome, Spec, Worker};
+use netdb_server::spec::{Args, BatchContext, Context, Keys, Outcome, Spec, Worker};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::options::{COMPARISON, Comparison};
-use crate::rows::{DELETE, KEY, READ_FAST, WRITE_FAST, flags};
+use crate::rows::{DELETE, KEY, READ_FAST, VALUE, WRITE_FAST, flags};
 
 /// The hexadecimal digits of a digest.
 const DIGEST_DIGITS: usize = 16;
@@ -35,7 +35,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .run(delex),
     BASE.command("delifeq", WRITE_FAST)
         .and(flags!(NEVER_IN_STEPS))
-        .args(&[KEY, Arg::new("value", "string")])
+        .args(&[KEY, VALUE])
         .since("9.0.0")
         .summary("Deletes a key if it has this value.")
         .access(&[DELETE])

@@ -31,10 +31,10 @@ pub(super) const COMMANDS: &[Spec] = &[values::BASE
     .args(&[
         Arg::new("key1", "key"),
         Arg::new("key2", "key"),
-        Arg::word("len", "LEN").optional(),
-        Arg::word("idx", "IDX").optional(),
+        Arg::switch("LEN"),
+        Arg::switch("IDX"),
         Arg::option("min-match-len", "integer", "MINMATCHLEN"),
-        Arg::word("withmatchlen", "WITHMATCHLEN").optional(),
+        Arg::switch("WITHMATCHLEN"),
     ])
     .since("7.0.0")
     .summary("Finds the longest common substring.")

@@ -15,7 +15,7 @@ use netdb_server::spec::{Arg, Args, BatchContext, Context, Keys, Outcome, Pace, 
 use super::values::changed;
 use crate::generic::copy::is_there;
 use crate::options::{EXPIRY_OR_KEEPTTL, NX_OR_XX, SetOptions};
-use crate::rows::{ADD, CREATE, KEY, OVERWRITE, READ_FAST};
+use crate::rows::{ADD, CREATE, KEY, NUMKEYS, OVERWRITE, READ_FAST, VALUE};
 use crate::strings::values::setting;
 
 const BASE: Spec = Spec::family("string");
@@ -28,7 +28,7 @@ const PAIRS: Keys = Keys {
     ..Keys::NONE
 };
 
-const PAIRED: Arg = Arg::block("data", &[KEY, Arg::new("value", "string")]).multiple();
+const PAIRED: Arg = Arg::block("data", &[KEY, VALUE]).multiple();
 const DATA: &[Arg] = &[PAIRED];
 
 pub(super) const COMMANDS: &[Spec] = &[
@@ -45,12 +45,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .keys(PAIRS)
         .run_in_batch(mset),
     BASE.command("msetex", ADD)
-        .args(&[
-            Arg::new("numkeys", "integer"),
-            PAIRED,
-            NX_OR_XX,
-            EXPIRY_OR_KEEPTTL.optional(),
-        ])
+        .args(&[NUMKEYS, PAIRED, NX_OR_XX, EXPIRY_OR_KEEPTTL.optional()])
         .since("8.4.0")
         .summary("Sets the string values of one or more keys, with a common expiration time.")
         .keys(Keys {

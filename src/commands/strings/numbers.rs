@@ -11,50 +11,52 @@ use netdb_server::spec::{Arg, Args, BatchContext, Outcome, Pipelining, Spec};
 use super::values::{BASE, changed};
 use crate::rows::{ADD_FAST, KEY};
 
+const COUNTER: Spec = BASE.pipelined(|_| Pipelining::Counter);
+
 pub(super) const COMMANDS: &[Spec] = &[
-    BASE.command("decr", ADD_FAST)
+    COUNTER
+        .command("decr", ADD_FAST)
         .args(&[KEY])
         .summary(
             "Decrements the integer value of a key by one. Uses 0 as initial value if the key \
              doesn't exist.",
         )
-        .pipelined(|_| Pipelining::Counter)
         .run_in_batch(|context, args| Ok(add(context, args.take(1), -1))),
-    BASE.command("decrby", ADD_FAST)
+    COUNTER
+        .command("decrby", ADD_FAST)
         .args(&[KEY, Arg::new("decrement", "integer")])
         .summary(
             "Decrements a number from the integer value of a key. Uses 0 as initial value if the \
              key doesn't exist.",
         )
-        .pipelined(|_| Pipelining::Counter)
         .run_in_batch(decrby),
-    BASE.command("incr", ADD_FAST)
+    COUNTER
+        .command("incr", ADD_FAST)
         .args(&[KEY])
         .summary(
             "Increments the integer value of a key by one. Uses 0 as initial value if the key \
              doesn't exist.",
         )
-        .pipelined(|_| Pipelining::Counter)
         .run_in_batch(|context, args| Ok(add(context, args.take(1), 1))),
-    BASE.command("incrby", ADD_FAST)
+    COUNTER
+        .command("incrby", ADD_FAST)
         .args(&[KEY, Arg::new("increment", "integer")])
         .summary(
             "Increments the integer value of a key by a number. Uses 0 as initial value if the \
              key doesn't exist.",
         )
-        .pipelined(|_| Pipelining::Counter)
         .run_in_batch(|context, args| {
             let amount = args.integer(2)?;
             Ok(add(context, args.take(1), amount))
         }),
-    BASE.command("incrbyfloat", ADD_FAST)
+    COUNTER
+        .command("incrbyfloat", ADD_FAST)
         .args(&[KEY, Arg::new("increment", "double")])
         .since("2.6.0")
         .summary(
             "Increment the floating point value of a key by a number. Uses 0 as initial value if \
              the key doesn't exist.",
         )
-        .pipelined(|_| Pipelining::Counter)
         .run_in_batch(incrbyfloat),
 ];
 

@@ -9,14 +9,10 @@ use netdb_resp::Value;
 use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, BatchContext, Outcome, Pipelining, Spec};
 
-use super::values::{BASE, VALUE, changed};
-use crate::rows::{ADD, ADD_FAST, INSERT, INSPECT, KEY, READ, READ_FAST, UPDATE};
+use super::values::{BASE, changed};
+use crate::rows::{ADD, ADD_FAST, INSERT, INSPECT, KEY, READ, READ_FAST, START, UPDATE, VALUE};
 
-const RANGE: &[Arg] = &[
-    KEY,
-    Arg::new("start", "integer"),
-    Arg::new("end", "integer"),
-];
+const RANGE: &[Arg] = &[KEY, START, Arg::new("end", "integer")];
 
 pub(super) const COMMANDS: &[Spec] = &[
     BASE.command("append", ADD_FAST)

@@ -10,16 +10,16 @@ use netdb_server::spec::{Arg, Args, BatchContext, Keys, Outcome, Pipelining, Spe
 
 use super::compared::{set_compares, set_if};
 use crate::options::{
-    EXPIRY_OR_KEEPTTL, EXPIRY_OR_PERSIST, SET_CONDITION, SetOptions, Unit, expiry_change,
+    EXPIRY_OR_KEEPTTL, EXPIRY_OR_PERSIST, MS, SECONDS, SET_CONDITION, SetOptions, Unit,
+    expiry_change,
 };
 use crate::rows::{
-    ADD, ADD_FAST, CREATE, KEY, OVERWRITE, READ_AND_WRITE, READ_FAST, TAKE, WRITE_FAST, flags,
+    ADD, ADD_FAST, CREATE, KEY, OVERWRITE, READ_AND_WRITE, READ_FAST, TAKE, VALUE, WRITE_FAST,
+    flags,
 };
 
 /// The defaults of commands on one string.
 pub(crate) const BASE: Spec = Spec::family("string").keys(Keys::FIRST);
-
-pub(super) const VALUE: Arg = Arg::new("value", "string");
 
 pub(super) const COMMANDS: &[Spec] = &[
     BASE.command("get", READ_FAST)
@@ -47,7 +47,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .run_in_batch(getset),
     BASE.command("psetex", ADD)
         .access(&[OVERWRITE])
-        .args(&[KEY, Arg::new("milliseconds", "integer"), VALUE])
+        .args(&[KEY, MS, VALUE])
         .since("2.6.0")
         .summary(
             "Sets both string value and expiration time in milliseconds of a key. The key is \
@@ -60,7 +60,7 @@ pub(super) const COMMANDS: &[Spec] = &[
             KEY,
             VALUE,
             SET_CONDITION,
-            Arg::word("get", "GET").optional(),
+            Arg::switch("GET"),
             EXPIRY_OR_KEEPTTL.optional(),
         ])
         .summary(
@@ -73,7 +73,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .run_in_batch(set),
     BASE.command("setex", ADD)
         .access(&[OVERWRITE])
-        .args(&[KEY, Arg::new("seconds", "integer"), VALUE])
+        .args(&[KEY, SECONDS, VALUE])
         .since("2.0.0")
         .summary(
             "Sets the string value and expiration time of a key. Creates the key if it doesn't \

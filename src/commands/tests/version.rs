@@ -24,7 +24,7 @@ fn release(version: &str) -> Release {
 fn has_option(args: &[Arg], word: &str) -> bool {
     args.iter().any(|arg| {
         let is_it = |token: &str| token.eq_ignore_ascii_case(word);
-        arg.token.is_some_and(is_it) || has_option(arg.parts, word)
+        arg.token.is_some_and(is_it) || has_option(&arg.inner(), word)
     })
 }
 

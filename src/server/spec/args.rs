@@ -309,9 +309,9 @@ fn migrated_keys(command: &[Bytes]) -> Option<&[Bytes]> {
 }
 
 /// One argument, for `COMMAND DOCS` and `HELP`.
-#[derive(Debug)]
+#[derive(Clone, Copy, Debug)]
 pub struct Arg {
-    /// The name that help texts show.
+    /// The name that help texts show, there in lower case.
     pub name: &'static str,
     /// Redis's name for its type: `key`, `string`, `integer`, `pattern`, `block`,
     /// `pure-token`, `oneof`.
@@ -324,6 +324,8 @@ pub struct Arg {
     pub multiple: bool,
     /// The parts of a `block`, the choices of a `oneof`.
     pub parts: &'static [Arg],
+    /// The choices of a `oneof`, if all are plain words.
+    pub words: &'static [&'static str],
 }
 
 impl Arg {
@@ -336,6 +338,7 @@ impl Arg {
             optional: false,
             multiple: false,
             parts: &[],
+            words: &[],
         }
     }
 
@@ -363,6 +366,25 @@ impl Arg {
     /// An argument that is only the word `token`.
     pub const fn word(name: &'static str, token: &'static str) -> Self {
         Self::new(name, "pure-token").token(token)
+    }
+
+    /// A word that may be left out.
+    pub const fn switch(token: &'static str) -> Self {
+        Self::word(token, token).optional()
+    }
+
+    /// A choice among plain words.
+    pub const fn choice(name: &'static str, words: &'static [&'static str]) -> Self {
+        Self {
+            words,
+            ..Self::new(name, "oneof")
+        }
+    }
+
+    /// The parts of a `block`, or the choices of a `oneof`.
+    pub fn inner(&self) -> Vec<Self> {
+        let words = self.words.iter().map(|word| Self::word(word, word));
+        words.chain(self.parts.iter().copied()).collect()
     }
 
     /// The same behind the word `token`.

@@ -148,7 +148,7 @@ const fn words_of(arg: &Arg) -> (i64, bool) {
     let (mut least, mut varies) = match arg.kind.as_bytes() {
         b"pure-token" => (0, false),
         b"block" => words(arg.parts),
-        b"oneof" => shortest(arg.parts),
+        b"oneof" if arg.words.is_empty() => shortest(arg.parts),
         _ => (1, false),
     };
     if arg.token.is_some() {

@@ -43,8 +43,8 @@ pub(crate) const COMMANDS: &[Spec] = &[BASE
         KEY,
         Arg::new("destination-db", "integer"),
         Arg::new("timeout", "integer"),
-        Arg::word("copy", "COPY").optional(),
-        Arg::word("replace", "REPLACE").optional(),
+        Arg::switch("COPY"),
+        Arg::switch("REPLACE"),
         Arg::one_of("authentication", LOGIN).optional(),
         Arg::option("keys", "key", "KEYS").multiple(),
     ])

@@ -26,49 +26,52 @@ const BASE: Spec = fields::BASE.since("7.4.0");
 
 const COUNT: Arg = Arg::new("numfields", "integer");
 const FIELDS: Arg = Arg::block("fields", &[COUNT, FIELD.multiple()]).token("FIELDS");
-const FNX_OR_FXX: &[Arg] = &[Arg::word("fnx", "FNX"), Arg::word("fxx", "FXX")];
+
+const RETIMING: Spec = BASE.access(&[UPDATE]);
+
+const ASKING: Spec = BASE.args(&[KEY, FIELDS]);
 
 pub(super) const COMMANDS: &[Spec] = &[
-    BASE.command("hexpire", WRITE_FAST)
+    RETIMING
+        .command("hexpire", WRITE_FAST)
         .args(&[KEY, SECONDS, CONDITION, FIELDS])
         .summary("Sets the expiry of fields in seconds.")
-        .access(&[UPDATE])
         .run_in_batch(|context, args| expire(context, args, Unit::EX)),
-    BASE.command("hexpireat", WRITE_FAST)
+    RETIMING
+        .command("hexpireat", WRITE_FAST)
         .args(&[KEY, AT_SECONDS, CONDITION, FIELDS])
         .summary("Sets the expiry of fields to a Unix time in seconds.")
-        .access(&[UPDATE])
         .run_in_batch(|context, args| expire(context, args, Unit::EXAT)),
-    BASE.command("hpexpire", WRITE_FAST)
+    RETIMING
+        .command("hpexpire", WRITE_FAST)
         .args(&[KEY, MS, CONDITION, FIELDS])
         .summary("Sets the expiry of fields in milliseconds.")
-        .access(&[UPDATE])
         .run_in_batch(|context, args| expire(context, args, Unit::PX)),
-    BASE.command("hpexpireat", WRITE_FAST)
+    RETIMING
+        .command("hpexpireat", WRITE_FAST)
         .args(&[KEY, AT_MS, CONDITION, FIELDS])
         .summary("Sets the expiry of fields to a Unix time in milliseconds.")
-        .access(&[UPDATE])
         .run_in_batch(|context, args| expire(context, args, Unit::PXAT)),
-    BASE.command("hexpiretime", READ_FAST)
-        .args(&[KEY, FIELDS])
+    ASKING
+        .command("hexpiretime", READ_FAST)
         .summary("Returns when fields expire, as a Unix time in seconds.")
         .run_in_batch(|context, args| when(context, args, 0, 1_000)),
-    BASE.command("hpexpiretime", READ_FAST)
-        .args(&[KEY, FIELDS])
+    ASKING
+        .command("hpexpiretime", READ_FAST)
         .summary("Returns when fields expire, as a Unix time in milliseconds.")
         .run_in_batch(|context, args| when(context, args, 0, 1)),
-    BASE.command("httl", READ_FAST)
-        .args(&[KEY, FIELDS])
+    ASKING
+        .command("httl", READ_FAST)
         .summary("Returns the seconds until fields expire.")
         .run_in_batch(|context, args| when(context, args, context.release().node.wall_ms(), 1_000)),
-    BASE.command("hpttl", READ_FAST)
-        .args(&[KEY, FIELDS])
+    ASKING
+        .command("hpttl", READ_FAST)
         .summary("Returns the milliseconds until fields expire.")
         .run_in_batch(|context, args| when(context, args, context.release().node.wall_ms(), 1)),
-    BASE.command("hpersist", WRITE_FAST)
+    RETIMING
+        .command("hpersist", WRITE_FAST)
         .args(&[KEY, FIELDS])
         .summary("Removes the expiry of fields.")
-        .access(&[UPDATE])
         .run_in_batch(|context, args| {
             let fields = only_fields(args)?;
             Retiming::to(None).run(context, args.take(1), fields)
@@ -89,16 +92,16 @@ pub(super) const COMMANDS: &[Spec] = &[
         .summary("Returns the values of fields, and may set or remove their expiry.")
         .access(&[READ_AND_WRITE])
         .run_in_batch(hgetex),
-    BASE.command("hsetex", ADD_FAST)
+    RETIMING
+        .command("hsetex", ADD_FAST)
         .args(&[
             KEY,
-            Arg::one_of("condition", FNX_OR_FXX).optional(),
+            Arg::choice("condition", &["FNX", "FXX"]).optional(),
             EXPIRY_OR_KEEPTTL.optional(),
             Arg::block("fields", &[COUNT, DATA]).token("FIELDS"),
         ])
         .since("8.0.0")
         .summary("Sets the values of fields together with their expiry.")
-        .access(&[UPDATE])
         .atomic_if(is_long)
         .run_in_batch(hsetex),
 ];

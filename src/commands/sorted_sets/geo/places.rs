@@ -12,21 +12,15 @@ use super::grid::GeoPoint;
 use super::query::{point, unit};
 use crate::elements::{several, values_of};
 use crate::options::{NX_OR_XX, OptionReader};
-use crate::rows::{ADD, KEY, READ, UPDATE};
-use crate::sorted_sets::members::{MEMBER, give_scores, sorted_set};
+use crate::rows::{ADD, KEY, MEMBER, READ, UPDATE};
+use crate::sorted_sets::members::{give_scores, sorted_set};
 
 /// The defaults of commands on places.
 pub(super) const BASE: Spec = Spec::family("geo").keys(Keys::FIRST).since("3.2.0");
 
 pub(super) const LONGITUDE: Arg = Arg::new("longitude", "double");
 pub(super) const LATITUDE: Arg = Arg::new("latitude", "double");
-pub(super) const UNIT: Arg = Arg::one_of("unit", UNITS);
-const UNITS: &[Arg] = &[
-    Arg::word("m", "M"),
-    Arg::word("km", "KM"),
-    Arg::word("ft", "FT"),
-    Arg::word("mi", "MI"),
-];
+pub(super) const UNIT: Arg = Arg::choice("unit", &["M", "KM", "FT", "MI"]);
 
 pub(crate) const COMMANDS: &[Spec] = &[
     BASE.command("geoadd", ADD)

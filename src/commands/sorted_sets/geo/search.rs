@@ -13,12 +13,12 @@ use netdb_server::spec::{Arg, Args, Context, Keys, Outcome, Spec, Worker};
 use super::grid::{GeoCell, GeoPoint};
 use super::places::{BASE, LATITUDE, LONGITUDE, UNIT, point_of, shown_distance, shown_point};
 use super::query::{GeoCentre, GeoOptions, GeoQuery};
-use crate::elements::arguments::{DESTINATION, ORDER};
+use crate::elements::arguments::ORDER;
 use crate::elements::ordered::{Excerpt, sort_aside};
 use crate::elements::{PAGE_ELEMENTS, values_of};
 use crate::generic::copy::store_result;
-use crate::rows::{ADD, KEY, OVERWRITE, READ, READ_VALUE};
-use crate::sorted_sets::members::{MEMBER, sorted_set};
+use crate::rows::{ADD, DESTINATION, KEY, MEMBER, OVERWRITE, READ, READ_VALUE};
+use crate::sorted_sets::members::sorted_set;
 
 /// Memory that the distance, score and position of a place take in a reply.
 const DETAILS_BYTES: usize = 256;
@@ -41,18 +41,15 @@ const AREAS: &[Arg] = &[
 const BY: Arg = Arg::one_of("by", AREAS);
 const COUNT_AND_ANY: &[Arg] = &[
     Arg::new("count", "integer").token("COUNT"),
-    Arg::word("any", "ANY").optional(),
+    Arg::switch("ANY"),
 ];
 const COUNT: Arg = Arg::block("count-block", COUNT_AND_ANY).optional();
-const DETAILS: &[Arg] = &[
-    Arg::word("withcoord", "WITHCOORD"),
-    Arg::word("withdist", "WITHDIST"),
-    Arg::word("withhash", "WITHHASH"),
-];
-const WITH: Arg = Arg::one_of("with", DETAILS).optional().multiple();
+const WITH: Arg = Arg::choice("with", &["WITHCOORD", "WITHDIST", "WITHHASH"])
+    .optional()
+    .multiple();
 const STORES: &[Arg] = &[KEY.token("STORE"), KEY.token("STOREDIST")];
 const STORE: Arg = Arg::one_of("store", STORES).optional();
-const STORE_DISTANCE: Arg = Arg::word("storedist", "STOREDIST").optional();
+const STORE_DISTANCE: Arg = Arg::switch("STOREDIST");
 
 const SEARCH: Spec = BASE
     .since("6.2.0")
