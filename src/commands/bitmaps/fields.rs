@@ -8,10 +8,10 @@ use netdb_resp::{Value, parse_i64};
 use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, BatchContext, Keys, Outcome, Spec};
 
-use crate::options::OptionReader;
+use crate::options::{OptionReader, meaning};
 use crate::rows::{ADD, KEY, READ_AND_WRITE, READ_FAST};
 use crate::strings::ranges::value_of;
-use crate::strings::values::changed;
+use crate::strings::values::{changed, update};
 
 /// Most steps of one `BITFIELD`. They are one request, which holds its shard for some tens of
 /// milliseconds and must fit a frame.
@@ -117,8 +117,8 @@ fn steps(args: &mut Args) -> Result<Vec<BitStep>, Failure> {
                 ("sat", BitOverflow::Saturate),
                 ("fail", BitOverflow::Fail),
             ];
-            let named = named.into_iter().find(|(name, _)| options.is(name));
-            (_, overflow) = named.ok_or(Failure::new("ERR Invalid OVERFLOW type specified"))?;
+            overflow = meaning(options.word(), named)
+                .ok_or(Failure::new("ERR Invalid OVERFLOW type specified"))?;
             continue;
         } else {
             return Err(Failure::SYNTAX);
@@ -165,16 +165,14 @@ fn run(
     shape: fn(Vec<Value>) -> Value,
 ) -> Result<Outcome, Failure> {
     if !steps.iter().any(BitStep::writes) {
-        let submitted = context.submit(Request::Get { key });
-        return Ok(Outcome::shaped(submitted, move |reply| {
+        return context.shaped(Request::Get { key }, move |reply| {
             let value = value_of(reply);
             let found = steps.iter().map(|step| step.field.read(&value));
             shape(found.map(Value::Integer).collect())
-        }));
+        });
     }
-    let submitted = context.update(key, Change::Bits(steps.clone()));
-    Ok(Outcome::shaped(submitted, move |reply| {
-        let mut found = changed(reply).before.unwrap_or_default();
+    update(context, key, Change::Bits(steps.clone()), move |changed| {
+        let mut found = changed.before.unwrap_or_default();
         let results = steps.iter().map(|step| {
             let found = found.try_get_i64().ok()?;
             match step.action {
@@ -188,5 +186,5 @@ fn run(
                 .map(|result| result.map_or(Value::Null, Value::Integer))
                 .collect(),
         )
-    }))
+    })
 }

@@ -179,8 +179,8 @@ fn bitpos(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Fa
 fn bitop(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
     let operation = BitOperation::named(args.bytes(1)).ok_or(Failure::SYNTAX)?;
     operation.check_sources(args.from(3).len())?;
-    let (worker, key, sources) = (context.worker(), args.take(2), args.take_from(3));
-    Ok(Outcome::begin(async move {
+    let (key, sources) = (args.take(2), args.take_from(3));
+    context.begin(|worker| async move {
         let (mut combined, mut pace) = (BitCombination::of(operation), Pace::begin());
         let mut is_long = false;
         for (n, key) in sources.into_iter().enumerate() {
@@ -202,5 +202,5 @@ fn bitop(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure>
         };
         worker.run(write).await?;
         Ok(Value::number(length))
-    }))
+    })
 }

@@ -84,10 +84,11 @@ const ON_OR_OFF: Arg = Arg::choice("enabled", ON_AND_OFF);
 fn client_getname(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
     let name = context.session.record.profile().name.clone();
     Ok(if name.is_empty() {
-        Value::Null.into()
+        Value::Null
     } else {
-        Value::Bulk(name).into()
-    })
+        Value::Bulk(name)
+    }
+    .into())
 }
 
 fn client_setname(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {

@@ -5,11 +5,9 @@ use netdb_config::USER_DEFAULT;
 use netdb_resp::{Protocol, Value};
 use netdb_server::failure::{Failure, quoted};
 use netdb_server::spec::{Arg, Args, CommandFlags, Context, Outcome, ReplyMode, Session, Spec};
-use netdb_server::state::ClientRecord;
 
-use super::client;
-use super::client::check_name;
-use crate::options::USER_AND_PASSWORD;
+use super::client::{self, check_name};
+use crate::options::{OptionReader, USER_AND_PASSWORD};
 use crate::rows::{ANY_TIME_FAST, flags};
 
 const FLAGS: CommandFlags = flags!(NOSCRIPT | LOADING | STALE | FAST | NO_AUTH | ALLOW_BUSY);
@@ -82,20 +80,21 @@ fn quit(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
 }
 
 fn reset(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
-    netdb_server::transaction::exec::forget(context.session);
-    context.session.replies = ReplyMode::On;
-    context.session.consistency = None;
-    context.session.causal_session.set_counter_mode(None);
-    context.session.database = 0;
-    context.session.show_database();
-    context.session.subscriptions.clear();
-    context.session.show_subscriptions();
-    context.shared.watchers.remove(context.session.record.id());
-    context.session.tracked = None;
-    context.session.show_tracking();
-    set_protocol(context.session, Protocol::Resp2);
-    context.session.record.profile().name = Bytes::new();
-    context.shared.access.begin(context.session);
+    let session = &mut *context.session;
+    netdb_server::transaction::exec::forget(session);
+    session.replies = ReplyMode::On;
+    session.consistency = None;
+    session.causal_session.set_counter_mode(None);
+    session.database = 0;
+    session.show_database();
+    session.subscriptions.clear();
+    session.show_subscriptions();
+    context.shared.watchers.remove(session.record.id());
+    session.tracked = None;
+    session.show_tracking();
+    set_protocol(session, Protocol::Resp2);
+    session.record.profile().name = Bytes::new();
+    context.shared.access.begin(session);
     Ok(Value::simple("RESET").into())
 }
 
@@ -131,27 +130,22 @@ fn hello(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure>
         };
     }
     let access = &context.shared.access;
-    let (mut name, mut login) = (None, None);
-    let mut at = 2_usize;
-    while at < args.len() {
-        let left = args.len().saturating_sub(at);
-        if args.is(at, "auth") && left > 2 {
-            login = Some((at.saturating_add(1), at.saturating_add(2)));
-            at = at.saturating_add(3);
-        } else if args.is(at, "setname") && left > 1 {
-            let wanted = args.take(at.saturating_add(1));
-            check_name(&wanted, "Client names")?;
-            name = Some(wanted);
-            at = at.saturating_add(2);
+    let (mut name, mut login) = (None::<Bytes>, None);
+    let mut options = OptionReader::of(args, 2);
+    while options.next() {
+        if options.is("auth") && options.left() >= 2 {
+            login = Some((options.take()?, options.take()?));
+        } else if options.is("setname") && options.left() >= 1 {
+            check_name(name.insert(options.take()?), "Client names")?;
         } else {
-            let option = quoted(args.bytes(at), 128);
+            let option = quoted(options.word(), 128);
             return Err(Failure::new(format!(
                 "ERR Syntax error in HELLO option '{option}'"
             )));
         }
     }
     if let Some((user, password)) = login {
-        access.log_in(context.session, args.bytes(user), args.bytes(password))?;
+        access.log_in(context.session, &user, &password)?;
     } else if context.session.identity.is_none() {
         return Err(Failure::new(
             "NOAUTH HELLO must be called with the client already authenticated, otherwise the \
@@ -163,26 +157,17 @@ fn hello(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure>
     if let Some(name) = name {
         context.session.record.profile().name = name;
     }
-    Ok(greeting(
-        &context.session.record,
-        protocol,
-        context.shared.settings.mode(),
-    )
-    .into())
-}
-
-/// The reply to `HELLO`.
-fn greeting(record: &ClientRecord, protocol: Protocol, mode: &'static str) -> Value {
-    Value::map([
+    Ok(Value::map([
         ("server", Value::bulk("netdb")),
         ("version", Value::bulk(netdb_resp::REDIS_VERSION)),
         ("netdb_version", Value::bulk(env!("CARGO_PKG_VERSION"))),
         ("proto", Value::Integer(protocol.number())),
-        ("id", Value::number(record.id())),
-        ("mode", Value::bulk(mode)),
+        ("id", Value::number(context.session.record.id())),
+        ("mode", Value::bulk(context.shared.settings.mode())),
         ("role", Value::bulk("master")),
         ("modules", Value::Array(Vec::new())),
     ])
+    .into())
 }
 
 fn set_protocol(session: &mut Session, protocol: Protocol) {

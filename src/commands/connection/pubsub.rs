@@ -169,12 +169,10 @@ fn unsubscribe(context: &mut Context<'_>, args: &mut Args, kind: SubscriptionKin
     let mut frames = Vec::with_capacity(names.len());
     for name in names {
         subscriptions.remove(kind, &name);
-        let count = subscriptions.count_with(kind);
-        frames.push(frame(word, Some(name), count));
+        frames.push(frame(word, Some(name), subscriptions.count_with(kind)));
     }
     if frames.is_empty() {
-        let count = subscriptions.count_with(kind);
-        frames.push(frame(word, None, count));
+        frames.push(frame(word, None, subscriptions.count_with(kind)));
     }
     context.session.show_subscriptions();
     Outcome::Pushed {

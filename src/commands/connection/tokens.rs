@@ -9,6 +9,7 @@ use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
 use tokio::time::Instant;
 
+use super::wait::until;
 use crate::rows::flags;
 
 /// How long `NETDB.AFTER` waits by default: some rounds of anti-entropy.
@@ -52,19 +53,15 @@ fn after(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure>
         }
         _ => Instant::now().checked_add(AFTER_WAIT),
     };
-    let (node, token) = (context.node.clone(), args.take(1));
-    let session = Arc::clone(&context.session.causal_session);
-    let gone = context.session.record.gone().clone();
-    Ok(Outcome::work(async move {
-        let after = tokio::select! {
-            after = node.requests().after(&session, &token, deadline) => after,
-            // The client has gone, so there is no reason to wait longer.
-            () = gone.cancelled() => node.requests().after(&session, &token, Some(Instant::now())).await,
-        };
-        match after {
-            Ok(()) => Ok(Value::ok()),
-            Err(error @ AfterError::NoToken) => Err(Failure::err(error)),
-            Err(error) => Err(Failure::new(format!("NOTREADY {error}"))),
+    let token = args.take(1);
+    Ok(until(context, deadline, move |node, session, deadline| {
+        let token = token.clone();
+        async move {
+            match node.requests().after(&session, &token, deadline).await {
+                Ok(()) => Ok(Value::ok()),
+                Err(error @ AfterError::NoToken) => Err(Failure::err(error)),
+                Err(error) => Err(Failure::new(format!("NOTREADY {error}"))),
+            }
         }
     }))
 }

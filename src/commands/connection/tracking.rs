@@ -246,29 +246,31 @@ fn redirected(tracked: Option<&Tracked>) -> Value {
 
 fn trackinginfo(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
     let tracked = context.session.tracked.as_ref();
-    let mut flags = Vec::new();
-    let mut prefixes = Vec::new();
-    match tracked {
-        None => flags.push("off"),
-        Some(tracked) => {
-            flags.push("on");
-            flags.extend(match tracked.mode() {
-                Mode::Read => None,
-                Mode::OptIn => Some("optin"),
-                Mode::OptOut => Some("optout"),
-                Mode::Broadcast(_) => Some("bcast"),
-            });
-            flags.extend(tracked.caching().map(|caching| match caching {
-                true => "caching-yes",
-                false => "caching-no",
-            }));
-            flags.extend(tracked.spares_own().then_some("noloop"));
-            let is_broken = tracked.is_broken(context.shared);
-            flags.extend(is_broken.then_some("broken_redirect"));
-            if let Mode::Broadcast(all) = tracked.mode() {
-                prefixes.extend(all.iter().cloned().map(Value::Bulk));
+    let (mut flags, mut prefixes) = (
+        vec![if tracked.is_some() { "on" } else { "off" }],
+        Vec::new(),
+    );
+    if let Some(tracked) = tracked {
+        match tracked.mode() {
+            Mode::Read => {}
+            Mode::OptIn => flags.push("optin"),
+            Mode::OptOut => flags.push("optout"),
+            Mode::Broadcast(all) => {
+                flags.push("bcast");
+                prefixes.clone_from(all);
             }
         }
+        flags.extend(
+            tracked
+                .caching()
+                .map(|caching| if caching { "caching-yes" } else { "caching-no" }),
+        );
+        flags.extend(tracked.spares_own().then_some("noloop"));
+        flags.extend(
+            tracked
+                .is_broken(context.shared)
+                .then_some("broken_redirect"),
+        );
     }
     Ok(Value::map([
         (
@@ -276,7 +278,7 @@ fn trackinginfo(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Fail
             Value::Set(flags.into_iter().map(Value::bulk).collect()),
         ),
         ("redirect", redirected(tracked)),
-        ("prefixes", Value::Array(prefixes)),
+        ("prefixes", Value::bulks(prefixes)),
     ])
     .into())
 }

@@ -122,7 +122,7 @@ fn replicated(
 }
 
 /// Waits until the deadline, or until the client has gone.
-fn until<F: Future<Output = Result<Value, Failure>> + Send>(
+pub(super) fn until<F: Future<Output = Result<Value, Failure>> + Send>(
     context: &Context<'_>,
     deadline: Option<Instant>,
     wait: impl Fn(Handle, Arc<CausalSession>, Option<Instant>) -> F + Send + 'static,

@@ -121,9 +121,10 @@ pub fn divided_pairs(elements: Elements) -> Vec<Elements> {
 
 /// Divides the elements of a command. Nearly always they fit one request, and are not moved.
 pub(crate) fn divided_if_long<T>(elements: Vec<T>, bytes: impl Fn(&T) -> usize) -> Vec<Vec<T>> {
-    let count_max = match elements.len() > ELEMENTS_MAX {
-        true => PART_ELEMENTS,
-        false => ELEMENTS_MAX,
+    let count_max = if elements.len() > ELEMENTS_MAX {
+        PART_ELEMENTS
+    } else {
+        ELEMENTS_MAX
     };
     let fits = (1..=count_max).contains(&elements.len())
         && elements.iter().map(&bytes).sum::<usize>() <= KEYS_BYTES_MAX;
@@ -196,10 +197,14 @@ pub(crate) fn one(
 ) -> Result<Outcome, Failure> {
     let elements = vec![args.take(2)];
     let (key, ask) = (args.take(1), CollectionRead::Values { elements });
-    let submitted = context.submit(Request::Ask { key, kind, ask });
-    Ok(Outcome::shaped(submitted, move |reply| {
+    context.shaped(Request::Ask { key, kind, ask }, move |reply| {
         shape(values_of(reply).pop().flatten())
-    }))
+    })
+}
+
+/// Whether an element is there, as a reply.
+pub(crate) fn is_there(member: Option<Bytes>) -> Value {
+    Value::Integer(member.is_some().into())
 }
 
 /// Returns `shape` of the value of each of several elements.
@@ -231,10 +236,8 @@ pub(crate) fn whole(
     kind: CollectionKind,
     shape: fn(Elements) -> Value,
 ) -> Result<Outcome, Failure> {
-    let (worker, key) = (context.worker(), args.take(1));
-    Ok(Outcome::begin(async move {
-        Ok(shape(all(&worker, Collection { key, kind }).await?))
-    }))
+    let key = args.take(1);
+    context.begin(|worker| async move { Ok(shape(all(&worker, Collection { key, kind }).await?)) })
 }
 
 /// All elements of a key.

@@ -36,15 +36,12 @@ impl Collection {
         let mut left = usize::try_from(count).unwrap_or(usize::MAX);
         let mut popped = Popped::default();
         loop {
-            let (elements, is_emptied) = match self.take_some(worker, side, left).await {
-                Ok(Popped {
-                    elements,
-                    is_emptied,
-                    deliveries,
-                }) => {
-                    popped.deliveries.extend(deliveries);
-                    (elements, is_emptied)
-                }
+            let Popped {
+                elements,
+                is_emptied,
+                deliveries,
+            } = match self.take_some(worker, side, left).await {
+                Ok(step) => step,
                 Err(failure) if popped.elements.is_empty() => return Err(failure),
                 Err(_) => return Ok(popped),
             };
@@ -52,6 +49,7 @@ impl Collection {
             let is_last = left == 0 || is_emptied || elements.is_empty();
             let is_full = worker.memory().take_all(&elements).is_err();
             popped.elements.extend(elements);
+            popped.deliveries.extend(deliveries);
             popped.is_emptied = is_emptied;
             if is_last || is_full || worker.memory().ready().await.is_err() {
                 return Ok(popped);

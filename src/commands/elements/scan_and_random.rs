@@ -38,9 +38,9 @@ pub(crate) fn scan(
 ) -> Result<Outcome, Failure> {
     let from = read_cursor(args.bytes(2))?;
     let options = scan_options(args, 3, Some(kind))?;
-    let (worker, key) = (context.release().worker(), args.take(1));
+    let key = args.take(1);
     let collection = Collection { key, kind };
-    Ok(Outcome::begin(async move {
+    context.release().begin(|worker| async move {
         let (mut page, next) = scanned(&worker, collection, from, options.count).await?;
         page.retain(|(element, _)| options.matches(element));
         let cursor = show_cursor(next.unwrap_or(0));
@@ -49,7 +49,7 @@ pub(crate) fn scan(
             false => names(page),
         };
         Ok(Value::Array(vec![cursor, Value::Array(shown)]))
-    }))
+    })
 }
 
 /// One page, and where the next begins. Like Redis, it returns a small key whole whatever the
@@ -98,11 +98,10 @@ pub(crate) fn random(
     if args.len() == 2 {
         let seed = rand::rng().random();
         let (key, ask) = (args.take(1), CollectionRead::Sample { seed, count: 1 });
-        let submitted = context.submit(Request::Ask { key, kind, ask });
-        return Ok(Outcome::shaped(submitted, |reply| {
+        return context.shaped(Request::Ask { key, kind, ask }, |reply| {
             let chosen = elements_of(reply).0.pop();
             chosen.map_or(Value::Null, |(element, _)| Value::Bulk(element))
-        }));
+        });
     }
     if args.len() > 3 && !DataType::of(Some(kind)).has_values {
         return Err(Failure::SYNTAX);
@@ -119,11 +118,11 @@ pub(crate) fn random(
         return Err(Failure::new("ERR value is out of range"));
     }
     let form = ElementForm::of(with_values, context.release().session.protocol);
-    let (worker, key) = (context.release().worker(), args.take(1));
-    Ok(Outcome::begin(async move {
+    let key = args.take(1);
+    context.release().begin(|worker| async move {
         let elements = chosen(&worker, Collection { key, kind }, count).await?;
         Ok(form.show(kind, elements))
-    }))
+    })
 }
 
 /// Chooses `count` random elements, each at most once, or all if there are fewer. If `count` is

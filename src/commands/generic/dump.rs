@@ -62,8 +62,8 @@ pub(super) const COMMANDS: &[Spec] = &[
 ];
 
 fn dump(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
-    let (worker, key) = (context.worker(), args.take(1));
-    Ok(Outcome::begin(async move {
+    let key = args.take(1);
+    context.begin(|worker| async move {
         let describe = Request::Describe { key: key.clone() };
         let Reply::Held(Some(held)) = worker.run_part(describe).await? else {
             return Ok(Value::Null);
@@ -90,7 +90,7 @@ fn dump(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> 
                 .filter(|it| it.len() <= PAYLOAD_BYTES_MAX || held.kind.is_none())
                 .unwrap_or(own),
         ))
-    }))
+    })
 }
 
 /// All elements of a key; none if they were deleted meanwhile.

@@ -138,12 +138,11 @@ fn when(
     shape: fn(u64, u64) -> u64,
 ) -> Result<Outcome, Failure> {
     let now_ms = context.release().node.wall_ms();
-    let submitted = context.submit(Request::Describe { key: args.take(1) });
-    Ok(Outcome::shaped(submitted, move |reply| {
+    context.shaped(Request::Describe { key: args.take(1) }, move |reply| {
         let Reply::Held(Some(held)) = reply else {
             return Value::Integer(-2);
         };
         let shaped = held.ends_at_ms.map(|at_ms| shape(at_ms, now_ms));
         shaped.map_or(Value::Integer(-1), Value::number)
-    }))
+    })
 }

@@ -85,13 +85,12 @@ pub(super) const COMMANDS: &[Spec] = &[
 ];
 
 fn kind(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
-    let submitted = context.submit(Request::Describe { key: args.take(1) });
-    Ok(Outcome::shaped(submitted, |reply| {
+    context.shaped(Request::Describe { key: args.take(1) }, |reply| {
         Value::simple(match reply {
             Reply::Held(Some(held)) => DataType::of(held.kind).name,
             _ => "none",
         })
-    }))
+    })
 }
 
 /// The result of copying a key.

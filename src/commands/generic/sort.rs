@@ -181,8 +181,8 @@ async fn look_up(
 
 fn sort(context: &mut Context<'_>, args: &mut Args, may_store: bool) -> Result<Outcome, Failure> {
     let options = SortOptions::parse(args, may_store)?;
-    let (worker, key) = (context.worker(), args.take(1));
-    Ok(Outcome::begin(async move {
+    let key = args.take(1);
+    context.begin(|worker| async move {
         let elements = options.elements(&worker, key).await?;
         let (mut found, mut pace) = (Vec::new(), Pace::begin());
         // The reply takes the place of the elements, which stay counted until it is longer.
@@ -207,5 +207,5 @@ fn sort(context: &mut Context<'_>, args: &mut Args, may_store: bool) -> Result<O
         let items = found.map(|value| (Bytes::new(), value.unwrap_or_default()));
         let target = Collection { key, kind: List };
         store_result(&worker, target, items.collect(), "sortstore").await
-    }))
+    })
 }

@@ -10,8 +10,8 @@ use netdb_server::spec::{Arg, Args, BatchContext, Keys, Outcome, Pipelining, Spe
 
 use crate::elements::scan_and_random::{SCAN_FIELDS, random, scan};
 use crate::elements::{
-    Collection, Elements, altered, count, counted, divided_pairs, names, one, remove, several,
-    whole,
+    Collection, Elements, altered, count, counted, divided_pairs, is_there, names, one, remove,
+    several, whole,
 };
 use crate::rows::{
     ADD_FAST, INSERT, INSPECT, KEY, READ, READ_AND_WRITE, READ_FAST, REMOVE, UPDATE, VALUE,
@@ -45,11 +45,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .args(&[KEY, FIELD])
         .summary("Determines whether a field exists in a hash.")
         .access(&[INSPECT])
-        .run_in_batch(|context, args| {
-            one(context, args, CollectionKind::Hash, |value| {
-                Value::Integer(value.is_some().into())
-            })
-        }),
+        .run_in_batch(|context, args| one(context, args, CollectionKind::Hash, is_there)),
     BASE.command("hget", READ_FAST)
         .args(&[KEY, FIELD])
         .summary("Returns the value of a field in a hash.")
@@ -66,7 +62,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         )
         .access(&[READ_AND_WRITE])
         .pipelined(|_| Pipelining::Counter)
-        .run_in_batch(hincrby),
+        .run_in_batch(|context, args| add(context, args, args.integer(3)?.into(), true)),
     BASE.command("hincrbyfloat", ADD_FAST)
         .args(&[KEY, FIELD, Arg::new("increment", "double")])
         .since("2.6.0")
@@ -188,35 +184,30 @@ fn hsetnx(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Fa
     Ok(Outcome::Node(context.submit(put)))
 }
 
-/// Adds to a field, and returns `shape` of the sum.
+/// Adds to a field, and returns the sum.
 fn add(
     context: &BatchContext<'_, '_>,
     args: &mut Args,
-    (amount, whole): (Decimal, bool),
-    shape: fn(Decimal) -> Value,
-) -> Outcome {
+    amount: Decimal,
+    whole: bool,
+) -> Result<Outcome, Failure> {
     let add = CollectionWrite::Add {
         element: args.take(2),
         amount,
         whole,
     };
-    let submitted = context.submit(hash(args.take(1)).write(add));
-    Outcome::shaped(submitted, move |reply| {
-        shape(altered(reply).sum.unwrap_or_default())
+    context.shaped(hash(args.take(1)).write(add), move |reply| {
+        let sum = altered(reply).sum.unwrap_or_default();
+        if whole {
+            Value::Integer(sum.to_i64().unwrap_or_default())
+        } else {
+            Value::text(sum)
+        }
     })
-}
-
-fn hincrby(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
-    let amount = Decimal::from(args.integer(3)?);
-    Ok(add(context, args, (amount, true), |sum| {
-        Value::Integer(sum.to_i64().unwrap_or_default())
-    }))
 }
 
 fn hincrbyfloat(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
     let infinite = || Failure::new("ERR value is NaN or Infinity");
     let amount = decimal(args.bytes(3), infinite)?;
-    Ok(add(context, args, (amount, false), |sum| {
-        Value::Bulk(sum.to_string().into())
-    }))
+    add(context, args, amount, false)
 }

@@ -91,16 +91,16 @@ async fn add_each(
 }
 
 fn count(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
-    let (worker, keys) = (context.worker(), args.take_from(1));
-    Ok(Outcome::begin(async move {
+    let keys = args.take_from(1);
+    context.begin(|worker| async move {
         let all = merged(&worker, &keys).await?;
         Ok(Value::Integer(all.estimate()))
-    }))
+    })
 }
 
 fn merge(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
-    let (worker, key, sources) = (context.worker(), args.take(1), args.take_from(2));
-    Ok(Outcome::begin(async move {
+    let (key, sources) = (args.take(1), args.take_from(2));
+    context.begin(|worker| async move {
         let others = merged(&worker, &sources).await?;
         let stored = StoredSketch::read(&worker, &key).await?;
         let mut registers = stored.registers()?;
@@ -109,7 +109,7 @@ fn merge(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure>
             worker.tell_of(None, "pfadd", &key);
         }
         Ok(Value::ok())
-    }))
+    })
 }
 
 /// The registers of several keys together.

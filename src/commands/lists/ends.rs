@@ -115,8 +115,8 @@ fn pop(
         return Err(Failure::arity(name));
     }
     let count = pop_count(args)?;
-    let (worker, list) = (context.worker(), list(args.take(1)));
-    Ok(Outcome::begin(async move {
+    let list = list(args.take(1));
+    context.begin(|worker| async move {
         if count == Some(0) && list.length(&worker).await? > 0 {
             return Ok(Value::Array(Vec::new()));
         }
@@ -127,5 +127,5 @@ fn pop(
             Some(_) if items.len() == 0 => Value::NULL_ARRAY,
             Some(_) => Value::bulks(items),
         })
-    }))
+    })
 }

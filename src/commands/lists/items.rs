@@ -106,19 +106,19 @@ fn lindex(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Fa
         return Ok(bad_index(context.release(), list, Value::Null));
     };
     let read = list.read(Excerpt::of(Stretch::Ranks(index, index)).read());
-    Ok(Outcome::shaped(context.submit(read), |reply| {
+    context.shaped(read, |reply| {
         let found = elements_of(reply).0.pop();
         found.map_or(Value::Null, |(_, item)| Value::Bulk(item))
-    }))
+    })
 }
 
 fn lrange(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
     let excerpt = Excerpt::of(Stretch::Ranks(args.integer(2)?, args.integer(3)?));
-    let (worker, list) = (context.worker(), list(args.take(1)));
-    Ok(Outcome::begin(async move {
+    let list = list(args.take(1));
+    context.begin(|worker| async move {
         let found = list.excerpt(&worker, excerpt).await?;
         Ok(Value::bulks(found.into_iter().map(|(_, item)| item)))
-    }))
+    })
 }
 
 fn lset(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
@@ -130,15 +130,14 @@ fn lset(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Fail
             Value::error(NO_SUCH_KEY),
         ));
     };
-    let submitted = context.submit(list.change(OrderedWrite::SetAt { index, item }));
-    Ok(Outcome::shaped(submitted, |reply| {
+    context.shaped(list.change(OrderedWrite::SetAt { index, item }), |reply| {
         let result = result_of(reply);
         match (result.length, result.changed) {
             (0, _) => Value::error(NO_SUCH_KEY),
             (_, 0) => Value::error("ERR index out of range"),
             _ => Value::ok(),
         }
-    }))
+    })
 }
 
 fn linsert(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
@@ -148,14 +147,14 @@ fn linsert(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failur
         item: args.take(4),
         skip: 0,
     };
-    let (worker, list) = (context.worker(), list(args.take(1)));
-    Ok(Outcome::begin(async move {
+    let list = list(args.take(1));
+    context.begin(|worker| async move {
         let result = list.write_and_tell(&worker, insert, "linsert").await?;
         Ok(match (result.length, result.count) {
             (1.., 0) => Value::Integer(-1),
             (length, _) => Value::number(length),
         })
-    }))
+    })
 }
 
 fn lrem(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
@@ -166,24 +165,24 @@ fn lrem(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> 
         count: all_if_zero(count),
         skip: 0,
     };
-    let (worker, list) = (context.worker(), list(args.take(1)));
-    Ok(Outcome::begin(async move {
+    let list = list(args.take(1));
+    context.begin(|worker| async move {
         let removed = list.write_and_tell(&worker, remove, "lrem").await?;
         Ok(Value::number(removed.count))
-    }))
+    })
 }
 
 fn ltrim(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
     let trim = OrderedWrite::Trim(args.integer(2)?, args.integer(3)?);
-    let (worker, list) = (context.worker(), list(args.take(1)));
-    Ok(Outcome::begin(async move {
+    let list = list(args.take(1));
+    context.begin(|worker| async move {
         let result = list.run_write(&worker, trim).await?;
         // Redis publishes the event for every list that exists, even if it keeps all items.
         if result.length > 0 || result.count > 0 {
             list.tell_change(&worker, "ltrim", result.is_emptied);
         }
         Ok(Value::ok())
-    }))
+    })
 }
 
 /// What `LPOS` looks for.
@@ -283,12 +282,12 @@ impl ItemSearch {
 
 fn lpos(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
     let search = ItemSearch::parse(args)?;
-    let (worker, list) = (context.worker(), list(args.take(1)));
-    Ok(Outcome::begin(async move {
+    let list = list(args.take(1));
+    context.begin(|worker| async move {
         let mut indexes = search.indexes(&worker, list).await?;
         Ok(match search.count {
             Some(_) => Value::Array(indexes),
             None => indexes.pop().unwrap_or(Value::Null),
         })
-    }))
+    })
 }

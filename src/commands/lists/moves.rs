@@ -71,11 +71,11 @@ fn attempt(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failur
 
 fn lmove(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
     let sides = sides(args)?;
-    let (worker, source, target) = (context.worker(), list(args.take(1)), list(args.take(2)));
-    Ok(Outcome::begin(async move {
+    let (source, target) = (list(args.take(1)), list(args.take(2)));
+    context.begin(|worker| async move {
         let item = move_item(&worker, &source, &target, sides).await?;
         Ok(item.map_or(Value::Null, Value::Bulk))
-    }))
+    })
 }
 
 /// Checks the type of the target, takes an item and pushes it. Returns the item, if there was one.

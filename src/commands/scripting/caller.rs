@@ -8,12 +8,14 @@ use bytes::Bytes;
 use netdb_config::log::{debug, info, warn};
 use netdb_lua::{Interpreter, Script, ScriptError, ScriptFlags, ScriptHost};
 use netdb_resp::{Protocol, Value};
+use netdb_runtime::Handle;
 use netdb_server::access::rights::CommandCall;
 use netdb_server::driver::Driver;
 use netdb_server::failure::{Code, Failure};
 use netdb_server::monitoring::Meter;
 use netdb_server::scripts::memory::MemoryGrant;
 use netdb_server::spec::{CommandFlags, Context};
+use netdb_server::state::ServerState;
 use tokio_util::sync::CancellationToken;
 
 use super::ending::{ScriptEnd, next_step};
@@ -66,6 +68,14 @@ impl ScriptCaller {
         }
     }
 
+    pub(super) fn node(&self) -> &Handle {
+        self.driver.node()
+    }
+
+    pub(super) fn shared(&self) -> &Arc<ServerState> {
+        self.driver.shared()
+    }
+
     /// Does work with an interpreter, until it ends, is killed, or the future is dropped. If it
     /// outgrows its memory, its turn is repeated with more.
     pub(super) async fn run<T: Send + 'static>(
@@ -76,7 +86,7 @@ impl ScriptCaller {
         + Send
         + 'static,
     ) -> Result<T, Failure> {
-        let (node, shared) = (self.driver.node().clone(), Arc::clone(self.driver.shared()));
+        let (node, shared) = (self.node().clone(), Arc::clone(self.shared()));
 
         let scripts = &shared.scripts;
         let is_large = match &need {
@@ -146,7 +156,7 @@ impl ScriptCaller {
     /// The error for a command that a full node does not take from this script.
     fn refusal_when_full(&mut self, command: &[Bytes]) -> Option<Failure> {
         let full = self.full.as_ref()?;
-        let row = CommandCall::of(self.driver.shared().table, command)?.row;
+        let row = CommandCall::of(self.shared().table, command)?.row;
         if row.is(CommandFlags::DENYOOM) {
             return Some(full.clone());
         }
@@ -158,7 +168,7 @@ impl ScriptCaller {
 
     /// Refuses what no user may do in this script.
     fn check(&self, command: &[Bytes]) -> Result<(), &'static str> {
-        let call = CommandCall::of(self.driver.shared().table, command);
+        let call = CommandCall::of(self.shared().table, command);
         let row = call
             .ok_or("ERR Unknown Redis command called from script")?
             .row;
@@ -174,10 +184,6 @@ impl ScriptCaller {
         Ok(())
     }
 
-    pub(super) fn driver(&self) -> &Driver {
-        &self.driver
-    }
-
     /// Checks that a script with these flags may run now, and notes what it may do.
     pub(super) fn admit(
         &mut self,
@@ -191,7 +197,6 @@ impl ScriptCaller {
             ));
         }
         if let Err(full) = self
-            .driver
             .node()
             .requests()
             .check_memory(self.driver.session().database)
@@ -237,7 +242,7 @@ impl ScriptClient {
         runtime: tokio::runtime::Handle,
         end: ScriptEnd,
     ) -> Box<Self> {
-        let (shared, session) = (caller.driver.shared(), caller.driver.session());
+        let (shared, session) = (caller.shared(), caller.driver.session());
         let mut meter = Meter::of_script(Arc::clone(&shared.monitor), Arc::clone(&session.record));
         if matches!(end, ScriptEnd::Short(_)) {
             meter.hold_back();
@@ -254,7 +259,7 @@ impl ScriptClient {
     }
 
     fn write_line(&self, level: u8, text: &str) {
-        let lines = self.caller.driver.shared().scripts.lines();
+        let lines = self.caller.shared().scripts.lines();
         if level < 2 {
             debug!(text, "a script says");
         } else if level == 2
@@ -299,7 +304,7 @@ impl ScriptHost for ScriptClient {
     }
 
     fn permits(&self, command: &[Bytes]) -> Option<bool> {
-        let (shared, session) = (self.caller.driver.shared(), self.caller.driver.session());
+        let (shared, session) = (self.caller.shared(), self.caller.driver.session());
         let call = CommandCall::of(shared.table, command)?;
         Some(session.identity.as_ref().is_some_and(|user| user.may(call)))
     }

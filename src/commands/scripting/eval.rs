@@ -127,7 +127,7 @@ fn eval(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> 
 
 /// The script with this text. A new one is kept, and runs even if that fails.
 async fn learn(caller: &ScriptCaller, source: &[u8]) -> Result<Arc<Script>, Failure> {
-    let (node, scripts) = (caller.driver().node(), &caller.driver().shared().scripts);
+    let (node, scripts) = (caller.node(), &caller.shared().scripts);
     // Texts with the same SHA-1 can be made.
     if let Ok(Some(kept)) = scripts.kept().get(node, &sha1_hex(source)).await
         && kept.script().source == source
@@ -136,7 +136,7 @@ async fn learn(caller: &ScriptCaller, source: &[u8]) -> Result<Arc<Script>, Fail
         return Ok(Arc::clone(kept.script()));
     }
     let script = compiled(caller.again(), source).await?;
-    let memory = &caller.driver().shared().client_memory;
+    let memory = &caller.shared().client_memory;
     if let Err(failure) = scripts.keep(node, memory, Arc::clone(&script), false).await {
         debug!(error = %failure.line(), "a script is not kept");
     }
@@ -147,7 +147,7 @@ fn evalsha(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failur
     let call = ScriptCall::parse(context, args, "evalsha_ro")?;
     let sha = args.take(1);
     Ok(Outcome::work(async move {
-        let (node, shared) = (call.caller.driver().node(), call.caller.driver().shared());
+        let (node, shared) = (call.caller.node(), call.caller.shared());
         let kept = find(node, shared, &sha).await?.ok_or(Failure::new(
             "NOSCRIPT No matching script. Please use EVAL.",
         ))?;
@@ -162,10 +162,7 @@ fn fcall(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure>
         .map_err(|_| Failure::new("ERR Bad number of keys provided"))?;
     let (call, name) = (ScriptCall::parse(context, args, "fcall_ro")?, args.take(1));
     Ok(Outcome::work(async move {
-        let (node, scripts) = (
-            call.caller.driver().node(),
-            &call.caller.driver().shared().scripts,
-        );
+        let (node, scripts) = (call.caller.node(), &call.caller.shared().scripts);
         let library = scripts.library_with(node, &name).await?;
         let found = library
             .as_ref()

@@ -107,10 +107,7 @@ async fn check_together(
     new: &[FunctionLibrary],
     leaving: &BTreeSet<&str>,
 ) -> Result<(), Failure> {
-    let (node, present) = (
-        caller.driver().node(),
-        caller.driver().shared().scripts.libraries(),
-    );
+    let (node, present) = (caller.node(), caller.shared().scripts.libraries());
     let (mut names, mut functions) = (BTreeSet::new(), BTreeSet::new());
     for library in new {
         let name = library.name.as_str();
@@ -141,7 +138,7 @@ async fn install(
     new: &[FunctionLibrary],
     policy: LibraryPolicy,
 ) -> Result<(), Failure> {
-    let (node, shared) = (caller.driver().node(), caller.driver().shared());
+    let (node, shared) = (caller.node(), caller.shared());
     let present = shared.scripts.libraries();
     let _alone = shared.scripts.lock_libraries().await;
     let mut old = Vec::new();
@@ -216,7 +213,7 @@ fn restore(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failur
     Ok(Outcome::work(async move {
         let (mut libraries, mut bytes) = (Vec::new(), 0);
         for source in &sources {
-            check_library_bytes(&caller.driver().shared().client_memory, bytes)?;
+            check_library_bytes(&caller.shared().client_memory, bytes)?;
             let library = registered(&caller, source, LibraryOrigin::Stored).await?;
             bytes += library.bytes();
             libraries.push(library);

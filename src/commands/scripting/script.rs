@@ -137,7 +137,7 @@ fn load(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> 
     Ok(Outcome::work(async move {
         let script = compiled(caller.again(), &source).await?;
         let sha = Value::text(&script.sha);
-        let (node, shared) = (caller.driver().node(), caller.driver().shared());
+        let (node, shared) = (caller.node(), caller.shared());
         let memory = &shared.client_memory;
         shared.scripts.keep(node, memory, script, true).await?;
         Ok(sha)

@@ -7,17 +7,16 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use netdb_node::request::CollectionRead;
 use netdb_resp::Value;
 use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, Context, Keys, Outcome, Pace, Spec, Worker};
 
 use super::members::{self, set, shown, size, written};
 use crate::elements::arguments::{all_if_zero, at_least};
-use crate::elements::{Pages, divided_names, values_of};
 use crate::generic::copy::store_result;
 use crate::options::OptionReader;
 use crate::rows::{ADD, DESTINATION, KEY, NUMKEYS, OVERWRITE, READ, READ_VALUE};
+use crate::sorted_sets::algebra::{Combination, Operation};
 
 const KEYS: &[Arg] = &[KEY.multiple()];
 
@@ -66,24 +65,13 @@ pub(super) const COMMANDS: &[Spec] = &[
         .run(|context, args| store(context, args, Operation::Union, "sunionstore")),
 ];
 
-/// The operation on several sets.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Operation {
-    Union,
-    Intersection,
-    /// The first set without the members of the others.
-    Difference,
-}
-
 fn read(
     context: &mut Context<'_>,
     args: &mut Args,
     operation: Operation,
 ) -> Result<Outcome, Failure> {
-    let (worker, keys) = (context.worker(), args.take_from(1));
-    Ok(Outcome::begin(async move {
-        Ok(shown(combined(&worker, operation, keys).await?))
-    }))
+    let keys = args.take_from(1);
+    context.begin(|worker| async move { Ok(shown(combined(&worker, operation, keys).await?)) })
 }
 
 /// The result replaces whatever the key holds.
@@ -93,11 +81,11 @@ fn store(
     operation: Operation,
     event: &'static str,
 ) -> Result<Outcome, Failure> {
-    let (worker, keys, to) = (context.worker(), args.take_from(2), args.take(1));
-    Ok(Outcome::begin(async move {
+    let (keys, to) = (args.take_from(2), args.take(1));
+    context.begin(|worker| async move {
         let members = combined(&worker, operation, keys).await?;
         store_result(&worker, set(to), written(members), event).await
-    }))
+    })
 }
 
 fn sintercard(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
@@ -119,21 +107,11 @@ fn sintercard(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Fai
         limit = all_if_zero(given);
     }
     args.take_from(end);
-    let (worker, keys) = (context.worker(), args.take_from(2));
-    Ok(Outcome::begin(async move {
-        let mut count = 0_u64;
-        let kept = FilteredMembers::of(&worker, Operation::Intersection, keys).await?;
-        let Some(mut kept) = kept else {
-            return Ok(Value::number(count));
-        };
-        while let Some(members) = kept.next().await? {
-            count = count.saturating_add(members.len() as u64);
-            if count >= limit {
-                return Ok(Value::number(limit));
-            }
-        }
-        Ok(Value::number(count))
-    }))
+    let keys = args.take_from(2);
+    context.begin(|worker| async move {
+        let sets = combination(&worker, Operation::Intersection, keys).await?;
+        Ok(Value::number(sets.count(limit).await?))
+    })
 }
 
 /// The result of an operation on sets, each member once.
@@ -142,101 +120,44 @@ async fn combined(
     operation: Operation,
     keys: Vec<Bytes>,
 ) -> Result<Vec<Bytes>, Failure> {
-    if operation == Operation::Union {
-        return union(worker, keys).await;
-    }
-    let Some(mut kept) = FilteredMembers::of(worker, operation, keys).await? else {
-        return Ok(Vec::new());
-    };
-    let mut found = Vec::new();
-    while let Some(members) = kept.next().await? {
-        for member in &members {
-            worker.memory().take(member.len())?;
+    let (mut found, mut united) = (Vec::new(), BTreeSet::new());
+    let visit = |member: Bytes, _| {
+        let bytes = member.len();
+        if operation != Operation::Union {
+            found.push(member);
+        } else if !united.insert(member) {
+            return Ok(true);
         }
-        found.extend(members);
-    }
+        worker.memory().take(bytes).map(|()| true)
+    };
+    combination(worker, operation, keys)
+        .await?
+        .walk(visit)
+        .await?;
+    found.extend(united);
     Ok(found)
 }
 
-async fn union(worker: &Worker, keys: Vec<Bytes>) -> Result<Vec<Bytes>, Failure> {
-    let (mut found, mut pace) = (BTreeSet::new(), Pace::begin());
+/// For an intersection the smallest set is read. An intersection or a difference fails if any key
+/// holds another type, whatever the other keys hold.
+async fn combination(
+    worker: &Worker,
+    operation: Operation,
+    keys: Vec<Bytes>,
+) -> Result<Combination<'_>, Failure> {
+    let (mut sized, mut pace) = (Vec::new(), Pace::begin());
     for key in keys {
-        let mut pages = Pages::of(worker, set(key));
-        while let Some(page) = pages.next().await? {
-            pace.step().await;
-            for (member, _) in page {
-                if !found.contains(&member) {
-                    worker.memory().take(member.len())?;
-                    found.insert(member);
-                }
-            }
-        }
+        pace.step().await;
+        sized.push(match operation {
+            // A union reads every set, so it need not ask for sizes.
+            Operation::Union => (u64::MAX, key),
+            _ => (size(worker, &set(key.clone())).await?, key),
+        });
     }
-    Ok(found.into_iter().collect())
-}
-
-/// The members of a set that are in all other sets, or in none of them, some at a time.
-struct FilteredMembers<'a> {
-    worker: &'a Worker,
-    pages: Pages<'a>,
-    others: Vec<Bytes>,
-    /// Whether to keep members that are in all other sets, or in none.
-    in_all: bool,
-    pace: Pace,
-}
-
-impl<'a> FilteredMembers<'a> {
-    /// Chooses the set to read, and the sets to ask for its members; none if the result is empty.
-    /// For an intersection the smallest set is read. Fails if any key holds another type, whatever
-    /// the other keys hold.
-    async fn of(
-        worker: &'a Worker,
-        operation: Operation,
-        keys: Vec<Bytes>,
-    ) -> Result<Option<Self>, Failure> {
-        let (mut sized, mut pace) = (Vec::with_capacity(keys.len()), Pace::begin());
-        for key in keys {
-            pace.step().await;
-            sized.push((size(worker, key.clone()).await?, key));
-        }
-        let in_all = operation == Operation::Intersection;
-        if in_all {
-            sized.sort();
-            sized.dedup();
-        }
-        let mut sized = sized.into_iter();
-        let Some((1.., base)) = sized.next() else {
-            return Ok(None);
-        };
-        Ok(Some(Self {
-            worker,
-            pages: Pages::of(worker, set(base)),
-            others: sized.map(|(_, key)| key).collect(),
-            in_all,
-            pace: Pace::begin(),
-        }))
+    if operation == Operation::Intersection {
+        sized.sort();
+        sized.dedup();
     }
-
-    /// The members to keep from the next page; none if there are no more pages.
-    async fn next(&mut self) -> Result<Option<Vec<Bytes>>, Failure> {
-        let Some(page) = self.pages.next().await? else {
-            return Ok(None);
-        };
-        let mut members: Vec<Bytes> = page.into_iter().map(|(member, _)| member).collect();
-        for other in &self.others {
-            let mut kept = Vec::with_capacity(members.len());
-            for elements in divided_names(members) {
-                self.pace.step().await;
-                let ask = CollectionRead::Values {
-                    elements: elements.clone(),
-                };
-                let reply = self.worker.read(set(other.clone()).read(ask)).await?;
-                let asked = elements.into_iter().zip(values_of(reply));
-                let asked = asked.filter(|(_, found)| found.is_some() == self.in_all);
-                kept.extend(asked.map(|(member, _)| member));
-            }
-            members = kept;
-        }
-        Ok(Some(members))
-    }
+    let operands = sized.into_iter().map(|(size, key)| (set(key), size));
+    Ok(Combination::new(worker, operation, operands))
 }

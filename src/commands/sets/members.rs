@@ -14,7 +14,7 @@ use crate::elements::arguments::COUNT;
 use crate::elements::pops::{pop_count, pop_pipelining};
 use crate::elements::scan_and_random::{SCAN, random, scan};
 use crate::elements::{
-    Collection, Elements, altered, count, counted, divided_names, one, remove, several,
+    Collection, Elements, altered, count, counted, divided_names, is_there, one, remove, several,
     sort_integers, values_of, whole,
 };
 use crate::rows::{
@@ -103,10 +103,6 @@ pub(super) fn shown(mut members: Vec<Bytes>) -> Value {
     Value::Set(members.into_iter().map(Value::Bulk).collect())
 }
 
-fn is_there(member: Option<Bytes>) -> Value {
-    Value::Integer(member.is_some().into())
-}
-
 /// Members as elements to write.
 pub(super) fn written(members: Vec<Bytes>) -> Elements {
     let members = members.into_iter();
@@ -125,41 +121,38 @@ fn sadd(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Fail
 /// Adds the member to the new set before it removes it from the old one: if it runs in steps, a
 /// crash in between leaves it in both.
 fn smove(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
-    let (from, to, member) = (args.take(1), args.take(2), args.take(3));
-    let worker = context.worker();
-    Ok(Outcome::begin(async move {
-        if size(&worker, from.clone()).await? == 0 {
+    let (from, to, member) = (set(args.take(1)), set(args.take(2)), args.take(3));
+    context.begin(|worker| async move {
+        if size(&worker, &from).await? == 0 {
             return Ok(Value::Integer(0));
         }
         // This fails if the other key holds another type; nothing has been written then.
-        size(&worker, to.clone()).await?;
+        size(&worker, &to).await?;
         let elements = vec![member.clone()];
-        let find = set(from.clone()).read(CollectionRead::Values { elements });
-        let there = worker.read(find).await?;
+        let there = from
+            .ask(&worker, CollectionRead::Values { elements })
+            .await?;
         let is_there = values_of(there).pop().flatten().is_some();
-        if !is_there || from == to {
+        if !is_there || from.key == to.key {
             return Ok(Value::Integer(is_there.into()));
         }
-        let put = set(to.clone()).write(CollectionWrite::Put {
+        let put = to.clone().write(CollectionWrite::Put {
             elements: written(vec![member.clone()]),
             only: PutMode::All,
         });
         let added = altered(worker.run_part(put).await?);
         let elements = vec![member];
-        let remove = set(from.clone()).write(CollectionWrite::Remove { elements });
+        let remove = from.clone().write(CollectionWrite::Remove { elements });
         let removed = altered(worker.run_part(remove).await?);
         if removed.count > 0 {
-            worker.tell_of(CollectionKind::Set, "srem", &from);
-        }
-        if removed.is_emptied {
-            worker.tell("del", &from);
+            from.tell_change(&worker, "srem", removed.is_emptied);
         }
         if added.count > 0 {
-            worker.tell_of(CollectionKind::Set, "sadd", &to);
+            to.tell_change(&worker, "sadd", false);
         }
         // If the count is 0, another client has removed the member meanwhile.
         Ok(Value::number(removed.count))
-    }))
+    })
 }
 
 fn spop(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
@@ -169,17 +162,17 @@ fn spop(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Fail
     let Some(count) = pop_count(args)? else {
         let seed = rand::rng().random();
         let pop = set(args.take(1)).write(CollectionWrite::Pop { seed, count: 1 });
-        return Ok(Outcome::shaped(context.submit(pop), |reply| {
+        return context.shaped(pop, |reply| {
             let taken = altered(reply).taken.pop();
             taken.map_or(Value::Null, Value::Bulk)
-        }));
+        });
     };
     let count = usize::try_from(count).unwrap_or(usize::MAX);
-    let (worker, key) = (context.release().worker(), args.take(1));
-    Ok(Outcome::begin(async move {
+    let key = args.take(1);
+    context.release().begin(|worker| async move {
         let taken = taken(&worker, key, count).await?.into_iter();
         Ok(Value::Set(taken.map(Value::Bulk).collect()))
-    }))
+    })
 }
 
 /// Removes `count` members, some at a time, or all, or as many as one reply can hold. Returns the
@@ -209,8 +202,8 @@ async fn taken(worker: &Worker, key: Bytes, count: usize) -> Result<Vec<Bytes>, 
 }
 
 /// How many members a key has.
-pub(super) async fn size(worker: &Worker, key: Bytes) -> Result<u64, Failure> {
-    match worker.read(set(key).read(CollectionRead::Count)).await? {
+pub(super) async fn size(worker: &Worker, set: &Collection) -> Result<u64, Failure> {
+    match set.ask(worker, CollectionRead::Count).await? {
         Reply::Number(size) => Ok(size),
         _ => Ok(0),
     }

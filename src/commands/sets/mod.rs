@@ -1,6 +1,6 @@
 //! Commands on sets.
 
-pub(super) mod algebra;
+mod algebra;
 mod members;
 
 use netdb_server::spec::Spec;

@@ -13,6 +13,7 @@ use netdb_resp::Value;
 use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, Context, Keys, Outcome, Pace, Spec, Worker};
 
+use self::Operation::{Difference, Intersection, Union};
 use super::members::{BASE, WITH_SCORES, sorted_set};
 use crate::elements::arguments::{all_if_zero, at_least, double};
 use crate::elements::ordered::sort_aside;
@@ -20,7 +21,6 @@ use crate::elements::{Collection, ElementForm, Elements, Pages, divided, values_
 use crate::generic::copy::store_result;
 use crate::options::OptionReader;
 use crate::rows::{ADD, DESTINATION, KEY, NUMKEYS, OVERWRITE, READ, READ_VALUE};
-use crate::sets::algebra::Operation::{self, Difference, Intersection, Union};
 
 const KEYS: Arg = KEY.multiple();
 const WEIGHTS: Arg = Arg::option("weight", "double", "WEIGHTS").multiple();
@@ -76,6 +76,15 @@ pub(super) const COMMANDS: &[Spec] = &[
         .run(|context, args| run(context, args, "zunionstore", Union, ResultUse::Store)),
 ];
 
+/// The operation on several sets.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Operation {
+    Union,
+    Intersection,
+    /// The first set without the members of the others.
+    Difference,
+}
+
 /// What a command does with the members that it has found.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum ResultUse {
@@ -99,9 +108,9 @@ fn run(
     };
     let keys = args.from(at + 1).get(..numkeys);
     let keys = keys.ok_or(Failure::SYNTAX)?.to_vec();
-    let (worker, protocol) = (context.worker(), context.session.protocol);
+    let protocol = context.session.protocol;
     let mut args = Args::new(args.take_from(0));
-    Ok(Outcome::begin(async move {
+    context.begin(|worker| async move {
         // Redis reports a wrong type before a wrong option.
         let mut combination = Combination::of(&worker, operation, keys).await?;
         combination.read_options(OptionReader::of(&mut args, at + 1 + numkeys), usage)?;
@@ -110,7 +119,7 @@ fn run(
             combination.operands.sort_by_key(|operand| operand.size);
         }
         match usage {
-            ResultUse::Count => Ok(Value::number(combination.count().await?)),
+            ResultUse::Count => Ok(Value::number(combination.count(combination.limit).await?)),
             ResultUse::Return => {
                 let form = ElementForm::of(combination.with_scores, protocol);
                 Ok(form.show(SortedSet, combination.members().await?))
@@ -120,7 +129,7 @@ fn run(
                 store_result(&worker, sorted_set(args.take(1)), members, name).await
             }
         }
-    }))
+    })
 }
 
 /// One of the sets that are combined.
@@ -143,7 +152,7 @@ fn or_zero(number: f64) -> Score {
 }
 
 /// An operation with its sets and options.
-struct Combination<'a> {
+pub(crate) struct Combination<'a> {
     worker: &'a Worker,
     operation: Operation,
     operands: Vec<WeightedSet>,
@@ -154,6 +163,27 @@ struct Combination<'a> {
 }
 
 impl<'a> Combination<'a> {
+    /// An operation without options on these sets, each with its size.
+    pub(crate) fn new(
+        worker: &'a Worker,
+        operation: Operation,
+        sets: impl IntoIterator<Item = (Collection, u64)>,
+    ) -> Self {
+        let unweighted = |(collection, size)| WeightedSet {
+            collection,
+            size,
+            weight: 1.0,
+        };
+        Self {
+            worker,
+            operation,
+            operands: sets.into_iter().map(unweighted).collect(),
+            aggregate: |a, b| a + b,
+            with_scores: false,
+            limit: u64::MAX,
+        }
+    }
+
     /// Fails if any key holds another type, whatever the other keys hold.
     async fn of(
         worker: &'a Worker,
@@ -171,20 +201,9 @@ impl<'a> Combination<'a> {
             let Some(kind @ (Set | SortedSet)) = kind else {
                 return Err(RequestError::WrongType.into());
             };
-            operands.push(WeightedSet {
-                collection: Collection { key, kind },
-                size,
-                weight: 1.0,
-            });
+            operands.push((Collection { key, kind }, size));
         }
-        Ok(Self {
-            worker,
-            operation,
-            operands,
-            aggregate: |a, b| a + b,
-            with_scores: false,
-            limit: u64::MAX,
-        })
+        Ok(Self::new(worker, operation, operands))
     }
 
     fn read_options(
@@ -227,7 +246,7 @@ impl<'a> Combination<'a> {
     }
 
     /// Gives `visit` each member that is read and belongs to the result, while it wants more.
-    async fn walk(
+    pub(crate) async fn walk(
         &self,
         mut visit: impl FnMut(Bytes, Score) -> Result<bool, Failure>,
     ) -> Result<(), Failure> {
@@ -282,11 +301,11 @@ impl<'a> Combination<'a> {
     }
 
     /// The size of an intersection, up to the limit.
-    async fn count(&self) -> Result<u64, Failure> {
+    pub(crate) async fn count(&self, limit: u64) -> Result<u64, Failure> {
         let mut count = 0;
         let visit = |_, _| {
             count += 1;
-            Ok(count < self.limit)
+            Ok(count < limit)
         };
         self.walk(visit).await?;
         Ok(count)

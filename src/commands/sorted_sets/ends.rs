@@ -60,8 +60,8 @@ fn pop(context: &mut Context<'_>, args: &mut Args, side: Side) -> Result<Outcome
         Some(count) => (count, ElementForm::of(true, context.session.protocol)),
         None => (1, ElementForm::Alternating),
     };
-    let (worker, set) = (context.worker(), sorted_set(args.take(1)));
-    Ok(Outcome::begin(async move {
-        Ok(form.show(SortedSet, set.pop(&worker, side, count).await?))
-    }))
+    let set = sorted_set(args.take(1));
+    context.begin(
+        |worker| async move { Ok(form.show(SortedSet, set.pop(&worker, side, count).await?)) },
+    )
 }

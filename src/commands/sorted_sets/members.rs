@@ -224,13 +224,12 @@ fn rank(
     };
     let member = args.take(2);
     let read = sorted_set(args.take(1)).read(CollectionRead::Rank { member, from });
-    let submitted = context.submit(read);
-    Ok(Outcome::shaped(submitted, move |reply| match reply {
+    context.shaped(read, move |reply| match reply {
         Reply::Ranked(Some((rank, score))) if with_score => {
             Value::Array(vec![Value::number(rank), Value::Double(score.get())])
         }
         Reply::Ranked(Some((rank, _))) => Value::number(rank),
         _ if with_score => Value::NULL_ARRAY,
         _ => Value::Null,
-    }))
+    })
 }

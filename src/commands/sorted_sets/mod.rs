@@ -1,6 +1,6 @@
 //! Commands on sorted sets.
 
-mod algebra;
+pub(super) mod algebra;
 mod ends;
 mod geo;
 mod members;

@@ -206,20 +206,19 @@ fn range(
 ) -> Result<Outcome, Failure> {
     let (excerpt, with_scores) = parse(args, fixed, false)?;
     let form = ElementForm::of(with_scores, context.session.protocol);
-    let (worker, set) = (context.worker(), sorted_set(args.take(1)));
-    Ok(Outcome::begin(async move {
-        Ok(form.show(SortedSet, set.excerpt(&worker, excerpt).await?))
-    }))
+    let set = sorted_set(args.take(1));
+    context.begin(
+        |worker| async move { Ok(form.show(SortedSet, set.excerpt(&worker, excerpt).await?)) },
+    )
 }
 
 fn zrangestore(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
     let (excerpt, _) = parse(args, None, true)?;
     let (target, source) = (sorted_set(args.take(1)), sorted_set(args.take(2)));
-    let worker = context.worker();
-    Ok(Outcome::begin(async move {
+    context.begin(|worker| async move {
         let members = source.excerpt(&worker, excerpt).await?;
         store_result(&worker, target, members, "zrangestore").await
-    }))
+    })
 }
 
 fn count(context: &BatchContext<'_, '_>, args: &mut Args, by: RangeBy) -> Result<Outcome, Failure> {
@@ -235,9 +234,9 @@ fn remove(
     event: &'static str,
 ) -> Result<Outcome, Failure> {
     let remove = OrderedWrite::RemoveIn(by.stretch(args, 2, 3)?);
-    let (worker, set) = (context.worker(), sorted_set(args.take(1)));
-    Ok(Outcome::begin(async move {
+    let set = sorted_set(args.take(1));
+    context.begin(|worker| async move {
         let removed = set.write_and_tell(&worker, remove, event).await?;
         Ok(Value::number(removed.count))
-    }))
+    })
 }

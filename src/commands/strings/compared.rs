@@ -4,15 +4,16 @@
 //! them, and after a plain write in between the turn is repeated. They never run in steps.
 
 use bytes::Bytes;
-use netdb_node::change::{Change, OnlyIf, SetExpiry};
+use netdb_node::change::{OnlyIf, SetExpiry};
 use netdb_node::request::{Reply, Request, RequestError};
 use netdb_resp::Value;
 use netdb_runtime::aside;
 use netdb_server::failure::Failure;
-use netdb_server::outcome::succeeded;
+use netdb_server::outcome::{count_yes, succeeded};
 use netdb_server::spec::{Args, BatchContext, Context, Keys, Outcome, Spec, Worker};
 use xxhash_rust::xxh3::xxh3_64;
 
+use super::values::{found, setting};
 use crate::options::{COMPARISON, Comparison};
 use crate::rows::{DELETE, KEY, READ_FAST, VALUE, WRITE_FAST, flags};
 
@@ -61,14 +62,6 @@ fn digest(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Fa
     }))
 }
 
-/// The value in the reply to a `Get`.
-fn found(reply: Reply) -> Option<Bytes> {
-    match reply {
-        Reply::Value(value) => value,
-        _ => None,
-    }
-}
-
 /// Whether a value compares with the operand as asked.
 fn holds(comparison: Comparison, value: &[u8], operand: &[u8]) -> Result<bool, Failure> {
     let is_equal = match comparison.is_of_digest {
@@ -104,12 +97,7 @@ pub(super) async fn set_if(
         None => !comparison.wants_equal,
     };
     if is_met {
-        let change = Change::Set {
-            value,
-            ends,
-            only_if: OnlyIf::Always,
-            is_swap: false,
-        };
+        let change = setting(value, ends, OnlyIf::Always);
         worker.run(Request::Update { key, change }).await?;
     }
     Ok((is_met, before))
@@ -118,8 +106,7 @@ pub(super) async fn set_if(
 /// Deletes a key, and answers whether it was there.
 async fn delete(worker: &Worker, key: Bytes) -> Result<Value, Failure> {
     let reply = worker.run(Request::Delete { key, context: None }).await?;
-    let was_there = matches!(reply, Reply::Deleted(Some(_)));
-    Ok(Value::Integer(was_there.into()))
+    Ok(count_yes(&[reply]))
 }
 
 /// Like Redis, it looks at the key before the condition.
@@ -155,12 +142,12 @@ fn delex(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure>
 }
 
 fn delifeq(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
-    let (worker, key, operand) = (context.worker(), args.take(1), args.take(2));
-    Ok(Outcome::begin(async move {
+    let (key, operand) = (args.take(1), args.take(2));
+    context.begin(|worker| async move {
         let value = found(worker.run_part(Request::Get { key: key.clone() }).await?);
         if value != Some(operand) {
             return Ok(Value::Integer(0));
         }
         delete(&worker, key).await
-    }))
+    })
 }

@@ -12,7 +12,7 @@ use netdb_resp::{Value, pairs, parse_i64};
 use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, BatchContext, Context, Keys, Outcome, Pace, Spec, Worker};
 
-use super::values::changed;
+use super::values::{changed, found, value_or_null};
 use crate::generic::copy::is_there;
 use crate::options::{EXPIRY_OR_KEEPTTL, NX_OR_XX, SetOptions};
 use crate::rows::{ADD, CREATE, KEY, NUMKEYS, OVERWRITE, READ_FAST, VALUE};
@@ -68,15 +68,8 @@ pub(super) const COMMANDS: &[Spec] = &[
 fn mget(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
     let find = |key| Request::Find { key };
     context.at_one_time(args.take_from(1), find, |replies| {
-        Value::Array(replies.into_iter().map(value).collect())
+        Value::Array(replies.into_iter().map(found).map(value_or_null).collect())
     })
-}
-
-fn value(reply: Reply) -> Value {
-    match reply {
-        Reply::Value(Some(value)) => Value::Bulk(value),
-        _ => Value::Null,
-    }
 }
 
 fn mset(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {

@@ -8,7 +8,7 @@ use netdb_resp::Value;
 use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, BatchContext, Outcome, Pipelining, Spec};
 
-use super::values::{BASE, changed};
+use super::values::{BASE, changed, update};
 use crate::rows::{ADD_FAST, KEY};
 
 const COUNTER: Spec = BASE.pipelined(|_| Pipelining::Counter);
@@ -21,7 +21,7 @@ pub(super) const COMMANDS: &[Spec] = &[
             "Decrements the integer value of a key by one. Uses 0 as initial value if the key \
              doesn't exist.",
         )
-        .run_in_batch(|context, args| Ok(add(context, args.take(1), -1))),
+        .run_in_batch(|context, args| add(context, args.take(1), -1)),
     COUNTER
         .command("decrby", ADD_FAST)
         .args(&[KEY, Arg::new("decrement", "integer")])
@@ -37,7 +37,7 @@ pub(super) const COMMANDS: &[Spec] = &[
             "Increments the integer value of a key by one. Uses 0 as initial value if the key \
              doesn't exist.",
         )
-        .run_in_batch(|context, args| Ok(add(context, args.take(1), 1))),
+        .run_in_batch(|context, args| add(context, args.take(1), 1)),
     COUNTER
         .command("incrby", ADD_FAST)
         .args(&[KEY, Arg::new("increment", "integer")])
@@ -47,7 +47,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         )
         .run_in_batch(|context, args| {
             let amount = args.integer(2)?;
-            Ok(add(context, args.take(1), amount))
+            add(context, args.take(1), amount)
         }),
     COUNTER
         .command("incrbyfloat", ADD_FAST)
@@ -60,13 +60,13 @@ pub(super) const COMMANDS: &[Spec] = &[
         .run_in_batch(incrbyfloat),
 ];
 
-fn add(context: &BatchContext<'_, '_>, key: Bytes, amount: i64) -> Outcome {
+fn add(context: &BatchContext<'_, '_>, key: Bytes, amount: i64) -> Result<Outcome, Failure> {
     let change = Change::Add {
         amount: amount.into(),
         whole: true,
     };
-    Outcome::shaped(context.update(key, change), |reply| {
-        let sum = changed(reply).sum.and_then(Decimal::to_i64);
+    update(context, key, change, |changed| {
+        let sum = changed.sum.and_then(Decimal::to_i64);
         Value::Integer(sum.unwrap_or_default())
     })
 }
@@ -74,7 +74,7 @@ fn add(context: &BatchContext<'_, '_>, key: Bytes, amount: i64) -> Outcome {
 fn decrby(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
     let amount = args.integer(2)?.checked_neg();
     let amount = amount.ok_or(Failure::new("ERR decrement would overflow"))?;
-    Ok(add(context, args.take(1), amount))
+    add(context, args.take(1), amount)
 }
 
 /// An argument as a decimal number; the error `infinite` if it stands for infinity.
@@ -95,9 +95,7 @@ fn incrbyfloat(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcom
         amount,
         whole: false,
     };
-    let submitted = context.update(args.take(1), change);
-    Ok(Outcome::shaped(submitted, |reply| {
-        let sum = changed(reply).sum.unwrap_or_default();
-        Value::Bulk(sum.to_string().into())
-    }))
+    update(context, args.take(1), change, |changed| {
+        Value::text(changed.sum.unwrap_or_default())
+    })
 }

@@ -3,13 +3,13 @@
 use std::ops::Range;
 
 use bytes::Bytes;
-use netdb_node::change::Change;
+use netdb_node::change::{Change, Changed};
 use netdb_node::request::{Reply, Request};
 use netdb_resp::Value;
 use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, BatchContext, Outcome, Pipelining, Spec};
 
-use super::values::{BASE, changed};
+use super::values::{BASE, changed, found, update};
 use crate::rows::{ADD, ADD_FAST, INSERT, INSPECT, KEY, READ, READ_FAST, START, UPDATE, VALUE};
 
 const RANGE: &[Arg] = &[KEY, START, Arg::new("end", "integer")];
@@ -21,7 +21,10 @@ pub(super) const COMMANDS: &[Spec] = &[
         .summary("Appends a string to the value of a key. Creates the key if it doesn't exist.")
         .access(&[INSERT])
         .pipelined(|_| Pipelining::Short)
-        .run_in_batch(append),
+        .run_in_batch(|context, args| {
+            let tail = args.take(2);
+            update(context, args.take(1), Change::Append { tail }, new_length)
+        }),
     BASE.command("getrange", READ)
         .args(RANGE)
         .since("2.4.0")
@@ -51,49 +54,38 @@ pub(super) const COMMANDS: &[Spec] = &[
 
 /// The value of a reply to `Get`; empty if there is none.
 pub(crate) fn value_of(reply: Reply) -> Bytes {
-    match reply {
-        Reply::Value(Some(value)) => value,
-        _ => Bytes::new(),
-    }
+    found(reply).unwrap_or_default()
 }
 
-fn append(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
-    let (key, tail) = (args.take(1), args.take(2));
-    Ok(length_after(context, key, Change::Append { tail }))
+fn new_length(changed: Changed) -> Value {
+    Value::number(changed.length)
 }
 
 fn setrange(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
     let offset = usize::try_from(args.integer(2)?)
         .map_err(|_| Failure::new("ERR offset is out of range"))?;
     let (key, bytes) = (args.take(1), args.take(3));
-    Ok(length_after(
+    update(
         context,
         key,
         Change::Overwrite { offset, bytes },
-    ))
-}
-
-/// Changes a value and returns its new length.
-fn length_after(context: &BatchContext<'_, '_>, key: Bytes, change: Change) -> Outcome {
-    let submitted = context.update(key, change);
-    Outcome::shaped(submitted, |reply| Value::number(changed(reply).length))
+        new_length,
+    )
 }
 
 fn strlen(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
     let key = args.take(1);
-    let submitted = context.submit(Request::Get { key });
-    Ok(Outcome::shaped(submitted, |reply| {
+    context.shaped(Request::Get { key }, |reply| {
         Value::number(value_of(reply).len())
-    }))
+    })
 }
 
 fn getrange(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
     let (start, end) = (args.integer(2)?, args.integer(3)?);
     let key = args.take(1);
-    let submitted = context.submit(Request::Get { key });
-    Ok(Outcome::shaped(submitted, move |reply| {
+    context.shaped(Request::Get { key }, move |reply| {
         Value::Bulk(part(&value_of(reply), start, end))
-    }))
+    })
 }
 
 /// The bytes from `start` to `end`, both included; negative positions count from the end.

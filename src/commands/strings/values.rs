@@ -32,7 +32,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .summary("Returns the string value of a key after deleting the key.")
         .access(&[TAKE])
         .pipelined(|_| Pipelining::Long)
-        .run_in_batch(|context, args| Ok(before(context, args.take(1), Change::Take))),
+        .run_in_batch(|context, args| update(context, args.take(1), Change::Take, before)),
     BASE.command("getex", WRITE_FAST)
         .args(&[KEY, EXPIRY_OR_PERSIST.optional()])
         .since("6.2.0")
@@ -118,10 +118,29 @@ pub(crate) fn value_or_null(value: Option<Bytes>) -> Value {
     value.map_or(Value::Null, Value::Bulk)
 }
 
-/// Changes a value and returns the old one.
-fn before(context: &BatchContext<'_, '_>, key: Bytes, change: Change) -> Outcome {
-    let submitted = context.update(key, change);
-    Outcome::shaped(submitted, |reply| value_or_null(changed(reply).before))
+/// Changes a value, and returns `shape` of the result.
+pub(crate) fn update(
+    context: &BatchContext<'_, '_>,
+    key: Bytes,
+    change: Change,
+    shape: impl FnOnce(Changed) -> Value + Send + 'static,
+) -> Result<Outcome, Failure> {
+    context.shaped(Request::Update { key, change }, |reply| {
+        shape(changed(reply))
+    })
+}
+
+/// The value that a change has replaced.
+fn before(changed: Changed) -> Value {
+    value_or_null(changed.before)
+}
+
+/// The value in the reply to a `Get` or a `Find`.
+pub(super) fn found(reply: Reply) -> Option<Bytes> {
+    match reply {
+        Reply::Value(value) => value,
+        _ => None,
+    }
 }
 
 fn get(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
@@ -130,16 +149,16 @@ fn get(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failu
 }
 
 fn getex(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
-    let Some(change) = expiry_change(args, context.release().node.wall_ms())? else {
+    let Some(change) = expiry_change(args, context.wall_ms())? else {
         return get(context, args);
     };
-    let (worker, key) = (context.release().worker(), args.take(1));
-    Ok(Outcome::begin(async move {
+    let key = args.take(1);
+    context.release().begin(|worker| async move {
         // The read fails if the key has elements; without it they would get the expiry as well.
         worker.read(Request::Get { key: key.clone() }).await?;
         let update = Request::Update { key, change };
-        Ok(value_or_null(changed(worker.run(update).await?).before))
-    }))
+        Ok(before(changed(worker.run(update).await?)))
+    })
 }
 
 fn getset(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
@@ -149,7 +168,7 @@ fn getset(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Fa
         only_if: OnlyIf::Always,
         is_swap: true,
     };
-    Ok(before(context, args.take(1), change))
+    update(context, args.take(1), change, before)
 }
 
 fn set(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
@@ -168,14 +187,13 @@ fn set(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failu
     } = SetOptions::parse(args, 3, context.wall_ms(), "set")?;
     let (key, value) = (args.take(1), args.take(2));
     if let Some(compared) = compared {
-        let worker = context.release().worker();
-        return Ok(Outcome::begin(async move {
+        return context.release().begin(|worker| async move {
             let (is_done, before) = set_if(&worker, (key, value, ends), compared).await?;
             Ok(match get {
                 true => value_or_null(before),
                 false => ok_or_null(is_done),
             })
-        }));
+        });
     }
     let change = Change::Set {
         value,
@@ -184,12 +202,9 @@ fn set(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failu
         is_swap: get,
     };
     if get {
-        return Ok(before(context, key, change));
+        return update(context, key, change, before);
     }
-    let submitted = context.update(key, change);
-    Ok(Outcome::shaped(submitted, |reply| {
-        ok_or_null(changed(reply).done)
-    }))
+    update(context, key, change, |changed| ok_or_null(changed.done))
 }
 
 /// The primary decides a `SET` that depends on the old value.
@@ -229,6 +244,5 @@ fn set_with_end(
     let at_ms = unit.time(args, 2, context.wall_ms(), command)?;
     let key = args.take(1);
     let change = setting(args.take(3), SetExpiry::At(at_ms), OnlyIf::Always);
-    let submitted = context.update(key, change);
-    Ok(Outcome::shaped(submitted, |_| Value::ok()))
+    update(context, key, change, |_| Value::ok())
 }

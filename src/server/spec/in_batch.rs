@@ -2,10 +2,13 @@
 
 use bytes::Bytes;
 use netdb_node::change::Change;
-use netdb_node::request::Request;
+use netdb_node::request::{Reply, Request};
+use netdb_resp::Value;
 use netdb_runtime::Submitted;
 
 use super::{BatchContext, Context};
+use crate::failure::Failure;
+use crate::outcome::Outcome;
 
 impl<'a> BatchContext<'_, 'a> {
     /// Releases the shard lock, before work that takes long or needs the whole context. The next
@@ -51,6 +54,15 @@ impl<'a> BatchContext<'_, 'a> {
     /// Changes a key's value at the connection's consistency.
     pub fn update(&self, key: Bytes, change: Change) -> Submitted {
         self.submit(Request::Update { key, change })
+    }
+
+    /// The outcome of a command that is one request, whose reply `shape` converts.
+    pub fn shaped(
+        &self,
+        request: Request,
+        shape: impl FnOnce(Reply) -> Value + Send + 'static,
+    ) -> Result<Outcome, Failure> {
+        Ok(Outcome::shaped(self.submit(request), shape))
     }
 
     /// The clock that decides about expiry, in milliseconds since the Unix epoch.

@@ -16,25 +16,28 @@ use std::cell::RefCell;
 use std::sync::Arc;
 use std::time::Duration;
 
-pub use crate::connection::reply_memory::ReplyMemory;
-pub use crate::connection::session::{ReplyMode, Session};
+use bytes::Bytes;
+use netdb_core::object::{CollectionKind, DatabaseOrder, Namespace};
+use netdb_node::request::{Consistency, ConsistencyLevel, Reply, Request};
+use netdb_resp::Value;
+use netdb_runtime::{CausalSession, Handle, RequestBatch, Submitted};
+use tokio::time::Instant;
+
 use crate::data_types::DataType;
 use crate::failure::Failure;
-pub use crate::outcome::Outcome;
 use crate::outcome::succeeded;
 use crate::primary::outbox::ItemOutbox;
 use crate::pubsub::keyspace_events::{Events, OrderedEvents};
 use crate::state::ServerState;
+
+pub use crate::connection::reply_memory::ReplyMemory;
+pub use crate::connection::session::{ReplyMode, Session};
+pub use crate::outcome::Outcome;
 pub use args::{Arg, Args, Keys};
-use bytes::Bytes;
 pub use flags::CommandFlags;
-use netdb_core::object::{CollectionKind, DatabaseOrder, Namespace};
-use netdb_node::request::{Consistency, ConsistencyLevel, Reply, Request};
-use netdb_runtime::{CausalSession, Handle, RequestBatch, Submitted};
 pub use parts::{Pace, await_disk};
 pub use pipelining::Pipelining;
 pub use table::{CommandTable, RowSet};
-use tokio::time::Instant;
 
 /// The code of a command, in one of the two styles. It gets arguments whose number is checked.
 #[derive(Clone, Copy, Debug)]
@@ -263,6 +266,14 @@ impl<'a> Context<'a> {
     /// The node and its server, for work that outlives this context.
     pub fn detached(&self) -> (Handle, Arc<ServerState>) {
         (self.node.clone(), Arc::clone(self.shared))
+    }
+
+    /// The outcome of a command that takes several steps, and [begins](Outcome::begin) at once.
+    pub fn begin<F>(&self, work: impl FnOnce(Worker) -> F) -> Result<Outcome, Failure>
+    where
+        F: Future<Output = Result<Value, Failure>> + Send + 'static,
+    {
+        Ok(Outcome::begin(work(self.worker())))
     }
 
     /// The context for work that takes several steps.

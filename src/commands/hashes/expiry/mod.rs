@@ -63,11 +63,11 @@ pub(super) const COMMANDS: &[Spec] = &[
     ASKING
         .command("httl", READ_FAST)
         .summary("Returns the seconds until fields expire.")
-        .run_in_batch(|context, args| when(context, args, context.release().node.wall_ms(), 1_000)),
+        .run_in_batch(|context, args| when(context, args, context.wall_ms(), 1_000)),
     ASKING
         .command("hpttl", READ_FAST)
         .summary("Returns the milliseconds until fields expire.")
-        .run_in_batch(|context, args| when(context, args, context.release().node.wall_ms(), 1)),
+        .run_in_batch(|context, args| when(context, args, context.wall_ms(), 1)),
     RETIMING
         .command("hpersist", WRITE_FAST)
         .args(&[KEY, FIELDS])
@@ -184,8 +184,7 @@ impl Retiming {
 }
 
 fn expire(context: &BatchContext<'_, '_>, args: &mut Args, unit: Unit) -> Result<Outcome, Failure> {
-    let now_ms = context.release().node.wall_ms();
-    let at_ms = time(args, 2, unit, now_ms)?;
+    let at_ms = time(args, 2, unit, context.wall_ms())?;
     let (fields, only_if) = of_expire(args)?;
     let retiming = Retiming {
         only_if,
@@ -215,7 +214,7 @@ fn when(
 }
 
 fn hgetex(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
-    let (fields, ends) = of_hgetex(args, context.release().node.wall_ms())?;
+    let (fields, ends) = of_hgetex(args, context.wall_ms())?;
     let key = args.take(1);
     match ends {
         TimeOption::At(at_ms) => Retiming::reading(Some(at_ms)).run(context, key, fields),
@@ -231,7 +230,7 @@ fn hgetex(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Fa
 }
 
 fn hsetex(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
-    let (words, ends, only_if) = of_hsetex(args, context.release().node.wall_ms())?;
+    let (words, ends, only_if) = of_hsetex(args, context.wall_ms())?;
     let ends = match ends {
         TimeOption::Absent => SetExpiry::Never,
         TimeOption::Word => SetExpiry::Kept,
@@ -240,11 +239,10 @@ fn hsetex(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Fa
     let fields = pairs(words).map(|(name, value)| (name, value, ends));
     let (target, mut parts) = (hash(args.take(1)), divided_fields(fields.collect()));
     if let [only] = &mut parts[..] {
-        let submitted = context.submit(target.set_fields(std::mem::take(only), only_if));
-        return Ok(Outcome::shaped(submitted, |reply| {
+        return context.shaped(target.set_fields(std::mem::take(only), only_if), |reply| {
             let is_refused = result_of(reply).fates.contains(&FieldFate::Unchanged);
             Value::Integer((!is_refused).into())
-        }));
+        });
     }
     let worker = context.release().worker();
     Ok(Outcome::work(async move {

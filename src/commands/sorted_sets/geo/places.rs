@@ -88,8 +88,9 @@ fn each(
     if args.len() > 2 {
         return several(context, args, SortedSet, shape);
     }
-    let count = context.submit(sorted_set(args.take(1)).read(CollectionRead::Count));
-    Ok(Outcome::shaped(count, |_| Value::Array(Vec::new())))
+    context.shaped(sorted_set(args.take(1)).read(CollectionRead::Count), |_| {
+        Value::Array(Vec::new())
+    })
 }
 
 fn geoadd(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
@@ -122,11 +123,11 @@ fn geodist(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, F
     };
     let elements = vec![args.take(2), args.take(3)];
     let read = sorted_set(args.take(1)).read(CollectionRead::Values { elements });
-    Ok(Outcome::shaped(context.submit(read), move |reply| {
+    context.shaped(read, move |reply| {
         let mut points = values_of(reply).into_iter().filter_map(point_of);
         match (points.next(), points.next()) {
             (Some(from), Some(to)) => shown_distance(from.distance(to) / unit),
             _ => Value::Null,
         }
-    }))
+    })
 }
