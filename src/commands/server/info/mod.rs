@@ -5,13 +5,12 @@ mod sections;
 mod statistics;
 
 use netdb_resp::Value;
+use netdb_runtime::Status;
 use netdb_server::failure::Failure;
-use netdb_server::monitoring::process;
 use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
 
 use crate::rows::{ANY_TIME, flags};
 pub(crate) use report::percent;
-use report::{InfoSources, Text};
 
 pub(super) const COMMANDS: &[Spec] = &[Spec::NONE
     .command("info", ANY_TIME)
@@ -23,7 +22,7 @@ pub(super) const COMMANDS: &[Spec] = &[Spec::NONE
 /// The sections that come only by their name, or with `INFO all` and `INFO everything`.
 const NOT_BY_DEFAULT: [&str; 2] = ["Commandstats", "Latencystats"];
 
-type Section = (&'static str, fn(&InfoSources<'_>, &mut Text));
+type Section = (&'static str, fn(&Context<'_>, &Status) -> String);
 
 /// In Redis's order.
 const SECTIONS: &[Section] = &[
@@ -35,7 +34,7 @@ const SECTIONS: &[Section] = &[
     ("Replication", sections::replication),
     ("CPU", statistics::cpu),
     // There are none.
-    ("Modules", |_, _| {}),
+    ("Modules", |_, _| String::new()),
     ("Commandstats", statistics::commands),
     ("Errorstats", statistics::errors),
     ("Latencystats", statistics::latencies),
@@ -48,23 +47,13 @@ fn info(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> 
     let asks = |word: &str| (1..args.len()).any(|at| args.is(at, word));
     let wants_all = asks("all") || asks("everything");
     let wants_default = args.len() == 1 || asks("default");
-    let facts = InfoSources {
-        shared: context.shared,
-        status: context.node.operator().status(),
-        databases: context.node.requests().database_sizes(),
-        has_joined: !context.node.requests().is_loading(),
-        database: context.session.database,
-        limited_bytes: context.node.operator().limited_bytes(),
-        memory: process::memory(),
-        now_us: context.node.wall_us(),
-    };
-    let mut text = Text::default();
+    let status = context.node.operator().status();
+    let mut sections = Vec::new();
     for (name, write) in SECTIONS {
         let is_default = wants_default && !NOT_BY_DEFAULT.contains(name);
         if wants_all || is_default || asks(name) {
-            text.title(name);
-            write(&facts, &mut text);
+            sections.push(format!("# {name}\r\n{}", write(context, &status)));
         }
     }
-    Ok(Value::verbatim(text.into_string()).into())
+    Ok(Value::verbatim(sections.join("\r\n")).into())
 }

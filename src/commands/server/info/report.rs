@@ -1,67 +1,26 @@
-//! The data for the sections of `INFO`, and the text that they write.
+//! The lines of `INFO`.
 
-use std::collections::BTreeMap;
-use std::fmt::Write;
+use std::fmt::Display;
 
-use netdb_runtime::Status;
-use netdb_server::monitoring::process::ProcessMemory;
-use netdb_server::state::ServerState;
-
-/// The data for the sections.
-pub(super) struct InfoSources<'a> {
-    pub(super) shared: &'a ServerState,
-    pub(super) status: Status,
-    /// The keys and the expiry times of each database that has keys.
-    pub(super) databases: BTreeMap<u8, (u64, u64)>,
-    pub(super) has_joined: bool,
-    /// The client's database.
-    pub(super) database: u8,
-    /// What counts towards the limits, if there are any: in all, and by database.
-    pub(super) limited_bytes: Option<(u64, Vec<u64>)>,
-    /// None on systems that do not tell.
-    pub(super) memory: Option<ProcessMemory>,
-    /// Microseconds since the Unix epoch, by the clock that decides about expiry.
-    pub(super) now_us: u64,
+/// The line `name:value`.
+pub(super) fn line(name: &str, value: impl Display) -> String {
+    format!("{name}:{value}\r\n")
 }
 
-impl InfoSources<'_> {
-    /// A counter of the node, by its name in `NETDB STATUS`.
-    pub(super) fn counter(&self, name: &str) -> u64 {
-        let mut counters = self.status.counters.iter();
-        let found = counters.find(|(known, _)| *known == name);
-        found.map_or(0, |(_, count)| *count)
-    }
+pub(super) fn lines(fields: &[(&str, &dyn Display)]) -> String {
+    fields
+        .iter()
+        .map(|(name, value)| line(name, value))
+        .collect()
 }
 
-/// Lines of `name:value` under titles.
-#[derive(Default)]
-pub(super) struct Text(String);
-
-impl Text {
-    pub(super) fn title(&mut self, name: &str) {
-        if !self.0.is_empty() {
-            self.0.push_str("\r\n");
-        }
-        let _ = write!(self.0, "# {name}\r\n");
-    }
-
-    pub(super) fn line(&mut self, name: &str, value: impl std::fmt::Display) {
-        let _ = write!(self.0, "{name}:{value}\r\n");
-    }
-
-    /// A number of bytes, and the same for people: `1536` and `1.50K`.
-    pub(super) fn bytes(&mut self, name: &str, bytes: u64) {
-        self.line(name, bytes);
-        self.line(&format!("{name}_human"), human(bytes));
-    }
-
-    pub(super) fn into_string(self) -> String {
-        self.0
-    }
+/// A number of bytes, and the same for people: `1536` and `1.50K`.
+pub(super) fn bytes(name: &str, bytes: u64) -> String {
+    line(name, bytes) + &line(&format!("{name}_human"), human(bytes))
 }
 
 /// Bytes as Redis shows them to people.
-pub(super) fn human(bytes: u64) -> String {
+fn human(bytes: u64) -> String {
     let mut amount = bytes as f64;
     for unit in ["B", "K", "M", "G", "T"] {
         if amount < 1_024.0 {

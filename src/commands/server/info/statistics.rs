@@ -1,97 +1,118 @@
 //! The sections with counters: what clients did, how long it took, and what went wrong.
 
-use netdb_server::monitoring::process;
-use netdb_server::pubsub::subscribers::SubscriptionKind::{Channel, Pattern, Shard};
+use std::collections::BTreeMap;
 
-use super::report::{InfoSources, Text};
+use netdb_runtime::Status;
+use netdb_server::monitoring::{CommandTimes, process};
+use netdb_server::pubsub::subscribers::SubscriptionKind::Shard;
+use netdb_server::spec::Context;
+
+use super::report::{line, lines};
 
 /// Redis's default percentiles, as it writes them, and as parts of all calls.
 const PERCENTILES: [(&str, f64); 3] = [("p50", 0.5), ("p99", 0.99), ("p99.9", 0.999)];
 
-/// No data is ever evicted, and the process never forks.
-pub(super) fn stats(facts: &InfoSources<'_>, text: &mut Text) {
-    let stats = &facts.shared.stats;
-    let rates = facts.shared.monitor.rates().per_second();
+/// The fields of the section `Stats`.
+const STATS: [&str; 30] = [
+    "total_connections_received",
+    "total_commands_processed",
+    "instantaneous_ops_per_sec",
+    "total_net_input_bytes",
+    "total_net_output_bytes",
+    "total_net_repl_input_bytes",
+    "total_net_repl_output_bytes",
+    "instantaneous_input_kbps",
+    "instantaneous_output_kbps",
+    "rejected_connections",
+    "expired_keys",
+    "evicted_keys",
+    "evicted_clients",
+    "keyspace_hits",
+    "keyspace_misses",
+    "pubsub_channels",
+    "pubsub_patterns",
+    "pubsubshard_channels",
+    "acl_access_denied_auth",
+    "acl_access_denied_cmd",
+    "acl_access_denied_key",
+    "acl_access_denied_channel",
+    "latest_fork_usec",
+    "total_forks",
+    "total_error_replies",
+    "protocol_errors",
+    "http_requests_dropped",
+    "stalled_clients_dropped",
+    "idle_clients_dropped",
+    "slow_subscribers_dropped",
+];
+
+/// Most fields are counters that the metrics show too. No client is ever evicted, and the process never forks.
+pub(super) fn stats(context: &Context<'_>, status: &Status) -> String {
+    let mut counters = BTreeMap::from_iter(context.node.hooks().client_counters());
+    counters.extend(status.counters.iter().copied());
+    let count = |name| counters.get(name).unwrap_or(&0).to_string();
+    let rates = context.shared.monitor.rates().per_second();
     let kilobytes = |bytes: u64| format!("{:.2}", bytes as f64 / 1_024.0);
-    text.line("total_connections_received", stats.connections.value());
-    text.line("total_commands_processed", stats.commands.value());
-    text.line("instantaneous_ops_per_sec", rates.commands);
-    text.line("total_net_input_bytes", stats.input_bytes.value());
-    text.line("total_net_output_bytes", stats.output_bytes.value());
-    let between = [
-        ("total_net_repl_input_bytes", "peer_bytes_received"),
-        ("total_net_repl_output_bytes", "peer_bytes_sent"),
-    ];
-    for (name, counter) in between {
-        text.line(name, facts.counter(counter));
-    }
-    text.line("instantaneous_input_kbps", kilobytes(rates.input_bytes));
-    text.line("instantaneous_output_kbps", kilobytes(rates.output_bytes));
-    text.line("rejected_connections", stats.rejected.value());
-    text.line("expired_keys", stats.expired.value());
-    text.line("evicted_keys", facts.shared.stats.evicted.value());
-    text.line("evicted_clients", 0);
-    text.line("keyspace_hits", facts.counter("lookups_found"));
-    text.line("keyspace_misses", facts.counter("lookups_missed"));
-    let subscribers = &facts.shared.subscribers;
-    text.line("pubsub_channels", subscribers.name_count(Channel));
-    text.line("pubsub_patterns", subscribers.name_count(Pattern));
-    text.line("pubsubshard_channels", subscribers.name_count(Shard));
-    let denied = facts.shared.access.denied();
-    text.line("acl_access_denied_auth", denied.logins.value());
-    text.line("acl_access_denied_cmd", denied.commands.value());
-    text.line("acl_access_denied_key", denied.keys.value());
-    text.line("acl_access_denied_channel", denied.channels.value());
-    text.line("latest_fork_usec", 0);
-    text.line("total_forks", 0);
-    text.line("total_error_replies", facts.shared.monitor.errors().sum());
-    text.line("protocol_errors", stats.protocol_errors.value());
-    text.line("http_requests_dropped", stats.http_dropped.value());
-    text.line("stalled_clients_dropped", stats.stalled_dropped.value());
-    text.line("idle_clients_dropped", stats.idle_dropped.value());
-    text.line(
-        "slow_subscribers_dropped",
-        stats.subscribers_dropped.value(),
-    );
+    let value = |name| match name {
+        "instantaneous_ops_per_sec" => rates.commands.to_string(),
+        "instantaneous_input_kbps" => kilobytes(rates.input_bytes),
+        "instantaneous_output_kbps" => kilobytes(rates.output_bytes),
+        "total_net_repl_input_bytes" => count("peer_bytes_received"),
+        "total_net_repl_output_bytes" => count("peer_bytes_sent"),
+        "keyspace_hits" => count("lookups_found"),
+        "keyspace_misses" => count("lookups_missed"),
+        "pubsubshard_channels" => context.shared.subscribers.name_count(Shard).to_string(),
+        "evicted_clients" | "latest_fork_usec" | "total_forks" => "0".to_owned(),
+        _ => count(name),
+    };
+    STATS.map(|name| line(name, value(name))).concat()
 }
 
 /// The process has no children.
-pub(super) fn cpu(_: &InfoSources<'_>, text: &mut Text) {
-    if let Some(time) = process::cpu_time() {
-        let seconds = |time: std::time::Duration| format!("{:.6}", time.as_secs_f64());
-        text.line("used_cpu_sys", seconds(time.system));
-        text.line("used_cpu_user", seconds(time.user));
-        text.line("used_cpu_sys_children", "0.000000");
-        text.line("used_cpu_user_children", "0.000000");
-    }
+pub(super) fn cpu(_: &Context<'_>, _: &Status) -> String {
+    let seconds = |time: std::time::Duration| format!("{:.6}", time.as_secs_f64());
+    process::cpu_time().map_or_else(String::new, |time| {
+        lines(&[
+            ("used_cpu_sys", &seconds(time.system)),
+            ("used_cpu_user", &seconds(time.user)),
+            ("used_cpu_sys_children", &"0.000000"),
+            ("used_cpu_user_children", &"0.000000"),
+        ])
+    })
 }
 
-pub(super) fn commands(facts: &InfoSources<'_>, text: &mut Text) {
-    for command in facts.shared.monitor.commands().called() {
-        let (calls, usec) = (command.calls, command.microseconds);
+pub(super) fn commands(context: &Context<'_>, _: &Status) -> String {
+    let commands = context.shared.monitor.commands().called().map(|command| {
+        let CommandTimes {
+            name,
+            calls,
+            microseconds,
+            rejected,
+            failed,
+            ..
+        } = command;
         let per_call = match calls {
             0 => 0.0,
-            calls => usec as f64 / calls as f64,
+            calls => microseconds as f64 / calls as f64,
         };
-        let (rejected, failed) = (command.rejected, command.failed);
-        text.line(
-            &format!("cmdstat_{}", command.name),
-            format_args!(
-                "calls={calls},usec={usec},usec_per_call={per_call:.2},rejected_calls={rejected},\
-                 failed_calls={failed}"
-            ),
-        );
-    }
+        format!(
+            "cmdstat_{name}:calls={calls},usec={microseconds},usec_per_call={per_call:.2},\
+             rejected_calls={rejected},failed_calls={failed}\r\n"
+        )
+    });
+    commands.collect()
 }
 
-pub(super) fn errors(facts: &InfoSources<'_>, text: &mut Text) {
-    for (code, count) in facts.shared.monitor.errors().by_code() {
-        text.line(&format!("errorstat_{code}"), format_args!("count={count}"));
-    }
+pub(super) fn errors(context: &Context<'_>, _: &Status) -> String {
+    let errors = context.shared.monitor.errors().by_code().into_iter();
+    errors
+        .map(|(code, count)| format!("errorstat_{code}:count={count}\r\n"))
+        .collect()
 }
 
-pub(super) fn latencies(facts: &InfoSources<'_>, text: &mut Text) {
-    for command in facts.shared.monitor.commands().called() {
+pub(super) fn latencies(context: &Context<'_>, _: &Status) -> String {
+    let mut text = String::new();
+    for command in context.shared.monitor.commands().called() {
         let times = PERCENTILES.iter().filter_map(|(name, part)| {
             let microseconds = command.quantile(*part)?;
             Some(format!("{name}={microseconds:.3}"))
@@ -99,7 +120,8 @@ pub(super) fn latencies(facts: &InfoSources<'_>, text: &mut Text) {
         let times: Vec<String> = times.collect();
         if !times.is_empty() {
             let name = format!("latency_percentiles_usec_{}", command.name);
-            text.line(&name, times.join(","));
+            text += &line(&name, times.join(","));
         }
     }
+    text
 }
