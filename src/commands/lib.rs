@@ -13,6 +13,7 @@ mod hashes;
 mod hyperloglog;
 mod lists;
 mod options;
+mod report;
 mod rows;
 mod scripting;
 mod server;

@@ -1,15 +1,16 @@
 //! Who decides: reports about the groups, their rule, and their recovery.
 
 use netdb_core::placement::SplitRule;
-use netdb_node::GroupStatus;
+
 use netdb_resp::Value;
 use netdb_runtime::{DecisionsView, Handle, MemberShare};
 use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
 use netdb_server::survey::with_lags;
 
-use super::placement::{BASE, or_null};
-use crate::rows::{ADMIN, flags};
+use super::placement::REPAIR;
+use crate::report::{fields, record};
+use crate::rows::ADMIN;
 
 const RULES: &[Arg] = &[
     Arg::word("majority", "MAJORITY"),
@@ -22,10 +23,8 @@ const CHOICES: &[Arg] = &[
     Arg::word("recover", "RECOVER"),
 ];
 
-pub(super) const DECISIONS: Spec = BASE
+pub(super) const DECISIONS: Spec = REPAIR
     .command("decisions", ADMIN)
-    .like(&["shutdown"])
-    .and(flags!(REPAIRS))
     .args(&[Arg::one_of("choice", CHOICES).optional()])
     .summary(
         "Returns the primaries and the voters, with KEY those of one key. RULE sets who decides \
@@ -56,61 +55,49 @@ fn decisions(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Fail
     Ok(Outcome::OK)
 }
 
-/// A number of the group; null unless there is exactly one.
-fn figure(seen: &DecisionsView, of: fn(&GroupStatus) -> u64) -> Value {
-    or_null(seen.group().map(of))
+fn primary(seen: &DecisionsView) -> Option<String> {
+    seen.primary().map(|id| seen.name(id))
 }
 
-/// A number about the groups of the partitions; null unless each has its own.
-fn if_divided(seen: &DecisionsView, number: u64) -> Value {
-    or_null(seen.is_divided().then_some(number))
-}
-
-fn primary(seen: &DecisionsView) -> Value {
-    Value::text_or_null(seen.primary().map(|id| seen.name(id)))
-}
-
-fn waiting(seen: &DecisionsView) -> Value {
-    or_null(seen.total(|group| group.waiting as u64))
-}
-
-fn catching_up(seen: &DecisionsView) -> Value {
-    or_null(seen.total(|group| group.is_catching_up.into()))
-}
-
-/// The partitions of which this node knows no primary, as `3,7`; null unless each has its own group.
-pub(super) fn without_primary(seen: &DecisionsView) -> Value {
+/// The partitions of which this node knows no primary, as `3,7`; none unless each has its own group.
+pub(super) fn without_primary(seen: &DecisionsView) -> Option<String> {
     let partitions = Vec::from_iter(seen.without_primary().map(|id| id.to_string()));
-    Value::text_or_null(seen.is_divided().then(|| partitions.join(",")))
+    seen.is_divided().then(|| partitions.join(","))
 }
 
 fn decisions_fields(_: &Handle, seen: &DecisionsView) -> Value {
     let members = seen.members().into_iter().map(|member| {
-        let who = [
-            ("name", Value::text(seen.name(member.id))),
-            ("id", Value::text(member.id)),
-            ("me", Value::Boolean(member.id == seen.me)),
-        ];
+        let who = fields([
+            ("name", &seen.name(member.id)),
+            ("id", &member.id),
+            ("me", &(member.id == seen.me)),
+        ]);
         Value::map(who.into_iter().chain(member_fields(seen, Some(&member))))
     });
-    let changes = seen.total(|group| group.primary_changes);
-    Value::map([
-        ("mode", Value::bulk(seen.mode.word())),
-        ("rule", Value::bulk(seen.rule.word())),
-        ("partition", or_null(seen.partition().map(|id| id.0.into()))),
-        ("primary", primary(seen)),
-        ("term", figure(seen, |group| group.term)),
-        ("epoch", figure(seen, |group| group.epoch)),
-        ("committed", figure(seen, |group| group.committed)),
-        ("applied", figure(seen, |group| group.applied)),
-        ("groups", if_divided(seen, seen.groups.len() as u64)),
-        ("without_primary", without_primary(seen)),
-        ("displaced", if_divided(seen, seen.displaced as u64)),
-        ("log_bytes", or_null(seen.total(|group| group.log_bytes))),
-        ("waiting", waiting(seen)),
-        ("catching_up", catching_up(seen)),
-        ("primary_changes", or_null(changes)),
-        ("members", Value::Array(members.collect())),
+    let (group, is_divided) = (seen.group(), seen.is_divided());
+    record([
+        ("mode", &seen.mode),
+        ("rule", &seen.rule.word()),
+        ("partition", &seen.partition().map(|id| id.0)),
+        ("primary", &primary(seen)),
+        ("term", &group.map(|group| group.term)),
+        ("epoch", &group.map(|group| group.epoch)),
+        ("committed", &group.map(|group| group.committed)),
+        ("applied", &group.map(|group| group.applied)),
+        ("groups", &is_divided.then_some(seen.groups.len())),
+        ("without_primary", &without_primary(seen)),
+        ("displaced", &is_divided.then_some(seen.displaced)),
+        ("log_bytes", &seen.total(|group| group.log_bytes)),
+        ("waiting", &seen.total(|group| group.waiting as u64)),
+        (
+            "catching_up",
+            &seen.total(|group| group.is_catching_up.into()),
+        ),
+        (
+            "primary_changes",
+            &seen.total(|group| group.primary_changes),
+        ),
+        ("members", &Vec::from_iter(members)),
     ])
 }
 
@@ -124,13 +111,13 @@ pub(super) fn member_fields(
     let is_primary = member.is_some_and(|member| member.primary_of > 0);
     let led = seen.group().filter(|_| is_primary);
     let share = member.filter(|_| seen.is_divided());
-    [
-        ("role", Value::text_or_null(role)),
-        ("term", or_null(led.map(|group| group.term))),
-        ("behind_entries", or_null(member.and_then(|it| it.behind))),
-        ("primary_of", or_null(share.map(|it| it.primary_of))),
-        ("voter_of", or_null(share.map(|it| it.voter_of))),
-    ]
+    fields([
+        ("role", &role),
+        ("term", &led.map(|group| group.term)),
+        ("behind_entries", &member.and_then(|it| it.behind)),
+        ("primary_of", &share.map(|it| it.primary_of)),
+        ("voter_of", &share.map(|it| it.voter_of)),
+    ])
 }
 
 /// What `NETDB STATUS` says of the groups. Lists are texts, because every field there is one value.
@@ -144,22 +131,28 @@ pub(super) fn status_fields(seen: &DecisionsView) -> [(&'static str, Value); 13]
     let lags = (!seen.groups.is_empty()).then(|| lags.join(","));
     let me = members.iter().find(|member| member.id == seen.me);
     let (primary_of, voter_of) = me.map_or((0, 0), |me| (me.primary_of, me.voter_of));
-    let (groups, displaced) = (seen.groups.len() as u64, seen.displaced as u64);
-    [
-        ("decisions_mode", Value::bulk(seen.mode.word())),
-        ("decisions_rule", Value::bulk(seen.rule.word())),
-        ("decisions_primary", primary(seen)),
-        ("decisions_term", figure(seen, |group| group.term)),
-        ("decisions_voters", Value::text_or_null(voters)),
-        ("decisions_behind", Value::text_or_null(lags)),
-        ("decisions_waiting", waiting(seen)),
-        ("decisions_catching_up", catching_up(seen)),
-        ("decisions_groups", if_divided(seen, groups)),
-        ("decisions_primary_of", if_divided(seen, primary_of)),
-        ("decisions_voter_of", if_divided(seen, voter_of)),
-        ("decisions_without_primary", without_primary(seen)),
-        ("decisions_displaced", if_divided(seen, displaced)),
-    ]
+    let is_divided = seen.is_divided();
+    fields([
+        ("decisions_mode", &seen.mode),
+        ("decisions_rule", &seen.rule.word()),
+        ("decisions_primary", &primary(seen)),
+        ("decisions_term", &seen.group().map(|group| group.term)),
+        ("decisions_voters", &voters),
+        ("decisions_behind", &lags),
+        (
+            "decisions_waiting",
+            &seen.total(|group| group.waiting as u64),
+        ),
+        (
+            "decisions_catching_up",
+            &seen.total(|group| group.is_catching_up.into()),
+        ),
+        ("decisions_groups", &is_divided.then_some(seen.groups.len())),
+        ("decisions_primary_of", &is_divided.then_some(primary_of)),
+        ("decisions_voter_of", &is_divided.then_some(voter_of)),
+        ("decisions_without_primary", &without_primary(seen)),
+        ("decisions_displaced", &is_divided.then_some(seen.displaced)),
+    ])
 }
 
 #[cfg(test)]
@@ -168,8 +161,8 @@ mod tests {
 
     use netdb_core::clock::NodeId;
     use netdb_core::placement::PartitionId;
-    use netdb_node::GroupMember;
-    use netdb_runtime::{DecisionMode, GroupReport};
+    use netdb_node::{GroupMember, GroupStatus};
+    use netdb_runtime::GroupReport;
 
     use super::*;
 
@@ -200,7 +193,7 @@ mod tests {
         let names = (1..).map(NodeId).zip(["a", "b", "c"].map(str::to_owned));
         let groups = groups.into_iter();
         DecisionsView {
-            mode: DecisionMode::Majority,
+            mode: "majority",
             rule: SplitRule::Majority,
             groups: groups.map(|(id, it)| (id.map(PartitionId), it)).collect(),
             displaced: 0,

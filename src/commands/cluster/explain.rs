@@ -4,12 +4,13 @@ use netdb_core::clock::{ActorId, Dot, VersionVector};
 use netdb_core::object::{CollectionKind, Current, Object, Version, VersionKind};
 use netdb_node::request::{CollectionRead, KeySummary, Reply, Request, RequestError};
 use netdb_resp::Value;
-use netdb_runtime::{OwnerView, OwnersView, Submitted};
+use netdb_runtime::{OwnerView, Submitted};
 use netdb_server::data_types::DataType;
 use netdb_server::failure::Failure;
 use netdb_server::spec::{Args, Context, Keys, Outcome, Spec};
 
-use super::placement::{hash, or_null, owner};
+use super::placement::hash;
+use crate::report::{fields, record};
 use crate::rows::{KEY, READ, flags};
 
 const BASE: Spec = Spec::family("generic").keys(Keys::FIRST);
@@ -37,12 +38,7 @@ pub(super) struct OwnerCopy {
 fn explain(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
     let (key, node) = (context.stored_key(args.take(1)), context.node.clone());
     Ok(Outcome::work(async move {
-        let OwnersView {
-            partition,
-            hash: of_key,
-            owners,
-            ..
-        } = node.operator().owners(&key);
+        let view = node.operator().owners(&key);
         let ask = |owner: &OwnerView| {
             let questions = [
                 Request::Inspect { key: key.clone() },
@@ -55,12 +51,12 @@ fn explain(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failur
             ];
             questions.map(|request| node.requests().ask_owner(owner.id, request))
         };
-        let current = owners.iter().filter(|owner| owner.owns_now);
+        let current = view.owners.iter().filter(|owner| owner.owns_now);
         // All owners are asked before the first reply is awaited.
         let asked: Vec<_> = current
             .map(|owner| (owner, owner.reachable.then(|| ask(owner))))
             .collect();
-        let (mut kind, mut replicas) = (None, Vec::with_capacity(asked.len()));
+        let (mut kind, mut replicas) = (None, Vec::new());
         for (owner, asked) in asked {
             let said = match asked {
                 Some(asked) => answer(asked).await.map_err(Some),
@@ -70,12 +66,12 @@ fn explain(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failur
             kind = kind.or(said_kind);
             replicas.push(replica(node.wall_ms(), owner, said));
         }
-        Ok(Value::map([
-            ("partition", Value::number(partition)),
-            ("hash", hash(of_key)),
-            ("type", Value::text_or_null(kind)),
-            ("owners", Value::Array(owners.iter().map(owner).collect())),
-            ("replicas", Value::Array(replicas)),
+        Ok(record([
+            ("partition", &view.partition),
+            ("hash", &hash(view.hash)),
+            ("type", &kind),
+            ("owners", &view.owners),
+            ("replicas", &replicas),
         ]))
     }))
 }
@@ -135,35 +131,31 @@ pub(super) fn replica(
 ) -> Value {
     let copy = said.as_ref().ok();
     let serves = match &said {
-        Ok(_) => Value::Boolean(true),
-        Err(Some(RequestError::Rebuilding(_))) => Value::Boolean(false),
-        Err(_) => Value::Null,
+        Ok(_) => Some(true),
+        Err(Some(RequestError::Rebuilding(_))) => Some(false),
+        Err(_) => None,
     };
-    let error = match &said {
-        Ok(_) => Value::Null,
-        Err(Some(error)) => Value::text(Failure::from(error).line()),
-        Err(None) => Value::bulk("NOOWNER this node cannot reach it"),
-    };
-    let held = copy.and_then(|copy| copy.held);
-    let versions = copy.map(|copy| copy.versions(wall_ms));
-    let context = copy.map(|copy| context_fields(&copy.object.context));
-    let mut shown = Value::map([
-        ("name", Value::text(&owner.name)),
-        ("id", Value::text(owner.id)),
-        ("serves", serves),
-        ("type", Value::text_or_null(copy.map(OwnerCopy::kind))),
-        ("elements", or_null(copy.and_then(OwnerCopy::elements))),
-        ("ends_at_ms", or_null(held.and_then(|held| held.ends_at_ms))),
-        ("versions", versions.unwrap_or(Value::Null)),
-        ("context", context.unwrap_or(Value::Null)),
-        ("error", error),
+    let error = said.as_ref().err().map(|error| match error {
+        Some(error) => Value::text(Failure::from(error).line()),
+        None => Value::bulk("NOOWNER this node cannot reach it"),
+    });
+    let shown = fields([
+        ("name", &owner.name),
+        ("id", &owner.id),
+        ("serves", &serves),
+        ("type", &copy.map(OwnerCopy::kind)),
+        ("elements", &copy.and_then(OwnerCopy::elements)),
+        ("ends_at_ms", &copy.and_then(|copy| copy.held?.ends_at_ms)),
+        ("versions", &copy.map(|copy| copy.versions(wall_ms))),
+        (
+            "context",
+            &copy.map(|copy| context_fields(&copy.object.context)),
+        ),
+        ("error", &error),
     ]);
-    if let (Value::Map(fields), Some(at_ms)) =
-        (&mut shown, copy.and_then(|copy| copy.next_field_end_ms))
-    {
-        fields.push((Value::bulk("next_field_ends_at_ms"), Value::number(at_ms)));
-    }
-    shown
+    let next_end = copy.and_then(|copy| copy.next_field_end_ms);
+    let next_end = next_end.map(|at_ms| ("next_field_ends_at_ms", Value::number(at_ms)));
+    Value::map(shown.into_iter().chain(next_end))
 }
 
 fn version(dot: Dot, version: &Version, shown: Option<&Current>) -> Value {
@@ -176,17 +168,14 @@ fn version(dot: Dot, version: &Version, shown: Option<&Current>) -> Value {
         Some(VersionKind::Claim { .. }) => ("claim", None),
     };
     let shows = shown.is_some_and(|shown| shown.is_of(dot, version));
-    Value::map([
-        (
-            "dot",
-            Value::text(format!("{}:{}", actor(dot.actor), dot.n)),
-        ),
-        ("hlc", Value::text(version.hlc)),
-        ("part", Value::bulk(part)),
-        ("sum", Value::text_or_null(sum)),
-        ("bytes", Value::number(version.value.len())),
-        ("ends_at_ms", or_null(version.ends_at_ms())),
-        ("shows", Value::Boolean(shows)),
+    record([
+        ("dot", &format!("{}:{}", actor(dot.actor), dot.n)),
+        ("hlc", &version.hlc.to_string()),
+        ("part", &part),
+        ("sum", &Value::text_or_null(sum)),
+        ("bytes", &version.value.len()),
+        ("ends_at_ms", &version.ends_at_ms()),
+        ("shows", &shows),
     ])
 }
 

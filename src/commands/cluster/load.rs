@@ -11,12 +11,12 @@ use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
 use netdb_server::survey::question::{MemberAnswer, MemberQuestion};
 use netdb_server::survey::{Whom, gather, gather_by_member};
 
-use super::placement::{BASE, or_null};
+use super::placement::{BASE, REPORT};
+use crate::report::{ToValue, record, tuple};
 use crate::rows::REVEALING;
 
-pub(super) const LOAD: Spec = BASE
+pub(super) const LOAD: Spec = REPORT
     .command("load", REVEALING)
-    .like(&["info"])
     .since("0.2.0")
     .args(&[Arg::new("after", "unix-time").optional()])
     .arity(-2)
@@ -51,38 +51,36 @@ fn member((member, answer): &(MemberView, MemberAnswer)) -> Option<Value> {
         .figures
         .iter()
         .map(|(name, number)| (Value::text(name), Value::number(*number)));
-    Some(Value::map([
-        ("name", Value::text(&member.name)),
-        ("id", Value::text(member.id)),
-        ("now", Value::Map(figures.collect())),
-        (
-            "samples",
-            Value::Array(load.samples.iter().map(sample).collect()),
-        ),
-        (
-            "events",
-            Value::Array(load.happenings.iter().map(event).collect()),
-        ),
+    Some(record([
+        ("name", &member.name),
+        ("id", &member.id),
+        ("now", &Value::Map(figures.collect())),
+        ("samples", &load.samples),
+        ("events", &load.happenings),
     ]))
 }
 
-fn sample(one: &LoadSample) -> Value {
-    Value::map([
-        ("at_s", Value::number(one.at_s)),
-        ("commands", Value::number(one.commands)),
-        ("p99_us", or_null(one.p99_us)),
-        ("errors", Value::number(one.errors)),
-        ("evicted", Value::number(one.evicted)),
-        ("memory_bytes", Value::number(one.memory_bytes)),
-    ])
+impl ToValue for LoadSample {
+    fn to_value(&self) -> Value {
+        record([
+            ("at_s", &self.at_s),
+            ("commands", &self.commands),
+            ("p99_us", &self.p99_us),
+            ("errors", &self.errors),
+            ("evicted", &self.evicted),
+            ("memory_bytes", &self.memory_bytes),
+        ])
+    }
 }
 
-fn event(one: &Happening) -> Value {
-    Value::map([
-        ("at_ms", Value::number(one.at_ms)),
-        ("is_fault", Value::Boolean(one.is_fault)),
-        ("text", Value::text(&one.text)),
-    ])
+impl ToValue for Happening {
+    fn to_value(&self) -> Value {
+        record([
+            ("at_ms", &self.at_ms),
+            ("is_fault", &self.is_fault),
+            ("text", &self.text),
+        ])
+    }
 }
 
 fn hot_keys(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
@@ -107,11 +105,7 @@ fn hot_keys(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure>
                 .into_iter()
                 .take(HOT_KEYS_MAX)
                 .map(|((database, key), uses)| {
-                    Value::Array(vec![
-                        Value::number(database),
-                        Value::bulk(key),
-                        Value::number(uses),
-                    ])
+                    tuple(&[&u64::from(database), &Value::bulk(key), &uses])
                 });
             Ok(Value::Array(rows.collect()))
         },

@@ -1,13 +1,12 @@
 //! Merging clusters.
 
-use std::net::SocketAddr;
-
 use netdb_resp::Value;
 use netdb_runtime::MergeView;
 use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
 
 use super::placement::BASE;
+use crate::report::{ToValue, record};
 use crate::rows::ADMIN;
 
 pub(super) const MERGE: Spec = BASE
@@ -25,46 +24,41 @@ pub(super) const MERGE: Spec = BASE
 pub(super) const ESTABLISH: Spec = BASE
     .command("establish", ADMIN)
     .summary("Ends the time in which this node's cluster becomes one with any other that it meets.")
-    .run(establish);
+    .run(|context, _| {
+        context.node.operator().establish();
+        Ok(Outcome::OK)
+    });
 
 /// `NETDB MERGE address [id]`.
 fn merge(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
-    let at = String::from_utf8_lossy(args.bytes(2)).into_owned();
-    let at: SocketAddr = (at.parse()).map_err(|_| {
-        Failure::new("ERR the address is not IP:PORT, the cluster address of a node")
-    })?;
-    let id = match args.from(3) {
-        [] => return Ok(seen_fields(&context.node.operator().look_at_cluster(at)).into()),
-        [id] => String::from_utf8_lossy(id).into_owned(),
+    let at = String::from_utf8_lossy(args.bytes(2))
+        .parse()
+        .map_err(|_| {
+            Failure::new("ERR the address is not IP:PORT, the cluster address of a node")
+        })?;
+    let operator = context.node.operator();
+    let merged = match args.from(3) {
+        [] => return Ok(operator.look_at_cluster(at).to_value().into()),
+        [id] => operator.merge(at, &String::from_utf8_lossy(id)),
         _ => return Err(Failure::SYNTAX),
     };
-    context
-        .node
-        .operator()
-        .merge(at, &id)
-        .map_err(Failure::err)?;
+    merged.map_err(Failure::err)?;
     Ok(Outcome::OK)
 }
 
-fn seen_fields(seen: &MergeView) -> Value {
-    match seen {
-        MergeView::Asking => Value::map([("state", Value::bulk("asking"))]),
-        MergeView::Merged => Value::map([("state", Value::bulk("merged"))]),
-        MergeView::Impossible(reason) => Value::map([
-            ("state", Value::bulk("impossible")),
-            ("reason", Value::text(reason)),
-        ]),
-        MergeView::Other { ours, theirs } => Value::map([
-            ("state", Value::bulk("other")),
-            ("ours", Value::text(&ours.id)),
-            ("ours_began_ms", Value::text(ours.began_ms)),
-            ("theirs", Value::text(&theirs.id)),
-            ("theirs_began_ms", Value::text(theirs.began_ms)),
-        ]),
+impl ToValue for MergeView {
+    fn to_value(&self) -> Value {
+        match self {
+            Self::Asking => record([("state", &"asking")]),
+            Self::Merged => record([("state", &"merged")]),
+            Self::Impossible(reason) => record([("state", &"impossible"), ("reason", reason)]),
+            Self::Other { ours, theirs } => record([
+                ("state", &"other"),
+                ("ours", &ours.id().to_string()),
+                ("ours_began_ms", &ours.began_ms().to_string()),
+                ("theirs", &theirs.id().to_string()),
+                ("theirs_began_ms", &theirs.began_ms().to_string()),
+            ]),
+        }
     }
-}
-
-fn establish(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
-    context.node.operator().establish();
-    Ok(Outcome::OK)
 }

@@ -4,7 +4,7 @@ mod decisions;
 mod explain;
 mod load;
 mod merge;
-pub(super) mod placement;
+mod placement;
 mod plan;
 mod regions;
 mod replica_count;

@@ -6,38 +6,43 @@ use netdb_runtime::{HandoffWait, OwnerView, OwnersView, PlacementView, Rebalance
 use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
 
+use crate::report::{ToValue, record};
 use crate::rows::{ADMIN, REVEALING, flags};
 
 pub(super) const BASE: Spec = Spec::SUBCOMMAND.since("0.1.0");
 
-pub(super) const PLACEMENT: Spec = BASE
+/// A report, for users who may run `INFO`.
+pub(super) const REPORT: Spec = BASE.like(&["info"]);
+
+/// A command that mends a cluster, for users who may run `SHUTDOWN`.
+pub(super) const REPAIR: Spec = BASE.like(&["shutdown"]).and(flags!(REPAIRS));
+
+pub(super) const PLACEMENT: Spec = REPORT
     .command("placement", REVEALING)
-    .like(&["info"])
     .summary(
         "Returns the members with their zones, weights, phases and numbers of partitions, and the \
          fingerprints of the roster and of the placement.",
     )
-    .run(|context, _| Ok(placement_fields(&context.node.operator().placement()).into()));
+    .run(|context, _| Ok(context.node.operator().placement().to_value().into()));
 
-pub(super) const OWNERS: Spec = BASE
+pub(super) const OWNERS: Spec = REPORT
     .command("owners", REVEALING)
-    .like(&["info"])
     .args(&[Arg::new("key", "string")])
     .summary("Returns the partition of a key and the members that hold it, the primary first.")
-    .run(owners);
+    .run(|context, args| {
+        let key = context.stored_key(args.take(2));
+        Ok(context.node.operator().owners(&key).to_value().into())
+    });
 
-pub(super) const REBALANCE: Spec = BASE
+pub(super) const REBALANCE: Spec = REPORT
     .command("rebalance", REVEALING)
-    .like(&["info"])
     .summary(
         "Returns how far this node and the cluster are with what the last change of members moves.",
     )
-    .run(|context, _| Ok(rebalance_fields(&context.node.operator().rebalance()).into()));
+    .run(|context, _| Ok(context.node.operator().rebalance().to_value().into()));
 
-pub(super) const LEAVE: Spec = BASE
+pub(super) const LEAVE: Spec = REPAIR
     .command("leave", ADMIN)
-    .like(&["shutdown"])
-    .and(flags!(REPAIRS))
     .args(&[
         Arg::word("force", "FORCE").optional(),
         Arg::word("cancel", "CANCEL").optional(),
@@ -48,10 +53,8 @@ pub(super) const LEAVE: Spec = BASE
     )
     .run(leave);
 
-pub(super) const REMOVE: Spec = BASE
+pub(super) const REMOVE: Spec = REPAIR
     .command("remove", ADMIN)
-    .like(&["shutdown"])
-    .and(flags!(REPAIRS))
     .args(&[
         Arg::new("name", "string"),
         Arg::word("loss", "ACCEPTLOSS").optional(),
@@ -62,141 +65,128 @@ pub(super) const REMOVE: Spec = BASE
     )
     .run(remove);
 
-pub(super) fn placement_fields(view: &PlacementView) -> Value {
-    let members = view.members.iter().map(seat);
-    Value::map([
-        ("roster_version", Value::number(view.roster_version)),
-        ("roster_fingerprint", hash(view.roster_fingerprint)),
-        ("fingerprint", hash(view.fingerprint)),
-        ("partitions", Value::number(view.partitions)),
-        ("replicas", Value::number(view.replicas)),
-        ("members", Value::Array(members.collect())),
-    ])
-}
-
-fn seat(view: &SeatView) -> Value {
-    let progress = view.progress.unwrap_or_default();
-    Value::map([
-        ("name", Value::text(&view.name)),
-        ("id", Value::text(view.id)),
-        ("zone", Value::text(&view.zone)),
-        ("region", Value::text(&view.region)),
-        ("host", Value::text(&view.host)),
-        ("weight", Value::number(view.weight)),
-        ("phase", Value::text(view.phase)),
-        ("state", Value::text(view.state)),
-        ("since_ms", Value::number(view.since_ms)),
-        ("owns", Value::number(view.owns)),
-        ("will_own", Value::number(view.will_own)),
-        ("to_move", or_null(view.progress.map(|one| one.to_move))),
-        ("moved", or_null(view.progress.map(|one| one.moved))),
-        ("bytes", or_null(view.progress.map(|one| one.bytes))),
-        ("is_current", Value::Boolean(progress.is_current)),
-        ("me", Value::Boolean(view.me)),
-    ])
-}
-
-fn owners(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
-    let key = context.stored_key(args.take(2));
-    Ok(owners_fields(&context.node.operator().owners(&key)).into())
-}
-
-pub(super) fn owners_fields(view: &OwnersView) -> Value {
-    let owners = view.owners.iter().map(owner);
-    Value::map([
-        ("partition", Value::number(view.partition)),
-        ("serves", Value::Boolean(view.serves)),
-        ("owners", Value::Array(owners.collect())),
-    ])
-}
-
-/// One owner of a key.
-pub(super) fn owner(view: &OwnerView) -> Value {
-    Value::map([
-        ("name", Value::text(&view.name)),
-        ("id", Value::text(view.id)),
-        ("client", Value::text_or_null(view.client_addr)),
-        ("state", Value::text(view.state)),
-        ("phase", Value::text(view.phase)),
-        ("owns_now", Value::Boolean(view.owns_now)),
-        ("will_own", Value::Boolean(view.will_own)),
-        ("reachable", Value::Boolean(view.reachable)),
-        ("decides", Value::Boolean(view.decides)),
-        ("me", Value::Boolean(view.me)),
-    ])
-}
-
-pub(super) fn rebalance_fields(view: &RebalanceView) -> Value {
-    let members = view.members.iter().map(seat);
-    Value::map([
-        ("phase", Value::text(view.phase)),
-        ("owned", Value::number(view.own.owned)),
-        ("held", Value::number(view.own.held)),
-        ("to_fetch", Value::number(view.own.to_fetch)),
-        ("to_give_up", Value::number(view.own.to_give_up)),
-        ("fetched", Value::number(view.own.fetched)),
-        ("given_up", Value::number(view.own.given_up)),
-        ("bytes", Value::number(view.own.bytes)),
-        ("elapsed_ms", Value::number(view.own.elapsed_ms)),
-        ("bytes_per_s", Value::number(view.own.bytes_per_s())),
-        ("left_ms", or_null(view.own.left_ms())),
-        ("copies", Value::number(view.copies)),
-        ("to_move", Value::number(view.to_move)),
-        ("moved", Value::number(view.moved)),
-        ("bytes_moved", Value::number(view.bytes_moved)),
-        ("is_settled", Value::Boolean(view.is_settled)),
-        ("waits_for", handoff_waits(&view.waits_for)),
-        ("members", Value::Array(members.collect())),
-    ])
-}
-
-/// The members for which a change waits.
-pub(super) fn handoff_waits(waits: &[HandoffWait]) -> Value {
-    let waits = waits.iter().map(|wait| {
-        Value::map([
-            ("name", Value::text(&wait.name)),
-            ("id", Value::text(wait.id)),
-            ("state", Value::text(wait.state)),
-            ("since_ms", Value::number(wait.since_ms)),
-            ("partitions", Value::number(wait.partitions)),
+impl ToValue for PlacementView {
+    fn to_value(&self) -> Value {
+        record([
+            ("roster_version", &self.roster_version),
+            ("roster_fingerprint", &hash(self.roster_fingerprint)),
+            ("fingerprint", &hash(self.fingerprint)),
+            ("partitions", &self.partitions),
+            ("replicas", &u64::from(self.replicas)),
+            ("members", &self.members),
         ])
-    });
-    Value::Array(waits.collect())
+    }
+}
+
+impl ToValue for SeatView {
+    fn to_value(&self) -> Value {
+        record([
+            ("name", &self.name),
+            ("id", &self.id),
+            ("zone", &self.zone),
+            ("region", &self.region),
+            ("host", &self.host),
+            ("weight", &self.weight),
+            ("phase", &self.phase),
+            ("state", &self.state),
+            ("since_ms", &self.since_ms),
+            ("owns", &self.owns),
+            ("will_own", &self.will_own),
+            ("to_move", &self.progress.map(|one| one.to_move)),
+            ("moved", &self.progress.map(|one| one.moved)),
+            ("bytes", &self.progress.map(|one| one.bytes)),
+            ("is_current", &self.progress.unwrap_or_default().is_current),
+            ("me", &self.me),
+        ])
+    }
+}
+
+impl ToValue for OwnersView {
+    fn to_value(&self) -> Value {
+        record([
+            ("partition", &self.partition),
+            ("serves", &self.serves),
+            ("owners", &self.owners),
+        ])
+    }
+}
+
+impl ToValue for OwnerView {
+    fn to_value(&self) -> Value {
+        record([
+            ("name", &self.name),
+            ("id", &self.id),
+            ("client", &self.client_addr),
+            ("state", &self.state),
+            ("phase", &self.phase),
+            ("owns_now", &self.owns_now),
+            ("will_own", &self.will_own),
+            ("reachable", &self.reachable),
+            ("decides", &self.decides),
+            ("me", &self.me),
+        ])
+    }
+}
+
+impl ToValue for RebalanceView {
+    fn to_value(&self) -> Value {
+        let own = &self.own;
+        record([
+            ("phase", &self.phase),
+            ("owned", &own.owned),
+            ("held", &own.held),
+            ("to_fetch", &own.to_fetch),
+            ("to_give_up", &own.to_give_up),
+            ("fetched", &own.fetched),
+            ("given_up", &own.given_up),
+            ("bytes", &own.bytes),
+            ("elapsed_ms", &own.elapsed_ms),
+            ("bytes_per_s", &own.bytes_per_s()),
+            ("left_ms", &own.left_ms()),
+            ("copies", &self.copies),
+            ("to_move", &self.to_move),
+            ("moved", &self.moved),
+            ("bytes_moved", &self.bytes_moved),
+            ("is_settled", &self.is_settled),
+            ("waits_for", &self.waits_for),
+            ("members", &self.members),
+        ])
+    }
+}
+
+impl ToValue for HandoffWait {
+    fn to_value(&self) -> Value {
+        record([
+            ("name", &self.name),
+            ("id", &self.id),
+            ("state", &self.state),
+            ("since_ms", &self.since_ms),
+            ("partitions", &self.partitions),
+        ])
+    }
 }
 
 /// `NETDB LEAVE [FORCE | CANCEL]`.
 fn leave(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
-    let force = args.is(2, "force");
-    match args.len() {
-        2 => {}
-        3 if force => {}
-        3 if args.is(2, "cancel") => {
-            context
-                .node
-                .operator()
-                .cancel_leave()
-                .map_err(Failure::err)?;
-            return Ok(Outcome::OK);
-        }
-        _ => return Err(Failure::SYNTAX),
+    let (operator, force) = (context.node.operator(), args.is(2, "force"));
+    if args.len() == 3 && args.is(2, "cancel") {
+        operator.cancel_leave().map_err(Failure::err)?;
+    } else if args.len() == 2 + usize::from(force) {
+        operator.leave(force).map_err(|error| match error {
+            LeaveError::NotMember => Failure::new(format!("TRYAGAIN {error}")),
+            LeaveError::LastMember => Failure::err(error),
+        })?;
+    } else {
+        return Err(Failure::SYNTAX);
     }
-    let begun = context.node.operator().leave(force);
-    begun.map_err(|error| Failure::new(format!("{} {error}", leave_code(error))))?;
     Ok(Outcome::OK)
-}
-
-fn leave_code(error: LeaveError) -> &'static str {
-    match error {
-        LeaveError::NotMember => "TRYAGAIN",
-        LeaveError::LastMember => "ERR",
-    }
 }
 
 /// `NETDB REMOVE name [ACCEPTLOSS]`.
 fn remove(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
-    let name = String::from_utf8_lossy(args.bytes(2)).into_owned();
+    let name = String::from_utf8_lossy(args.bytes(2));
     let accepts_loss = args.is(3, "acceptloss");
-    if args.len() > 3 && !(accepts_loss && args.len() == 4) {
+    if args.len() != 3 + usize::from(accepts_loss) {
         return Err(Failure::SYNTAX);
     }
     let removed = context.node.operator().remove(&name, accepts_loss);
@@ -204,12 +194,7 @@ fn remove(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure
     Ok(Outcome::OK)
 }
 
-/// A number; null if it is unknown or does not apply.
-pub(crate) fn or_null(number: Option<u64>) -> Value {
-    number.map_or(Value::Null, Value::number)
-}
-
 /// A hash in hexadecimal: clients only compare it, and it may not fit an integer.
-pub(super) fn hash(value: u64) -> Value {
-    Value::text(format!("{value:016x}"))
+pub(super) fn hash(value: u64) -> String {
+    format!("{value:016x}")
 }

@@ -5,17 +5,17 @@ use netdb_runtime::{PlanView, PlannedJoin, PlannedMember};
 use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
 
-use super::placement::BASE;
+use super::placement::REPORT;
 use super::replica_count;
 use crate::options::OptionReader;
+use crate::report::{ToValue, record};
 use crate::rows::REVEALING;
 
 /// Most changes of one plan: as many as a cluster has members.
 const CHANGES_MAX: usize = 1_000;
 
-pub(super) const PLAN: Spec = BASE
+pub(super) const PLAN: Spec = REPORT
     .command("plan", REVEALING)
-    .like(&["info"])
     .args(&[
         Arg::block(
             "join",
@@ -43,7 +43,7 @@ fn plan(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> 
     if args.len() == 4 && args.is(2, "replicas") {
         let count = replica_count::count(args, 3)?;
         let plan = context.node.operator().plan_replicas(count);
-        return Ok(plan_fields(&plan.map_err(Failure::err)?).into());
+        return Ok(plan.map_err(Failure::err)?.to_value().into());
     }
     let (joins, leaves) = changes(args)?;
     let plan = context
@@ -51,7 +51,7 @@ fn plan(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> 
         .operator()
         .plan(&joins, &leaves)
         .map_err(Failure::err)?;
-    Ok(plan_fields(&plan).into())
+    Ok(plan.to_value().into())
 }
 
 pub(super) fn changes(args: &mut Args) -> Result<(Vec<PlannedJoin>, Vec<String>), Failure> {
@@ -61,17 +61,17 @@ pub(super) fn changes(args: &mut Args) -> Result<(Vec<PlannedJoin>, Vec<String>)
         if joins.len() + leaves.len() > CHANGES_MAX {
             return Err(Failure::SYNTAX);
         }
-        let last: Option<&mut PlannedJoin> = joins.last_mut();
+        let last: Option<&mut PlannedJoin> = joins.last_mut().filter(|_| leaves.is_empty());
         match last {
             _ if options.is("join") => joins.push(PlannedJoin::named(word(&mut options)?)),
             _ if options.is("leave") => leaves.push(word(&mut options)?),
-            Some(join) if options.is("region") && leaves.is_empty() => {
+            Some(join) if options.is("region") => {
                 join.region = word(&mut options)?;
             }
-            Some(join) if options.is("zone") && leaves.is_empty() => {
+            Some(join) if options.is("zone") => {
                 join.zone = word(&mut options)?;
             }
-            Some(join) if options.is("weight") && leaves.is_empty() => {
+            Some(join) if options.is("weight") => {
                 let weight = u32::try_from(options.integer()?);
                 join.weight = weight.map_err(|_| Failure::NOT_AN_INTEGER)?;
             }
@@ -87,24 +87,27 @@ fn word(options: &mut OptionReader<'_>) -> Result<String, Failure> {
     text.map_err(|_| Failure::new("ERR a name is not valid UTF-8"))
 }
 
-pub(super) fn plan_fields(view: &PlanView) -> Value {
-    let members = view.members.iter().map(planned);
-    Value::map([
-        ("copies", Value::number(view.copies)),
-        ("copies_min", Value::number(view.copies_min)),
-        ("bytes", Value::number(view.bytes)),
-        ("imbalance", Value::Double(view.imbalance)),
-        ("members", Value::Array(members.collect())),
-    ])
+impl ToValue for PlanView {
+    fn to_value(&self) -> Value {
+        record([
+            ("copies", &self.copies),
+            ("copies_min", &self.copies_min),
+            ("bytes", &self.bytes),
+            ("imbalance", &self.imbalance),
+            ("members", &self.members),
+        ])
+    }
 }
 
-fn planned(view: &PlannedMember) -> Value {
-    Value::map([
-        ("name", Value::text(&view.name)),
-        ("change", Value::text(view.change)),
-        ("before", Value::number(view.before)),
-        ("after", Value::number(view.after)),
-        ("takes", Value::number(view.takes)),
-        ("gives", Value::number(view.gives)),
-    ])
+impl ToValue for PlannedMember {
+    fn to_value(&self) -> Value {
+        record([
+            ("name", &self.name),
+            ("change", &self.change),
+            ("before", &self.before),
+            ("after", &self.after),
+            ("takes", &self.takes),
+            ("gives", &self.gives),
+        ])
+    }
 }

@@ -6,8 +6,9 @@ use netdb_runtime::{RegionView, RegionsView};
 use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
 
-use super::placement::{BASE, or_null};
+use super::placement::BASE;
 use crate::options::OptionReader;
+use crate::report::{ToValue, fields, record};
 use crate::rows::ADMIN;
 
 const VOTERS: &[Arg] = &[Arg::word("home", "HOME"), Arg::word("spread", "SPREAD")];
@@ -44,56 +45,48 @@ fn regions(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failur
             return Err(Failure::SYNTAX);
         }
     }
+    let operator = context.node.operator();
     if home.is_some() || voters.is_some() {
-        context
-            .node
-            .operator()
+        operator
             .set_regions(home.as_deref(), voters)
             .map_err(Failure::err)?;
     }
-    let seen = context.node.operator().regions();
-    let list = (
-        "regions",
-        Value::Array(seen.regions.iter().map(region).collect()),
-    );
+    let seen = operator.regions();
+    let list = ("regions", seen.regions.to_value());
     Ok(Value::map(status_fields(&seen).into_iter().chain([list])).into())
 }
 
-fn region(region: &RegionView) -> Value {
-    Value::map([
-        ("name", Value::text(&region.name)),
-        ("members", Value::text(region.members.join(","))),
-        ("reachable", Value::number(region.reachable)),
-        (
-            "round_trip_ms",
-            or_null(region.round_trip.map(|time| time.as_millis() as u64)),
-        ),
-        ("lag_ms", Value::number(region.lag.as_millis() as u64)),
-    ])
+impl ToValue for RegionView {
+    fn to_value(&self) -> Value {
+        record([
+            ("name", &self.name),
+            ("members", &self.members.join(",")),
+            ("reachable", &self.reachable),
+            (
+                "round_trip_ms",
+                &self.round_trip.map(|time| time.as_millis()),
+            ),
+            ("lag_ms", &self.lag.as_millis()),
+        ])
+    }
 }
 
 /// What `NETDB STATUS` says of the regions. Lists are texts, because every field there is one value.
 pub(super) fn status_fields(seen: &RegionsView) -> [(&'static str, Value); 6] {
-    let list =
-        |items: Vec<String>| Value::text_or_null((!items.is_empty()).then(|| items.join(",")));
-    let name = |region: Option<&RegionView>| Value::text_or_null(region.map(|it| &it.name));
+    let list = |items: Vec<String>| (!items.is_empty()).then(|| items.join(","));
+    let name = |region: &RegionView| region.name.clone();
+    let own = seen.regions.iter().find(|region| region.is_own);
     let far = seen.regions.iter().filter(|region| !region.is_own);
     let lags = far
         .clone()
         .map(|it| format!("{}={}", it.name, it.lag.as_millis()));
-    let absent = far.filter(|it| it.reachable == 0).map(|it| it.name.clone());
-    [
-        (
-            "region",
-            name(seen.regions.iter().find(|region| region.is_own)),
-        ),
-        ("regions_home", name(seen.regions.first())),
-        (
-            "regions_voters",
-            Value::text_or_null(seen.voters.map(VoterRegions::word)),
-        ),
-        ("regions_lag_ms", list(lags.collect())),
-        ("regions_absent", list(absent.collect())),
-        ("members_without_region", list(seen.unplaced.clone())),
-    ]
+    let absent = far.filter(|it| it.reachable == 0).map(name);
+    fields([
+        ("region", &own.map(name)),
+        ("regions_home", &seen.regions.first().map(name)),
+        ("regions_voters", &seen.voters.map(VoterRegions::word)),
+        ("regions_lag_ms", &list(lags.collect())),
+        ("regions_absent", &list(absent.collect())),
+        ("members_without_region", &list(seen.unplaced.clone())),
+    ])
 }

@@ -6,7 +6,8 @@ use netdb_runtime::ReplicasView;
 use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
 
-use super::placement::{BASE, handoff_waits};
+use super::placement::BASE;
+use crate::report::{ToValue, record};
 use crate::rows::ADMIN;
 
 pub(super) const REPLICAS: Spec = BASE
@@ -23,29 +24,27 @@ pub(super) const REPLICAS: Spec = BASE
 
 /// `NETDB REPLICAS [count [ACCEPTSHARDING]]`.
 fn replicas(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+    let operator = context.node.operator();
     let changed = match args.len() {
-        2 => return Ok(replicas_fields(&context.node.operator().replicas()).into()),
-        3 => context.node.operator().change_replicas(count(args, 2)?),
-        4 if args.is(3, "acceptsharding") => {
-            context.node.operator().accept_sharding(count(args, 2)?)
-        }
+        2 => return Ok(operator.replicas().to_value().into()),
+        3 => operator.change_replicas(count(args, 2)?),
+        4 if args.is(3, "acceptsharding") => operator.accept_sharding(count(args, 2)?),
         _ => return Err(Failure::SYNTAX),
     };
     changed.map_err(Failure::err)?;
     Ok(Outcome::OK)
 }
 
-pub(super) fn replicas_fields(view: &ReplicasView) -> Value {
-    Value::map([
-        ("count", Value::number(view.count)),
-        ("next", Value::number(view.next)),
-        ("waits_for", handoff_waits(&view.waits_for)),
-        ("full_copies", Value::Boolean(view.full_copies)),
-        (
-            "full_copies_by_default",
-            Value::Boolean(view.full_copies_by_default),
-        ),
-    ])
+impl ToValue for ReplicasView {
+    fn to_value(&self) -> Value {
+        record([
+            ("count", &u64::from(self.count)),
+            ("next", &u64::from(self.next)),
+            ("waits_for", &self.waits_for),
+            ("full_copies", &self.full_copies),
+            ("full_copies_by_default", &self.full_copies_by_default),
+        ])
+    }
 }
 
 /// The number of replicas in an argument.

@@ -15,9 +15,9 @@ use netdb_server::failure::Failure;
 use netdb_server::spec::Args;
 
 use super::explain::{OwnerCopy, replica};
-use super::placement::{owners_fields, placement_fields, rebalance_fields};
-use super::plan::{changes, plan_fields};
-use super::replica_count::replicas_fields;
+
+use super::plan::changes;
+use crate::report::ToValue;
 
 fn seat(name: &str, progress: Option<SeatProgress>) -> SeatView {
     SeatView {
@@ -142,7 +142,7 @@ fn sent(value: &Value, protocol: Protocol) -> Vec<(Value, Value)> {
 #[test]
 fn who_holds_what_in_both_dialects() {
     for protocol in [Protocol::Resp2, Protocol::Resp3] {
-        let placed = sent(&placement_fields(&placed()), protocol);
+        let placed = sent(&placed().to_value(), protocol);
         assert_eq!(field(&placed, "roster_version"), &Value::Integer(9));
         let fingerprint = field(&placed, "roster_fingerprint");
         assert_eq!(fingerprint, &Value::bulk("ffffffffffffffff"));
@@ -158,20 +158,20 @@ fn who_holds_what_in_both_dialects() {
             owners: vec![owner("one", 7)],
             serves: true,
         };
-        let owners = sent(&owners_fields(&view), protocol);
+        let owners = sent(&view.to_value(), protocol);
         assert_eq!(field(&owners, "partition"), &Value::Integer(4));
         let owners = items(field(&owners, "owners"));
         assert_eq!(field(&pairs(&owners[0]), "name"), &Value::bulk("one"));
         assert_eq!(field(&pairs(&owners[0]), "client"), &Value::Null);
 
-        let moving = sent(&rebalance_fields(&rebalance()), protocol);
+        let moving = sent(&rebalance().to_value(), protocol);
         assert_eq!(field(&moving, "copies"), &Value::Integer(1));
         assert_eq!(field(&moving, "left_ms"), &Value::Null);
         let wait = pairs(&items(field(&moving, "waits_for"))[0]);
         assert_eq!(field(&wait, "state"), &Value::bulk("failed"));
         assert_eq!(field(&wait, "partitions"), &Value::Integer(4));
 
-        let replicas = sent(&replicas_fields(&replicas()), protocol);
+        let replicas = sent(&replicas().to_value(), protocol);
         assert_eq!(field(&replicas, "count"), &Value::Integer(2));
         assert_eq!(field(&replicas, "next"), &Value::Integer(3));
         let wait = pairs(&items(field(&replicas, "waits_for"))[0]);
@@ -267,7 +267,7 @@ fn a_plan_is_made_of_words() {
     let heavy = parse("NETDB PLAN JOIN a WEIGHT 5000000000");
     assert_eq!(heavy, Err(Failure::NOT_AN_INTEGER));
 
-    let plan = sent(&plan_fields(&plan()), Protocol::Resp3);
+    let plan = sent(&plan().to_value(), Protocol::Resp3);
     assert_eq!(field(&plan, "imbalance"), &Value::Double(1.25));
     assert_eq!(field(&plan, "copies"), &Value::Integer(5));
     let member = pairs(&items(field(&plan, "members"))[0]);

@@ -6,7 +6,6 @@
 
 use std::time::Duration;
 
-use bytes::Bytes;
 use netdb_core::clock::NodeId;
 use netdb_core::object::DatabaseOrder;
 use netdb_node::request::ConsistencyLevel;
@@ -18,6 +17,7 @@ use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
 use tokio::time::timeout;
 
 use super::placement::BASE;
+use crate::report::record;
 use crate::rows::flags;
 
 /// How often to check whether a partition has been merged, or the disk keeps up again.
@@ -179,10 +179,10 @@ fn answer(context: &mut Context<'_>, request: TransferRequest) -> Result<Outcome
             on_disk,
             behind,
             away,
-        } => Value::map([
-            ("on_disk", Value::Boolean(on_disk)),
-            ("behind", Value::Array(names(context, &behind))),
-            ("away", Value::Array(names(context, &away))),
+        } => record([
+            ("on_disk", &on_disk),
+            ("behind", &names(context, &behind)),
+            ("away", &names(context, &away)),
         ])
         .into(),
     })
@@ -221,16 +221,16 @@ async fn begun(node: Handle, origin: Origin) -> Result<Value, Failure> {
         .unwrap_or_else(|| node.requests().database_order());
     let status = node.operator().status();
     let placement = node.requests().keyspace().key_placement;
-    Ok(Value::map([
-        ("cluster", Value::bulk(status.cluster)),
-        ("node", Value::bulk(status.name)),
-        ("version", Value::bulk(status.version)),
-        ("partitions", Value::text(origin.partitions)),
-        ("hash_seed", Value::text(origin.hash_seed)),
-        ("key_placement", Value::bulk(placement.word())),
-        ("taken_ms", Value::text(origin.taken_ms)),
-        ("keys", Value::text(origin.keys)),
-        ("databases", Value::text(databases)),
+    Ok(record([
+        ("cluster", &status.cluster),
+        ("node", &status.name),
+        ("version", &status.version),
+        ("partitions", &origin.partitions.to_string()),
+        ("hash_seed", &origin.hash_seed.to_string()),
+        ("key_placement", &placement.word()),
+        ("taken_ms", &origin.taken_ms.to_string()),
+        ("keys", &origin.keys.to_string()),
+        ("databases", &databases.to_string()),
     ]))
 }
 
@@ -244,7 +244,7 @@ fn piece(kind: &'static str, partition: u16, payload: Vec<u8>, more: Vec<Value>)
     let mut items = vec![
         Value::bulk(kind),
         Value::text(partition),
-        Value::Bulk(Bytes::from(payload)),
+        Value::bulk(payload),
     ];
     items.extend(more);
     Value::Array(items)
@@ -260,16 +260,15 @@ fn whereabouts(context: &Context<'_>, layout: &Layout) -> Value {
             true => member.tls_addr.or(member.client_addr),
             false => member.client_addr,
         });
-        let address = Value::text_or_null(address);
-        Value::map([
-            ("name", Value::bulk(name(&members, *id))),
-            ("client", address),
-            ("partitions", Value::text(partitions)),
+        record([
+            ("name", &name(&members, *id)),
+            ("client", &address),
+            ("partitions", &partitions.to_string()),
         ])
     });
-    Value::map([
-        ("here", Value::text(&layout.here)),
-        ("owned", Value::Array(owned.collect())),
+    record([
+        ("here", &layout.here.to_string()),
+        ("owned", &Vec::from_iter(owned)),
     ])
 }
 

@@ -8,6 +8,7 @@ use netdb_server::spec::{Arg, Args, CommandFlags, Context, Outcome, ReplyMode, S
 
 use super::client::{self, check_name};
 use crate::options::{OptionReader, USER_AND_PASSWORD};
+use crate::report;
 use crate::rows::{ANY_TIME_FAST, flags};
 
 const FLAGS: CommandFlags = flags!(NOSCRIPT | LOADING | STALE | FAST | NO_AUTH | ALLOW_BUSY);
@@ -157,15 +158,15 @@ fn hello(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure>
     if let Some(name) = name {
         context.session.record.profile().name = name;
     }
-    Ok(Value::map([
-        ("server", Value::bulk("netdb")),
-        ("version", Value::bulk(netdb_resp::REDIS_VERSION)),
-        ("netdb_version", Value::bulk(env!("CARGO_PKG_VERSION"))),
-        ("proto", Value::Integer(protocol.number())),
-        ("id", Value::number(context.session.record.id())),
-        ("mode", Value::bulk(context.shared.settings.mode())),
-        ("role", Value::bulk("master")),
-        ("modules", Value::Array(Vec::new())),
+    Ok(report::record([
+        ("server", &"netdb"),
+        ("version", &netdb_resp::REDIS_VERSION),
+        ("netdb_version", &env!("CARGO_PKG_VERSION")),
+        ("proto", &protocol.number()),
+        ("id", &context.session.record.id()),
+        ("mode", &context.shared.settings.mode()),
+        ("role", &"master"),
+        ("modules", &report::tuple(&[])),
     ])
     .into())
 }

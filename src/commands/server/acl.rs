@@ -10,9 +10,9 @@ use netdb_server::access::{self, file};
 use netdb_server::failure::{Failure, quoted};
 use netdb_server::spec::access::CATEGORIES;
 use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
-use rand::Rng;
 
 use super::help;
+use crate::report::record;
 use crate::rows::{ADMIN, CONNECTION, flags};
 
 /// Bits of a password from `ACL GENPASS` without an argument, and the most that it gives. Both are
@@ -84,8 +84,7 @@ const SUBCOMMANDS: &[Spec] = &[
         .summary("Lists all ACL users.")
         .run(|context, _| {
             let users = context.shared.access.users();
-            let names = users.iter().map(|(name, _)| Value::Bulk(name.clone()));
-            Ok(Value::Array(names.collect()).into())
+            Ok(Value::bulks(users.iter().map(|(name, _)| name.clone())).into())
         }),
     BASE.command("whoami", CONNECTION)
         .summary("Returns the authenticated username of the current connection.")
@@ -114,16 +113,14 @@ fn genpass(_: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
         2 => BITS_DEFAULT,
         _ => args.integer(2)?,
     };
-    let digits = usize::try_from(bits).ok().filter(|_| bits <= BITS_MAX);
-    let digits = digits.filter(|bits| *bits > 0).map(|bits| bits.div_ceil(4));
-    let digits = digits.ok_or(Failure::new(
-        "ERR ACL GENPASS argument must be the number of bits for the output password, a positive \
-         number up to 4096",
-    ))?;
-    let mut bytes = vec![0; digits.div_ceil(2)];
-    rand::rng().fill_bytes(&mut bytes);
-    let mut password: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
-    password.truncate(digits);
+    if !(1..=BITS_MAX).contains(&bits) {
+        return Err(Failure::new(
+            "ERR ACL GENPASS argument must be the number of bits for the output password, a \
+             positive number up to 4096",
+        ));
+    }
+    let digit = |_| format!("{:x}", rand::random::<u8>() % 16);
+    let password: String = (0..bits).step_by(4).map(digit).collect();
     Ok(Value::bulk(password).into())
 }
 
@@ -256,22 +253,19 @@ fn log(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
     };
     let entries = log.latest(usize::try_from(count).unwrap_or(0)).into_iter();
     let now_ms = context.node.wall_ms();
-    let ms_of = |at: Instant| Value::number(now_ms.saturating_sub(at.elapsed().as_millis() as u64));
+    let ms_of = |at: Instant| now_ms.saturating_sub(at.elapsed().as_millis() as u64);
     let entries = entries.map(|entry| {
-        Value::map([
-            ("count", Value::number(entry.count)),
-            ("reason", Value::bulk(entry.reason)),
-            ("context", Value::bulk(entry.context)),
-            ("object", Value::Bulk(entry.object)),
-            ("username", Value::Bulk(entry.user)),
-            (
-                "age-seconds",
-                Value::Double(entry.at.elapsed().as_secs_f64()),
-            ),
-            ("client-info", Value::bulk(entry.client)),
-            ("entry-id", Value::number(entry.id)),
-            ("timestamp-created", ms_of(entry.first_at)),
-            ("timestamp-last-updated", ms_of(entry.at)),
+        record([
+            ("count", &entry.count),
+            ("reason", &entry.reason),
+            ("context", &entry.context),
+            ("object", &entry.object),
+            ("username", &entry.user),
+            ("age-seconds", &entry.at.elapsed().as_secs_f64()),
+            ("client-info", &entry.client),
+            ("entry-id", &entry.id),
+            ("timestamp-created", &ms_of(entry.first_at)),
+            ("timestamp-last-updated", &ms_of(entry.at)),
         ])
     });
     Ok(Value::Array(entries.collect()).into())

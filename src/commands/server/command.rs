@@ -19,7 +19,7 @@ pub(super) const COMMANDS: &[Spec] = &[BASE
     .summary("Returns detailed information about all commands.")
     .subcommands(SUBCOMMANDS)
     .arity(-1)
-    .run(all)];
+    .run(info)];
 
 const SUBCOMMANDS: &[Spec] = &[
     BASE.command("count", ANY_TIME)
@@ -68,12 +68,6 @@ const COMMAND: &[Arg] = &[
 
 const COMMAND_NAMES: Arg = Arg::new("command-name", "string").optional().multiple();
 
-fn all(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
-    let table = context.table;
-    let rows = table.iter().map(|spec| row(table, spec, spec.name));
-    Ok(Value::Array(rows.collect()).into())
-}
-
 /// The row of a name: `get`, or `client|setname`.
 fn named(context: &Context<'_>, name: &[u8]) -> Option<(&'static Spec, String)> {
     let mut parts = name.splitn(2, |byte| *byte == b'|');
@@ -87,31 +81,29 @@ fn named(context: &Context<'_>, name: &[u8]) -> Option<(&'static Spec, String)> 
     }
 }
 
-fn info(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
-    if args.len() == 2 {
-        return all(context, args);
+/// The rows that the arguments name, or all if they name none.
+fn asked(context: &Context<'_>, args: &Args) -> Vec<Option<(&'static Spec, String)>> {
+    if args.len() <= 2 {
+        let all = context.table.iter();
+        return all.map(|spec| Some((spec, spec.name.to_owned()))).collect();
     }
-    let rows = args.from(2).iter().map(|name| {
-        named(context, name).map_or(Value::Null, |(spec, full_name)| {
-            row(context.table, spec, &full_name)
-        })
-    });
+    args.from(2)
+        .iter()
+        .map(|name| named(context, name))
+        .collect()
+}
+
+fn info(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+    let rows = asked(context, args)
+        .into_iter()
+        .map(|found| found.map_or(Value::Null, |(spec, name)| row(context.table, spec, &name)));
     Ok(Value::Array(rows.collect()).into())
 }
 
 fn docs(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
-    let entry = |spec: &'static Spec, name: String| {
-        let docs = documentation(spec, &name);
-        (Value::bulk(name), docs)
-    };
-    let pairs = if args.len() == 2 {
-        let all = context.table.iter();
-        all.map(|spec| entry(spec, spec.name.to_owned())).collect()
-    } else {
-        let known = args.from(2).iter().filter_map(|name| named(context, name));
-        known.map(|(spec, name)| entry(spec, name)).collect()
-    };
-    Ok(Value::Map(pairs).into())
+    let known = asked(context, args).into_iter().flatten();
+    let pairs = known.map(|(spec, name)| (Value::text(&name), documentation(spec, &name)));
+    Ok(Value::Map(pairs.collect()).into())
 }
 
 /// Lists containers and their subcommands separately, as in Redis.

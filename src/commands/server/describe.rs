@@ -3,27 +3,26 @@
 use netdb_resp::Value;
 use netdb_server::spec::{Access, Arg, CommandFlags, CommandTable, Keys, Spec};
 
+use crate::report::{record, tuple};
 use crate::rows::{OVERWRITE, READ_VALUE, TAKE};
 
 /// A row as `COMMAND` shows it, in the order that Redis fixed.
 pub(super) fn row(table: &CommandTable, spec: &Spec, name: &str) -> Value {
     let subcommands = spec.subcommands.iter();
+    let subcommands = subcommands.map(|sub| row(table, sub, &format!("{name}|{}", sub.name)));
     let keys = shard_channels(spec).unwrap_or(spec.keys);
-    Value::Array(vec![
-        Value::bulk(name.to_owned()),
-        Value::Integer(spec.arity),
-        Value::Set(flags(spec).into_iter().map(Value::Simple).collect()),
-        Value::Integer(keys.first),
-        Value::Integer(keys.last),
-        Value::Integer(if keys.first == 0 { 0 } else { keys.step }),
-        words(table.categories(name).into_iter()),
-        Value::Array(Vec::new()),
-        Value::Array(key_specs(spec)),
-        Value::Array(
-            subcommands
-                .map(|sub| row(table, sub, &format!("{name}|{}", sub.name)))
-                .collect(),
-        ),
+    let step = if keys.first == 0 { 0 } else { keys.step };
+    tuple(&[
+        &name,
+        &spec.arity,
+        &flags(spec),
+        &keys.first,
+        &keys.last,
+        &step,
+        &words(table.categories(name)),
+        &tuple(&[]),
+        &key_specs(spec),
+        &Vec::from_iter(subcommands),
     ])
 }
 
@@ -37,7 +36,7 @@ fn shard_channels(spec: &Spec) -> Option<Keys> {
 }
 
 /// The command's flags; `movablekeys` if other arguments say where its keys are.
-fn flags(spec: &Spec) -> Vec<String> {
+fn flags(spec: &Spec) -> Value {
     let mut flags: Vec<_> = spec.flags.shown().collect();
     if spec.keys.count != 0
         || spec.keys.streams != 0
@@ -47,12 +46,12 @@ fn flags(spec: &Spec) -> Vec<String> {
     {
         flags.push("movablekeys".to_owned());
     }
-    flags
+    words(flags)
 }
 
 /// Words without an order.
-pub(super) fn words<'a>(words: impl Iterator<Item = &'a str>) -> Value {
-    Value::Set(words.map(Value::simple).collect())
+pub(super) fn words(words: impl IntoIterator<Item = impl Into<String>>) -> Value {
+    Value::Set(words.into_iter().map(Value::simple).collect())
 }
 
 /// The positions of the keys, in the form that replaced first, last and step.
@@ -63,7 +62,8 @@ fn key_specs(spec: &Spec) -> Vec<Value> {
         return vec![placed((channels, access))];
     }
     if spec.is(CommandFlags::SORTS) {
-        let unknown = |access| key_spec(access, typed("unknown", []), typed("unknown", []));
+        let nowhere = || typed("unknown", record([]));
+        let unknown = |access| key_spec(access, nowhere(), nowhere());
         let mut all = vec![first(READ_VALUE), unknown(READ_VALUE)];
         all.extend(spec.keys.stored.then(|| unknown(OVERWRITE)));
         return all;
@@ -86,12 +86,12 @@ fn placed((keys, access): (Keys, Access)) -> Value {
         ..0 => keys.last,
         last => last.saturating_sub(keys.first),
     };
-    let counted = [
-        ("keynumidx", 0),
-        ("firstkey", 1),
-        ("keystep", keys.step.max(1)),
-    ];
-    let index = |at| typed("index", [("index", at)]);
+    let counted = record([
+        ("keynumidx", &0),
+        ("firstkey", &1),
+        ("keystep", &keys.step.max(1)),
+    ]);
+    let index = |at: i64| typed("index", record([("index", &at)]));
     match keys.count {
         _ if keys.streams != 0 => {
             key_spec(access, keyword("STREAMS", keys.streams), range(-1, 1, 2))
@@ -109,25 +109,22 @@ fn key_spec(access: Access, begin: Value, find: Value) -> Value {
     ])
 }
 
-fn keyword(word: &'static str, from: i64) -> Value {
-    let spec = [
-        ("keyword", Value::bulk(word)),
-        ("startfrom", Value::Integer(from)),
-    ];
-    Value::map([("type", Value::bulk("keyword")), ("spec", Value::map(spec))])
+fn keyword(word: &str, from: i64) -> Value {
+    typed(
+        "keyword",
+        record([("keyword", &word), ("startfrom", &from)]),
+    )
 }
 
 fn range(last: i64, step: i64, limit: i64) -> Value {
     typed(
         "range",
-        [("lastkey", last), ("keystep", step), ("limit", limit)],
+        record([("lastkey", &last), ("keystep", &step), ("limit", &limit)]),
     )
 }
 
-fn typed<const N: usize>(kind: &'static str, fields: [(&'static str, i64); N]) -> Value {
-    let fields = fields.into_iter();
-    let spec = fields.map(|(name, value)| (name, Value::Integer(value)));
-    Value::map([("type", Value::bulk(kind)), ("spec", Value::map(spec))])
+fn typed(kind: &str, spec: Value) -> Value {
+    record([("type", &kind), ("spec", &spec)])
 }
 
 /// A row as `COMMAND DOCS` shows it.
@@ -204,7 +201,7 @@ fn argument(arg: &Arg, range: usize) -> Value {
         .filter_map(|(set, flag)| set.then_some(flag))
         .collect();
     if !flags.is_empty() {
-        fields.push(("flags", words(flags.into_iter())));
+        fields.push(("flags", words(flags)));
     }
     if let inner @ [_, ..] = &arg.inner()[..] {
         fields.push(("arguments", arguments(inner, range)));

@@ -6,6 +6,7 @@ use netdb_server::monitoring::{CommandTimes, SAMPLES_MAX};
 use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
 
 use super::help;
+use crate::report::{record, tuple};
 use crate::rows::{ADMIN, flags};
 
 const BASE: Spec = Spec::SUBCOMMAND.since("2.8.13");
@@ -44,12 +45,7 @@ fn latest(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
     let events = context.shared.monitor.latency().all().into_iter();
     let events = events.map(|(name, samples)| {
         let (at, ms) = samples.all().back().copied().unwrap_or_default();
-        Value::Array(vec![
-            Value::bulk(name),
-            Value::number(at),
-            Value::number(ms),
-            Value::number(samples.longest()),
-        ])
+        tuple(&[&name, &at, &ms, &samples.longest()])
     });
     Ok(Value::Array(events.collect()).into())
 }
@@ -59,7 +55,7 @@ fn history(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failur
     let samples = events
         .filter(|(name, _)| args.is(2, name))
         .flat_map(|(_, event)| event.all().clone());
-    let samples = samples.map(|(at, ms)| Value::Array(vec![Value::number(at), Value::number(ms)]));
+    let samples = samples.map(|(at, ms)| tuple(&[&at, &ms]));
     Ok(Value::Array(samples.collect()).into())
 }
 
@@ -108,9 +104,9 @@ fn histogram(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Fail
 fn distribution(command: &CommandTimes<'_>) -> Value {
     let steps = command.distribution().into_iter();
     let steps = steps.map(|(limit, calls)| (Value::number(limit), Value::number(calls)));
-    Value::map([
-        ("calls", Value::number(command.calls)),
-        ("histogram_usec", Value::Map(steps.collect())),
+    record([
+        ("calls", &command.calls),
+        ("histogram_usec", &Value::Map(steps.collect())),
     ])
 }
 

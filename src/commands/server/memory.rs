@@ -9,6 +9,7 @@ use netdb_server::spec::{Arg, Args, Context, Keys, Outcome, Spec, Worker};
 use super::help;
 use super::info::percent;
 use crate::elements::{Collection, Pages};
+use crate::report::record;
 use crate::rows::{INSPECT, KEY, READ, flags};
 
 /// Memory that a cached row takes besides its key and value, in bytes, and that each element of a
@@ -104,21 +105,21 @@ fn stats(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
     let (used, peak) = memory.map_or((0, 0), |memory| (memory.resident, memory.peak));
     let data = status.data_memory;
 
-    Ok(Value::map([
-        ("peak.allocated", Value::number(peak)),
-        ("total.allocated", Value::number(used)),
-        ("clients.slaves", Value::Integer(0)),
-        ("clients.normal", Value::number(clients)),
-        ("keys.count", Value::number(status.keys)),
+    Ok(record([
+        ("peak.allocated", &peak),
+        ("total.allocated", &used),
+        ("clients.slaves", &0),
+        ("clients.normal", &clients),
+        ("keys.count", &status.keys),
         (
             "keys.bytes-per-key",
-            Value::number(data.checked_div(status.keys).unwrap_or_default()),
+            &data.checked_div(status.keys).unwrap_or_default(),
         ),
-        ("dataset.bytes", Value::number(data)),
-        ("dataset.percentage", Value::Double(percent(data, used))),
-        ("peak.percentage", Value::Double(percent(used, peak))),
-        ("fragmentation", Value::Double(1.0)),
-        ("fragmentation.bytes", Value::Integer(0)),
+        ("dataset.bytes", &data),
+        ("dataset.percentage", &percent(data, used)),
+        ("peak.percentage", &percent(used, peak)),
+        ("fragmentation", &1.0),
+        ("fragmentation.bytes", &0),
     ])
     .into())
 }

@@ -6,6 +6,7 @@ use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, CommandFlags, Context, Outcome, Spec};
 
 use super::help;
+use crate::report::tuple;
 use crate::rows::{ADMIN, ANY_TIME_FAST, flags};
 
 const ONCE_LOADED: CommandFlags = flags!(ADMIN | NOSCRIPT | NO_ASYNC_LOADING);
@@ -110,6 +111,5 @@ fn save(context: &Context<'_>, done: &'static str) -> Outcome {
 
 /// A master without replicas. There is no replication stream that could have an offset.
 fn role(_: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
-    let (offset, replicas) = (Value::Integer(0), Value::Array(Vec::new()));
-    Ok(Value::Array(vec![Value::bulk("master"), offset, replicas]).into())
+    Ok(tuple(&[&"master", &0, &tuple(&[])]).into())
 }

@@ -10,10 +10,12 @@ use std::net::SocketAddr;
 use netdb_core::clock::NodeId;
 use netdb_core::object::{SLOTS, slot_of};
 use netdb_resp::Value;
+use netdb_runtime::MemberView;
 use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
 
 use super::help;
+use crate::report::{record, tuple};
 use crate::rows::{ANY_TIME, ANY_TIME_FAST, flags};
 
 const BASE: Spec = Spec::subfamily("cluster").since("3.0.0");
@@ -54,10 +56,16 @@ const SUBCOMMANDS: &[Spec] = &[
     BASE.command("keyslot", ANY_TIME)
         .args(&[Arg::new("key", "string")])
         .summary("Returns the hash slot of a key.")
-        .run(key_slot),
+        .run(|context, args| {
+            enabled(context)?;
+            Ok(Value::number(slot_of(args.bytes(2))).into())
+        }),
     BASE.command("myid", ANY_TIME)
         .summary("Returns the id of this node.")
-        .run(my_id),
+        .run(|context, _| {
+            enabled(context)?;
+            Ok(Value::bulk(long_id(context.node.operator().status().id)).into())
+        }),
     BASE.command("myshardid", ANY_TIME)
         .since("7.2.0")
         .summary("Returns the id of the one shard.")
@@ -87,16 +95,8 @@ fn enabled(context: &Context<'_>) -> Result<(), Failure> {
     }
 }
 
-/// A member to which the client can connect.
-struct ShardMember {
-    id: String,
-    addr: SocketAddr,
-    cluster_port: u16,
-    is_me: bool,
-}
-
-/// The members that serve clients now, the master first. With TLS, their ports for TLS.
-fn members(context: &Context<'_>) -> Result<Vec<ShardMember>, Failure> {
+/// The members that serve clients now, the master first, each with its address for this client.
+fn members(context: &Context<'_>) -> Result<Vec<(MemberView, SocketAddr)>, Failure> {
     enabled(context)?;
     let seats = context.node.operator().placement().members;
     let is_active = |id| {
@@ -114,12 +114,7 @@ fn members(context: &Context<'_>) -> Result<Vec<ShardMember>, Failure> {
                 .client_addr
                 .filter(|addr| member.tls_addr != Some(*addr)),
         };
-        Some(ShardMember {
-            id: long_id(member.id),
-            addr: addr?,
-            cluster_port: member.cluster_addr.port(),
-            is_me: member.me,
-        })
+        Some((member, addr?))
     });
     Ok(members.collect())
 }
@@ -149,16 +144,6 @@ fn info(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
     Ok(Value::verbatim(text).into())
 }
 
-fn key_slot(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
-    enabled(context)?;
-    Ok(Value::number(slot_of(args.bytes(2))).into())
-}
-
-fn my_id(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
-    enabled(context)?;
-    Ok(Value::bulk(long_id(context.node.operator().status().id)).into())
-}
-
 fn replicas(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
     let lines = node_lines(context)?;
     let is_asked = |line: &String| line.split(' ').next().is_some_and(|id| args.is(2, id));
@@ -174,18 +159,17 @@ fn node_lines(context: &Context<'_>) -> Result<Vec<String>, Failure> {
     let members = members(context)?;
     let now = context.node.wall_ms();
     let epoch = context.node.operator().placement().roster_version;
-    let master = members.first().map_or("", |master| &master.id);
-    let lines = members.iter().map(|member| {
-        let ShardMember {
-            id,
-            addr,
-            cluster_port,
-            is_me,
-        } = member;
-        let me = if *is_me { "myself," } else { "" };
-        let (role, of, slots) = match id == master {
-            true => ("master", "-", format!(" 0-{}", SLOTS - 1)),
-            false => ("slave", master, String::new()),
+    let master = members
+        .first()
+        .map(|(master, _)| long_id(master.id))
+        .unwrap_or_default();
+    let lines = members.iter().map(|(member, addr)| {
+        let (id, cluster_port) = (long_id(member.id), member.cluster_addr.port());
+        let me = if member.me { "myself," } else { "" };
+        let (role, of, slots) = if id == master {
+            ("master", "-", format!(" 0-{}", SLOTS - 1))
+        } else {
+            ("slave", master.as_str(), String::new())
         };
         let (ip, port) = (addr.ip(), addr.port());
         format!("{id} {ip}:{port}@{cluster_port} {me}{role} {of} 0 {now} {epoch} connected{slots}")
@@ -206,36 +190,25 @@ fn shards(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
     let nodes = members(context)?
         .into_iter()
         .enumerate()
-        .map(|(at, member)| {
-            Value::map([
-                ("id", Value::bulk(member.id)),
-                (port, Value::number(member.addr.port())),
-                ("ip", Value::text(member.addr.ip())),
-                ("endpoint", Value::text(member.addr.ip())),
-                (
-                    "role",
-                    Value::bulk(if at == 0 { "master" } else { "replica" }),
-                ),
-                ("replication-offset", Value::Integer(0)),
-                ("health", Value::bulk("online")),
+        .map(|(at, (member, addr))| {
+            record([
+                ("id", &long_id(member.id)),
+                (port, &addr.port()),
+                ("ip", &addr.ip()),
+                ("endpoint", &addr.ip()),
+                ("role", &if at == 0 { "master" } else { "replica" }),
+                ("replication-offset", &0),
+                ("health", &"online"),
             ])
         });
-    let shard = Value::map([
-        ("slots", Value::Array(all_slots())),
-        ("nodes", Value::Array(nodes.collect())),
-    ]);
-    Ok(Value::Array(vec![shard]).into())
+    let shard = record([("slots", &all_slots()), ("nodes", &Vec::from_iter(nodes))]);
+    Ok(tuple(&[&shard]).into())
 }
 
 fn slots(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
     let mut range = all_slots();
-    range.extend(members(context)?.into_iter().map(|member| {
-        Value::Array(vec![
-            Value::text(member.addr.ip()),
-            Value::number(member.addr.port()),
-            Value::bulk(member.id),
-            Value::Map(Vec::new()),
-        ])
+    range.extend(members(context)?.into_iter().map(|(member, addr)| {
+        tuple(&[&addr.ip(), &addr.port(), &long_id(member.id), &record([])])
     }));
-    Ok(Value::Array(vec![Value::Array(range)]).into())
+    Ok(tuple(&[&range]).into())
 }

@@ -7,6 +7,7 @@ use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
 
 use super::help;
+use crate::report::tuple;
 use crate::rows::flags;
 
 /// How many commands `SLOWLOG GET` returns by itself.
@@ -27,7 +28,10 @@ pub(super) const COMMANDS: &[Spec] = &[BASE
             .run(|context, _| Ok(Value::number(context.shared.monitor.slow_log().length()).into())),
         BASE.command("reset", flags!(ADMIN | LOADING | STALE))
             .summary("Clears all entries from the slow log.")
-            .run(reset),
+            .run(|context, _| {
+                context.shared.monitor.slow_log().clear();
+                Ok(Outcome::OK)
+            }),
     ])
     .summary("A container for slow log commands.")];
 
@@ -44,19 +48,14 @@ fn get(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
     let entries = context.shared.monitor.slow_log().latest(count);
     let entries = entries.into_iter().map(|entry| {
         let since_epoch = entry.at.duration_since(UNIX_EPOCH);
-        Value::Array(vec![
-            Value::number(entry.id),
-            Value::number(since_epoch.map_or(0, |since| since.as_secs())),
-            Value::number(entry.took.as_micros()),
-            Value::bulks(entry.arguments()),
-            Value::text(entry.client),
-            Value::Bulk(entry.client_name),
+        tuple(&[
+            &entry.id,
+            &since_epoch.unwrap_or_default().as_secs(),
+            &entry.took.as_micros(),
+            &Value::bulks(entry.arguments()),
+            &entry.client,
+            &entry.client_name,
         ])
     });
     Ok(Value::Array(entries.collect()).into())
-}
-
-fn reset(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
-    context.shared.monitor.slow_log().clear();
-    Ok(Outcome::OK)
 }

@@ -11,8 +11,8 @@ use netdb_server::spec::{Arg, Args, Context, Outcome, Pace, Spec};
 
 use super::arguments::{CONTAINER, COUNT, GROUP, SUBCOMMAND};
 use super::steps::{StreamWorker, array_of, bad_subcommand, shown_entry};
-use crate::cluster::placement::or_null;
 use crate::elements::arguments::all_if_zero;
+use crate::report::{fields, record};
 use crate::rows::{KEY, READ, flags};
 use crate::server::help::HELP;
 
@@ -61,13 +61,13 @@ fn consumers(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Fail
             .await
             .map_err(|error| stream.about_group(&group, error))?;
         Ok(array_of(result.consumers, |one| {
-            Value::map([
-                ("name", Value::Bulk(one.name)),
-                ("pending", Value::number(one.pending)),
-                ("idle", stream.since(one.seen_ms)),
+            record([
+                ("name", &one.name),
+                ("pending", &one.pending),
+                ("idle", &stream.since(one.seen_ms)),
                 (
                     "inactive",
-                    one.active_ms.map_or(NEVER, |ms| stream.since(ms)),
+                    &one.active_ms.map_or(NEVER, |ms| stream.since(ms)),
                 ),
             ])
         }))
@@ -75,11 +75,11 @@ fn consumers(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Fail
 }
 
 fn progress(group: &GroupSummary) -> [(&'static str, Value); 3] {
-    [
-        ("last-delivered-id", Value::text(group.last)),
-        ("entries-read", or_null(group.read)),
-        ("lag", group.lag.map_or(Value::Null, Value::Integer)),
-    ]
+    fields([
+        ("last-delivered-id", &group.last.to_string()),
+        ("entries-read", &group.read),
+        ("lag", &group.lag),
+    ])
 }
 
 fn groups(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
@@ -87,11 +87,11 @@ fn groups(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure
     Ok(Outcome::begin(async move {
         let groups = stream.read(StreamRead::Groups(Bytes::new())).await?.groups;
         Ok(array_of(groups, |group| {
-            let counts = [
-                ("name", Value::Bulk(group.name.clone())),
-                ("consumers", Value::number(group.consumers)),
-                ("pending", Value::number(group.pending)),
-            ];
+            let counts = fields([
+                ("name", &group.name),
+                ("consumers", &group.consumers),
+                ("pending", &group.pending),
+            ]);
             Value::map(counts.into_iter().chain(progress(&group)))
         }))
     }))
@@ -119,15 +119,15 @@ async fn describe(mut stream: StreamWorker, listed: Option<u64>) -> Result<Value
         .summary
         .ok_or(StreamRefusal::NoStream)?;
     let tree_keys = summary.length.div_ceil(ENTRIES_PER_TREE_KEY);
-    let mut fields = vec![
-        ("length", Value::number(summary.length)),
-        ("radix-tree-keys", Value::number(tree_keys)),
-        ("radix-tree-nodes", Value::number(tree_keys + 1)),
-        ("last-generated-id", Value::text(summary.last)),
-        ("max-deleted-entry-id", Value::text(summary.deleted)),
-        ("entries-added", Value::number(summary.added)),
-        ("recorded-first-entry-id", Value::text(summary.first)),
-    ];
+    let mut fields = Vec::from(fields([
+        ("length", &summary.length),
+        ("radix-tree-keys", &tree_keys),
+        ("radix-tree-nodes", &(tree_keys + 1)),
+        ("last-generated-id", &summary.last.to_string()),
+        ("max-deleted-entry-id", &summary.deleted.to_string()),
+        ("entries-added", &summary.added),
+        ("recorded-first-entry-id", &summary.first.to_string()),
+    ]));
     let Some(count) = listed else {
         fields.push(("groups", Value::number(summary.groups)));
         for (name, side) in [("first-entry", Side::First), ("last-entry", Side::Last)] {

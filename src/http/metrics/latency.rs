@@ -12,28 +12,22 @@ pub fn durations(facts: &MetricSources) -> Vec<Sample> {
     let mut samples = Vec::new();
     for one in &facts.latencies {
         let command = ("command", one.name.as_str());
-        let within = |bound| {
-            one.calls
+        let within = |bound| -> u64 {
+            let calls = one
+                .calls
                 .iter()
-                .filter(|(took, _)| took.as_secs_f64() <= bound)
-                .map(|(_, calls)| calls)
-                .sum::<u64>() as f64
+                .filter(|(took, _)| took.as_secs_f64() <= bound);
+            calls.map(|(_, calls)| calls).sum()
         };
-        let buckets = BOUNDS
-            .map(|bound| (bound.to_string(), bound))
-            .into_iter()
-            .chain([("+Inf".to_owned(), f64::INFINITY)]);
-        let buckets = buckets
-            .map(|(text, bound)| ("_bucket", labelled([command, ("le", &text)], within(bound))));
-        let sums = [
-            ("_sum", labelled([command], one.sum.as_secs_f64())),
-            ("_count", labelled([command], within(f64::INFINITY))),
-        ];
-        samples.extend(
-            buckets
-                .chain(sums)
-                .map(|(suffix, sample)| Sample { suffix, ..sample }),
-        );
+        let bucket =
+            |le: &str, calls| format!("_bucket{}", labelled(&[command, ("le", le)], calls));
+        let all = within(f64::INFINITY);
+        samples.extend(BOUNDS.map(|bound| bucket(&bound.to_string(), within(bound))));
+        samples.extend([
+            bucket("+Inf", all),
+            format!("_sum{}", labelled(&[command], one.sum.as_secs_f64())),
+            format!("_count{}", labelled(&[command], all)),
+        ]);
     }
     samples
 }
@@ -42,6 +36,6 @@ pub fn errors(facts: &MetricSources) -> Vec<Sample> {
     facts
         .latencies
         .iter()
-        .map(|one| labelled([("command", &one.name)], one.failed as f64))
+        .map(|one| labelled(&[("command", &one.name)], one.failed))
         .collect()
 }

@@ -1,9 +1,13 @@
 //! What a metric is, and what its values are made of.
 
 use std::collections::BTreeMap;
+use std::fmt::Display;
 
 use netdb_core::clock::NodeId;
-use netdb_runtime::{CommandLatency, DecisionsView, MemberView, RebalanceView, RegionView, Status};
+use netdb_node::GroupStatus;
+use netdb_runtime::{
+    CommandLatency, DecisionsView, MemberShare, MemberView, RebalanceView, RegionView, Status,
+};
 
 /// A row of the table.
 pub struct Metric {
@@ -26,21 +30,28 @@ pub enum Read {
     Number(&'static str),
     /// The same in thousandths: milliseconds become seconds.
     Thousandths(&'static str),
-    /// One value that is always known.
-    Figure(fn(&MetricSources) -> f64),
-    /// One value that may be unknown.
-    IfKnown(fn(&MetricSources) -> Option<f64>),
+    /// A count, if it is known.
+    Count(fn(&MetricSources) -> Option<u64>),
+    /// A time.
+    Seconds(fn(&MetricSources) -> f64),
+    /// A number of the group that decides; none unless there is exactly one.
+    OfGroup(fn(&GroupStatus) -> u64),
+    /// The sum of a number over all groups.
+    OfAllGroups(fn(&GroupStatus) -> u64),
+    /// The present state, and all possible ones: a sample for each.
+    State(fn(&MetricSources) -> &str, &'static [&'static str]),
+    /// A sample for each other region.
+    ByRegion(fn(&RegionView) -> Option<f64>),
+    /// A sample for each reason, with the name of its number.
+    ByReason([(&'static str, &'static str); 4]),
+    /// A sample for each member of the groups that has this number.
+    ByShare(fn(&DecisionsView, &MemberShare) -> Option<u64>),
     /// Any samples.
     Samples(fn(&MetricSources) -> Vec<Sample>),
 }
 
-/// One value with its labels.
-pub struct Sample {
-    /// Follows the name of a histogram.
-    pub suffix: &'static str,
-    pub labels: Vec<(&'static str, String)>,
-    pub value: f64,
-}
+/// What follows the name of a metric in one line of the page: the labels and the value.
+pub type Sample = String;
 
 /// All that the samples are made of.
 pub struct MetricSources {
@@ -69,27 +80,56 @@ impl MetricType {
 impl Read {
     pub fn samples(&self, facts: &MetricSources) -> Vec<Sample> {
         let number = |name: &str| Some(*facts.numbers.get(name)? as f64);
-        let value = match self {
+        let groups = &facts.decisions;
+        let value = match *self {
             Self::Number(name) => number(name),
             Self::Thousandths(name) => number(name).map(|number| number / 1_000.0),
-            Self::Figure(figure) => Some(figure(facts)),
-            Self::IfKnown(figure) => figure(facts),
+            Self::Count(count) => count(facts).map(|count| count as f64),
+            Self::Seconds(time) => Some(time(facts)),
+            Self::OfGroup(count) => groups.group().map(|group| count(group) as f64),
+            Self::OfAllGroups(count) => groups.total(count).map(|sum| sum as f64),
+            Self::State(now, all) => {
+                let sample = |&state| labelled(&[("state", state)], u8::from(state == now(facts)));
+                return all.iter().map(sample).collect();
+            }
+            Self::ByRegion(value) => {
+                let far = facts.regions.iter().filter(|region| !region.is_own);
+                return far
+                    .filter_map(|it| Some(labelled(&[("region", &it.name)], value(it)?)))
+                    .collect();
+            }
+            Self::ByReason(reasons) => {
+                let sample = |(reason, name)| Some(labelled(&[("reason", reason)], number(name)?));
+                return reasons.into_iter().filter_map(sample).collect();
+            }
+            Self::ByShare(count) => {
+                let members = groups.members().into_iter();
+                return members
+                    .filter_map(|it| {
+                        Some(of_member(&groups.name(it.id), it.id, count(groups, &it)?))
+                    })
+                    .collect();
+            }
             Self::Samples(samples) => return samples(facts),
         };
-        let labels = Vec::new();
-        Vec::from_iter(value.map(|value| Sample {
-            suffix: "",
-            labels,
-            value,
-        }))
+        Vec::from_iter(value.map(|value| format!(" {value}")))
     }
 }
 
-pub(super) fn labelled<const N: usize>(labels: [(&'static str, &str); N], value: f64) -> Sample {
-    let labels = labels.map(|(label, text)| (label, text.to_owned()));
-    Sample {
-        suffix: "",
-        labels: labels.to_vec(),
-        value,
-    }
+pub(super) fn labelled(labels: &[(&str, &str)], value: impl Display) -> Sample {
+    let labels = labels
+        .iter()
+        .map(|(label, text)| format!("{label}=\"{}\"", escaped(text)));
+    format!("{{{}}} {value}", Vec::from_iter(labels).join(","))
+}
+
+/// Names may be taken twice, ids not.
+pub(super) fn of_member(name: &str, id: NodeId, value: u64) -> Sample {
+    labelled(&[("member", name), ("id", &id.to_string())], value)
+}
+
+/// A text as the value of a label.
+pub(super) fn escaped(text: &str) -> String {
+    let text = text.replace('\\', "\\\\").replace('"', "\\\"");
+    text.replace('\n', "\\n")
 }

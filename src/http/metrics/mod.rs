@@ -12,7 +12,7 @@ use std::fmt::Write;
 
 use netdb_runtime::Handle;
 
-use metric::{Metric, MetricSources, Sample};
+use metric::{Metric, MetricSources};
 use table::METRICS;
 
 /// The page.
@@ -31,13 +31,10 @@ pub fn text(node: &Handle, is_ready: bool) -> String {
         numbers,
         status,
     };
-    page(&facts)
-}
 
-fn page(facts: &MetricSources) -> String {
     let mut page = String::new();
     for metric in METRICS {
-        let samples = metric.read.samples(facts);
+        let samples = metric.read.samples(&facts);
         if samples.is_empty() {
             continue;
         }
@@ -45,35 +42,18 @@ fn page(facts: &MetricSources) -> String {
         let kind = metric.kind.word();
         // Writing to a string cannot fail.
         let _ = writeln!(page, "# HELP {name} {help}\n# TYPE {name} {kind}");
-        for Sample {
-            suffix,
-            labels,
-            value,
-        } in samples
-        {
-            let labels = labels.iter();
-            let labels = labels.map(|(label, text)| format!("{label}=\"{}\"", escaped(text)));
-            let labels = labels.collect::<Vec<_>>().join(",");
-            let _ = match labels.is_empty() {
-                true => writeln!(page, "{name}{suffix} {value}"),
-                false => writeln!(page, "{name}{suffix}{{{labels}}} {value}"),
-            };
+        for sample in samples {
+            let _ = writeln!(page, "{name}{sample}");
         }
     }
     page
-}
-
-/// A text as the value of a label.
-fn escaped(text: &str) -> String {
-    let text = text.replace('\\', "\\\\").replace('"', "\\\"");
-    text.replace('\n', "\\n")
 }
 
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeSet;
 
-    use super::metric::MetricType;
+    use super::metric::{MetricType, escaped};
     use super::*;
 
     #[test]

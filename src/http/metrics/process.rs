@@ -13,8 +13,8 @@ pub fn cpu_seconds(_: &MetricSources) -> f64 {
 }
 
 /// By the clock of the system, as for other processes.
-pub fn start_time_seconds(facts: &MetricSources) -> Option<f64> {
+pub fn start_time_seconds(facts: &MetricSources) -> Option<u64> {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).ok()?;
     let uptime_s = facts.status.uptime_ms / 1_000;
-    Some(now.as_secs().saturating_sub(uptime_s) as f64)
+    Some(now.as_secs().saturating_sub(uptime_s))
 }

@@ -1,13 +1,13 @@
 //! The table of all metrics.
 
-use std::collections::BTreeSet;
+use netdb_runtime::{open_files, resident_bytes};
 
-use netdb_node::GroupStatus;
-use netdb_runtime::{DecisionMode, RegionView, open_files, resident_bytes};
-
-use super::metric::{Metric, MetricSources, MetricType, Read, Sample, labelled};
+use super::metric::{Metric, MetricSources, MetricType, Read, Sample, labelled, of_member};
 use super::{latency, process};
-use Read::{Figure, IfKnown, Number, Samples, Thousandths};
+use Read::{
+    ByReason, ByRegion, ByShare, Count, Number, OfAllGroups, OfGroup, Samples, Seconds, State,
+    Thousandths,
+};
 
 const fn gauge(name: &'static str, read: Read, help: &'static str) -> Metric {
     let kind = MetricType::Gauge;
@@ -29,25 +29,25 @@ const fn counter(name: &'static str, read: Read, help: &'static str) -> Metric {
 /// All metrics, in the order of the page. Help is one sentence.
 #[rustfmt::skip]
 pub(super) const METRICS: &[Metric] = &[
-    gauge("netdb_build_info", Samples(build), "Always 1, with the version of the program."),
+    gauge("netdb_build_info", Samples(|facts| vec![labelled(&[("version", facts.status.version)], 1)]), "Always 1, with the version of the program."),
     gauge("netdb_node_info", Samples(node), "Always 1, with the names of the node and its cluster."),
-    gauge("netdb_ready", Figure(|facts| u8::from(facts.is_ready).into()), "Whether clients should use this node: 1 or 0, as /readyz says."),
-    gauge("netdb_uptime_seconds", Figure(|facts| facts.status.uptime_ms as f64 / 1_000.0), "Time since the node started."),
-    gauge("netdb_cluster_state", Samples(cluster_state), "1 for the present state of the cluster, 0 for the others."),
+    gauge("netdb_ready", Count(|facts| Some(facts.is_ready.into())), "Whether clients should use this node: 1 or 0, as /readyz says."),
+    gauge("netdb_uptime_seconds", Seconds(|facts| facts.status.uptime_ms as f64 / 1_000.0), "Time since the node started."),
+    gauge("netdb_cluster_state", State(|facts| facts.status.cluster_state, &["established", "provisional", "none"]), "1 for the present state of the cluster, 0 for the others."),
 
     gauge("netdb_members", Samples(members), "Members of the cluster in each state, as this node sees them."),
     gauge("netdb_member_partitions_to_move", Samples(to_move), "Partitions that each member must still fetch or hand off."),
     gauge("netdb_handoff_waiting_partitions", Samples(waits), "Partitions that this node keeps until the member has confirmed its copy."),
-    gauge("netdb_partitions", Figure(|facts| facts.status.partitions.into()), "Partitions of the keyspace."),
+    gauge("netdb_partitions", Count(|facts| Some(facts.status.partitions.into())), "Partitions of the keyspace."),
     gauge("netdb_partitions_owned", Number("partitions_owned"), "Partitions that this node owns."),
     gauge("netdb_partitions_unserved", Number("partitions_unserved"), "Partitions that no reachable member can serve completely."),
     gauge("netdb_partitions_degraded", Number("partitions_degraded"), "Partitions of which not all owners can be reached."),
     gauge("netdb_partitions_incomplete", Number("quarantined_partitions"), "Partitions that this node owns and has not restored or fetched completely yet."),
-    gauge("netdb_partitions_to_fetch", Figure(|facts| facts.change.own.to_fetch as f64), "Partitions that this node must fetch after a change of members."),
-    gauge("netdb_partitions_to_hand_off", Figure(|facts| facts.change.own.to_give_up as f64), "Partitions that this node must hand off after a change of members."),
+    gauge("netdb_partitions_to_fetch", Count(|facts| Some(facts.change.own.to_fetch)), "Partitions that this node must fetch after a change of members."),
+    gauge("netdb_partitions_to_hand_off", Count(|facts| Some(facts.change.own.to_give_up)), "Partitions that this node must hand off after a change of members."),
 
-    gauge("netdb_keys", Figure(|facts| facts.status.keys as f64), "Keys on this node."),
-    gauge("netdb_keys_expiring", Figure(|facts| facts.status.ending as f64), "Keys on this node that have an expiry."),
+    gauge("netdb_keys", Count(|facts| Some(facts.status.keys)), "Keys on this node."),
+    gauge("netdb_keys_expiring", Count(|facts| Some(facts.status.ending)), "Keys on this node that have an expiry."),
     counter("netdb_keys_expired_total", Number("expired_keys"), "Keys that have expired; one owner of each key counts it."),
     counter("netdb_keys_evicted_total", Number("evicted_keys"), "Keys that this node has evicted."),
     counter("netdb_keyspace_hits_total", Number("lookups_found"), "Reads of clients that found their key."),
@@ -58,18 +58,18 @@ pub(super) const METRICS: &[Metric] = &[
 
     gauge("netdb_memory_budget_bytes", Number("memory_budget"), "Memory that the data may take, by --memory-budget."),
     gauge("netdb_rows_cached_bytes", Number("rows_cached_bytes"), "Memory that cached rows take."),
-    gauge("netdb_disk_state", Samples(disk_state), "1 for the present state of the disk, 0 for the others."),
-    gauge("netdb_disk_free_bytes", IfKnown(|facts| Some(facts.status.disk.free_bytes? as f64)), "Free space on the disk of the data."),
-    gauge("netdb_disk_stopped_seconds", Figure(|facts| facts.status.disk.stopped_ms.unwrap_or_default() as f64 / 1_000.0), "For how long the disk has taken no writes; 0 if it takes them."),
+    gauge("netdb_disk_state", State(|facts| facts.status.disk.state, &["healthy", "full", "slow", "failed", "no-descriptors", "none"]), "1 for the present state of the disk, 0 for the others."),
+    gauge("netdb_disk_free_bytes", Count(|facts| facts.status.disk.free_bytes), "Free space on the disk of the data."),
+    gauge("netdb_disk_stopped_seconds", Seconds(|facts| facts.status.disk.stopped_ms.unwrap_or_default() as f64 / 1_000.0), "For how long the disk has taken no writes; 0 if it takes them."),
     counter("netdb_disk_syncs_total", Number("disk_syncs"), "Fsyncs that forced new writes to disk."),
     counter("netdb_storage_errors_total", Number("storage_errors"), "Failures of the storage engine."),
     gauge("netdb_opening_seconds", Thousandths("opening_ms"), "How long opening the data took at the start."),
 
     gauge("netdb_replica_log_rows", Number("log_rows"), "Writes that some replica may still lack, remembered for it."),
     gauge("netdb_member_lag_writes", Samples(lags), "Writes that each member lacked at the last comparison with it."),
-    gauge("netdb_region_lag_seconds", Samples(|facts| by_region(facts, |it| Some(it.lag.as_secs_f64()))), "How long the writes of each other region take to be on this node."),
-    gauge("netdb_region_round_trip_seconds", Samples(|facts| by_region(facts, |it| Some(it.round_trip?.as_secs_f64()))), "The round trip to each other region."),
-    gauge("netdb_region_members_reachable", Samples(|facts| by_region(facts, |it| Some(it.reachable as f64))), "Members of each other region that this node reaches."),
+    gauge("netdb_region_lag_seconds", ByRegion(|it| Some(it.lag.as_secs_f64())), "How long the writes of each other region take to be on this node."),
+    gauge("netdb_region_round_trip_seconds", ByRegion(|it| Some(it.round_trip?.as_secs_f64())), "The round trip to each other region."),
+    gauge("netdb_region_members_reachable", ByRegion(|it| Some(it.reachable as f64)), "Members of each other region that this node reaches."),
     gauge("netdb_writes_waiting", Number("writes_waiting"), "Writes that wait for replicas."),
     gauge("netdb_sync_backlog_partitions", Number("sync_backlog"), "Partitions in which this node lacks writes of others and fetches them."),
     counter("netdb_syncs_total", Number("syncs_finished"), "Comparisons with a replica after which all differences were fetched."),
@@ -82,21 +82,22 @@ pub(super) const METRICS: &[Metric] = &[
     counter("netdb_data_diverged_total", Number("data_diverged"), "Comparisons that found different data where it had to be equal."),
     counter("netdb_data_refused_total", Number("data_refused"), "Messages about data that were refused as invalid."),
 
-    gauge("netdb_decisions_mode", Samples(decisions_mode), "1 for who may decide now, 0 for the other possibilities."),
-    gauge("netdb_decisions_has_primary", IfKnown(has_primary), "Whether this node knows a primary of every partition: 1 or 0."),
+    // No node is in the mode `mixed` any more. Dashboards of 0.2 may still ask for its series.
+    gauge("netdb_decisions_mode", State(|facts| facts.decisions.mode, &["majority", "each-side", "few-voters", "single", "mixed", "forming"]), "1 for who may decide now, 0 for the other possibilities."),
+    gauge("netdb_decisions_has_primary", Count(has_primary), "Whether this node knows a primary of every partition: 1 or 0."),
     gauge("netdb_decisions_member", Samples(roles), "Always 1, with the role of each member of the group: primary, voter or learner."),
-    gauge("netdb_decisions_member_behind_entries", Samples(entries_behind), "Committed entries that each member has not applied; of others, only in the groups whose primary this node is."),
-    gauge("netdb_decisions_partitions_without_primary", IfKnown(without_primary), "Partitions of a sharded cluster of which this node knows no primary."),
-    gauge("netdb_decisions_member_primary_partitions", Samples(primary_partitions), "Partitions of a sharded cluster whose primary each member is."),
-    gauge("netdb_decisions_voter_partitions", IfKnown(voter_partitions), "Partitions of a sharded cluster in whose groups this node votes."),
-    gauge("netdb_decisions_epoch", IfKnown(|facts| of_group(facts, |group| group.epoch)), "Grows with each new consensus group."),
-    gauge("netdb_decisions_term", IfKnown(|facts| of_group(facts, |group| group.term)), "The present term of the group."),
-    gauge("netdb_decisions_committed_index", IfKnown(|facts| of_group(facts, |group| group.committed)), "The last entry of the log that this node knows to be committed."),
-    gauge("netdb_decisions_applied_index", IfKnown(|facts| of_group(facts, |group| group.applied)), "The last entry of the log that this node has applied."),
-    gauge("netdb_decisions_log_bytes", IfKnown(|facts| of_all_groups(facts, |group| group.log_bytes)), "Size of the logs of decisions on this node."),
-    gauge("netdb_decisions_waiting", IfKnown(|facts| of_all_groups(facts, |group| group.waiting as u64)), "Requests of the clients of this node that wait for a decision."),
-    gauge("netdb_decisions_catching_up", IfKnown(|facts| of_all_groups(facts, |group| group.is_catching_up.into())), "Groups whose decisions this node may have only in part; other owners answer its reads."),
-    counter("netdb_decisions_primary_changes_total", IfKnown(|facts| of_all_groups(facts, |group| group.primary_changes)), "How often this node has learned of a new primary."),
+    gauge("netdb_decisions_member_behind_entries", ByShare(|_, member| member.behind), "Committed entries that each member has not applied; of others, only in the groups whose primary this node is."),
+    gauge("netdb_decisions_partitions_without_primary", Count(without_primary), "Partitions of a sharded cluster of which this node knows no primary."),
+    gauge("netdb_decisions_member_primary_partitions", ByShare(|seen, member| seen.is_divided().then_some(member.primary_of)), "Partitions of a sharded cluster whose primary each member is."),
+    gauge("netdb_decisions_voter_partitions", Count(voter_partitions), "Partitions of a sharded cluster in whose groups this node votes."),
+    gauge("netdb_decisions_epoch", OfGroup(|group| group.epoch), "Grows with each new consensus group."),
+    gauge("netdb_decisions_term", OfGroup(|group| group.term), "The present term of the group."),
+    gauge("netdb_decisions_committed_index", OfGroup(|group| group.committed), "The last entry of the log that this node knows to be committed."),
+    gauge("netdb_decisions_applied_index", OfGroup(|group| group.applied), "The last entry of the log that this node has applied."),
+    gauge("netdb_decisions_log_bytes", OfAllGroups(|group| group.log_bytes), "Size of the logs of decisions on this node."),
+    gauge("netdb_decisions_waiting", OfAllGroups(|group| group.waiting as u64), "Requests of the clients of this node that wait for a decision."),
+    gauge("netdb_decisions_catching_up", OfAllGroups(|group| group.is_catching_up.into()), "Groups whose decisions this node may have only in part; other owners answer its reads."),
+    counter("netdb_decisions_primary_changes_total", OfAllGroups(|group| group.primary_changes), "How often this node has learned of a new primary."),
 
     gauge("netdb_peer_links", Number("links_up"), "Links to other members that are up."),
     counter("netdb_peer_links_opened_total", Number("links_opened"), "Links to other members that came up."),
@@ -116,24 +117,24 @@ pub(super) const METRICS: &[Metric] = &[
     Metric { kind: MetricType::Histogram, ..gauge("netdb_command_duration_seconds", Samples(latency::durations), "How long clients waited, by command.") },
     counter("netdb_command_errors_total", Samples(latency::errors), "Calls that got an error, by command."),
     counter("netdb_error_replies_total", Number("total_error_replies"), "Commands that were answered with an error."),
-    counter("netdb_access_denied_total", Samples(|facts| by_reason(facts, DENIED)), "Logins and commands that the rights of users refused, by reason."),
+    counter("netdb_access_denied_total", ByReason(DENIED), "Logins and commands that the rights of users refused, by reason."),
     counter("netdb_client_connections_total", Number("total_connections_received"), "Connections of clients that were accepted."),
     counter("netdb_client_connections_rejected_total", Number("rejected_connections"), "Connections that were refused because there were too many."),
     counter("netdb_client_received_bytes_total", Number("total_net_input_bytes"), "Bytes received from clients."),
     counter("netdb_client_sent_bytes_total", Number("total_net_output_bytes"), "Bytes sent to clients."),
     counter("netdb_client_protocol_errors_total", Number("protocol_errors"), "Clients that broke the protocol."),
-    counter("netdb_clients_dropped_total", Samples(|facts| by_reason(facts, DROPPED)), "Clients that were disconnected, by reason."),
+    counter("netdb_clients_dropped_total", ByReason(DROPPED), "Clients that were disconnected, by reason."),
     gauge("netdb_pubsub_channels", Number("pubsub_channels"), "Channels with subscribers."),
     gauge("netdb_pubsub_patterns", Number("pubsub_patterns"), "Patterns with subscribers."),
 
-    gauge("netdb_clock_agreement", Samples(clock_agreement), "1 for how the clocks of the members agree now, 0 for the other possibilities."),
-    gauge("netdb_clock_ahead_seconds", Figure(|facts| facts.status.clock.ahead_ms as f64 / 1_000.0), "How far the system clock is ahead of the time that the members agree on."),
+    gauge("netdb_clock_agreement", State(|facts| facts.status.clock.agreement, &["agreed", "split", "unheard", "alone"]), "1 for how the clocks of the members agree now, 0 for the other possibilities."),
+    gauge("netdb_clock_ahead_seconds", Seconds(|facts| facts.status.clock.ahead_ms as f64 / 1_000.0), "How far the system clock is ahead of the time that the members agree on."),
 
-    counter("process_cpu_seconds_total", Figure(process::cpu_seconds), "Processor time that the process has used."),
-    gauge("process_resident_memory_bytes", IfKnown(|_| Some(resident_bytes()? as f64)), "Memory of the process."),
-    gauge("process_open_fds", IfKnown(|_| Some(open_files().0? as f64)), "Open file descriptors."),
-    gauge("process_max_fds", Figure(|_| open_files().1 as f64), "Most file descriptors that the process may open."),
-    gauge("process_start_time_seconds", IfKnown(process::start_time_seconds), "When the process started, in seconds since the Unix epoch."),
+    counter("process_cpu_seconds_total", Seconds(process::cpu_seconds), "Processor time that the process has used."),
+    gauge("process_resident_memory_bytes", Count(|_| resident_bytes()), "Memory of the process."),
+    gauge("process_open_fds", Count(|_| Some(open_files().0? as u64)), "Open file descriptors."),
+    gauge("process_max_fds", Count(|_| Some(open_files().1 as u64)), "Most file descriptors that the process may open."),
+    gauge("process_start_time_seconds", Count(process::start_time_seconds), "When the process started, in seconds since the Unix epoch."),
 
     counter("netdb_events_total", Samples(events), "Whatever else the node counts, by its name in netdb status."),
 ];
@@ -163,17 +164,6 @@ const NO_EVENTS: &[&str] = &[
     "actors_frozen",
 ];
 
-/// One sample for each of the possible states.
-fn states(now: &str, all: &[&str]) -> Vec<Sample> {
-    let all = all.iter();
-    all.map(|state| labelled([("state", state)], f64::from(u8::from(*state == now))))
-        .collect()
-}
-
-fn build(facts: &MetricSources) -> Vec<Sample> {
-    vec![labelled([("version", facts.status.version)], 1.0)]
-}
-
 fn node(facts: &MetricSources) -> Vec<Sample> {
     let status = &facts.status;
     let labels = [
@@ -182,24 +172,14 @@ fn node(facts: &MetricSources) -> Vec<Sample> {
         ("cluster", &status.cluster),
         ("cluster_id", &status.cluster_id),
     ];
-    vec![labelled(labels, 1.0)]
-}
-
-fn cluster_state(facts: &MetricSources) -> Vec<Sample> {
-    let all = ["established", "provisional", "none"];
-    states(facts.status.cluster_state, &all)
+    vec![labelled(&labels, 1)]
 }
 
 fn members(facts: &MetricSources) -> Vec<Sample> {
     let all = ["alive", "suspect", "failed", "stopped", "left", "unknown"];
     let count = |state: &str| facts.members.iter().filter(|m| m.state == state).count();
-    all.map(|state| labelled([("state", state)], count(state) as f64))
+    all.map(|state| labelled(&[("state", state)], count(state)))
         .into()
-}
-
-/// Names may be taken twice, ids not.
-fn of_member(name: &str, id: impl ToString, value: u64) -> Sample {
-    labelled([("member", name), ("id", &id.to_string())], value as f64)
 }
 
 fn to_move(facts: &MetricSources) -> Vec<Sample> {
@@ -216,23 +196,6 @@ fn waits(facts: &MetricSources) -> Vec<Sample> {
         .collect()
 }
 
-fn disk_state(facts: &MetricSources) -> Vec<Sample> {
-    let all = [
-        "healthy",
-        "full",
-        "slow",
-        "failed",
-        "no-descriptors",
-        "none",
-    ];
-    states(facts.status.disk.state, &all)
-}
-
-fn clock_agreement(facts: &MetricSources) -> Vec<Sample> {
-    let all = ["agreed", "split", "unheard", "alone"];
-    states(facts.status.clock.agreement, &all)
-}
-
 fn lags(facts: &MetricSources) -> Vec<Sample> {
     let members = facts.members.iter();
     members
@@ -243,88 +206,49 @@ fn lags(facts: &MetricSources) -> Vec<Sample> {
         .collect()
 }
 
-fn by_region(facts: &MetricSources, value: fn(&RegionView) -> Option<f64>) -> Vec<Sample> {
-    let far = facts.regions.iter().filter(|region| !region.is_own);
-    far.filter_map(|region| Some(labelled([("region", &region.name)], value(region)?)))
-        .collect()
-}
-
-fn decisions_mode(facts: &MetricSources) -> Vec<Sample> {
-    let all = DecisionMode::ALL.map(DecisionMode::word);
-    states(facts.decisions.mode.word(), &all)
-}
-
-/// A number of the group that decides; none unless there is exactly one.
-fn of_group(facts: &MetricSources, number: fn(&GroupStatus) -> u64) -> Option<f64> {
-    Some(number(facts.decisions.group()?) as f64)
-}
-
-fn of_all_groups(facts: &MetricSources, number: fn(&GroupStatus) -> u64) -> Option<f64> {
-    Some(facts.decisions.total(number)? as f64)
-}
-
-fn has_primary(facts: &MetricSources) -> Option<f64> {
+fn has_primary(facts: &MetricSources) -> Option<u64> {
     let vacant = (facts.decisions).total(|group| group.primary.is_none().into())?;
-    Some(f64::from(u8::from(vacant == 0)))
+    Some(u64::from(vacant == 0))
 }
 
-fn without_primary(facts: &MetricSources) -> Option<f64> {
+fn without_primary(facts: &MetricSources) -> Option<u64> {
     let seen = &facts.decisions;
-    (seen.is_divided()).then(|| seen.without_primary().count() as f64)
+    (seen.is_divided()).then(|| seen.without_primary().count() as u64)
 }
 
-fn primary_partitions(facts: &MetricSources) -> Vec<Sample> {
-    let seen = &facts.decisions;
-    let members = seen.members().into_iter().filter(|_| seen.is_divided());
-    members
-        .map(|member| of_member(&seen.name(member.id), member.id, member.primary_of))
-        .collect()
-}
-
-fn voter_partitions(facts: &MetricSources) -> Option<f64> {
+fn voter_partitions(facts: &MetricSources) -> Option<u64> {
     let seen = &facts.decisions;
     let me = seen.members().into_iter().find(|it| it.id == seen.me);
-    (seen.is_divided()).then(|| me.map_or(0, |me| me.voter_of) as f64)
+    (seen.is_divided()).then(|| me.map_or(0, |me| me.voter_of))
 }
 
 fn roles(facts: &MetricSources) -> Vec<Sample> {
     let seen = &facts.decisions;
     let samples = seen.members().into_iter().filter_map(|member| {
-        let mut sample = of_member(&seen.name(member.id), member.id, 1);
-        sample.labels.push(("role", seen.role(&member)?.to_owned()));
-        Some(sample)
+        let (name, id) = (seen.name(member.id), member.id.to_string());
+        Some(labelled(
+            &[
+                ("member", &name),
+                ("id", &id),
+                ("role", seen.role(&member)?),
+            ],
+            1,
+        ))
     });
     samples.collect()
 }
 
-fn entries_behind(facts: &MetricSources) -> Vec<Sample> {
-    let seen = &facts.decisions;
-    let members = seen.members().into_iter();
-    members
-        .filter_map(|member| Some(of_member(&seen.name(member.id), member.id, member.behind?)))
-        .collect()
-}
-
-fn by_reason(facts: &MetricSources, reasons: [(&str, &str); 4]) -> Vec<Sample> {
-    let sample = |(reason, name)| {
-        let count = *facts.numbers.get(name)?;
-        Some(labelled([("reason", reason)], count as f64))
-    };
-    reasons.into_iter().filter_map(sample).collect()
-}
-
 fn events(facts: &MetricSources) -> Vec<Sample> {
-    let named = METRICS.iter().filter_map(|metric| match metric.read {
-        Number(name) | Thousandths(name) => Some(name),
-        Figure(_) | IfKnown(_) | Samples(_) => None,
-    });
-    let named = named.chain(DROPPED.into_iter().chain(DENIED).map(|(_, name)| name));
-    let known: BTreeSet<&str> = named.chain(NO_EVENTS.iter().copied()).collect();
-    let others = facts
-        .numbers
-        .iter()
-        .filter(|(name, _)| !known.contains(*name));
+    let has_metric = |name| {
+        METRICS.iter().any(|metric| match metric.read {
+            Number(known) | Thousandths(known) => known == name,
+            ByReason(reasons) => reasons.iter().any(|(_, known)| *known == name),
+            _ => false,
+        })
+    };
+    let numbers = facts.numbers.iter();
+    let others = numbers.filter(|(name, _)| !has_metric(**name) && !NO_EVENTS.contains(name));
     others
-        .map(|(name, count)| labelled([("event", name)], *count as f64))
+        .map(|(name, count)| labelled(&[("event", name)], count))
         .collect()
 }

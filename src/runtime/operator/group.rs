@@ -10,64 +10,28 @@ use serde::{Deserialize, Serialize};
 
 use super::Operator;
 
-/// Who may decide now.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum DecisionMode {
-    /// Only a side with a majority of the voters.
-    Majority,
-    /// Each side of a split, because that is the cluster's rule.
-    EachSide,
-    /// Each side of a split, until the cluster has had three owners.
-    FewVoters,
-    /// One member owns all data, and decides by itself.
-    Single,
-    /// No node is in this mode any more. Metrics still list it, as 0.2 did.
-    Mixed,
-    /// This node is in no group yet.
-    Forming,
-}
-
-impl DecisionMode {
-    /// All modes.
-    pub const ALL: [Self; 6] = [
-        Self::Majority,
-        Self::EachSide,
-        Self::FewVoters,
-        Self::Single,
-        Self::Mixed,
-        Self::Forming,
-    ];
-
-    /// The mode's name in reports.
-    pub fn word(self) -> &'static str {
-        match self {
-            Self::Majority => "majority",
-            Self::EachSide => "each-side",
-            Self::FewVoters => "few-voters",
-            Self::Single => "single",
-            Self::Mixed => "mixed",
-            Self::Forming => "forming",
-        }
-    }
-
-    fn of(view: &View, group: Option<&GroupStatus>) -> Self {
-        let owners = view.group(PartitionId(0)).size();
-        match group {
-            _ if owners == 1 && view.is_unsharded => Self::Single,
-            Some(group) if group.needs_majority => Self::Majority,
-            Some(_) if view.split_rule == SplitRule::Majority => Self::FewVoters,
-            Some(_) => Self::EachSide,
-
-            None => Self::Forming,
-        }
+/// See [`DecisionsView::mode`].
+fn mode(view: &View, group: Option<&GroupStatus>) -> &'static str {
+    let owners = view.group(PartitionId(0)).size();
+    match group {
+        _ if owners == 1 && view.is_unsharded => "single",
+        Some(group) if group.needs_majority => "majority",
+        Some(_) if view.split_rule == SplitRule::Majority => "few-voters",
+        Some(_) => "each-side",
+        None => "forming",
     }
 }
 
 /// Who decides, as one node sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DecisionsView {
-    /// Who may decide now.
-    pub mode: DecisionMode,
+    /// Who may decide now:
+    /// - `majority`: only a side with a majority of the voters;
+    /// - `each-side`: each side of a split, because that is the cluster's rule;
+    /// - `few-voters`: each side of a split, until the cluster has had three owners;
+    /// - `single`: the one member that owns all data;
+    /// - `forming`: this node is in no group yet.
+    pub mode: &'static str,
     /// The rule that the cluster is set to. It holds only in a group.
     pub rule: SplitRule,
     /// The groups by their partitions. One that decides all partitions has none.
@@ -250,7 +214,7 @@ impl Operator {
         }
         let strictest = groups.values().max_by_key(|group| group.needs_majority);
         DecisionsView {
-            mode: DecisionMode::of(&view, strictest),
+            mode: mode(&view, strictest),
             rule: view.split_rule,
             groups,
             displaced,

@@ -8,24 +8,6 @@ use netdb_gossip::membership::{Input, Mismatch, RefusedReason, SeedState};
 
 use super::Operator;
 
-/// The identity of a cluster.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ClusterView {
-    /// The cluster's id.
-    pub id: String,
-    /// When the cluster was founded, in milliseconds since the Unix epoch.
-    pub began_ms: u64,
-}
-
-impl From<Founding> for ClusterView {
-    fn from(founding: Founding) -> Self {
-        Self {
-            id: founding.id().to_string(),
-            began_ms: founding.began_ms(),
-        }
-    }
-}
-
 /// What a node knows of a cluster that may be merged with its own.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum MergeView {
@@ -34,9 +16,9 @@ pub enum MergeView {
     /// The node at the address is in another cluster.
     Other {
         /// This node's cluster.
-        ours: ClusterView,
+        ours: Founding,
         /// The other cluster.
-        theirs: ClusterView,
+        theirs: Founding,
     },
     /// Both are one cluster.
     Merged,
@@ -54,8 +36,8 @@ impl Operator {
             Some(SeedState::Myself) => MergeView::Impossible("that is this node".to_owned()),
             Some(SeedState::Refused(RefusedReason::OtherCluster { ours, theirs })) => {
                 MergeView::Other {
-                    ours: (*ours).into(),
-                    theirs: (*theirs).into(),
+                    ours: *ours,
+                    theirs: *theirs,
                 }
             }
             Some(SeedState::Refused(reason)) => MergeView::Impossible(reason.to_string()),

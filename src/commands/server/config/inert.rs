@@ -4,6 +4,7 @@
 use netdb_resp::parse_i64;
 
 use super::spelling::{integer, switch};
+use InertForm::{Between, Memory, Switch};
 
 /// The values that a setting takes.
 #[derive(Clone, Copy)]
@@ -27,15 +28,9 @@ pub(super) struct InertSetting {
 const INT_MAX: u64 = i32::MAX as u64;
 const LONG_MAX: u64 = i64::MAX as u64;
 
-const SWITCH: InertForm = InertForm::Switch;
-const MEMORY: InertForm = InertForm::Memory;
-const COUNT: InertForm = InertForm::Between(0, LONG_MAX);
-const SMALL_COUNT: InertForm = InertForm::Between(0, INT_MAX);
-const SIGNED: InertForm = InertForm::Between(i32::MIN as i64, INT_MAX);
-
-const fn between(least: i64, most: u64) -> InertForm {
-    InertForm::Between(least, most)
-}
+const COUNT: InertForm = Between(0, LONG_MAX);
+const SMALL_COUNT: InertForm = Between(0, INT_MAX);
+const SIGNED: InertForm = Between(i32::MIN as i64, INT_MAX);
 
 const fn row(
     names: &'static [&'static str],
@@ -51,46 +46,46 @@ const fn row(
 
 #[rustfmt::skip]
 pub(super) const INERT: &[InertSetting] = &[
-    row(&["active-defrag-cycle-max"], "25", between(1, 99)),
-    row(&["active-defrag-cycle-min"], "1", between(1, 99)),
-    row(&["active-defrag-ignore-bytes"], "104857600", MEMORY),
-    row(&["active-defrag-max-scan-fields"], "1000", between(1, LONG_MAX)),
-    row(&["active-defrag-threshold-lower"], "10", between(0, 1000)),
-    row(&["active-defrag-threshold-upper"], "100", between(0, 1000)),
-    row(&["active-expire-effort"], "1", between(1, 10)),
-    row(&["activedefrag"], "no", SWITCH),
-    row(&["activerehashing"], "yes", SWITCH),
-    row(&["aof-rewrite-incremental-fsync"], "yes", SWITCH),
-    row(&["aof-use-rdb-preamble"], "yes", SWITCH),
-    row(&["auto-aof-rewrite-min-size"], "67108864", MEMORY),
+    row(&["active-defrag-cycle-max"], "25", Between(1, 99)),
+    row(&["active-defrag-cycle-min"], "1", Between(1, 99)),
+    row(&["active-defrag-ignore-bytes"], "104857600", Memory),
+    row(&["active-defrag-max-scan-fields"], "1000", Between(1, LONG_MAX)),
+    row(&["active-defrag-threshold-lower"], "10", Between(0, 1000)),
+    row(&["active-defrag-threshold-upper"], "100", Between(0, 1000)),
+    row(&["active-expire-effort"], "1", Between(1, 10)),
+    row(&["activedefrag"], "no", Switch),
+    row(&["activerehashing"], "yes", Switch),
+    row(&["aof-rewrite-incremental-fsync"], "yes", Switch),
+    row(&["aof-use-rdb-preamble"], "yes", Switch),
+    row(&["auto-aof-rewrite-min-size"], "67108864", Memory),
     row(&["auto-aof-rewrite-percentage"], "100", SMALL_COUNT),
-    row(&["dynamic-hz"], "yes", SWITCH),
+    row(&["dynamic-hz"], "yes", Switch),
     row(&["hash-max-listpack-entries", "hash-max-ziplist-entries"], "512", COUNT),
-    row(&["hash-max-listpack-value", "hash-max-ziplist-value"], "64", MEMORY),
-    row(&["hll-sparse-max-bytes"], "3000", MEMORY),
+    row(&["hash-max-listpack-value", "hash-max-ziplist-value"], "64", Memory),
+    row(&["hll-sparse-max-bytes"], "3000", Memory),
     row(&["hz"], "10", SMALL_COUNT),
-    row(&["jemalloc-bg-thread"], "yes", SWITCH),
-    row(&["lazyfree-lazy-eviction"], "no", SWITCH),
-    row(&["lazyfree-lazy-expire"], "no", SWITCH),
-    row(&["lazyfree-lazy-server-del"], "no", SWITCH),
-    row(&["lazyfree-lazy-user-del"], "no", SWITCH),
-    row(&["lazyfree-lazy-user-flush"], "no", SWITCH),
+    row(&["jemalloc-bg-thread"], "yes", Switch),
+    row(&["lazyfree-lazy-eviction"], "no", Switch),
+    row(&["lazyfree-lazy-expire"], "no", Switch),
+    row(&["lazyfree-lazy-server-del"], "no", Switch),
+    row(&["lazyfree-lazy-user-del"], "no", Switch),
+    row(&["lazyfree-lazy-user-flush"], "no", Switch),
     row(&["lfu-decay-time"], "1", SMALL_COUNT),
     row(&["lfu-log-factor"], "10", SMALL_COUNT),
     row(&["list-compress-depth"], "0", SMALL_COUNT),
     row(&["list-max-listpack-size", "list-max-ziplist-size"], "-2", SIGNED),
-    row(&["maxmemory-eviction-tenacity"], "10", between(0, 100)),
-    row(&["maxmemory-samples"], "5", between(1, 64)),
-    row(&["rdb-save-incremental-fsync"], "yes", SWITCH),
-    row(&["rdbcompression"], "yes", SWITCH),
-    row(&["replica-lazy-flush", "slave-lazy-flush"], "no", SWITCH),
+    row(&["maxmemory-eviction-tenacity"], "10", Between(0, 100)),
+    row(&["maxmemory-samples"], "5", Between(1, 64)),
+    row(&["rdb-save-incremental-fsync"], "yes", Switch),
+    row(&["rdbcompression"], "yes", Switch),
+    row(&["replica-lazy-flush", "slave-lazy-flush"], "no", Switch),
     row(&["set-max-intset-entries"], "512", COUNT),
     row(&["set-max-listpack-entries"], "128", COUNT),
     row(&["set-max-listpack-value"], "64", COUNT),
-    row(&["stream-node-max-bytes"], "4096", MEMORY),
+    row(&["stream-node-max-bytes"], "4096", Memory),
     row(&["stream-node-max-entries"], "100", COUNT),
     row(&["zset-max-listpack-entries", "zset-max-ziplist-entries"], "128", COUNT),
-    row(&["zset-max-listpack-value", "zset-max-ziplist-value"], "64", MEMORY),
+    row(&["zset-max-listpack-value", "zset-max-ziplist-value"], "64", Memory),
 ];
 
 impl InertSetting {
@@ -103,9 +98,9 @@ impl InertSetting {
     pub(super) fn checked(&self, text: &str) -> Result<String, String> {
         let text = text.to_ascii_lowercase();
         match self.form {
-            InertForm::Switch => switch(&text),
-            InertForm::Between(least, most) => integer(&text, least, most),
-            InertForm::Memory => memory(&text)
+            Switch => switch(&text),
+            Between(least, most) => integer(&text, least, most),
+            Memory => memory(&text)
                 .map(|bytes| bytes.to_string())
                 .ok_or_else(|| "argument must be a memory value".to_owned()),
         }
