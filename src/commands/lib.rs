@@ -29,7 +29,7 @@ use std::sync::LazyLock;
 pub use elements::divided_pairs;
 use netdb_config::Config;
 use netdb_runtime::{Handle, StartError};
-use netdb_server::access::file_users::FileUsers;
+use netdb_server::access::file::FileUsers;
 use netdb_server::spec::CommandTable;
 use netdb_server::{ServerLimits, serve_table};
 pub use server::config::spelling;

@@ -1,21 +1,24 @@
-//! A connected client, as other connections see it.
+//! A connected client, as other connections see it, and as a line of `CLIENT LIST`, `CLIENT INFO`
+//! and `ACL LOG`.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::os::fd::AsRawFd;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicI32, AtomicU64, AtomicUsize, Ordering};
 use std::time::Instant;
 
 use bytes::Bytes;
 use netdb_config::USER_DEFAULT;
 use netdb_resp::Protocol;
+use netdb_runtime::Handle;
 use parking_lot::{Mutex, MutexGuard};
 use rand::RngExt;
 use tokio_util::sync::CancellationToken;
 
 use super::access::identity::EarlyLogin;
 use super::connection::unblocker::Unblocker;
-use super::socket_facts::SocketFacts;
+use super::state::ServerState;
 
 /// The ids of clients count up from a random number below this one. So they need no agreement, and
 /// those of two nodes, or of two starts, are too far apart to meet: a million clients of one overlap
@@ -33,7 +36,12 @@ pub struct ClientRecord {
     stop: CancellationToken,
     gone: CancellationToken,
     unblocker: Unblocker,
-    socket: SocketFacts,
+    /// The file descriptor; -1 for a client without a socket, as in Redis.
+    descriptor: AtomicI32,
+    /// The bytes that were read and not executed, the room behind them, and the bytes not sent. Only
+    /// the connection's task writes these, before it waits, so they need no lock.
+    buffers: [AtomicUsize; 3],
+
     profile: Mutex<ClientProfile>,
 }
 
@@ -95,7 +103,8 @@ impl ClientRecord {
             gone: stop.child_token(),
             stop,
             unblocker: Unblocker::default(),
-            socket: SocketFacts::default(),
+            descriptor: AtomicI32::new(-1),
+            buffers: Default::default(),
             profile: Mutex::new(ClientProfile {
                 name: Bytes::new(),
                 user: Bytes::from_static(USER_DEFAULT.as_bytes()),
@@ -154,8 +163,14 @@ impl ClientRecord {
         &self.unblocker
     }
 
-    pub(super) fn socket(&self) -> &SocketFacts {
-        &self.socket
+    pub(super) fn show_socket(&self, socket: &impl AsRawFd) {
+        self.descriptor.store(socket.as_raw_fd(), Ordering::Relaxed);
+    }
+
+    pub(super) fn show_buffers(&self, input: usize, input_free: usize, output: usize) {
+        for (shown, bytes) in self.buffers.iter().zip([input, input_free, output]) {
+            shown.store(bytes, Ordering::Relaxed);
+        }
     }
 
     /// A client for whom this node runs commands as the primary. It has no id here.
@@ -226,4 +241,75 @@ impl ClientList {
     pub(super) fn remove(&self, id: u64) {
         self.by_id.lock().remove(&id);
     }
+}
+
+/// One client as `CLIENT INFO` shows it. It has only fields that Redis has: some client libraries
+/// refuse others in this reply.
+pub fn client_line(record: &ClientRecord) -> String {
+    line(record, 0)
+}
+
+/// One line of `CLIENT LIST`, with the messages that wait for the client, and with its node.
+pub(crate) fn listed_line(node: &Handle, shared: &ServerState, record: &ClientRecord) -> String {
+    let mail = shared.subscribers.waiting_bytes(record.id);
+    format!("{} node={}\n", line(record, mail), node.profile().name)
+}
+
+/// The fields in Redis's order. Client libraries expect `argv-mem` and `oll`, which are always 0: a
+/// command's arguments are a part of the input, and replies wait in one buffer.
+fn line(record: &ClientRecord, mail_bytes: usize) -> String {
+    let profile = record.profile().clone();
+    let or_minus_one = |number: Option<u64>| number.map_or(-1, i128::from);
+    let [input, input_free, output] = record
+        .buffers
+        .each_ref()
+        .map(|bytes| bytes.load(Ordering::Relaxed));
+    let unsent = output.saturating_add(mail_bytes);
+    format!(
+        "id={} addr={} laddr={} fd={} name={} age={} idle={} flags={} db={} sub={} psub={} ssub={} \
+         multi={} watch={} qbuf={input} qbuf-free={input_free} argv-mem=0 obl={output} oll=0 \
+         omem={unsent} tot-mem={} events={} cmd={} user={} redir={} resp={} lib-name={} lib-ver={}",
+        record.id,
+        record.addr,
+        record.local_addr,
+        record.descriptor.load(Ordering::Relaxed),
+        String::from_utf8_lossy(&profile.name),
+        record.since.elapsed().as_secs(),
+        profile.last_at.elapsed().as_secs(),
+        flags_of(record, &profile),
+        profile.database,
+        profile.channels,
+        profile.patterns,
+        profile.shard_channels,
+        or_minus_one(profile.queued.map(|queued| queued as u64)),
+        profile.watched,
+        size_of::<ClientRecord>() + input + input_free + unsent,
+        if output > 0 { "rw" } else { "r" },
+        last_command(&profile),
+        String::from_utf8_lossy(&profile.user),
+        or_minus_one(profile.is_tracking.then_some(profile.redirect)),
+        profile.protocol.number(),
+        String::from_utf8_lossy(&profile.library),
+        String::from_utf8_lossy(&profile.library_version),
+    )
+}
+
+fn last_command(profile: &ClientProfile) -> String {
+    match profile.last_subcommand {
+        Some(subcommand) => format!("{}|{subcommand}", profile.last_command),
+        None => profile.last_command.to_owned(),
+    }
+}
+
+/// The state of the client, in Redis's letters.
+fn flags_of(record: &ClientRecord, profile: &ClientProfile) -> String {
+    let mut flags = String::new();
+    flags.extend(profile.is_subscriber().then_some('P'));
+    flags.extend(profile.queued.map(|_| 'x'));
+    flags.extend(record.unblocker.is_blocked().then_some('b'));
+    flags.extend(profile.is_tracking.then_some('t'));
+    if flags.is_empty() {
+        flags.push('N');
+    }
+    flags
 }

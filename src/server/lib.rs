@@ -34,8 +34,7 @@
 pub mod access;
 pub mod answer;
 pub mod client_filter;
-pub mod client_line;
-mod client_record;
+pub mod client_record;
 pub mod connection;
 pub mod data_types;
 pub mod driver;
@@ -52,7 +51,6 @@ pub mod scripts;
 pub mod sentinel;
 mod settings;
 pub mod shared_settings;
-mod socket_facts;
 pub mod spec;
 pub mod state;
 pub mod survey;
@@ -297,7 +295,7 @@ fn admit(
     debug!(%addr, "client connected");
     let registration = shared.register(addr, local_addr, node.lifecycle().stopping().child_token());
     let (node, shared) = (node.clone(), Arc::clone(shared));
-    registration.record().socket().show_socket(&stream);
+    registration.record().show_socket(&stream);
     Ok(Connection::new(stream, tls, node, shared, registration))
 }
 

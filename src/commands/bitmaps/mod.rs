@@ -1,7 +1,6 @@
 //! Commands on the bits of a value.
 
 mod fields;
-mod operations;
 mod whole;
 
 use netdb_server::spec::Spec;

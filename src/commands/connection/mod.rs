@@ -2,7 +2,6 @@
 
 mod causality;
 pub(super) mod client;
-mod client_kill;
 mod client_pause;
 mod greeting;
 mod pubsub;

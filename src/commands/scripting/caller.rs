@@ -1,14 +1,18 @@
 //! A script as a client: its commands run as those of a connection do, in a session of its own.
 
 use std::cell::{Cell, RefCell};
+use std::future::poll_fn;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::pin::pin;
 use std::sync::{Arc, OnceLock};
+use std::task::{self, Poll, Waker};
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use netdb_config::log::{debug, info, warn};
 use netdb_lua::{Interpreter, Script, ScriptError, ScriptFlags, ScriptHost};
 use netdb_resp::{Protocol, Value};
-use netdb_runtime::Handle;
+use netdb_runtime::{Handle, aside};
 use netdb_server::access::rights::CommandCall;
 use netdb_server::driver::Driver;
 use netdb_server::failure::{Code, Failure};
@@ -18,7 +22,6 @@ use netdb_server::spec::{CommandFlags, Context};
 use netdb_server::state::ServerState;
 use tokio_util::sync::CancellationToken;
 
-use super::ending::{ScriptEnd, next_step};
 use crate::rows::flags;
 
 /// Flags of commands that need a connection, or do what cannot be taken back with a killed script.
@@ -333,4 +336,62 @@ impl ScriptHost for ScriptClient {
     fn has_room(&self) -> bool {
         self.state.grant.is_large()
     }
+}
+
+/// A script runs on the thread of its turn for so long, while other tasks may wait for that thread:
+/// longer than a busy machine keeps a thread from its core.
+/// Then it is ended without a trace, and its turn is repeated with a thread for the script.
+const SHORT_MAX: Duration = Duration::from_millis(25);
+
+/// What ends a script before its end.
+enum ScriptEnd {
+    /// The time of a short one, which counts from when it is first asked for: not while it is compiled.
+    Short(OnceLock<Instant>),
+    Stop(CancellationToken),
+}
+
+impl ScriptEnd {
+    fn is_reached(&self) -> bool {
+        match self {
+            Self::Short(began) => began.get_or_init(Instant::now).elapsed() >= SHORT_MAX,
+            Self::Stop(stop) => stop.is_cancelled(),
+        }
+    }
+
+    /// Blocks until a command has ended, or else the script has. Nearly no command has to wait.
+    fn finish<T>(
+        &self,
+        runtime: &tokio::runtime::Handle,
+        command: impl Future<Output = T>,
+    ) -> Option<T> {
+        let began = match self {
+            Self::Stop(stop) => return runtime.block_on(stop.run_until_cancelled(command)),
+            Self::Short(began) => began,
+        };
+        let mut command = pin!(command);
+        if let Poll::Ready(done) = command
+            .as_mut()
+            .poll(&mut task::Context::from_waker(Waker::noop()))
+        {
+            return Some(done);
+        }
+        let end = *began.get_or_init(Instant::now) + SHORT_MAX;
+        aside(true, || {
+            runtime.block_on(tokio::time::timeout_at(end.into(), command))
+        })
+        .ok()
+    }
+}
+
+/// Ends the present step of a task. The first one of a turn keeps the commands of all clients waiting.
+async fn next_step() {
+    let mut has_paused = false;
+    poll_fn(|task| {
+        if std::mem::replace(&mut has_paused, true) {
+            return Poll::Ready(());
+        }
+        task.waker().wake_by_ref();
+        Poll::Pending
+    })
+    .await;
 }

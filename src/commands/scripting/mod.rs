@@ -1,7 +1,6 @@
 //! Scripts and functions in Lua.
 
 mod caller;
-mod ending;
 mod eval;
 mod function;
 mod script;

@@ -7,7 +7,8 @@ use netdb_node::request::Durability;
 use netdb_resp::Value;
 use netdb_runtime::Handle;
 use netdb_server::failure::Failure;
-use netdb_server::scripts::records::{KeptScript, write_records};
+use netdb_server::scripts::records::write_records;
+use netdb_server::scripts::store::KeptScript;
 use netdb_server::spec::{Arg, Args, Context, Outcome, Pace, Spec};
 use netdb_server::state::ServerState;
 

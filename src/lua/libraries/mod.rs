@@ -1,8 +1,6 @@
 //! The libraries that Redis gives to scripts, and the parts of Lua's own that are replaced.
 
 mod json;
-mod json_reader;
-mod json_settings;
 mod msgpack;
 mod numbers;
 mod pattern;

@@ -9,20 +9,17 @@ mod absent;
 mod commands;
 mod doubt;
 pub mod file;
-pub mod file_users;
 mod following;
 pub(super) mod identity;
 mod log;
 mod patterns;
 mod records;
-mod refusals;
+pub(crate) mod refusals;
 pub mod rights;
 mod sessions;
-mod spreading;
 mod table;
 #[cfg(test)]
 mod tests;
-pub(crate) mod turn_refusals;
 pub mod user;
 
 use std::collections::BTreeMap;
@@ -41,16 +38,16 @@ use super::connection::session::Session;
 use super::failure::Failure;
 use super::spec::{CommandFlags, CommandTable, Context, Spec};
 use doubt::Doubt;
-use file_users::FileOfNode;
+use file::FileOfNode;
 use identity::{EarlyLogin, Principal, UNSURE, UserSource};
 use log::RefusalLog;
 use records::UserMirror;
 use rights::CommandCall;
 use user::User;
 
+pub(crate) use following::adopt_change;
 pub use following::follow;
 pub use sessions::check_subscribed;
-pub(crate) use spreading::adopt_change;
 pub use table::Users;
 pub use table::{change, require_password};
 

@@ -14,9 +14,9 @@ use netdb_node::request::RequestError;
 use netdb_runtime::{Handle, SystemData};
 
 use super::Access;
+use super::following::{catch_up, spread};
 use super::identity::{EarlyLogin, UserSource};
 use super::records::{self, Stored, UserMirror, UserRecord};
-use super::spreading::{catch_up, spread};
 use super::user::User;
 use crate::failure::Failure;
 use crate::mirror::Mirrored;

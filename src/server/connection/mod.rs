@@ -19,23 +19,20 @@
 //!   (`replies`);
 //! - an idle connection holds no buffer at all, and ends after
 //!   [`ServerLimits::idle`](crate::ServerLimits) unless it has subscribed to something.
+//!
+//! A client may pause for as long as it likes while there is memory. When memory is short, no more
+//! is read ahead, and clients that have read nothing for
+//! [`ServerLimits::stall`](crate::ServerLimits) give theirs back.
 
 mod backlog;
-mod burst;
 pub(super) mod client_memory;
 mod decoded;
 pub mod local;
 mod lookahead;
-mod messages;
-mod output;
 pub mod pause;
 mod pipeline_keys;
 pub(super) mod ports;
-mod read_ahead;
 pub mod replies;
-mod reply_ledger;
-pub(super) mod reply_memory;
-mod sending;
 pub(super) mod session;
 pub(super) mod unblocker;
 pub(super) mod waiting;
@@ -44,27 +41,31 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use netdb_client::tls::Encryption;
 use netdb_resp::{Decoded, ProtocolError, RequestDecoder};
-use netdb_runtime::Handle;
+use netdb_runtime::{Handle, aside};
 use parking_lot::Mutex;
 use tokio::io::Interest;
 use tokio::net::TcpStream;
-use tokio::sync::watch;
-use tokio::time::Instant;
+use tokio::sync::{mpsc, watch};
+use tokio::time::{Instant, timeout};
 
 use crate::execute::writes;
-use crate::monitoring::Meter;
-use crate::spec::{Session, await_disk};
+use crate::failure::Failure;
+use crate::monitoring::{BlockedClient, Meter};
+use crate::pubsub::mailbox::Mail;
+use crate::spec::{CommandFlags, Context, Session, await_disk};
 use crate::state::{Registration, ServerState};
+use crate::transaction::exec;
 use crate::transaction::exec_lock::ALONE_PAUSE;
 use backlog::Backlog;
 use client_memory::{Account, AnswerAccount, SessionMemory};
-use lookahead::Lookahead;
+use decoded::{answer, follows, is_bare_multi, pause_for};
+use lookahead::{Lookahead, PIPELINE_BYTES_MIN};
 use pause::PauseScope;
 use replies::Replies;
-use waiting::{Disconnect, closed, linger, messages, read_now, ready};
+use waiting::{Disconnect, closed, linger, messages, read_now, ready, write};
 
 /// Commands that one client may execute, or messages that it gets, before other clients are served:
 /// less than a millisecond at a microsecond each, and enough to fill a write.
@@ -350,5 +351,413 @@ impl Connection {
                 self.shared.stats.input_bytes.add(read);
             }
         }
+    }
+}
+
+/// Whether `input` is a pipeline that may wait for the disk. Its thread then hands its other tasks to
+/// another thread once: otherwise each request would do so, and start yet another thread.
+fn takes_long(node: &Handle, input: &[u8]) -> bool {
+    input.len() >= PIPELINE_BYTES_MIN && node.store().is_slow()
+}
+
+impl Connection {
+    /// Executes the commands in the input, or the transaction that is under way, under a guard.
+    fn burst(&mut self) -> Rest {
+        if self.is_amid_message {
+            return Rest::MayHaveMore;
+        }
+        let is_aside = takes_long(&self.node, &self.input);
+        aside(is_aside, || self.execute_guarded(is_aside))
+    }
+
+    fn execute_guarded(&mut self, is_aside: bool) -> Rest {
+        if !self.session.transaction.is_running() {
+            let shared = Arc::clone(&self.shared);
+            let Some(_guard) = shared.exec_lock.share() else {
+                return match shared.exec_lock.is_held_long() {
+                    true => Rest::NoGuard,
+                    false => Rest::MayHaveMore,
+                };
+            };
+            let rest = self.execute_input(is_aside);
+            if !self.session.transaction.is_running() {
+                return rest;
+            }
+        }
+        if self.replies.pending_bytes() >= self.backlog.output_max() {
+            return Rest::MayHaveMore;
+        }
+        self.execute_batch()
+    }
+
+    fn execute_batch(&mut self) -> Rest {
+        let is_long = self.session.transaction.is_long();
+        let session = &mut self.session;
+        let mut context = Context::new(&self.node, &self.shared, session);
+        if !aside(is_long, || exec::proceed(&mut context, &mut self.replies)) {
+            return Rest::NoGuard;
+        }
+        drop(context);
+        if self.session.closing && !self.session.transaction.is_running() {
+            self.end = Some(Disconnect::Closed);
+        }
+        match self.session.transaction.is_running() && self.node.links().are_crowded() {
+            true => Rest::Sends,
+            false => Rest::MayHaveMore,
+        }
+    }
+
+    /// Runs the rest of a transaction whose client has gone after its `EXEC`.
+    async fn finish_transaction(&mut self) {
+        while let Some(batch) = self.session.transaction.batch() {
+            batch.set_answered(false);
+            match self.execute_batch() {
+                Rest::NoGuard => tokio::time::sleep(ALONE_PAUSE).await,
+                Rest::Sends => self.node.await_links().await,
+                _ => tokio::task::yield_now().await,
+            }
+            self.replies.settle(&self.shared.exec_lock).await;
+        }
+    }
+
+    /// Executes the commands in the input, within the bounds of a burst.
+    fn execute_input(&mut self, is_aside: bool) -> Rest {
+        let (mut executed, mut looked_at) = (0, 0_usize);
+        let (session, replies) = (&mut self.session, &mut self.replies);
+        let mut context = Context::new(&self.node, &self.shared, session);
+        let rest = loop {
+            if self.end.is_some() {
+                break Rest::NeedsInput;
+            }
+            if executed == BURST_MAX
+                || context.session.transaction.is_running()
+                    && !exec::ask_ahead(&mut context, replies)
+                || replies.is_blocked()
+                    && !replies.pipeline().is_open()
+                    && context.session.gathering.command().is_none()
+                || !is_aside && takes_long(&self.node, &self.input)
+                || replies.pending_bytes() >= self.backlog.output_max()
+            {
+                break Rest::MayHaveMore;
+            }
+            if executed >= looked_at && self.input.len() >= PIPELINE_BYTES_MIN {
+                let ahead = self.lookahead.look(&context, &self.decoder, &self.input);
+                looked_at = executed.saturating_add(ahead);
+            }
+            let is_stranger = context.session.identity.is_none();
+            self.decoder.restrict(is_stranger);
+            let admit = |bytes| self.account.admit(bytes);
+            let next = match (self.held.take(), self.held_error.take()) {
+                (None, None) => self.decoder.decode_within(&mut self.input, admit),
+                (held, error) => error.map_or(Ok(held), Err),
+            };
+            let is_running = context.session.transaction.is_running();
+            match next {
+                Ok(None) => break Rest::NeedsInput,
+                Ok(Some(mut decoded)) => {
+                    if let Some(scope) = pause_for(&context, &decoded) {
+                        self.held = Some(decoded);
+                        break Rest::Paused(scope);
+                    }
+                    if waits_to_send(&context, &decoded) {
+                        self.held = Some(decoded);
+                        break Rest::Sends;
+                    }
+                    if is_running && is_bare_multi(&decoded, &self.decoder, &self.input)
+                        || replies.is_blocked() && !follows(&context, &mut decoded, replies)
+                    {
+                        self.held = Some(decoded);
+                        break Rest::MayHaveMore;
+                    }
+                    if is_running {
+                        exec::detach(&mut context, replies);
+                    }
+                    self.account.read();
+                    self.end = answer(&mut context, decoded, replies);
+                    executed += 1;
+                }
+                Err(error) if is_running => {
+                    self.held_error = Some(error);
+                    break Rest::MayHaveMore;
+                }
+                Err(error) => {
+                    self.shared.stats.protocol_errors.one();
+                    replies.push_failure(&Failure::new(format!("ERR {error}")));
+                    self.end = Some(Disconnect::Protocol);
+                }
+            }
+        };
+        drop(context);
+        self.lookahead.end_burst();
+        self.since_yield = self.since_yield.saturating_add(executed);
+        if executed > 0 {
+            self.shared.stats.commands.add(executed);
+            let now = self.replies.meter().and_then(|meter| meter.now());
+            self.session
+                .show_last_command(now.unwrap_or_else(std::time::Instant::now));
+        }
+        rest
+    }
+}
+
+impl Connection {
+    /// Adds published messages to the output, within the bounds of a burst.
+    fn take_messages(&mut self) -> Rest {
+        let Some(mailbox) = self.session.subscriptions.mailbox() else {
+            return Rest::NeedsInput;
+        };
+        // The replies of a transaction are one array: no message may come between them.
+        if self.session.transaction.is_running() || self.end.is_some() {
+            return Rest::NeedsInput;
+        }
+        if mailbox.is_overrun() {
+            self.end_overrun();
+            return Rest::NeedsInput;
+        }
+        let (protocol, mut taken) = (self.session.protocol, 0);
+        let is_subscriber = self.session.subscriptions.count() > 0;
+        while taken < BURST_MAX && self.replies.pending_bytes() < self.backlog.output_max() {
+            match mailbox.take(protocol) {
+                None => break,
+                Some(Mail::Whole(message)) => {
+                    taken += 1;
+                    if let Some(frame) = message.into_frame(protocol, is_subscriber) {
+                        self.replies.push_frame(&frame, protocol);
+                    }
+                }
+                Some(Mail::Part { pieces, is_last }) => {
+                    // A part is as much work as a burst, and commands get their turn after the last.
+                    (taken, self.is_amid_message) = (BURST_MAX, !is_last);
+                    for piece in pieces {
+                        self.replies.output().extend_from_slice(&piece);
+                    }
+                }
+            }
+        }
+        self.since_yield = self.since_yield.saturating_add(taken);
+        match taken {
+            BURST_MAX => Rest::MayHaveMore,
+            _ => Rest::NeedsInput,
+        }
+    }
+
+    /// Ends the connection of a subscriber that is too far behind. The error follows the output
+    /// that it has not read yet, and it has as long to read the error as any reply.
+    fn end_overrun(&mut self) {
+        self.shared.stats.subscribers_dropped.one();
+        self.session.subscriptions.clear();
+        self.session.show_subscriptions();
+        // Within a message the client would take the error for a part of it.
+        if !self.is_amid_message {
+            self.replies.push_failure(&Failure::OVERRUN);
+        }
+        self.end = Some(Disconnect::Overrun);
+    }
+}
+
+impl Connection {
+    /// Bytes that are encrypted and not sent yet.
+    fn encrypted_unsent(&self) -> usize {
+        self.tls.as_ref().map_or(0, Encryption::unsent)
+    }
+
+    /// Writes as much as the socket takes now.
+    fn write(&mut self) -> Result<(), Disconnect> {
+        let output = self.replies.output();
+        let before = output.len();
+        let written = match &mut self.tls {
+            None => write(&self.stream, output)?,
+            Some(tls) => tls.write(&self.stream, output)?,
+        };
+        let left = output.len();
+        self.session
+            .outbox
+            .wrote(before, left, self.encrypted_unsent() > 0);
+        if written > 0 {
+            self.stalled_since = None;
+            self.active_at = Instant::now();
+            self.shared.stats.output_bytes.add(written);
+        }
+        Ok(())
+    }
+
+    /// Sends pieces as fast as the client takes them. The connection ends with the last.
+    async fn send_all(
+        &mut self,
+        mut pieces: mpsc::Receiver<Bytes>,
+    ) -> Result<Disconnect, Disconnect> {
+        let stop = self.session.record.stop().clone();
+        while let Some(piece) = stop.run_until_cancelled(pieces.recv()).await.flatten() {
+            self.replies.output().extend_from_slice(&piece);
+            while !self.replies.output().is_empty() || self.encrypted_unsent() > 0 {
+                timeout(self.shared.settings.stall(), self.stream.writable())
+                    .await
+                    .map_err(|_| Disconnect::Stalled)??;
+                self.write()?;
+            }
+        }
+        // The client acknowledges what it has got, and unread input would reset the connection.
+        linger(&mut self.stream, self.shared.settings.stall()).await;
+        Ok(Disconnect::Closed)
+    }
+
+    /// Waits until the pause may be over, or something can be sent. Nothing is read meanwhile. The
+    /// command of a client that gives up does not run.
+    async fn sit_out(&mut self, scope: PauseScope, has_output: bool) -> Result<(), Disconnect> {
+        let _blocked = BlockedClient::new(&self.shared.monitor);
+        tokio::select! {
+            biased;
+            () = self.session.record.stop().cancelled() => Err(Disconnect::Stopped),
+            () = closed(&self.stream) => Err(Disconnect::Closed),
+            () = self.shared.pause.outlast(scope) => Ok(()),
+            () = messages(self.session.subscriptions.mailbox(), true) => Ok(()),
+            ready = self.stream.writable(), if has_output => Ok(ready?),
+        }
+    }
+
+    /// Frees empty buffers: most of ten thousand connections are idle. Shows the others to
+    /// `CLIENT LIST`.
+    fn release_buffers(&mut self) {
+        if self.input.is_empty() {
+            self.input = BytesMut::new();
+        }
+        let out = self.replies.output();
+        if out.is_empty() {
+            *out = BytesMut::new();
+        }
+        let (input, free) = (self.input.len(), self.input.capacity() - self.input.len());
+        let unsent = self.replies.pending_bytes() + self.encrypted_unsent();
+        self.session
+            .record
+            .show_buffers(input + self.backlog.bytes(), free, unsent);
+    }
+}
+
+/// Room for one read ahead. Such input comes in bulk.
+const READ_AHEAD_BYTES: usize = 4 * READ_BYTES;
+
+/// Memory is short when less than one part in this many is free: that is left to other clients.
+const SPARE_PART: usize = 4;
+
+/// A client that does take replies, only slower than it writes, is read ahead while less than one
+/// part in this many of the memory is in use. Long replies, also its own, need room to be built.
+const STREAMING_PART: usize = 2;
+
+/// The last reply to a client whose pipeline does not fit.
+const TOO_LONG: &str = "OOM the pipeline does not fit into the memory for clients: this command \
+    and all later ones were not executed; read replies while you write, or start the node with a \
+    larger --client-memory";
+
+impl Connection {
+    /// Gives the decoder the next piece of the backlog, or ends the connection behind the last one.
+    /// Returns false if the socket has to be asked.
+    fn take_backlog(&mut self) -> bool {
+        let Some(piece) = self.backlog.pop() else {
+            if self.backlog.has_ended() {
+                self.end = Some(Disconnect::Closed);
+            }
+            return self.backlog.has_ended();
+        };
+        self.input.reserve(self.decoder.bytes_missing(&self.input));
+        self.input.extend_from_slice(&piece);
+        true
+    }
+
+    /// Whether to read although no command can run. The first piece is always read: it shows that
+    /// the client is writing.
+    fn may_read_ahead(&self) -> bool {
+        let memory = &self.shared.client_memory;
+        let has_room = match self.stalled_since {
+            Some(since) if since.elapsed() >= STALL_LOOK => !self.is_memory_short(),
+            _ => memory.bytes() < memory.bytes_max() / STREAMING_PART,
+        };
+        !self.backlog.has_ended() && (self.backlog.bytes() == 0 || has_room)
+    }
+
+    /// Reads into the backlog. If the connection is ending, the input is dropped: that lets its
+    /// client get to the replies.
+    async fn read_ahead(&mut self) -> Result<(), Disconnect> {
+        let mut input = BytesMut::with_capacity(READ_AHEAD_BYTES);
+        let read = read_now(&mut self.stream, self.tls.as_mut(), &mut input).await?;
+        self.note_read(read);
+        match self.end {
+            Some(_) => self.backlog.clear(),
+            None if input.is_empty() => {}
+            None => self.backlog.push(&input),
+        }
+        Ok(())
+    }
+
+    /// Decides about a client for which output waits. Returns whether its pipeline was given up.
+    ///
+    /// # Errors
+    /// The client has paused for too long.
+    fn check_stall(&mut self) -> Result<bool, Disconnect> {
+        let since = *self.stalled_since.get_or_insert_with(Instant::now);
+        let has_failed = !matches!(self.end, None | Some(Disconnect::Closed));
+        if since.elapsed() < self.shared.settings.stall() || !has_failed && !self.is_memory_short()
+        {
+            return Ok(false);
+        }
+        let is_amid_reply = self.is_amid_message || self.session.transaction.is_running();
+        if self.backlog.bytes() == 0 || self.end.is_some() || is_amid_reply {
+            return Err(Disconnect::Stalled);
+        }
+        // The client may be stuck in its write. It gets the replies so far, and then the reason.
+        self.backlog.clear();
+        crate::transaction::exec::forget(&mut self.session);
+        self.replies.push_failure(&Failure::new(TOO_LONG));
+        self.end = Some(Disconnect::LongPipeline);
+        self.stalled_since = None;
+        Ok(true)
+    }
+
+    fn is_memory_short(&self) -> bool {
+        let memory = &self.shared.client_memory;
+        memory.bytes_max().saturating_sub(memory.bytes()) < memory.bytes_max() / SPARE_PART
+    }
+}
+
+/// Whether a command must [wait](Connection::await_sending). It is slowed down before it begins
+/// while the links to other nodes are crowded, so that none of its messages has to be dropped.
+/// Scripts that publish wait on the
+/// primary, where their messages leave. All commands wait for the moment in which a change of the
+/// keyspace events takes effect.
+fn waits_to_send(context: &Context<'_>, decoded: &Decoded) -> bool {
+    if context.shared.event_setting.is_behind() {
+        return true;
+    }
+    let is_crowded = context.node.links().are_crowded();
+    // A message can only be kept behind writes that have been made.
+    let may_overtake = context.session.causal_session.has_forwarded();
+    let (true, Decoded::Command(command)) = (is_crowded || may_overtake, decoded) else {
+        return false;
+    };
+    let waits = |commands: &[Vec<Bytes>]| match is_crowded {
+        true => context.fill_links(commands),
+        false => commands.iter().any(|command| {
+            let found = context.table.find_call(command);
+            found.is_some_and(|(_, row)| row.is(CommandFlags::TO_CHANNEL))
+        }),
+    };
+    let transaction = &context.session.transaction;
+    match context.table.find_call(command) {
+        Some((_, row)) if row.name == "exec" => waits(transaction.waiting()),
+        _ => !transaction.is_queueing() && waits(std::slice::from_ref(command)),
+    }
+}
+
+impl Connection {
+    /// Waits until the held command may run. It runs even if its client has gone meanwhile: many
+    /// publishers read no replies.
+    async fn await_sending(&mut self) -> Result<(), Disconnect> {
+        let (node, setting) = (&self.node, &self.shared.event_setting);
+        if setting.is_behind() {
+            setting.catch_up(node).await;
+            return Ok(());
+        }
+        let stop = self.session.record.stop();
+        let ready = stop.run_until_cancelled(node.await_links());
+        ready.await.ok_or(Disconnect::Stopped)
     }
 }

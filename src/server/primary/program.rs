@@ -10,8 +10,8 @@ use netdb_node::request::{Reply, Request, RequestError};
 use netdb_resp::Protocol;
 use serde::{Deserialize, Serialize};
 
-use crate::access::turn_refusals::{AclRefusal, TurnRefusals};
-use crate::connection::reply_memory::SHORT_REPLY_BYTES;
+use crate::access::refusals::{AclRefusal, TurnRefusals};
+use crate::connection::client_memory::SHORT_REPLY_BYTES;
 use crate::spec::{Args, Context, Spec};
 use crate::state::{ClientRecord, ServerState};
 

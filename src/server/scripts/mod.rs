@@ -23,7 +23,8 @@ use self::lately::LatelyNoted;
 use crate::failure::Failure;
 use crate::mirror::SystemMirror;
 use memory::ScriptMemory;
-use records::{FunctionLibrary, KeptScript, LongScript};
+use records::{FunctionLibrary, LongScript};
+use store::KeptScript;
 use threads::ScriptThreads;
 
 pub use self::threads::make_room_for_scripts;

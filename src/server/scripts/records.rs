@@ -2,7 +2,6 @@
 //! first is its format.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::{Bytes, BytesMut};
 use netdb_core::formats;
@@ -15,11 +14,8 @@ use crate::failure::Failure;
 use crate::mirror::{RECORDS_AT_ONCE, ValueRecord, begin_write, parsed};
 use crate::mirror_index::RecordFacts;
 
-/// The label of scripts that only came with `EVAL`.
-pub(super) const UNLOADED: &[u8] = b"unloaded";
-
 /// About the memory that a script, a library or a function takes besides its texts.
-const OVERHEAD_BYTES: usize = 256;
+pub(super) const OVERHEAD_BYTES: usize = 256;
 
 const NOWHERE: &str = "ERR scripts and functions are kept by the cluster: this node has not joined \
     one yet, or a member is down; NETDB MEMBERS shows them";
@@ -71,86 +67,8 @@ pub fn unpack(bytes: &[u8]) -> Option<Vec<Bytes>> {
     Some(words.collect())
 }
 
-fn word(value: impl ToString) -> Bytes {
+pub(super) fn word(value: impl ToString) -> Bytes {
     value.to_string().into()
-}
-
-/// A script that `EVALSHA` finds.
-#[derive(Debug)]
-pub struct KeptScript {
-    script: Arc<Script>,
-    is_loaded: bool,
-    at_ms: u64,
-    /// When it last ran on this node, if that was later. This is not stored.
-    used_ms: AtomicU64,
-}
-
-impl KeptScript {
-    pub(super) fn new(script: Arc<Script>, is_loaded: bool, at_ms: u64) -> Self {
-        Self {
-            script,
-            is_loaded,
-            at_ms,
-            used_ms: AtomicU64::new(at_ms),
-        }
-    }
-
-    pub(super) fn used_ms(&self) -> u64 {
-        self.used_ms.load(Ordering::Relaxed)
-    }
-
-    /// Notes a use, and returns the time of the one before.
-    pub(super) fn note_use(&self, now_ms: u64) -> u64 {
-        self.used_ms.fetch_max(now_ms, Ordering::Relaxed)
-    }
-
-    /// About the memory that it takes.
-    pub(super) fn bytes(&self) -> usize {
-        self.script.source.len() + OVERHEAD_BYTES
-    }
-
-    /// Its source and name.
-    pub fn script(&self) -> &Arc<Script> {
-        &self.script
-    }
-
-    /// Whether it came with `SCRIPT LOAD`, and so stays until `SCRIPT FLUSH`.
-    pub(crate) fn is_loaded(&self) -> bool {
-        self.is_loaded
-    }
-
-    /// When it was stored, in milliseconds since the Unix epoch.
-    pub(crate) fn at_ms(&self) -> u64 {
-        self.at_ms
-    }
-}
-
-impl ValueRecord for KeptScript {
-    const PREFIX: &'static str = "script:";
-
-    fn encode(&self) -> Bytes {
-        pack([
-            self.script.source.clone(),
-            word(self.is_loaded),
-            word(self.at_ms),
-        ])
-        .freeze()
-    }
-
-    fn decode(value: &[u8]) -> Option<Self> {
-        let words = unpack(value)?;
-        let [source, is_loaded, at_ms] = words.first_chunk()?;
-        let script = Arc::new(Script::parse(source).ok()?);
-        Some(Self::new(script, parsed(is_loaded)?, parsed(at_ms)?))
-    }
-
-    fn record_facts(&self) -> RecordFacts {
-        let label = (!self.is_loaded).then_some(Bytes::from_static(UNLOADED));
-        RecordFacts {
-            bytes: self.bytes(),
-            labels: label.into_iter().collect(),
-        }
-    }
 }
 
 /// A library with what it has registered, so that a node finds a function without running any Lua.

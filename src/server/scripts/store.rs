@@ -8,16 +8,21 @@
 //! a script again that is in use and has grown old: other nodes, and the node itself after a
 //! restart, then take it for new.
 
+use std::fmt::Debug;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
+use bytes::Bytes;
 use netdb_lua::Script;
 use netdb_node::request::Durability;
 use netdb_runtime::Handle;
 
 use super::Scripts;
-use super::records::{KeptScript, UNLOADED, write_records};
+use super::records::{OVERHEAD_BYTES, pack, unpack, word, write_records};
 use crate::connection::client_memory::ClientMemory;
 use crate::failure::Failure;
+use crate::mirror::{ValueRecord, parsed};
+use crate::mirror_index::RecordFacts;
 
 /// Scripts may take one part in so many of `--client-memory`, beside it: every member has all in
 /// memory.
@@ -34,6 +39,68 @@ const UNLOADED_MAX: usize = 500;
 /// loaded.
 const AGE_LOOK_MS: u64 = 1_000;
 
+/// The label of scripts that only came with `EVAL`.
+const UNLOADED: &[u8] = b"unloaded";
+
+/// A script that `EVALSHA` finds.
+#[derive(Debug)]
+pub struct KeptScript {
+    script: Arc<Script>,
+    is_loaded: bool,
+    at_ms: u64,
+    /// When it last ran on this node, if that was later. This is not stored.
+    used_ms: AtomicU64,
+}
+
+impl KeptScript {
+    fn new(script: Arc<Script>, is_loaded: bool, at_ms: u64) -> Self {
+        Self {
+            script,
+            is_loaded,
+            at_ms,
+            used_ms: AtomicU64::new(at_ms),
+        }
+    }
+
+    /// About the memory that it takes.
+    fn bytes(&self) -> usize {
+        self.script.source.len() + OVERHEAD_BYTES
+    }
+
+    /// Its source and name.
+    pub fn script(&self) -> &Arc<Script> {
+        &self.script
+    }
+}
+
+impl ValueRecord for KeptScript {
+    const PREFIX: &'static str = "script:";
+
+    fn encode(&self) -> Bytes {
+        pack([
+            self.script.source.clone(),
+            word(self.is_loaded),
+            word(self.at_ms),
+        ])
+        .freeze()
+    }
+
+    fn decode(value: &[u8]) -> Option<Self> {
+        let words = unpack(value)?;
+        let [source, is_loaded, at_ms] = words.first_chunk()?;
+        let script = Arc::new(Script::parse(source).ok()?);
+        Some(Self::new(script, parsed(is_loaded)?, parsed(at_ms)?))
+    }
+
+    fn record_facts(&self) -> RecordFacts {
+        let label = (!self.is_loaded).then_some(Bytes::from_static(UNLOADED));
+        RecordFacts {
+            bytes: self.bytes(),
+            labels: label.into_iter().collect(),
+        }
+    }
+}
+
 impl Scripts {
     /// Gives a script to all members. Scripts that were not loaded make room for it, those first
     /// that were not used for the longest time.
@@ -45,7 +112,7 @@ impl Scripts {
         is_loaded: bool,
     ) -> Result<(), Failure> {
         let same = self.kept.get(node, &script.sha).await?;
-        if same.as_ref().is_some_and(|same| same.is_loaded()) {
+        if same.as_ref().is_some_and(|same| same.is_loaded) {
             return Ok(());
         }
         let new = KeptScript::new(script, is_loaded, node.wall_ms());
@@ -56,7 +123,7 @@ impl Scripts {
             true => Vec::new(),
             false => self.kept.with_label(node, UNLOADED).await?,
         };
-        unloaded.retain(|other| other.script().sha != new.script().sha);
+        unloaded.retain(|other| other.script.sha != new.script.sha);
         let staying_max = UNLOADED_MAX - usize::from(!is_loaded);
         let Some(evicted) = evicted(unloaded, staying_max, excess) else {
             return Err(Failure::new(format!(
@@ -66,9 +133,9 @@ impl Scripts {
         };
         let mut changes: Vec<(&str, Option<&KeptScript>)> = evicted
             .iter()
-            .map(|old| (old.script().sha.as_str(), None))
+            .map(|old| (old.script.sha.as_str(), None))
             .collect();
-        changes.push((new.script().sha.as_str(), Some(&new)));
+        changes.push((new.script.sha.as_str(), Some(&new)));
         let durability = match is_loaded {
             true => Durability::Always,
             false => node.settings().consistency().durability,
@@ -78,26 +145,21 @@ impl Scripts {
 
     /// Notes that a script is about to run.
     pub async fn note_use(&self, node: &Handle, kept: &KeptScript) {
-        if kept.is_loaded() {
+        if kept.is_loaded {
             return;
         }
         let now_ms = node.wall_ms();
-        if kept.note_use(now_ms) / AGE_LOOK_MS == now_ms / AGE_LOOK_MS {
+        if kept.used_ms.fetch_max(now_ms, Ordering::Relaxed) / AGE_LOOK_MS == now_ms / AGE_LOOK_MS {
             return;
         }
         let Ok(unloaded) = self.kept.with_label(node, UNLOADED).await else {
             return;
         };
-        let is_there = unloaded
-            .iter()
-            .any(|one| one.script().sha == kept.script().sha);
-        let younger = unloaded
-            .iter()
-            .filter(|one| one.at_ms() > kept.at_ms())
-            .count();
+        let is_there = unloaded.iter().any(|one| one.script.sha == kept.script.sha);
+        let younger = unloaded.iter().filter(|one| one.at_ms > kept.at_ms).count();
         if is_there && younger >= UNLOADED_MAX / 2 {
-            let again = KeptScript::new(Arc::clone(kept.script()), false, now_ms);
-            let change = [(again.script().sha.as_str(), Some(&again))];
+            let again = KeptScript::new(Arc::clone(&kept.script), false, now_ms);
+            let change = [(again.script.sha.as_str(), Some(&again))];
             let durability = node.settings().consistency().durability;
             // The script runs all the same, and its next use tries again.
             let _ = write_records(node, durability, &change).await;
@@ -125,7 +187,7 @@ fn evicted(
     mut excess: usize,
 ) -> Option<Vec<Arc<KeptScript>>> {
     // Each time is read once: other threads change them.
-    unloaded.sort_by_cached_key(|kept| std::cmp::Reverse(kept.used_ms()));
+    unloaded.sort_by_cached_key(|kept| std::cmp::Reverse(kept.used_ms.load(Ordering::Relaxed)));
     let mut evicted = Vec::new();
     while excess > 0 || unloaded.len() > staying_max {
         let unused = unloaded.pop()?;
@@ -144,10 +206,10 @@ mod tests {
         let script = Arc::new(Script::parse(b"return 1").unwrap());
         let kept = |at_ms| Arc::new(KeptScript::new(Arc::clone(&script), false, at_ms));
         let all: Vec<_> = (0..4).map(kept).collect();
-        all[0].note_use(9);
+        all[0].used_ms.fetch_max(9, Ordering::Relaxed);
         let gone = |staying_max, excess| -> Option<Vec<u64>> {
             let evicted = evicted(all.clone(), staying_max, excess)?;
-            Some(evicted.iter().map(|old| old.at_ms()).collect())
+            Some(evicted.iter().map(|old| old.at_ms).collect())
         };
         let bytes = all[0].bytes();
         assert_eq!(gone(4, 0), Some(vec![]));

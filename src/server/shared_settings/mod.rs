@@ -7,10 +7,9 @@
 //! The system partition has a record for that `CONFIG SET`, and one for each member with a flag. A
 //! node that cannot write there acts on its own choices at once, and writes them when it can.
 
-mod choices;
 mod following;
 mod values;
 
-pub use choices::SharedValue;
 pub use following::SharedSetting;
+pub use following::SharedValue;
 pub use values::EventBits;

@@ -3,7 +3,7 @@
 use netdb_config::{DataLimits, Knob, Settings};
 use netdb_core::formats::{self, Format};
 
-use super::choices::SharedValue;
+use super::following::SharedValue;
 use crate::pubsub::keyspace_events::Events;
 
 /// The classes of keyspace events.

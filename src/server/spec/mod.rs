@@ -30,7 +30,7 @@ use crate::primary::outbox::ItemOutbox;
 use crate::pubsub::keyspace_events::{Events, OrderedEvents};
 use crate::state::ServerState;
 
-pub use crate::connection::reply_memory::ReplyMemory;
+pub use crate::connection::client_memory::ReplyMemory;
 pub use crate::connection::session::{ReplyMode, Session};
 pub use crate::outcome::Outcome;
 pub use args::{Arg, Args, Keys};
@@ -358,7 +358,7 @@ impl Worker {
     }
 
     /// The same in a request batch.
-    pub(super) fn submit_in(&self, batch: &mut RequestBatch<'_>, request: Request) -> Submitted {
+    fn submit_in(&self, batch: &mut RequestBatch<'_>, request: Request) -> Submitted {
         let event = self.events.event_of(&self.node, self.database, &request);
         let submitted = self.begin_part_in(batch, request);
         match event {

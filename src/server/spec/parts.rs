@@ -12,7 +12,7 @@ use netdb_runtime::{Handle, RequestBatch, Submitted, UnderWay};
 use tokio::time::Instant;
 
 use super::{BatchContext, ReplyMemory, Worker};
-use crate::connection::reply_memory::SHORT_REPLY_BYTES;
+use crate::connection::client_memory::SHORT_REPLY_BYTES;
 use crate::failure::Failure;
 use crate::outcome::{Outcome, all_succeeded, count_yes};
 

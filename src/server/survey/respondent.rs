@@ -8,7 +8,7 @@ use netdb_runtime::{Handle, SurveyReturn, own_task};
 
 use super::question::{MemberAnswer, MemberQuestion};
 use crate::access::adopt_change;
-use crate::client_line::listed_line;
+use crate::client_record::listed_line;
 use crate::failure::Failure;
 use crate::monitoring::MemberLoad;
 use crate::state::ServerState;

@@ -2,7 +2,7 @@
 //!
 //! As a rule the primary runs the commands on data as one (`remote`). Here they only get their
 //! replies, between the commands about the connection. If a later decision travels with the batch,
-//! that is `detached`. Where the primary cannot, the batch runs in steps, as follows.
+//! that is *detached*. Where the primary cannot, the batch runs in steps, as follows.
 //!
 //! The batch gets a guard under which no other client of this node executes a command. It first
 //! checks the watched keys once more. The replies go behind the header of an array, as they would
@@ -19,21 +19,30 @@
 //! Not guaranteed: there is no rollback, and a failed command leaves the others done;
 //! other nodes' writes arrive at any time; commands on other owners' keys run there, each by
 //! itself; if the node dies in the middle, a prefix of the batch may remain.
+//!
+//! The primary runs all commands of a detached batch, so only their replies are left to this node. Such
+//! a batch cannot run in steps any more: those would take effect after the later decision.
 
 use std::slice::from_ref;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use bytes::{Bytes, BytesMut};
 use netdb_core::clock::MAX_DRIFT_MS;
 use netdb_node::request::RequestError;
-use netdb_resp::Value;
+use netdb_resp::{Protocol, Value, encode_array_header};
+use parking_lot::Mutex;
 
-use super::detached::DetachedBatch;
 use super::queue::{ExecBatch, OnPrimary};
 use super::remote::{ask_primary, where_it_runs};
+use crate::access::rights::CommandCall;
+use crate::answer::{Answer, encode_result};
 use crate::connection::replies::Replies;
 use crate::execute::{answer, run, show_exec};
+use crate::failure::Failure;
+use crate::monitoring::{Called, Meter};
 use crate::outcome::{Outcome, Wait};
-use crate::spec::{Args, Context, Session};
+use crate::spec::{Args, CommandTable, Context, Session};
 
 /// A long batch is divided when this many of its commands wait for other nodes: as many as in a
 /// pipeline. All at once would overflow the queues of the links.
@@ -210,4 +219,58 @@ fn end(context: &mut Context<'_>) {
 pub fn forget(session: &mut Session) {
     session.transaction.forget();
     session.show_transaction();
+}
+
+/// What the reply to such a batch needs.
+struct DetachedBatch {
+    commands: Vec<Vec<Bytes>>,
+    on_primary: Arc<Mutex<OnPrimary>>,
+    protocol: Protocol,
+    table: &'static CommandTable,
+    /// Counts the commands and their errors, as those of any other batch are.
+    meter: Meter,
+}
+
+impl DetachedBatch {
+    fn of(context: &Context<'_>, batch: &ExecBatch) -> Self {
+        let (monitor, client) = (&context.shared.monitor, &context.session.record);
+        Self {
+            commands: batch.commands().to_vec(),
+            on_primary: Arc::clone(batch.on_primary()),
+            protocol: context.session.protocol,
+            table: context.table,
+            meter: Meter::new(Arc::clone(monitor), Arc::clone(client)),
+        }
+    }
+
+    /// The reply to `EXEC`, once the primary has answered.
+    fn reply(mut self) -> Result<Answer, Failure> {
+        let on_primary = std::mem::take(&mut *self.on_primary.lock());
+        let results = match on_primary {
+            OnPrimary::Done(results, _) => results,
+            OnPrimary::Ended(result) => return result,
+            OnPrimary::InSteps(why) => return Err(why.into()),
+            // Neither is an answer to a batch that watches no key.
+            OnPrimary::Nothing | OnPrimary::Shorter(_) => {
+                return Err(RequestError::Interrupted.into());
+            }
+        };
+        let mut out = BytesMut::new();
+        encode_array_header(results.len().min(self.commands.len()), &mut out);
+        for (command, result) in self.commands.iter().zip(results) {
+            let (before, has_failed) = (out.len(), result.is_err());
+            self.meter.begin(command);
+            if let Some(call) = CommandCall::of(self.table, command) {
+                let row = self.table.row_number(call.command, call.row);
+                self.meter.found(Called { row, has_run: true });
+            }
+            encode_result(result, self.protocol, &mut out);
+            if has_failed {
+                let reply = out.get(before..).unwrap_or_default();
+                self.meter.count_error(reply);
+            }
+            self.meter.end(has_failed);
+        }
+        Ok(Answer::Encoded(out.freeze()))
+    }
 }

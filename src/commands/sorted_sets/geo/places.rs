@@ -9,9 +9,9 @@ use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, BatchContext, Keys, Outcome, Spec};
 
 use super::grid::GeoPoint;
-use super::query::{point, unit};
+use crate::elements::arguments::double;
 use crate::elements::{several, values_of};
-use crate::options::{NX_OR_XX, OptionReader};
+use crate::options::{NX_OR_XX, OptionReader, meaning};
 use crate::rows::{ADD, KEY, MEMBER, READ, UPDATE};
 use crate::sorted_sets::members::{give_scores, sorted_set};
 
@@ -130,4 +130,38 @@ fn geodist(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, F
             _ => Value::Null,
         }
     })
+}
+
+/// The units of length, in metres.
+const UNIT_METRES: [(&str, f64); 4] = [
+    ("m", 1.0),
+    ("km", 1_000.0),
+    ("ft", 0.3048),
+    ("mi", 1_609.34),
+];
+
+/// The metres in a unit.
+pub(super) fn unit(word: &[u8]) -> Result<f64, Failure> {
+    let unknown = Failure::new("ERR unsupported unit provided. please use M, KM, FT, MI");
+    meaning(word, UNIT_METRES).ok_or(unknown)
+}
+
+pub(super) fn number(words: &mut OptionReader<'_>, error: &'static str) -> Result<f64, Failure> {
+    double(words.value()?).ok_or(Failure::new(error))
+}
+
+/// Reads a longitude and a latitude.
+pub(super) fn point(words: &mut OptionReader<'_>) -> Result<GeoPoint, Failure> {
+    let mut degrees = || number(words, "ERR value is not a valid float");
+    let (longitude, latitude) = (degrees()?, degrees()?);
+    let point = GeoPoint {
+        longitude,
+        latitude,
+    };
+    match point.is_on_grid() {
+        true => Ok(point),
+        false => Err(Failure::err(format!(
+            "invalid longitude,latitude pair {longitude:.6},{latitude:.6}"
+        ))),
+    }
 }

@@ -10,13 +10,16 @@ use netdb_server::failure::Failure;
 use netdb_server::spec::args::stored_at;
 use netdb_server::spec::{Arg, Args, Context, Keys, Outcome, Spec, Worker};
 
+use super::grid::GeoArea;
 use super::grid::{GeoCell, GeoPoint};
-use super::places::{BASE, LATITUDE, LONGITUDE, UNIT, point_of, shown_distance, shown_point};
-use super::query::{GeoCentre, GeoOptions, GeoQuery};
+use super::places::{
+    BASE, LATITUDE, LONGITUDE, UNIT, number, point, point_of, shown_distance, shown_point, unit,
+};
 use crate::elements::arguments::ORDER;
 use crate::elements::ordered::{Excerpt, sort_aside};
 use crate::elements::{PAGE_ELEMENTS, values_of};
 use crate::generic::copy::store_result;
+use crate::options::OptionReader;
 use crate::rows::{ADD, DESTINATION, KEY, MEMBER, OVERWRITE, READ, READ_VALUE};
 use crate::sorted_sets::members::sorted_set;
 
@@ -246,5 +249,183 @@ impl CellPages {
             tokio::task::yield_now().await;
         }
         Ok(Some(page))
+    }
+}
+
+/// Reads a radius and its unit.
+fn circle(words: &mut OptionReader<'_>) -> Result<(GeoArea, f64), Failure> {
+    let radius = number(words, "ERR need numeric radius")?;
+    if radius < 0.0 {
+        return Err(Failure::new("ERR radius cannot be negative"));
+    }
+    let unit = unit(words.value()?)?;
+    let radius = radius * unit;
+    Ok((GeoArea::Circle { radius }, unit))
+}
+
+/// Reads a width, a height and their unit.
+fn rectangle(words: &mut OptionReader<'_>) -> Result<(GeoArea, f64), Failure> {
+    let width = number(words, "ERR need numeric width")?;
+    let height = number(words, "ERR need numeric height")?;
+    if width < 0.0 || height < 0.0 {
+        return Err(Failure::new("ERR height or width cannot be negative"));
+    }
+    let unit = unit(words.value()?)?;
+    let (width, height) = (width * unit, height * unit);
+    Ok((GeoArea::Box { width, height }, unit))
+}
+
+/// Where a search begins.
+enum GeoCentre {
+    Point(GeoPoint),
+    Member(Bytes),
+}
+
+/// Which of the places in the area are wanted, and what becomes of them.
+#[derive(Default)]
+struct GeoOptions {
+    /// Sorted by distance, from the nearest or from the furthest.
+    from: Option<Side>,
+    count: Option<usize>,
+    /// Whether the search ends as soon as it has `count` places.
+    takes_any: bool,
+    with_distance: bool,
+    with_score: bool,
+    with_point: bool,
+    target: Option<Bytes>,
+    stores_distance: bool,
+}
+
+impl GeoOptions {
+    /// Whether the reply has more than names.
+    fn has_details(&self) -> bool {
+        self.with_distance || self.with_score || self.with_point
+    }
+
+    /// Reads the current option, which all searches have.
+    fn with(mut self, words: &mut OptionReader<'_>) -> Result<Self, Failure> {
+        let switches = [
+            ("any", &mut self.takes_any),
+            ("withdist", &mut self.with_distance),
+            ("withhash", &mut self.with_score),
+            ("withcoord", &mut self.with_point),
+        ];
+        if let Some((_, is_on)) = switches.into_iter().find(|(word, _)| words.is(word)) {
+            *is_on = true;
+        } else if words.is("asc") {
+            self.from = Some(Side::First);
+        } else if words.is("desc") {
+            self.from = Some(Side::Last);
+        } else if words.is("count") {
+            let count = usize::try_from(words.integer()?).ok().filter(|n| *n > 0);
+            self.count = Some(count.ok_or(Failure::new("ERR COUNT must be > 0"))?);
+        } else {
+            return Err(Failure::SYNTAX);
+        }
+        Ok(self)
+    }
+
+    /// Checks the options against each other. `storing` is what errors call the wish to store.
+    fn checked(mut self, storing: &str) -> Result<Self, Failure> {
+        if self.target.is_some() && self.has_details() {
+            return Err(Failure::err(format!(
+                "{storing} is not compatible with WITHDIST, WITHHASH and WITHCOORD options"
+            )));
+        }
+        if self.takes_any && self.count.is_none() {
+            return Err(Failure::new("ERR the ANY argument requires COUNT argument"));
+        }
+        if !self.takes_any && self.count.is_some() {
+            self.from.get_or_insert(Side::First);
+        }
+        Ok(self)
+    }
+}
+
+/// A search for the places in an area.
+struct GeoQuery {
+    key: Bytes,
+    centre: GeoCentre,
+    area: GeoArea,
+    /// The metres in the unit of the results.
+    unit: f64,
+    options: GeoOptions,
+    /// The keyspace event if the result is stored.
+    event: &'static str,
+}
+
+impl GeoQuery {
+    /// Reads `GEORADIUS` or one of its three kin.
+    fn of_radius(args: &mut Args) -> Result<Self, Failure> {
+        let has_point = args.is(0, "georadius") || args.is(0, "georadius_ro");
+        let may_store = args.is(0, "georadius") || args.is(0, "georadiusbymember");
+        let (words, mut options) = (&mut OptionReader::of(args, 1), GeoOptions::default());
+        let key = words.take()?;
+        let centre = match has_point {
+            true => GeoCentre::Point(point(words)?),
+            false => GeoCentre::Member(words.take()?),
+        };
+        let (area, unit) = circle(words)?;
+        while words.next() {
+            if may_store && (words.is("store") || words.is("storedist")) {
+                options.stores_distance = words.is("storedist");
+                options.target = Some(words.take()?);
+            } else {
+                options = options.with(words)?;
+            }
+        }
+        let options = options.checked("STORE option in GEORADIUS")?;
+        Ok(Self {
+            key,
+            centre,
+            area,
+            unit,
+            options,
+            event: "georadiusstore",
+        })
+    }
+
+    /// Reads `GEOSEARCH` or `GEOSEARCHSTORE`. A centre or an area may be given again in the same way.
+    fn of_search(args: &mut Args) -> Result<Self, Failure> {
+        let stores = args.is(0, "geosearchstore");
+        let (words, mut options) = (&mut OptionReader::of(args, 1), GeoOptions::default());
+        if stores {
+            options.target = Some(words.take()?);
+        }
+        let key = words.take()?;
+        let (mut at_member, mut at_point, mut round, mut square) = (None, None, None, None);
+        while words.next() {
+            if words.is("frommember") && at_point.is_none() {
+                at_member = Some(GeoCentre::Member(words.take()?));
+            } else if words.is("fromlonlat") && words.left() >= 2 && at_member.is_none() {
+                at_point = Some(GeoCentre::Point(point(words)?));
+            } else if words.is("byradius") && words.left() >= 2 && square.is_none() {
+                round = Some(circle(words)?);
+            } else if words.is("bybox") && words.left() >= 3 && round.is_none() {
+                square = Some(rectangle(words)?);
+            } else if words.is("storedist") && stores {
+                options.stores_distance = true;
+            } else {
+                options = options.with(words)?;
+            }
+        }
+        let name = String::from_utf8_lossy(args.bytes(0));
+        let lacks =
+            |what| Failure::err(format!("exactly one of {what} can be specified for {name}"));
+        let centre = at_member
+            .or(at_point)
+            .ok_or_else(|| lacks("FROMMEMBER or FROMLONLAT"))?;
+        let (area, unit) = round
+            .or(square)
+            .ok_or_else(|| lacks("BYRADIUS and BYBOX"))?;
+        let options = options.checked("GEOSEARCHSTORE")?;
+        Ok(Self {
+            key,
+            centre,
+            area,
+            unit,
+            options,
+            event: "geosearchstore",
+        })
     }
 }
