@@ -38,7 +38,10 @@ pub(super) const SUBCOMMANDS: &[Spec] = &[
         .run(|context, _| Ok(Value::number(context.session.record.id()).into())),
     BASE.command("info", CONNECTION)
         .summary("Returns information about the connection.")
-        .run(client_info),
+        .run(|context, _| {
+            context.session.show_last_command(Instant::now());
+            Ok(Value::verbatim(client_line(&context.session.record) + "\n").into())
+        }),
     KILL,
     BASE.command("list", ADMIN)
         .args(&[
@@ -151,11 +154,6 @@ fn client_reply(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, F
 
 fn on_or_off(_: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
     is_first_of(args.bytes(2), ["on", "off"]).map(|_| Outcome::OK)
-}
-
-fn client_info(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
-    context.session.show_last_command(Instant::now());
-    Ok(Value::verbatim(client_line(&context.session.record) + "\n").into())
 }
 
 fn client_list(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {

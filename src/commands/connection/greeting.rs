@@ -44,7 +44,10 @@ pub(super) const COMMANDS: &[Spec] = &[
         .and(flags!(AT_ONCE | WHILE_LISTENING))
         .summary("Closes the connection.")
         .arity(-1)
-        .run(quit),
+        .run(|context, _| {
+            context.session.closing = true;
+            Ok(Outcome::OK)
+        }),
     BASE.command("reset", FLAGS)
         .and(flags!(AT_ONCE | WHILE_LISTENING))
         .since("6.2.0")
@@ -73,11 +76,6 @@ fn ping(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> 
         2 => Ok(Value::Bulk(args.take(1)).into()),
         _ => Err(Failure::arity("ping")),
     }
-}
-
-fn quit(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
-    context.session.closing = true;
-    Ok(Outcome::OK)
 }
 
 fn reset(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
@@ -177,5 +175,5 @@ fn set_protocol(session: &mut Session, protocol: Protocol) {
     if protocol == Protocol::Resp3 && !session.is_scripted {
         session.subscriptions.open_mailbox();
     }
-    session.show_protocol();
+    session.record.profile().protocol = protocol;
 }

@@ -4,6 +4,7 @@
 use netdb_server::failure::Failure;
 use netdb_server::outcome::Wait;
 use netdb_server::spec::{Args, CommandFlags, Context, Keys, Outcome, Spec};
+use netdb_server::transaction::queue::Transaction;
 
 use crate::rows::{INSPECT, KEY, flags};
 
@@ -18,17 +19,18 @@ pub(super) const COMMANDS: &[Spec] = &[
         .command("discard", FLAGS)
         .since("2.0.0")
         .summary("Discards a transaction.")
-        .run(discard),
+        .run(|context, _| change(context, Transaction::discard, Outcome::OK)),
     BASE.command(
         "exec",
         flags!(NOSCRIPT | LOADING | STALE | SKIP_SLOWLOG | AT_ONCE),
     )
     .summary("Executes all commands in a transaction.")
-    .run(exec),
+    // The replies are added when the batch is executed, which begins with the next burst.
+    .run(|context, _| change(context, Transaction::run, Outcome::SILENT)),
     AT_ONCE
         .command("multi", FLAGS)
         .summary("Starts a transaction.")
-        .run(multi),
+        .run(|context, _| change(context, Transaction::begin, Outcome::OK)),
     BASE.command("unwatch", FLAGS)
         .since("2.2.0")
         .summary("Forgets about watched keys of a transaction.")
@@ -43,23 +45,21 @@ pub(super) const COMMANDS: &[Spec] = &[
         .run(watch),
 ];
 
-fn multi(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
-    context.session.transaction.begin()?;
+/// Changes the transaction of the session, and shows the change to other clients.
+fn change(
+    context: &mut Context<'_>,
+    change: fn(&mut Transaction) -> Result<(), Failure>,
+    outcome: Outcome,
+) -> Result<Outcome, Failure> {
+    let changed = change(&mut context.session.transaction);
+    context.session.show_transaction();
+    changed.map(|()| outcome)
+}
+
+fn unwatch(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
+    context.session.transaction.unwatch();
     context.session.show_transaction();
     Ok(Outcome::OK)
-}
-
-/// The replies are added when the batch is executed, which begins with the next burst.
-fn exec(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
-    let begun = context.session.transaction.run();
-    context.session.show_transaction();
-    begun.map(|()| Outcome::SILENT)
-}
-
-fn discard(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
-    let discarded = context.session.transaction.discard();
-    context.session.show_transaction();
-    discarded.map(|()| Outcome::OK)
 }
 
 fn watch(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
@@ -70,10 +70,4 @@ fn watch(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure>
     let watched = transaction.watch(context.node, client_memory, keys);
     context.session.show_transaction();
     Ok(watched?.map_or(Outcome::OK, |work| Outcome::Later(work, Wait::Steps)))
-}
-
-fn unwatch(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
-    context.session.transaction.unwatch();
-    context.session.show_transaction();
-    Ok(Outcome::OK)
 }

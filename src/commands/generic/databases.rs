@@ -56,12 +56,11 @@ fn swapdb(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure
     if one == other {
         return Ok(Outcome::OK);
     }
-    let (node, shared) = context.detached();
-    Ok(Outcome::work(async move {
+    context.work(|node, shared| async move {
         let _alone = shared.settings.lock_database_order().await;
         node.requests()
             .reorder_databases(|order| order.swapped(one, other))
             .await?;
         Ok(Value::ok())
-    }))
+    })
 }

@@ -24,7 +24,10 @@ const BASE: Spec = ends::BASE
 const FROM: Arg = Arg::choice("wherefrom", SIDES);
 const TO: Arg = Arg::choice("whereto", SIDES);
 
-const BLOCKING_MOVE: Spec = BASE.blocks(blocking).run(attempt);
+const BLOCKING_MOVE: Spec = BASE.blocks(blocking).run(|context, args| {
+    blocking(args)?;
+    lmove(context, args)
+});
 
 const MOVE: Spec = BASE.pipelined(|_| Pipelining::Long).run(lmove);
 
@@ -62,11 +65,6 @@ fn blocking(args: &Args) -> Result<Blocking, Failure> {
     let mut source = keys_and_timeout(args, List)?;
     source.keys.truncate(1);
     Ok(source)
-}
-
-fn attempt(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
-    blocking(args)?;
-    lmove(context, args)
 }
 
 fn lmove(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {

@@ -237,8 +237,8 @@ fn flush(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure>
 }
 
 fn delete(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
-    let ((node, shared), name) = (context.detached(), args.take(2));
-    Ok(Outcome::work(async move {
+    let name = args.take(2);
+    context.work(|node, shared| async move {
         let libraries = shared.scripts.libraries();
         let name = str::from_utf8(&name).unwrap_or_default();
         let _alone = shared.scripts.lock_libraries().await;
@@ -248,25 +248,25 @@ fn delete(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure
             .ok_or(Failure::new("ERR Library not found"))?;
         write_records::<FunctionLibrary>(&node, Durability::Always, &[(name, None)]).await?;
         Ok(Value::ok())
-    }))
+    })
 }
 
 /// A reply that is made of all libraries.
 fn of_all(
     context: &Context<'_>,
     reply: impl FnOnce(Vec<Arc<FunctionLibrary>>) -> Value + Send + 'static,
-) -> Outcome {
-    let (node, shared) = context.detached();
-    Outcome::work(async move { Ok(reply(shared.scripts.libraries().all(&node).await?)) })
+) -> Result<Outcome, Failure> {
+    context
+        .work(|node, shared| async move { Ok(reply(shared.scripts.libraries().all(&node).await?)) })
 }
 
 fn dump(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
     context.shared.client_memory.check()?;
-    Ok(of_all(context, |all| {
+    of_all(context, |all| {
         let mut payload = pack(all.iter().map(|library| library.script.source.clone()));
         payload.put_u64_le(xxh3_64(&payload));
         Value::bulk(payload)
-    }))
+    })
 }
 
 fn list(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
@@ -291,7 +291,7 @@ fn list(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> 
             )));
         }
     }
-    Ok(of_all(context, move |mut all| {
+    of_all(context, move |mut all| {
         if let Some(pattern) = pattern {
             all.retain(|library| {
                 glob::matches(&pattern, library.name.to_ascii_lowercase().as_bytes())
@@ -302,7 +302,7 @@ fn list(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> 
                 .map(|library| described(library, has_code))
                 .collect(),
         )
-    }))
+    })
 }
 
 fn described(library: &FunctionLibrary, has_code: bool) -> Value {
@@ -326,8 +326,7 @@ fn described(library: &FunctionLibrary, has_code: bool) -> Value {
 }
 
 fn stats(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
-    let (node, shared) = context.detached();
-    Ok(Outcome::work(async move {
+    context.work(|node, shared| async move {
         let libraries = shared.scripts.libraries().all(&node).await?;
         let long = shared.scripts.running(&node, true).await?;
         let longest = long
@@ -356,5 +355,5 @@ fn stats(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
             ("running_script", longest),
             ("engines", Value::map([("LUA", counts)])),
         ]))
-    }))
+    })
 }

@@ -94,15 +94,15 @@ fn debug(_: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
 }
 
 fn exists(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
-    let ((node, shared), names) = (context.detached(), args.take_from(2));
-    Ok(Outcome::work(async move {
+    let names = args.take_from(2);
+    context.work(|node, shared| async move {
         let (mut answers, mut pace) = (Vec::new(), Pace::begin());
         for sha in names {
             pace.step().await;
             answers.push(Value::number(find(&node, &shared, &sha).await?.is_some()));
         }
         Ok(Value::Array(answers))
-    }))
+    })
 }
 
 fn flush(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
@@ -111,8 +111,7 @@ fn flush(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure>
             "ERR SCRIPT FLUSH only support SYNC|ASYNC option",
         ));
     }
-    let (node, shared) = context.detached();
-    Ok(Outcome::work(async move {
+    context.work(|node, shared| async move {
         let all = shared.scripts.kept().all(&node).await?;
         let changes: Vec<_> = all
             .iter()
@@ -120,17 +119,16 @@ fn flush(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure>
             .collect();
         write_records::<KeptScript>(&node, Durability::Always, &changes).await?;
         Ok(Value::ok())
-    }))
+    })
 }
 
 /// `SCRIPT KILL` and `FUNCTION KILL`.
 pub(super) fn kill(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
-    let (node, shared) = context.detached();
     let of_functions = args.is(0, "function");
-    Ok(Outcome::work(async move {
+    context.work(|node, shared| async move {
         shared.scripts.kill(&node, of_functions).await?;
         Ok(Value::ok())
-    }))
+    })
 }
 
 fn load(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {

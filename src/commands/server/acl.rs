@@ -131,21 +131,19 @@ fn list(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
 }
 
 fn load(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
-    let (node, shared) = context.detached();
-    Ok(Outcome::work(async move {
+    context.work(|node, shared| async move {
         // In a task of its own: the file may delete this client's user, and so end its connection.
         let loading = tokio::spawn(async move { file::load(&node, &shared).await });
         loading.await.map_err(Failure::err)??;
         Ok(Value::ok())
-    }))
+    })
 }
 
 fn save(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
-    let (node, shared) = context.detached();
-    Ok(Outcome::work(async move {
+    context.work(|node, shared| async move {
         file::save(&node, &shared).await?;
         Ok(Value::ok())
-    }))
+    })
 }
 
 fn getuser(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
@@ -181,8 +179,7 @@ fn setuser(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failur
         ));
     }
     let rules = args.take_from(3);
-    let (node, shared) = context.detached();
-    Ok(Outcome::work(async move {
+    context.work(|node, shared| async move {
         let apply = |user: Option<User>| {
             let mut user = user.unwrap_or_else(|| User::new(shared.table));
             user.apply(&rules)?;
@@ -190,7 +187,7 @@ fn setuser(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failur
         };
         access::change(&node, &shared, &name, apply).await?;
         Ok(Value::ok())
-    }))
+    })
 }
 
 fn deluser(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
@@ -198,15 +195,14 @@ fn deluser(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failur
     if names.iter().any(|name| name == USER_DEFAULT) {
         return Err(Failure::new("ERR The 'default' user cannot be removed"));
     }
-    let (node, shared) = context.detached();
-    Ok(Outcome::work(async move {
+    context.work(|node, shared| async move {
         let mut deleted = 0_i64;
         for name in names {
             let was_there = access::change(&node, &shared, &name, |_| Ok(None)).await?;
             deleted = deleted.saturating_add(i64::from(was_there));
         }
         Ok(Value::Integer(deleted))
-    }))
+    })
 }
 
 fn dryrun(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
@@ -215,21 +211,20 @@ fn dryrun(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure
         let name = quoted(args.bytes(2), 128);
         Failure::new(format!("ERR User '{name}' not found"))
     })?;
-    let command = Args::new(args.from(3).to_vec());
-    let mut place = 0;
-    let found = context.table.find_from(&mut place, command.bytes(0));
+    let (command, mut place) = (args.from(3), 0);
+    let found = context.table.find_from(&mut place, args.bytes(3));
     let found = found.ok_or_else(|| {
-        let name = quoted(command.bytes(0), 128);
+        let name = quoted(args.bytes(3), 128);
         Failure::new(format!("ERR Command '{name}' not found"))
     })?;
-    let row = found.subcommand(command.bytes(1)).unwrap_or(found);
+    let row = found.subcommand(args.bytes(4)).unwrap_or(found);
     if !row.accepts(command.len()) {
         return Err(Failure::arity(found.name));
     }
     let call = CommandCall {
         row,
         command: place,
-        args: command.all(),
+        args: command,
     };
     let what = match user.check(call) {
         Ok(()) => return Ok(Outcome::OK),

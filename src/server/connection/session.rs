@@ -202,11 +202,6 @@ impl Session {
         self.protocol == Protocol::Resp2 && self.subscriptions.count() > 0
     }
 
-    /// Shows the protocol to other clients.
-    pub fn show_protocol(&self) {
-        self.record.profile().protocol = self.protocol;
-    }
-
     /// Whether the client is the node's own process.
     pub(crate) fn is_prompt(&self) -> bool {
         self.identity.as_ref().is_some_and(|one| one.is_prompt)

@@ -91,7 +91,9 @@ pub fn block<A: Attempt>(
 ) -> Outcome {
     let (node, client) = (context.node.clone(), Arc::clone(&context.session.record));
     let monitor = Arc::clone(&context.shared.monitor);
-    let mut command = BlockedCommand::of(context, args);
+    let (mut driver, args) = (Driver::within(context), args.all().to_vec());
+    // A refusal is logged as one of the connection.
+    driver.session_mut().is_scripted = false;
     let (id, database) = (client.id(), context.session.database);
     let partitions = partitions_of(context, &attempt);
     let enqueue = move |attempt: &A| node.requests().enqueue(id, database, attempt.keys(), kind);
@@ -111,12 +113,14 @@ pub fn block<A: Attempt>(
         loop {
             let mut has_failed = false;
             if let Some(key) = called {
-                if blocked.is_some() {
-                    command.permit()?;
+                if blocked.is_some()
+                    && let Some(call) = CommandCall::of(driver.shared().table, &args)
+                {
+                    permit(&mut driver.context(), call)?;
                 }
                 let end = deadline.filter(|_| attempt.may_give_up());
                 let asked = partitions.get(key..=key).filter(|_| A::IS_ORDERED);
-                let end = until_stranded(command.driver.node(), asked.unwrap_or(&partitions), end);
+                let end = until_stranded(driver.node(), asked.unwrap_or(&partitions), end);
                 let Some(result) = before(end, attempt.run(key)).await else {
                     break;
                 };
@@ -165,29 +169,6 @@ pub fn block<A: Attempt>(
         Ok(Value::NULL_ARRAY.into())
     };
     Outcome::Later(Box::pin(work), Wait::Long)
-}
-
-/// A command that waits, and who has sent it.
-struct BlockedCommand {
-    driver: Driver,
-    args: Vec<Bytes>,
-}
-
-impl BlockedCommand {
-    fn of(context: &Context<'_>, args: &Args) -> Self {
-        let mut driver = Driver::within(context);
-        // A refusal is logged as one of the connection.
-        driver.session_mut().is_scripted = false;
-        let args = args.all().to_vec();
-        Self { driver, args }
-    }
-
-    /// Checks the command against the rights that its user has now.
-    fn permit(&mut self) -> Result<(), Failure> {
-        let mut context = self.driver.context();
-        let call = CommandCall::of(context.table, &self.args);
-        call.map_or(Ok(()), |call| permit(&mut context, call))
-    }
 }
 
 /// The partition of each key of an attempt.

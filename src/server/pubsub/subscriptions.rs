@@ -79,7 +79,11 @@ impl Subscriptions {
         names: Vec<Bytes>,
         mut done: impl FnMut(Bytes, usize),
     ) -> Result<(), Failure> {
-        self.reserve(kind, &names)?;
+        let new = names
+            .iter()
+            .filter(|name| !self.names[kind as usize].contains(*name));
+        self.kept
+            .resize(new.map(cost).fold(self.bytes, usize::saturating_add))?;
         for name in names {
             self.add(kind, name.clone());
             done(name, self.count_with(kind));
@@ -87,14 +91,6 @@ impl Subscriptions {
         // A name that was given twice is kept once.
         self.kept.shrink_to(self.bytes);
         Ok(())
-    }
-
-    /// Reserves memory for all names.
-    fn reserve(&mut self, kind: SubscriptionKind, names: &[Bytes]) -> Result<(), Failure> {
-        let own = &self.names[kind as usize];
-        let new = names.iter().filter(|name| !own.contains(*name));
-        let bytes = new.map(cost).fold(self.bytes, usize::saturating_add);
-        self.kept.resize(bytes)
     }
 
     /// The client's mailbox, which is created if there is none, even without a subscription.

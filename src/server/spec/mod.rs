@@ -268,6 +268,20 @@ impl<'a> Context<'a> {
         (self.node.clone(), Arc::clone(self.shared))
     }
 
+    /// The outcome of a command whose [work](Outcome::work) needs the node and its server, but no keys.
+    pub fn work<F>(
+        &self,
+        work: impl FnOnce(Handle, Arc<ServerState>) -> F,
+    ) -> Result<Outcome, Failure>
+    where
+        F: Future<Output = Result<Value, Failure>> + Send + 'static,
+    {
+        Ok(Outcome::work(work(
+            self.node.clone(),
+            Arc::clone(self.shared),
+        )))
+    }
+
     /// The outcome of a command that takes several steps, and [begins](Outcome::begin) at once.
     pub fn begin<F>(&self, work: impl FnOnce(Worker) -> F) -> Result<Outcome, Failure>
     where
