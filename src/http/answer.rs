@@ -25,9 +25,6 @@ const SAFETY: &str = "Cache-Control: no-store\r\n\
     Referrer-Policy: no-referrer\r\n\
     X-Content-Type-Options: nosniff\r\n";
 
-/// The methods of all pages.
-const METHODS: &str = "GET, HEAD";
-
 /// An answer to one request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Response {
@@ -149,19 +146,17 @@ impl Response {
             body,
         } = self;
         let more = match status.get(..3) {
-            Some("401") => {
-                "WWW-Authenticate: Basic realm=\"netdb\", charset=\"UTF-8\"\r\n".to_owned()
-            }
-            Some("405") => format!("Allow: {METHODS}\r\n"),
-            _ => String::new(),
+            Some("401") => "WWW-Authenticate: Basic realm=\"netdb\", charset=\"UTF-8\"\r\n",
+            Some("405") => "Allow: GET, HEAD\r\n",
+            _ => "",
         };
-        let head = format!(
+        let sent = if is_head { "" } else { body };
+        format!(
             "HTTP/1.1 {status}\r\nContent-Type: {content_type}\r\nContent-Length: {}\r\n{more}\
-             Date: {}\r\n{SAFETY}Connection: close\r\n\r\n",
+             Date: {}\r\n{SAFETY}Connection: close\r\n\r\n{sent}",
             body.len(),
             fmt_http_date(SystemTime::now()),
-        );
-        let body = if is_head { "" } else { body };
-        [head.as_bytes(), body.as_bytes()].concat()
+        )
+        .into_bytes()
     }
 }

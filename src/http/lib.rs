@@ -215,22 +215,20 @@ impl HttpState {
             )),
             (_, None) => Response::unavailable("this node is starting\n"),
             (HttpRoute::Metrics, Some(node)) => {
-                Response::metrics(metrics::text(node, self.is_ready()))
+                Response::metrics(metrics::text(node, self.why_not_ready(node).is_none()))
             }
-            (_, Some(node)) => match node.lifecycle().readiness() {
-                Err(reason) => Response::unavailable(format!("{reason}\n")),
-                Ok(()) if !self.was_ready.load(Ordering::Relaxed) => {
-                    Response::unavailable("this node is catching up with the cluster\n")
-                }
-                Ok(()) => Response::ok("ready\n"),
-            },
+            (_, Some(node)) => self
+                .why_not_ready(node)
+                .map_or(Response::ok("ready\n"), Response::unavailable),
         }
     }
 
-    fn is_ready(&self) -> bool {
-        let node = self.node.get();
-        self.was_ready.load(Ordering::Relaxed)
-            && node.is_some_and(|node| node.lifecycle().readiness().is_ok())
+    fn why_not_ready(&self, node: &Handle) -> Option<String> {
+        match node.lifecycle().readiness() {
+            Err(reason) => Some(format!("{reason}\n")),
+            Ok(()) if self.was_ready.load(Ordering::Relaxed) => None,
+            Ok(()) => Some("this node is catching up with the cluster\n".to_owned()),
+        }
     }
 }
 

@@ -266,8 +266,12 @@ const BY_EACH_SIDE: AnswerStyle = AnswerStyle::Text(
 
 /// A command that sends `request` and then `words`.
 fn send(request: &str, words: &[Vec<u8>], answer: AnswerStyle) -> Command {
-    let request = request.split(' ').map(|word| word.as_bytes().to_vec());
-    Command::Send(request.chain(words.iter().cloned()).collect(), answer)
+    Command::Send([&words_of(request), words].concat(), answer)
+}
+
+/// The words of a request that has no argument of the user.
+pub(super) fn words_of(request: &str) -> Vec<Vec<u8>> {
+    request.split(' ').map(Vec::from).collect()
 }
 
 /// Whether the words are `[join NAME [region R] [zone ZONE] [weight N]]... [leave NAME]...`, but not empty.

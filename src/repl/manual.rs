@@ -48,7 +48,7 @@ impl Manual {
 
     fn read(&mut self, reply: &Value) {
         for (name, value) in Fields::of(reply).map_or_else(Vec::new, |docs| docs.0) {
-            let Some(fields) = Fields::of(value) else {
+            let Some(fields) = Fields::of(&value) else {
                 continue;
             };
             if self.0.len() >= COMMANDS_MAX || name.len() > TEXT_MAX {
@@ -139,13 +139,13 @@ impl Manual {
     }
 }
 
-fn arguments(fields: &Fields<'_>) -> Vec<Argument> {
+fn arguments(fields: &Fields) -> Vec<Argument> {
     let listed = fields.maps("arguments").unwrap_or_default();
     listed.iter().take(ARGUMENTS_MAX).map(argument).collect()
 }
 
 /// An argument in the notation of manuals: `[EX seconds | KEEPTTL]`, `key [key ...]`.
-fn argument(fields: &Fields<'_>) -> Argument {
+fn argument(fields: &Fields) -> Argument {
     let flags = fields.get("flags").and_then(items).unwrap_or_default();
     let flags: Vec<String> = flags.iter().filter_map(scalar).collect();
     let is = |flag: &str| flags.iter().any(|known| known == flag);

@@ -6,11 +6,12 @@ use std::collections::BTreeSet;
 
 use netdb_resp::Value;
 
-use super::command;
+use super::command::{self, words_of};
 use super::link::SessionLink;
 pub use super::link::{CallError, Node, ReplConnection};
 use super::manual::Manual;
 use super::output::answer::{self, AnswerStyle, KEYS_SHOWN_MAX, unexpected};
+use super::output::fields::Fields;
 use super::output::layout::OutputPart;
 use super::output::rebalancing::Rebalancing;
 use super::output::reply::{self, OutputLimits};
@@ -133,33 +134,38 @@ impl<N: Node> ReplSession<N> {
 
     /// For people a summary. Programs may read any field.
     async fn status(&mut self, is_check: bool, now_ms: u64) -> Result<ReplOutcome, ReplOutcome> {
-        let reply = self.call(&netdb("STATUS")).await?;
-        let shown = match self.room.lines {
-            usize::MAX if !is_check => answer::status(&reply),
-            _ => {
-                let members = self.link.call(&netdb("MEMBERS")).await.ok();
-                let change = self.link.call(&netdb("REBALANCE")).await.ok();
-                let change = change.and_then(|reply| Rebalancing::of(&reply));
-                let (members, change) = (members.as_ref(), change.as_ref());
-                let is_well = Health::of(&reply, members, change, now_ms)
-                    .is_some_and(|health| health.problems.is_empty())
-                    && matches!(members, Some(Value::Array(_)));
-                let kind = if is_check && !is_well {
-                    OutcomeKind::Missing
-                } else {
-                    OutcomeKind::Done
-                };
-                health::page(&reply, members, change, now_ms)
-                    .map(|page| ReplOutcome { kind, ..page })
-            }
-        };
-        Ok(shown.unwrap_or_else(|| unexpected(&reply)))
+        let reply = self.call(&words_of("NETDB STATUS")).await?;
+        if self.room.lines == usize::MAX && !is_check {
+            return answer::status(&reply).ok_or_else(|| unexpected(&reply));
+        }
+        let members = self
+            .link
+            .call(&words_of("NETDB MEMBERS"))
+            .await
+            .unwrap_or(Value::Null);
+        let change = self
+            .link
+            .call(&words_of("NETDB REBALANCE"))
+            .await
+            .unwrap_or(Value::Null);
+        let health = Health::of(&reply, &members, &change, now_ms).zip(Fields::of(&reply));
+        let (health, status) = health.ok_or_else(|| unexpected(&reply))?;
+        let is_well = health.problems.is_empty() && matches!(members, Value::Array(_));
+        let mut page = health::page(health, &status);
+        if is_check && !is_well {
+            page.kind = OutcomeKind::Missing;
+        }
+        Ok(page)
     }
 
     /// Makes the node leave. Unless by `force`, it names the members that delay that.
     async fn leave(&mut self, force: bool, now_ms: u64) -> Result<ReplOutcome, ReplOutcome> {
-        let words = [&b"NETDB"[..], b"LEAVE", b"FORCE"].map(<[u8]>::to_vec);
-        let reply = self.call(&words[..if force { 3 } else { 2 }]).await?;
+        let request = if force {
+            "NETDB LEAVE FORCE"
+        } else {
+            "NETDB LEAVE"
+        };
+        let reply = self.call(&words_of(request)).await?;
         if !matches!(reply, Value::Simple(_)) {
             return Ok(unexpected(&reply));
         }
@@ -172,7 +178,7 @@ impl<N: Node> ReplSession<N> {
                        progress, leave cancel stops it.";
         let mut lines = vec![OutputPart::Text(leaving.to_owned())];
         // The node may have ended already.
-        let reply = self.link.call(&netdb("REBALANCE")).await;
+        let reply = self.link.call(&words_of("NETDB REBALANCE")).await;
         if let Some(seen) = reply.ok().and_then(|reply| Rebalancing::of(&reply)) {
             let blockers = seen.blockers(now_ms).into_iter();
             lines.extend(blockers.map(|(_, line)| OutputPart::Text(line)));
@@ -186,14 +192,15 @@ impl<N: Node> ReplSession<N> {
             let refusal = format!("{RECOVERY_WARNING} To go on: decisions --recover --yes");
             return Ok(ReplOutcome::usage(refusal));
         }
-        let words = [&b"NETDB"[..], b"DECISIONS", b"RECOVER"].map(<[u8]>::to_vec);
-        Ok(match self.call(&words).await? {
-            Value::Simple(_) => ReplOutcome::done(
-                "The members that are left go on where a majority is missing; decisions shows it. \
+        Ok(
+            match self.call(&words_of("NETDB DECISIONS RECOVER")).await? {
+                Value::Simple(_) => ReplOutcome::done(
+                    "The members that are left go on where a majority is missing; decisions shows it. \
                  Remove each member that is gone: remove NAME",
-            ),
-            reply => unexpected(&reply),
-        })
+                ),
+                reply => unexpected(&reply),
+            },
+        )
     }
 
     /// The first keys that match a pattern, up to the limit for one list.
@@ -219,7 +226,7 @@ impl<N: Node> ReplSession<N> {
     /// The node's description of a command. A missing description is not an error.
     async fn explain(&mut self, name: String) -> ReplOutcome {
         let container = name.split('|').next().unwrap_or_default();
-        let words = ["COMMAND", "DOCS", container].map(|word| word.as_bytes().to_vec());
+        let words = ["COMMAND", "DOCS", container].map(Vec::from);
         let reply = self.link.ask_aside(&words).await.ok();
         match reply.and_then(|reply| Manual::of(&reply).page(&name)) {
             Some(page) => ReplOutcome::page(page),
@@ -272,11 +279,6 @@ impl<N: Node> ReplSession<N> {
     pub(super) fn is_in_transaction(&self) -> bool {
         self.link.is_in_transaction()
     }
-}
-
-/// The words of one of netdb's own commands.
-pub(super) fn netdb(subcommand: &str) -> [Vec<u8>; 2] {
-    [b"NETDB".to_vec(), subcommand.as_bytes().to_vec()]
 }
 
 #[cfg(test)]

@@ -7,6 +7,8 @@ use netdb_config::{Login, USER_DEFAULT};
 use netdb_resp::Value;
 use netdb_runtime::{Handle, LocalCommands};
 
+use crate::answer::Response;
+
 /// The person in front of a browser.
 #[derive(Clone, Debug)]
 pub struct Caller {
@@ -22,19 +24,6 @@ pub struct Caller {
     pub has_console: bool,
     /// The database that they look at, unless that is the first.
     pub database: Option<Vec<u8>>,
-}
-
-/// Why there is no answer.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum PageError {
-    /// They must log in, or have given a wrong user or password.
-    Stranger,
-    /// They come from another machine and have not shown a password.
-    Open,
-    /// The node serves no clients, so nothing runs commands.
-    NoServer,
-    /// The request makes no sense, for this reason.
-    Query(&'static str),
 }
 
 /// A command and its arguments.
@@ -55,12 +44,12 @@ impl Caller {
     /// Runs commands as this person, and returns the reply to each.
     ///
     /// # Errors
-    /// Any [`PageError`].
+    /// The person must log in, or may not see the data; or the node runs no commands.
     pub async fn ask<const N: usize>(
         &self,
         node: &Handle,
         commands: [Command; N],
-    ) -> Result<[Value; N], PageError> {
+    ) -> Result<[Value; N], Response> {
         Ok(fixed(self.ask_all(node, commands.into()).await?))
     }
 
@@ -69,9 +58,9 @@ impl Caller {
         &self,
         node: &Handle,
         commands: Vec<Command>,
-    ) -> Result<Vec<Value>, PageError> {
+    ) -> Result<Vec<Value>, Response> {
         match self.replies(node, commands).await? {
-            (_, true) if !self.is_local => Err(PageError::Open),
+            (_, true) if !self.is_local => Err(Response::CLOSED),
             (replies, _) => Ok(replies),
         }
     }
@@ -81,7 +70,7 @@ impl Caller {
         &self,
         node: &Handle,
         commands: Vec<Command>,
-    ) -> Result<(Vec<Value>, bool), PageError> {
+    ) -> Result<(Vec<Value>, bool), Response> {
         // The reply to the first command says whether clients must log in.
         let mut all = vec![command([b"PING"])];
         if let Some(Login { user, password }) = &self.login {
@@ -102,7 +91,7 @@ impl Caller {
             .hooks()
             .run_commands(asked)
             .await
-            .ok_or(PageError::NoServer)?;
+            .ok_or(Response::unavailable("this node serves no clients (--client off), so it runs no commands for this page\n"))?;
         let mut replies = replies.into_iter();
         let mut next = || replies.next().unwrap_or(Ok(Value::Null));
         let is_open = !next().is_err_and(|failure| failure.needs_login);
@@ -111,10 +100,10 @@ impl Caller {
             None => is_open,
         };
         if !is_known {
-            return Err(PageError::Stranger);
+            return Err(Response::LOG_IN);
         }
         if self.database.is_some() && next().is_err() {
-            return Err(PageError::Query(
+            return Err(Response::bad_query(
                 "there is no such database, or this user may not select it\n",
             ));
         }

@@ -4,10 +4,10 @@ use netdb_repl::{CallError, Node, ReplConnection, ReplSession, SHOWN_BYTES_MAX, 
 use netdb_resp::Value;
 use netdb_runtime::Handle;
 use serde::Deserialize;
-use serde_json::json;
+use serde_json::{Value as Json, json};
 
 use super::super::answer::Response;
-use super::caller::{Caller, PageError};
+use super::caller::Caller;
 
 /// Each line has a session of its own. After `MULTI`, a person would take later lines for queued.
 const OF_CONNECTIONS: [&str; 6] = ["auth", "hello", "multi", "select", "sync", "watch"];
@@ -40,18 +40,18 @@ impl ReplConnection for ConsoleNode<'_> {
         let command = args.iter().cloned().map(Into::into).collect();
         match self.1.ask(self.0, [command]).await {
             Ok([reply]) => Ok(reply),
-            Err(refusal) => Err(CallError::Failed(Response::from(refusal).body.into_owned())),
+            Err(refusal) => Err(CallError::Failed(refusal.body.into_owned())),
         }
     }
 }
 
 /// `POST` with a [`TypedLine`]: the text that the REPL prints.
-pub async fn run(node: &Handle, caller: &Caller, body: &[u8]) -> Result<Response, PageError> {
+pub async fn run(node: &Handle, caller: &Caller, body: &[u8]) -> Result<Json, Response> {
     if !caller.has_console {
-        return Ok(Response::NO_CONSOLE);
+        return Err(Response::NO_CONSOLE);
     }
     let TypedLine { line } = serde_json::from_slice(body)
-        .map_err(|_| PageError::Query("a command looks like {\"line\": \"get key\"}\n"))?;
+        .map_err(|_| Response::bad_query("a command looks like {\"line\": \"get key\"}\n"))?;
     // A refusal is known only after the commands have run, so the first call has none.
     caller.ask(node, []).await?;
     let outcome = run_line(
@@ -59,7 +59,5 @@ pub async fn run(node: &Handle, caller: &Caller, body: &[u8]) -> Result<Response
         &line,
     )
     .await;
-    Ok(Response::json(
-        &json!({ "text": outcome.text(), "is_error": outcome.kind().is_error() }),
-    ))
+    Ok(json!({ "text": outcome.text(), "is_error": outcome.kind().is_error() }))
 }

@@ -2,10 +2,11 @@
 
 use netdb_runtime::Handle;
 use serde::Deserialize;
+use serde_json::Value as Json;
 
 use super::super::answer::Response;
 use super::super::request::HttpRequest;
-use super::caller::{Caller, Command, PageError, command};
+use super::caller::{Caller, Command, command};
 use super::json::json_of;
 use super::keys::field;
 
@@ -55,19 +56,15 @@ impl Edit {
 ///
 /// # Errors
 /// As of [`Caller::ask`], or no name or edit.
-pub async fn apply(
-    node: &Handle,
-    caller: &Caller,
-    asked: &HttpRequest,
-) -> Result<Response, PageError> {
+pub async fn apply(node: &Handle, caller: &Caller, asked: &HttpRequest) -> Result<Json, Response> {
     if !caller.may_write {
-        return Ok(Response::READ_ONLY);
+        return Err(Response::READ_ONLY);
     }
-    let key = field(&asked.query, "name").ok_or(PageError::Query("a key needs name=KEY\n"))?;
+    let key = field(&asked.query, "name").ok_or(Response::bad_query("a key needs name=KEY\n"))?;
     let edit: Edit = serde_json::from_slice(&asked.body)
-        .map_err(|_| PageError::Query("a change looks like {\"action\": \"delete\"}\n"))?;
+        .map_err(|_| Response::bad_query("a change looks like {\"action\": \"delete\"}\n"))?;
     // A refusal is known only after the commands have run, so the first call has none.
     caller.ask(node, []).await?;
     let [reply] = caller.ask(node, [edit.command(&key)]).await?;
-    Ok(Response::json(&json_of(&reply)))
+    Ok(json_of(&reply))
 }

@@ -2,7 +2,7 @@
 
 use netdb_repl::data;
 use netdb_resp::Value;
-use serde_json::{Map, Number, Value as Json, json};
+use serde_json::{Value as Json, json};
 
 /// Most bytes of one text. The longest that belongs here is a list of seeds with reasons.
 const TEXT_BYTES_MAX: usize = 4_096;
@@ -10,20 +10,28 @@ const TEXT_BYTES_MAX: usize = 4_096;
 /// A reply as JSON. Bytes are shown as at the prompt, and an error is an object with one field, which
 /// no other reply has.
 pub fn json_of(value: &Value) -> Json {
-    let all = |items: &[Value]| Json::Array(items.iter().map(json_of).collect());
     match value {
         Value::Error(text) => json!({ "error": text }),
         Value::Integer(number) => Json::from(*number),
         Value::Null => Json::Null,
         Value::Boolean(yes) => Json::Bool(*yes),
-        Value::Double(number) => Number::from_f64(*number).map_or(Json::Null, Json::Number),
-        Value::Array(items) | Value::Set(items) | Value::Push(items) => all(items),
-        Value::Map(pairs) => {
-            let fields = pairs.iter();
-            let fields = fields.map(|(name, value)| (text_of(name), json_of(value)));
-            Json::Object(fields.collect::<Map<_, _>>())
+        Value::Double(number) => Json::from(*number),
+        Value::Array(items) | Value::Set(items) | Value::Push(items) => {
+            items.iter().map(json_of).collect()
         }
+        Value::Map(pairs) => pairs
+            .iter()
+            .map(|(name, value)| (text_of(name), json_of(value)))
+            .collect(),
         single => Json::String(text_of(single)),
+    }
+}
+
+/// The items of an array; none of any other reply.
+pub fn items(value: &Value) -> &[Value] {
+    match value {
+        Value::Array(items) => items,
+        _ => &[],
     }
 }
 
@@ -45,7 +53,7 @@ pub fn fields_of_info(info: &Value) -> Json {
         return json_of(info);
     }
     let text = String::from_utf8_lossy(info.as_bytes().unwrap_or_default());
-    let fields = text.lines().filter_map(|line| line.split_once(':'));
-    let fields = fields.map(|(name, value)| (name.to_owned(), value.into()));
-    Json::Object(fields.collect())
+    text.lines()
+        .filter_map(|line| line.split_once(':'))
+        .collect()
 }

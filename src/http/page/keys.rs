@@ -9,8 +9,8 @@ use serde_json::{Value as Json, json};
 use tokio::sync::Semaphore;
 
 use super::super::answer::Response;
-use super::caller::{Caller, PageError, command};
-use super::json::{json_of, text_of};
+use super::caller::{Caller, command};
+use super::json::{items, json_of, text_of};
 
 /// The elements of one page.
 const ELEMENTS_MAX: u64 = 100;
@@ -33,8 +33,8 @@ pub(super) fn field(query: &str, name: &str) -> Option<Vec<u8>> {
 ///
 /// # Errors
 /// As of [`Caller::ask`], or no name.
-pub async fn show(node: &Handle, caller: &Caller, query: &str) -> Result<Response, PageError> {
-    let name = field(query, "name").ok_or(PageError::Query("a key needs name=KEY\n"))?;
+pub async fn show(node: &Handle, caller: &Caller, query: &str) -> Result<Json, Response> {
+    let name = field(query, "name").ok_or(Response::bad_query("a key needs name=KEY\n"))?;
     let _permit = REQUESTS.acquire().await;
     let asked = [
         command([b"TYPE", &name]),
@@ -43,14 +43,14 @@ pub async fn show(node: &Handle, caller: &Caller, query: &str) -> Result<Respons
     ];
     let [kind, expires, explained] = caller.ask(node, asked).await?;
     let content = content(node, caller, &name, &text_of(&kind), query).await?;
-    Ok(Response::json(&json!({
+    Ok(json!({
         "name": data(&name, SHOWN_BYTES_MAX),
         "type": json_of(&kind),
         "expires_in_ms": json_of(&expires),
         "content": content,
         "may_write": caller.may_write,
         "explained": json_of(&explained),
-    })))
+    }))
 }
 
 /// The size and a page of what a key of that type holds, and where the next one begins.
@@ -60,7 +60,7 @@ async fn content(
     name: &[u8],
     kind: &str,
     query: &str,
-) -> Result<Json, PageError> {
+) -> Result<Json, Response> {
     let from = field(query, "from").and_then(|from| String::from_utf8(from).ok());
     let is_reversed = field(query, "reverse").is_some();
     let first: u64 = from
@@ -172,17 +172,14 @@ fn value_of(reply: &Value, size: &Value) -> Json {
 
 /// The elements in the reply to `SSCAN` or `HSCAN`, each a row of `columns` texts.
 fn elements(reply: &Value, columns: usize) -> Json {
-    let Value::Array(parts) = reply else {
-        return json_of(reply);
-    };
-    let [_, Value::Array(texts)] = parts.as_slice() else {
+    let [_, Value::Array(texts)] = items(reply) else {
         return json_of(reply);
     };
     let rows = texts.chunks(columns).map(|row| {
         let texts = row.iter().filter_map(Value::as_bytes);
-        texts.map(|text| data(text, ELEMENT_BYTES_MAX)).collect()
+        Json::from_iter(texts.map(|text| data(text, ELEMENT_BYTES_MAX)))
     });
-    rows.collect::<Vec<Vec<String>>>().into()
+    rows.collect()
 }
 
 /// The elements in the reply to `LRANGE`, `ZRANGE` or `XREVRANGE`. Scores are texts, because JSON has
@@ -203,7 +200,7 @@ fn ordered(reply: &Value) -> Json {
         Value::Array(pair) => pair.iter().map(text).collect(),
         item => vec![text(item)],
     });
-    rows.collect::<Vec<Vec<String>>>().into()
+    rows.collect()
 }
 
 #[cfg(test)]

@@ -22,7 +22,6 @@ use super::answer::Response;
 use super::request::{HttpRequest, HttpRoute};
 
 pub use caller::Caller;
-use caller::PageError;
 
 /// Answers a request for a part of the page. Without a node there are only the files; the page then
 /// says that the node is starting.
@@ -37,38 +36,29 @@ pub async fn answer(
         database,
         ..caller.clone()
     };
-    let answered = match (page, node) {
+    let node = match (page, node) {
         // If `default` needs no password, other users have to ask for a login.
         (HttpRoute::File(file), _) if file.path == "/login" && caller.login.is_none() => {
-            Err(PageError::Stranger)
+            return Response::LOG_IN;
         }
-        (HttpRoute::File(file), Some(node)) if file.is_page() => match caller.ask(node, []).await {
-            // Browsers ask for the password when they open the page.
-            Err(PageError::Stranger) => Err(PageError::Stranger),
-            _ => Ok(Response::file(file)),
-        },
-        (HttpRoute::File(file), _) => Ok(Response::file(file)),
-        (_, None) => Ok(Response::unavailable("this node is starting\n")),
-        (HttpRoute::Keys, Some(node)) => search::find(node, caller, &asked.query).await,
-        (HttpRoute::Largest, Some(node)) => search::largest(node, caller, &asked.query).await,
-        (HttpRoute::Hottest, Some(node)) => search::hottest(node, caller).await,
-        (HttpRoute::Console, Some(node)) => console::run(node, caller, &asked.body).await,
-        (HttpRoute::Key, Some(node)) => keys::show(node, caller, &asked.query).await,
-        (HttpRoute::Edit, Some(node)) => edit::apply(node, caller, asked).await,
-        (_, Some(node)) => state::answer(node, caller, &asked.query).await,
+        // Browsers ask for the password when they open the page.
+        (HttpRoute::File(file), Some(node))
+            if file.is_page() && caller.ask(node, []).await == Err(Response::LOG_IN) =>
+        {
+            return Response::LOG_IN;
+        }
+        (HttpRoute::File(file), _) => return Response::file(file),
+        (_, None) => return Response::unavailable("this node is starting\n"),
+        (_, Some(node)) => node,
     };
-    answered.unwrap_or_else(Response::from)
-}
-
-impl From<PageError> for Response {
-    fn from(refusal: PageError) -> Self {
-        match refusal {
-            PageError::Stranger => Self::LOG_IN,
-            PageError::Open => Self::CLOSED,
-            PageError::NoServer => Self::unavailable(
-                "this node serves no clients (--client off), so it runs no commands for this page\n",
-            ),
-            PageError::Query(what) => Self::bad_query(what),
-        }
-    }
+    let data = match page {
+        HttpRoute::Keys => search::find(node, caller, &asked.query).await,
+        HttpRoute::Largest => search::largest(node, caller, &asked.query).await,
+        HttpRoute::Hottest => search::hottest(node, caller).await,
+        HttpRoute::Console => console::run(node, caller, &asked.body).await,
+        HttpRoute::Key => keys::show(node, caller, &asked.query).await,
+        HttpRoute::Edit => edit::apply(node, caller, asked).await,
+        _ => state::answer(node, caller, &asked.query).await,
+    };
+    data.map_or_else(|refusal| refusal, |data| Response::json(&data))
 }

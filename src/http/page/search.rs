@@ -9,8 +9,8 @@ use percent_encoding::{NON_ALPHANUMERIC, percent_encode};
 use serde_json::{Value as Json, json};
 
 use super::super::answer::Response;
-use super::caller::{Caller, PageError, command};
-use super::json::json_of;
+use super::caller::{Caller, command};
+use super::json::{items, json_of};
 use super::keys::{REQUESTS, field};
 
 /// Most keys that the node looks at for one step of a search.
@@ -39,25 +39,17 @@ struct FoundKeys {
 }
 
 /// `?match=PATTERN&cursor=N`: the next keys that match, and where to go on.
-pub async fn find(node: &Handle, caller: &Caller, query: &str) -> Result<Response, PageError> {
+pub async fn find(node: &Handle, caller: &Caller, query: &str) -> Result<Json, Response> {
     let _permit = REQUESTS.acquire().await;
-    let found = match scan(node, caller, query, FOUND_ENOUGH).await? {
-        Ok(found) => found,
-        Err(refusal) => return Ok(refusal),
-    };
+    let found = scan(node, caller, query, FOUND_ENOUGH).await?;
     let keys = described(node, caller, &found.names).await?;
-    Ok(Response::json(
-        &json!({ "cursor": String::from_utf8_lossy(&found.cursor), "keys": keys }),
-    ))
+    Ok(json!({ "cursor": String::from_utf8_lossy(&found.cursor), "keys": keys }))
 }
 
 /// The same with only the largest of many more keys.
-pub async fn largest(node: &Handle, caller: &Caller, query: &str) -> Result<Response, PageError> {
+pub async fn largest(node: &Handle, caller: &Caller, query: &str) -> Result<Json, Response> {
     let _permit = REQUESTS.acquire().await;
-    let FoundKeys { names, cursor } = match scan(node, caller, query, STEP_MAX).await? {
-        Ok(found) => found,
-        Err(refusal) => return Ok(refusal),
-    };
+    let FoundKeys { names, cursor } = scan(node, caller, query, STEP_MAX).await?;
     let asked = names
         .iter()
         .map(|name| command([b"MEMORY", b"USAGE", name]));
@@ -71,27 +63,24 @@ pub async fn largest(node: &Handle, caller: &Caller, query: &str) -> Result<Resp
     all.sort_unstable();
     let names = Vec::from_iter(all.into_iter().take(LARGEST_MAX).map(|(_, name)| name));
     let keys = described(node, caller, &names).await?;
-    Ok(Response::json(
-        &json!({ "cursor": String::from_utf8_lossy(&cursor), "keys": keys, "seen": sizes.len() }),
-    ))
+    Ok(json!({ "cursor": String::from_utf8_lossy(&cursor), "keys": keys, "seen": sizes.len() }))
 }
 
 /// The keys of all databases that clients use most.
-pub async fn hottest(node: &Handle, caller: &Caller) -> Result<Response, PageError> {
+pub async fn hottest(node: &Handle, caller: &Caller) -> Result<Json, Response> {
     let [reply] = caller.ask(node, [command([b"NETDB", b"HOTKEYS"])]).await?;
     let Value::Array(rows) = &reply else {
-        return Ok(Response::json(&json_of(&reply)));
+        return Ok(json_of(&reply));
     };
     let keys = rows.iter().filter_map(|row| {
-        let Value::Array(row) = row else { return None };
-        let [database, name, uses] = row.as_slice() else {
+        let [database, name, uses] = items(row) else {
             return None;
         };
         let mut key = key(name.as_bytes()?);
         (key["db"], key["per_minute"]) = (json_of(database), json_of(uses));
         Some(key)
     });
-    Ok(Response::json(&json!({ "keys": Vec::from_iter(keys) })))
+    Ok(json!({ "keys": Vec::from_iter(keys) }))
 }
 
 /// About `enough` keys, or the error of `SCAN`. The steps grow while few keys match.
@@ -100,9 +89,9 @@ async fn scan(
     caller: &Caller,
     query: &str,
     enough: usize,
-) -> Result<Result<FoundKeys, Response>, PageError> {
+) -> Result<FoundKeys, Response> {
     let pattern =
-        field(query, "match").ok_or(PageError::Query("a search needs match=PATTERN\n"))?;
+        field(query, "match").ok_or(Response::bad_query("a search needs match=PATTERN\n"))?;
     let (mut names, mut cursor) = (
         Vec::new(),
         field(query, "cursor").unwrap_or_else(|| b"0".to_vec()),
@@ -118,12 +107,9 @@ async fn scan(
             count.as_bytes(),
         ]);
         let [reply] = caller.ask(node, [scan]).await?;
-        let parts = match &reply {
-            Value::Array(parts) => parts.as_slice(),
-            _ => &[],
-        };
-        let [next, Value::Array(keys)] = parts else {
-            return Ok(Err(Response::json(&json_of(&reply))));
+
+        let [next, Value::Array(keys)] = items(&reply) else {
+            return Err(Response::json(&json_of(&reply)));
         };
         names.extend(keys.iter().filter_map(Value::as_bytes).map(Vec::from));
         cursor = next.as_bytes().unwrap_or(b"0").to_vec();
@@ -131,7 +117,7 @@ async fn scan(
             break;
         }
     }
-    Ok(Ok(FoundKeys { names, cursor }))
+    Ok(FoundKeys { names, cursor })
 }
 
 /// Keys with their types, sizes and expiry times.
@@ -139,7 +125,7 @@ async fn described(
     node: &Handle,
     caller: &Caller,
     names: &[Vec<u8>],
-) -> Result<Vec<Json>, PageError> {
+) -> Result<Vec<Json>, Response> {
     let asked = names.iter().flat_map(|name| {
         [
             command([b"TYPE", name]),

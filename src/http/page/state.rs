@@ -1,13 +1,13 @@
 //! The state of the cluster, as the page for people shows it.
 
-use netdb_repl::{Health, Rebalancing, data};
+use netdb_repl::{Health, data};
 use netdb_resp::Value;
 use netdb_runtime::Handle;
 use serde_json::{Value as Json, json};
 
 use super::super::answer::Response;
-use super::caller::{Caller, PageError, command, fixed};
-use super::json::{fields_of_info, json_of};
+use super::caller::{Caller, Command, command, fixed};
+use super::json::{fields_of_info, items, json_of};
 use super::keys::field;
 
 /// Most clients that are listed. A list of thousands every second would cost more than they do.
@@ -23,7 +23,7 @@ const ARGUMENT_BYTES_MAX: usize = 128;
 ///
 /// # Errors
 /// As of [`Caller::replies`].
-pub async fn answer(node: &Handle, caller: &Caller, query: &str) -> Result<Response, PageError> {
+pub async fn answer(node: &Handle, caller: &Caller, query: &str) -> Result<Json, Response> {
     let mut load = command([b"NETDB", b"LOAD"]);
     load.extend(field(query, "after").map(Into::into));
     let asked = vec![
@@ -38,15 +38,15 @@ pub async fn answer(node: &Handle, caller: &Caller, query: &str) -> Result<Respo
     let (replies, is_open) = caller.replies(node, asked).await?;
     let [status, members, change, info, slow, clients, load] = fixed(replies);
     let now_ms = node.wall_ms();
-    let rebalancing = Rebalancing::of(&change);
-    let health = Health::of(&status, Some(&members), rebalancing.as_ref(), now_ms);
+
+    let health = Health::of(&status, &members, &change, now_ms);
     if is_open && !caller.is_local {
         let is_well = health.map(|health| health.problems.is_empty());
-        return Ok(Response::json(&json!({ "is_well": is_well })));
+        return Ok(json!({ "is_well": is_well }));
     }
-    Ok(Response::json(&json!({
+    Ok(json!({
         "now_ms": now_ms,
-        "health": health.as_ref().map(health_of),
+        "health": health,
         "status": json_of(&status),
         "members": json_of(&members),
         "rebalance": json_of(&change),
@@ -55,11 +55,11 @@ pub async fn answer(node: &Handle, caller: &Caller, query: &str) -> Result<Respo
         "clients": clients_of(&clients),
         "load": json_of(&load),
         "has_console": caller.has_console,
-    })))
+    }))
 }
 
 /// The command that lists the clients of this node, if they are few enough.
-fn clients(node: &Handle) -> Vec<bytes::Bytes> {
+fn clients(node: &Handle) -> Command {
     let counters = node.hooks().client_counters().into_iter();
     let mut counts = counters.filter(|(name, _)| *name == "connected_clients");
     match counts.next() {
@@ -68,41 +68,26 @@ fn clients(node: &Handle) -> Vec<bytes::Bytes> {
     }
 }
 
-fn health_of(health: &Health) -> Json {
-    json!({
-        "verdict": health.verdict(),
-        "problems": health.problems,
-        "served": { "text": health.served.text, "is_good": health.served.is_good },
-        "behind": { "text": health.behind.text, "is_good": health.behind.is_good },
-        "decisions": health.decisions,
-        "regions": health.regions,
-        "open": health.open,
-    })
-}
-
 /// The entries of `SLOWLOG GET`, each with its command as one line.
 fn slow_commands(reply: &Value) -> Json {
     let Value::Array(entries) = reply else {
         return json_of(reply);
     };
-    let entries = entries.iter().filter_map(|entry| match entry {
-        Value::Array(fields) => match fields.as_slice() {
-            [id, at_s, took_us, Value::Array(words), client, ..] => {
-                let words = words.iter().filter_map(Value::as_bytes);
-                let words = words.map(|word| data(word, ARGUMENT_BYTES_MAX));
-                Some(json!({
-                    "id": json_of(id),
-                    "at_s": json_of(at_s),
-                    "took_us": json_of(took_us),
-                    "command": words.collect::<Vec<_>>().join(" "),
-                    "client": json_of(client),
-                }))
-            }
-            _ => None,
-        },
-        _ => None,
+    let entries = entries.iter().filter_map(|entry| {
+        let [id, at_s, took_us, Value::Array(words), client, ..] = items(entry) else {
+            return None;
+        };
+        let words = words.iter().filter_map(Value::as_bytes);
+        let words = words.map(|word| data(word, ARGUMENT_BYTES_MAX));
+        Some(json!({
+            "id": json_of(id),
+            "at_s": json_of(at_s),
+            "took_us": json_of(took_us),
+            "command": Vec::from_iter(words).join(" "),
+            "client": json_of(client),
+        }))
     });
-    Json::Array(entries.collect())
+    entries.collect()
 }
 
 /// The lines `name=value …` of `CLIENT LIST`; null if there are too many.
@@ -112,10 +97,6 @@ fn clients_of(reply: &Value) -> Json {
         Value::Simple(_) => return Json::Null,
         other => String::from_utf8_lossy(other.as_bytes().unwrap_or_default()),
     };
-    let clients = text.lines().map(|line| {
-        let fields = line.split(' ').filter_map(|field| field.split_once('='));
-        let fields = fields.map(|(name, value)| (name.to_owned(), value.into()));
-        Json::Object(fields.collect())
-    });
-    Json::Array(clients.collect())
+    let client = |line: &str| Json::from_iter(line.split(' ').filter_map(|it| it.split_once('=')));
+    text.lines().map(client).collect()
 }

@@ -13,9 +13,10 @@ use rustyline::{Context, Helper, Validator};
 
 use super::completion::complete;
 use super::hint::hint;
+use crate::command::words_of;
 use crate::manual::Manual;
 use crate::output::{answer, screen};
-use crate::session::{Node, ReplConnection, netdb};
+use crate::session::{Node, ReplConnection};
 
 /// Time between two requests for the members' names: soon enough for a member that was just
 /// started, and no load.
@@ -43,7 +44,7 @@ pub async fn keep_asking<N: Node>(node: N, heard: Shared) {
             connection = node.connect().await.ok();
         }
         if let Some(mut open) = connection.take()
-            && let Ok(reply) = open.call(&netdb("MEMBERS")).await
+            && let Ok(reply) = open.call(&words_of("NETDB MEMBERS")).await
         {
             let members = answer::member_names(&reply);
             heard.lock().members = members;
@@ -51,10 +52,7 @@ pub async fn keep_asking<N: Node>(node: N, heard: Shared) {
         }
         if !has_asked && let Some(mut open) = connection.take() {
             has_asked = true;
-            if let Ok(reply) = open
-                .call(&["COMMAND", "DOCS"].map(|word| word.into()))
-                .await
-            {
+            if let Ok(reply) = open.call(&words_of("COMMAND DOCS")).await {
                 let manual = Manual::of(&reply);
                 heard.lock().manual = manual;
                 connection = Some(open);

@@ -73,10 +73,8 @@ pub fn deleted(reply: &Value, one: bool) -> Option<ReplOutcome> {
         Value::Integer(0) if one => Some(ReplOutcome::missing("Key not found.")),
         Value::Integer(0) => Some(ReplOutcome::missing("No key found.")),
         Value::Integer(_) if one => Some(ReplOutcome::done("Key deleted.")),
-        Value::Integer(count) => Some(ReplOutcome::done(match count {
-            1 => "1 key deleted.".to_owned(),
-            _ => format!("{count} keys deleted."),
-        })),
+        Value::Integer(1) => Some(ReplOutcome::done("1 key deleted.")),
+        Value::Integer(count) => Some(ReplOutcome::done(format!("{count} keys deleted."))),
         _ => None,
     }
 }
@@ -103,8 +101,7 @@ pub fn keys(keys: &[Vec<u8>]) -> ReplOutcome {
     let shown = shown.map(|key| text::data(key, KEY_SHOWN_BYTES_MAX));
     let total = match keys.len() {
         0 => "No keys.".to_owned(),
-        1 => "1 key.".to_owned(),
-        count if count <= KEYS_SHOWN_MAX => format!("{count} keys."),
+        count @ ..=KEYS_SHOWN_MAX => text::counted(count as u64, "key") + ".",
         _ => format!("Cut after {KEYS_SHOWN_MAX} keys: there are more. Narrow it: keys PREFIX"),
     };
     let lines: Vec<_> = shown.chain([total]).collect();
@@ -122,17 +119,10 @@ pub fn member_names(reply: &Value) -> Vec<String> {
 
 /// The members whose names begin with `prefix`, as of `now_ms`.
 pub fn members(reply: &Value, prefix: &str, now_ms: u64) -> Option<ReplOutcome> {
-    let all: Vec<Fields<'_>> = items(reply)?
-        .iter()
-        .map(Fields::of)
-        .collect::<Option<_>>()?;
-    let shared = shared_names(&all);
-    let group = decisions::group(&all, usize::MAX);
-    let is_meant = |member: &Fields<'_>| {
-        let name = member.text("name");
-        name.unwrap_or_default().starts_with(prefix)
-    };
-    let members: Vec<Fields<'_>> = all.into_iter().filter(is_meant).collect();
+    let mut members = Fields::list(reply)?;
+    let shared = shared_names(&members);
+    let group = decisions::group(&members, usize::MAX);
+    members.retain(|member| member.text("name").unwrap_or_default().starts_with(prefix));
     if members.is_empty() {
         return Some(ReplOutcome::missing("No such member."));
     }
@@ -165,7 +155,7 @@ pub fn members(reply: &Value, prefix: &str, now_ms: u64) -> Option<ReplOutcome> 
 }
 
 /// A line about a member whose clock differs from the members' time by a second or more.
-pub fn wrong_clock(fields: &Fields<'_>) -> Option<String> {
+pub fn wrong_clock(fields: &Fields) -> Option<String> {
     let ahead_ms: i64 = fields.text("clock_ahead_ms")?.parse().ok()?;
     let side = if ahead_ms < 0 { "behind" } else { "ahead" };
     (ahead_ms.unsigned_abs() >= 1_000).then(|| {
@@ -175,7 +165,7 @@ pub fn wrong_clock(fields: &Fields<'_>) -> Option<String> {
 }
 
 /// A line about a member whose disk takes no writes.
-pub fn bad_disk(fields: &Fields<'_>) -> Option<String> {
+pub fn bad_disk(fields: &Fields) -> Option<String> {
     let what = fields.text("bad_disk").filter(|what| !what.is_empty())?;
     let name = fields.cell("name");
     Some(format!(
@@ -185,7 +175,7 @@ pub fn bad_disk(fields: &Fields<'_>) -> Option<String> {
 }
 
 /// The names that several members have. Members that left do not count.
-fn shared_names(members: &[Fields<'_>]) -> BTreeSet<String> {
+fn shared_names(members: &[Fields]) -> BTreeSet<String> {
     let members = members
         .iter()
         .filter(|member| member.cell("state") != "left");
@@ -195,7 +185,7 @@ fn shared_names(members: &[Fields<'_>]) -> BTreeSet<String> {
 }
 
 /// A line about a member whose name is one of `shared`: commands need its id.
-fn shared_name(fields: &Fields<'_>, shared: &BTreeSet<String>) -> Option<String> {
+fn shared_name(fields: &Fields, shared: &BTreeSet<String>) -> Option<String> {
     let name = Some(fields.cell("name")).filter(|name| shared.contains(name))?;
     let (cluster, id) = (fields.cell("cluster"), fields.cell("id"));
     let is_member = fields.cell("state") != "left";
@@ -205,7 +195,7 @@ fn shared_name(fields: &Fields<'_>, shared: &BTreeSet<String>) -> Option<String>
 }
 
 /// The number of members, and how many are in each state.
-fn totals(members: &[Fields<'_>]) -> String {
+fn totals(members: &[Fields]) -> String {
     let mut states: Vec<(String, usize)> = Vec::new();
     for state in members.iter().map(|member| member.cell("state")) {
         match states.iter_mut().find(|(known, _)| *known == state) {
@@ -227,7 +217,7 @@ fn totals(members: &[Fields<'_>]) -> String {
 /// All fields of the node's status.
 pub fn status(reply: &Value) -> Option<ReplOutcome> {
     let rows = Fields::of(reply)?.0.into_iter().map(|(name, value)| {
-        let value = scalar(value).map_or("-".to_owned(), |value| text::line(&value));
+        let value = scalar(&value).map_or("-".to_owned(), |value| text::line(&value));
         // A list of times keeps its unit in its name.
         match name.strip_suffix("_ms").filter(|_| !value.contains('=')) {
             Some(name) => vec![text::line(name), duration(&value).unwrap_or(value)],
@@ -242,9 +232,9 @@ pub fn json(reply: &Value) -> Option<ReplOutcome> {
     let fields = Fields::of(reply)?.0.into_iter();
     let fields = fields.map(|(name, value)| {
         let value = match value {
-            Value::Integer(number) => (*number).into(),
-            Value::Boolean(yes) => (*yes).into(),
-            other => scalar(other).into(),
+            Value::Integer(number) => number.into(),
+            Value::Boolean(yes) => yes.into(),
+            other => scalar(&other).into(),
         };
         (name, value)
     });

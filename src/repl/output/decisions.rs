@@ -26,10 +26,7 @@ pub fn page(reply: &Value) -> Option<ReplOutcome> {
         };
         parts.push(OutputPart::Table(table(&members, columns)));
     }
-    let trouble = match &vacant {
-        Some(vacant) => trouble_of_partitions(&mode, vacant, usize::MAX),
-        None => trouble(&mode, fields.text("primary").is_some()),
-    };
+    let trouble = trouble(&mode, vacant, fields.text("primary"), usize::MAX);
     let lines = figures(&fields).into_iter().chain(trouble);
     let lines = lines.chain(rule(&mode).map(str::to_owned));
     parts.extend(lines.map(OutputPart::Text));
@@ -37,7 +34,7 @@ pub fn page(reply: &Value) -> Option<ReplOutcome> {
 }
 
 /// The line below the table; `None` without a group.
-fn figures(fields: &Fields<'_>) -> Option<String> {
+fn figures(fields: &Fields) -> Option<String> {
     let waiting = format!("Requests that wait here: {}.", fields.cell("waiting"));
     if let Some(groups) = fields.number("groups") {
         return Some(format!(
@@ -89,32 +86,34 @@ const UNDECIDED: &str = "pops, counters, conditional writes, streams, scripts an
 /// What to do about it under the rule `majority`.
 const BRING_BACK: &str = "Start or reconnect a majority of the voters, or if they are gone for good: decisions --recover";
 
-/// If a group has no primary: what fails, what still works, and what to do.
-pub fn trouble(mode: &str, has_primary: bool) -> Option<String> {
+/// If a group has no primary: what fails, what still works, and what to do. A sharded cluster tells
+/// which partitions are `vacant` (`3,7`), any other its `primary`.
+pub fn trouble(
+    mode: &str,
+    vacant: Option<String>,
+    primary: Option<String>,
+    shown_max: usize,
+) -> Option<String> {
     let remedy = match mode {
-        _ if has_primary => return None,
         "majority" => BRING_BACK,
+        _ if vacant.is_some() => {
+            "An owner takes over within seconds; if none can be reached, start one."
+        }
         "each-side" | "few-voters" => {
             "This side chooses one within seconds, unless none of its members can take writes."
         }
         _ => return None,
     };
-    Some(format!(
-        "It knows no primary: {UNDECIDED}. Plain reads and writes work. {remedy}"
-    ))
-}
-
-/// The same in a sharded cluster, where the partitions `vacant` (`3,7`) have none.
-pub fn trouble_of_partitions(mode: &str, vacant: &str, shown_max: usize) -> Option<String> {
-    let remedy = match mode {
-        "majority" => BRING_BACK,
-        _ => "An owner takes over within seconds; if none can be reached, start one.",
-    };
-    Some(format!(
-        "It knows no primary of {}: there {UNDECIDED}. Plain reads and writes work while an owner \
-         can be reached. {remedy}",
-        partitions(vacant, shown_max)?
-    ))
+    match vacant {
+        Some(vacant) => Some(format!(
+            "It knows no primary of {}: there {UNDECIDED}. Plain reads and writes work while an \
+             owner can be reached. {remedy}",
+            partitions(&vacant, shown_max)?
+        )),
+        None => primary.is_none().then(|| {
+            format!("It knows no primary: {UNDECIDED}. Plain reads and writes work. {remedy}")
+        }),
+    }
 }
 
 /// `2 partitions (3, 7)` for `3,7`; `None` for none.
@@ -137,11 +136,11 @@ fn listed(mut items: Vec<String>, shown_max: usize) -> String {
 
 /// The primaries, the voters, and who is behind, from the reply to `NETDB MEMBERS`; `None` without a
 /// group.
-pub fn group(members: &[Fields<'_>], shown_max: usize) -> Option<String> {
+pub fn group(members: &[Fields], shown_max: usize) -> Option<String> {
     one_group(members, shown_max).or_else(|| groups_of_partitions(members, shown_max))
 }
 
-fn one_group(members: &[Fields<'_>], shown_max: usize) -> Option<String> {
+fn one_group(members: &[Fields], shown_max: usize) -> Option<String> {
     let members = || members.iter().filter(|it| it.text("role").is_some());
     members().next()?;
     let primary = match members().find(|member| member.cell("role") == "primary") {
@@ -157,7 +156,7 @@ fn one_group(members: &[Fields<'_>], shown_max: usize) -> Option<String> {
     ))
 }
 
-fn groups_of_partitions(members: &[Fields<'_>], shown_max: usize) -> Option<String> {
+fn groups_of_partitions(members: &[Fields], shown_max: usize) -> Option<String> {
     let vacant = members.iter().find_map(|it| it.text("without_primary"))?;
     let vacant = partitions(&vacant, PARTITIONS_SHOWN_MAX);
     let vacant = vacant.map(|vacant| format!(" No primary: {vacant}."));
@@ -175,7 +174,7 @@ fn groups_of_partitions(members: &[Fields<'_>], shown_max: usize) -> Option<Stri
 }
 
 /// A member that is behind, or may be.
-fn behind(member: &Fields<'_>) -> Option<String> {
+fn behind(member: &Fields) -> Option<String> {
     let by = match member.number("behind_entries") {
         Some(0) => return None,
         Some(entries) => text::counted(entries, "decision"),

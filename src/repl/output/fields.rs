@@ -6,27 +6,24 @@ use super::layout::Rows;
 use super::text;
 
 /// The fields of a map, which RESP2 sends as an array of alternating names and values.
-pub struct Fields<'a>(pub Vec<(String, &'a Value)>);
+#[derive(Clone, Debug, PartialEq)]
+pub struct Fields(pub Vec<(String, Value)>);
 
-impl<'a> Fields<'a> {
+impl Fields {
     /// Reads a map; `None` if the value is not a map.
-    pub fn of(value: &'a Value) -> Option<Self> {
-        let pairs: Vec<(&Value, &Value)> = match value {
-            Value::Map(pairs) => pairs.iter().map(|(name, value)| (name, value)).collect(),
-            Value::Array(flat) => match flat.as_chunks() {
-                (pairs, []) => pairs.iter().map(|[name, value]| (name, value)).collect(),
-                _ => return None,
-            },
-            _ => return None,
-        };
-        let fields = pairs
-            .into_iter()
-            .map(|(name, value)| Some((scalar(name)?, value)));
+    pub fn of(value: &Value) -> Option<Self> {
+        let pairs = value.clone().into_pairs()?.into_iter();
+        let fields = pairs.map(|(name, value)| Some((scalar(&name)?, value)));
         fields.collect::<Option<_>>().map(Self)
     }
 
+    /// Reads a list of maps; `None` if an item is not a map.
+    pub fn list(value: &Value) -> Option<Vec<Self>> {
+        items(value)?.iter().map(Self::of).collect()
+    }
+
     /// The value of a field.
-    pub fn get(&self, name: &str) -> Option<&'a Value> {
+    pub fn get(&self, name: &str) -> Option<&Value> {
         let (_, value) = self.0.iter().find(|(known, _)| known == name)?;
         Some(value)
     }
@@ -54,16 +51,16 @@ impl<'a> Fields<'a> {
     }
 
     /// The maps in a list field; `None` if an item is not a map.
-    pub fn maps(&self, name: &str) -> Option<Vec<Fields<'a>>> {
-        items(self.get(name)?)?.iter().map(Fields::of).collect()
+    pub fn maps(&self, name: &str) -> Option<Vec<Self>> {
+        Self::list(self.get(name)?)
     }
 }
 
 /// A table with one row for each map and one column for each of these fields, below their names in
 /// capitals. The node that replied has "(me)" after its name.
-pub fn table(maps: &[Fields<'_>], fields: &[&str]) -> Rows {
+pub fn table(maps: &[Fields], fields: &[&str]) -> Rows {
     let heading = |field: &&str| field.to_uppercase().replace('_', " ");
-    let row = |map: &Fields<'_>| {
+    let row = |map: &Fields| {
         let cells = fields
             .iter()
             .map(|field| match *field == "name" && map.is("me") {

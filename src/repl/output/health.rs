@@ -3,10 +3,11 @@
 //! people over HTTP.
 
 use netdb_resp::Value;
+use serde::Serialize;
 
 use super::answer::{bad_disk, wrong_clock};
 use super::decisions::{MEMBERS_SHOWN_MAX, PARTITIONS_SHOWN_MAX};
-use super::fields::{Fields, items};
+use super::fields::Fields;
 use super::layout::OutputPart;
 use super::rebalancing::Rebalancing;
 use super::{decisions, regions, text, time};
@@ -27,10 +28,10 @@ const FULL_COPIES: &str =
     "Every member keeps all data, because scripts or transactions need that (netdb replicas).";
 
 /// The judgement about a node.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Serialize)]
 pub struct Health {
-    /// The name of the node.
-    pub name: String,
+    /// Whether all is well, in a few words.
+    pub verdict: String,
     /// One or two sentences for each problem, with what to do; the most urgent first.
     pub problems: Vec<String>,
     /// Whether every key is served.
@@ -46,7 +47,7 @@ pub struct Health {
 }
 
 /// The answer to one question about a node.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Serialize)]
 pub struct Finding {
     /// The answer in one sentence.
     pub text: String,
@@ -64,45 +65,33 @@ impl Finding {
 impl Health {
     /// Judges by the replies to `NETDB STATUS`, `MEMBERS` and `REBALANCE`; `None` if the first is not
     /// a status.
-    pub fn of(
-        status: &Value,
-        members: Option<&Value>,
-        change: Option<&Rebalancing>,
-        now_ms: u64,
-    ) -> Option<Self> {
-        let status = Fields::of(status)?;
-        let members = members.and_then(items).unwrap_or_default().iter();
-        let members: Vec<Fields<'_>> = members.filter_map(Fields::of).collect();
+    pub fn of(status: &Value, members: &Value, change: &Value, now_ms: u64) -> Option<Self> {
+        let (status, members) = (
+            Fields::of(status)?,
+            Fields::list(members).unwrap_or_default(),
+        );
+        let (name, problems) = (status.cell("name"), problems(&status, &members, now_ms));
         Some(Self {
-            name: status.cell("name"),
-            problems: problems(&status, &members, now_ms),
+            verdict: match problems.len() {
+                0 => format!("{name} is well."),
+                count => format!("{name} has {}:", text::counted(count as u64, "problem")),
+            },
+            problems,
             served: served(&status),
-            behind: behind(&status, &members, change),
+            behind: behind(
+                &status,
+                &members,
+                &Rebalancing::of(change).unwrap_or_default(),
+            ),
             decisions: who_decides(&status, &members),
             regions: regions::summary(&status),
             open: (status.cell("client_access") == "open").then_some(OPEN),
         })
     }
-
-    /// Whether all is well, in a few words.
-    pub fn verdict(&self) -> String {
-        let name = &self.name;
-        match self.problems.len() {
-            0 => format!("{name} is well."),
-            count => format!("{name} has {}:", text::counted(count as u64, "problem")),
-        }
-    }
 }
 
-/// The page, made of the same replies.
-pub fn page(
-    status: &Value,
-    members: Option<&Value>,
-    change: Option<&Rebalancing>,
-    now_ms: u64,
-) -> Option<ReplOutcome> {
-    let health = Health::of(status, members, change, now_ms)?;
-    let status = Fields::of(status)?;
+/// The judgement as a page, with some more of the `status` by which it was made.
+pub fn page(health: Health, status: &Fields) -> ReplOutcome {
     let shown = PROBLEMS_MAX - health.decisions.iter().chain(&health.regions).count();
     let more = health.problems.len().saturating_sub(shown);
     let more = (more > 0).then(|| format!("- and {more} more: members, status --all"));
@@ -122,18 +111,18 @@ pub fn page(
         None if is_needed => format!("{served} {FULL_COPIES}"),
         None => served.clone(),
     };
-    let lines = std::iter::once(health.verdict())
+    let lines = std::iter::once(health.verdict)
         .chain(problems)
         .chain(more)
         .chain([served, health.behind.text])
         .chain(health.regions)
         .chain(health.decisions)
         .chain([about]);
-    Some(ReplOutcome::page(lines.map(OutputPart::Text).collect()))
+    ReplOutcome::page(lines.map(OutputPart::Text).collect())
 }
 
 /// Whether every key is served.
-fn served(status: &Fields<'_>) -> Finding {
+fn served(status: &Fields) -> Finding {
     let number = |name| status.number(name).unwrap_or_default();
     let (all, degraded) = (number("partitions"), number("partitions_degraded"));
     match number("partitions_unserved") {
@@ -150,13 +139,12 @@ fn served(status: &Fields<'_>) -> Finding {
 }
 
 /// Whether anything is behind.
-fn behind(status: &Fields<'_>, members: &[Fields<'_>], change: Option<&Rebalancing>) -> Finding {
-    let to_move = change.map_or(0, |change| change.to_move);
-    let phase = change.map_or("", |change| change.phase.as_str());
+fn behind(status: &Fields, members: &[Fields], change: &Rebalancing) -> Finding {
+    let phase = change.phase.as_str();
     let parts = [
         ("to restore here", status.number("quarantined_partitions")),
         ("with newer writes to fetch", status.number("sync_backlog")),
-        ("to move between members (rebalance)", Some(to_move)),
+        ("to move between members (rebalance)", Some(change.to_move)),
     ];
     let parts = parts.into_iter().filter_map(|(what, count)| {
         let count = count.filter(|count| *count > 0)?;
@@ -177,7 +165,7 @@ fn behind(status: &Fields<'_>, members: &[Fields<'_>], change: Option<&Rebalanci
 }
 
 /// How far a member is behind, if it is, and whether it is alive.
-fn lag(member: &Fields<'_>) -> Option<(String, bool)> {
+fn lag(member: &Fields) -> Option<(String, bool)> {
     let count = |field, noun| {
         Some(text::counted(
             member.number(field).filter(|count| *count > 0)?,
@@ -192,7 +180,7 @@ fn lag(member: &Fields<'_>) -> Option<(String, bool)> {
 }
 
 /// The groups, if there are any, and the rule that holds.
-fn who_decides(status: &Fields<'_>, members: &[Fields<'_>]) -> Option<String> {
+fn who_decides(status: &Fields, members: &[Fields]) -> Option<String> {
     let rule = decisions::rule(&status.text("decisions_mode")?)?;
     Some(match decisions::group(members, MEMBERS_SHOWN_MAX) {
         Some(group) => format!("{group} {rule}"),
@@ -201,48 +189,52 @@ fn who_decides(status: &Fields<'_>, members: &[Fields<'_>]) -> Option<String> {
 }
 
 /// All problems, the most urgent first.
-fn problems(status: &Fields<'_>, members: &[Fields<'_>], now_ms: u64) -> Vec<String> {
-    let others = || members.iter().filter(|member| !member.is("me"));
-    let disk = disk(status);
-    let unserved = status.number("partitions_unserved") > Some(0);
-    let unserved = unserved
-        .then(|| "It reaches no owner of some keys. Start the members that are down.".to_owned());
-    let seeds = status
-        .text("seeds_missing")
-        .filter(|seeds| !seeds.is_empty());
-    let alone = seeds.map(|seeds| {
-        let seeds = text::line(&seeds);
-        format!("It has joined nobody: {seeds}. Start these nodes, or correct --seed.")
-    });
-    let absent = others().filter_map(|member| absent(member, now_ms));
-    let disks = others().filter_map(bad_disk);
-    let disks = disks.map(|line| format!("{line} Its own status says what to do."));
-    let clocks = members.iter().filter_map(wrong_clock);
-    let clocks = clocks.map(|line| format!("{line} Set it, best by NTP."));
-    let split = status.cell("clock_agreement") == "split";
-    let split =
-        split.then(|| "The clocks of the members differ. Set them, best by NTP.".to_owned());
+fn problems(status: &Fields, members: &[Fields], now_ms: u64) -> Vec<String> {
+    let mut all = Vec::from_iter(disk(status));
+    if status.number("storage_reads_failed") > Some(0) {
+        all.push("It could not read some of its data. Stop it, and run: netdb verify DIR".into());
+    }
+    if status.number("partitions_unserved") > Some(0) {
+        all.push("It reaches no owner of some keys. Start the members that are down.".into());
+    }
     let mode = status.cell("decisions_mode");
-    let undecided = match status.text("decisions_without_primary") {
-        Some(vacant) => decisions::trouble_of_partitions(&mode, &vacant, PARTITIONS_SHOWN_MAX),
-        None => decisions::trouble(&mode, status.text("decisions_primary").is_some()),
-    };
-    let damaged = (status.number("storage_reads_failed") > Some(0)).then(|| {
-        "It could not read some of its data. Stop it, and run: netdb verify DIR".to_owned()
-    });
-    let first = disk
-        .into_iter()
-        .chain(damaged)
-        .chain(unserved)
-        .chain(undecided);
-    let first = first
-        .chain(alone)
-        .chain(regions::troubles(status))
-        .chain(absent);
-    first.chain(disks).chain(clocks).chain(split).collect()
+    let (vacant, primary) = (
+        status.text("decisions_without_primary"),
+        status.text("decisions_primary"),
+    );
+    all.extend(decisions::trouble(
+        &mode,
+        vacant,
+        primary,
+        PARTITIONS_SHOWN_MAX,
+    ));
+    let seeds = status.cell("seeds_missing");
+    if seeds != "-" {
+        all.push(format!(
+            "It has joined nobody: {seeds}. Start these nodes, or correct --seed."
+        ));
+    }
+    all.extend(regions::troubles(status));
+    let others = || members.iter().filter(|member| !member.is("me"));
+    all.extend(others().filter_map(|member| absent(member, now_ms)));
+    all.extend(
+        others()
+            .filter_map(bad_disk)
+            .map(|line| line + " Its own status says what to do."),
+    );
+    all.extend(
+        members
+            .iter()
+            .filter_map(wrong_clock)
+            .map(|line| line + " Set it, best by NTP."),
+    );
+    if status.cell("clock_agreement") == "split" {
+        all.push("The clocks of the members differ. Set them, best by NTP.".into());
+    }
+    all
 }
 
-fn disk(status: &Fields<'_>) -> Option<String> {
+fn disk(status: &Fields) -> Option<String> {
     let line = match status.cell("disk").as_str() {
         "full" => "Its disk is full and takes no writes. Delete keys or free space.",
         "slow" => "Its disk does not keep up and takes no writes for now. Write less at once.",
@@ -259,7 +251,7 @@ fn disk(status: &Fields<'_>) -> Option<String> {
 }
 
 /// A member that is expected back.
-fn absent(member: &Fields<'_>, now_ms: u64) -> Option<String> {
+fn absent(member: &Fields, now_ms: u64) -> Option<String> {
     let (name, state) = (member.cell("name"), member.cell("state"));
     let since = time::ago(member.number("since_ms")?, now_ms);
     matches!(state.as_str(), "failed" | "stopped").then(|| {
@@ -298,7 +290,8 @@ mod tests {
 
     fn lines(status: &Value, members: Vec<Value>) -> Vec<String> {
         let members = Value::Array(members);
-        let page = page(status, Some(&members), None, NOW_MS).unwrap();
+        let health = Health::of(status, &members, &Value::Null, NOW_MS).unwrap();
+        let page = page(health, &Fields::of(status).unwrap());
         page.text.lines().map(str::to_owned).collect()
     }
 

@@ -7,7 +7,7 @@ use super::layout::{self, OutputPart, Rows};
 use super::{text, time};
 
 /// The progress of a change of members.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct Rebalancing {
     /// The phase of the node that replied.
     pub phase: String,
@@ -27,28 +27,8 @@ pub struct Rebalancing {
     pub node: String,
     /// The table of members. Its last column has remarks.
     pub members: Rows,
-    /// The moves that are not finished.
-    pub waits_for: Vec<PendingMove>,
-}
-
-/// A member that needs a copy before the node can drop its own, and has not confirmed it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct PendingMove {
-    name: String,
-    state: String,
-    since_ms: u64,
-    partitions: u64,
-}
-
-impl PendingMove {
-    fn of(fields: &Fields<'_>) -> Option<Self> {
-        Some(Self {
-            name: fields.cell("name"),
-            state: fields.cell("state"),
-            since_ms: fields.number("since_ms")?,
-            partitions: fields.number("partitions")?,
-        })
-    }
+    /// The members that need a copy before the node can drop its own, and have not confirmed it.
+    pub waits_for: Vec<Fields>,
 }
 
 /// Whether a member in that state continues by itself.
@@ -73,27 +53,24 @@ impl Rebalancing {
             node: node(&fields)?,
             members: members(&fields.maps("members")?),
             // Nodes of earlier versions do not report this.
-            waits_for: (fields.maps("waits_for").unwrap_or_default().iter())
-                .filter_map(PendingMove::of)
-                .collect(),
+            waits_for: fields.maps("waits_for").unwrap_or_default(),
         })
     }
 
     /// The unreachable members that the node waits for, each with a line that says since when, and
     /// what to do.
     pub fn blockers(&self, now_ms: u64) -> Vec<(String, String)> {
-        let away = self.waits_for.iter().filter(|wait| !is_there(&wait.state));
-        away.map(|wait| {
-            let PendingMove { name, state, .. } = wait;
+        let blockers = self.waits_for.iter().filter_map(|wait| {
+            let (name, state) = (wait.cell("name"), wait.cell("state"));
             let line = format!(
                 "Waits for {name} to take {}: {state} {}. Start it again, or if it is gone for \
                  good: netdb remove {name}",
-                text::counted(wait.partitions, "partition"),
-                time::ago(wait.since_ms, now_ms),
+                text::counted(wait.number("partitions")?, "partition"),
+                time::ago(wait.number("since_ms")?, now_ms),
             );
-            (name.clone(), line)
-        })
-        .collect()
+            (!is_there(&state)).then_some((name, line))
+        });
+        blockers.collect()
     }
 
     /// One line with a bar; `bytes_per_s` is the speed, if known.
@@ -145,7 +122,7 @@ impl Rebalancing {
 }
 
 /// The progress of the node that replied.
-fn node(fields: &Fields<'_>) -> Option<String> {
+fn node(fields: &Fields) -> Option<String> {
     let number = |name| fields.number(name);
     let (to_fetch, fetched) = (number("to_fetch")?, number("fetched")?);
     let (to_give_up, given_up) = (number("to_give_up")?, number("given_up")?);
@@ -175,7 +152,7 @@ fn node(fields: &Fields<'_>) -> Option<String> {
 }
 
 /// The table of members.
-fn members(members: &[Fields<'_>]) -> Rows {
+fn members(members: &[Fields]) -> Rows {
     let columns = [
         "name", "phase", "state", "owns", "will_own", "to_move", "moved", "bytes", "",
     ];

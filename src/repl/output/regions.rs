@@ -25,7 +25,7 @@ pub fn page(reply: &Value) -> Option<ReplOutcome> {
 }
 
 /// The home, the voters and the lags in one line; `None` without regions.
-pub fn summary(status: &Fields<'_>) -> Option<String> {
+pub fn summary(status: &Fields) -> Option<String> {
     let voters = match status.text("regions_voters")?.as_str() {
         "home" => "which has all voters",
         _ => "with voters spread over the regions",
@@ -44,7 +44,7 @@ pub fn summary(status: &Fields<'_>) -> Option<String> {
 }
 
 /// What needs a person, and what to do.
-pub fn troubles(status: &Fields<'_>) -> impl Iterator<Item = String> + use<> {
+pub fn troubles(status: &Fields) -> impl Iterator<Item = String> + use<> {
     let names = |field| Some(text::line(&status.text(field)?).replace(',', ", "));
     let absent = names("regions_absent")
         .map(|names| format!("Regions out of reach: {names}. They catch up when they return."));
