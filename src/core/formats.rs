@@ -52,31 +52,16 @@ pub const ROSTER: Format = only("roster of a node", 1);
 /// The owner of a data directory: `identity`.
 pub const IDENTITY: Format = only("identity of a node", 1);
 
-/// The output of `netdb backup`.
+/// The output of `netdb backup`. The formats differ only in the content that they may have, and in
+/// the key placement.
 pub const BACKUP: Format = Format {
-    newest: BACKUP_USERS_SLOTS,
-    ..only("backup", 1)
+    oldest: 1,
+    newest: BACKUP_SLOTS,
+    ..only("backup", 6)
 };
 
-/// The format of a backup that has lists, sorted sets, streams, fields that expire, functions or
-/// numbered databases.
-pub const BACKUP_ORDERED: u64 = 2;
-
-/// The format of a backup whose keys are placed by slots, and of no other.
-pub const BACKUP_SLOTS: u64 = 3;
-
-/// The format of a backup with a [row that 0.1 cannot store](crate::object::is_later_row),
-/// unless its keys are placed by slots.
-pub const BACKUP_LARGE: u64 = 4;
-
-/// The same if they are.
-pub const BACKUP_LARGE_SLOTS: u64 = 5;
-
-/// The format of a backup with users, unless its keys are placed by slots.
-pub const BACKUP_USERS: u64 = 6;
-
-/// The same if they are.
-pub const BACKUP_USERS_SLOTS: u64 = 7;
+/// The format that is written if keys are placed by slots. Formats 3 and 5 have slots too.
+pub const BACKUP_SLOTS: u64 = 7;
 
 /// The payloads of `DUMP` that are not in the format of Redis.
 pub const DUMP: Format = only("payload of DUMP", 1);

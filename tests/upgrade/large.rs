@@ -10,8 +10,8 @@ use netdb_resp::Value;
 use super::arriving::unpack;
 use crate::support::{Cluster, Node, finish, netdb};
 
-/// Each key placement with the format that its directory gets, and that of its backup.
-const PLACEMENTS: [(&str, u8, u8); 2] = [("hash", 12, 4), ("slots", 13, 5)];
+/// Each key placement with the format that its directory gets, and that of a new backup.
+const PLACEMENTS: [(&str, u8, u8); 2] = [("hash", 12, 6), ("slots", 13, 7)];
 
 /// A directory, with a backup of it inside.
 fn sample(placement: &str) -> String {
@@ -72,7 +72,7 @@ fn the_directories_open() {
 }
 
 #[test]
-fn the_first_long_name_raises_the_format_of_a_backup() {
+fn a_backup_with_long_names_is_restored_and_taken_again() {
     for (placement, of_directory, of_backup) in PLACEMENTS {
         let (cluster, sample) = (Cluster::new(), unpack(&sample(placement)));
         let mut node = node(&cluster, placement);

@@ -95,9 +95,6 @@ async fn take(
     progress.clear();
     target.write(&writer.libraries(&libraries).map_err(unusable)?)?;
     target.write(&writer.users(&users).map_err(unusable)?)?;
-    if let Some(first) = writer.raised_format() {
-        target.replace_start(&first)?;
-    }
     let length = writer.length();
     let (last, totals) = writer.finish().map_err(unusable)?;
     target.write(&last)?;

@@ -2,7 +2,7 @@
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, IsTerminal, Seek, SeekFrom, Write};
-use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use crate::cli::failure::ExitError;
@@ -95,15 +95,6 @@ impl Target {
     /// If the disk is full or fails.
     pub fn write(&mut self, bytes: &[u8]) -> Result<(), ExitError> {
         let written = self.file.write_all(bytes);
-        written.map_err(|error| broken(&self.temporary, &error))
-    }
-
-    /// Overwrites the first bytes of the file.
-    ///
-    /// # Errors
-    /// If the disk fails.
-    pub fn replace_start(&mut self, bytes: &[u8]) -> Result<(), ExitError> {
-        let written = self.file.write_all_at(bytes, 0);
         written.map_err(|error| broken(&self.temporary, &error))
     }
 

@@ -6,8 +6,6 @@
 //! concurrent versions the earliest place counts: replicas with equal rows show the same order.
 
 use super::name::{CollectionKind, Name};
-use super::size::is_large_row;
-use super::state::Row;
 use super::versions::{Version, Versions};
 use crate::clock::Hlc;
 
@@ -19,11 +17,6 @@ pub const IN_ORDER_MAX: usize = 512;
 pub fn is_field_or_member(row: &[u8]) -> bool {
     (CollectionKind::Hash.is_of(row) || CollectionKind::Set.is_of(row))
         && Name::collection_of(row).is_some()
-}
-
-/// Whether release 0.1 cannot store a row: it is large, or says when its element was added.
-pub fn is_later_row(name: &[u8], row: &Row) -> bool {
-    is_large_row(name, row) || row.versions.name_an_addition()
 }
 
 impl Versions {

@@ -36,7 +36,7 @@ pub use bits::{BitAction, BitField, BitOverflow, BitStep};
 pub use counter::{Amendment, Current};
 pub use database::{DATABASES, DatabaseOrder, Namespace, SharedOrder, user_key};
 pub use expiry::{Expiry, Lapse};
-pub use insertion::{IN_ORDER_MAX, is_field_or_member, is_later_row};
+pub use insertion::{IN_ORDER_MAX, is_field_or_member};
 pub use name::{
     BEHIND_ENDS, BEHIND_OTHERS, CollectionKind, Name, before_hash, behind_elements,
     borrowed_value_row, element_row, element_row_bytes, end_row, is_field, key_of, shared_key_of,

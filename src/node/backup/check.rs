@@ -4,18 +4,14 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use netdb_core::clock::DotSet;
-use netdb_core::formats::{
-    BACKUP_LARGE, BACKUP_LARGE_SLOTS, BACKUP_ORDERED, BACKUP_SLOTS, BACKUP_USERS,
-    BACKUP_USERS_SLOTS,
-};
-use netdb_core::object::{CollectionKind, DatabaseOrder, Namespace, is_large_name, is_later_row};
+use netdb_core::object::is_large_name;
 use netdb_core::placement::{Keyspace, PartitionId};
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::error::Flaw;
 use super::frame::Header;
-use super::limits::{FRAME_BYTES_MAX, LIBRARIES_MAX, USERS_MAX};
-use super::number::{FieldReader, put_number};
+use super::limits::FRAME_BYTES_MAX;
+use super::number::{check_end, put_number, take_bytes, take_count, take_number};
 use super::payload::decode_rows;
 use super::tail::decode_tail;
 
@@ -49,24 +45,13 @@ impl BackupSize {
         }
         out
     }
-
-    fn decode(body: &[u8]) -> Result<Self, Flaw> {
-        let mut fields = FieldReader::new(body);
-        let totals = Self {
-            partitions: fields.number()?,
-            rows: fields.number()?,
-            versions: fields.number()?,
-            bytes: fields.number()?,
-        };
-        fields.end()?;
-        Ok(totals)
-    }
 }
 
 /// Checks a backup piece by piece.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Checker {
-    keyspace: Keyspace,
+    /// `None` before the header.
+    keyspace: Option<Keyspace>,
     /// The current partition; the number of partitions if all have ended.
     partition: u16,
     /// The keys and dots of the current partition so far.
@@ -77,29 +62,15 @@ pub(super) struct Checker {
     /// The bytes of the current partition so far.
     bytes: u64,
     totals: BackupSize,
-    has_libraries: bool,
-    has_users: bool,
-    /// Whether any row so far belongs to a list, a sorted set or a namespace with a prefix, or is
-    /// a field that expires, or the databases are swapped, or there are libraries.
-    needs_format_2: bool,
-    /// Whether e69b8ac0 cannot store any of the rows so far.
-    has_later_row: bool,
+    /// The names of the frames of texts so far.
+    texts: Vec<&'static str>,
 }
 
 impl Checker {
     pub(super) fn new(header: &Header) -> Self {
         Self {
-            keyspace: header.keyspace(),
-            partition: 0,
-            keys: BTreeSet::new(),
-            large_keys: BTreeSet::new(),
-            dots: DotSet::new(),
-            bytes: 0,
-            totals: BackupSize::default(),
-            has_libraries: false,
-            has_users: false,
-            has_later_row: false,
-            needs_format_2: header.databases != DatabaseOrder::default(),
+            keyspace: Some(header.keyspace()),
+            ..Self::default()
         }
     }
 
@@ -110,20 +81,17 @@ impl Checker {
 
     /// The partition to which the next piece must belong; `None` if all have ended.
     pub(super) fn next_partition(&self) -> Option<u16> {
-        (self.partition < self.keyspace.partitions).then_some(self.partition)
+        (self.partition < self.keyspace?.partitions).then_some(self.partition)
     }
 
     pub(super) fn rows(&mut self, partition: u16, payload: &[u8]) -> Result<(), Flaw> {
-        self.check_order(partition)?;
+        let keyspace = self.check_order(partition)?;
         for (key, row) in decode_rows(payload)? {
-            let belongs = self.keyspace.partition_of_row(&key);
+            let belongs = keyspace.partition_of_row(&key);
             if belongs != PartitionId(partition) {
                 return Err(Flaw::ForeignKey(belongs.0));
             }
-            self.needs_format_2 |= CollectionKind::ordered_of(&key).is_some()
-                || Namespace::of_row(&key) != Namespace::PLAIN
-                || row.is_expiring_field(&key);
-            self.has_later_row |= is_later_row(&key, &row);
+
             let is_new = match is_large_name(&key) {
                 true => self.large_keys.insert(xxh3_128(&key)),
                 false => self.keys.insert(key.to_vec()),
@@ -169,40 +137,41 @@ impl Checker {
         self.bytes = 0;
     }
 
-    /// Returns the texts of the libraries, which come once, after the last partition.
-    pub(super) fn libraries(&mut self, body: &Bytes) -> Result<Vec<Bytes>, Flaw> {
-        if self.has_libraries || self.next_partition().is_some() {
-            return Err(self.out_of_order("libraries".to_owned()));
+    /// The texts in a frame, which comes once, after the last partition. `all` and `one` name them.
+    pub(super) fn texts(
+        &mut self,
+        body: &Bytes,
+        all: &'static str,
+        one: &'static str,
+        most: usize,
+    ) -> Result<Vec<Bytes>, Flaw> {
+        if self.texts.contains(&all) || self.next_partition().is_some() {
+            return Err(self.out_of_order(all.to_owned()));
         }
-        (self.has_libraries, self.needs_format_2) = (true, true);
-        texts(body, ("libraries", "library"), LIBRARIES_MAX)
+        self.texts.push(all);
+        let (mut fields, mut texts) = (&body[..], Vec::new());
+        for _ in 0..take_count(&mut fields, all, most, 1)? {
+            texts.push(body.slice_ref(take_bytes(&mut fields, one, FRAME_BYTES_MAX)?));
+        }
+        check_end(fields).map(|()| texts)
     }
 
-    /// The same for the lines of the users.
-    pub(super) fn users(&mut self, body: &Bytes) -> Result<Vec<Bytes>, Flaw> {
-        if std::mem::replace(&mut self.has_users, true) || self.next_partition().is_some() {
-            return Err(self.out_of_order("users".to_owned()));
-        }
-        texts(body, ("users", "user"), USERS_MAX)
-    }
-
-    pub(super) fn finish(&self, trailer: &[u8]) -> Result<(), Flaw> {
+    pub(super) fn finish(&self, mut trailer: &[u8]) -> Result<(), Flaw> {
         if self.next_partition().is_some() {
             return Err(self.out_of_order("end of the backup".to_owned()));
         }
-        let declared = BackupSize::decode(trailer)?;
-        let pairs = self.totals.fields().into_iter().zip(declared.fields());
-        for ((what, found), (_, declared)) in pairs {
-            same(what, found, declared)?;
+        for (what, found) in self.totals.fields() {
+            same(what, found, take_number(&mut trailer)?)?;
         }
-        Ok(())
+        check_end(trailer)
     }
 
-    fn check_order(&self, partition: u16) -> Result<(), Flaw> {
-        match self.next_partition() == Some(partition) {
-            true => Ok(()),
-            false => Err(self.out_of_order(format!("partition {partition}"))),
-        }
+    /// The keyspace of the backup, if a piece of `partition` is due.
+    fn check_order(&self, partition: u16) -> Result<Keyspace, Flaw> {
+        let keyspace = self
+            .keyspace
+            .filter(|_| self.next_partition() == Some(partition));
+        keyspace.ok_or_else(|| self.out_of_order(format!("partition {partition}")))
     }
 
     fn out_of_order(&self, found: String) -> Flaw {
@@ -211,18 +180,6 @@ impl Checker {
             None => "end of the backup".to_owned(),
         };
         Flaw::OutOfOrder { found, expected }
-    }
-
-    /// The format that the rows so far need, in a file that began with the format `begun`.
-    pub(super) fn needed_format(&self, begun: u64) -> u64 {
-        match (self.has_later_row, begun) {
-            (_, BACKUP_SLOTS) if self.has_users => BACKUP_USERS_SLOTS,
-            _ if self.has_users => BACKUP_USERS,
-            (true, BACKUP_SLOTS) => BACKUP_LARGE_SLOTS,
-            (true, _) => BACKUP_LARGE,
-            (false, _) if self.needs_format_2 => BACKUP_ORDERED,
-            (false, begun) => begun,
-        }
     }
 }
 
@@ -235,16 +192,4 @@ fn same(what: &'static str, found: u64, declared: u64) -> Result<(), Flaw> {
             declared,
         }),
     }
-}
-
-fn texts(
-    body: &Bytes,
-    (all, one): (&'static str, &'static str),
-    most: usize,
-) -> Result<Vec<Bytes>, Flaw> {
-    let (mut fields, mut texts) = (FieldReader::new(body), Vec::new());
-    for _ in 0..fields.count(all, most, 1)? {
-        texts.push(body.slice_ref(fields.bytes(one, FRAME_BYTES_MAX)?));
-    }
-    fields.end().map(|()| texts)
 }

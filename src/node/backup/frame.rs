@@ -1,12 +1,13 @@
 //! Frames of a backup file, and the contents of its header and trailer.
 
-use netdb_core::formats::{BACKUP, BACKUP_LARGE_SLOTS, BACKUP_SLOTS, BACKUP_USERS_SLOTS};
+use bytes::{Buf, BufMut};
+use netdb_core::formats::{BACKUP, BACKUP_SLOTS};
 use netdb_core::object::DatabaseOrder;
 use netdb_core::placement::{KeyPlacement, Keyspace};
 
 use super::error::{Damage, Flaw};
-use super::limits::{FRAME_BYTES_MAX, TEXT_BYTES_MAX};
-use super::number::{FieldReader, put_bytes};
+use super::limits::TEXT_BYTES_MAX;
+use super::number::{check_end, put_bytes, take_bytes};
 
 /// The first bytes of every backup. The line end reveals a transfer in text mode, which changes it.
 pub(super) const MAGIC: &[u8] = b"netdb backup\r\n";
@@ -68,29 +69,6 @@ impl Position {
     }
 }
 
-/// Appends a frame for `position` and returns its checksum.
-pub(super) fn put_frame(
-    out: &mut Vec<u8>,
-    position: &Position,
-    kind: FrameKind,
-    body: [&[u8]; 2],
-) -> Result<u32, Flaw> {
-    let length = body[0].len().saturating_add(body[1].len());
-    let declared = u32::try_from(length).map_err(|_| Flaw::FrameTooLong(length))?;
-    if length > FRAME_BYTES_MAX {
-        return Err(Flaw::FrameTooLong(length));
-    }
-    let start = out.len();
-    out.reserve(PREFIX_BYTES + length + CHECKSUM_BYTES);
-    out.push(kind as u8);
-    out.extend_from_slice(&declared.to_le_bytes());
-    out.extend_from_slice(body[0]);
-    out.extend_from_slice(body[1]);
-    let checksum = checksum(position, out.get(start..).unwrap_or_default());
-    out.extend_from_slice(&checksum.to_le_bytes());
-    Ok(checksum)
-}
-
 /// The checksum of the frame at `position`.
 pub(super) fn checksum(position: &Position, frame: &[u8]) -> u32 {
     let place = crc32c::crc32c(&position.salt.to_le_bytes());
@@ -140,9 +118,9 @@ impl Header {
         for text in [&self.cluster, &self.node, &self.program] {
             put_bytes(&mut out, text.as_bytes());
         }
-        out.extend_from_slice(&self.partitions.to_le_bytes());
+        out.put_u16_le(self.partitions);
         for word in [self.hash_seed, self.taken_ms, self.keys] {
-            out.extend_from_slice(&word.to_le_bytes());
+            out.put_u64_le(word);
         }
         if self.key_placement == KeyPlacement::Slots {
             out.push(BY_SLOTS);
@@ -153,38 +131,32 @@ impl Header {
         out
     }
 
-    pub(super) fn decode(body: &[u8], format: u64) -> Result<Self, Flaw> {
-        let mut fields = FieldReader::new(body);
+    pub(super) fn decode(mut body: &[u8], format: u64) -> Result<Self, Flaw> {
+        let fields = &mut body;
         let mut text = || {
-            let bytes = fields.bytes("name", TEXT_BYTES_MAX)?;
-            let text = std::str::from_utf8(bytes).map_err(|_| Flaw::Text)?;
-            Ok::<_, Flaw>(text.to_owned())
+            let bytes = take_bytes(fields, "name", TEXT_BYTES_MAX)?;
+            String::from_utf8(bytes.to_vec()).map_err(|_| Flaw::Text)
         };
-        let (cluster, node, program) = (text()?, text()?, text()?);
         let header = Self {
-            cluster,
-            node,
-            program,
-            partitions: fields.u16()?,
-            hash_seed: fields.u64()?,
-            taken_ms: fields.u64()?,
-            keys: fields.u64()?,
+            cluster: text()?,
+            node: text()?,
+            program: text()?,
+            partitions: fields.try_get_u16_le()?,
+            hash_seed: fields.try_get_u64_le()?,
+            taken_ms: fields.try_get_u64_le()?,
+            keys: fields.try_get_u64_le()?,
             key_placement: match format {
-                BACKUP_SLOTS | BACKUP_LARGE_SLOTS | BACKUP_USERS_SLOTS
-                    if fields.u8()? == BY_SLOTS =>
-                {
-                    KeyPlacement::Slots
-                }
-                BACKUP_SLOTS | BACKUP_LARGE_SLOTS | BACKUP_USERS_SLOTS => return Err(Flaw::Number),
-                _ => KeyPlacement::Hash,
+                1 | 2 | 4 | 6 => KeyPlacement::Hash,
+                _ if fields.try_get_u8()? == BY_SLOTS => KeyPlacement::Slots,
+                _ => return Err(Flaw::Number),
             },
-            databases: match fields.is_over() {
+            databases: match fields.is_empty() {
                 true => DatabaseOrder::default(),
-                false => DatabaseOrder::parse(fields.bytes("order", TEXT_BYTES_MAX)?)
+                false => DatabaseOrder::parse(take_bytes(fields, "order", TEXT_BYTES_MAX)?)
                     .ok_or(Flaw::Number)?,
             },
         };
-        fields.end()?;
+        check_end(fields)?;
         match header.partitions {
             0 => Err(Flaw::Number),
             _ => Ok(header),

@@ -40,8 +40,8 @@
 //! #        = a number, 7 bits per byte, lowest first, the top bit says that more follow
 //! ```
 //!
-//! Versions 4 and 5 are versions 2 and 3 with [later rows](netdb_core::object::is_later_row).
-//! Versions 6 and 7 are versions 4 and 5 with users.
+//! Versions 4 and 5 are versions 2 and 3 with long names or values, or with the order of elements.
+//! Versions 6 and 7 are versions 4 and 5 with users. Only these two are written.
 //!
 //! Everything else is little endian. A frame's checksum is CRC-32C over the header's checksum, the
 //! frame's number in the file, and the preceding bytes of the frame. So a missing, moved or foreign
@@ -51,7 +51,7 @@
 //! counts in a frame against its remaining bytes and the limits of clock and object. Any change
 //! of the meaning of a byte raises the version.
 //!
-//! [`BackupWriter`] and [`BackupReader`] do the same checks: a written backup can always be read.
+//! [`BackupWriter`] gives each frame to a [`BackupReader`]: a written backup can always be read.
 
 mod check;
 mod error;
@@ -73,9 +73,10 @@ pub use error::{Damage, Flaw};
 pub use frame::Header;
 pub use limits::{FRAME_BYTES_MAX, TEXT_BYTES_MAX};
 pub use netdb_core::object::DatabaseOrder;
+pub use netdb_store::RestoreEnd as Tail;
 pub use payload::{decode_rows, encode_rows};
 pub use ranges::Ranges;
 pub use reader::{BackupPart, BackupReader};
 pub use regroup::Regrouping;
-pub use tail::{Tail, decode_tail, encode_tail};
+pub use tail::{decode_tail, encode_tail};
 pub use writer::BackupWriter;

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use bytes::Bytes;
+use bytes::{Buf, BufMut, Bytes};
 use netdb_core::clock::{
     ACTORS_MAX, ActorId, COUNTER_MAX, ClockError, Dot, Hlc, NodeId, VersionVector,
 };
@@ -15,7 +15,9 @@ use netdb_core::object::{
 };
 
 use super::error::Flaw;
-use super::number::{FieldReader, put_bytes, put_count, put_number};
+use super::number::{
+    check_end, put_bytes, put_count, put_number, take_bytes, take_count, take_number,
+};
 
 /// Maximum number of rows in one piece. A piece is cut after about 256 KiB, so real pieces have far
 /// fewer. It limits how much memory a piece with only short rows makes the reader allocate.
@@ -47,31 +49,32 @@ pub fn encode_rows(rows: &[(Bytes, Row)]) -> Vec<u8> {
         put_actor(&mut out, *actor);
     }
     // The table has every actor of the rows.
-    let index = |actor: ActorId| table.get(&actor).copied().unwrap_or_default();
+    let put_dot = |out: &mut Vec<u8>, dot: Dot| {
+        put_number(out, table.get(&dot.actor).copied().unwrap_or_default());
+        put_number(out, dot.n);
+    };
     put_count(&mut out, rows.len());
     for (key, row) in rows {
         put_bytes(&mut out, key);
         put_count(&mut out, row.versions.len());
         for (dot, version) in row.versions.iter() {
-            put_number(&mut out, index(dot.actor));
-            put_number(&mut out, dot.n);
-            out.extend_from_slice(&version.hlc.0.to_le_bytes());
+            put_dot(&mut out, dot);
+            out.put_u64_le(version.hlc.0);
             out.push(flags(key, version));
             if let Some(at_ms) = version.expire_at_ms {
                 put_number(&mut out, at_ms);
             }
             if let Some(added) = version.added {
-                out.extend_from_slice(&added.0.to_le_bytes());
+                out.put_u64_le(added.0);
             }
             put_bytes(&mut out, &version.value);
             if let Some(part) = &version.part {
-                put_part(&mut out, part, index);
+                put_part(&mut out, part, put_dot);
             }
         }
         put_count(&mut out, row.residual.len());
         for (actor, n) in row.residual.iter() {
-            put_number(&mut out, index(actor));
-            put_number(&mut out, n);
+            put_dot(&mut out, Dot { actor, n });
         }
     }
     out
@@ -81,52 +84,52 @@ pub fn encode_rows(rows: &[(Bytes, Row)]) -> Vec<u8> {
 ///
 /// # Errors
 /// If the bytes are invalid.
-pub fn decode_rows(bytes: &[u8]) -> Result<Vec<(Bytes, Row)>, Flaw> {
+pub fn decode_rows(mut bytes: &[u8]) -> Result<Vec<(Bytes, Row)>, Flaw> {
     const ACTOR_BYTES: usize = 16;
     const ROW_BYTES_MIN: usize = 5;
-    let mut fields = FieldReader::new(bytes);
-    let count = fields.count("actors", ACTORS_MAX, ACTOR_BYTES)?;
+    let fields = &mut bytes;
+    let count = take_count(fields, "actors", ACTORS_MAX, ACTOR_BYTES)?;
     let mut actors = Vec::with_capacity(count);
     for _ in 0..count {
-        actors.push(actor(&mut fields)?);
+        actors.push(actor(fields)?);
     }
     if !actors.is_sorted_by(|left, right| left < right) {
         return Err(Flaw::Order("actors"));
     }
-    let count = fields.count("rows", ROWS_MAX, ROW_BYTES_MIN)?;
+    let count = take_count(fields, "rows", ROWS_MAX, ROW_BYTES_MIN)?;
     let mut rows = Vec::with_capacity(count);
     let mut entries = ENTRIES_MAX;
     for _ in 0..count {
-        let key = fields.bytes("key", ROW_NAME_BYTES_MAX)?;
-        let versions = versions(&mut fields, &actors, &mut entries)?;
-        let residual = residual(&mut fields, &actors, &mut entries)?;
+        let key = take_bytes(fields, "key", ROW_NAME_BYTES_MAX)?;
+        let versions = versions(fields, &actors, &mut entries)?;
+        let residual = residual(fields, &actors, &mut entries)?;
         if versions.is_empty() && residual.is_empty() {
             return Err(Flaw::EmptyRow);
         }
         rows.push((Bytes::copy_from_slice(key), Row { versions, residual }));
     }
-    fields.end()?;
+    check_end(fields)?;
     Ok(rows)
 }
 
-fn versions(
-    fields: &mut FieldReader<'_>,
-    actors: &[ActorId],
-    entries: &mut usize,
-) -> Result<Versions, Flaw> {
+fn versions(fields: &mut &[u8], actors: &[ActorId], entries: &mut usize) -> Result<Versions, Flaw> {
     const VERSION_BYTES_MIN: usize = 12;
     let limit = SIBLINGS_MERGED_MAX.min(*entries);
-    let count = fields.count("versions", limit, VERSION_BYTES_MIN)?;
+    let count = take_count(fields, "versions", limit, VERSION_BYTES_MIN)?;
     *entries -= count;
     let mut versions = Vec::with_capacity(count);
     for _ in 0..count {
         let dot = dot(fields, actors)?;
-        let hlc = Hlc(fields.u64()?);
-        let flags = fields.u8()?;
-        let expire_at_ms = (flags & ENDS != 0).then(|| fields.number()).transpose()?;
+        let hlc = Hlc(fields.try_get_u64_le()?);
+        let flags = fields.try_get_u8()?;
+        let expire_at_ms = (flags & ENDS != 0)
+            .then(|| take_number(fields))
+            .transpose()?;
         let has_added = flags & (ADDED | ORDERED) == ADDED;
-        let added = has_added.then(|| fields.u64().map(Hlc)).transpose()?;
-        let value = Bytes::copy_from_slice(fields.bytes("value", VALUE_BYTES_CEILING)?);
+        let added = has_added
+            .then(|| fields.try_get_u64_le().map(Hlc))
+            .transpose()?;
+        let value = Bytes::copy_from_slice(take_bytes(fields, "value", VALUE_BYTES_CEILING)?);
         let part = match flags & ORDERED {
             0 => part(fields, actors, flags & !ADDED)?,
             _ => ordered_part(fields, actors, flags & !ORDERED, entries)?,
@@ -152,8 +155,7 @@ const EPOCH: u8 = 8;
 const COUNTER_ENDS: u8 = 16;
 const END: u8 = 32;
 
-/// The version belongs to a list or a sorted set. Earlier releases refuse this flag, also when their
-/// `netdb backup` asks a node of this release.
+/// The version belongs to a list or a sorted set.
 const ORDERED: u8 = 64;
 const CLAIM: u8 = 128;
 
@@ -180,39 +182,33 @@ fn flags(key: &[u8], version: &Version) -> u8 {
         | flag(COUNTER_ENDS, counter_ends)
 }
 
-fn put_part(out: &mut Vec<u8>, part: &VersionKind, index: impl Fn(ActorId) -> u64) {
+fn put_part(out: &mut Vec<u8>, part: &VersionKind, put_dot: impl Fn(&mut Vec<u8>, Dot)) {
     if let Some(epoch) = part.epoch() {
-        put_number(out, index(epoch.actor));
-        put_number(out, epoch.n);
+        put_dot(out, epoch);
     }
     if let Some(at_ms) = part.ends_at_ms() {
         put_number(out, at_ms);
     }
     match part {
         VersionKind::Base { .. } => {}
-        VersionKind::Sum { sum, .. } => out.extend_from_slice(&sum.units().to_le_bytes()),
+        VersionKind::Sum { sum, .. } => out.put_i128_le(sum.units()),
         VersionKind::End { gone_before_ms, .. } => put_number(out, *gone_before_ms),
         VersionKind::Increase { sum, beside, .. } => {
-            out.extend_from_slice(&sum.get().to_le_bytes());
-            out.extend_from_slice(&beside.get().to_le_bytes());
+            out.put_f64_le(sum.get());
+            out.put_f64_le(beside.get());
         }
         VersionKind::Claim { ticket, of } => {
-            out.extend_from_slice(&ticket.node.0.to_le_bytes());
-            out.extend_from_slice(&ticket.number.to_le_bytes());
+            out.put_u64_le(ticket.node.0);
+            out.put_u64_le(ticket.number);
             put_count(out, of.len());
             for dot in of {
-                put_number(out, index(dot.actor));
-                put_number(out, dot.n);
+                put_dot(out, *dot);
             }
         }
     }
 }
 
-fn part(
-    fields: &mut FieldReader<'_>,
-    actors: &[ActorId],
-    flags: u8,
-) -> Result<Option<VersionKind>, Flaw> {
+fn part(fields: &mut &[u8], actors: &[ActorId], flags: u8) -> Result<Option<VersionKind>, Flaw> {
     let kind = flags & (BASE | SUM | END);
     let all = ENDS | BASE | SUM | EPOCH | COUNTER_ENDS | END;
     if kind == 0 && flags & !ENDS == 0 {
@@ -223,29 +219,28 @@ fn part(
     }
     let epoch = (flags & EPOCH != 0).then(|| dot(fields, actors));
     let epoch = epoch.transpose()?;
-    let ends_at_ms = (flags & COUNTER_ENDS != 0).then(|| fields.number());
+    let ends_at_ms = (flags & COUNTER_ENDS != 0).then(|| take_number(fields));
     let ends_at_ms = ends_at_ms.transpose()?;
     if kind == BASE {
         return Ok(Some(VersionKind::Base { epoch, ends_at_ms }));
     }
     if kind == END {
-        let gone_before_ms = fields.number()?;
+        let gone_before_ms = take_number(fields)?;
         return Ok(Some(VersionKind::End {
             gone_before_ms,
             ends_at_ms,
         }));
     }
-    let (low, high) = (fields.u64()?, fields.u64()?);
-    let units = (u128::from(high) << 64 | u128::from(low)).cast_signed();
+
     Ok(Some(VersionKind::Sum {
         epoch,
-        sum: Decimal::of_units(units),
+        sum: Decimal::of_units(fields.try_get_i128_le()?),
         ends_at_ms,
     }))
 }
 
 fn ordered_part(
-    fields: &mut FieldReader<'_>,
+    fields: &mut &[u8],
     actors: &[ActorId],
     flags: u8,
     entries: &mut usize,
@@ -254,10 +249,15 @@ fn ordered_part(
         0 => Ok(None),
         CLAIM => {
             let ticket = Ticket {
-                node: NodeId(fields.u64()?),
-                number: fields.u64()?,
+                node: NodeId(fields.try_get_u64_le()?),
+                number: fields.try_get_u64_le()?,
             };
-            let count = fields.count("claimed versions", SIBLINGS_MERGED_MAX.min(*entries), 2)?;
+            let count = take_count(
+                fields,
+                "claimed versions",
+                SIBLINGS_MERGED_MAX.min(*entries),
+                2,
+            )?;
             *entries -= count;
             let of = (0..count)
                 .map(|_| dot(fields, actors))
@@ -268,7 +268,7 @@ fn ordered_part(
             let epoch = (flags & EPOCH != 0)
                 .then(|| dot(fields, actors))
                 .transpose()?;
-            let mut score = || Score::new(f64::from_bits(fields.u64()?)).ok_or(Flaw::Number);
+            let mut score = || Score::new(fields.try_get_f64_le()?).ok_or(Flaw::Number);
             let (sum, beside) = (score()?, score()?);
             Ok(Some(VersionKind::Increase { epoch, sum, beside }))
         }
@@ -277,11 +277,11 @@ fn ordered_part(
 }
 
 fn residual(
-    fields: &mut FieldReader<'_>,
+    fields: &mut &[u8],
     actors: &[ActorId],
     entries: &mut usize,
 ) -> Result<VersionVector, Flaw> {
-    let count = fields.count("context entries", ACTORS_MAX.min(*entries), 2)?;
+    let count = take_count(fields, "context entries", ACTORS_MAX.min(*entries), 2)?;
     *entries -= count;
     let mut vector = VersionVector::new();
     for _ in 0..count {
@@ -294,12 +294,12 @@ fn residual(
     Ok(vector)
 }
 
-fn dot(fields: &mut FieldReader<'_>, actors: &[ActorId]) -> Result<Dot, Flaw> {
-    let index = fields.number()?;
+fn dot(fields: &mut &[u8], actors: &[ActorId]) -> Result<Dot, Flaw> {
+    let index = take_number(fields)?;
     let place = usize::try_from(index).ok();
     let actor = place.and_then(|place| actors.get(place));
     let actor = *actor.ok_or(Flaw::NoActor(index))?;
-    let n = fields.number()?;
+    let n = take_number(fields)?;
     match (1..=COUNTER_MAX).contains(&n) {
         true => Ok(Dot { actor, n }),
         false => Err(ClockError::Counter.into()),
@@ -307,13 +307,13 @@ fn dot(fields: &mut FieldReader<'_>, actors: &[ActorId]) -> Result<Dot, Flaw> {
 }
 
 pub(super) fn put_actor(out: &mut Vec<u8>, actor: ActorId) {
-    out.extend_from_slice(&actor.node.0.to_le_bytes());
-    out.extend_from_slice(&actor.incarnation.to_le_bytes());
+    out.put_u64_le(actor.node.0);
+    out.put_u64_le(actor.incarnation);
 }
 
-pub(super) fn actor(fields: &mut FieldReader<'_>) -> Result<ActorId, Flaw> {
+pub(super) fn actor(fields: &mut &[u8]) -> Result<ActorId, Flaw> {
     Ok(ActorId {
-        node: NodeId(fields.u64()?),
-        incarnation: fields.u64()?,
+        node: NodeId(fields.try_get_u64_le()?),
+        incarnation: fields.try_get_u64_le()?,
     })
 }

@@ -6,8 +6,7 @@ use netdb_core::formats::BACKUP;
 use super::check::{BackupSize, Checker};
 use super::error::{Damage, Flaw};
 use super::frame::{CHECKSUM_BYTES, FrameKind, Header, MAGIC, PREFIX_BYTES, Position, checksum};
-use super::limits::FRAME_BYTES_MAX;
-use super::number::FieldReader;
+use super::limits::{FRAME_BYTES_MAX, LIBRARIES_MAX, USERS_MAX};
 
 /// A checked part of a backup.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -40,13 +39,14 @@ pub enum BackupPart {
 /// only the keys and dots of one partition in memory.
 #[derive(Debug, Default)]
 pub struct BackupReader {
-    /// `None` before the header.
-    checker: Option<Checker>,
+    /// Has no partitions before the header.
+    checker: Checker,
     /// The position of the next frame. The bytes before it have been removed from the buffer.
     position: Position,
-    /// The number at the beginning of the file.
-    format: u64,
-    begun: bool,
+    /// The position at which the current partition begins.
+    partition_start: Position,
+    /// The number at the beginning of the file, once that has been read.
+    format: Option<u64>,
     ended: bool,
 }
 
@@ -56,7 +56,7 @@ impl BackupReader {
     /// # Errors
     /// The error and its position. The reader cannot be used any more.
     pub fn next(&mut self, buffer: &mut BytesMut) -> Result<Option<BackupPart>, Damage> {
-        let mut partition = self.checker.as_ref().and_then(Checker::next_partition);
+        let mut partition = self.checker.next_partition();
         let read = self.read(buffer, &mut partition);
         read.map_err(|flaw| self.position.damage(partition, flaw))
     }
@@ -66,26 +66,30 @@ impl BackupReader {
     /// # Errors
     /// If the backup is incomplete, or bytes follow it.
     pub fn finish(&self, rest: &[u8]) -> Result<(), Damage> {
-        if self.ended && rest.is_empty() {
-            return Ok(());
-        }
-        let flaw = match self.begun || may_begin(rest) {
+        let flaw = match self.format {
+            _ if self.ended && rest.is_empty() => return Ok(()),
             _ if self.ended => Flaw::Trailing,
-            true => Flaw::Truncated,
-            false => Flaw::NotABackup,
+            None if !may_begin(rest) => Flaw::NotABackup,
+            _ => Flaw::Truncated,
         };
-        let partition = self.checker.as_ref().and_then(Checker::next_partition);
-        let mut damage = self.position.damage(partition, flaw);
+        let mut damage = self.position.damage(self.checker.next_partition(), flaw);
         damage.at += rest.len() as u64;
         Err(damage)
     }
 
     /// The totals of all complete partitions.
     pub fn totals(&self) -> BackupSize {
-        self.checker
-            .as_ref()
-            .map(Checker::totals)
-            .unwrap_or_default()
+        self.checker.totals()
+    }
+
+    pub(super) fn position(&self) -> &Position {
+        &self.position
+    }
+
+    /// Goes back to the beginning of the incomplete partition.
+    pub(super) fn restart(&mut self) {
+        self.checker.restart();
+        self.position = self.partition_start;
     }
 
     fn read(
@@ -93,111 +97,101 @@ impl BackupReader {
         buffer: &mut BytesMut,
         about: &mut Option<u16>,
     ) -> Result<Option<BackupPart>, Flaw> {
-        if self.ended {
-            return match buffer.is_empty() {
-                true => Ok(None),
-                false => Err(Flaw::Trailing),
-            };
+        if self.ended && !buffer.is_empty() {
+            return Err(Flaw::Trailing);
         }
-        if !self.begun && !self.read_preamble(buffer)? {
-            return Ok(None);
+        if self.format.is_none() {
+            self.format = self.read_preamble(buffer)?;
         }
-        let Some(length) = frame_length(buffer)? else {
+        let (Some(format), &[kind, a, b, c, d, ..]) = (self.format, &buffer[..]) else {
             return Ok(None);
         };
+        let (kind, length) = (
+            FrameKind::of(kind)?,
+            u32::from_le_bytes([a, b, c, d]) as usize,
+        );
+        if length > FRAME_BYTES_MAX {
+            return Err(Flaw::FrameTooLong(length));
+        }
         let whole = PREFIX_BYTES + length + CHECKSUM_BYTES;
         if buffer.len() < whole {
             return Ok(None);
         }
-        let (frame, stored) = buffer.split_at(PREFIX_BYTES + length);
-        let stored = FieldReader::new(stored).u32()?;
-        if checksum(&self.position, frame) != stored {
+        // The frame has its own length here, so it is passed on without a copy.
+        let frame = buffer.split_to(PREFIX_BYTES + length).freeze();
+        let stored = buffer.get_u32_le();
+        if checksum(&self.position, &frame) != stored {
             return Err(Flaw::Checksum);
         }
-        let kind = FrameKind::of(buffer[0])?;
-        // The frame has its own length here, so it is passed on without a copy.
-        let frame = buffer.split_to(whole).freeze();
-        let body = frame.slice(PREFIX_BYTES..PREFIX_BYTES + length);
-        let part = self.part(kind, body, stored, about)?;
+        let mut body = frame.slice(PREFIX_BYTES..);
+        let part = match (kind, self.position.frame) {
+            (FrameKind::Header, 0) => {
+                let header = Header::decode(&body, format)?;
+                self.position.salt = stored;
+                self.checker = Checker::new(&header);
+                BackupPart::Header(header)
+            }
+            (_, 0) => return Err(out_of_order(kind, "header")),
+            (FrameKind::Header, _) => return Err(out_of_order(kind, "piece")),
+            (FrameKind::Rows, _) => {
+                let partition = *about.insert(body.try_get_u16_le()?);
+                self.checker.rows(partition, &body)?;
+                BackupPart::Rows {
+                    partition,
+                    payload: body,
+                }
+            }
+            (FrameKind::End, _) => {
+                let partition = *about.insert(body.try_get_u16_le()?);
+                self.checker.end(partition, &body)?;
+                BackupPart::End {
+                    partition,
+                    payload: body,
+                }
+            }
+            (FrameKind::Libraries, _) => BackupPart::Libraries(self.checker.texts(
+                &body,
+                "libraries",
+                "library",
+                LIBRARIES_MAX,
+            )?),
+            (FrameKind::Users, _) => {
+                BackupPart::Users(self.checker.texts(&body, "users", "user", USERS_MAX)?)
+            }
+            (FrameKind::Trailer, _) => {
+                self.checker.finish(&body)?;
+                self.ended = true;
+                BackupPart::Trailer(self.totals())
+            }
+        };
         self.position.at += whole as u64;
         self.position.frame += 1;
+        if kind != FrameKind::Rows {
+            self.partition_start = self.position;
+        }
         Ok(Some(part))
     }
 
-    /// Removes the bytes before the first frame. Returns `false` if more are needed.
-    fn read_preamble(&mut self, buffer: &mut BytesMut) -> Result<bool, Flaw> {
+    /// Removes the bytes before the first frame, and returns the format; `None` if more are needed.
+    fn read_preamble(&mut self, buffer: &mut BytesMut) -> Result<Option<u64>, Flaw> {
+        const PREAMBLE_BYTES: usize = MAGIC.len() + size_of::<u16>();
         if !may_begin(buffer) {
             return Err(Flaw::NotABackup);
         }
-        const PREAMBLE_BYTES: usize = MAGIC.len() + size_of::<u16>();
         if buffer.len() < PREAMBLE_BYTES {
-            return Ok(false);
+            return Ok(None);
         }
         buffer.advance(MAGIC.len());
-        self.format = u64::from(buffer.get_u16_le());
-        BACKUP.check(self.format)?;
+        let format = buffer.get_u16_le().into();
+        BACKUP.check(format)?;
         self.position.at += PREAMBLE_BYTES as u64;
-        self.begun = true;
-        Ok(true)
-    }
-
-    fn part(
-        &mut self,
-        kind: FrameKind,
-        body: Bytes,
-        stored: u32,
-        about: &mut Option<u16>,
-    ) -> Result<BackupPart, Flaw> {
-        let Some(checker) = &mut self.checker else {
-            if kind != FrameKind::Header {
-                return Err(out_of_order(kind, "header"));
-            }
-            let header = Header::decode(&body, self.format)?;
-            self.position.salt = stored;
-            self.checker = Some(Checker::new(&header));
-            return Ok(BackupPart::Header(header));
-        };
-        match kind {
-            FrameKind::Header => Err(out_of_order(kind, "piece")),
-            FrameKind::Rows | FrameKind::End => {
-                let partition = FieldReader::new(&body).u16()?;
-                *about = Some(partition);
-                let payload = body.slice(size_of::<u16>()..);
-                if kind == FrameKind::Rows {
-                    checker.rows(partition, &payload)?;
-                    return Ok(BackupPart::Rows { partition, payload });
-                }
-                checker.end(partition, &payload)?;
-                Ok(BackupPart::End { partition, payload })
-            }
-            FrameKind::Libraries => checker.libraries(&body).map(BackupPart::Libraries),
-            FrameKind::Users => checker.users(&body).map(BackupPart::Users),
-            FrameKind::Trailer => {
-                checker.finish(&body)?;
-                self.ended = true;
-                Ok(BackupPart::Trailer(checker.totals()))
-            }
-        }
+        Ok(Some(format))
     }
 }
 
 /// Whether `bytes` match the start of a backup, as far as they go.
 fn may_begin(bytes: &[u8]) -> bool {
     MAGIC.starts_with(bytes.get(..MAGIC.len()).unwrap_or(bytes))
-}
-
-/// The length of the first frame in `buffer`, within the limit; `None` before it has arrived.
-fn frame_length(buffer: &[u8]) -> Result<Option<usize>, Flaw> {
-    let Some(prefix) = buffer.first_chunk::<PREFIX_BYTES>() else {
-        return Ok(None);
-    };
-    let mut fields = FieldReader::new(prefix);
-    FrameKind::of(fields.u8()?)?;
-    let length = usize::try_from(fields.u32()?).unwrap_or(usize::MAX);
-    match length > FRAME_BYTES_MAX {
-        true => Err(Flaw::FrameTooLong(length)),
-        false => Ok(Some(length)),
-    }
 }
 
 fn out_of_order(kind: FrameKind, expected: &str) -> Flaw {

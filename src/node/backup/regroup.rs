@@ -14,10 +14,11 @@ use netdb_core::object::{Row, VersionKind};
 use netdb_core::placement::{KeyPlacement, Keyspace};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
+use super::Tail;
 use super::error::Flaw;
 use super::frame::Header;
 use super::payload::{decode_rows, encode_rows};
-use super::tail::{Tail, encode_tail};
+use super::tail::encode_tail;
 
 /// Most bytes of rows that wait in memory, in all partitions together.
 const WAITING_BYTES_MAX: usize = 64 * 1024 * 1024;

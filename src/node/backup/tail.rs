@@ -2,22 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use bytes::Buf;
 use netdb_core::clock::{ACTORS_MAX, COUNTER_MAX, Clock, ClockError, Entry, RUNS_MAX, RunSet};
 
+use super::Tail;
 use super::error::Flaw;
-use super::number::{FieldReader, put_count, put_number};
+use super::number::{check_end, put_count, put_number, take_count, take_number};
 use super::payload::{actor, put_actor};
-
-/// The last piece of a partition: its counts and its clock.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Tail {
-    /// Number of rows of the partition.
-    pub rows: u64,
-    /// Number of versions of the partition.
-    pub versions: u64,
-    /// The clock of the partition, from the snapshot of its rows.
-    pub clock: Clock,
-}
 
 /// Encodes the last piece of a partition.
 pub fn encode_tail(tail: &Tail) -> Vec<u8> {
@@ -44,16 +35,16 @@ pub fn encode_tail(tail: &Tail) -> Vec<u8> {
 ///
 /// # Errors
 /// If the bytes are invalid.
-pub fn decode_tail(bytes: &[u8]) -> Result<Tail, Flaw> {
+pub fn decode_tail(mut bytes: &[u8]) -> Result<Tail, Flaw> {
     const ENTRY_BYTES_MIN: usize = 19;
-    let mut fields = FieldReader::new(bytes);
-    let (rows, versions) = (fields.number()?, fields.number()?);
-    let count = fields.count("actors", ACTORS_MAX, ENTRY_BYTES_MIN)?;
+    let fields = &mut bytes;
+    let (rows, versions) = (take_number(fields)?, take_number(fields)?);
+    let count = take_count(fields, "actors", ACTORS_MAX, ENTRY_BYTES_MIN)?;
     let mut entries = BTreeMap::new();
     let mut runs_left = RUNS_MAX;
     for _ in 0..count {
-        let actor = actor(&mut fields)?;
-        let entry = entry(&mut fields, &mut runs_left)?;
+        let actor = actor(fields)?;
+        let entry = entry(fields, &mut runs_left)?;
         let ascends = entries
             .last_key_value()
             .is_none_or(|(last, _)| *last < actor);
@@ -62,7 +53,7 @@ pub fn decode_tail(bytes: &[u8]) -> Result<Tail, Flaw> {
         }
         entries.insert(actor, entry);
     }
-    fields.end()?;
+    check_end(fields)?;
     Ok(Tail {
         rows,
         versions,
@@ -70,22 +61,22 @@ pub fn decode_tail(bytes: &[u8]) -> Result<Tail, Flaw> {
     })
 }
 
-fn entry(fields: &mut FieldReader<'_>, runs_left: &mut usize) -> Result<Entry, Flaw> {
-    let base = fields.number()?;
+fn entry(fields: &mut &[u8], runs_left: &mut usize) -> Result<Entry, Flaw> {
+    let base = take_number(fields)?;
     if base > COUNTER_MAX {
         return Err(ClockError::Counter.into());
     }
-    let closed = match fields.u8()? {
+    let closed = match fields.try_get_u8()? {
         0 => false,
         1 => true,
         _ => return Err(Flaw::Number),
     };
-    let count = fields.count("runs", *runs_left, 2)?;
+    let count = take_count(fields, "runs", *runs_left, 2)?;
     *runs_left -= count;
     let mut runs = RunSet::new();
     let mut before = base;
     for _ in 0..count {
-        let (gap, more) = (fields.number()?, fields.number()?);
+        let (gap, more) = (take_number(fields)?, take_number(fields)?);
         let start = before.checked_add(gap).ok_or(ClockError::Counter)?;
         let last = start.checked_add(more).ok_or(ClockError::Counter)?;
         if last > COUNTER_MAX {

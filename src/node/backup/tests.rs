@@ -131,16 +131,16 @@ fn a_file_cut_off_anywhere_before_its_first_rows_is_found() {
 }
 
 #[test]
-fn libraries_come_once_after_the_partitions_and_raise_the_format() {
+fn libraries_come_once_after_the_partitions() {
     let (mut writer, mut bytes) = BackupWriter::begin(&header()).unwrap();
     let texts = vec!["one".into(), "two".into()];
     for id in 0..PARTITIONS {
         assert!(writer.libraries(&texts).is_err());
         bytes.extend(writer.end(id, &encode_tail(&partition(id, &[]).1)).unwrap());
     }
-    assert!(writer.libraries(&[]).unwrap().is_empty() && writer.raised_format().is_none());
+    assert!(writer.libraries(&[]).unwrap().is_empty());
     bytes.extend(writer.libraries(&texts).unwrap());
-    assert!(writer.libraries(&texts).is_err() && writer.raised_format().is_some());
+    assert!(writer.libraries(&texts).is_err());
     bytes.extend(writer.finish().unwrap().0);
     assert!(
         read(&bytes, 7)
@@ -189,6 +189,11 @@ proptest! {
         let (mut bytes, ends) = some_file();
         let at = at.index(bytes.len());
         bytes[at] ^= 1 << bit;
+        // No checksum covers the number of the format. Under an earlier one the file means the same.
+        if at == frame::MAGIC.len() && matches!(bytes[at], 2 | 4) {
+            prop_assert_eq!(read(&bytes, 7).unwrap(), read(&some_file().0, 7).unwrap());
+            return Ok(());
+        }
         let damage = refused(&bytes);
         // The error names the damaged frame, or the next one if a length was damaged.
         let frame = ends.iter().position(|end| at < *end).unwrap();

@@ -1,22 +1,18 @@
 //! Writes a backup: takes pieces and returns the bytes of the file.
 
-use bytes::Bytes;
+use bytes::{BufMut, Bytes};
 
-use super::check::{BackupSize, Checker};
-use super::error::{Damage, Flaw};
-use super::frame::{FrameKind, Header, MAGIC, Position, put_frame};
+use super::check::BackupSize;
+use super::error::Damage;
+use super::frame::{FrameKind, Header, MAGIC, checksum};
 use super::number::{put_bytes, put_count};
+use super::reader::BackupReader;
 
-/// Writes pieces to a file in the order in which a node sends them, with the same checks as the
-/// reader.
-#[derive(Debug)]
+/// Writes pieces to a file in the order in which a node sends them.
+#[derive(Debug, Default)]
 pub struct BackupWriter {
-    checker: Checker,
-    position: Position,
-    /// The position at which the current partition begins.
-    begins: Position,
-    /// The format number that the file begins with.
-    format: u64,
+    /// Reads all that is written. So it checks each frame, and knows where the next one goes.
+    reader: BackupReader,
 }
 
 impl BackupWriter {
@@ -25,20 +21,10 @@ impl BackupWriter {
     /// # Errors
     /// If a name in the header is too long.
     pub fn begin(header: &Header) -> Result<(Self, Vec<u8>), Damage> {
-        let mut writer = Self {
-            checker: Checker::new(header),
-            position: Position::default(),
-            begins: Position::default(),
-            format: header.format(),
-        };
-        let body = header.encode();
-        let mut out = MAGIC.to_vec();
-        out.extend_from_slice(&(writer.format as u16).to_le_bytes());
-        let readable = Header::decode(&body, writer.format).map(drop);
-        let salt = readable.and_then(|()| writer.frame(&mut out, FrameKind::Header, [&body, &[]]));
-        writer.position.salt = salt.map_err(|flaw| writer.position.damage(None, flaw))?;
-        writer.position.at = out.len() as u64;
-        writer.begins = writer.position;
+        let (mut writer, mut out) = (Self::default(), MAGIC.to_vec());
+        out.put_u16_le(header.format() as u16);
+        writer.reader.next(&mut out[..].into())?;
+        out.extend(writer.frame(FrameKind::Header, &[], &header.encode())?);
         Ok((writer, out))
     }
 
@@ -47,8 +33,7 @@ impl BackupWriter {
     /// # Errors
     /// If the payload is invalid.
     pub fn rows(&mut self, partition: u16, payload: &[u8]) -> Result<Vec<u8>, Damage> {
-        let checked = self.checker.rows(partition, payload);
-        self.piece(FrameKind::Rows, Some(partition), payload, checked)
+        self.frame(FrameKind::Rows, &partition.to_le_bytes(), payload)
     }
 
     /// Writes the end of `partition`.
@@ -56,10 +41,7 @@ impl BackupWriter {
     /// # Errors
     /// If the payload is invalid or does not match the rows.
     pub fn end(&mut self, partition: u16, payload: &[u8]) -> Result<Vec<u8>, Damage> {
-        let checked = self.checker.end(partition, payload);
-        let written = self.piece(FrameKind::End, Some(partition), payload, checked)?;
-        self.begins = self.position;
-        Ok(written)
+        self.frame(FrameKind::End, &partition.to_le_bytes(), payload)
     }
 
     /// Writes the texts of the libraries of functions; nothing if there are none.
@@ -70,9 +52,36 @@ impl BackupWriter {
         self.texts(FrameKind::Libraries, texts)
     }
 
-    /// The same for the lines of the users.
+    /// Writes the lines of the users; nothing if there are none.
+    ///
+    /// # Errors
+    /// If partitions are missing, or the lines do not fit a frame.
     pub fn users(&mut self, lines: &[Bytes]) -> Result<Vec<u8>, Damage> {
         self.texts(FrameKind::Users, lines)
+    }
+
+    /// The length of the file so far, in bytes.
+    pub fn length(&self) -> u64 {
+        self.reader.position().at
+    }
+
+    /// Restarts the incomplete partition with another source: forgets its pieces. Returns the
+    /// length to which the file must be truncated.
+    pub fn restart(&mut self) -> u64 {
+        self.reader.restart();
+        self.length()
+    }
+
+    /// Writes the end of the backup and returns its totals.
+    ///
+    /// # Errors
+    /// If partitions are missing.
+    pub fn finish(mut self) -> Result<(Vec<u8>, BackupSize), Damage> {
+        let totals = self.reader.totals();
+        Ok((
+            self.frame(FrameKind::Trailer, &[], &totals.encode())?,
+            totals,
+        ))
     }
 
     fn texts(&mut self, kind: FrameKind, texts: &[Bytes]) -> Result<Vec<u8>, Damage> {
@@ -82,65 +91,16 @@ impl BackupWriter {
         let mut body = Vec::new();
         put_count(&mut body, texts.len());
         texts.iter().for_each(|text| put_bytes(&mut body, text));
-        let body = Bytes::from(body);
-        let checked = match kind {
-            FrameKind::Users => self.checker.users(&body),
-            _ => self.checker.libraries(&body),
-        };
-        self.piece(kind, None, &body, checked.map(drop))
+        self.frame(kind, &[], &body)
     }
 
-    /// The bytes that must replace the first ones of the file, if its rows need a later format than
-    /// the one that it began with.
-    pub fn raised_format(&self) -> Option<Vec<u8>> {
-        let needed = self.checker.needed_format(self.format);
-        (needed > self.format).then(|| [MAGIC, &(needed as u16).to_le_bytes()].concat())
-    }
-
-    /// The length of the file so far, in bytes.
-    pub fn length(&self) -> u64 {
-        self.position.at
-    }
-
-    /// Restarts the incomplete partition with another source: forgets its pieces. Returns the
-    /// length to which the file must be truncated.
-    pub fn restart(&mut self) -> u64 {
-        self.checker.restart();
-        self.position = self.begins;
-        self.position.at
-    }
-
-    /// Writes the end of the backup and returns its totals.
-    ///
-    /// # Errors
-    /// If partitions are missing.
-    pub fn finish(mut self) -> Result<(Vec<u8>, BackupSize), Damage> {
-        let totals = self.checker.totals();
-        let body = totals.encode();
-        let checked = self.checker.finish(&body);
-        let out = self.piece(FrameKind::Trailer, None, &body, checked)?;
-        Ok((out, totals))
-    }
-
-    fn piece(
-        &mut self,
-        kind: FrameKind,
-        partition: Option<u16>,
-        payload: &[u8],
-        checked: Result<(), Flaw>,
-    ) -> Result<Vec<u8>, Damage> {
-        let mut out = Vec::new();
-        let number = partition.map(u16::to_le_bytes);
-        let body = [number.as_slice().as_flattened(), payload];
-        let put = checked.and_then(|()| self.frame(&mut out, kind, body));
-        put.map_err(|flaw| self.position.damage(partition, flaw))?;
-        self.position.at += out.len() as u64;
+    /// A frame whose body is `head` and `payload`.
+    fn frame(&mut self, kind: FrameKind, head: &[u8], payload: &[u8]) -> Result<Vec<u8>, Damage> {
+        // The reader refuses a length that is too large.
+        let length = u32::try_from(head.len() + payload.len()).unwrap_or(u32::MAX);
+        let mut out = [&[kind as u8][..], &length.to_le_bytes(), head, payload].concat();
+        out.put_u32_le(checksum(self.reader.position(), &out));
+        self.reader.next(&mut out[..].into())?;
         Ok(out)
-    }
-
-    fn frame(&mut self, out: &mut Vec<u8>, kind: FrameKind, body: [&[u8]; 2]) -> Result<u32, Flaw> {
-        let checksum = put_frame(out, &self.position, kind, body)?;
-        self.position.frame += 1;
-        Ok(checksum)
     }
 }

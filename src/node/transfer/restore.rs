@@ -237,9 +237,11 @@ impl Transfers {
         let rows = decode_rows(payload).map_err(|flaw| malformed(partition, &flaw))?;
 
         let restore = staged(restoring, id)?;
-        let mut shard = self.copies.known(id).map(|shard| shard.lock());
-        let here = shard.as_mut().and_then(|s| s.partitions.get_mut(&id));
-        let here = here.ok_or(TransferError::NoPartition(partition))?;
+        let mut shard = self.copies.shard_of(id).lock();
+        let here = shard
+            .partitions
+            .get_mut(&id)
+            .ok_or(TransferError::NoPartition(partition))?;
         let done = here.stage_restore(restore, rows);
         done.map_err(|refusal| TransferError::Refused { partition, refusal })?;
         Ok(TransferReply::Ready)
@@ -253,13 +255,9 @@ impl Transfers {
         payload: &Bytes,
     ) -> Result<(), TransferError> {
         let id = self.taken(view, partition)?;
-        let tail = decode_tail(payload).map_err(|flaw| malformed(partition, &flaw))?;
+        let end = decode_tail(payload).map_err(|flaw| malformed(partition, &flaw))?;
         staged(restoring, id)?;
-        let end = RestoreEnd {
-            clock: tail.clock,
-            rows: tail.rows,
-            versions: tail.versions,
-        };
+
         restoring.ending = Some((id, Some(end)));
         Ok(())
     }

@@ -141,7 +141,7 @@ fn a_backup_carries_the_data_over_to_the_other_placement() {
     assert!(
         fs::read(file("slots"))
             .unwrap()
-            .starts_with(b"netdb backup\r\n\x03\0")
+            .starts_with(b"netdb backup\r\n\x07\0")
     );
     transfer("restore", &back.nodes[0], &file("slots"));
     assert_same(&back.nodes[0]);
