@@ -57,7 +57,7 @@ pub use cluster::member::replacement::member_named;
 pub use cluster::member::rules::ReplicasError;
 pub use cluster::progress::Progress;
 pub use cluster::regions::RegionError;
-pub use collections::streams::{GroupImage, StreamImage, is_stream_element};
+pub use collections::streams::{is_stream_element, put_stream_elements, stream_parts};
 pub use coordinator::Coordinator;
 pub use coordinator::batch::ShardBatch;
 pub use coordinator::wait::Holder;

@@ -87,10 +87,6 @@ impl Dump {
         self.bytes.put_slice(value);
     }
 
-    pub(super) fn is_of(&self, kind: CollectionKind) -> bool {
-        self.bytes.get(1) == Some(&DataType::of(Some(kind)).payload_tag)
-    }
-
     /// Adds an element.
     pub(super) fn put_element(&mut self, element: &[u8], value: &[u8]) {
         self.put_word(element);
@@ -163,11 +159,18 @@ impl Payload {
     }
 
     /// Its elements with their values, up to the first malformed one.
-    pub(super) fn elements(&self) -> Elements<'_> {
-        Elements {
-            rest: &self.body,
-            has_values: DataType::of(self.kind).has_values,
-        }
+    pub(super) fn elements(&self) -> impl Iterator<Item = Result<(&[u8], &[u8]), PayloadError>> {
+        let (mut rest, has_values) = (&self.body[..], DataType::of(self.kind).has_values);
+        std::iter::from_fn(move || {
+            let mut input = Some(std::mem::take(&mut rest)).filter(|rest| !rest.is_empty())?;
+            let mut next = || {
+                let element = word(&mut input)?;
+                let value = if has_values { word(&mut input)? } else { &[] };
+                rest = input;
+                Ok((element, value))
+            };
+            Some(next())
+        })
     }
 }
 
@@ -181,41 +184,12 @@ pub(super) fn split_timed(value: &[u8]) -> Result<(&[u8], SetExpiry), PayloadErr
     }
 }
 
-/// The elements of a payload.
-#[derive(Debug)]
-pub(super) struct Elements<'a> {
-    rest: &'a [u8],
-    has_values: bool,
-}
-
-impl<'a> Elements<'a> {
-    fn word(&mut self) -> Option<&'a [u8]> {
-        let length = usize::try_from(self.rest.try_get_u32_le().ok()?).ok()?;
-        self.rest.split_off(..length)
-    }
-
-    fn element(&mut self) -> Option<(&'a [u8], &'a [u8])> {
-        let element = self.word()?;
-        match self.has_values {
-            true => Some((element, self.word()?)),
-            false => Some((element, &[])),
-        }
-    }
-}
-
-impl<'a> Iterator for Elements<'a> {
-    type Item = Result<(&'a [u8], &'a [u8]), PayloadError>;
-
-    fn next(&mut self) -> Option<Self::Item> {
-        if self.rest.is_empty() {
-            return None;
-        }
-        let element = self.element().ok_or(PayloadError::Malformed);
-        if element.is_err() {
-            self.rest = &[];
-        }
-        Some(element)
-    }
+/// Takes a length and so many bytes from the front of `input`.
+fn word<'a>(input: &mut &'a [u8]) -> Result<&'a [u8], PayloadError> {
+    let length = input.try_get_u32_le().ok();
+    length
+        .and_then(|length| input.split_off(..length as usize))
+        .ok_or(PayloadError::Malformed)
 }
 
 #[cfg(test)]

@@ -33,5 +33,5 @@ pub use format::RdbError;
 pub use parts::{RdbGroup, RdbId, RdbPart, RdbPending, RdbValue};
 pub use payload::{RdbPayload, library_payload, payload_of, whole_payload_of};
 pub use query::ValueQuery;
-pub use replies::{named, scan_page};
+pub use replies::{library_sources, named, scan_page, words_in};
 pub use writer::RdbWriter;

@@ -53,10 +53,9 @@ pub struct RdbGroup {
     pub last: RdbId,
     /// The number of entries that it has read, if that is known.
     pub read: Option<u64>,
-    /// When each consumer was last seen.
-    pub consumers: BTreeMap<Bytes, u64>,
-    /// When a consumer last got an entry, if ever. Without an entry here, it was when it was seen.
-    pub active: BTreeMap<Bytes, Option<u64>>,
+    /// When each consumer was last seen, and when it last got an entry, if ever. Where Redis does not
+    /// tell the second time, it is the first.
+    pub consumers: BTreeMap<Bytes, (u64, Option<u64>)>,
     /// Its pending entries.
     pub pending: BTreeMap<RdbId, RdbPending>,
 }

@@ -105,7 +105,12 @@ pub fn whole_payload_of(value: &RdbValue) -> Option<Bytes> {
         .zip(0..)
         .map(|(part, before)| match part {
             RdbPart::Field(.., Some(_)) => (tag::VERSION_REDIS_7_4, tag::HASH_EXPIRY),
-            RdbPart::Group(group) if !group.active.is_empty() => {
+            RdbPart::Group(group)
+                if group
+                    .consumers
+                    .values()
+                    .any(|(seen, active)| *active != Some(*seen)) =>
+            {
                 (tag::VERSION_REDIS_7_2, tag::STREAM_ACTIVE)
             }
             RdbPart::Entry(..) => (tag::VERSION_REDIS_5, tag::STREAM),

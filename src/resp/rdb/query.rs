@@ -6,7 +6,7 @@ use super::commands::{CommandWords, command, id_text};
 use super::format::RdbError;
 use super::input::decimal;
 use super::parts::{RdbGroup, RdbId, RdbPart, RdbPending, RdbValue};
-use super::replies::{BAD_REPLY, ago, id, items, named, number, scan_page, word, words};
+use super::replies::{BAD_REPLY, ago, id, items, named, number, scan_page, word, words_in};
 use super::values::{fields, scored_members};
 use crate::Value;
 
@@ -178,7 +178,7 @@ impl ValueQuery {
             }
             ValueQuestion::Items => {
                 self.value
-                    .extend(words(reply)?.into_iter().map(RdbPart::Item).collect())?;
+                    .extend(words_in(reply)?.into_iter().map(RdbPart::Item).collect())?;
                 match items(reply)?.len() < self.page {
                     true => ValueQuestion::Expiry,
                     false => ValueQuestion::Items,
@@ -188,7 +188,7 @@ impl ValueQuery {
             ValueQuestion::FieldEnds(from) => self.field_ends(from, items(reply)?),
             ValueQuestion::Entries(_) => {
                 let entries = items(reply)?.iter().map(|entry| match items(entry)? {
-                    [first, content] => Ok(RdbPart::Entry(id(first)?, words(content)?)),
+                    [first, content] => Ok(RdbPart::Entry(id(first)?, words_in(content)?)),
                     _ => Err(BAD_REPLY),
                 });
                 self.value.extend(entries.collect::<Result<_, _>>()?)?;
@@ -202,7 +202,7 @@ impl ValueQuery {
                     let seen_ms = ago(now_ms, named(consumer, "idle"));
                     self.group(at)?
                         .consumers
-                        .insert(word(named(consumer, "name"))?, seen_ms);
+                        .insert(word(named(consumer, "name"))?, (seen_ms, Some(seen_ms)));
                 }
                 ValueQuestion::Pending(at, (0, 0))
             }

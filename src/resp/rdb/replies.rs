@@ -19,7 +19,7 @@ pub fn scan_page(reply: &Value) -> Result<(Option<Bytes>, Vec<Bytes>), RdbError>
     };
     Ok((
         Some(word(cursor)?).filter(|cursor| cursor != "0"),
-        words(page)?,
+        words_in(page)?,
     ))
 }
 
@@ -45,7 +45,22 @@ pub(super) fn word(reply: &Value) -> Result<Bytes, RdbError> {
     }
 }
 
-pub(super) fn words(reply: &Value) -> Result<Vec<Bytes>, RdbError> {
+/// The sources in the reply to `FUNCTION LIST WITHCODE`.
+///
+/// # Errors
+/// If the reply has another form.
+pub fn library_sources(reply: &Value) -> Result<Vec<Bytes>, RdbError> {
+    items(reply)?
+        .iter()
+        .map(|library| word(named(library, "library_code")))
+        .collect()
+}
+
+/// The strings of an array.
+///
+/// # Errors
+/// If the reply has another form.
+pub fn words_in(reply: &Value) -> Result<Vec<Bytes>, RdbError> {
     items(reply)?.iter().map(word).collect()
 }
 

@@ -130,11 +130,13 @@ pub(super) fn group(input: &mut RdbInput<'_>, tag: u8) -> Result<RdbPart, RdbErr
                 "bytes in the names of consumers",
             ));
         }
-        group.consumers.insert(name.clone(), input.time()?);
-        if tag >= STREAM_ACTIVE {
-            let active_ms = i64::from_le_bytes(input.array()?).try_into().ok();
-            group.active.insert(name.clone(), active_ms);
-        }
+        let seen_ms = input.time()?;
+        let active_ms = if tag >= STREAM_ACTIVE {
+            input.signed(8)?.try_into().ok()
+        } else {
+            Some(seen_ms)
+        };
+        group.consumers.insert(name.clone(), (seen_ms, active_ms));
         for _ in 0..input.length()? {
             group
                 .pending

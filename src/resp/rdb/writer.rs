@@ -219,15 +219,10 @@ fn put_group(out: &mut Vec<u8>, group: &RdbGroup, tag: u8) {
     put_length(out, owned.len() as u64);
     for (name, ids) in owned {
         put_string(out, name);
-        let seen_ms = group.consumers.get(name).copied().unwrap_or(0);
+        let (seen_ms, active_ms) = *group.consumers.get(name).unwrap_or(&(0, Some(0)));
         out.put_u64_le(seen_ms);
         if tag >= tag::STREAM_ACTIVE {
-            out.put_u64_le(
-                group
-                    .active
-                    .get(name)
-                    .map_or(seen_ms, |ms| ms.unwrap_or(u64::MAX)),
-            );
+            out.put_u64_le(active_ms.unwrap_or(u64::MAX));
         }
         put_length(out, ids.len() as u64);
         out.extend(ids.into_iter().flat_map(raw));

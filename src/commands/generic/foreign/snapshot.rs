@@ -9,8 +9,8 @@ use crate::rows::flags;
 use bytes::Bytes;
 use netdb_config::log::warn;
 use netdb_core::object::DATABASES;
-use netdb_resp::Value;
-use netdb_resp::rdb::{RdbWriter, command, named, scan_page};
+
+use netdb_resp::rdb::{RdbWriter, command, library_sources, scan_page};
 use netdb_runtime::own_task;
 use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
@@ -96,15 +96,12 @@ struct RdbSnapshot {
 
 impl RdbSnapshot {
     async fn write(&mut self, has_no_keys: bool) -> Result<(), Failure> {
-        if let Value::Array(libraries) = self
+        let libraries = self
             .here
             .call(command("FUNCTION LIST WITHCODE", []))
-            .await?
-        {
-            let sources = libraries
-                .iter()
-                .filter_map(|one| named(one, "library_code").as_bytes());
-            sources.for_each(|source| self.writer.library(source));
+            .await?;
+        for source in library_sources(&libraries).map_err(refusal)? {
+            self.writer.library(&source);
         }
         for database in (0..DATABASES).filter(|_| !has_no_keys) {
             self.write_database(database).await?;

@@ -2,12 +2,10 @@
 //! written.
 
 use bytes::Bytes;
-use netdb_core::object::{CollectionKind, Score, StreamFields, StreamId};
+use netdb_core::object::{CollectionKind, Score};
 use netdb_node::change::SetExpiry;
-use netdb_node::{GroupImage, StreamImage};
-use netdb_resp::rdb::{
-    RdbError, RdbGroup, RdbId, RdbPart, RdbPayload, RdbPending, RdbValue, whole_payload_of,
-};
+use netdb_node::{put_stream_elements, stream_parts};
+use netdb_resp::rdb::{RdbError, RdbPart, RdbPayload, RdbValue, whole_payload_of};
 use netdb_server::failure::Failure;
 use netdb_server::spec::{Args, ReplyMemory};
 
@@ -36,7 +34,7 @@ pub(in crate::generic) fn for_redis(own: &Payload) -> Option<Bytes> {
         Some(CollectionKind::Hash) => elements
             .map(|one| field(one, own.is_timed))
             .collect::<Option<_>>()?,
-        Some(CollectionKind::Stream) => parts_of(StreamImage::of(&mut Vec::from_iter(elements))?),
+        Some(CollectionKind::Stream) => stream_parts(elements.collect())?,
     };
     let mut value = RdbValue::default();
     value.extend(parts).ok()?;
@@ -44,54 +42,15 @@ pub(in crate::generic) fn for_redis(own: &Payload) -> Option<Bytes> {
 }
 
 fn field((name, value): (Bytes, Bytes), is_timed: bool) -> Option<RdbPart> {
-    Some(
-        match is_timed.then(|| split_timed(&value)).transpose().ok()? {
-            None => RdbPart::Field(name, value, None),
-            Some((text, SetExpiry::At(at_ms))) => {
-                RdbPart::Field(name, value.slice_ref(text), Some(at_ms))
-            }
-            Some((text, _)) => RdbPart::Field(name, value.slice_ref(text), None),
-        },
-    )
-}
-
-fn parts_of(stream: StreamImage) -> Vec<RdbPart> {
-    let id = |id: StreamId| (id.ms, id.number);
-    let entries = stream.entries.into_iter();
-    let mut parts = Vec::from_iter(
-        entries.map(|(at, fields)| RdbPart::Entry(id(at), fields.words().collect())),
-    );
-    parts.push(RdbPart::Stream {
-        last: id(stream.last),
-        deleted: id(stream.deleted),
-        added: stream.added,
-    });
-    for (name, own) in stream.groups {
-        let mut group = RdbGroup {
-            name,
-            last: id(own.last),
-            read: own.read,
-            ..RdbGroup::default()
-        };
-        for (name, (seen_ms, active_ms)) in own.consumers {
-            group
-                .active
-                .extend((active_ms != Some(seen_ms)).then(|| (name.clone(), active_ms)));
-            group.consumers.insert(name, seen_ms);
-        }
-        for (at, (consumer, delivered_ms, deliveries)) in own.pending {
-            group.pending.insert(
-                id(at),
-                RdbPending {
-                    consumer,
-                    delivered_ms,
-                    deliveries,
-                },
-            );
-        }
-        parts.push(RdbPart::Group(group.into()));
+    if !is_timed {
+        return Some(RdbPart::Field(name, value, None));
     }
-    parts
+    let (text, ends) = split_timed(&value).ok()?;
+    let at_ms = match ends {
+        SetExpiry::At(at_ms) => Some(at_ms),
+        _ => None,
+    };
+    Some(RdbPart::Field(name, value.slice_ref(text), at_ms))
 }
 
 /// The value in a payload of Redis. What it unfolds to counts as the client's `memory`.
@@ -99,19 +58,14 @@ pub(in crate::generic) fn from_redis(
     mut foreign: RdbPayload<'_>,
     memory: &ReplyMemory,
 ) -> Result<Payload, Failure> {
-    let (is_timed, id) = (foreign.has_field_expiry(), |(ms, number): RdbId| StreamId {
-        ms,
-        number,
-    });
-    let (mut dump, mut stream, mut bytes) = (None, StreamImage::default(), 0);
+    let is_timed = foreign.has_field_expiry();
+    let (mut dump, mut stream, mut bytes) = (None, Vec::new(), 0);
     while let Some(parts) = foreign.next_parts().map_err(refusal)? {
         for part in parts {
             let own = dump.get_or_insert_with(|| begun_for(&part, is_timed));
-            bytes += if matches!(part, RdbPart::Entry(..) | RdbPart::Group(_)) {
-                part.weight()
-            } else {
-                0
-            };
+            if matches!(part, RdbPart::Entry(..) | RdbPart::Group(_)) {
+                bytes += part.weight();
+            }
             memory.resize(bytes + own.len())?;
             match part {
                 RdbPart::Text(value) => own.put_value(&value),
@@ -127,51 +81,12 @@ pub(in crate::generic) fn from_redis(
                     &value,
                     end.map_or(SetExpiry::Never, |ms| SetExpiry::At(ms.max(1))),
                 ),
-                RdbPart::Entry(at, words) => {
-                    drop(stream.entries.insert(id(at), StreamFields::of(&words)))
-                }
-                RdbPart::Stream {
-                    last,
-                    deleted,
-                    added,
-                } => (stream.last, stream.deleted, stream.added) = (id(last), id(deleted), added),
-                RdbPart::Group(group) => {
-                    let RdbGroup {
-                        name,
-                        last,
-                        read,
-                        consumers,
-                        active,
-                        pending,
-                    } = *group;
-                    let times = |name: &Bytes, seen_ms| {
-                        (seen_ms, *active.get(name).unwrap_or(&Some(seen_ms)))
-                    };
-                    let consumers = consumers
-                        .iter()
-                        .map(|(name, ms)| (name.clone(), times(name, *ms)))
-                        .collect();
-                    let pending = pending
-                        .into_iter()
-                        .map(|(at, one)| (id(at), (one.consumer, one.delivered_ms, one.deliveries)))
-                        .collect();
-                    stream.groups.insert(
-                        name,
-                        GroupImage {
-                            last: id(last),
-                            read,
-                            consumers,
-                            pending,
-                        },
-                    );
-                }
+                of_stream => stream.push(of_stream),
             }
         }
     }
     let mut dump = dump.ok_or(PayloadError::Malformed)?;
-    if dump.is_of(CollectionKind::Stream) {
-        stream.put_elements(|name, value| dump.put_element(name, value))?;
-    }
+    put_stream_elements(stream, |name, value| dump.put_element(name, value))?;
     Ok(Payload::open(&dump.seal())?)
 }
 

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::{Buf, Bytes};
 use netdb_core::object::{StreamFields, StreamId};
+use netdb_resp::rdb::{RdbGroup, RdbId, RdbPart, RdbPending};
 
 use super::names::{self, CONSUMERS, ENTRIES, EntryName, GROUPS, HEAD, PENDING};
 use super::records::{
@@ -14,173 +15,166 @@ use netdb_replication::RequestError;
 /// Stands for the writers of entries that come from elsewhere.
 const FOREIGN_WRITER: u64 = 0;
 
-/// A stream.
-#[derive(Debug, Default)]
-pub struct StreamImage {
-    /// Its entries.
-    pub entries: BTreeMap<StreamId, StreamFields>,
-    /// The greatest id so far.
-    pub last: StreamId,
-    /// The greatest id that `XDEL` has deleted.
-    pub deleted: StreamId,
-    /// The number of entries so far.
-    pub added: u64,
-    /// Its groups by name.
-    pub groups: BTreeMap<Bytes, GroupImage>,
-}
-
-/// A consumer group.
-#[derive(Debug, Default)]
-pub struct GroupImage {
-    /// The last id that it has delivered.
-    pub last: StreamId,
-    /// How many entries it has read, if that is known.
-    pub read: Option<u64>,
-    /// When each consumer was last seen, and when it last got an entry.
-    pub consumers: BTreeMap<Bytes, (u64, Option<u64>)>,
-    /// The consumer of each pending entry, the time of its last delivery, and how many there were.
-    pub pending: BTreeMap<StreamId, (Bytes, u64, u64)>,
-}
-
-impl StreamImage {
-    /// The stream with these elements, which it sorts. None if they have what only a split leaves: two
-    /// entries or two consumers for one id, or a late entry that a group has yet to deliver.
-    pub fn of(elements: &mut [(Bytes, Bytes)]) -> Option<Self> {
-        elements.sort_unstable();
-        let (mut image, mut head, mut groups) =
-            (Self::default(), StreamHead::default(), Vec::new());
-        for (name, value) in &*elements {
-            let (kind, mut rest) = (name.get(..1)?, name.slice(1..));
-            match kind {
-                HEAD => head = decoded(value).ok()?,
-                GROUPS => {
-                    let mut record: GroupRecord = decoded(value).ok()?;
-                    record.forget(head.forgotten);
-                    image.groups.insert(
-                        rest,
-                        GroupImage {
-                            last: record.last,
-                            read: record.read,
-                            ..GroupImage::default()
-                        },
-                    );
-                    groups.push(record);
-                }
-                CONSUMERS => {
-                    let ConsumerRecord { seen_ms, active_ms } = decoded(value).ok()?;
-                    group_in(&mut image.groups, &mut rest)?
-                        .consumers
-                        .insert(rest, (seen_ms, active_ms));
-                }
-                PENDING => {
-                    let PendingRecord {
+/// The parts of the stream with these elements. None if they have what only a split leaves: two
+/// entries or two consumers for one id, or a late entry that a group has yet to deliver.
+pub fn stream_parts(mut elements: Vec<(Bytes, Bytes)>) -> Option<Vec<RdbPart>> {
+    elements.sort_unstable();
+    let pair = |id: StreamId| (id.ms, id.number);
+    let (mut head, mut records) = (StreamHead::default(), Vec::new());
+    let (mut entries, mut groups) = (BTreeMap::new(), BTreeMap::new());
+    for (name, value) in elements {
+        let (kind, mut rest) = (name.get(..1)?, name.slice(1..));
+        match kind {
+            HEAD => head = decoded(&value).ok()?,
+            GROUPS => {
+                let mut record: GroupRecord = decoded(&value).ok()?;
+                record.forget(head.forgotten);
+                let group = RdbGroup {
+                    name: rest.clone(),
+                    last: pair(record.last),
+                    read: record.read,
+                    ..RdbGroup::default()
+                };
+                groups.insert(rest, group);
+                records.push(record);
+            }
+            CONSUMERS => {
+                let ConsumerRecord { seen_ms, active_ms } = decoded(&value).ok()?;
+                group_in(&mut groups, &mut rest)?
+                    .consumers
+                    .insert(rest, (seen_ms, active_ms));
+            }
+            PENDING => {
+                let PendingRecord {
+                    delivered_ms,
+                    deliveries,
+                } = decoded(&value).ok()?;
+                let group = group_in(&mut groups, &mut rest)?;
+                let EntryName { id, consumer, .. } = EntryName::parse(rest)?;
+                let twin = group.pending.insert(
+                    pair(id),
+                    RdbPending {
+                        consumer,
                         delivered_ms,
                         deliveries,
-                    } = decoded(value).ok()?;
-                    let (group, name) = (
-                        group_in(&mut image.groups, &mut rest)?,
-                        EntryName::parse(rest)?,
-                    );
-                    let twin = group
-                        .pending
-                        .insert(name.id, (name.consumer, delivered_ms, deliveries));
-                    twin.is_none().then_some(())?;
-                }
-                ENTRIES => {
-                    let EntryName { id, writer, .. } = EntryName::parse(rest)?;
-                    let is_late = |of: &GroupRecord| {
-                        id > of.start && id <= of.last && !of.uncovered(writer, (id, id)).is_empty()
-                    };
-                    let twin = image
-                        .entries
-                        .insert(id, EntryRecord::parse(value.clone()).ok()?.fields);
-                    (twin.is_none() && !groups.iter().any(is_late)).then_some(())?;
-                    head.last = head.last.max(id);
-                }
-                _ => {}
+                    },
+                );
+                twin.is_none().then_some(())?;
             }
+            ENTRIES => {
+                let EntryName { id, writer, .. } = EntryName::parse(rest)?;
+                let is_late = |of: &GroupRecord| {
+                    id > of.start && id <= of.last && !of.uncovered(writer, (id, id)).is_empty()
+                };
+                let words = EntryRecord::parse(value).ok()?.fields.words().collect();
+                let twin = entries.insert(id, RdbPart::Entry(pair(id), words));
+                (twin.is_none() && !records.iter().any(is_late)).then_some(())?;
+                head.last = head.last.max(id);
+            }
+            _ => {}
         }
-        (image.last, image.deleted, image.added) = (head.last, head.deleted, head.added);
-        Some(image)
     }
+    let state = RdbPart::Stream {
+        last: pair(head.last),
+        deleted: pair(head.deleted),
+        added: head.added,
+    };
+    let groups = groups
+        .into_values()
+        .map(|group| RdbPart::Group(group.into()));
+    Some(entries.into_values().chain([state]).chain(groups).collect())
+}
 
-    /// Passes the name and the value of each of its elements to `put`.
-    pub fn put_elements(self, mut put: impl FnMut(&[u8], &[u8])) -> Result<(), RequestError> {
-        let Self {
-            last,
-            deleted,
-            added,
-            ..
-        } = self;
-        let head = StreamHead {
-            last,
-            deleted,
-            added,
-            forgotten: last,
-            ..StreamHead::default()
-        };
-        put(HEAD, &head.encoded()?);
-        let named = |id, consumer| EntryName {
-            id,
-            writer: FOREIGN_WRITER,
-            consumer,
-        };
-        let mut since = StreamId::MIN;
-        for (id, fields) in self.entries {
-            put(
-                &named(id, Bytes::new()).entry(),
-                &EntryRecord { since, fields }.encoded(),
-            );
-            since = id.next().unwrap_or(id);
+/// Passes the name and the value of each element of the stream with these parts to `put`: first the
+/// head, then the entries, then the groups.
+pub fn put_stream_elements(
+    parts: Vec<RdbPart>,
+    mut put: impl FnMut(&[u8], &[u8]),
+) -> Result<(), RequestError> {
+    let id = |(ms, number): RdbId| StreamId { ms, number };
+    let named = |at, consumer| EntryName {
+        id: id(at),
+        writer: FOREIGN_WRITER,
+        consumer,
+    };
+    // Of two groups with one name the later counts.
+    let (mut entries, mut groups) = (Vec::new(), BTreeMap::new());
+    for part in parts {
+        match part {
+            RdbPart::Entry(at, words) => entries.push((at, StreamFields::of(&words))),
+            RdbPart::Group(group) => drop(groups.insert(group.name.clone(), group)),
+            RdbPart::Stream {
+                last,
+                deleted,
+                added,
+            } => {
+                let head = StreamHead {
+                    last: id(last),
+                    deleted: id(deleted),
+                    added,
+                    forgotten: id(last),
+                    ..StreamHead::default()
+                };
+                put(HEAD, &head.encoded()?);
+            }
+            _ => {}
         }
+    }
+    let mut since = StreamId::MIN;
+    for (at, fields) in entries {
+        put(
+            &named(at, Bytes::new()).entry(),
+            &EntryRecord { since, fields }.encoded(),
+        );
+        since = id(at).next().unwrap_or(id(at));
+    }
+    for (key, mut group) in groups {
+        let record = GroupRecord {
+            start: id(group.last),
+            last: id(group.last),
+            read: group.read,
+            ..GroupRecord::default()
+        };
+        put(&names::group(&key), &record.encoded()?);
         for (
-            group,
-            GroupImage {
-                last,
-                read,
-                mut consumers,
-                pending,
+            at,
+            RdbPending {
+                consumer,
+                delivered_ms,
+                deliveries,
             },
-        ) in self.groups
+        ) in group.pending
         {
-            let record = GroupRecord {
-                start: last,
-                last,
-                read,
-                ..GroupRecord::default()
-            };
-            put(&names::group(&group), &record.encoded()?);
-            for (id, (consumer, delivered_ms, deliveries)) in pending {
-                consumers
-                    .entry(consumer.clone())
-                    .or_insert((delivered_ms, None));
-                let name = named(id, consumer);
-                put(
-                    &name.pending(&group),
-                    &PendingRecord {
-                        delivered_ms,
-                        deliveries,
-                    }
-                    .encoded()?,
-                );
-                put(&name.held(&group), &[]);
-            }
-            for (name, (seen_ms, active_ms)) in consumers {
-                put(
-                    &names::consumer(&group, &name),
-                    &ConsumerRecord { seen_ms, active_ms }.encoded()?,
-                );
-            }
+            group
+                .consumers
+                .entry(consumer.clone())
+                .or_insert((delivered_ms, None));
+            let name = named(at, consumer);
+            put(
+                &name.pending(&key),
+                &PendingRecord {
+                    delivered_ms,
+                    deliveries,
+                }
+                .encoded()?,
+            );
+            put(&name.held(&key), &[]);
         }
-        Ok(())
+        for (name, (seen_ms, active_ms)) in group.consumers {
+            put(
+                &names::consumer(&key, &name),
+                &ConsumerRecord { seen_ms, active_ms }.encoded()?,
+            );
+        }
     }
+    Ok(())
 }
 
 /// The group whose name is taken from the front of an element's name.
 fn group_in<'a>(
-    groups: &'a mut BTreeMap<Bytes, GroupImage>,
+    groups: &'a mut BTreeMap<Bytes, RdbGroup>,
     name: &mut Bytes,
-) -> Option<&'a mut GroupImage> {
+) -> Option<&'a mut RdbGroup> {
     let length = name.try_get_u32().ok()? as usize;
     groups.get_mut(&(length <= name.len()).then(|| name.split_to(length))?)
 }

@@ -20,7 +20,7 @@ mod view;
 
 pub(crate) use change::add_each;
 pub(super) use change::plan;
-pub use image::{GroupImage, StreamImage};
+pub use image::{put_stream_elements, stream_parts};
 pub use names::is_stream_element;
 pub(crate) use read::callable;
 pub(super) use view::StreamView;
