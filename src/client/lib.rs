@@ -1,7 +1,7 @@
 //! A client of the RESP port: one connection, one call at a time.
 //!
 //! Used by the REPL, `netdb exec` and the tests. The client does not trust the server: replies are
-//! bounded by [`ReplyLimits`], and connecting and calling have timeouts. Not here, on purpose:
+//! bounded by [`netdb_resp::ReplyLimits`], and connecting and calling have timeouts. Not here, on purpose:
 //! pools, subscriptions, and commands that are repeated unasked.
 
 mod link;
@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use netdb_config::{Endpoint, TlsClient};
-use netdb_resp::{ReplyDecoder, ReplyError, ReplyLimits, Value, encode_request};
+use netdb_resp::{ReplyDecoder, ReplyError, Value, encode_request};
 use socket2::{SockRef, TcpKeepalive};
 use thiserror::Error;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
@@ -155,7 +155,7 @@ impl Client {
             stream,
             addr: peer,
             tls,
-            decoder: ReplyDecoder::new(ReplyLimits::default()),
+            decoder: ReplyDecoder::default(),
             input: BytesMut::new(),
             output: BytesMut::new(),
             in_call: false,

@@ -17,6 +17,7 @@ pub mod log;
 mod nearest;
 mod parsers;
 mod password;
+mod reading;
 mod redis_names;
 mod secret;
 mod server;
@@ -44,6 +45,7 @@ pub use netdb_core::placement::KeyPlacement;
 use netdb_core::placement::WEIGHT_MAX;
 pub use parsers::{LogFormat, SEEDS_MAX};
 pub use password::{ClientAccess, Password, PasswordSource};
+pub use reading::{read_within, unreadable};
 pub use redis_names::netdb_way;
 pub use secret::{KeySource, Secret, cluster_key};
 pub use server::{

@@ -33,20 +33,12 @@ impl Password {
 
     /// The password with this hash, if that is 64 hexadecimal digits in lower case.
     pub fn from_hex(text: &[u8]) -> Option<Self> {
-        let digit = |digit: u8| match digit {
-            b'0'..=b'9' => Some(digit - b'0'),
-            b'a'..=b'f' => Some(digit - b'a' + 10),
-            _ => None,
-        };
         let mut hash = [0; 32];
-        if text.len() != 2 * hash.len() {
-            return None;
-        }
         for (byte, digits) in hash.iter_mut().zip(text.chunks(2)) {
-            let [high, low] = *digits else { return None };
-            *byte = digit(high)? << 4 | digit(low)?;
+            *byte = u8::from_str_radix(str::from_utf8(digits).ok()?, 16).ok()?;
         }
-        Some(Self(hash))
+        // Only one spelling has the right length, no sign and no capitals.
+        Some(Self(hash)).filter(|password| password.hex().as_bytes() == text)
     }
 
     /// The hash in hexadecimal digits.

@@ -1,10 +1,10 @@
 //! Reads the files that an operator names, with size limits.
 
-use std::fs::File;
-use std::io::{self, Read};
+use std::fmt::Display;
+
 use std::path::Path;
 
-use netdb_config::{PASSWORD_BYTES_MAX, Secret, cluster_key};
+use netdb_config::{PASSWORD_BYTES_MAX, Secret, cluster_key, read_within};
 use netdb_runtime::is_open_to_others;
 
 use crate::cli::failure::ExitError;
@@ -24,16 +24,13 @@ const USERS_FILE_BYTES_MAX: u64 = 64 * 1024 * 1024;
 /// # Errors
 /// [`ExitError::usage`]: the file cannot be read, is too large or is not text.
 pub fn config(named_by: &str, path: &Path) -> Result<String, ExitError> {
-    let wrong = |problem: String| wrong(named_by, path, &problem);
-    let bytes = read(path, CONFIG_BYTES_MAX).map_err(wrong)?;
-    text(bytes).ok_or_else(|| wrong("is not UTF-8; write a TOML file".to_owned()))
+    text(read(named_by, path, CONFIG_BYTES_MAX)?)
+        .ok_or_else(|| wrong(named_by, path, "is not UTF-8; write a TOML file"))
 }
 
 /// Reads a `redis.conf`, however it was saved. Its comments may have any bytes.
 pub fn redis_config(path: &Path) -> Result<Vec<u8>, ExitError> {
-    let bytes = read(path, CONFIG_BYTES_MAX)
-        .map_err(|problem| wrong("the configuration", path, &problem))?;
-    Ok(text(bytes.clone()).map_or(bytes, String::into_bytes))
+    read_text("the configuration", path, CONFIG_BYTES_MAX)
 }
 
 /// Decodes a text file in UTF-8, or in UTF-16 with a byte order mark, as some systems save it.
@@ -63,7 +60,7 @@ fn is_marked(bytes: &[u8]) -> bool {
 /// [`ExitError::usage`]: the file cannot be read, or is not a valid key.
 pub fn key(path: &Path, warnings: &mut Vec<String>) -> Result<Secret, ExitError> {
     const WHAT: &str = "cluster key file";
-    let bytes = read(path, KEY_FILE_BYTES_MAX).map_err(|problem| wrong(WHAT, path, &problem))?;
+    let bytes = read(WHAT, path, KEY_FILE_BYTES_MAX)?;
     warnings.extend(readable_by_others(WHAT, path));
     if is_marked(&bytes) {
         let path = path.display();
@@ -72,7 +69,7 @@ pub fn key(path: &Path, warnings: &mut Vec<String>) -> Result<Secret, ExitError>
              the key: all nodes need the same; save it as UTF-8 without one"
         ));
     }
-    cluster_key(&bytes).map_err(|problem| wrong(WHAT, path, &problem.to_string()))
+    cluster_key(&bytes).map_err(|problem| wrong(WHAT, path, problem))
 }
 
 /// Reads a password: the first line of the file, however it was saved. A file that is not text is
@@ -82,9 +79,7 @@ pub fn key(path: &Path, warnings: &mut Vec<String>) -> Result<Secret, ExitError>
 /// [`ExitError::usage`]: the file cannot be read, or has no password in its first line.
 pub fn password(path: &Path) -> Result<Secret, ExitError> {
     const WHAT: &str = "password file";
-    let wrong = |problem: String| wrong(WHAT, path, &problem);
-    let bytes = read(path, KEY_FILE_BYTES_MAX).map_err(wrong)?;
-    let bytes = text(bytes.clone()).map_or(bytes, String::into_bytes);
+    let bytes = read_text(WHAT, path, KEY_FILE_BYTES_MAX)?;
     let line = bytes
         .split(|byte| *byte == b'\n')
         .next()
@@ -92,12 +87,18 @@ pub fn password(path: &Path) -> Result<Secret, ExitError> {
     let line = line.strip_suffix(b"\r").unwrap_or(line);
     match line.len() {
         0 => Err(wrong(
-            "has an empty first line; write the password there".to_owned(),
+            WHAT,
+            path,
+            "has an empty first line; write the password there",
         )),
         1..=PASSWORD_BYTES_MAX => Ok(Secret(line.to_vec())),
-        length => Err(wrong(format!(
-            "has {length} bytes in its first line; a password has at most {PASSWORD_BYTES_MAX}"
-        ))),
+        length => Err(wrong(
+            WHAT,
+            path,
+            format!(
+                "has {length} bytes in its first line; a password has at most {PASSWORD_BYTES_MAX}"
+            ),
+        )),
     }
 }
 
@@ -107,9 +108,7 @@ pub fn password(path: &Path) -> Result<Secret, ExitError> {
 /// # Errors
 /// [`ExitError::usage`]: the file cannot be read, or is too large.
 pub fn users(path: &Path) -> Result<Vec<u8>, ExitError> {
-    let bytes =
-        read(path, USERS_FILE_BYTES_MAX).map_err(|problem| wrong("aclfile", path, &problem))?;
-    Ok(text(bytes.clone()).map_or(bytes, String::into_bytes))
+    read_text("aclfile", path, USERS_FILE_BYTES_MAX)
 }
 
 /// The warning about a file with a secret that other users can read.
@@ -121,26 +120,17 @@ pub fn readable_by_others(what: &str, path: &Path) -> Option<String> {
     })
 }
 
-fn wrong(what: &str, path: &Path, problem: &str) -> ExitError {
+fn wrong(what: &str, path: &Path, problem: impl Display) -> ExitError {
     ExitError::usage(format!("{what} {:?} {problem}", path.display().to_string()))
 }
 
-fn read(path: &Path, limit: u64) -> Result<Vec<u8>, String> {
-    let mut bytes = Vec::new();
-    let read = File::open(path).and_then(|file| file.take(limit + 1).read_to_end(&mut bytes));
-    read.map_err(|error| unreadable(&error))?;
-    if bytes.len() as u64 > limit {
-        return Err(format!("is too large: at most {limit} bytes"));
-    }
-    Ok(bytes)
+/// Reads a text as UTF-8, however it was saved. A file that is not text is taken as its bytes.
+fn read_text(what: &str, path: &Path, limit: u64) -> Result<Vec<u8>, ExitError> {
+    let bytes = read(what, path, limit)?;
+    Ok(text(bytes.clone()).map_or(bytes, String::into_bytes))
 }
 
-/// Why a file cannot be read, and how to fix it.
-pub fn unreadable(error: &io::Error) -> String {
-    match error.kind() {
-        io::ErrorKind::NotFound => "does not exist; give the path of a file".to_owned(),
-        io::ErrorKind::IsADirectory => "is a directory; give the path of a file".to_owned(),
-        io::ErrorKind::PermissionDenied => "may not be read by this user".to_owned(),
-        _ => format!("cannot be read: {error}"),
-    }
+fn read(what: &str, path: &Path, limit: u64) -> Result<Vec<u8>, ExitError> {
+    let bytes = read_within(path, limit).map_err(|problem| wrong(what, path, problem))?;
+    bytes.ok_or_else(|| wrong(what, path, format!("is too large: at most {limit} bytes")))
 }

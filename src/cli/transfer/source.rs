@@ -5,10 +5,10 @@ use std::io::{self, IsTerminal, Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
 
 use bytes::BytesMut;
+use netdb_config::unreadable;
 use netdb_node::backup::{BackupPart, BackupReader, BackupSize, Damage, Flaw};
 
 use crate::cli::failure::ExitError;
-use crate::cli::settings::files::unreadable;
 
 /// Bytes per read. Memory grows with the bytes read, not with the length that the file declares.
 const READ_BYTES: usize = 256 * 1024;

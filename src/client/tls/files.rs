@@ -1,12 +1,11 @@
 //! Reads certificates and keys from PEM files, however they were saved.
 
 use std::fmt::Display;
-use std::fs::File;
-use std::io::{self, Read};
+
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use netdb_config::TlsFiles;
+use netdb_config::{TlsFiles, read_within};
 use rustls::RootCertStore;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -117,18 +116,17 @@ pub(super) fn certificates(
     what: &'static str,
     path: &Path,
 ) -> Result<Vec<CertificateDer<'static>>, TlsError> {
-    let wrong = |problem: String| TlsError::new(what, path, problem);
+    let wrong = |problem: &str| TlsError::new(what, path, problem);
     let text = read(what, path)?;
     let certs: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&text).collect();
-    let certs = certs.map_err(|error| wrong(format!("is damaged: {error}")))?;
+    let certs = certs.map_err(|error| wrong(&format!("is damaged: {error}")))?;
     match certs.is_empty() {
         false => Ok(certs),
         true if text.first() == Some(&DER_FIRST) => Err(wrong(
-            "is not PEM; convert it with openssl x509 -inform der -in FILE -out FILE.pem"
-                .to_owned(),
+            "is not PEM; convert it with openssl x509 -inform der -in FILE -out FILE.pem",
         )),
         true => Err(wrong(
-            "has no certificate; it needs a line -----BEGIN CERTIFICATE-----".to_owned(),
+            "has no certificate; it needs a line -----BEGIN CERTIFICATE-----",
         )),
     }
 }
@@ -150,19 +148,10 @@ fn no_key(text: &[u8]) -> &'static str {
 /// Reads a file without the marks that editors put before a text, and without the zeros of UTF-16:
 /// PEM is ASCII.
 fn read(what: &'static str, path: &Path) -> Result<Vec<u8>, TlsError> {
-    let wrong = |problem: &str| TlsError::new(what, path, problem);
-    let mut bytes = Vec::new();
-    let read = File::open(path)
-        .and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes))
-        .map_err(|error| match error.kind() {
-            io::ErrorKind::NotFound => wrong("does not exist; give the path of a file"),
-            io::ErrorKind::IsADirectory => wrong("is a directory; give the path of a file"),
-            io::ErrorKind::PermissionDenied => wrong("may not be read by this user"),
-            _ => wrong(&format!("cannot be read: {error}")),
-        })?;
-    if read as u64 > FILE_BYTES_MAX {
-        return Err(wrong("is too large; give a PEM file"));
-    }
+    let bytes =
+        read_within(path, FILE_BYTES_MAX).map_err(|problem| TlsError::new(what, path, problem))?;
+    let mut bytes =
+        bytes.ok_or_else(|| TlsError::new(what, path, "is too large; give a PEM file"))?;
     if let [0xff, 0xfe, ..] | [0xfe, 0xff, ..] = *bytes {
         bytes.drain(..2);
         bytes.retain(|byte| *byte != 0);
