@@ -2,6 +2,8 @@
 
 use std::io::Write;
 
+use netdb_client::ClientError;
+
 /// Exit status of a failed command, or if a key is missing.
 pub const FAILED: u8 = 1;
 
@@ -43,6 +45,12 @@ impl ExitError {
     pub fn tell(&self) {
         // If this fails, there is no other place to report it.
         let _ = writeln!(std::io::stderr(), "netdb: {}", self.words);
+    }
+}
+
+impl From<ClientError> for ExitError {
+    fn from(error: ClientError) -> Self {
+        Self::broken(error)
     }
 }
 

@@ -10,7 +10,8 @@ use super::failure::{ExitError, FAILED};
 use super::moving::{ImportDestination, KeyCopy, shown};
 use super::place::confirmed;
 use super::remote::{runtime, say};
-use super::scratch::{ScratchNode, unless_ended};
+use super::scratch::with_scratch_node;
+use super::terminal::signals::unless_ended;
 use super::transfer::{CheckedBackup, origin};
 
 /// So many of the keys that will change are named.
@@ -23,14 +24,13 @@ pub fn restore(node: &Endpoint, args: &RestoreArgs) -> Result<u8, ExitError> {
     (config.cluster.partitions, config.cluster.hash_seed) = (header.partitions, header.hash_seed);
     config.key_placement = Some(header.key_placement);
     let runtime = runtime()?;
-    let status = runtime.block_on(unless_ended(async {
+    let restored = async {
         // A wrong address or password shows before the long part.
         ImportDestination::connect(node, true).await?;
-        let scratch = ScratchNode::start(config, &std::env::temp_dir()).await?;
-        let status = overwrite(&mut backup, scratch.endpoint(), node, args).await;
-        scratch.end().await;
-        status
-    }));
+        let work = async |scratch: &Endpoint| overwrite(&mut backup, scratch, node, args).await;
+        with_scratch_node(config, &std::env::temp_dir(), work).await
+    };
+    let status = runtime.block_on(unless_ended(restored, ""));
     // A thread that still waits for an answer must not keep the process running.
     runtime.shutdown_background();
     status

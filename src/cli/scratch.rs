@@ -11,60 +11,34 @@ use tempfile::TempDir;
 
 use super::failure::ExitError;
 use super::key;
-use super::terminal::signals::Signals;
 
 /// It may run beside a node that has the memory of the machine.
 const MEMORY_BUDGET: u64 = 128 << 20;
 
-/// Its files are removed when it is dropped.
-pub struct ScratchNode {
-    endpoint: Endpoint,
-    node: Handle,
-    _folder: TempDir,
-}
-
-impl ScratchNode {
-    /// Starts one below `room`, with the way of placing keys that `config` has.
-    pub async fn start(mut config: Config, room: &Path) -> Result<Self, ExitError> {
-        let folder = TempDir::with_prefix_in("netdb-", room).map_err(|error| {
-            ExitError::broken(format!(
-                "cannot write to {}: {error}; set TMPDIR to a directory with room for the data",
-                room.display()
-            ))
-        })?;
-        config.storage = Storage::Directory(folder.path().join("data"));
-        config.cluster_key = Some(Secret(key::digits(key::random()).into()));
-        config.client_access.password = Some(Password::hashed(&key::random()));
-        (config.memory_budget, config.argument_max) = (Some(MEMORY_BUDGET), ARGUMENT_BYTES_CEILING);
-        (config.name, config.durability) = (Some("scratch".to_owned()), Durability::Os);
-        let node = netdb_commands::start(config)
-            .await
-            .map_err(ExitError::broken)?;
-        Ok(Self {
-            endpoint: endpoint_of(&node),
-            node,
-            _folder: folder,
-        })
-    }
-
-    pub async fn end(self) {
-        self.node.lifecycle().shutdown().await;
-    }
-
-    pub fn endpoint(&self) -> &Endpoint {
-        &self.endpoint
-    }
-}
-
-/// Does work that a signal drops, so that the files of its scratch node are removed.
-pub async fn unless_ended<T>(
-    work: impl Future<Output = Result<T, ExitError>>,
+/// Does `work` with a node below `room` that places keys as `config` says. The node's files are
+/// removed afterwards, also if the future is dropped.
+pub async fn with_scratch_node<T>(
+    mut config: Config,
+    room: &Path,
+    work: impl AsyncFnOnce(&Endpoint) -> Result<T, ExitError>,
 ) -> Result<T, ExitError> {
-    let mut signals = Signals::new().map_err(ExitError::broken)?;
-    tokio::select! {
-        done = work => done,
-        signal = signals.next() => Err(ExitError::broken(format!("ended by {signal}"))),
-    }
+    let folder = TempDir::with_prefix_in("netdb-", room).map_err(|error| {
+        ExitError::broken(format!(
+            "cannot write to {}: {error}; set TMPDIR to a directory with room for the data",
+            room.display()
+        ))
+    })?;
+    config.storage = Storage::Directory(folder.path().join("data"));
+    config.cluster_key = Some(Secret(key::digits(key::random()).into()));
+    config.client_access.password = Some(Password::hashed(&key::random()));
+    (config.memory_budget, config.argument_max) = (Some(MEMORY_BUDGET), ARGUMENT_BYTES_CEILING);
+    (config.name, config.durability) = (Some("scratch".to_owned()), Durability::Os);
+    let node = netdb_commands::start(config)
+        .await
+        .map_err(ExitError::broken)?;
+    let done = work(&endpoint_of(&node)).await;
+    node.lifecycle().shutdown().await;
+    done
 }
 
 /// How this process reaches a node of its own, with all rights.

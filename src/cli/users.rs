@@ -4,29 +4,23 @@ use bytes::Bytes;
 use netdb_client::Client;
 use netdb_repl::counted;
 use netdb_resp::Value;
+use netdb_resp::rdb::words_in;
 
 use super::failure::ExitError;
 use super::remote::say;
 
 /// The users of a server.
 pub async fn read(client: &mut Client) -> Result<Vec<Bytes>, ExitError> {
-    match client
-        .call(&["ACL", "LIST"])
-        .await
-        .map_err(ExitError::broken)?
-    {
-        Value::Array(lines) => Ok(lines
-            .iter()
-            .filter_map(Value::as_bytes)
-            .map(Bytes::copy_from_slice)
-            .collect()),
-        Value::Error(why) => Err(ExitError::broken(format!(
-            "the users cannot be read: {why}"
-        ))),
-        _ => Err(ExitError::broken(
-            "the users cannot be read: the reply has an unknown form",
-        )),
-    }
+    let why = match client.call(&["ACL", "LIST"]).await? {
+        Value::Error(why) => why,
+        reply => match words_in(&reply) {
+            Ok(lines) => return Ok(lines),
+            Err(_) => "the reply has an unknown form".to_owned(),
+        },
+    };
+    Err(ExitError::broken(format!(
+        "the users cannot be read: {why}"
+    )))
 }
 
 fn words(line: &[u8]) -> impl Iterator<Item = &[u8]> {
@@ -53,10 +47,7 @@ pub fn is_open_default(line: &[u8]) -> bool {
 
 /// Gives a cluster these users, in place of those with their names. The user of the client comes last.
 pub async fn give(client: &mut Client, lines: &[Bytes]) -> Result<(), ExitError> {
-    let me = client
-        .call(&["ACL", "WHOAMI"])
-        .await
-        .map_err(ExitError::broken)?;
+    let me = client.call(&["ACL", "WHOAMI"]).await?;
     let mut lines = Vec::from_iter(lines.iter().filter(|line| !is_open_default(line)));
     lines.sort_by_key(|line| words(line).next() == me.as_bytes());
     for line in &lines {
@@ -64,7 +55,7 @@ pub async fn give(client: &mut Client, lines: &[Bytes]) -> Result<(), ExitError>
         command.insert(command.len().min(3), b"reset");
         // Valkey has this rule in every line, and here it holds anyway.
         command.retain(|word| *word != b"alldbs");
-        if let Value::Error(why) = client.call(&command).await.map_err(ExitError::broken)? {
+        if let Value::Error(why) = client.call(&command).await? {
             return Err(ExitError::broken(format!(
                 "the user {} was refused: {why}",
                 name_in(line)

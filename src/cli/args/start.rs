@@ -4,7 +4,7 @@ use std::ffi::OsString;
 
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Arg, ArgAction, ArgMatches, Args, FromArgMatches};
-use netdb_config::{KNOBS, Knob, Shape, netdb_way};
+use netdb_config::{KNOBS, Knob, SettingError, Settings, Shape, netdb_way};
 
 /// The configuration file of `netdb start`.
 pub const CONFIG: &str = "NETDB_CONFIG";
@@ -22,27 +22,31 @@ place and first hands off its data. Another signal, more than a second later, en
 SIGHUP it reopens the file of --log-file and reads its certificates again; it ends only if the terminal of its REPL has closed.";
 
 /// The options of `netdb start`, as given.
-#[derive(Clone, Debug, Default)]
-pub struct StartArgs {
-    given: Vec<(&'static Knob, Vec<String>)>,
-    /// The configuration file.
-    config: Option<String>,
-    is_check: bool,
-}
+#[derive(Debug)]
+pub struct StartArgs(ArgMatches);
 
 impl StartArgs {
     /// Whether to print only the settings that would apply.
     pub fn is_check(&self) -> bool {
-        self.is_check
+        self.0.get_flag(CHECK_FLAG)
     }
 
-    /// The settings that were given, each with its values.
-    pub fn given(&self) -> &[(&'static Knob, Vec<String>)] {
-        &self.given
+    /// The settings that the flags give.
+    ///
+    /// # Errors
+    /// The first value that is not valid.
+    pub fn settings(&self) -> Result<Settings, SettingError> {
+        let values = |knob: &Knob| match knob.shape {
+            Shape::Switch => self.0.get_flag(knob.key).then(Vec::new),
+            _ => Some(self.0.get_many(knob.key)?.cloned().collect()),
+        };
+        let given = Vec::from_iter(flags().filter_map(|knob| Some((knob, values(knob)?))));
+        Settings::from_flags(given.iter().map(|(knob, values)| (*knob, &values[..])))
     }
 
+    /// The configuration file.
     pub fn config(&self) -> Option<&str> {
-        self.config.as_deref()
+        self.0.get_one(CONFIG_FLAG).map(String::as_str)
     }
 }
 
@@ -93,21 +97,7 @@ impl Args for StartArgs {
 
 impl FromArgMatches for StartArgs {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
-        let mut args = Self {
-            config: matches.get_one(CONFIG_FLAG).cloned(),
-            is_check: matches.get_flag(CHECK_FLAG),
-            ..Self::default()
-        };
-        for knob in flags() {
-            if knob.shape == Shape::Switch {
-                if matches.get_flag(knob.key) {
-                    args.given.push((knob, Vec::new()));
-                }
-            } else if let Some(values) = matches.get_many(knob.key) {
-                args.given.push((knob, values.cloned().collect()));
-            }
-        }
-        Ok(args)
+        Ok(Self(matches.clone()))
     }
 
     fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {

@@ -16,7 +16,7 @@ use super::link::DataLink;
 use super::pass::FilePass;
 use crate::cli::failure::ExitError;
 use crate::cli::remote::say;
-use crate::cli::scratch::ScratchNode;
+use crate::cli::scratch::with_scratch_node;
 
 /// About 317 years.
 const SHIFT_MS: u64 = 10_000_000_000_000;
@@ -26,16 +26,13 @@ fn postponed(at_ms: u64) -> u64 {
 }
 
 pub async fn replay(paths: &[PathBuf], node: &Endpoint, room: &Path) -> Result<(), ExitError> {
-    let scratch = ScratchNode::start(Config::local(), room).await?;
-    let imported = async {
-        play(paths, scratch.endpoint())
+    with_scratch_node(Config::local(), room, async |scratch| {
+        play(paths, scratch)
             .await
             .map_err(|error| error.after("nothing was imported"))?;
-        copy(scratch.endpoint(), node).await
-    };
-    let imported = imported.await;
-    scratch.end().await;
-    imported
+        copy(scratch, node).await
+    })
+    .await
 }
 
 async fn play(paths: &[PathBuf], scratch: &Endpoint) -> Result<(), ExitError> {
@@ -133,6 +130,5 @@ async fn copy(scratch: &Endpoint, node: &Endpoint) -> Result<(), ExitError> {
         destination.mend(database, values).await?;
     }
     // Each key was written once.
-    destination.forget_mended();
-    destination.conclude(living).await
+    destination.conclude(living, 0).await
 }

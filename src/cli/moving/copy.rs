@@ -1,6 +1,4 @@
-//! Reads the keys of a scratch node with their values, a few at a time.
-
-use std::time::Instant;
+//! Reads the keys of a node with their values, a few at a time.
 
 use bytes::Bytes;
 use netdb_config::Endpoint;
@@ -14,10 +12,14 @@ use crate::cli::progress::ProgressBar;
 pub struct KeyCopy<'a> {
     link: DataLink,
     tour: KeyTour,
-    /// The keys whose values are not read yet, and their database.
-    unread: (u64, Vec<Bytes>),
-    only: (Option<u64>, Option<&'a [u8]>),
-    progress: (ProgressBar, &'static str, Instant),
+    /// The keys whose values are not read yet.
+    unread: Vec<Bytes>,
+    /// The database of those keys.
+    database: u64,
+    only_database: Option<u64>,
+    pattern: Option<&'a [u8]>,
+    purpose: &'static str,
+    progress: ProgressBar,
 }
 
 impl<'a> KeyCopy<'a> {
@@ -25,7 +27,7 @@ impl<'a> KeyCopy<'a> {
     pub async fn of(
         node: &Endpoint,
         purpose: &'static str,
-        database: Option<u64>,
+        only_database: Option<u64>,
         pattern: Option<&'a [u8]>,
     ) -> Result<Self, ExitError> {
         let mut link = DataLink::connect(node).await?;
@@ -33,35 +35,40 @@ impl<'a> KeyCopy<'a> {
         Ok(Self {
             link,
             tour,
-            unread: (0, Vec::new()),
-            only: (database, pattern),
-            progress: (ProgressBar::new(), purpose, Instant::now()),
+            unread: Vec::new(),
+            database: 0,
+            only_database,
+            pattern,
+            purpose,
+            progress: ProgressBar::new(),
         })
     }
 
     /// The next keys, and their database.
     pub async fn next(&mut self) -> Result<Option<(u64, Vec<(Bytes, RdbValue)>)>, ExitError> {
-        let ((database, keys), (progress, purpose, begun)) = (&mut self.unread, &mut self.progress);
         loop {
-            if let Some(mut values) = self.link.take_values(*database, keys).await? {
+            if let Some(mut values) = self
+                .link
+                .take_values(self.database, &mut self.unread)
+                .await?
+            {
                 // One that has expired just now is no reason to delete its namesake.
                 values.retain(|(_, value)| !value.parts().is_empty());
-                return Ok(Some((*database, values)));
+                return Ok(Some((self.database, values)));
             }
             let Some(next) = self.tour.next(&mut self.link).await? else {
-                progress.clear();
+                self.progress.clear();
                 return Ok(None);
             };
-            (*database, *keys) = next;
-            let is_wanted = self.only.0.is_none_or(|only| only == *database);
-            keys.retain(|key| {
+            (self.database, self.unread) = next;
+            let is_wanted = self.only_database.is_none_or(|only| only == self.database);
+            self.unread.retain(|key| {
                 is_wanted
                     && self
-                        .only
-                        .1
+                        .pattern
                         .is_none_or(|pattern| glob::matches(pattern, key))
             });
-            self.tour.tell(progress, purpose, self.tour.done(), *begun);
+            self.tour.tell(&mut self.progress, self.purpose);
         }
     }
 }

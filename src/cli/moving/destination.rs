@@ -126,12 +126,7 @@ impl ImportDestination {
     pub async fn flushed(&mut self) -> Result<&mut DataLink, ExitError> {
         let commands = take(&mut self.pipeline);
         self.pipeline_bytes = 0;
-        let replies = self
-            .link
-            .client()
-            .call_all(&commands)
-            .await
-            .map_err(ExitError::broken)?;
+        let replies = self.link.client().call_all(&commands).await?;
         for (command, reply) in commands.iter().zip(replies) {
             let Value::Error(words) = reply else {
                 continue;
@@ -273,14 +268,13 @@ impl ImportDestination {
         }
     }
 
-    /// Says how the comparison with a source of so many keys has ended.
-    pub async fn conclude(&mut self, keys: u64) -> Result<(), ExitError> {
+    /// Says how the comparison with a source of so many keys has ended, in which some were `mended`.
+    pub async fn conclude(&mut self, keys: u64, mended: u64) -> Result<(), ExitError> {
         self.check()?;
         let here = KeyTour::begin(self.flushed().await?).await?.total();
         say(&format!(
-            "No differences: the source has {}, netdb has {here}; {} had to be copied again.",
-            counted(keys, "key"),
-            self.mended
+            "No differences: the source has {}, netdb has {here}; {mended} had to be copied again.",
+            counted(keys, "key")
         ))
     }
 
@@ -297,16 +291,6 @@ impl ImportDestination {
     /// The keys that were written because they differed.
     pub fn mended(&self) -> u64 {
         self.mended
-    }
-
-    /// Keeps writes that were no repairs out of the report.
-    pub fn forget_mended(&mut self) {
-        self.mended = 0;
-    }
-
-    /// Adds the repairs of a part of the import to the report.
-    pub fn add_mended(&mut self, part: &Self) {
-        self.mended += part.mended;
     }
 }
 

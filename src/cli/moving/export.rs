@@ -8,12 +8,13 @@ use netdb_repl::counted;
 use netdb_resp::rdb::{RdbPart, RdbWriter};
 use xxhash_rust::xxh3::xxh3_128;
 
-use super::link::{DataLink, KeyTour, keys_since, shown};
+use super::copy::KeyCopy;
+use super::link::{DataLink, keys_since, shown};
 use crate::cli::args::ExportArgs;
 use crate::cli::failure::ExitError;
-use crate::cli::progress::ProgressBar;
+
 use crate::cli::remote::{runtime, say};
-use crate::cli::terminal::signals::Signals;
+use crate::cli::terminal::signals::unless_ended;
 use crate::cli::transfer::target::Target;
 
 /// Lengths of words in a stream that releases of Redis store differently, and cannot read from each
@@ -26,49 +27,41 @@ const DISPUTED_LENGTHS: [usize; 2] = [16_378, 2_097_146];
 /// On an error, the file is unchanged.
 pub fn export(node: &Endpoint, args: &ExportArgs) -> Result<u8, ExitError> {
     let target = Target::create(&args.file, args.force)?;
-    runtime()?.block_on(async {
-        let mut signals = Signals::new().map_err(ExitError::broken)?;
-        tokio::select! {
-            written = write(node, target, args) => written.map(|()| 0),
-            signal = signals.next() => Err(ExitError::broken(format!(
-                "ended by {signal}; {} was not written", args.file.display()
-            ))),
-        }
-    })
+    let left = format!("; {} was not written", args.file.display());
+    runtime()?.block_on(unless_ended(write(node, target, args), &left))?;
+    Ok(0)
 }
 
 async fn write(node: &Endpoint, mut target: Target, args: &ExportArgs) -> Result<(), ExitError> {
-    let (begun, mut progress) = (Instant::now(), ProgressBar::new());
-    let mut link = DataLink::connect(node).await?;
+    let begun = Instant::now();
     let mut writer = RdbWriter::new(args.field_expiry);
-    for source in link.libraries().await? {
+    for source in DataLink::connect(node).await?.libraries().await? {
         writer.library(&source);
     }
     let mut disputed = None;
-    let mut walk = KeyTour::begin(&mut link).await?;
+    let mut keys = KeyCopy::of(node, "exporting", None, None).await?;
     let (mut current, mut seen, mut written, mut left_out) = (None, HashSet::new(), 0, 0);
-    while let Some((database, mut keys)) = walk.next(&mut link).await? {
+    while let Some((database, values)) = keys.next().await? {
         if current.replace(database) != Some(database) {
             writer.database(database);
             seen.clear();
         }
-        // A scan may repeat a key, and Redis refuses a file that does.
-        keys.retain(|key| seen.insert(xxh3_128(key)));
-        while let Some(values) = link.take_values(database, &mut keys).await? {
-            for (key, value) in values {
-                written += u64::from(!value.parts().is_empty());
-                if value.parts().iter().any(is_disputed) {
-                    disputed = Some(key.clone());
-                }
-                left_out += writer.key(&key, &value) as u64;
+        for (key, value) in values {
+            // A scan may repeat a key, and Redis refuses a file that does.
+            if !seen.insert(xxh3_128(&key)) {
+                continue;
             }
-            target.write(&writer.take())?;
+            written += 1;
+            left_out += writer.key(&key, &value) as u64;
+            if value.parts().iter().any(is_disputed) {
+                disputed = Some(key);
+            }
         }
-        walk.tell(&mut progress, "exporting", written, begun);
+        target.write(&writer.take())?;
     }
     target.write(&writer.finish())?;
     target.keep()?;
-    progress.clear();
+
     say(&format!(
         "Exported to {}: {}.",
         args.file.display(),

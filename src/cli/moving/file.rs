@@ -50,7 +50,7 @@ pub async fn import_files(
     destination.flushed().await?;
     say(&format!("Copied {}.", pass.summary()))?;
     let living = compare(FilePass::open(path, "comparing")?, &mut destination).await?;
-    destination.conclude(living).await
+    destination.conclude(living, destination.mended()).await
 }
 
 /// Returns the number of keys that have not expired.

@@ -8,7 +8,7 @@ use netdb_client::{Client, Greeting, Link, LinkError};
 use netdb_config::Endpoint;
 use netdb_repl::{counted, wall_ms};
 use netdb_resp::Value;
-use netdb_resp::rdb::{CommandWords, RdbValue, ValueQuery, command, named, scan_page};
+use netdb_resp::rdb::{CommandWords, RdbValue, ValueQuery, command, library_sources, scan_page};
 
 use crate::cli::failure::ExitError;
 use crate::cli::progress::ProgressBar;
@@ -73,7 +73,7 @@ impl DataLink {
         loop {
             match self.0.client().call_all(commands).await {
                 Ok(replies) if !replies.iter().any(passes) => return Ok(replies),
-                last if begun.elapsed() >= REPEAT_TIME => return last.map_err(ExitError::broken),
+                last if begun.elapsed() >= REPEAT_TIME => return Ok(last?),
                 Ok(_) => {}
                 Err(_) => {
                     let renewed = self.0.reconnect().await;
@@ -96,14 +96,8 @@ impl DataLink {
 
     /// The sources of the libraries of functions.
     pub async fn libraries(&mut self) -> Result<Vec<Bytes>, ExitError> {
-        let Value::Array(libraries) = self.ask(command("FUNCTION LIST WITHCODE", [])).await? else {
-            return Ok(Vec::new());
-        };
-        Ok(libraries
-            .iter()
-            .filter_map(|one| named(one, "library_code").as_bytes())
-            .map(Bytes::copy_from_slice)
-            .collect())
+        let reply = self.ask(command("FUNCTION LIST WITHCODE", [])).await?;
+        library_sources(&reply).map_err(|error| self.failure(error))
     }
 
     /// The reply to a command as a text.
@@ -187,6 +181,7 @@ pub struct KeyTour {
     cursor: Option<Bytes>,
     total: u64,
     done: u64,
+    begun: Instant,
 }
 
 impl KeyTour {
@@ -209,12 +204,18 @@ impl KeyTour {
             cursor: None,
             total,
             done: 0,
+            begun: Instant::now(),
         })
     }
 
-    /// Reports how far the walk is, and how many `keys` have gone since `begun`.
-    pub fn tell(&self, progress: &mut ProgressBar, what: &str, keys: u64, begun: Instant) {
-        progress.tell(what, self.done, self.total, &keys_since(keys, begun));
+    /// Reports how far the walk is.
+    pub fn tell(&self, progress: &mut ProgressBar, what: &str) {
+        progress.tell(what, self.done, self.total, &self.summary());
+    }
+
+    /// How many keys have been walked, and how fast.
+    pub fn summary(&self) -> String {
+        keys_since(self.done, self.begun)
     }
 
     /// The next keys, and their database.
@@ -243,11 +244,6 @@ impl KeyTour {
     /// The number of keys at the beginning.
     pub fn total(&self) -> u64 {
         self.total
-    }
-
-    /// The number of keys so far.
-    pub fn done(&self) -> u64 {
-        self.done
     }
 }
 

@@ -70,7 +70,7 @@ impl LiveImport {
     }
 
     pub async fn get_in_step(&mut self) -> Result<(), ExitError> {
-        self.copy(self.total).await?;
+        self.copy().await?;
         self.compare_all().await?;
         while self.catch_up().await? > IN_STEP_TIME {}
         // There is still time to change or delete such keys in the source.
@@ -104,14 +104,14 @@ impl LiveImport {
         Ok(KeyTour::begin(&mut self.source).await?.total())
     }
 
-    async fn copy(&mut self, total: u64) -> Result<(), ExitError> {
+    async fn copy(&mut self) -> Result<(), ExitError> {
         let begun = Instant::now();
         self.keep_connected().await?;
         while let Some(record) = self.replica.record().await? {
             let loaded = self.destination.loaded();
             if record == RdbRecord::KeyEnd && loaded.is_multiple_of(TELL_EVERY) {
                 self.progress
-                    .tell("copying", loaded, total, &keys_since(loaded, begun));
+                    .tell("copying", loaded, self.total, &keys_since(loaded, begun));
             }
             self.destination.load(record).await?;
         }
@@ -166,14 +166,14 @@ impl LiveImport {
 
     /// Compares the source's keys, except those that wait for a comparison anyway.
     async fn compare_all(&mut self) -> Result<(), ExitError> {
-        let (begun, mut walk) = (Instant::now(), KeyTour::begin(&mut self.source).await?);
+        let mut walk = KeyTour::begin(&mut self.source).await?;
         while let Some((database, mut keys)) = walk.next(&mut self.source).await? {
             self.catch_up().await?;
             keys.retain(|key| !self.uncompared.contains(database, key));
             self.mend(database, keys).await?;
-            walk.tell(&mut self.progress, "comparing", walk.done(), begun);
+            walk.tell(&mut self.progress, "comparing");
         }
-        self.say(&format!("Compared {}.", keys_since(walk.done(), begun)))
+        self.say(&format!("Compared {}.", walk.summary()))
     }
 
     /// Finds keys that the source no longer has.
@@ -181,13 +181,10 @@ impl LiveImport {
         if self.destination.merges() {
             return Ok(());
         }
-        let (begun, mut walk) = (
-            Instant::now(),
-            KeyTour::begin(self.destination.flushed().await?).await?,
-        );
+        let mut walk = KeyTour::begin(self.destination.flushed().await?).await?;
         while let Some((database, keys)) = walk.next(self.destination.flushed().await?).await? {
             self.mend(database, keys).await?;
-            walk.tell(&mut self.progress, "comparing back", walk.done(), begun);
+            walk.tell(&mut self.progress, "comparing back");
         }
         Ok(())
     }

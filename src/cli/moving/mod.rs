@@ -29,8 +29,9 @@ use netdb_config::{AddressError, Endpoint};
 use super::args::{ImportArgs, LoginArg};
 use super::failure::ExitError;
 use super::remote::{endpoint, runtime};
-use super::scratch::unless_ended;
+
 use super::settings::environment::Environment;
+use super::terminal::signals::unless_ended;
 
 pub use copy::KeyCopy;
 pub use destination::ImportDestination;
@@ -53,12 +54,10 @@ pub fn import(node: &Endpoint, args: &ImportArgs) -> Result<u8, ExitError> {
             ));
         }
         let room = std::env::temp_dir();
-        runtime.block_on(unless_ended(import_files(
-            Path::new(&args.source),
-            node,
-            args.merge,
-            &room,
-        )))?;
+        runtime.block_on(unless_ended(
+            import_files(Path::new(&args.source), node, args.merge, &room),
+            "",
+        ))?;
         return Ok(0);
     };
     let login = LoginArg {

@@ -9,8 +9,8 @@ use std::time::Instant;
 use bytes::{Buf, BufMut, BytesMut};
 use flate2::read::MultiGzDecoder;
 use netdb_config::without_password;
+use netdb_resp::ReplyDecoder;
 use netdb_resp::rdb::{CommandWords, RdbDecoder, RdbError, RdbRecord};
-use netdb_resp::{ReplyDecoder, ReplyLimits};
 
 use super::destination::unreadable;
 use super::link::keys_since;
@@ -114,7 +114,7 @@ impl<'a> FilePass<'a> {
             }
             self.buffer.advance(1);
         }
-        let mut decoder = ReplyDecoder::new(ReplyLimits::default());
+        let mut decoder = ReplyDecoder::default();
         while !self.is_cut {
             match decoder
                 .decode(&mut self.buffer)
@@ -148,12 +148,8 @@ impl<'a> FilePass<'a> {
     /// Returns false at the end of the file.
     fn read(&mut self) -> Result<bool, ExitError> {
         let done = self.file.stream_position().unwrap_or(0);
-        self.progress.tell(
-            self.purpose,
-            done,
-            self.length,
-            &keys_since(self.keys, self.begun),
-        );
+        self.progress
+            .tell(self.purpose, done, self.length, &self.summary());
         // Doubling, because the decoder begins an incomplete record anew.
         let mut next = (&mut self.content).take(READ_BYTES.max(self.buffer.len() as u64));
         let read = io::copy(&mut next, &mut (&mut self.buffer).writer());

@@ -5,7 +5,7 @@ use std::fmt::Display;
 use bytes::{Buf, BytesMut};
 use netdb_config::Endpoint;
 use netdb_resp::rdb::{CommandWords, RdbDecoder, RdbRecord};
-use netdb_resp::{ReplyDecoder, ReplyLimits, Value};
+use netdb_resp::{ReplyDecoder, Value};
 
 use super::destination::unreadable;
 use super::link::DataLink;
@@ -90,8 +90,7 @@ impl RedisReplica {
 
     /// The next command after the snapshot. A broken connection is made again.
     pub async fn change(&mut self) -> Result<CommandWords, ExitError> {
-        let (mut decoder, mut length, mut resumptions) =
-            (ReplyDecoder::new(ReplyLimits::default()), 0, 0);
+        let (mut decoder, mut length, mut resumptions) = (ReplyDecoder::default(), 0, 0);
         loop {
             let before = self.buffer.len();
             let decoded = decoder
@@ -109,7 +108,7 @@ impl RedisReplica {
                         broken.after("it cannot go on from there; raise its repl-backlog-size")
                     );
                 }
-                (decoder, length) = (ReplyDecoder::new(ReplyLimits::default()), 0);
+                (decoder, length) = (ReplyDecoder::default(), 0);
             }
         }
     }
@@ -179,10 +178,7 @@ async fn request(source: &Endpoint, history: &str, offset: &str) -> Result<Spool
         vec!["REPLCONF", "capa", "eof", "capa", "psync2"],
         vec!["REPLCONF", "version", "9.0.0"],
     ];
-    client
-        .call_all(&abilities)
-        .await
-        .map_err(ExitError::broken)?;
+    client.call_all(&abilities).await?;
     let mut stream = client.into_stream();
     let sent = send(&mut stream, &["PSYNC", history, offset]).await;
     sent.and_then(|()| Spool::begin(stream))

@@ -102,18 +102,18 @@ async fn copy_all(
             "the slots or primaries of the cluster have changed meanwhile",
         )));
     }
-    let (mut keys, mut changes) = (0, 0);
+    let (mut keys, mut changes, mut mended) = (0, 0, 0);
     for import in &mut imports {
         keys += import.count_keys().await?;
         import.destination().check().map_err(incomplete)?;
         changes += import.changes();
-        whole.add_mended(import.destination());
+        mended += import.destination().mended();
     }
     say(&format!("Followed {}.", counted(changes, "change")))?;
     if !args.with_settings {
         belongings.tell(false)?;
     }
-    whole.conclude(keys).await?;
+    whole.conclude(keys, mended).await?;
     if args.with_settings {
         let given = belongings.give(node).await;
         given.map_err(|error| error.after("all keys are copied"))?;

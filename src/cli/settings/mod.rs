@@ -55,9 +55,7 @@ pub struct StartSettings {
 /// [`ExitError::usage`] for an error in any source, even if another source overrides the setting: a
 /// hidden mistake is still a mistake.
 pub fn resolve(args: &StartArgs, environment: &Environment) -> Result<StartSettings, ExitError> {
-    let given = args.given().iter();
-    let given = given.map(|(knob, values)| (*knob, values.as_slice()));
-    let flags = Settings::from_flags(given).map_err(ExitError::usage)?;
+    let flags = args.settings().map_err(ExitError::usage)?;
     let (settings, file) = above_environment(flags, args.config(), environment)?;
     complete(settings, file, environment)
 }

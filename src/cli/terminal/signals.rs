@@ -5,6 +5,8 @@ use std::time::{Duration, Instant};
 
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
+use crate::cli::failure::ExitError;
+
 /// A signal this soon after the first one only repeats it. One Ctrl-C reaches a process from the
 /// terminal and again from the wrapper that started it (npm, GNU timeout), within milliseconds. A
 /// person who presses it again takes longer.
@@ -73,5 +75,17 @@ impl Signals {
             _ = self.interrupt.recv() => "SIGINT",
             _ = self.terminate.recv() => "SIGTERM",
         }
+    }
+}
+
+/// Does work that a signal drops, so that its temporary files are removed. `left` ends the error.
+pub async fn unless_ended<T>(
+    work: impl Future<Output = Result<T, ExitError>>,
+    left: &str,
+) -> Result<T, ExitError> {
+    let mut signals = Signals::new().map_err(ExitError::broken)?;
+    tokio::select! {
+        done = work => done,
+        signal = signals.next() => Err(ExitError::broken(format!("ended by {signal}{left}"))),
     }
 }

@@ -1,61 +1,42 @@
 //! `netdb backup`: writes a cluster's data to a file while the cluster is running.
 
 use std::collections::BTreeSet;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use netdb_config::Endpoint;
 use netdb_node::backup::{BackupWriter, Damage, Header};
 use netdb_repl::{bytes, counted};
+use netdb_resp::Value;
 
 use super::libraries::libraries_of;
-use super::nodes::{Nodes, Work};
-use super::steps::{BackupStep, Named, Steps};
+use super::nodes::{ASK_AGAIN, Nodes};
+use super::steps::{Named, Steps, awaited, misunderstood, texts};
 use super::target::Target;
 use super::{listed, origin};
 use crate::cli::args::BackupArgs;
 use crate::cli::failure::ExitError;
 use crate::cli::progress::ProgressBar;
 use crate::cli::remote::{runtime, say};
-use crate::cli::terminal::signals::Signals;
+use crate::cli::terminal::signals::unless_ended;
 use crate::cli::users;
-
-/// Pause before the next request while a node fetches data from other members.
-const ASK_AGAIN: Duration = Duration::from_millis(20);
 
 /// Backs up the cluster of `node`.
 ///
 /// # Errors
 /// On an error, the file is unchanged.
 pub fn backup(node: &Endpoint, args: &BackupArgs) -> Result<u8, ExitError> {
-    let (path, target) = (&args.file, Target::create(&args.file, args.force)?);
-    let lines = runtime()?.block_on(async {
-        let mut signals = Signals::new()
-            .map_err(|error| ExitError::broken(format!("cannot handle signals: {error}")))?;
-        tokio::select! {
-            lines = take(node, target, args.users) => lines,
-            signal = signals.next() => Err(ExitError::broken(format!(
-                "ended by {signal}; {} was not written", path.display()
-            ))),
-        }
-    })?;
-    lines.iter().try_for_each(|line| say(line))?;
+    let target = Target::create(&args.file, args.force)?;
+    let left = format!("; {} was not written", args.file.display());
+    runtime()?.block_on(unless_ended(take(node, target, args.users), &left))?;
     Ok(0)
 }
 
-/// Writes the backup, and returns the lines that describe it.
-async fn take(
-    node: &Endpoint,
-    mut target: Target,
-    has_users: bool,
-) -> Result<[String; 2], ExitError> {
+/// Writes the backup, and says what it holds.
+async fn take(node: &Endpoint, mut target: Target, has_users: bool) -> Result<(), ExitError> {
     let path = target.path().display().to_string();
     let begun = Instant::now();
     let mut progress = ProgressBar::new();
-    let work = Work {
-        command: "BACKUP",
-        words: Vec::new(),
-    };
-    let (mut nodes, reply) = Nodes::begin(node, work).await?;
+    let (mut nodes, reply) = Nodes::begin(node, b"BACKUP", Vec::new()).await?;
     let header = header(Named::of(reply)?)?;
     let libraries = libraries_of(node).await?;
     let users = match has_users {
@@ -95,28 +76,28 @@ async fn take(
     progress.clear();
     target.write(&writer.libraries(&libraries).map_err(unusable)?)?;
     target.write(&writer.users(&users).map_err(unusable)?)?;
+
     let length = writer.length();
     let (last, totals) = writer.finish().map_err(unusable)?;
     target.write(&last)?;
     target.keep()?;
-    let backed_up = format!(
+    say(&format!(
         "Backed up {}: {} to {path}, {} in {:.1} s.",
         origin(&header),
         counted(totals.versions, "value"),
         bytes(length + last.len() as u64),
         begun.elapsed().as_secs_f64()
-    );
+    ))?;
     let all = "It holds every write that was acknowledged before it began";
     // The newest writes of members that could not be reached may be missing.
-    let holds = match unheard.len() {
+    say(&match unheard.len() {
         0 => format!("{all}."),
         count => format!(
             "{all}, except what only {} may have: {} could not be reached.",
             listed(&unheard),
             if count == 1 { "it" } else { "they" }
         ),
-    };
-    Ok([backed_up, holds])
+    })
 }
 
 /// A frame. The last one of a partition comes with the members that could not be reached.
@@ -129,15 +110,23 @@ async fn piece(
     writer: &mut BackupWriter,
     progress: &mut ProgressBar,
 ) -> Result<Option<Piece>, ExitError> {
-    let text = partition.to_string();
-    let next = nodes.call(partition, &[b"NEXT", text.as_bytes()]).await?;
-    let (frame, end) = match BackupStep::of(next)? {
-        BackupStep::Wait(members) => {
-            progress.wait(&format!("fetching what {} had", listed(&members)));
-            return Ok(None);
-        }
-        BackupStep::Rows(of, payload) => (writer.rows(of, &payload), None),
-        BackupStep::End(of, payload, unheard) => (writer.end(of, &payload), Some(unheard)),
+    let reply = nodes.call(partition, b"NEXT", None).await?;
+    if let Some(members) = awaited(&reply) {
+        progress.wait(&format!("fetching what {} had", listed(&members)));
+        return Ok(None);
+    }
+    let wrong = || misunderstood("a piece of a backup");
+    let Value::Array(items) = reply else {
+        return Err(wrong());
+    };
+    let (frame, end) = match &items[..] {
+        [_, of, ..] if *of != Value::text(partition) => return Err(wrong()),
+        [kind, _, Value::Bulk(payload), unheard @ ..] => match kind.as_bytes() {
+            Some(b"rows") => (writer.rows(partition, payload), None),
+            Some(b"end") => (writer.end(partition, payload), Some(texts(unheard))),
+            _ => return Err(wrong()),
+        },
+        _ => return Err(wrong()),
     };
     Ok(Some((frame.map_err(unusable)?, end)))
 }

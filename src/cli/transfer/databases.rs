@@ -8,28 +8,16 @@ use super::steps::{Named, Steps};
 use crate::cli::failure::ExitError;
 use crate::cli::remote::say;
 
-/// How a release without databases begins its refusal of the step.
-const UNKNOWN_STEP: &str = "write RESTORE";
-
 /// Offers the cluster the `order` of a backup, and says where keys go if it keeps its own.
 ///
 /// # Errors
-/// If the cluster cannot take a backup in this order.
+/// If the node refuses or is gone.
 pub async fn offer_order(node: &Endpoint, order: DatabaseOrder) -> Result<(), ExitError> {
     let (mut steps, text) = (Steps::connect(node).await?, order.to_string());
-    let kept = match steps
+    let offer = steps
         .call(&[b"RESTORE", b"DATABASES", text.as_bytes()])
-        .await
-    {
-        Ok(reply) => Named::of(reply)?.databases()?,
-        Err(refusal) if !refusal.words.starts_with(UNKNOWN_STEP) => return Err(refusal),
-        Err(_) if order == DatabaseOrder::default() => order,
-        Err(_) => {
-            return Err(ExitError::broken(
-                "the backup has numbered databases: upgrade the cluster first",
-            ));
-        }
-    };
+        .await?;
+    let kept = Named::of(offer)?.databases()?;
     let moves = order
         .moves_to(kept)
         .map(|(from, to)| format!("{from} is now {to}"));

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use netdb_config::Endpoint;
 use netdb_resp::Value;
-use netdb_resp::rdb::library_payload;
+use netdb_resp::rdb::{command, library_payload, library_sources};
 
 use super::steps::Steps;
 use crate::cli::failure::ExitError;
@@ -15,28 +15,21 @@ use crate::cli::remote::say;
 /// If the node is gone or fails. A user who may only back up keys gets those, and is told so.
 pub async fn libraries_of(node: &Endpoint) -> Result<Vec<Bytes>, ExitError> {
     let unusable = |why: &str| ExitError::broken(format!("cannot read the functions: {why}"));
-    let texts = match Steps::connect(node)
-        .await?
-        .function([b"LIST", b"WITHCODE"])
+    let mut steps = Steps::connect(node).await?;
+    match steps
+        .client()
+        .call(&["FUNCTION", "LIST", "WITHCODE"])
         .await?
     {
-        Value::Array(libraries) => libraries.into_iter().map(text_of).collect(),
-        // An earlier release has no functions.
-        Value::Error(why) if why.starts_with("ERR unknown command") => Some(Vec::new()),
+        // The command is disabled, or the node has a release without functions.
+        Value::Error(why) if why.starts_with("ERR unknown command") => Ok(Vec::new()),
         Value::Error(why) if why.starts_with("NOPERM") => {
             say("Functions are left out: the user may not run FUNCTION LIST.")?;
-            Some(Vec::new())
+            Ok(Vec::new())
         }
-        Value::Error(why) => return Err(unusable(&why)),
-        _ => None,
-    };
-    texts.ok_or_else(|| unusable("the reply has an unknown form"))
-}
-
-fn text_of(library: Value) -> Option<Bytes> {
-    let mut fields = library.into_pairs()?.into_iter();
-    let (_, text) = fields.find(|(name, _)| *name == Value::bulk("library_code"))?;
-    Some(Bytes::copy_from_slice(text.as_bytes()?))
+        Value::Error(why) => Err(unusable(&why)),
+        reply => library_sources(&reply).map_err(|_| unusable("the reply has an unknown form")),
+    }
 }
 
 /// Loads the libraries whose names the cluster does not have: its own may be newer.
@@ -50,10 +43,16 @@ pub async fn load_libraries(node: &Endpoint, texts: &[Bytes]) -> Result<(), Exit
     let mut steps = Steps::connect(node).await?;
     let (mut loaded, mut present, mut refusal) = (0, 0, None);
     for text in texts {
-        let mut reply = steps.function([b"LOAD", text]).await?;
+        let mut reply = steps
+            .client()
+            .call(&command("FUNCTION LOAD", [text]))
+            .await?;
         // `RESTORE` also takes what only earlier releases loaded. It needs a right of its own.
         if matches!(&reply, Value::Error(why) if why.starts_with("ERR Error registering")) {
-            reply = steps.function([b"RESTORE", &library_payload(text)]).await?;
+            reply = steps
+                .client()
+                .call(&command("FUNCTION RESTORE", [&library_payload(text)]))
+                .await?;
         }
         match reply {
             Value::Error(why)

@@ -9,17 +9,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
-use netdb_config::Endpoint;
+use netdb_config::{Endpoint, HostPort};
 use netdb_node::backup::Ranges;
 use netdb_resp::Value;
 
 use super::listed;
-use super::steps::{LayoutReport, Named, Owner, Steps};
+use super::steps::{Named, Steps, awaited};
 use crate::cli::failure::ExitError;
 use crate::cli::progress::ProgressBar;
 
 /// Pause before the next request while a node fetches data from other members.
-const ASK_AGAIN: Duration = Duration::from_millis(20);
+pub const ASK_AGAIN: Duration = Duration::from_millis(20);
 
 /// Pause before all nodes are tried again after each of them has failed.
 const TRY_AGAIN: Duration = Duration::from_millis(250);
@@ -32,13 +32,11 @@ const WAIT_MAX: Duration = Duration::from_secs(10);
 /// as it does after a minute.
 const KEEP_ALIVE: Duration = Duration::from_secs(15);
 
-/// The operation on the nodes.
-#[derive(Clone, Debug)]
-pub struct Work {
-    /// `BACKUP` or `RESTORE`.
-    pub command: &'static str,
-    /// The words after its `BEGIN`.
-    pub words: Vec<String>,
+/// A member that owns partitions.
+struct Owner {
+    /// Its client address, if known.
+    address: Option<HostPort>,
+    owns: Ranges,
 }
 
 /// A connected node.
@@ -49,29 +47,12 @@ struct Taking {
     used: Instant,
 }
 
-impl Taking {
-    /// Connects. Also returns the names of the node and of its cluster.
-    async fn connect(endpoint: &Endpoint) -> Result<(Self, String, String), ExitError> {
-        let mut steps = Steps::connect(endpoint).await?;
-        let status = Named::of(steps.call(&[b"STATUS"]).await?)?;
-        let taking = Self {
-            steps,
-            here: Ranges::default(),
-            used: Instant::now(),
-        };
-        Ok((taking, status.text("name")?, status.text("cluster")?))
-    }
-
-    async fn begin(&mut self, work: &Work) -> Result<Value, ExitError> {
-        let mut words = vec![work.command.as_bytes(), b"BEGIN"];
-        words.extend(work.words.iter().map(String::as_bytes));
-        self.steps.call(&words).await
-    }
-}
-
 /// The connected nodes, and other members that could be used.
 pub struct Nodes {
-    work: Work,
+    /// `BACKUP` or `RESTORE`.
+    command: &'static [u8],
+    /// The words after its `BEGIN`.
+    words: Vec<String>,
     /// The name and the address of the node that the operator named. It may be reachable at another
     /// address than the one it reports to the members.
     first: (String, Endpoint),
@@ -93,20 +74,41 @@ impl Nodes {
     ///
     /// # Errors
     /// If the node cannot be reached or refuses.
-    pub async fn begin(endpoint: &Endpoint, work: Work) -> Result<(Self, Value), ExitError> {
-        let (mut taking, name, cluster) = Taking::connect(endpoint).await?;
-        let begun = taking.begin(&work).await?;
-        let nodes = Self {
-            work,
+    pub async fn begin(
+        endpoint: &Endpoint,
+        command: &'static [u8],
+        words: Vec<String>,
+    ) -> Result<(Self, Value), ExitError> {
+        let (steps, name, cluster) = connect(endpoint).await?;
+        let mut nodes = Self {
+            command,
+            words,
             first: (name.clone(), endpoint.clone()),
             cluster,
-            taking: BTreeMap::from([(name, taking)]),
+            taking: BTreeMap::new(),
             owners: BTreeMap::new(),
             failed: BTreeMap::new(),
             failing: None,
             at: None,
         };
+        let begun = nodes.add(name, steps).await?;
         Ok((nodes, begun))
+    }
+
+    /// Begins the backup or restore on a node, and returns its reply.
+    async fn add(&mut self, name: String, mut steps: Steps) -> Result<Value, ExitError> {
+        let mut words = vec![self.command, b"BEGIN"];
+        words.extend(self.words.iter().map(String::as_bytes));
+        let begun = steps.call(&words).await?;
+        self.taking.insert(
+            name,
+            Taking {
+                steps,
+                here: Ranges::default(),
+                used: Instant::now(),
+            },
+        );
+        Ok(begun)
     }
 
     /// Connects to as many nodes as needed to serve all of `wanted`.
@@ -148,12 +150,17 @@ impl Nodes {
         }
     }
 
-    /// Sends the command to a node that serves `partition`, always the same for one partition.
+    /// Sends a step, with its payload if any, to a node that serves `partition`, always the same for one partition.
     ///
     /// # Errors
     /// If the node refuses or is gone, and is then no longer used; or if no node serves the
     /// partition.
-    pub async fn call(&mut self, partition: u16, words: &[&[u8]]) -> Result<Value, ExitError> {
+    pub async fn call(
+        &mut self,
+        partition: u16,
+        step: &[u8],
+        payload: Option<&[u8]>,
+    ) -> Result<Value, ExitError> {
         self.keep_alive(partition).await;
         let name = self.server_of(partition).unwrap_or_default();
         let Some(taking) = self.taking.get_mut(&name) else {
@@ -161,7 +168,9 @@ impl Nodes {
         };
         self.at = Some((partition, name.clone()));
         taking.used = Instant::now();
-        let words = [&[self.work.command.as_bytes()], words].concat();
+        let number = partition.to_string();
+        let mut words = vec![self.command, step, number.as_bytes()];
+        words.extend(payload);
         let done = taking.steps.call(&words).await;
         done.map_err(|failure| self.note_failure(&name, failure))
     }
@@ -211,7 +220,7 @@ impl Nodes {
         let mut endpoint = self.first.1.clone();
         if self.first.0 != name {
             let owner = self.owners.get(name);
-            let told = owner.and_then(|owner| owner.address.as_ref()?.parse().ok());
+            let told = owner.and_then(|owner| owner.address.clone());
             let unknown = || ExitError::broken("its client address is not known");
             endpoint.address = told.ok_or_else(unknown)?;
             // The nodes of a cluster have the same password, and certificates of the same authority.
@@ -220,13 +229,12 @@ impl Nodes {
                 tls.any_name = true;
             }
         }
-        let (mut taking, its_name, cluster) = Taking::connect(&endpoint).await?;
+        let (steps, its_name, cluster) = connect(&endpoint).await?;
         if its_name != name || cluster != self.cluster {
             let words = format!("another node has taken its place at {endpoint}");
             return Err(ExitError::broken(words));
         }
-        taking.begin(&self.work).await?;
-        self.taking.insert(name.to_owned(), taking);
+        self.add(its_name, steps).await?;
         self.ask_layout(name, progress).await
     }
 
@@ -238,18 +246,19 @@ impl Nodes {
     ) -> Result<(), ExitError> {
         while let Some(taking) = self.taking.get_mut(name) {
             taking.used = Instant::now();
-            let words = [self.work.command.as_bytes(), b"LAYOUT"];
-            match LayoutReport::of(taking.steps.call(&words).await?)? {
-                Ok(layout) => {
-                    taking.here = layout.here;
-                    self.owners = layout.owners;
-                    break;
-                }
-                Err(members) => {
-                    progress.wait(&format!("{name} fetches what {} had", listed(&members)));
-                    tokio::time::sleep(ASK_AGAIN).await;
-                }
-            }
+            let reply = taking.steps.call(&[self.command, b"LAYOUT"]).await?;
+            let Some(members) = awaited(&reply) else {
+                let mut layout = Named::of(reply)?;
+                taking.here = layout.partitions("here")?;
+                self.owners = layout
+                    .items("owned")
+                    .into_iter()
+                    .map(owner)
+                    .collect::<Result<_, _>>()?;
+                break;
+            };
+            progress.wait(&format!("{name} fetches what {} had", listed(&members)));
+            tokio::time::sleep(ASK_AGAIN).await;
         }
         Ok(())
     }
@@ -293,11 +302,11 @@ impl Nodes {
     /// is detected when it is used next.
     async fn keep_alive(&mut self, partition: u16) {
         let busy = self.server_of(partition);
-        let words = [self.work.command.as_bytes(), b"LAYOUT"];
+
         for (name, taking) in &mut self.taking {
             if busy.as_ref() != Some(name) && taking.used.elapsed() >= KEEP_ALIVE {
                 taking.used = Instant::now();
-                let _ = taking.steps.call(&words).await;
+                let _ = taking.steps.call(&[self.command, b"LAYOUT"]).await;
             }
         }
     }
@@ -322,6 +331,26 @@ impl Nodes {
         }
         ExitError::broken(words)
     }
+}
+
+/// Connects to a node. Also returns the names of the node and of its cluster.
+async fn connect(endpoint: &Endpoint) -> Result<(Steps, String, String), ExitError> {
+    let mut steps = Steps::connect(endpoint).await?;
+    let status = Named::of(steps.call(&[b"STATUS"]).await?)?;
+    Ok((steps, status.text("name")?, status.text("cluster")?))
+}
+
+/// An owner in the reply to `LAYOUT`, with its name.
+fn owner(item: Value) -> Result<(String, Owner), ExitError> {
+    let item = Named::of(item)?;
+    let address = item.text("client").ok().and_then(|text| text.parse().ok());
+    Ok((
+        item.text("name")?,
+        Owner {
+            address,
+            owns: item.partitions("partitions")?,
+        },
+    ))
 }
 
 /// `partition 3`, `partitions 3-5,7`.

@@ -9,7 +9,6 @@ use std::os::unix::fs::FileExt;
 
 use netdb_config::KeyPlacement;
 use netdb_node::backup::{BackupPart, Header, Regrouping};
-use netdb_repl::bytes;
 
 use super::source::BackupFile;
 use crate::cli::failure::ExitError;
@@ -55,12 +54,7 @@ impl RegroupedBackup {
                     all.put(partition, false, &rows)?;
                 }
             }
-            progress.tell(
-                "sorting",
-                source.position(),
-                source.length(),
-                &bytes(source.position()),
-            );
+            source.tell(progress, "sorting");
         }
         for (partition, (rows, end)) in (0..header.partitions).zip(regrouping.finish()) {
             if let Some(rows) = rows {

@@ -9,7 +9,7 @@ use netdb_repl::{bytes, counted};
 
 use super::databases::offer_order;
 use super::libraries::load_libraries;
-use super::nodes::{Nodes, Work};
+use super::nodes::Nodes;
 use super::regrouped::RegroupedBackup;
 use super::source::BackupFile;
 use super::steps::{Named, Steps};
@@ -39,10 +39,7 @@ pub fn restore(node: &Endpoint, args: &RestoreArgs) -> Result<u8, ExitError> {
     runtime()?.block_on(async {
         let (mut nodes, lines) = backup.merge_into(node).await?;
         lines.iter().try_for_each(|line| say(line))?;
-        let mut progress = ProgressBar::new();
-        let spread = settle(&mut nodes, &mut progress).await?;
-        progress.clear();
-        say(&spread)?;
+        say(&settle(&mut nodes).await?)?;
         backup.restore_rest(node, args).await
     })?;
     Ok(0)
@@ -57,7 +54,7 @@ pub struct CheckedBackup {
 impl CheckedBackup {
     pub fn open(args: &RestoreArgs) -> Result<Self, ExitError> {
         let mut source = BackupFile::open(&args.file)?;
-        let outline = check(&mut source, &mut ProgressBar::new())?;
+        let outline = check(&mut source)?;
         if args.users && outline.users.is_empty() {
             return Err(ExitError::usage(
                 "the backup has no users; they are in one of netdb backup --users",
@@ -71,26 +68,43 @@ impl CheckedBackup {
     pub async fn merge_into(&mut self, node: &Endpoint) -> Result<(Nodes, Vec<String>), ExitError> {
         let (source, header, mut progress) =
             (&mut self.source, &self.outline.header, ProgressBar::new());
-        let work = Work {
-            command: "RESTORE",
-            words: vec![header.partitions.to_string(), header.hash_seed.to_string()],
-        };
+        let words = vec![header.partitions.to_string(), header.hash_seed.to_string()];
         let nothing = |failure: ExitError| failure.after(&left_behind(0, header.partitions));
         // Before the restore begins: a node forgets a client that is silent for long.
         let placement = placement_at(node).await.map_err(nothing)?;
         let regrouped = (placement != header.key_placement)
             .then(|| RegroupedBackup::of(source, header, placement, &mut progress));
         let mut regrouped = regrouped.transpose().map_err(nothing)?;
-        let (mut nodes, _) = Nodes::begin(node, work).await.map_err(nothing)?;
+        let (mut nodes, _) = Nodes::begin(node, b"RESTORE", words)
+            .await
+            .map_err(nothing)?;
         let covered = nodes.cover(0..header.partitions, &mut progress).await;
         covered.map_err(nothing)?;
         offer_order(node, header.databases).await.map_err(nothing)?;
-        let length = source.length();
-        let next = || match &mut regrouped {
-            Some(regrouped) => regrouped.next(),
-            None => source.next(),
-        };
-        let counts = send(&mut nodes, (next, length), header, &mut progress).await?;
+        let (mut counts, mut ended, mut done) = (Counts::default(), 0, 0);
+        while let Some(part) = match &mut regrouped {
+            Some(regrouped) => regrouped.next()?,
+            None => source.next()?,
+        } {
+            // The other parts were read when the file was checked.
+            let (BackupPart::Rows { partition, payload } | BackupPart::End { partition, payload }) =
+                &part
+            else {
+                continue;
+            };
+            let is_end = matches!(part, BackupPart::End { .. });
+            let sent = send(
+                &mut nodes,
+                *partition,
+                payload,
+                is_end.then_some(&mut counts),
+            )
+            .await;
+            sent.map_err(|failure| failure.after(&left_behind(ended, header.partitions)))?;
+            ended += u64::from(is_end);
+            done = source.length().min(done + payload.len() as u64);
+            progress.tell("restoring", done, source.length(), &bytes(done));
+        }
         progress.clear();
         let mut lines = lines(counts, header);
         let (from, to) = (header.key_placement.word(), placement.word());
@@ -183,50 +197,24 @@ fn lines(counts: Counts, header: &Header) -> Vec<String> {
     lines
 }
 
-/// Sends the parts that `next` returns, which have about `length` bytes.
+/// Sends rows of a partition; with `counts`, its end, whose outcomes are added there.
 async fn send(
     nodes: &mut Nodes,
-    (mut next, length): (impl FnMut() -> Result<Option<BackupPart>, ExitError>, u64),
-    header: &Header,
-    progress: &mut ProgressBar,
-) -> Result<Counts, ExitError> {
-    let mut counts = Counts::default();
-    let (mut ended, mut done) = (0, 0);
-    while let Some(part) = next()? {
-        if let BackupPart::Rows { payload, .. } | BackupPart::End { payload, .. } = &part {
-            done = length.min(done + payload.len() as u64);
-        }
-        let is_end = matches!(part, BackupPart::End { .. });
-        let sent = step(nodes, part, &mut counts).await;
-        sent.map_err(|failure| failure.after(&left_behind(ended, header.partitions)))?;
-        ended += u64::from(is_end);
-        progress.tell("restoring", done, length, &bytes(done));
+    partition: u16,
+    payload: &[u8],
+    counts: Option<&mut Counts>,
+) -> Result<(), ExitError> {
+    let Some(counts) = counts else {
+        return nodes
+            .call(partition, b"ROWS", Some(payload))
+            .await
+            .map(drop);
+    };
+    let named = Named::of(nodes.call(partition, b"END", Some(payload)).await?)?;
+    for (sum, name) in counts.iter_mut().zip(OUTCOMES) {
+        *sum = sum.saturating_add(named.number(name)?);
     }
-    Ok(counts)
-}
-
-async fn step(nodes: &mut Nodes, part: BackupPart, counts: &mut Counts) -> Result<(), ExitError> {
-    match part {
-        BackupPart::Rows { partition, payload } => {
-            let text = partition.to_string();
-            let rows: [&[u8]; 3] = [b"ROWS", text.as_bytes(), &payload];
-            nodes.call(partition, &rows).await?;
-        }
-        BackupPart::End { partition, payload } => {
-            let text = partition.to_string();
-            let end: [&[u8]; 3] = [b"END", text.as_bytes(), &payload];
-            let named = Named::of(nodes.call(partition, &end).await?)?;
-            for (sum, name) in counts.iter_mut().zip(OUTCOMES) {
-                *sum = sum.saturating_add(named.number(name)?);
-            }
-            nodes.done();
-        }
-        // These were read when the file was checked.
-        BackupPart::Header(_)
-        | BackupPart::Libraries(_)
-        | BackupPart::Users(_)
-        | BackupPart::Trailer(_) => {}
-    }
+    nodes.done();
     Ok(())
 }
 
@@ -243,65 +231,47 @@ fn left_behind(ended: u64, partitions: u16) -> String {
 
 /// Waits until the nodes have the data on their disks and all replicas have it, within the limits.
 /// Returns a summary.
-async fn settle(nodes: &mut Nodes, progress: &mut ProgressBar) -> Result<String, ExitError> {
-    let begun = Instant::now();
+async fn settle(nodes: &mut Nodes) -> Result<String, ExitError> {
+    let (begun, mut progress) = (Instant::now(), ProgressBar::new());
     loop {
-        let status = RestoreProgress::of(nodes).await?;
-        let waited = begun.elapsed();
-        let disk_waits = !status.not_on_disk.is_empty() && waited < DISK_WAIT;
-        let spread_waits = !status.behind.is_empty() && waited < SPREAD_WAIT;
-        if !disk_waits && !spread_waits {
-            let kept = status.kept(nodes).await?;
-            return Ok(spread(&kept, &status.behind, &status.away));
+        let [mut not_on_disk, mut behind, mut away] = [const { BTreeSet::new() }; 3];
+        for (name, status) in nodes.call_all(&[b"RESTORE", b"STATUS"]).await? {
+            let mut status = Named::of(status)?;
+            if !status.is("on_disk") {
+                not_on_disk.insert(name);
+            }
+            behind.extend(status.list("behind"));
+            away.extend(status.list("away"));
         }
-        progress.wait(&match status.behind.is_empty() {
+        let waited = begun.elapsed();
+        let disk_waits = !not_on_disk.is_empty() && waited < DISK_WAIT;
+        let spread_waits = !behind.is_empty() && waited < SPREAD_WAIT;
+        if !disk_waits && !spread_waits {
+            return Ok(spread(&kept(nodes, &not_on_disk).await?, &behind, &away));
+        }
+        progress.wait(&match behind.is_empty() {
             true => "waiting for the disk".to_owned(),
-            false => format!("waiting for {}", listed(&status.behind)),
+            false => format!("waiting for {}", listed(&behind)),
         });
         tokio::time::sleep(ASK_AGAIN).await;
     }
 }
 
-/// How far the restored data has spread.
-#[derive(Default)]
-struct RestoreProgress {
-    /// Nodes that received data but do not have it on their disks yet.
-    not_on_disk: BTreeSet<String>,
-    behind: BTreeSet<String>,
-    away: BTreeSet<String>,
-}
-
-impl RestoreProgress {
-    async fn of(nodes: &mut Nodes) -> Result<Self, ExitError> {
-        let mut all = Self::default();
-        for (name, status) in nodes.call_all(&[b"RESTORE", b"STATUS"]).await? {
-            let mut status = Named::of(status)?;
-            if !status.is("on_disk") {
-                all.not_on_disk.insert(name);
-            }
-            all.behind.extend(status.list("behind"));
-            all.away.extend(status.list("away"));
-        }
-        Ok(all)
+/// Where the nodes that received the data keep it.
+async fn kept(nodes: &mut Nodes, not_on_disk: &BTreeSet<String>) -> Result<String, ExitError> {
+    let mut kept: BTreeMap<&str, Vec<String>> = BTreeMap::new();
+    for (name, status) in nodes.call_all(&[b"STATUS"]).await? {
+        let place = match Named::of(status)?.text("data")?.as_str() {
+            "memory" => "in the memory",
+            _ if not_on_disk.contains(&name) => "not yet on the disk",
+            _ => "on the disk",
+        };
+        kept.entry(place).or_default().push(name);
     }
-
-    /// Where the nodes that received the data keep it.
-    async fn kept(&self, nodes: &mut Nodes) -> Result<String, ExitError> {
-        let mut kept: BTreeMap<&str, Vec<String>> = BTreeMap::new();
-        for (name, status) in nodes.call_all(&[b"STATUS"]).await? {
-            let place = match Named::of(status)?.text("data")?.as_str() {
-                "memory" => "in the memory",
-                _ if self.not_on_disk.contains(&name) => "not yet on the disk",
-                _ => "on the disk",
-            };
-            kept.entry(place).or_default().push(name);
-        }
-        let kept = kept.iter();
-        let kept: Vec<String> = kept
-            .map(|(place, names)| format!("{place} of {}", listed(names)))
-            .collect();
-        Ok(format!("It is {}", listed(&kept)))
-    }
+    let kept = kept
+        .iter()
+        .map(|(place, names)| format!("{place} of {}", listed(names)));
+    Ok(format!("It is {}", listed(&Vec::from_iter(kept))))
 }
 
 fn spread(kept: &str, behind: &BTreeSet<String>, away: &BTreeSet<String>) -> String {

@@ -1,17 +1,19 @@
 //! The file that a backup is read from.
 
 use std::fs::File;
-use std::io::{self, IsTerminal, Read, Seek, SeekFrom};
+use std::io::{self, IsTerminal, Read, Seek};
 use std::path::{Path, PathBuf};
 
-use bytes::BytesMut;
+use bytes::{BufMut, BytesMut};
 use netdb_config::unreadable;
 use netdb_node::backup::{BackupPart, BackupReader, BackupSize, Damage, Flaw};
+use netdb_repl::bytes;
 
 use crate::cli::failure::ExitError;
+use crate::cli::progress::ProgressBar;
 
 /// Bytes per read. Memory grows with the bytes read, not with the length that the file declares.
-const READ_BYTES: usize = 256 * 1024;
+const READ_BYTES: u64 = 256 * 1024;
 
 /// A backup file that is being read and checked.
 pub struct BackupFile {
@@ -62,7 +64,13 @@ impl BackupFile {
             if let Some(part) = part.map_err(|damage| self.damaged(&damage))? {
                 return Ok(Some(part));
             }
-            if self.fill()? == 0 {
+            let read = io::copy(
+                &mut (&self.file).take(READ_BYTES),
+                &mut (&mut self.buffer).writer(),
+            );
+            let read = read.map_err(|error| self.unread(&error))?;
+            self.read += read;
+            if read == 0 {
                 let end = self.reader.finish(&self.buffer);
                 return end.map(|()| None).map_err(|damage| self.damaged(&damage));
             }
@@ -74,7 +82,7 @@ impl BackupFile {
     /// # Errors
     /// If the file cannot be read twice.
     pub fn rewind(&mut self) -> Result<(), ExitError> {
-        let back = self.file.seek(SeekFrom::Start(0));
+        let back = self.file.rewind();
         back.map_err(|error| self.unread(&error))?;
         self.reader = BackupReader::default();
         self.buffer.clear();
@@ -87,14 +95,9 @@ impl BackupFile {
         self.reader.totals()
     }
 
-    fn fill(&mut self) -> Result<usize, ExitError> {
-        let filled = self.buffer.len();
-        self.buffer.resize(filled + READ_BYTES, 0);
-        let read = self.file.read(&mut self.buffer[filled..]);
-        let count = *read.as_ref().unwrap_or(&0);
-        self.buffer.truncate(filled + count);
-        self.read += count as u64;
-        read.map_err(|error| self.unread(&error))
+    /// Reports how much of the file has been read.
+    pub fn tell(&self, progress: &mut ProgressBar, what: &str) {
+        progress.tell(what, self.read, self.length, &bytes(self.read));
     }
 
     fn unread(&self, error: &io::Error) -> ExitError {

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use bytes::Bytes;
 use netdb_client::{Client, ClientError, Greeting, Link, LinkError};
 use netdb_config::{Endpoint, KeyPlacement};
 use netdb_node::backup::{DatabaseOrder, Ranges};
@@ -42,20 +41,10 @@ impl Steps {
     /// If the node refuses, with its text, or is gone.
     pub async fn call(&mut self, words: &[&[u8]]) -> Result<Value, ExitError> {
         let command = [&[b"NETDB".as_slice()], words].concat();
-        match self.client.call(&command).await {
-            Ok(Value::Error(words)) => Err(ExitError::broken(refusal(&words))),
-            Ok(reply) => Ok(reply),
-            Err(error) => Err(ExitError::broken(error)),
+        match self.client.call(&command).await? {
+            Value::Error(words) => Err(ExitError::broken(refusal(&words))),
+            reply => Ok(reply),
         }
-    }
-
-    /// Sends the command `FUNCTION` with these words. A refusal is a reply like any other.
-    ///
-    /// # Errors
-    /// If the node is gone.
-    pub async fn function(&mut self, words: [&[u8]; 2]) -> Result<Value, ExitError> {
-        let command = [b"FUNCTION", words[0], words[1]];
-        self.client.call(&command).await.map_err(ExitError::broken)
     }
 
     pub fn client(&mut self) -> &mut Client {
@@ -111,7 +100,7 @@ impl Named {
         .ok_or_else(|| misunderstood(name))
     }
 
-    /// The key placement of the node. Earlier releases name none.
+    /// The key placement of the node. Release 0.1, which is backed up before an upgrade, names none.
     ///
     /// # Errors
     /// If this release does not know it.
@@ -126,7 +115,7 @@ impl Named {
     ///
     /// # Errors
     /// If it is missing.
-    fn partitions(&self, name: &str) -> Result<Ranges, ExitError> {
+    pub(super) fn partitions(&self, name: &str) -> Result<Ranges, ExitError> {
         Ranges::parse(&self.text(name)?).ok_or_else(|| misunderstood(name))
     }
 
@@ -163,96 +152,23 @@ impl Named {
     }
 }
 
-/// Which nodes serve which partitions, as a node reports it.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct LayoutReport {
-    /// The partitions that the node itself serves.
-    pub here: Ranges,
-    /// The owners by name.
-    pub owners: BTreeMap<String, Owner>,
+/// The members from which a node still fetches data, if its reply says to wait for that.
+pub(super) fn awaited(reply: &Value) -> Option<Vec<String>> {
+    let Value::Array(items) = reply else {
+        return None;
+    };
+    let (kind, members) = items.split_first()?;
+    (kind.as_bytes()? == b"wait").then(|| texts(members))
 }
 
-/// A member that owns partitions.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Owner {
-    /// Its client address, if known.
-    pub address: Option<String>,
-    /// The partitions that it owns.
-    pub owns: Ranges,
-}
-
-impl LayoutReport {
-    /// Reads the reply to `LAYOUT`. While the node still fetches data from other members, returns
-    /// their names.
-    ///
-    /// # Errors
-    /// If the reply has another form.
-    pub fn of(reply: Value) -> Result<Result<Self, Vec<String>>, ExitError> {
-        if let Value::Array(items) = &reply
-            && items.first().and_then(Value::as_bytes) == Some(b"wait")
-        {
-            return Ok(Err(texts(&items[1..])));
-        }
-        let mut named = Named::of(reply)?;
-        let here = named.partitions("here")?;
-        let mut owners = BTreeMap::new();
-        for owner in named.items("owned") {
-            let owner = Named::of(owner)?;
-            let address = owner.text("client").ok();
-            let owns = owner.partitions("partitions")?;
-            owners.insert(owner.text("name")?, Owner { address, owns });
-        }
-        Ok(Ok(Self { here, owners }))
-    }
-}
-
-/// The next piece of a backup.
-pub enum BackupStep {
-    /// The node still fetches data from these members.
-    Wait(Vec<String>),
-    /// Some rows of a partition.
-    Rows(u16, Bytes),
-    /// The end of a partition, without data that only these unreachable members have.
-    End(u16, Bytes, Vec<String>),
-}
-
-impl BackupStep {
-    /// Reads the reply to `BACKUP NEXT`.
-    ///
-    /// # Errors
-    /// If the reply has another form.
-    pub fn of(reply: Value) -> Result<Self, ExitError> {
-        let wrong = || misunderstood("a piece of a backup");
-        let Value::Array(items) = reply else {
-            return Err(wrong());
-        };
-        match items.as_slice() {
-            [kind, members @ ..] if kind.as_bytes() == Some(b"wait") => {
-                Ok(Self::Wait(texts(members)))
-            }
-            [kind, partition, Value::Bulk(payload), unheard @ ..] => {
-                let partition = partition.as_bytes().map(String::from_utf8_lossy);
-                let partition = partition.and_then(|partition| partition.parse().ok());
-                let (partition, payload) = (partition.ok_or_else(wrong)?, payload.clone());
-                match kind.as_bytes() {
-                    Some(b"rows") => Ok(Self::Rows(partition, payload)),
-                    Some(b"end") => Ok(Self::End(partition, payload, texts(unheard))),
-                    _ => Err(wrong()),
-                }
-            }
-            _ => Err(wrong()),
-        }
-    }
-}
-
-fn texts(items: &[Value]) -> Vec<String> {
+pub(super) fn texts(items: &[Value]) -> Vec<String> {
     let texts = items.iter().filter_map(Value::as_bytes);
     texts
         .map(|text| String::from_utf8_lossy(text).into_owned())
         .collect()
 }
 
-fn misunderstood(what: &str) -> ExitError {
+pub(super) fn misunderstood(what: &str) -> ExitError {
     ExitError::broken(format!(
         "the node's answer was not understood ({what}); is it a netdb of this version?"
     ))

@@ -46,18 +46,22 @@ impl Target {
         }
         let name = path.file_name();
         let name = name.ok_or_else(|| refuse("is no name of a file"))?;
-        let directory = match path.parent() {
-            Some(parent) if !parent.as_os_str().is_empty() => parent.to_owned(),
-            _ => PathBuf::from("."),
-        };
+
         let mut hidden = std::ffi::OsString::from(".");
         hidden.push(name);
         hidden.push(format!(".{}.partial", std::process::id()));
-        let temporary = directory.join(hidden);
-        let file = create_private(&temporary).map_err(|error| {
-            let path = temporary.display();
-            ExitError::usage(format!("{path} cannot be written: {error}"))
-        })?;
+        // A bare name has no parent whose directory could be flushed.
+        let temporary = match path.parent() {
+            Some(parent) if parent != "" => parent.join(hidden),
+            _ => Path::new(".").join(hidden),
+        };
+        // A backup contains all data of the cluster, so no other user may read it.
+        let file = OpenOptions::new()
+            .write(true)
+            .create_new(true)
+            .mode(0o600)
+            .open(&temporary);
+        let file = file.map_err(|error| ExitError::usage(broken(&temporary, &error).words))?;
         Ok(Self {
             path: path.to_owned(),
             temporary,
@@ -68,7 +72,7 @@ impl Target {
         })
     }
 
-    /// The beginning of a backup is known last, so all of it waits in a file without a name.
+    /// A partition may have to be taken back, so all of the output waits in a file without a name.
     fn of_output() -> Result<Self, ExitError> {
         if io::stdout().is_terminal() {
             return Err(ExitError::usage(
@@ -154,12 +158,6 @@ impl Drop for Target {
             let _ = fs::remove_file(&self.temporary);
         }
     }
-}
-
-/// A backup contains all data of the cluster, so no other user may read it.
-fn create_private(path: &Path) -> io::Result<File> {
-    let mut options = OpenOptions::new();
-    options.write(true).create_new(true).mode(0o600).open(path)
 }
 
 fn broken(path: &Path, error: &io::Error) -> ExitError {

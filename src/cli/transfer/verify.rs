@@ -22,7 +22,7 @@ pub fn verify(path: &Path) -> Result<u8, ExitError> {
         header,
         libraries,
         users,
-    } = check(&mut source, &mut ProgressBar::new())?;
+    } = check(&mut source)?;
     let totals = source.totals();
     say(&format!(
         "{} is whole: {} in {}, {}.",
@@ -59,11 +59,8 @@ pub struct BackupOutline {
 ///
 /// # Errors
 /// If the file cannot be read or is damaged.
-pub fn check(
-    source: &mut BackupFile,
-    progress: &mut ProgressBar,
-) -> Result<BackupOutline, ExitError> {
-    let mut outline = BackupOutline::default();
+pub fn check(source: &mut BackupFile) -> Result<BackupOutline, ExitError> {
+    let (mut outline, mut progress) = (BackupOutline::default(), ProgressBar::new());
     while let Some(part) = source.next()? {
         match part {
             BackupPart::Header(found) => outline.header = found,
@@ -71,13 +68,7 @@ pub fn check(
             BackupPart::Users(found) => outline.users = found,
             _ => {}
         }
-        progress.tell(
-            "checking",
-            source.position(),
-            source.length(),
-            &bytes(source.position()),
-        );
+        source.tell(&mut progress, "checking");
     }
-    progress.clear();
     Ok(outline)
 }
