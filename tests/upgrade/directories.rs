@@ -146,11 +146,9 @@ fn a_cluster_that_still_waited_for_a_member_of_the_first_release_goes_on() {
         unpack_archive(&previous("held-back.tar.gz"), node);
     }
     go_on_without_the_third(&mut nodes);
-    let log = nodes[0].log();
-    let is_named = |line: &str| line.contains("before e69b8ac0") && line.contains("n3");
-    assert!(log.lines().any(is_named), "{log}");
-    let refused = format!("{:?}", nodes[0].try_call(&SCRIPT));
-    assert!(refused.contains("CROSSSLOT"), "{refused}");
+    eventually("a script without the third", LATER, || {
+        same(nodes[0].try_call(&SCRIPT)?, Value::Integer(4))
+    });
     nodes[2].start();
     nodes.iter().for_each(await_what_was_written);
 }

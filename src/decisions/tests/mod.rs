@@ -10,6 +10,7 @@ use netdb_core::placement::SplitRule;
 use netdb_replication::Reply;
 
 use self::network::{Network, append, program};
+use crate::context::DECISION_WAIT;
 
 /// The place of an append among all, counted from 1.
 fn place(reply: &Reply) -> usize {
@@ -56,7 +57,7 @@ fn a_request_waits_for_the_first_group() {
     let mut network = Network::new(3, SplitRule::Majority);
     network.cut_off(&network.ids());
     let asked = network.ask(NodeId(2), append(b"a"));
-    network.run_for(Duration::from_secs(8));
+    network.run_for(DECISION_WAIT - Duration::from_millis(100));
     assert_eq!(network.reply(asked), None);
     assert_eq!(network.value(NodeId(2)), "");
     network.cut_off(&[]);
