@@ -362,7 +362,7 @@ fn a_wrong_log_filter_is_refused() {
 
 #[test]
 fn start_args_can_be_made_empty() {
-    assert!(settings::resolve(&StartArgs::default(), &Environment::default()).is_ok());
+    assert!(plan(&[], &[]).is_ok());
 }
 
 #[test]

@@ -11,7 +11,7 @@ use netdb_server::spec::{Arg, Args, BatchContext, Keys, Outcome, Spec};
 use crate::options::{OptionReader, meaning};
 use crate::rows::{ADD, KEY, READ_AND_WRITE, READ_FAST};
 use crate::strings::ranges::value_of;
-use crate::strings::values::{changed, update};
+use crate::strings::values::update;
 
 /// Most steps of one `BITFIELD`. They are one request, which holds its shard for some tens of
 /// milliseconds and must fit a frame.

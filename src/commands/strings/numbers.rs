@@ -8,7 +8,7 @@ use netdb_resp::Value;
 use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, BatchContext, Outcome, Pipelining, Spec};
 
-use super::values::{BASE, changed, update};
+use super::values::{BASE, update};
 use crate::rows::{ADD_FAST, KEY};
 
 const COUNTER: Spec = BASE.pipelined(|_| Pipelining::Counter);

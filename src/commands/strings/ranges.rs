@@ -9,7 +9,7 @@ use netdb_resp::Value;
 use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, BatchContext, Outcome, Pipelining, Spec};
 
-use super::values::{BASE, changed, found, update};
+use super::values::{BASE, found, update};
 use crate::rows::{ADD, ADD_FAST, INSERT, INSPECT, KEY, READ, READ_FAST, START, UPDATE, VALUE};
 
 const RANGE: &[Arg] = &[KEY, START, Arg::new("end", "integer")];

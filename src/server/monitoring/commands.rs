@@ -7,6 +7,7 @@ use histogram::{AtomicHistogram, Histogram};
 use netdb_runtime::{CommandLatency, Counter, Striped};
 
 use crate::spec::CommandTable;
+use crate::spec::Spec;
 
 /// Each doubling of the time has two to the power of this many buckets, so a percentile is at most
 /// an eighth too high. One more would double the memory of each command that is used: 2.4 KB.
