@@ -117,7 +117,8 @@ impl RaftGroup {
         (self.expected).follow(context, self.seat.as_ref().map(|seat| &seat.raft));
         self.answer(context);
         self.release_early(context);
-        if let Some(seat) = &self.seat {
+        // A group of one knows nothing of the group whose writes have torn its copies.
+        if let Some(seat) = self.seat.as_ref().filter(|seat| !seat.is_alone) {
             (self.mending).go_on(context, (seat.id, seat.raft.leader()), seat.lead.as_ref());
         }
         self.persist_and_send(context);

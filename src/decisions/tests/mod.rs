@@ -6,7 +6,7 @@ mod replica;
 use std::time::Duration;
 
 use netdb_core::clock::NodeId;
-use netdb_core::placement::SplitRule;
+use netdb_core::placement::{PartitionId, SplitRule};
 use netdb_replication::Reply;
 
 use self::network::{Network, append, program};
@@ -50,6 +50,18 @@ fn in_a_group_of_one_a_request_waits_for_the_turn_before_it() {
     assert!(network.run_turn(|network| assert_eq!(network.value(NodeId(1)), "")));
     assert_eq!(place(&network.await_reply(later)), 3);
     assert_eq!(network.value(NodeId(1)), "abc");
+}
+
+/// A node that has served alone gets rows of a cluster before it has joined that cluster.
+#[test]
+fn a_group_of_one_does_not_mend_torn_copies() {
+    let mut network = Network::new(1, SplitRule::Majority);
+    network.tick();
+    let inbox = network.decisions(NodeId(1)).inbox();
+    inbox.tears_of(PartitionId(0)).tear(Some(NodeId(2)));
+    network.run_for(2 * DECISION_WAIT);
+    let inbox = network.decisions(NodeId(1)).inbox();
+    assert!(inbox.tears_of(PartitionId(0)).last().is_some());
 }
 
 #[test]
