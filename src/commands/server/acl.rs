@@ -10,6 +10,7 @@ use netdb_server::access::{self, file};
 use netdb_server::failure::{Failure, quoted};
 use netdb_server::spec::access::CATEGORIES;
 use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
+use rand::Rng;
 
 use super::help;
 use crate::report::record;
@@ -99,12 +100,13 @@ fn cat(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
     let wanted = format!("@{}", quoted(args.bytes(2), 128).to_ascii_lowercase());
     let rows = table.rows().filter(|(_, name)| table.is_in(name, &wanted));
     let names: Vec<String> = rows.map(|(_, name)| name).collect();
-    match names.is_empty() {
-        true => Err(Failure::new(format!(
+    if names.is_empty() {
+        Err(Failure::new(format!(
             "ERR Unknown category '{}'",
             quoted(args.bytes(2), 128)
-        ))),
-        false => Ok(Value::bulks(names).into()),
+        )))
+    } else {
+        Ok(Value::bulks(names).into())
     }
 }
 
@@ -119,7 +121,7 @@ fn genpass(_: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
              positive number up to 4096",
         ));
     }
-    let digit = |_| format!("{:x}", rand::random::<u8>() % 16);
+    let digit = |_| format!("{:x}", rand::rng().next_u32() % 16);
     let password: String = (0..bits).step_by(4).map(digit).collect();
     Ok(Value::bulk(password).into())
 }

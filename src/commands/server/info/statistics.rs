@@ -104,7 +104,7 @@ pub(super) fn commands(context: &Context<'_>, _: &Status) -> String {
 }
 
 pub(super) fn errors(context: &Context<'_>, _: &Status) -> String {
-    let errors = context.shared.monitor.errors().by_code().into_iter();
+    let errors = context.shared.monitor.errors().by_code();
     errors
         .map(|(code, count)| format!("errorstat_{code}:count={count}\r\n"))
         .collect()
