@@ -150,12 +150,13 @@ fn netdb(program: &Path, is_synced: bool) -> Servers {
             .args(["--name", &format!("n{n}"), "--seed", seed])
             .args(["--listen", &ports.cluster.to_string()])
             .args(["--client", &ports.client.to_string()]);
-        match is_synced {
-            true => command
+        if is_synced {
+            command
                 .arg("--data")
                 .arg(directory.path().join(n.to_string()))
-                .args(["--durability", "always"]),
-            false => command.arg("--memory"),
+                .args(["--durability", "always"])
+        } else {
+            command.arg("--memory")
         };
         children.push(spawn(&mut command));
         clients.push(ports.client);
@@ -193,9 +194,10 @@ fn netdb(program: &Path, is_synced: bool) -> Servers {
 fn redis(is_synced: bool) -> Servers {
     let directory = TempDir::new().expect("a directory");
     let (mut children, mut primary) = (Vec::new(), None);
-    let only = match is_synced {
-        true => ["--appendonly", "yes", "--appendfsync", "always"],
-        false => ["--appendonly", "no", "--appendfsync", "no"],
+    let only = if is_synced {
+        ["--appendonly", "yes", "--appendfsync", "always"]
+    } else {
+        ["--appendonly", "no", "--appendfsync", "no"]
     };
     for n in 0..3 {
         let addr = Ports::free().client;

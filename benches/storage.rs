@@ -233,9 +233,10 @@ fn rates(node: &Node, keys: u64, value_bytes: usize) -> Rates {
         let start = Instant::now();
         for _ in 0..TIMED / IN_FLIGHT {
             let picked: Vec<u64> = (0..IN_FLIGHT).map(|_| rng.random_range(0..range)).collect();
-            match is_set {
-                true => pipe.set(picked.into_iter(), value_bytes),
-                false => pipe.get(picked.into_iter(), value_bytes),
+            if is_set {
+                pipe.set(picked.into_iter(), value_bytes)
+            } else {
+                pipe.get(picked.into_iter(), value_bytes)
             }
         }
         TIMED as f64 / start.elapsed().as_secs_f64()

@@ -142,9 +142,10 @@ impl Worker {
 pub async fn judge(mut workers: Vec<Worker>) -> (String, Option<String>) {
     let mut empty_since = Instant::now();
     while empty_since.elapsed() < EMPTY_FOR {
-        match workers[0].pop().await {
-            true => empty_since = Instant::now(),
-            false => tokio::time::sleep(THINK).await,
+        if workers[0].pop().await {
+            empty_since = Instant::now()
+        } else {
+            tokio::time::sleep(THINK).await
         }
     }
     let sum = |count: fn(&Worker) -> usize| workers.iter().map(count).sum::<usize>();

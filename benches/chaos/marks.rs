@@ -93,9 +93,10 @@ impl Marks {
             // A node that is down must not put the bitmaps of the others in doubt.
             if caller.says("PING", "PONG").await {
                 let bitmap = format!("marks:{}", stage.began.elapsed().as_millis() / BITMAP_MS);
-                match caller.says(&format!("SETBIT {bitmap} {id} 1"), "0").await {
-                    true => marks.expect(format!("GETBIT {bitmap} {id}"), 1),
-                    false => drop(marks.in_doubt.insert(bitmap)),
+                if caller.says(&format!("SETBIT {bitmap} {id} 1"), "0").await {
+                    marks.expect(format!("GETBIT {bitmap} {id}"), 1)
+                } else {
+                    marks.in_doubt.insert(bitmap);
                 }
                 marks.place(&mut caller, id).await;
                 marks.field(&mut caller, id, round).await;

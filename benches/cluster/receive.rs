@@ -81,13 +81,14 @@ impl Cluster {
             .partition(|((_, our), their)| *our == their.hash);
         self.even(me, from, even.into_iter().map(|((id, _), _)| id));
         let partitions: Vec<_> = differ.into_iter().map(|((id, _), _)| id).collect();
-        let input = match partitions.is_empty() {
-            true => Input::Same(from),
-            false => Input::Differ {
+        let input = if partitions.is_empty() {
+            Input::Same(from)
+        } else {
+            Input::Differ {
                 peer: from,
                 partitions,
                 mutual: true,
-            },
+            }
         };
         self.tell(me, input, out);
     }

@@ -168,9 +168,10 @@ fn sums(found: &Examined) -> String {
         Some(number) => number.to_string(),
         None => "unknown, because SYNCED cannot be read".to_owned(),
     };
-    let torn = match found.is_torn {
-        true => " Its journal ends in the middle, as after a power failure; a start repairs that.",
-        false => "",
+    let torn = if found.is_torn {
+        " Its journal ends in the middle, as after a power failure; a start repairs that."
+    } else {
+        ""
     };
     format!(
         "{} intact: {}, {}, {}. Last batch {}, synced {synced}.{torn}",

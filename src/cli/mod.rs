@@ -77,9 +77,10 @@ fn dispatch(
     match command {
         CliCommand::Start(args) => {
             let plan = settings::resolve(&args, environment)?;
-            match args.is_check() {
-                true => settings::check::check(&plan),
-                false => start::start(plan),
+            if args.is_check() {
+                settings::check::check(&plan)
+            } else {
+                start::start(plan)
             }
         }
         CliCommand::Repl { node, login } => remote::repl(node.as_deref(), &login, environment),

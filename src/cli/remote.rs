@@ -107,9 +107,10 @@ pub fn exec(
 
 /// A session for a program or a file. On a terminal, huge values are shortened.
 fn session(endpoint: Endpoint) -> ReplSession<RemoteNode> {
-    let value_bytes_max = match io::stdout().is_terminal() {
-        true => SHOWN_BYTES_MAX,
-        false => usize::MAX,
+    let value_bytes_max = if io::stdout().is_terminal() {
+        SHOWN_BYTES_MAX
+    } else {
+        usize::MAX
     };
     let node = RemoteNode {
         endpoint,
@@ -193,9 +194,10 @@ fn tls_files(login: &LoginArg, environment: &Environment) -> TlsFiles {
     TlsFiles {
         ca: found(&login.tls_ca, environment::TLS_CA),
         cert: found(&login.tls_cert, environment::TLS_CERT),
-        key: match login.tls_cert.is_some() {
-            true => login.tls_key.clone(),
-            false => found(&None, environment::TLS_KEY),
+        key: if login.tls_cert.is_some() {
+            login.tls_key.clone()
+        } else {
+            found(&None, environment::TLS_KEY)
         },
     }
 }

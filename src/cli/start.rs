@@ -189,9 +189,10 @@ async fn begin_again(handle: &Handle, repl: bool, log: &Log, is_misplaced: bool)
     }
     let _ = tokio::time::timeout(STOP_TIME_MAX, handle.lifecycle().shutdown()).await;
     // A client may have written the first key just now.
-    let placement = match handle.operator().is_blank() {
-        true => KeyPlacement::Hash,
-        false => KeyPlacement::Slots,
+    let placement = if handle.operator().is_blank() {
+        KeyPlacement::Hash
+    } else {
+        KeyPlacement::Slots
     };
     log.flush(say::READER_WAIT);
     let error = match std::env::current_exe() {
@@ -281,9 +282,10 @@ fn tell_of_key(keyed: bool, insecure: bool) {
 
 /// The failure of a node that does not start.
 fn refused(error: StartError) -> ExitError {
-    match error.is_usage() {
-        true => ExitError::usage(error),
-        false => ExitError::broken(error),
+    if error.is_usage() {
+        ExitError::usage(error)
+    } else {
+        ExitError::broken(error)
     }
 }
 

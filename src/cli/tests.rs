@@ -2,7 +2,6 @@ use std::path::{Path, PathBuf};
 
 use netdb_config::{KNOBS, Listen, Network, Shape, Storage};
 
-use super::args::StartArgs;
 use super::settings::StartSettings;
 use super::*;
 

@@ -94,10 +94,11 @@ impl VolumeImport {
 
 fn tell_of(path: &Path, is_first_start: bool) {
     let path = path.display();
-    match is_first_start {
-        true => tracing::warn!(
+    if is_first_start {
+        tracing::warn!(
             "{path} has data of a Redis, which is not loaded; netdb import {path} does that"
-        ),
-        false => tracing::info!("{path} has data of a Redis; this node uses its own"),
+        )
+    } else {
+        tracing::info!("{path} has data of a Redis; this node uses its own")
     }
 }

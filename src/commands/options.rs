@@ -43,9 +43,10 @@ impl<'a> OptionReader<'a> {
 
     /// The value after the current option.
     pub(crate) fn value(&mut self) -> Result<&[u8], Failure> {
-        match self.next() {
-            true => Ok(self.args.bytes(self.at)),
-            false => Err(Failure::SYNTAX),
+        if self.next() {
+            Ok(self.args.bytes(self.at))
+        } else {
+            Err(Failure::SYNTAX)
         }
     }
 
@@ -126,9 +127,10 @@ impl Unit {
         command: &str,
     ) -> Result<u64, Failure> {
         let ms = args.integer(at)?.checked_mul(self.ms);
-        let begin_ms = match self.from_now {
-            true => i64::try_from(now_ms).ok(),
-            false => Some(0),
+        let begin_ms = if self.from_now {
+            i64::try_from(now_ms).ok()
+        } else {
+            Some(0)
         };
         // As in Redis, the time must fit an `i64`.
         let time_ms = ms

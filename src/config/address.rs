@@ -154,9 +154,10 @@ fn check_host(host: &str) -> Result<(), AddressError> {
         return ip.map(drop).map_err(|_| AddressError::BadIpv4);
     }
     let name = host.strip_suffix('.').unwrap_or(host);
-    match name.len() <= HOST_BYTES_MAX && name.split('.').all(is_label) {
-        true => Ok(()),
-        false => Err(AddressError::BadName),
+    if name.len() <= HOST_BYTES_MAX && name.split('.').all(is_label) {
+        Ok(())
+    } else {
+        Err(AddressError::BadName)
     }
 }
 

@@ -376,9 +376,10 @@ impl Config {
 
 fn within<T: Into<u64>>(number: T, min: T, max: T) -> Result<(), ValueError> {
     let (number, min, max) = (number.into(), min.into(), max.into());
-    match (min..=max).contains(&number) {
-        true => Ok(()),
-        false => Err(ValueError::Number { min, max }),
+    if (min..=max).contains(&number) {
+        Ok(())
+    } else {
+        Err(ValueError::Number { min, max })
     }
 }
 

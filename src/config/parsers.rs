@@ -20,9 +20,10 @@ pub(super) fn address(text: &str) -> Result<HostPort, ValueError> {
 
 /// An address, or `off`.
 pub(super) fn address_or_off(text: &str) -> Result<Listen, ValueError> {
-    match text.trim().eq_ignore_ascii_case("off") {
-        true => Ok(Listen::Off),
-        false => address(text).map(Listen::At),
+    if text.trim().eq_ignore_ascii_case("off") {
+        Ok(Listen::Off)
+    } else {
+        address(text).map(Listen::At)
     }
 }
 
@@ -88,9 +89,10 @@ pub(super) fn filter(text: &str) -> Result<String, ValueError> {
 }
 
 fn filled<'a>(text: &'a str, right: &'static str) -> Result<&'a str, ValueError> {
-    match text.trim().is_empty() || text.contains('\0') {
-        true => Err(ValueError::Empty(right)),
-        false => Ok(text),
+    if text.trim().is_empty() || text.contains('\0') {
+        Err(ValueError::Empty(right))
+    } else {
+        Ok(text)
     }
 }
 

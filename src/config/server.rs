@@ -119,9 +119,10 @@ pub(super) fn microseconds_or_off(text: &str) -> Result<i64, ValueError> {
 
 pub(super) fn event_letters(text: &str) -> Result<String, ValueError> {
     let letters = text.trim();
-    match letters.chars().all(|letter| EVENT_LETTERS.contains(letter)) {
-        true => Ok(letters.to_owned()),
-        false => Err(ValueError::Letters(EVENT_LETTERS)),
+    if letters.chars().all(|letter| EVENT_LETTERS.contains(letter)) {
+        Ok(letters.to_owned())
+    } else {
+        Err(ValueError::Letters(EVENT_LETTERS))
     }
 }
 

@@ -148,9 +148,10 @@ pub(super) fn name(text: &str) -> Result<String, ValueError> {
 pub(super) fn zone(text: &str) -> Result<String, ValueError> {
     let fits = (1..=LABEL_BYTES_MAX).contains(&text.len());
     let is_plain = !text.contains(|c: char| c.is_control() || c == ',') && text.trim() == text;
-    match fits && is_plain {
-        true => Ok(text.to_owned()),
-        false => Err(ValueError::Zone),
+    if fits && is_plain {
+        Ok(text.to_owned())
+    } else {
+        Err(ValueError::Zone)
     }
 }
 
@@ -171,9 +172,10 @@ pub(super) fn location(in_region: &str, in_zone: &str) -> Result<(), (&'static s
         zone(in_zone).map_err(|problem| ("zone", problem))?;
     }
     let fits = in_region.len() + in_zone.len() < LABEL_BYTES_MAX;
-    match in_region.is_empty() || fits && region(in_region).is_ok() {
-        true => Ok(()),
-        false => Err(("region", ValueError::Region)),
+    if in_region.is_empty() || fits && region(in_region).is_ok() {
+        Ok(())
+    } else {
+        Err(("region", ValueError::Region))
     }
 }
 
@@ -259,9 +261,10 @@ impl Units {
         let at = text.find(|c: char| c.is_alphabetic()).unwrap_or(text.len());
         let (digits, unit) = text.split_at_checked(at)?;
         let unit = unit.to_ascii_lowercase();
-        let scale = match unit.is_empty() {
-            true => 1,
-            false => self.units.iter().find(|(name, _)| *name == unit)?.1,
+        let scale = if unit.is_empty() {
+            1
+        } else {
+            self.units.iter().find(|(name, _)| *name == unit)?.1
         };
         let digits = digits.trim_end();
         let Some((whole, part)) = digits.split_once('.') else {
@@ -442,9 +445,10 @@ mod tests {
                 let error = error.to_string();
                 let (_, examples) = error.split_once("write for example ").unwrap();
                 for example in examples.replace(" or ", ", ").split(", ") {
-                    let read = match is_duration {
-                        true => duration_ms(example, min, max),
-                        false => bytes(example, min, max),
+                    let read = if is_duration {
+                        duration_ms(example, min, max)
+                    } else {
+                        bytes(example, min, max)
                     };
                     assert!(read.is_ok(), "{error}");
                 }

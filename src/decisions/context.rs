@@ -330,9 +330,10 @@ impl<'a> StepContext<'a> {
     }
 
     pub(crate) fn send(&mut self, to: NodeId, group: GroupId, message: WithinGroup) {
-        match to == self.me() {
-            true => self.output.own.push(message),
-            false => self.transmit(to, PartitionMessage::Within(group, message)),
+        if to == self.me() {
+            self.output.own.push(message)
+        } else {
+            self.transmit(to, PartitionMessage::Within(group, message))
         }
     }
 

@@ -221,9 +221,10 @@ impl Inbox {
     }
 
     fn of_partition(&self, id: PartitionId) -> &GroupFlags {
-        match self.is_divided() {
-            true => self.of(GroupScope::Part(id)),
-            false => &self.whole,
+        if self.is_divided() {
+            self.of(GroupScope::Part(id))
+        } else {
+            &self.whole
         }
     }
 
@@ -289,9 +290,10 @@ impl Inbox {
     }
 
     pub(crate) fn set_stopping(&self, id: NodeId, is_stopping: bool) {
-        let is_news = match is_stopping {
-            true => self.stopping.lock().insert(id),
-            false => self.stopping.lock().remove(&id),
+        let is_news = if is_stopping {
+            self.stopping.lock().insert(id)
+        } else {
+            self.stopping.lock().remove(&id)
         };
         self.has_new_primaries.fetch_or(is_news, Ordering::SeqCst);
     }

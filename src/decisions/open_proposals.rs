@@ -239,9 +239,10 @@ impl OpenProposals {
             return;
         }
         let is_open = (self.open.get(&of.oldest)).is_some_and(|ask| !ask.is_released);
-        match has_all && (works || !is_open) {
-            true => self.served = now,
-            false => self.term = None,
+        if has_all && (works || !is_open) {
+            self.served = now
+        } else {
+            self.term = None
         }
     }
 
@@ -351,9 +352,10 @@ impl OpenProposals {
         let mut again = Vec::new();
         while let Some((number, ask)) = self.open.first_key_value() {
             let is_void = ask.exposure == 0 || has_applied && ask.since >= self.seen.0;
-            match is_void || ask.proposal.request.may_repeat() {
-                true => again.extend(self.withdraw(*number)),
-                false => self.finish(context, *number, None),
+            if is_void || ask.proposal.request.may_repeat() {
+                again.extend(self.withdraw(*number))
+            } else {
+                self.finish(context, *number, None)
             }
         }
         (self.term, self.sent, self.seen) = (None, 0, (0, 0));
@@ -382,9 +384,12 @@ impl OpenProposals {
     ) {
         let Some(ask) = self.take(number) else { return };
         let waited = context.awake().since(ask.came);
-        let failure = || match ask.exposure == 0 || !ask.proposal.request.is_write() {
-            true => Reply::Failed(RequestError::NoMajority { waited }),
-            false => Reply::Failed(RequestError::OwnerSilent { waited }),
+        let failure = || {
+            if ask.exposure == 0 || !ask.proposal.request.is_write() {
+                Reply::Failed(RequestError::NoMajority { waited })
+            } else {
+                Reply::Failed(RequestError::OwnerSilent { waited })
+            }
         };
         let reply = (refusal.map(Reply::Failed).or(ask.decided)).unwrap_or_else(failure);
         context

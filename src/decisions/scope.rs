@@ -51,9 +51,10 @@ impl GroupScope {
     pub(crate) fn stays(self, view: &View, id: NodeId) -> bool {
         let (model, placement) = (self.model(view), &view.placement);
         let is_leaving = |owner| view.leaving.contains(owner);
-        match !self.is_whole() && placement.current(model).iter().any(is_leaving) {
-            true => placement.successors(model).contains(&id),
-            false => placement.current(model).contains(&id) && !is_leaving(&id),
+        if !self.is_whole() && placement.current(model).iter().any(is_leaving) {
+            placement.successors(model).contains(&id)
+        } else {
+            placement.current(model).contains(&id) && !is_leaving(&id)
         }
     }
 

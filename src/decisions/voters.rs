@@ -90,9 +90,10 @@ pub(crate) fn next_voters(
     let running = (voters.nodes.iter()).filter(|(id, of_it)| runs(**id, **of_it));
     let would_need_it = count > 2 && running.count() <= count.div_ceil(2);
     let newcomer = spare.filter(is_welcome);
-    let arrival = match would_need_it {
-        true => (newcomer.and(absent), VoterChange::Surplus),
-        false => (newcomer, VoterChange::Admitted),
+    let arrival = if would_need_it {
+        (newcomer.and(absent), VoterChange::Surplus)
+    } else {
+        (newcomer, VoterChange::Admitted)
     };
     let changes = [
         (voter(&has_forgotten), VoterChange::Forgot),

@@ -142,13 +142,14 @@ pub(super) fn read_synced(dir: &Path) -> Result<Option<u64>, EngineError> {
 
 /// Refuses a database that ends at batch `found` although `confirmed` was synced.
 pub(super) fn check_synced(dir: &Path, found: u64, confirmed: u64) -> Result<(), EngineError> {
-    match found < confirmed {
-        true => Err(EngineError::Behind {
+    if found < confirmed {
+        Err(EngineError::Behind {
             dir: dir.display().to_string(),
             found,
             confirmed,
-        }),
-        false => Ok(()),
+        })
+    } else {
+        Ok(())
     }
 }
 
@@ -219,9 +220,10 @@ pub(super) fn write_replicated(
 /// The note from `ROSTER`; `None` if the file is missing, damaged, or too long for a note.
 pub(super) fn read_note(dir: &Path) -> Result<Option<Bytes>, EngineError> {
     let length = fs::metadata(dir.join("ROSTER")).map_or(0, |file| file.len());
-    match length > ROSTER_BYTES_MAX {
-        true => Ok(None),
-        false => read_record(dir, "ROSTER", b"roster", ROSTER_BYTES_MAX),
+    if length > ROSTER_BYTES_MAX {
+        Ok(None)
+    } else {
+        read_record(dir, "ROSTER", b"roster", ROSTER_BYTES_MAX)
     }
 }
 

@@ -309,9 +309,10 @@ impl Engine for Fjall {
         let check = |view: &DatabaseView| {
             self.queue.look_failed()?;
             // A checkpoint checks the database, which may take long while it is busy.
-            match self.queue.is_checkpointing() {
-                true => Ok(()),
-                false => view.check().inspect_err(|_| self.queue.fail()),
+            if self.queue.is_checkpointing() {
+                Ok(())
+            } else {
+                view.check().inspect_err(|_| self.queue.fail())
             }
         };
         let checked = self.queue.held().with(check);

@@ -159,9 +159,10 @@ pub(super) fn first_after(prefix: Vec<u8>, name: &[u8]) -> Vec<u8> {
 /// The first place of a partition's rows from which on all names are after `name`, if there is one.
 pub(super) fn all_after(partition: PartitionId, name: &[u8]) -> Option<Vec<u8>> {
     let prefix = partition_place(partition);
-    match name.len() > PLAIN_NAME_MAX {
-        true => end_of(first_from(prefix, &name[..PLAIN_NAME_MAX])),
-        false => Some(first_after(prefix, name)),
+    if name.len() > PLAIN_NAME_MAX {
+        end_of(first_from(prefix, &name[..PLAIN_NAME_MAX]))
+    } else {
+        Some(first_after(prefix, name))
     }
 }
 

@@ -87,9 +87,10 @@ impl OpenView {
                 _ => first_from(partition_place(partition), prefix),
             };
             let open = |place: &[u8], record: &[u8]| {
-                let whole = match place.len().saturating_sub(PARTITION_BYTES) > PLAIN_NAME_MAX {
-                    true => open_record::<(Option<Bytes>, Row)>(place, record)?.0,
-                    false => None,
+                let whole = if place.len().saturating_sub(PARTITION_BYTES) > PLAIN_NAME_MAX {
+                    open_record::<(Option<Bytes>, Row)>(place, record)?.0
+                } else {
+                    None
                 };
                 let name = key_of(place, PARTITION_BYTES, whole)?;
                 let is_wanted = name.starts_with(prefix) && is_after(&name, after);
@@ -171,9 +172,10 @@ impl Reader for OpenView {
             };
             let (whole, row) = open_record::<(Option<Bytes>, Row)>(&place, &record)?;
             let expected = (key.len() > PLAIN_NAME_MAX).then_some(key);
-            match whole.as_deref() == expected {
-                true => Ok(Some(row)),
-                false => Err(EngineError::Damaged("row of another key")),
+            if whole.as_deref() == expected {
+                Ok(Some(row))
+            } else {
+                Err(EngineError::Damaged("row of another key"))
             }
         })
     }

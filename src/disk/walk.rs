@@ -15,9 +15,10 @@ use crate::failure::engine_error;
 /// A step between two records that takes longer crosses many tombstones, so its stretch is worth
 /// remembering. If only the disk was slow, the entry costs later scans one more lookup. In tests
 /// every step counts as long.
-const LONG_STEP: Duration = match cfg!(test) {
-    true => Duration::ZERO,
-    false => Duration::from_micros(100),
+const LONG_STEP: Duration = if cfg!(test) {
+    Duration::ZERO
+} else {
+    Duration::from_micros(100)
 };
 
 /// Those of the tables, with both layers of changes.

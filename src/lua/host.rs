@@ -63,9 +63,10 @@ impl ScriptRun {
 /// Fails if the script must end.
 pub(super) fn go_on(lua: &Lua) -> Result<()> {
     let run = ScriptRun::of(lua)?;
-    match run.is_out_of_memory || run.needs_room || run.host.is_stopped() {
-        true => Err(Error::runtime(KILLED)),
-        false => Ok(()),
+    if run.is_out_of_memory || run.needs_room || run.host.is_stopped() {
+        Err(Error::runtime(KILLED))
+    } else {
+        Ok(())
     }
 }
 
@@ -77,9 +78,10 @@ pub(super) fn renew_memory(lua: &Lua) -> Result<()> {
 
 /// Ends the script if something that is built for it would be too long with `bytes`.
 fn may_build(bytes: usize) -> Result<()> {
-    match bytes > BUILT_BYTES_MAX {
-        true => Err(Error::MemoryError(String::new())),
-        false => Ok(()),
+    if bytes > BUILT_BYTES_MAX {
+        Err(Error::MemoryError(String::new()))
+    } else {
+        Ok(())
     }
 }
 

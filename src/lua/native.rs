@@ -144,9 +144,12 @@ pub(super) fn significant(number: f64, digits: u8) -> String {
     let Some((mantissa, exponent)) = scientific.split_once('e') else {
         return scientific.to_lowercase();
     };
-    let trimmed = |text: &str| match text.contains('.') {
-        true => text.trim_end_matches('0').trim_end_matches('.').to_owned(),
-        false => text.to_owned(),
+    let trimmed = |text: &str| {
+        if text.contains('.') {
+            text.trim_end_matches('0').trim_end_matches('.').to_owned()
+        } else {
+            text.to_owned()
+        }
     };
     let exponent: i32 = exponent.parse().unwrap_or_default();
     match usize::try_from(i32::from(digits) - 1 - exponent) {

@@ -127,9 +127,10 @@ pub(crate) fn decide(
         Change::Bits(steps) => {
             let before = before.unwrap_or_default();
             let (value, found) = with_bits(&before, &steps, limits)?;
-            let mut decision = match value == before {
-                true => Decision::nothing(Some(before)),
-                false => Decision::put(None, value, ends_at, wall_ms),
+            let mut decision = if value == before {
+                Decision::nothing(Some(before))
+            } else {
+                Decision::put(None, value, ends_at, wall_ms)
             };
             decision.changed.before = Some(found);
             decision
@@ -156,17 +157,14 @@ pub(crate) fn sum(
     whole: bool,
 ) -> Result<Decimal, RequestError> {
     let text = before.unwrap_or(b"0");
-    match whole {
-        true => {
-            let number = integer(text).ok_or(RequestError::NotAnInteger)?;
-            let sum = Decimal::from(number).checked_add(amount);
-            sum.filter(|sum| sum.to_i64().is_some())
-                .ok_or(RequestError::Overflow)
-        }
-        false => {
-            let number = Decimal::parse(text).ok_or(RequestError::NotAFloat)?;
-            number.checked_add(amount).ok_or(RequestError::Infinite)
-        }
+    if whole {
+        let number = integer(text).ok_or(RequestError::NotAnInteger)?;
+        let sum = Decimal::from(number).checked_add(amount);
+        sum.filter(|sum| sum.to_i64().is_some())
+            .ok_or(RequestError::Overflow)
+    } else {
+        let number = Decimal::parse(text).ok_or(RequestError::NotAFloat)?;
+        number.checked_add(amount).ok_or(RequestError::Infinite)
     }
 }
 

@@ -247,11 +247,12 @@ fn apply_pushes(
             id,
             to: push.dot.actor,
         };
-        match waits_for_disk {
-            true => shard
+        if waits_for_disk {
+            shard
                 .quorums
-                .confirm_after_fsync(call, Confirmation::Peer(from, confirmed)),
-            false => call.send(from, confirmed),
+                .confirm_after_fsync(call, Confirmation::Peer(from, confirmed))
+        } else {
+            call.send(from, confirmed)
         }
     }
 }

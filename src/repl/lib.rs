@@ -71,9 +71,10 @@ pub enum OutcomeKind {
 impl ReplOutcome {
     fn new(kind: OutcomeKind, text: impl Into<String>) -> Self {
         let text = text.into();
-        let parts = match kind.is_error() {
-            true => vec![OutputPart::Text(text.clone())],
-            false => Vec::new(),
+        let parts = if kind.is_error() {
+            vec![OutputPart::Text(text.clone())]
+        } else {
+            Vec::new()
         };
         Self { kind, text, parts }
     }

@@ -207,9 +207,10 @@ impl<N: Node> SessionLink<N> {
     }
 
     fn tell_renewed(&mut self, reason: &str, before: Standing) {
-        let forgotten = match before.is_set_up {
-            true => " What was set for the connection is forgotten.",
-            false => "",
+        let forgotten = if before.is_set_up {
+            " What was set for the connection is forgotten."
+        } else {
+            ""
         };
         let reason = text::line(reason);
         self.note = Some(format!(

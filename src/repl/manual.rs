@@ -167,9 +167,10 @@ fn argument(fields: &Fields) -> Argument {
         None => value,
     };
     if is("multiple") {
-        text = match text.contains(' ') {
-            true => format!("{text} ..."),
-            false => format!("{text} [{text} ...]"),
+        text = if text.contains(' ') {
+            format!("{text} ...")
+        } else {
+            format!("{text} [{text} ...]")
         };
     }
     if is("optional") {

@@ -73,14 +73,11 @@ impl Command {
 
 /// The question to ask at a terminal before a node leaves.
 pub fn leave_question(force: bool) -> &'static str {
-    match force {
-        false => {
-            "The node gives up its place in the cluster for good: other members take over its \
-             data, then it ends. To stop it only for a while, stop its process instead."
-        }
-        true => {
-            "The node gives up its place in the cluster at once and ends. What only it holds is \
+    if force {
+        "The node gives up its place in the cluster at once and ends. What only it holds is \
              lost."
-        }
+    } else {
+        "The node gives up its place in the cluster for good: other members take over its \
+             data, then it ends. To stop it only for a while, stop its process instead."
     }
 }

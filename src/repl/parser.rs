@@ -48,9 +48,10 @@ pub fn parse(words: &[Vec<u8>]) -> Result<Command, String> {
         return Err(format!("No command. {}", known()));
     };
     let Some(entry) = ReplEntry::named(name) else {
-        let answer = match name.eq_ignore_ascii_case(b"getset") {
-            true => AnswerStyle::Replaced,
-            false => AnswerStyle::Any,
+        let answer = if name.eq_ignore_ascii_case(b"getset") {
+            AnswerStyle::Replaced
+        } else {
+            AnswerStyle::Any
         };
         let command = redis::is_known(name).then(|| Command::Send(words.to_vec(), answer));
         return command.ok_or_else(|| unknown(name));

@@ -85,9 +85,10 @@ impl ReplConnection for Remote {
 
 /// A node's error, with what to do if it asks for a password.
 fn with_advice(words: String) -> String {
-    match words == NOAUTH {
-        true => format!("{words} {PASSWORD_NEEDED}"),
-        false => words,
+    if words == NOAUTH {
+        format!("{words} {PASSWORD_NEEDED}")
+    } else {
+        words
     }
 }
 

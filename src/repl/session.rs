@@ -259,9 +259,10 @@ impl<N: Node> ReplSession<N> {
             Err(error) => error,
         };
         self.was_interrupted = error == CallError::Interrupted;
-        let kind = match self.was_interrupted {
-            true => OutcomeKind::Failed,
-            false => OutcomeKind::Unreachable,
+        let kind = if self.was_interrupted {
+            OutcomeKind::Failed
+        } else {
+            OutcomeKind::Unreachable
         };
         let text = format!("Error: {}", text::line(&error.to_string()));
         Err(ReplOutcome::new(kind, text))

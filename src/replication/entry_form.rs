@@ -72,9 +72,10 @@ fn shortened(batch: &DecisionBatch) -> BorrowedBatch<'_> {
             && push.dot == next_dot(last.dot)
             && push.context.follows(&last.context, push.dot);
         (*last, *count) = (push, if follows { *count + 1 } else { 0 });
-        pushes.push(match follows {
-            true => WirePush::Following(push.partition, &push.key, &push.versions),
-            false => WirePush::Whole(push),
+        pushes.push(if follows {
+            WirePush::Following(push.partition, &push.key, &push.versions)
+        } else {
+            WirePush::Whole(push)
         });
     }
     let decisions = batch.decisions.iter();

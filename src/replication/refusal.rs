@@ -328,8 +328,9 @@ impl From<&StoreError> for RequestError {
 /// Refuses a request that names too many elements for one step.
 pub fn check_elements(count: usize) -> Result<(), RequestError> {
     let limit = ELEMENTS_MAX;
-    match count > limit {
-        true => Err(RequestError::TooManyElements { count, limit }),
-        false => Ok(()),
+    if count > limit {
+        Err(RequestError::TooManyElements { count, limit })
+    } else {
+        Ok(())
     }
 }

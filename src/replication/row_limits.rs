@@ -40,18 +40,20 @@ impl RowLimits {
             return self.check_element(name.len(), value_bytes);
         }
         let (length, limit) = (name.len(), ROW_NAME_BYTES_MAX);
-        match length > limit {
-            true => Err(RequestError::KeyTooLong { length, limit }),
-            false => self.check_value_beside(length, value_bytes),
+        if length > limit {
+            Err(RequestError::KeyTooLong { length, limit })
+        } else {
+            self.check_value_beside(length, value_bytes)
         }
     }
 
     /// Refuses an element, by the lengths of its row's name and of its value.
     pub fn check_element(self, length: usize, value_bytes: usize) -> Result<(), RequestError> {
         let limit = ROW_NAME_BYTES_MAX;
-        match length > limit {
-            true => Err(RequestError::ElementTooLong { length, limit }),
-            false => self.check_value_beside(length, value_bytes),
+        if length > limit {
+            Err(RequestError::ElementTooLong { length, limit })
+        } else {
+            self.check_value_beside(length, value_bytes)
         }
     }
 
@@ -59,9 +61,10 @@ impl RowLimits {
     fn check_value_beside(self, name_bytes: usize, length: usize) -> Result<(), RequestError> {
         let taken = name_bytes.saturating_sub(KEY_BYTES_MAX);
         let limit = self.value.saturating_sub(taken);
-        match length > limit {
-            true => Err(RequestError::ValueTooLong { length, limit }),
-            false => Ok(()),
+        if length > limit {
+            Err(RequestError::ValueTooLong { length, limit })
+        } else {
+            Ok(())
         }
     }
 }
@@ -78,11 +81,12 @@ pub fn check_element_row(length: usize) -> Result<(), RequestError> {
 
 /// Refuses a step that would make `count` names of at least `length` bytes each.
 pub fn check_step_names(length: usize, count: usize) -> Result<(), RequestError> {
-    match length.saturating_mul(count) > STEP_NAMES_BYTES_MAX {
-        true => Err(RequestError::Refused(format!(
+    if length.saturating_mul(count) > STEP_NAMES_BYTES_MAX {
+        Err(RequestError::Refused(format!(
             "names of {length} bytes are too long for {count} elements at once: name fewer"
-        ))),
-        false => Ok(()),
+        )))
+    } else {
+        Ok(())
     }
 }
 

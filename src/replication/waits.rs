@@ -75,9 +75,10 @@ impl<P> QuorumWait<P> {
     /// Answers received and answers needed: of owners, or of all copies if only those are missing.
     fn tally(&self) -> (usize, usize) {
         let owners = (self.answered(), self.needs.replicas);
-        match owners.0 < owners.1 || self.needs.copies <= owners.1 {
-            true => owners,
-            false => (self.copies(), self.needs.copies),
+        if owners.0 < owners.1 || self.needs.copies <= owners.1 {
+            owners
+        } else {
+            (self.copies(), self.needs.copies)
         }
     }
 }

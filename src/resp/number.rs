@@ -62,9 +62,10 @@ pub fn double_text(value: f64) -> String {
     let digits = mantissa.bytes().filter(u8::is_ascii_digit).count() as i64;
     // The power of ten that the last digit stands for.
     let last = exponent + 1 - digits;
-    match (-6..=7).contains(&last) || exponent.abs() < 4 {
-        true => value.to_string(),
-        false => format!("{mantissa}e{exponent:+}"),
+    if (-6..=7).contains(&last) || exponent.abs() < 4 {
+        value.to_string()
+    } else {
+        format!("{mantissa}e{exponent:+}")
     }
 }
 

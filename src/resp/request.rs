@@ -364,9 +364,10 @@ fn read_header(
     let window = buffer.get(1..buffer.len().min(HEADER_BYTES_MAX));
     let window = window.unwrap_or_default();
     let Some(end) = window.iter().position(|byte| *byte == b'\n') else {
-        return match buffer.len() >= HEADER_BYTES_MAX {
-            true => Err(too_long),
-            false => Ok(None),
+        return if buffer.len() >= HEADER_BYTES_MAX {
+            Err(too_long)
+        } else {
+            Ok(None)
         };
     };
     let number = window[..end].strip_suffix(b"\r").and_then(parse_i64);

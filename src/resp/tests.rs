@@ -318,12 +318,12 @@ proptest! {
             sizes.sum::<usize>() <= room
         };
         let owned = |args: &[Vec<u8>]| args.iter().cloned().map(Bytes::from).collect();
-        let expected: Vec<Decoded> = pipeline.iter().map(|args| match fits(args) {
-            true => Decoded::Command(owned(args)),
-            false => {
+        let expected: Vec<Decoded> = pipeline.iter().map(|args| if fits(args) {
+Decoded::Command(owned(args))
+} else {
                 let kept = (0..args.len()).take_while(|count| fits(&args[..count + 1]));
                 Decoded::Refused(owned(&args[..kept.count()]), Excess::Memory)
-            }
+
         }).collect();
         let mut bytes = BytesMut::new();
         for args in &pipeline {

@@ -145,9 +145,10 @@ pub struct Status {
 impl Status {
     /// The port for clients without TLS; 0 if there is none.
     pub fn plain_port(&self) -> u16 {
-        match self.tls_addr == Some(self.client_addr) {
-            true => 0,
-            false => self.client_addr.port(),
+        if self.tls_addr == Some(self.client_addr) {
+            0
+        } else {
+            self.client_addr.port()
         }
     }
 

@@ -63,9 +63,12 @@ impl From<Value> for Answer {
 fn as_decoded(value: Value, protocol: Protocol) -> Value {
     let each = |value| as_decoded(value, protocol);
     let all = |values: Vec<Value>| values.into_iter().map(each).collect();
-    let line = |text: String| match text.contains(['\r', '\n']) {
-        true => text.replace(['\r', '\n'], " "),
-        false => text,
+    let line = |text: String| {
+        if text.contains(['\r', '\n']) {
+            text.replace(['\r', '\n'], " ")
+        } else {
+            text
+        }
     };
     match (value, protocol) {
         (value, _) if value.is_null() => Value::Null,

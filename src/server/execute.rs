@@ -315,9 +315,10 @@ fn row(command: Option<&'static Spec>, args: &Args) -> Result<&'static Spec, Fai
     let row = command
         .subcommand(name)
         .ok_or_else(|| Failure::unknown_subcommand(command.name, name))?;
-    match row.can_run() && row.accepts(args.len()) {
-        true => Ok(row),
-        false => Err(Failure::arity(&format!("{}|{}", command.name, row.name))),
+    if row.can_run() && row.accepts(args.len()) {
+        Ok(row)
+    } else {
+        Err(Failure::arity(&format!("{}|{}", command.name, row.name)))
     }
 }
 

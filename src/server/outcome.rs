@@ -51,9 +51,10 @@ impl Wait {
     /// The wait of a command that has no requests but these.
     pub fn of(requests: &[Submitted]) -> Self {
         let is_deferred = |request| matches!(request, &Submitted::Deferred(_));
-        match requests.iter().any(is_deferred) {
-            true => Self::Steps,
-            false => Self::Replies,
+        if requests.iter().any(is_deferred) {
+            Self::Steps
+        } else {
+            Self::Replies
         }
     }
 }

@@ -149,9 +149,10 @@ impl MemoryRoom {
     /// [`NoRoom`].
     pub fn check(&self) -> Result<(), NoRoom> {
         let (bytes, bytes_max) = (self.bytes.load(Ordering::Relaxed), self.bytes_max);
-        match bytes < bytes_max {
-            true => Ok(()),
-            false => Err(NoRoom { bytes, bytes_max }),
+        if bytes < bytes_max {
+            Ok(())
+        } else {
+            Err(NoRoom { bytes, bytes_max })
         }
     }
 

@@ -122,9 +122,10 @@ impl Serialize for Delta {
                 .map(|actor| (*actor, base.get(*actor)))
                 .collect(),
         };
-        match ActorNames::have_lists() {
-            true => (wire, settled).serialize(serializer),
-            false => wire.serialize(serializer),
+        if ActorNames::have_lists() {
+            (wire, settled).serialize(serializer)
+        } else {
+            wire.serialize(serializer)
         }
     }
 }
@@ -132,12 +133,13 @@ impl Serialize for Delta {
 impl<'de> Deserialize<'de> for Delta {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         type Wire = WireDelta<Bytes, Version, RunSet>;
-        let (wire, settled): (Wire, _) = match ActorNames::have_lists() {
-            true => Deserialize::deserialize(deserializer)?,
-            false => (
+        let (wire, settled): (Wire, _) = if ActorNames::have_lists() {
+            Deserialize::deserialize(deserializer)?
+        } else {
+            (
                 Deserialize::deserialize(deserializer)?,
                 VersionVector::new(),
-            ),
+            )
         };
         let mut delta = Self::try_from(wire).map_err(de::Error::custom)?;
         delta.base.join(&settled);
@@ -244,9 +246,10 @@ impl ActorTable {
         if actors.len() > ACTORS_MAX {
             return Err(Malformed::TooManyActors);
         }
-        match actors.is_sorted_by(|left, right| left < right) {
-            true => Ok(Self { actors }),
-            false => Err(Malformed::Actors),
+        if actors.is_sorted_by(|left, right| left < right) {
+            Ok(Self { actors })
+        } else {
+            Err(Malformed::Actors)
         }
     }
 

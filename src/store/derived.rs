@@ -201,9 +201,10 @@ impl Totals {
 
     /// Counts a collection that gets its first element, or loses its last one.
     pub(super) fn count_collection(&mut self, collection: &[u8], has_elements: bool) {
-        let change = match has_elements {
-            true => u64::saturating_add,
-            false => u64::saturating_sub,
+        let change = if has_elements {
+            u64::saturating_add
+        } else {
+            u64::saturating_sub
         };
         self.keys = change(self.keys, 1);
         self.collections = change(self.collections, 1);

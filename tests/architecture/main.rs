@@ -163,15 +163,17 @@ fn links_of_the_manual_lead_somewhere() {
     for page in pages() {
         let text = fs::read_to_string(&page).unwrap();
         for (path, anchor) in manual::links(&text) {
-            let target = match path.is_empty() {
-                true => page.clone(),
-                false => page.parent().unwrap().join(&path),
+            let target = if path.is_empty() {
+                page.clone()
+            } else {
+                page.parent().unwrap().join(&path)
             };
-            let is_there = match target.extension().is_some_and(|end| end == "md") {
-                true => fs::read_to_string(&target).is_ok_and(|there| {
+            let is_there = if target.extension().is_some_and(|end| end == "md") {
+                fs::read_to_string(&target).is_ok_and(|there| {
                     anchor.is_empty() || manual::anchors(&there).contains(&anchor)
-                }),
-                false => target.exists(),
+                })
+            } else {
+                target.exists()
             };
             if !is_there {
                 wrong.push(format!("{}: {path}#{anchor}", page.display()));

@@ -188,12 +188,13 @@ impl ClusterModel {
             let message = catalog.books.messages.get(message);
             (message.to, matches!(message.body, Body::Digest(_)))
         };
-        let input = match digest {
-            true => Input::Answer {
+        let input = if digest {
+            Input::Answer {
                 digest: message,
                 collect: self.scenario.collect,
-            },
-            false => Input::Deliver(message),
+            }
+        } else {
+            Input::Deliver(message)
         };
         let sent = state.step(catalog, to, input);
         state.send(&sent);

@@ -245,9 +245,10 @@ fn large() -> Vec<Scenario> {
 #[test]
 fn every_rule_holds_in_every_state() {
     let is_large = std::env::var("NETDB_MODEL").is_ok_and(|size| size == "large");
-    let (mut scenarios, limit) = match is_large {
-        true => (large(), LIMIT_LARGE),
-        false => (small(), LIMIT_SMALL),
+    let (mut scenarios, limit) = if is_large {
+        (large(), LIMIT_LARGE)
+    } else {
+        (small(), LIMIT_SMALL)
     };
     if let Ok(name) = std::env::var("NETDB_MODEL_ONLY") {
         scenarios.retain(|scenario| scenario.name.contains(&name));

@@ -283,12 +283,13 @@ impl Replica {
             actor: self.partition.actor(),
             n: self.partition.clock().base(self.partition.actor()) + 1,
         };
-        let operation = match put {
-            true => Operation::Put {
+        let operation = if put {
+            Operation::Put {
                 value: value_of(dot, key),
                 expire_at_ms: None,
-            },
-            false => Operation::Delete,
+            }
+        } else {
+            Operation::Delete
         };
         let context = token
             .as_ref()

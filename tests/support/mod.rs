@@ -94,9 +94,10 @@ pub fn copy_directory(from: &Path, to: &Path) {
     for entry in fs::read_dir(from).unwrap() {
         let path = entry.unwrap().path();
         let to = to.join(path.file_name().unwrap());
-        match path.is_dir() {
-            true => copy_directory(&path, &to),
-            false => copy_file(&path, &to),
+        if path.is_dir() {
+            copy_directory(&path, &to)
+        } else {
+            copy_file(&path, &to)
         }
     }
 }

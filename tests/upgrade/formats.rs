@@ -14,9 +14,10 @@ fn the_manual_lists_every_format() {
     let manual = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/tasks/upgrading.md");
     let manual = fs::read_to_string(manual).unwrap();
     for format in ALL {
-        let read = match format.oldest == format.newest {
-            true => format.newest.to_string(),
-            false => format!("{} to {}", format.oldest, format.newest),
+        let read = if format.oldest == format.newest {
+            format.newest.to_string()
+        } else {
+            format!("{} to {}", format.oldest, format.newest)
         };
         let row = format!("| {} | {} | {read} |", format.name, format.written);
         assert!(manual.contains(&row), "docs/tasks/upgrading.md lacks {row}");

@@ -99,9 +99,10 @@ impl SourceBelongings {
             .await?;
             say(&format!("Set {name} {value}."))?;
         }
-        match self.users.is_empty() {
-            true => Ok(()),
-            false => users::give(link.client(), &self.users).await,
+        if self.users.is_empty() {
+            Ok(())
+        } else {
+            users::give(link.client(), &self.users).await
         }
     }
 }

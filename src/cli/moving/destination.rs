@@ -165,15 +165,14 @@ impl ImportDestination {
             let link = self.flushed().await?;
             let found = link.take_values(database, &mut keys).await?;
             for ((_, found), (key, value)) in found.iter().flatten().zip(&mut wanted) {
-                match value.is_like(found, wall_ms()) {
-                    true => {
-                        for command in value.recounts(&key, found) {
-                            self.select(database).await?;
-                            self.write([command]).await?;
-                        }
-                        self.failed.remove(&(database, key));
+                if value.is_like(found, wall_ms()) {
+                    for command in value.recounts(&key, found) {
+                        self.select(database).await?;
+                        self.write([command]).await?;
                     }
-                    false => differing.push((key, value)),
+                    self.failed.remove(&(database, key));
+                } else {
+                    differing.push((key, value))
                 }
             }
         }
@@ -243,9 +242,10 @@ impl ImportDestination {
                 .unwrap_or_else(|| "it reads differently after it was written".to_owned());
             self.failed.insert((database, key), why);
         }
-        match self.failed.len() < FAILED_KEYS_MAX {
-            true => Ok(()),
-            false => self.check(),
+        if self.failed.len() < FAILED_KEYS_MAX {
+            Ok(())
+        } else {
+            self.check()
         }
     }
 

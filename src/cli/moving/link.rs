@@ -165,11 +165,12 @@ fn broken(error: LinkError, endpoint: &Endpoint) -> ExitError {
 
 fn failure(words: impl Display, endpoint: &Endpoint) -> ExitError {
     let failure = ExitError::broken(&words);
-    let failure = match failure.words.starts_with("NOAUTH") {
-        true => ExitError::broken(
+    let failure = if failure.words.starts_with("NOAUTH") {
+        ExitError::broken(
             "it needs a password; give it after a colon, as in redis://:PASSWORD@HOST, or see --help",
-        ),
-        false => failure,
+        )
+    } else {
+        failure
     };
     failure.of(&endpoint.to_string())
 }

@@ -40,9 +40,12 @@ pub struct FilePass<'a> {
 
 impl<'a> FilePass<'a> {
     pub fn open(path: &'a Path, purpose: &'static str) -> Result<Self, ExitError> {
-        let opened = path.metadata().and_then(|found| match found.is_file() {
-            true => File::open(path).and_then(|file| Ok((file.try_clone()?, file, found.len()))),
-            false => Err(io::Error::other("it is no regular file")),
+        let opened = path.metadata().and_then(|found| {
+            if found.is_file() {
+                File::open(path).and_then(|file| Ok((file.try_clone()?, file, found.len())))
+            } else {
+                Err(io::Error::other("it is no regular file"))
+            }
         });
         let (same, file, length) = opened.map_err(|error| {
             ExitError::usage(format!(
@@ -51,11 +54,11 @@ impl<'a> FilePass<'a> {
             ))
         })?;
         let mut first = [0; GZIP.len()];
-        let content: Box<dyn Read> =
-            match file.read_exact_at(&mut first, 0).is_ok() && first == GZIP {
-                true => Box::new(MultiGzDecoder::new(same)),
-                false => Box::new(same),
-            };
+        let content: Box<dyn Read> = if file.read_exact_at(&mut first, 0).is_ok() && first == GZIP {
+            Box::new(MultiGzDecoder::new(same))
+        } else {
+            Box::new(same)
+        };
         Ok(Self {
             path,
             purpose,

@@ -49,9 +49,10 @@ impl ChangeStretch {
         self.commands += 1;
         self.bytes += change.iter().map(Bytes::len).sum::<usize>();
         self.by_key.entry(key).or_default().push(change);
-        match self.commands >= STRETCH_COMMANDS || self.bytes >= STRETCH_BYTES {
-            true => self.end(),
-            false => Vec::new(),
+        if self.commands >= STRETCH_COMMANDS || self.bytes >= STRETCH_BYTES {
+            self.end()
+        } else {
+            Vec::new()
         }
     }
 

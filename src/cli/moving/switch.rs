@@ -72,9 +72,10 @@ async fn copy_all(
         Err(_) if args.merge => Vec::new(),
         found => found?,
     };
-    let sources = match shards.len() < 2 || args.merge {
-        true => vec![source],
-        false => shards.iter().map(|(primary, _)| primary).collect(),
+    let sources = if shards.len() < 2 || args.merge {
+        vec![source]
+    } else {
+        shards.iter().map(|(primary, _)| primary).collect()
     };
     if shards.len() > 1 {
         let which = if args.merge {
@@ -118,9 +119,10 @@ async fn copy_all(
         let given = belongings.give(node).await;
         given.map_err(|error| error.after("all keys are copied"))?;
     }
-    match sources.len() < shards.len() {
-        true => say("Switch when the other primaries are imported too."),
-        false => say("Switch now: start the programs with the address of netdb."),
+    if sources.len() < shards.len() {
+        say("Switch when the other primaries are imported too.")
+    } else {
+        say("Switch now: start the programs with the address of netdb.")
     }
 }
 

@@ -37,9 +37,10 @@ pub fn leave(node: &Endpoint, force: bool, yes: bool) -> Result<u8, ExitError> {
 async fn begin(node: &Endpoint, force: bool) -> Result<u8, ExitError> {
     let began = Instant::now();
     let mut steps = Steps::connect(node).await?;
-    let words: &[&[u8]] = match force {
-        true => &[b"LEAVE", b"FORCE"],
-        false => &[b"LEAVE"],
+    let words: &[&[u8]] = if force {
+        &[b"LEAVE", b"FORCE"]
+    } else {
+        &[b"LEAVE"]
     };
     steps.call(words).await?;
     wait(&mut steps, force).await?;

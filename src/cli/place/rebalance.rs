@@ -47,9 +47,10 @@ async fn watch(steps: &mut Steps) -> Result<u8, ExitError> {
     loop {
         let seen = look(steps).await?;
         speed.note(Instant::now(), seen.bytes);
-        let text = match is_terminal || seen.is_settled {
-            true => seen.report(wall_ms()),
-            false => seen.bar(speed.bytes_per_s()),
+        let text = if is_terminal || seen.is_settled {
+            seen.report(wall_ms())
+        } else {
+            seen.bar(speed.bytes_per_s())
         };
         let is_read = remote::print(over(lines, &text))?;
         if seen.is_settled || !is_read {

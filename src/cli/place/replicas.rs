@@ -102,14 +102,16 @@ impl ReplicasReport {
 impl std::fmt::Display for ReplicasReport {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let count = counted(self.count, "replica");
-        match self.is_changing() {
-            false => write!(f, "Each partition has {count}."),
-            true => write!(f, "The cluster changes from {count} to {}.", self.next),
+        if self.is_changing() {
+            write!(f, "The cluster changes from {count} to {}.", self.next)
+        } else {
+            write!(f, "Each partition has {count}.")
         }?;
         if self.full_copies {
-            let why = match self.full_copies_by_default {
-                true => WHY_FULL_BY_DEFAULT,
-                false => WHY_FULL_COPIES,
+            let why = if self.full_copies_by_default {
+                WHY_FULL_BY_DEFAULT
+            } else {
+                WHY_FULL_COPIES
             };
             write!(
                 f,

@@ -206,10 +206,10 @@ fn from_file(
     environment.find(&mut path);
     let text = files::config(named_by, &path)?;
     let settings = Settings::from_file(&path, &text).map_err(|error| {
-        match path.extension().is_some_and(|end| end == "conf") {
-            true => ExitError::usage(error)
-                .after("for the file of a Redis, write netdb redis-server FILE"),
-            false => ExitError::usage(error),
+        if path.extension().is_some_and(|end| end == "conf") {
+            ExitError::usage(error).after("for the file of a Redis, write netdb redis-server FILE")
+        } else {
+            ExitError::usage(error)
         }
     })?;
     Ok(Some((path, settings)))

@@ -39,9 +39,10 @@ async fn take(node: &Endpoint, mut target: Target, has_users: bool) -> Result<()
     let (mut nodes, reply) = Nodes::begin(node, b"BACKUP", Vec::new()).await?;
     let header = header(Named::of(reply)?)?;
     let libraries = libraries_of(node).await?;
-    let users = match has_users {
-        true => users::read(Steps::connect(node).await?.client()).await?,
-        false => Vec::new(),
+    let users = if has_users {
+        users::read(Steps::connect(node).await?.client()).await?
+    } else {
+        Vec::new()
     };
     nodes.cover(0..header.partitions, &mut progress).await?;
     let (mut writer, first) = BackupWriter::begin(&header).map_err(unusable)?;

@@ -314,9 +314,10 @@ impl Nodes {
     /// Removes a failed node. Returns the error as the operator sees it.
     fn note_failure(&mut self, name: &str, failure: ExitError) -> ExitError {
         self.taking.remove(name);
-        let failure = match self.first.0 == name {
-            true => failure,
-            false => failure.of(name),
+        let failure = if self.first.0 == name {
+            failure
+        } else {
+            failure.of(name)
         };
         let (count, last) = (self.failed.entry(name.to_owned())).or_insert((0, failure.clone()));
         *count = count.saturating_add(1);

@@ -78,9 +78,10 @@ impl RegroupedBackup {
         let read = self.file.read_exact_at(&mut payload, piece.at);
         read.map_err(unusable)?;
         let (partition, payload) = (piece.partition, payload.into());
-        Ok(Some(match piece.is_end {
-            true => BackupPart::End { partition, payload },
-            false => BackupPart::Rows { partition, payload },
+        Ok(Some(if piece.is_end {
+            BackupPart::End { partition, payload }
+        } else {
+            BackupPart::Rows { partition, payload }
         }))
     }
 

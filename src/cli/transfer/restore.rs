@@ -249,9 +249,10 @@ async fn settle(nodes: &mut Nodes) -> Result<String, ExitError> {
         if !disk_waits && !spread_waits {
             return Ok(spread(&kept(nodes, &not_on_disk).await?, &behind, &away));
         }
-        progress.wait(&match behind.is_empty() {
-            true => "waiting for the disk".to_owned(),
-            false => format!("waiting for {}", listed(&behind)),
+        progress.wait(&if behind.is_empty() {
+            "waiting for the disk".to_owned()
+        } else {
+            format!("waiting for {}", listed(&behind))
         });
         tokio::time::sleep(ASK_AGAIN).await;
     }

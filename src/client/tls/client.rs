@@ -63,11 +63,12 @@ fn authorities_of_system() -> io::Result<RootCertStore> {
     let found = rustls_native_certs::load_native_certs();
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(found.certs);
-    match roots.is_empty() {
-        false => Ok(roots),
-        true => Err(io::Error::other(
+    if roots.is_empty() {
+        Err(io::Error::other(
             "this system has no certificates of authorities; give them with --tls-ca",
-        )),
+        ))
+    } else {
+        Ok(roots)
     }
 }
 

@@ -104,9 +104,10 @@ impl Encryption {
 
     /// The most bytes that wait here to be sent; zero if there are none.
     pub fn unsent(&self) -> usize {
-        match self.state.wants_write() {
-            true => UNSENT_BYTES_MAX,
-            false => 0,
+        if self.state.wants_write() {
+            UNSENT_BYTES_MAX
+        } else {
+            0
         }
     }
 

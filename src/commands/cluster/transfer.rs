@@ -256,9 +256,12 @@ fn whereabouts(context: &Context<'_>, layout: &Layout) -> Value {
     let members = context.node.operator().members();
     let owned = layout.owned.iter().map(|(id, partitions)| {
         let member = members.iter().find(|member| member.id == *id);
-        let address = member.and_then(|member| match context.session.is_encrypted {
-            true => member.tls_addr.or(member.client_addr),
-            false => member.client_addr,
+        let address = member.and_then(|member| {
+            if context.session.is_encrypted {
+                member.tls_addr.or(member.client_addr)
+            } else {
+                member.client_addr
+            }
         });
         record([
             ("name", &name(&members, *id)),

@@ -316,15 +316,14 @@ fn select_node(
 /// that match, and returns their number.
 fn kill(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
     let is_old_form = args.len() == 3;
-    let (mut filter, whom) = match is_old_form {
-        true => {
-            let filter = ClientFilter {
-                addr: Some(args.take(2)),
-                ..ClientFilter::default()
-            };
-            (filter, Whom::ThisNode)
-        }
-        false => parse(context, args)?,
+    let (mut filter, whom) = if is_old_form {
+        let filter = ClientFilter {
+            addr: Some(args.take(2)),
+            ..ClientFilter::default()
+        };
+        (filter, Whom::ThisNode)
+    } else {
+        parse(context, args)?
     };
     // The client's own connection ends only after the reply.
     let kills_own = filter.includes(context.node, &context.session.record);

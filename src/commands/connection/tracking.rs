@@ -203,11 +203,12 @@ fn tracking(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failu
 /// `OK` if another node has the client to which `relay` leads.
 fn find(relay: Arc<Relay>, node: Handle) -> Outcome {
     Outcome::begin(async move {
-        match relay.pass(&node, Vec::new()).await {
-            true => Ok(Value::ok()),
-            false => Err(Failure::new(
+        if relay.pass(&node, Vec::new()).await {
+            Ok(Value::ok())
+        } else {
+            Err(Failure::new(
                 "ERR The client ID you want redirect to does not exist",
-            )),
+            ))
         }
     })
 }

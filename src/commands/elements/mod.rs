@@ -128,9 +128,10 @@ pub(crate) fn divided_if_long<T>(elements: Vec<T>, bytes: impl Fn(&T) -> usize) 
     };
     let fits = (1..=count_max).contains(&elements.len())
         && elements.iter().map(&bytes).sum::<usize>() <= KEYS_BYTES_MAX;
-    match fits {
-        true => vec![elements],
-        false => divided(elements, count_max, bytes),
+    if fits {
+        vec![elements]
+    } else {
+        divided(elements, count_max, bytes)
     }
 }
 
@@ -139,9 +140,10 @@ pub(crate) fn divided_if_long<T>(elements: Vec<T>, bytes: impl Fn(&T) -> usize) 
 pub(crate) fn short_if_undivided(args: &Args) -> Pipelining {
     let words = args.from(2);
     let bytes = words.iter().map(|word| word.len() + Score::BYTES);
-    match words.len() <= ELEMENTS_MAX && bytes.sum::<usize>() <= KEYS_BYTES_MAX {
-        true => Pipelining::Short,
-        false => Pipelining::Waits,
+    if words.len() <= ELEMENTS_MAX && bytes.sum::<usize>() <= KEYS_BYTES_MAX {
+        Pipelining::Short
+    } else {
+        Pipelining::Waits
     }
 }
 
@@ -301,9 +303,10 @@ impl<'a> Pages<'a> {
             tokio::task::yield_now().await;
         }
         let (worker, collection) = (self.worker, &self.collection);
-        let count = match from == 0 && !collection.kind.is_ordered() {
-            true => IN_ORDER_MAX,
-            false => PAGE_ELEMENTS,
+        let count = if from == 0 && !collection.kind.is_ordered() {
+            IN_ORDER_MAX
+        } else {
+            PAGE_ELEMENTS
         };
         let ask = move || collection.ask(worker, CollectionRead::Page { from, count });
         let (page, next) = page_within(worker.memory(), ask).await?;

@@ -44,9 +44,10 @@ pub(crate) fn scan(
         let (mut page, next) = scanned(&worker, collection, from, options.count).await?;
         page.retain(|(element, _)| options.matches(element));
         let cursor = show_cursor(next.unwrap_or(0));
-        let shown = match DataType::of(Some(kind)).has_values && options.with_values {
-            true => names_and_values(kind, page),
-            false => names(page),
+        let shown = if DataType::of(Some(kind)).has_values && options.with_values {
+            names_and_values(kind, page)
+        } else {
+            names(page)
         };
         Ok(Value::Array(vec![cursor, Value::Array(shown)]))
     })

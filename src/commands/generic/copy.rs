@@ -30,9 +30,10 @@ pub(super) async fn check_absent(
     key: &Bytes,
     only_if: OnlyIf,
 ) -> Result<(), Failure> {
-    match only_if == OnlyIf::Absent && is_there(worker, key.clone()).await? {
-        true => Err(busy_key()),
-        false => Ok(()),
+    if only_if == OnlyIf::Absent && is_there(worker, key.clone()).await? {
+        Err(busy_key())
+    } else {
+        Ok(())
     }
 }
 

@@ -101,9 +101,10 @@ async fn dump_elements(
 ) -> Result<Option<Dump>, Failure> {
     let collection = Collection { key, kind };
     let is_timed = collection.has_field_ends(worker).await?;
-    let mut dump = match is_timed {
-        true => Dump::of_timed(),
-        false => Dump::of(Some(kind)),
+    let mut dump = if is_timed {
+        Dump::of_timed()
+    } else {
+        Dump::of(Some(kind))
     };
     let (mut pages, empty) = (Pages::of(worker, collection.clone()), dump.len());
     while let Some(page) = pages.next().await? {
@@ -227,9 +228,10 @@ fn begin_restore(
             if some.is_empty() {
                 break;
             }
-            match payload.is_timed {
-                true => placing.put_timed(timed(some)?).await?,
-                false => placing.put(some).await?,
+            if payload.is_timed {
+                placing.put_timed(timed(some)?).await?
+            } else {
+                placing.put(some).await?
             }
         }
         placing.finish(ends_at_ms).await?;

@@ -117,9 +117,10 @@ async fn carry(
     {
         let (value, ends_at_ms) = (version.value, version.expire_at_ms);
         return Ok(
-            match put_value(writer, to.clone(), value, ends_at_ms, only_if).await? {
-                true => Carried::Value(Arc::new(object.context)),
-                false => Carried::Refused,
+            if put_value(writer, to.clone(), value, ends_at_ms, only_if).await? {
+                Carried::Value(Arc::new(object.context))
+            } else {
+                Carried::Refused
             },
         );
     }
@@ -143,9 +144,10 @@ async fn carry(
     let mut pages = Pages::of(worker, source.clone());
     while let Some(page) = pages.next().await? {
         copied.extend(page.iter().map(|element| content(kind, element.clone())));
-        match is_timed {
-            true => placing.put_timed(source.timed(worker, page).await?).await?,
-            false => placing.put(page).await?,
+        if is_timed {
+            placing.put_timed(source.timed(worker, page).await?).await?
+        } else {
+            placing.put(page).await?
         }
     }
     placing.finish(held.ends_at_ms).await?;

@@ -139,9 +139,10 @@ impl Payload {
         let mut types = DATA_TYPES.iter();
         let data_type = types.find(|one| one.payload_tag == *tag);
         let is_timed = *tag == TIMED_HASH;
-        let kind = match is_timed {
-            true => Some(CollectionKind::Hash),
-            false => data_type.ok_or(PayloadError::Malformed)?.kind,
+        let kind = if is_timed {
+            Some(CollectionKind::Hash)
+        } else {
+            data_type.ok_or(PayloadError::Malformed)?.kind
         };
         if kind.is_some() && body.is_empty() {
             return Err(PayloadError::Malformed);

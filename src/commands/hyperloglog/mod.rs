@@ -176,8 +176,9 @@ impl StoredSketch {
 
 /// The error for a value without registers. Its header says whether it was meant to have some.
 fn refusal(value: &[u8]) -> Failure {
-    match is_sparse(value) {
-        true => Failure::new("INVALIDOBJ Corrupted HLL object detected"),
-        false => Failure::NO_HYPERLOGLOG,
+    if is_sparse(value) {
+        Failure::new("INVALIDOBJ Corrupted HLL object detected")
+    } else {
+        Failure::NO_HYPERLOGLOG
     }
 }

@@ -59,9 +59,10 @@ pub(super) const COMMANDS: &[Spec] = &[BASE
 /// The script with this text, if it compiles.
 pub(super) async fn compiled(caller: ScriptCaller, source: &[u8]) -> Result<Arc<Script>, Failure> {
     let script = Arc::new(Script::parse(source).map_err(Failure::new)?);
-    let need = match source.len() <= SMALL_SOURCE_BYTES {
-        true => MemoryNeed::Small,
-        false => MemoryNeed::Large,
+    let need = if source.len() <= SMALL_SOURCE_BYTES {
+        MemoryNeed::Small
+    } else {
+        MemoryNeed::Large
     };
     let checked = caller.run(need, None, |interpreter, host| {
         interpreter.check(host, &script).map(|()| script)

@@ -71,11 +71,12 @@ pub(super) const COMMANDS: &[Spec] = &[
 ];
 
 fn replica_of(_: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
-    match args.is(1, "no") && args.is(2, "one") {
-        true => Ok(Outcome::OK),
-        false => Err(Failure::new(
+    if args.is(1, "no") && args.is(2, "one") {
+        Ok(Outcome::OK)
+    } else {
+        Err(Failure::new(
             "ERR a node of netdb follows no master: start it as a member of the cluster",
-        )),
+        ))
     }
 }
 

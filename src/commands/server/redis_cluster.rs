@@ -87,11 +87,12 @@ const SUBCOMMANDS: &[Spec] = &[
 /// Clients that work with both kinds of servers compare this text, and then use the node as a single
 /// server.
 fn enabled(context: &Context<'_>) -> Result<(), Failure> {
-    match context.shared.settings.is_cluster_enabled() {
-        true => Ok(()),
-        false => Err(Failure::new(
+    if context.shared.settings.is_cluster_enabled() {
+        Ok(())
+    } else {
+        Err(Failure::new(
             "ERR This instance has cluster support disabled",
-        )),
+        ))
     }
 }
 
@@ -108,11 +109,12 @@ fn members(context: &Context<'_>) -> Result<Vec<(MemberView, SocketAddr)>, Failu
     members.retain(|one| one.me || is_active(one.id) && matches!(one.state, "alive" | "suspect"));
     members.sort_by_key(|one| (!is_active(one.id), !one.bad_disk.is_empty(), one.id));
     let members = members.into_iter().filter_map(|member| {
-        let addr = match context.session.is_encrypted {
-            true => member.tls_addr,
-            false => member
+        let addr = if context.session.is_encrypted {
+            member.tls_addr
+        } else {
+            member
                 .client_addr
-                .filter(|addr| member.tls_addr != Some(*addr)),
+                .filter(|addr| member.tls_addr != Some(*addr))
         };
         Some((member, addr?))
     });

@@ -183,9 +183,10 @@ pub(super) fn give_scores(
     let parts = divided_if_long(members, |(member, _)| member.len() + Score::BYTES).into_iter();
     let parts = parts.map(move |members| OrderedWrite::Score { members, only });
     in_parts(context, sorted_set(key), parts, move |result| {
-        Value::number(match counts_changed {
-            true => result.count.saturating_add(result.changed),
-            false => result.count,
+        Value::number(if counts_changed {
+            result.count.saturating_add(result.changed)
+        } else {
+            result.count
         })
     })
 }

@@ -124,9 +124,10 @@ impl TrimOptions {
                     options.is_rough = args.is(at, "~");
                     at += 1;
                 }
-                options.goal = Some(match is_length {
-                    true => TrimGoal::Length(count(at, "MAXLEN")?),
-                    false => TrimGoal::Since(id(args.bytes(at))?),
+                options.goal = Some(if is_length {
+                    TrimGoal::Length(count(at, "MAXLEN")?)
+                } else {
+                    TrimGoal::Since(id(args.bytes(at))?)
                 });
             } else if has_value && args.is(at, "limit") {
                 at += 1;

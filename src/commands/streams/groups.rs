@@ -92,12 +92,13 @@ fn place(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure>
         word => Some(id(word)?),
     };
     let start = GroupStart { after, read };
-    let write = match creates {
-        true => GroupWrite::Create {
+    let write = if creates {
+        GroupWrite::Create {
             start,
             makes_stream,
-        },
-        false => GroupWrite::Move(start),
+        }
+    } else {
+        GroupWrite::Move(start)
     };
     change(context, write, args)
 }

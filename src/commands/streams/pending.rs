@@ -112,9 +112,10 @@ fn claim_terms(args: &Args, first: usize, now_ms: u64) -> Result<ClaimTerms, Fai
 }
 
 fn claimed(entries: Vec<StreamEntry>, terms: ClaimTerms) -> Value {
-    match terms.is_brief {
-        true => array_of(entries, |entry| Value::text(entry.id)),
-        false => array_of(entries, shown_entry),
+    if terms.is_brief {
+        array_of(entries, |entry| Value::text(entry.id))
+    } else {
+        array_of(entries, shown_entry)
     }
 }
 

@@ -75,9 +75,10 @@ struct StreamReading {
 fn read(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
     let reading = StreamReading::parse(context, args)?;
     let (blocks, deadline) = (reading.blocks, reading.deadline);
-    let stream = match blocks || reading.member.is_some() {
-        true => StreamWorker::of(context, Bytes::new()),
-        false => StreamWorker::reading(context, Bytes::new()),
+    let stream = if blocks || reading.member.is_some() {
+        StreamWorker::of(context, Bytes::new())
+    } else {
+        StreamWorker::reading(context, Bytes::new())
     };
     let mut reader = StreamReader { reading, stream };
     if !blocks || !may_block(context) {

@@ -123,9 +123,10 @@ impl<'a> EntryRemover<'a> {
         let (mut next, mut has_passed) = (Some(StreamId::MIN), false);
         while let Some(low) = next.filter(|low| *low <= high && removed < wanted) {
             self.pace.step().await;
-            let count = match has_passed {
-                true => STREAM_STEP_MAX as u64,
-                false => wanted - removed,
+            let count = if has_passed {
+                STREAM_STEP_MAX as u64
+            } else {
+                wanted - removed
             };
             let span = StreamSpan {
                 high,

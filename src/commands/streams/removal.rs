@@ -96,9 +96,10 @@ fn remove(
                 .count
                 > 0;
             has_deleted |= was_there;
-            fates.push(Value::Integer(match was_there || group.is_some() {
-                true => DELETED,
-                false => MISSING,
+            fates.push(Value::Integer(if was_there || group.is_some() {
+                DELETED
+            } else {
+                MISSING
             }));
         }
         stream.tell_if(has_deleted, "xdel");

@@ -169,9 +169,10 @@ impl LengthTable {
             for (cell, other) in row.iter_mut().zip(&b) {
                 let above = *cell;
                 ways[place / WORD_BITS] |= u64::from(above > left) << (place % WORD_BITS);
-                *cell = match byte == other {
-                    true => diagonal.saturating_add(1),
-                    false => left.max(above),
+                *cell = if byte == other {
+                    diagonal.saturating_add(1)
+                } else {
+                    left.max(above)
                 };
                 (diagonal, left, place) = (above, *cell, place + 1);
             }

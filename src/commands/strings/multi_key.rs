@@ -186,8 +186,9 @@ async fn take_back(worker: &Worker, key: Bytes, dot: Dot) -> Result<(), Failure>
 }
 
 fn check_pairs(args: &Args, command: &str) -> Result<(), Failure> {
-    match args.len().is_multiple_of(2) {
-        true => Err(Failure::arity(command)),
-        false => Ok(()),
+    if args.len().is_multiple_of(2) {
+        Err(Failure::arity(command))
+    } else {
+        Ok(())
     }
 }

@@ -189,9 +189,10 @@ fn set(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failu
     if let Some(compared) = compared {
         return context.release().begin(|worker| async move {
             let (is_done, before) = set_if(&worker, (key, value, ends), compared).await?;
-            Ok(match get {
-                true => value_or_null(before),
-                false => ok_or_null(is_done),
+            Ok(if get {
+                value_or_null(before)
+            } else {
+                ok_or_null(is_done)
             })
         });
     }
@@ -222,10 +223,7 @@ fn set_pipelining(args: &Args) -> Pipelining {
 }
 
 fn ok_or_null(is_done: bool) -> Value {
-    match is_done {
-        true => Value::ok(),
-        false => Value::Null,
-    }
+    if is_done { Value::ok() } else { Value::Null }
 }
 
 fn setnx(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {

@@ -74,9 +74,12 @@ fn line(row: &Value) -> (String, String) {
     let keys = row[3..6].iter().flat_map(words).collect();
     let mut columns = vec![words(&row[0]), words(&row[1]), flags, keys, words(&row[6])];
     columns.extend(items(&row[8]).iter().map(key_spec));
-    let columns = columns.iter().map(|words| match words.is_empty() {
-        true => "-".to_owned(),
-        false => words.join(","),
+    let columns = columns.iter().map(|words| {
+        if words.is_empty() {
+            "-".to_owned()
+        } else {
+            words.join(",")
+        }
     });
     (name, columns.collect::<Vec<_>>().join(" "))
 }

@@ -31,9 +31,10 @@ impl Peer {
     async fn brings(&mut self, line: &str, text: &str) {
         self.send(format!("{line}\r\nPING x\r\n").as_bytes()).await;
         self.next_is(text).await;
-        let pong: &str = match self.input_after("*").await {
-            true => "*2|$4|pong|$1|x|",
-            false => "$1|x|",
+        let pong: &str = if self.input_after("*").await {
+            "*2|$4|pong|$1|x|"
+        } else {
+            "$1|x|"
         };
         self.next_is(pong).await;
         assert!(self.input.is_empty(), "{line}: {:?}", self.input);

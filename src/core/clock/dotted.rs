@@ -79,9 +79,10 @@ impl Clock {
         self.unsettle(&unsettled);
         for (actor, entry) in entries {
             let runs = entry.above().len();
-            let before = match entry.is_empty() {
-                true => self.entries.remove(&actor),
-                false => self.entries.insert(actor, entry),
+            let before = if entry.is_empty() {
+                self.entries.remove(&actor)
+            } else {
+                self.entries.insert(actor, entry)
             };
             let runs_before = before.map_or(0, |entry| entry.above().len());
             self.runs = self.runs - runs_before + runs;
@@ -307,9 +308,10 @@ impl PartialEq for Clock {
         let same_settled = self.settled.is(&other.settled);
         self.hash == other.hash
             && self.len() == other.len()
-            && match same_settled {
-                true => self.entries == other.entries,
-                false => self.entries().eq(other.entries()),
+            && if same_settled {
+                self.entries == other.entries
+            } else {
+                self.entries().eq(other.entries())
             }
     }
 }
@@ -324,18 +326,20 @@ impl fmt::Debug for Clock {
 
 impl Serialize for Clock {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        match ActorNames::have_lists() {
-            true => (names::written_list(&self.settled), &self.entries).serialize(serializer),
-            false => serializer.collect_map(self.entries()),
+        if ActorNames::have_lists() {
+            (names::written_list(&self.settled), &self.entries).serialize(serializer)
+        } else {
+            serializer.collect_map(self.entries())
         }
     }
 }
 
 impl<'de> Deserialize<'de> for Clock {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let (list, entries) = match ActorNames::have_lists() {
-            true => Deserialize::deserialize(deserializer)?,
-            false => (None, BTreeMap::deserialize(deserializer)?),
+        let (list, entries) = if ActorNames::have_lists() {
+            Deserialize::deserialize(deserializer)?
+        } else {
+            (None, BTreeMap::deserialize(deserializer)?)
         };
         let read = || Self::try_from(entries)?.over(names::list(list)?);
         read().map_err(de::Error::custom)

@@ -132,9 +132,10 @@ impl Entry {
             return 0;
         }
         // A closed entry has no runs, so this value can mark it as closed.
-        let above = match self.closed {
-            true => u64::MAX,
-            false => self.above.hash(),
+        let above = if self.closed {
+            u64::MAX
+        } else {
+            self.above.hash()
         };
         hash_of([actor.node.0, actor.incarnation, self.base, above])
     }
@@ -157,9 +158,10 @@ impl Entry {
 
 impl Serialize for Entry {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        match self.closed {
-            true => (self.base, CLOSED.as_slice()).serialize(serializer),
-            false => (self.base, &self.above).serialize(serializer),
+        if self.closed {
+            (self.base, CLOSED.as_slice()).serialize(serializer)
+        } else {
+            (self.base, &self.above).serialize(serializer)
         }
     }
 }

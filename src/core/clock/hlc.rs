@@ -80,9 +80,10 @@ impl HybridClock {
 
     /// The largest timestamp issued or observed; zero if the wall clock was set back since.
     pub fn last_at(&self, wall_ms: u64) -> Hlc {
-        match plausible(self.last, wall_ms) {
-            true => self.last,
-            false => Hlc::default(),
+        if plausible(self.last, wall_ms) {
+            self.last
+        } else {
+            Hlc::default()
         }
     }
 }

@@ -148,9 +148,10 @@ impl Settled {
             |actor| gone.contains(actor) || is_replaced(actor),
             more.iter().copied(),
         );
-        match changed.len() > ACTORS_MAX {
-            true => Err(ClockError::Actors),
-            false => Ok(changed),
+        if changed.len() > ACTORS_MAX {
+            Err(ClockError::Actors)
+        } else {
+            Ok(changed)
         }
     }
 
@@ -246,9 +247,10 @@ impl PackedEntries {
         if entries.iter().any(|(_, n)| n & !CLOSED == 0) {
             return Err(ClockError::Empty);
         }
-        match entries.is_sorted_by(|(left, _), (right, _)| left < right) {
-            true => Ok(entries),
-            false => Err(ClockError::Order),
+        if entries.is_sorted_by(|(left, _), (right, _)| left < right) {
+            Ok(entries)
+        } else {
+            Err(ClockError::Order)
         }
     }
 }
@@ -275,9 +277,10 @@ fn pack(entries: impl Iterator<Item = (ActorId, u64)>) -> PackedEntries {
 }
 
 fn packed(entry: &Entry) -> u64 {
-    match entry.is_closed() {
-        true => entry.base() | CLOSED,
-        false => entry.base(),
+    if entry.is_closed() {
+        entry.base() | CLOSED
+    } else {
+        entry.base()
     }
 }
 

@@ -203,9 +203,10 @@ impl VersionVector {
 
 impl PartialEq for VersionVector {
     fn eq(&self, other: &Self) -> bool {
-        match self.settled.is(&other.settled) {
-            true => self.entries == other.entries,
-            false => self.iter().eq(other.iter()),
+        if self.settled.is(&other.settled) {
+            self.entries == other.entries
+        } else {
+            self.iter().eq(other.iter())
         }
     }
 }
@@ -230,9 +231,10 @@ impl FromIterator<(ActorId, u64)> for VersionVector {
 
 impl Serialize for VersionVector {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        match ActorNames::have_lists() {
-            true => (names::written_list(&self.settled), &self.entries).serialize(serializer),
-            false => serializer.collect_map(self.iter()),
+        if ActorNames::have_lists() {
+            (names::written_list(&self.settled), &self.entries).serialize(serializer)
+        } else {
+            serializer.collect_map(self.iter())
         }
     }
 }
@@ -240,9 +242,10 @@ impl Serialize for VersionVector {
 impl<'de> Deserialize<'de> for VersionVector {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         // A list of pairs has the bytes of a map.
-        let (list, entries): (_, Vec<(ActorId, u64)>) = match ActorNames::have_lists() {
-            true => Deserialize::deserialize(deserializer)?,
-            false => (None, Vec::deserialize(deserializer)?),
+        let (list, entries): (_, Vec<(ActorId, u64)>) = if ActorNames::have_lists() {
+            Deserialize::deserialize(deserializer)?
+        } else {
+            (None, Vec::deserialize(deserializer)?)
         };
         let read = || Ok::<_, ClockError>(Self::of_pairs(entries)?.over(names::list(list)?));
         read().map_err(de::Error::custom)

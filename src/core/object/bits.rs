@@ -66,9 +66,10 @@ impl BitField {
     /// What the lowest bits of a number mean in this field.
     fn wrapped(self, number: i128) -> i64 {
         let unused = i128::BITS - self.bits();
-        match self.is_signed {
-            true => (number << unused >> unused) as i64,
-            false => ((number as u128) << unused >> unused) as i64,
+        if self.is_signed {
+            (number << unused >> unused) as i64
+        } else {
+            ((number as u128) << unused >> unused) as i64
         }
     }
 

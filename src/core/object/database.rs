@@ -61,9 +61,10 @@ impl Namespace {
     /// The namespace of a row or collection.
     pub fn of_row(row: &[u8]) -> Self {
         // Every write asks, so the key is decoded only if it may have a prefix.
-        match split_tag(row).1.starts_with(PREFIX) {
-            true => Self::of(&key_of(row)),
-            false => Self::PLAIN,
+        if split_tag(row).1.starts_with(PREFIX) {
+            Self::of(&key_of(row))
+        } else {
+            Self::PLAIN
         }
     }
 

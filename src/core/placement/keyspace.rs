@@ -172,9 +172,10 @@ impl Keyspace {
     pub fn locate_row(&self, row: &[u8]) -> (PartitionId, u64) {
         let key = key_of(row);
         let hash = self.hash(&key);
-        match is_system_key(&key) {
-            true => (SYSTEM, hash),
-            false => (self.partition_at(hash), hash),
+        if is_system_key(&key) {
+            (SYSTEM, hash)
+        } else {
+            (self.partition_at(hash), hash)
         }
     }
 

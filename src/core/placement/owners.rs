@@ -79,9 +79,10 @@ impl Placement {
     ) -> Self {
         let replicas = roster.replicas().unwrap_or(Replicas::fixed(replicas));
         let copy_rule = roster.copy_rule();
-        let least = match copy_rule.keeps_full_copies() {
-            true => roster.len(),
-            false => 0,
+        let least = if copy_rule.keeps_full_copies() {
+            roster.len()
+        } else {
+            0
         };
         let taken: BTreeSet<NodeId> = roster
             .members()

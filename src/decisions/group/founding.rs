@@ -106,12 +106,10 @@ impl RaftGroup {
 
     /// Whether this node enters no group for now, because the groups of partitions are in the way.
     pub(crate) fn is_held_up(&self, context: &StepContext<'_>) -> bool {
-        match context.scope().is_whole() {
-            true => context.facts().is_divided,
-            false => {
-                context.facts().is_uniting
-                    && self.latest.is_none_or(|of| of.1 != GroupFate::Running)
-            }
+        if context.scope().is_whole() {
+            context.facts().is_divided
+        } else {
+            context.facts().is_uniting && self.latest.is_none_or(|of| of.1 != GroupFate::Running)
         }
     }
 
@@ -169,12 +167,11 @@ impl RaftGroup {
     pub(super) fn reaches_majority(&self, context: &StepContext<'_>, seat: &GroupSeat) -> bool {
         seat.raft.log().voters().agree(|id, incarnation| {
             let has_log = |(of, _): &(SelfReport, _)| of.seat == Some((seat.id, incarnation));
-            match id == context.me() {
-                true => seat.raft.is_voter(),
-                false => {
-                    context.presence().reachable().contains(&id)
-                        && self.standings.get(&id).is_none_or(has_log)
-                }
+            if id == context.me() {
+                seat.raft.is_voter()
+            } else {
+                context.presence().reachable().contains(&id)
+                    && self.standings.get(&id).is_none_or(has_log)
             }
         })
     }
@@ -262,18 +259,20 @@ impl RaftGroup {
             // voters each log begins with the other, and with all voters there this one is the best.
             if reason == FoundingReason::Forgotten || voters.nodes.len() <= 2 {
                 // Where a majority must decide, no client hears of what only this disk may have.
-                let told = match seat.needs_majority(context.view()) {
-                    true => seat.raft.commit(),
-                    false => u64::MAX,
+                let told = if seat.needs_majority(context.view()) {
+                    seat.raft.commit()
+                } else {
+                    u64::MAX
                 };
                 let rest = seat.raft.log().after(seat.raft.applied());
                 let rest = rest.filter_map(|(index, entry)| {
                     Some((index, EntryPayload::batch_in(&entry.content)?.clone()))
                 });
                 for (index, batch) in rest.collect::<Vec<_>>() {
-                    match index <= told {
-                        true => self.apply_batch(context, &batch),
-                        false => self.merge_batch(context, &batch),
+                    if index <= told {
+                        self.apply_batch(context, &batch)
+                    } else {
+                        self.merge_batch(context, &batch)
                     };
                 }
             }

@@ -179,9 +179,10 @@ impl LogWriter {
             self.kept = new;
         }
         (self.pledges, self.base) = (Some(pledges), base.position);
-        Ok(match is_pledge {
-            true => Journaled::Pledges,
-            false => Journaled::Entries { is_forced },
+        Ok(if is_pledge {
+            Journaled::Pledges
+        } else {
+            Journaled::Entries { is_forced }
         })
     }
 

@@ -226,9 +226,10 @@ fn last_entry(
 /// Whether the group is to end, or to divide.
 fn is_outdated(context: &StepContext<'_>) -> bool {
     !context.is_wanted()
-        || match context.scope().is_whole() {
-            true => !context.view().has_one_set_of_owners,
-            false => context.facts().is_uniting,
+        || if context.scope().is_whole() {
+            !context.view().has_one_set_of_owners
+        } else {
+            context.facts().is_uniting
         }
 }
 

@@ -25,9 +25,10 @@ impl RaftGroup {
         Pledges {
             latest: self.latest,
             seat: self.shared_seat().map(|seat| (seat.id, seat.raft.hard())),
-            trust: match is_forced {
-                true => LogTrust::Always,
-                false => presence.boot().map_or(LogTrust::Never, LogTrust::InBoot),
+            trust: if is_forced {
+                LogTrust::Always
+            } else {
+                presence.boot().map_or(LogTrust::Never, LogTrust::InBoot)
             },
         }
     }

@@ -136,8 +136,9 @@ pub(crate) fn answer_fetch(raft: Option<&Raft<EntryPayload>>, after: u64) -> Wit
             batches.extend(EntryPayload::batch_in(&entry.content).cloned());
         }
     }
-    match last > after {
-        true => WithinGroup::Fetched(last, batches),
-        false => WithinGroup::Unfetchable,
+    if last > after {
+        WithinGroup::Fetched(last, batches)
+    } else {
+        WithinGroup::Unfetchable
     }
 }

@@ -35,12 +35,13 @@ impl Retention {
         if context.every(KEPT_FOR_OUTSIDERS, &mut self.marked) {
             self.older = std::mem::replace(&mut self.newer, raft.applied());
         }
-        let (unneeded, least) = match context.scope().is_whole() {
-            true => (raft.applied_by_all(), DROPPED_BYTES_MIN),
-            false => (
+        let (unneeded, least) = if context.scope().is_whole() {
+            (raft.applied_by_all(), DROPPED_BYTES_MIN)
+        } else {
+            (
                 raft.applied_by_all().min(self.older),
                 DROPPED_BYTES_MIN_OF_PARTITION,
-            ),
+            )
         };
         let log = raft.log();
         let mut dropped = unneeded.max(log.base().position.index);

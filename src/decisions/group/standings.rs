@@ -162,9 +162,10 @@ impl RaftGroup {
         let gathers = leads || self.divided().is_some();
         let leads_part = leads && !context.scope().is_whole();
         // One lost message must keep neither a primary in its office nor a former owner in the group.
-        let is_going = match leads {
-            true => standing.fitness < Fitness::Fit,
-            false => standing.last.index > 0 && !context.is_insider(),
+        let is_going = if leads {
+            standing.fitness < Fitness::Fit
+        } else {
+            standing.last.index > 0 && !context.is_insider()
         };
         // Nor may it keep the primary from learning that a voter has forgotten.
         let has_forgotten = |seat: &GroupSeat| seat.is_needed() && !seat.raft.may_stand();

@@ -37,9 +37,10 @@ pub(crate) struct Agenda {
 }
 
 fn keep_if(set: &mut BTreeSet<GroupScope>, scope: GroupScope, is_in: bool) {
-    match is_in {
-        true => set.insert(scope),
-        false => set.remove(&scope),
+    if is_in {
+        set.insert(scope)
+    } else {
+        set.remove(&scope)
     };
 }
 

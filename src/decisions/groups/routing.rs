@@ -88,18 +88,20 @@ impl Groups {
             let group = division.groups.get(usize::from(id.0));
             group.is_some_and(|of| of.seat().is_some() || division.phase == DivisionPhase::Open)
         };
-        match self.division.as_ref().is_some_and(keeps) {
-            true => GroupScope::Part(id),
-            false => GroupScope::Whole,
+        if self.division.as_ref().is_some_and(keeps) {
+            GroupScope::Part(id)
+        } else {
+            GroupScope::Whole
         }
     }
 
     fn take_input(&mut self, call: &mut Call<'_>, input: GroupInput) {
         match input {
             GroupInput::Request(proposal) => {
-                let scope = match self.is_divided() {
-                    true => self.scope_of(proposal.request.partition(&self.resources.keyspace())),
-                    false => GroupScope::Whole,
+                let scope = if self.is_divided() {
+                    self.scope_of(proposal.request.partition(&self.resources.keyspace()))
+                } else {
+                    GroupScope::Whole
                 };
                 self.hand_to(call, scope, |group, context| {
                     group.propose(context, proposal)

@@ -65,9 +65,10 @@ impl Leadership {
                 && self.prerequisites.allow(lane.0, queued.ticket.number)
                 && !context.awaits_seeds(level)
                 && !is_obstructed(context, &queued);
-            let parked = match is_free {
-                true => self.run(context, raft, queued),
-                false => Some(queued),
+            let parked = if is_free {
+                self.run(context, raft, queued)
+            } else {
+                Some(queued)
             };
             waiting.extend(parked.as_ref().map(lane_of));
             self.parked.extend(parked);
@@ -77,9 +78,10 @@ impl Leadership {
 
     pub(super) fn refuse(&mut self, queued: &QueuedProposal, error: RequestError) {
         // Until this term has committed an entry, one of an earlier primary may still be committed.
-        let result = match queued.proposal.since.is_some() && !self.is_established {
-            true => ProposalResult::Unknown,
-            false => ProposalResult::Refused(Box::new(error)),
+        let result = if queued.proposal.since.is_some() && !self.is_established {
+            ProposalResult::Unknown
+        } else {
+            ProposalResult::Refused(Box::new(error))
         };
         self.releases.rule(queued.ticket, queued.round, result);
     }
@@ -118,9 +120,10 @@ impl Leadership {
             && let Some(queued) = self.queue.pop_front()
         {
             let waited = context.awake().since(queued.came);
-            match has_long_turn {
-                true => busy.push(queued),
-                false => self.refuse(&queued, RequestError::NoMajority { waited }),
+            if has_long_turn {
+                busy.push(queued)
+            } else {
+                self.refuse(&queued, RequestError::NoMajority { waited })
             }
         }
         for queued in busy {

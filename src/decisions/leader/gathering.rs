@@ -115,9 +115,10 @@ impl Gathering {
         };
         let has_waited =
             |id| (self.open.get(id)).is_none_or(|of| context.has_passed(patience, of.since));
-        let level = match is_strict {
-            true => ConsistencyLevel::StrictQuorum,
-            false => ConsistencyLevel::LocalQuorum,
+        let level = if is_strict {
+            ConsistencyLevel::StrictQuorum
+        } else {
+            ConsistencyLevel::LocalQuorum
         };
         // An earlier group's decisions are in no log either, and a later term may still lack them.
         let has_decisions = |open: &Ungathered| {

@@ -58,9 +58,10 @@ impl Leadership {
                 used.insert(draft.id());
             }
             self.drafts.keep(draft, &own, index);
-            match pushes.is_empty() {
-                true => pushes = own,
-                false => pushes.append(&mut own),
+            if pushes.is_empty() {
+                pushes = own
+            } else {
+                pushes.append(&mut own)
             }
         }
         if context.breaks(InjectedFault::ApplyBeforeCommit) {
@@ -108,9 +109,10 @@ impl Leadership {
             reply: None,
         };
         let (bytes, reply_bytes) = (decision.bytes(), reply.bytes());
-        let is_logged = match has_writes {
-            true => bytes + reply_bytes <= TurnLimits::DECISION_BYTES_MAX,
-            false => reply_bytes <= READ_REPLY_BYTES_MAX,
+        let is_logged = if has_writes {
+            bytes + reply_bytes <= TurnLimits::DECISION_BYTES_MAX
+        } else {
+            reply_bytes <= READ_REPLY_BYTES_MAX
         };
         let whole = (queued.is_behind || !is_logged).then(|| Box::new(reply.clone()));
         self.releases.add(Release {
@@ -131,9 +133,10 @@ impl Leadership {
     /// Whether the open entry is to be appended now.
     pub(super) fn is_entry_due(&self, context: &StepContext<'_>) -> bool {
         self.open.as_ref().is_some_and(|open| {
-            let time = match self.queue.len() > open.batch.decisions.len() {
-                true => ENTRY_TIME_MAX,
-                false => ENTRY_TIME,
+            let time = if self.queue.len() > open.batch.decisions.len() {
+                ENTRY_TIME_MAX
+            } else {
+                ENTRY_TIME
             };
             self.turn.is_none() || context.has_passed(time, open.began)
         })

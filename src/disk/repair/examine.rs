@@ -136,9 +136,12 @@ pub(super) fn look(
     let keyspace = keyspace.ok_or_else(unknown)?;
     let synced = read_synced(dir)?;
     let path = dir.join("fjall");
-    let opened = guarded(|| match path.exists() {
-        true => ScratchCopy::open(&path, scratch),
-        false => Err(EngineError::Damaged("there is no database")),
+    let opened = guarded(|| {
+        if path.exists() {
+            ScratchCopy::open(&path, scratch)
+        } else {
+            Err(EngineError::Damaged("there is no database"))
+        }
     });
     let scratch_copy = match opened {
         Ok(scratch_copy) => Some(scratch_copy),

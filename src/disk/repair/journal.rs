@@ -234,9 +234,10 @@ impl JournalReader<'_> {
             self.item(&mut checksum)?;
         }
         let checksum = checksum.digest().to_le_bytes();
-        match self.bytes::<13>()? == *[&[TAG_END], &checksum[..], &TRAILER].concat() {
-            true => Ok(u64::from_le_bytes(sequence)),
-            false => Err(io::ErrorKind::InvalidData.into()),
+        if self.bytes::<13>()? == *[&[TAG_END], &checksum[..], &TRAILER].concat() {
+            Ok(u64::from_le_bytes(sequence))
+        } else {
+            Err(io::ErrorKind::InvalidData.into())
         }
     }
 

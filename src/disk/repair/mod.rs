@@ -255,14 +255,15 @@ impl Builder<'_> {
         if waits {
             self.done.rebuilding.push(partition);
         }
-        match is_bad || loaded.unfinished == Some(Unfinished::Clearing) {
-            true => self.engine.commit(&Batch {
+        if is_bad || loaded.unfinished == Some(Unfinished::Clearing) {
+            self.engine.commit(&Batch {
                 partition,
                 peers: loaded.peers.into_iter().collect(),
                 rebuilding: Some(true),
                 ..Batch::default()
-            }),
-            false => self.copy(partition, loaded, waits),
+            })
+        } else {
+            self.copy(partition, loaded, waits)
         }
     }
 

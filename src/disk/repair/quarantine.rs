@@ -27,9 +27,10 @@ const FILES: [&str; 5] = ["fjall", "FORMAT", "SYNCED", "KEYSPACE", "REPLICAS"];
 /// Completes a committed repair, or removes what an uncommitted one has left.
 pub(crate) fn finish(dir: &Path) -> Result<(), EngineError> {
     let built = dir.join(BUILT);
-    let done = match built.exists() {
-        true => install(dir, &built),
-        false => remove(&dir.join(BUILDING)).and_then(|()| remove(&dir.join(SCRATCH_COPY))),
+    let done = if built.exists() {
+        install(dir, &built)
+    } else {
+        remove(&dir.join(BUILDING)).and_then(|()| remove(&dir.join(SCRATCH_COPY)))
     };
     done.map_err(files::io("cannot complete the repair of", dir))
 }

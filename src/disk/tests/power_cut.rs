@@ -38,18 +38,17 @@ fn files(dir: &Path) -> Files {
     while let Some(at) = open.pop() {
         for entry in fs::read_dir(&at).unwrap() {
             let path = entry.unwrap().path();
-            match path.is_dir() {
-                true => open.push(path),
-                false => {
-                    let place = path.strip_prefix(dir).unwrap().to_owned();
-                    let mut bytes = Vec::new();
-                    let file = File::open(&path).unwrap();
-                    let length = file.metadata().unwrap().len();
-                    file.take(READ_MAX).read_to_end(&mut bytes).unwrap();
-                    let used = bytes.iter().rposition(|byte| *byte != 0);
-                    bytes.truncate(used.map_or(0, |last| last + 1));
-                    found.insert(place, (bytes, length));
-                }
+            if path.is_dir() {
+                open.push(path)
+            } else {
+                let place = path.strip_prefix(dir).unwrap().to_owned();
+                let mut bytes = Vec::new();
+                let file = File::open(&path).unwrap();
+                let length = file.metadata().unwrap().len();
+                file.take(READ_MAX).read_to_end(&mut bytes).unwrap();
+                let used = bytes.iter().rposition(|byte| *byte != 0);
+                bytes.truncate(used.map_or(0, |last| last + 1));
+                found.insert(place, (bytes, length));
             }
         }
     }
@@ -147,9 +146,10 @@ fn what_was_synced_survives_a_cut_at_every_write() {
             let settled = on_disk.remove(Path::new("SYNCED"));
             engine.fsync().unwrap();
             (synced, on_disk) = (at + 1, files(&live));
-            match rng.random_bool(0.3) {
-                true => engine.settle().unwrap(),
-                false => on_disk.extend(settled.map(|file| ("SYNCED".into(), file))),
+            if rng.random_bool(0.3) {
+                engine.settle().unwrap()
+            } else {
+                on_disk.extend(settled.map(|file| ("SYNCED".into(), file)))
             }
         }
     }

@@ -14,9 +14,10 @@ const EXCUSED_MAX: usize = 2;
 pub(super) fn backlog(batches: impl Iterator<Item = (Duration, u64)>) -> u64 {
     let (mut backlog, mut excused) = (0, 0);
     for (waited, bytes) in batches {
-        match waited.as_secs() < bytes / SLOWEST_BYTES_PER_SECOND && excused < EXCUSED_MAX {
-            true => excused += 1,
-            false => backlog += bytes,
+        if waited.as_secs() < bytes / SLOWEST_BYTES_PER_SECOND && excused < EXCUSED_MAX {
+            excused += 1
+        } else {
+            backlog += bytes
         }
     }
     backlog

@@ -97,9 +97,10 @@ impl Mismatch {
 impl Fingerprint {
     /// What decides the partition of a key.
     pub fn key_placement(&self) -> KeyPlacement {
-        match self.protocol >= PLACED_BY_SLOTS {
-            true => KeyPlacement::Slots,
-            false => KeyPlacement::Hash,
+        if self.protocol >= PLACED_BY_SLOTS {
+            KeyPlacement::Slots
+        } else {
+            KeyPlacement::Hash
         }
     }
 

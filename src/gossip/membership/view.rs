@@ -146,10 +146,11 @@ impl MemberTable {
             foca::State::Down if is_marked || has_left => State::Left,
             foca::State::Down => State::Failed,
         };
-        let incarnation = match is_marked {
+        let incarnation = if is_marked {
             // The incarnation that marks a departure is not a real one; keep the last real one.
-            true => old.map_or(0, |old| old.incarnation),
-            false => swim.incarnation(),
+            old.map_or(0, |old| old.incarnation)
+        } else {
+            swim.incarnation()
         };
         let since = match old {
             Some(old) if old.state == state && same_life(&old.identity, &identity) => old.since,

@@ -161,9 +161,10 @@ fn value_of(reply: &Value, size: &Value) -> Json {
         let text = line.trim_ascii();
         text.is_empty() || data(text, usize::MAX).as_bytes() == text
     };
-    let text = match bytes.split(|byte| *byte == b'\n').all(is_plain) && !bytes.is_empty() {
-        true => String::from_utf8_lossy(bytes).into_owned(),
-        false => data(bytes, usize::MAX),
+    let text = if bytes.split(|byte| *byte == b'\n').all(is_plain) && !bytes.is_empty() {
+        String::from_utf8_lossy(bytes).into_owned()
+    } else {
+        data(bytes, usize::MAX)
     };
     // Saving an escaped or cut text would destroy the value, and browsers rewrite carriage returns.
     let is_exact = bytes.is_empty() || text.as_bytes() == bytes && !text.contains('\r');

@@ -285,9 +285,10 @@ fn install_setters(lua: &Lua, cjson: &Table, shared: &SharedSettings) -> Result<
 
 fn count(call: &NativeCall<'_>, setting: &mut i64, most: i64) -> Result<Vec<Value>> {
     *setting = call.integer_or(0, *setting)?;
-    match (1..=most).contains(setting) {
-        true => Ok(vec![setting.into_lua(call.lua)?]),
-        false => Err(call.bad(0, format!("expected integer between 1 and {most}"))),
+    if (1..=most).contains(setting) {
+        Ok(vec![setting.into_lua(call.lua)?])
+    } else {
+        Err(call.bad(0, format!("expected integer between 1 and {most}")))
     }
 }
 
@@ -314,9 +315,10 @@ fn encode_invalid_numbers(call: &NativeCall<'_>, all: &mut JsonSettings) -> Resu
         _ => {
             let mut is_on = false;
             switch(call, &mut is_on)?;
-            match is_on {
-                true => InvalidNumbers::Written,
-                false => InvalidNumbers::Refused,
+            if is_on {
+                InvalidNumbers::Written
+            } else {
+                InvalidNumbers::Refused
             }
         }
     };

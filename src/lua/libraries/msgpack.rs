@@ -213,9 +213,10 @@ impl<'a> MsgpackReader<'a> {
     fn table(&mut self, count: u64, has_keys: bool, depth: usize) -> Result<Value> {
         let table = self.call.lua.create_table()?;
         for at in 1..=count {
-            let key = match has_keys {
-                true => self.value(depth)?,
-                false => Value::Number(at as f64),
+            let key = if has_keys {
+                self.value(depth)?
+            } else {
+                Value::Number(at as f64)
             };
             if key.is_nil() {
                 return Err(self.call.error("table index is nil"));

@@ -63,9 +63,10 @@ pub(super) fn install_random(lua: &Lua, math: &Table) -> Result<()> {
             2 => (call.number(0)?.trunc(), call.number(1)?.trunc()),
             _ => return Err(call.error("wrong number of arguments")),
         };
-        match low <= high {
-            true => Ok((fraction * (high - low + 1.0)).floor() + low),
-            false => Err(call.bad(call.args.len() - 1, "interval is empty")),
+        if low <= high {
+            Ok((fraction * (high - low + 1.0)).floor() + low)
+        } else {
+            Err(call.bad(call.args.len() - 1, "interval is empty"))
         }
     })
 }

@@ -22,9 +22,10 @@ pub(super) fn install(lua: &Lua, string: &Table, native: &Table) -> Result<()> {
 fn start(call: &NativeCall<'_>, length: usize) -> Result<usize> {
     let given = call.integer_or(2, 1)?;
     let distance = usize::try_from(given.unsigned_abs()).unwrap_or(usize::MAX);
-    Ok(match given < 0 {
-        true => length.saturating_sub(distance),
-        false => distance.saturating_sub(1),
+    Ok(if given < 0 {
+        length.saturating_sub(distance)
+    } else {
+        distance.saturating_sub(1)
     })
 }
 
@@ -36,9 +37,10 @@ fn find(call: &NativeCall<'_>) -> Result<MultiValue> {
     let (text, pattern) = (call.bytes(0)?, call.bytes(1)?);
     let from = start(call, text.len())?.min(text.len());
     let mut matcher = PatternMatcher::new(call, &text);
-    let found = match call.is_true(3) || !pattern.iter().any(|byte| SPECIAL.contains(byte)) {
-        true => matcher.search_plain(&pattern, from)?,
-        false => matcher.search(&pattern, from)?,
+    let found = if call.is_true(3) || !pattern.iter().any(|byte| SPECIAL.contains(byte)) {
+        matcher.search_plain(&pattern, from)?
+    } else {
+        matcher.search(&pattern, from)?
     };
     found.map_or_else(no_match, |found| {
         ends(&found).chain(matcher.captures()).collect()

@@ -83,9 +83,10 @@ impl<'a> StructFormat<'a> {
     }
 
     fn field_of(&mut self, letter: u8) -> Result<(StructField, usize)> {
-        let integer = match letter.is_ascii_lowercase() {
-            true => StructField::Signed,
-            false => StructField::Unsigned,
+        let integer = if letter.is_ascii_lowercase() {
+            StructField::Signed
+        } else {
+            StructField::Unsigned
         };
         Ok(match letter {
             b'b' | b'B' => (integer, 1),

@@ -180,9 +180,10 @@ impl Watermarks {
                         let own = made_here(view, copy);
                         let is_news =
                             member.told.insert(copy.id(), own.clone()).as_ref() != Some(&own);
-                        match follows {
-                            true => writes.extend(is_news.then_some((copy.id(), own))),
-                            false => writes.push((copy.id(), copy.clock().minus(&Clock::new()))),
+                        if follows {
+                            writes.extend(is_news.then_some((copy.id(), own)))
+                        } else {
+                            writes.push((copy.id(), copy.clock().minus(&Clock::new())))
                         }
                     }
                 }

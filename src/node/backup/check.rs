@@ -92,9 +92,10 @@ impl Checker {
                 return Err(Flaw::ForeignKey(belongs.0));
             }
 
-            let is_new = match is_large_name(&key) {
-                true => self.large_keys.insert(xxh3_128(&key)),
-                false => self.keys.insert(key.to_vec()),
+            let is_new = if is_large_name(&key) {
+                self.large_keys.insert(xxh3_128(&key))
+            } else {
+                self.keys.insert(key.to_vec())
             };
             if !is_new {
                 return Err(Flaw::KeyTwice);
@@ -184,12 +185,13 @@ impl Checker {
 }
 
 fn same(what: &'static str, found: u64, declared: u64) -> Result<(), Flaw> {
-    match found == declared {
-        true => Ok(()),
-        false => Err(Flaw::Count {
+    if found == declared {
+        Ok(())
+    } else {
+        Err(Flaw::Count {
             what,
             found,
             declared,
-        }),
+        })
     }
 }

@@ -150,10 +150,11 @@ impl Header {
                 _ if fields.try_get_u8()? == BY_SLOTS => KeyPlacement::Slots,
                 _ => return Err(Flaw::Number),
             },
-            databases: match fields.is_empty() {
-                true => DatabaseOrder::default(),
-                false => DatabaseOrder::parse(take_bytes(fields, "order", TEXT_BYTES_MAX)?)
-                    .ok_or(Flaw::Number)?,
+            databases: if fields.is_empty() {
+                DatabaseOrder::default()
+            } else {
+                DatabaseOrder::parse(take_bytes(fields, "order", TEXT_BYTES_MAX)?)
+                    .ok_or(Flaw::Number)?
             },
         };
         check_end(fields)?;

@@ -300,9 +300,10 @@ fn dot(fields: &mut &[u8], actors: &[ActorId]) -> Result<Dot, Flaw> {
     let actor = place.and_then(|place| actors.get(place));
     let actor = *actor.ok_or(Flaw::NoActor(index))?;
     let n = take_number(fields)?;
-    match (1..=COUNTER_MAX).contains(&n) {
-        true => Ok(Dot { actor, n }),
-        false => Err(ClockError::Counter.into()),
+    if (1..=COUNTER_MAX).contains(&n) {
+        Ok(Dot { actor, n })
+    } else {
+        Err(ClockError::Counter.into())
     }
 }
 

@@ -44,9 +44,10 @@ impl Cluster {
     pub fn note_seeds(&self, missing: MissingSeeds) {
         self.inbox
             .seeds()
-            .note(match self.replicas().count() >= MAJORITY_FROM {
-                true => missing,
-                false => MissingSeeds::None,
+            .note(if self.replicas().count() >= MAJORITY_FROM {
+                missing
+            } else {
+                MissingSeeds::None
             });
     }
 

@@ -122,9 +122,10 @@ impl Cluster {
             return;
         }
         let leaving = self.local_member.lock().hands_off();
-        match leaving {
-            true => self.check_place_by(call.now().mono),
-            false => self.drop_if_held(call, id),
+        if leaving {
+            self.check_place_by(call.now().mono)
+        } else {
+            self.drop_if_held(call, id)
         }
     }
 
@@ -170,10 +171,11 @@ impl Cluster {
             return true;
         };
         let handoff_queries = self.handoff_queries.lock();
-        match view.is_departing {
+        if view.is_departing {
+            handoff_queries.is_held(id, &clock, &successors)
+        } else {
             // The copy changes while this node accepts writes: an earlier confirmation will do.
-            false => handoff_queries.was_held(id),
-            true => handoff_queries.is_held(id, &clock, &successors),
+            handoff_queries.was_held(id)
         }
     }
 
@@ -216,9 +218,10 @@ impl Cluster {
             return;
         }
         let closed = self.local_member.lock().refuse_writes();
-        match closed {
-            true => self.refresh(call),
-            false => self.depart(call),
+        if closed {
+            self.refresh(call)
+        } else {
+            self.depart(call)
         }
     }
 

@@ -21,9 +21,12 @@ impl Cluster {
     pub(crate) fn look(&self, now: Now) {
         let view = self.copies.view();
         let is_gone = self.local_member.lock().is_gone();
-        let steps = self.copies.keyspace().all().map(|id| match is_gone {
-            true => RebalanceStep::Nothing,
-            false => self.step(&view, id),
+        let steps = self.copies.keyspace().all().map(|id| {
+            if is_gone {
+                RebalanceStep::Nothing
+            } else {
+                self.step(&view, id)
+            }
         });
         let steps: Vec<RebalanceStep> = steps.collect();
         self.progress.lock().look(now, steps);
@@ -31,14 +34,16 @@ impl Cluster {
 
     fn step(&self, view: &View, id: PartitionId) -> RebalanceStep {
         if self.successors(view, id).is_none() {
-            return match self.copies.is_whole(id) {
-                true => RebalanceStep::Keep,
-                false => RebalanceStep::Fetch,
+            return if self.copies.is_whole(id) {
+                RebalanceStep::Keep
+            } else {
+                RebalanceStep::Fetch
             };
         }
-        match self.is_handed_over(view, id) {
-            true => RebalanceStep::Nothing,
-            false => RebalanceStep::GiveUp,
+        if self.is_handed_over(view, id) {
+            RebalanceStep::Nothing
+        } else {
+            RebalanceStep::GiveUp
         }
     }
 }

@@ -137,9 +137,10 @@ fn cleared_beside(
 ) -> Result<Writes, RequestError> {
     let fits_draft = partition.is_draft()
         && (cut.is_some() || rows_of_elements(partition, key)? <= DRAFT_CLEARED_MAX as u64);
-    let count = match fits_draft {
-        true => DRAFT_CLEARED_MAX,
-        false => ELEMENTS_MAX,
+    let count = if fits_draft {
+        DRAFT_CLEARED_MAX
+    } else {
+        ELEMENTS_MAX
     };
     let mut writes = Writes::new();
     for kind in CollectionKind::ALL {
@@ -239,9 +240,10 @@ pub(crate) fn remove_ended(
         let (is_cut, end, begun) = (is_marked(partition, &key)?, end_row(&key), pushes.len());
         // Many small keys spread over all partitions, but a large one lies in one.
         while pushes.len() - begun < SWEPT_OF_KEY_MAX {
-            let writes = match is_cut {
-                true => hidden_elements(partition, &key, is_in_step && pushes.len() == begun)?,
-                false => ended_elements(partition, &key, wall_ms)?,
+            let writes = if is_cut {
+                hidden_elements(partition, &key, is_in_step && pushes.len() == begun)?
+            } else {
+                ended_elements(partition, &key, wall_ms)?
             };
             // A hash whose fields have expired one by one was gone before its own time.
             let is_last = writes.contains_key(&end) && partition.has_rows_of_elements(&key)?;

@@ -105,9 +105,10 @@ impl<'a> OrderedChange<'a> {
         check_elements(count)?;
         let (mut elements, mut rows, mut bytes) = (Vec::new(), Vec::new(), 0);
         // Only during a large change may the order have elements that are gone.
-        let end = match self.state.partition.is_arriving() && count > 0 {
-            true => self.state.count,
-            false => self.state.count.min(count as u64),
+        let end = if self.state.partition.is_arriving() && count > 0 {
+            self.state.count
+        } else {
+            self.state.count.min(count as u64)
         };
         visit(&self.view, side, 0..end, |one| {
             let row = self.view.row(&one.key);

@@ -184,9 +184,10 @@ fn by_names(
         while low < high {
             let middle = low + (high - low) / 2;
             let name = name_of(&view.keys(false, middle, 1)?.pop().unwrap_or_default())?;
-            match name < *member || is_behind && name == *member {
-                true => low = middle + 1,
-                false => high = middle,
+            if name < *member || is_behind && name == *member {
+                low = middle + 1
+            } else {
+                high = middle
             }
         }
         Ok(low)

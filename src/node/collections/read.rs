@@ -75,9 +75,12 @@ pub(crate) fn answer(
 ) -> Result<Reply, RequestError> {
     let expiry = checked(partition, key, kind, now.wall_ms)?;
     let collection = kind.collection(key);
-    let view = || match kind.is_ordered() {
-        true => Ok(partition.ordered(kind, key, &expiry)?),
-        false => Err(RequestError::WrongType),
+    let view = || {
+        if kind.is_ordered() {
+            Ok(partition.ordered(kind, key, &expiry)?)
+        } else {
+            Err(RequestError::WrongType)
+        }
     };
     let judged_ms = || partition.judged_at(now.wall_ms);
     let stream = || StreamView::open(partition, (kind, key), expiry, judged_ms());
@@ -149,11 +152,12 @@ pub(crate) fn answer(
 
 /// Refuses values that do not fit in one reply together.
 pub(super) fn check_values(bytes: usize) -> Result<(), RequestError> {
-    match bytes > VALUES_BYTES_MAX {
-        true => Err(RequestError::Refused(format!(
+    if bytes > VALUES_BYTES_MAX {
+        Err(RequestError::Refused(format!(
             "values are more than {VALUES_BYTES_MAX} bytes together: ask for fewer fields"
-        ))),
-        false => Ok(()),
+        )))
+    } else {
+        Ok(())
     }
 }
 
@@ -201,9 +205,10 @@ pub(crate) fn fingerprint(
     }
     if let Some(kind) = partition.shown_kind(key, now.wall_ms)? {
         // Claimed rows are counted until they are settled, which no client can see.
-        let rows = match kind.is_ordered() {
-            true => 0,
-            false => partition.elements(kind, key)?.rows,
+        let rows = if kind.is_ordered() {
+            0
+        } else {
+            partition.elements(kind, key)?.rows
         };
         (kind, rows, partition.seen_of_elements(kind, key)?).hash(&mut hasher);
         let ended = partition.ended_fields(kind, key, &partition.expiry(key, now.wall_ms)?)?;

@@ -42,9 +42,10 @@ impl Swept {
         let removed = self.remove(partition, removal, duties, &mut rows);
         let mut hashes = BTreeSet::new();
         for row in &rows {
-            match is_field(row) {
-                true => drop(hashes.insert(shared_key_of(row))),
-                false => self.lapses.push((shared_key_of(row), Lapse::Key)),
+            if is_field(row) {
+                hashes.insert(shared_key_of(row));
+            } else {
+                self.lapses.push((shared_key_of(row), Lapse::Key))
             }
         }
         removed?;

@@ -89,9 +89,10 @@ pub(crate) fn altered(
             | CollectionWrite::CountClaims { .. }
             | CollectionWrite::Delivered { .. }
     );
-    let mut expiry = match alter.replaces() || is_of_claims {
-        true => partition.expiry(key, now_ms)?,
-        false => checked(partition, key, kind, now_ms)?,
+    let mut expiry = if alter.replaces() || is_of_claims {
+        partition.expiry(key, now_ms)?
+    } else {
+        checked(partition, key, kind, now_ms)?
     };
     // The store judges a field by this time when it adds to it, as it does with a value.
     expiry.fields_at_ms = wall_ms;

@@ -160,9 +160,10 @@ impl Coordinator {
                 .remember_read(shard.partitions.get(&id).map(Box::as_ref), request.key());
         }
         let is_free = !is_stale && primary.is_none() && route.lack == Lack::Nothing;
-        match route.serves && is_free {
-            true => self.run(shard, task, request),
-            false => shard.forwards.send(task, route, (request, Role::Any)),
+        if route.serves && is_free {
+            self.run(shard, task, request)
+        } else {
+            shard.forwards.send(task, route, (request, Role::Any))
         }
     }
 
@@ -404,9 +405,10 @@ impl Coordinator {
         if self.has_missed(group) {
             return true;
         }
-        let others = match group.reachable_owners.is_empty() {
-            true => &group.owners,
-            false => &group.reachable_owners,
+        let others = if group.reachable_owners.is_empty() {
+            &group.owners
+        } else {
+            &group.reachable_owners
         };
         if others.is_empty()
             || group.reachable_owners.is_empty() && self.copies.is_settled(now.mono)

@@ -117,9 +117,10 @@ impl Eviction {
     }
 
     fn check(&self, namespace: Namespace) -> Result<(), NoRoom> {
-        match self.is_any_full.load(Ordering::Relaxed) {
-            true => self.full.lock()[namespace.index()].map_or(Ok(()), Err),
-            false => Ok(()),
+        if self.is_any_full.load(Ordering::Relaxed) {
+            self.full.lock()[namespace.index()].map_or(Ok(()), Err)
+        } else {
+            Ok(())
         }
     }
 

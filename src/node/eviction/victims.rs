@@ -45,9 +45,10 @@ pub(super) fn evict<'a>(
         }
     }
     copy.warm(writes.keys().map(|row| &row[..]));
-    let pushes = match copy.breaks(InjectedFault::EvictWinnerOnly) {
-        false => copy.write_all(writes.into_iter(), wall_ms),
-        true => delete_winners(copy, writes, wall_ms),
+    let pushes = if copy.breaks(InjectedFault::EvictWinnerOnly) {
+        delete_winners(copy, writes, wall_ms)
+    } else {
+        copy.write_all(writes.into_iter(), wall_ms)
     };
     let pushes = pushes.inspect_err(|error| call.storage_failed(id, error))?;
     if pushes.is_empty() {

@@ -27,9 +27,8 @@ impl Executor<'_> {
         let row = partition.read_row(&borrowed_value_row(&key))?;
         let current = row.versions.value_at(wall_ms);
         let has_elements = current.is_none() && partition.shown_kind(&key, wall_ms)?.is_some();
-        let Decision { write, changed } = match has_elements {
-            false => decide(change, current, wall_ms, limits)?,
-            true => match &mut change {
+        let Decision { write, changed } = if has_elements {
+            match &mut change {
                 &mut Change::End { at_ms, only_if } => {
                     return self.end_elements(task, &key, Some(at_ms), only_if);
                 }
@@ -53,7 +52,9 @@ impl Executor<'_> {
                     decision
                 }
                 _ => return Err(RequestError::WrongType),
-            },
+            }
+        } else {
+            decide(change, current, wall_ms, limits)?
         };
         match write {
             Some(write) => {

@@ -144,9 +144,10 @@ impl Forwards {
         if removes(&request) && !is_sure() {
             task.call.push(Effect::Queued);
         }
-        match to.is_none() && route.lack == Lack::Nothing {
-            true => Err(route.no_owner(task.partition)),
-            false => self.begin(task, to, (request, role), false),
+        if to.is_none() && route.lack == Lack::Nothing {
+            Err(route.no_owner(task.partition))
+        } else {
+            self.begin(task, to, (request, role), false)
         }
     }
 
@@ -401,11 +402,12 @@ impl Forwards {
         tried: &[NodeId],
     ) -> Option<NodeId> {
         let untried = owners.iter().copied().filter(|id| !tried.contains(id));
-        let owner = match needs_primary {
-            true => untried.clone().next(),
-            false => self.choice.among(untried, partition, |id| {
+        let owner = if needs_primary {
+            untried.clone().next()
+        } else {
+            self.choice.among(untried, partition, |id| {
                 untorn == Some(id) || self.has_any_of(partition)
-            }),
+            })
         }?;
         self.choice.chosen.insert(partition, owner);
         Some(owner)

@@ -97,12 +97,11 @@ impl RangeRemovals {
         let (id, durability) = (task.partition, task.consistency.durability);
 
         let rows = partition.stats().rows as u64;
-        let deletion = match partition.is_removing() {
-            true => None,
-            false => {
-                let deletion = partition.delete_range(range)?;
-                Some(deletion.ok_or(RequestError::Rebuilding(id.0))?)
-            }
+        let deletion = if partition.is_removing() {
+            None
+        } else {
+            let deletion = partition.delete_range(range)?;
+            Some(deletion.ok_or(RequestError::Rebuilding(id.0))?)
         };
         let is_hidden = deletion.is_some() && partition.hides_removal();
         let bytes = rows.saturating_mul(TIMEOUT_BYTES_PER_ROW);

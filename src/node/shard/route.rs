@@ -61,9 +61,10 @@ impl PendingForward {
     /// The message that asks an owner, under this id.
     pub(crate) fn message(&self, id: u64) -> PeerMessage {
         let (partition, consistency) = (self.partition, self.consistency);
-        let request = match self.is_clearing {
-            true => self.request.clearing(),
-            false => self.request.clone(),
+        let request = if self.is_clearing {
+            self.request.clearing()
+        } else {
+            self.request.clone()
         };
         PeerMessage::Forward {
             partition,

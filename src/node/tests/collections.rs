@@ -104,9 +104,10 @@ impl Pair {
     }
 
     fn put(&mut self, n: usize, elements: &[(&str, &str)]) -> u64 {
-        let kind = match elements.iter().all(|(_, value)| value.is_empty()) {
-            true => CollectionKind::Set,
-            false => CollectionKind::Hash,
+        let kind = if elements.iter().all(|(_, value)| value.is_empty()) {
+            CollectionKind::Set
+        } else {
+            CollectionKind::Hash
         };
         let elements = elements.iter().map(|(e, v)| (bytes(e), bytes(v)));
         let alter = CollectionWrite::Put {

@@ -661,12 +661,13 @@ fn a_request_that_no_owner_can_do_is_refused_and_a_lost_one_is_told_of() {
     // The owner dies before its reply arrives. The result of a write is unknown; a read goes to the
     // other owner.
     for is_write in [true, false] {
-        let request = match is_write {
-            true => Request::Delete {
+        let request = if is_write {
+            Request::Delete {
                 key: key(n),
                 context: None,
-            },
-            false => Request::Get { key: key(n) },
+            }
+        } else {
+            Request::Get { key: key(n) }
         };
         let mut effects = Vec::new();
         let here = Consistency::default();
@@ -679,12 +680,13 @@ fn a_request_that_no_owner_can_do_is_refused_and_a_lost_one_is_told_of() {
         nodes.tick(0);
         nodes.deliver();
         let (_, reply) = nodes.replies.pop().expect("an answer");
-        match is_write {
-            true => assert!(
+        if is_write {
+            assert!(
                 matches!(reply, Reply::Failed(RequestError::OwnerSilent { .. })),
                 "{reply:?}"
-            ),
-            false => assert!(matches!(reply, Reply::Value(_)), "{reply:?}"),
+            )
+        } else {
+            assert!(matches!(reply, Reply::Value(_)), "{reply:?}")
         }
         nodes.start(owners[0], None);
         nodes.pass(20);

@@ -62,9 +62,10 @@ impl Transfers {
         let mut backup = self.backups.lock().take(client)?;
         let questions = backup.catch_up.tick(call.now().mono, &view.reachable);
         let waiting = backup.catch_up.waiting();
-        let done = match waiting.is_empty() {
-            true => step(&view, &mut backup),
-            false => Ok(TransferReply::CatchingUp(waiting)),
+        let done = if waiting.is_empty() {
+            step(&view, &mut backup)
+        } else {
+            Ok(TransferReply::CatchingUp(waiting))
         };
         let backup = done.is_ok().then_some(backup);
         self.backups.lock().back(call.now().mono, client, backup);
@@ -152,9 +153,10 @@ impl Transfers {
                 // Skip pieces with only dots of the live set: all of these come with the rows.
                 Some(FullChunk::Rows(rows)) if rows.rows.is_empty() => {}
                 Some(FullChunk::Rows(rows)) => {
-                    let limit = match rows.rows.iter().any(|(name, row)| is_large_row(name, row)) {
-                        true => LARGE_PIECE_BYTES_MAX,
-                        false => PIECE_BYTES_MAX,
+                    let limit = if rows.rows.iter().any(|(name, row)| is_large_row(name, row)) {
+                        LARGE_PIECE_BYTES_MAX
+                    } else {
+                        PIECE_BYTES_MAX
                     };
                     let payload = bounded(id, encode_rows(&rows.rows), limit)?;
                     backup.sending = Some(sending);
@@ -200,12 +202,13 @@ fn unreadable(error: StoreError) -> TransferError {
 }
 
 fn bounded(id: PartitionId, payload: Vec<u8>, limit: usize) -> Result<Vec<u8>, TransferError> {
-    match payload.len() > limit {
-        true => Err(TransferError::TooLarge {
+    if payload.len() > limit {
+        Err(TransferError::TooLarge {
             partition: id.0,
             bytes: payload.len(),
             limit,
-        }),
-        false => Ok(payload),
+        })
+    } else {
+        Ok(payload)
     }
 }

@@ -220,9 +220,10 @@ impl Transfers {
         self.copies
             .known(id)
             .ok_or(TransferError::NoPartition(partition))?;
-        match self.takes(view, id) {
-            true => Ok(id),
-            false => Err(TransferError::NotServed(partition)),
+        if self.takes(view, id) {
+            Ok(id)
+        } else {
+            Err(TransferError::NotServed(partition))
         }
     }
 
@@ -268,23 +269,25 @@ fn staged(restoring: &mut Restoring, id: PartitionId) -> Result<&mut Restore, Tr
     let (waiting, restore) = restoring
         .staged
         .get_or_insert_with(|| (id, Restore::default()));
-    match *waiting == id {
-        true => Ok(restore),
-        false => Err(TransferError::OutOfOrder {
+    if *waiting == id {
+        Ok(restore)
+    } else {
+        Err(TransferError::OutOfOrder {
             waiting: *waiting,
             given: id.0,
-        }),
+        })
     }
 }
 
 fn same(setting: &'static str, ours: u64, theirs: u64) -> Result<(), TransferError> {
-    match ours == theirs {
-        true => Ok(()),
-        false => Err(TransferError::Mismatch {
+    if ours == theirs {
+        Ok(())
+    } else {
+        Err(TransferError::Mismatch {
             setting,
             ours,
             theirs,
-        }),
+        })
     }
 }
 

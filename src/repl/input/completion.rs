@@ -36,9 +36,10 @@ pub fn complete(before: &str, members: &[String], manual: &Manual) -> (usize, Ve
 fn commands(word: &str, manual: &Manual) -> Vec<String> {
     let own = COMMANDS.iter().flat_map(|entry| entry.names).copied();
     let mut found = beginning(own, word);
-    let others = match manual.is_empty() {
-        true => beginning(redis::names(), word),
-        false => beginning(manual.names(), word),
+    let others = if manual.is_empty() {
+        beginning(redis::names(), word)
+    } else {
+        beginning(manual.names(), word)
     };
     for name in others {
         if !found.contains(&name) {
@@ -58,11 +59,13 @@ fn names(word: &str, members: &[String]) -> Vec<String> {
     let begins = members
         .iter()
         .filter(|name| name.starts_with(word.trim_start_matches('"')));
-    let quoted =
-        |name: &String| match name.contains(|c: char| c.is_whitespace() || "\"'".contains(c)) {
-            true => quote(name.as_bytes()),
-            false => name.clone(),
-        };
+    let quoted = |name: &String| {
+        if name.contains(|c: char| c.is_whitespace() || "\"'".contains(c)) {
+            quote(name.as_bytes())
+        } else {
+            name.clone()
+        }
+    };
     begins.map(quoted).collect()
 }
 

@@ -130,9 +130,10 @@ impl<N: Node> Prompt<'_, N> {
     }
 
     fn text(&self) -> &'static str {
-        match self.session.is_in_transaction() {
-            true => PROMPT_IN_TRANSACTION,
-            false => PROMPT,
+        if self.session.is_in_transaction() {
+            PROMPT_IN_TRANSACTION
+        } else {
+            PROMPT
         }
     }
 

@@ -240,9 +240,12 @@ pub fn json(reply: &Value) -> Option<ReplOutcome> {
     });
     let object = serde_json::Value::Object(fields.collect());
     // JSON may contain characters that control a terminal. They can only be in strings.
-    let escaped = |c: char| match is_unsafe(c) {
-        true => format!("\\u{:04x}", u32::from(c)),
-        false => c.to_string(),
+    let escaped = |c: char| {
+        if is_unsafe(c) {
+            format!("\\u{:04x}", u32::from(c))
+        } else {
+            c.to_string()
+        }
     };
     let text: String = object.to_string().chars().map(escaped).collect();
     Some(ReplOutcome::done(text))

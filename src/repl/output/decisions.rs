@@ -128,9 +128,10 @@ fn listed(mut items: Vec<String>, shown_max: usize) -> String {
         items.truncate(shown_max);
         items.push("more".to_owned());
     }
-    match items.is_empty() {
-        true => "nobody".to_owned(),
-        false => items.join(", "),
+    if items.is_empty() {
+        "nobody".to_owned()
+    } else {
+        items.join(", ")
     }
 }
 

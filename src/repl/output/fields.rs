@@ -61,12 +61,13 @@ impl Fields {
 pub fn table(maps: &[Fields], fields: &[&str]) -> Rows {
     let heading = |field: &&str| field.to_uppercase().replace('_', " ");
     let row = |map: &Fields| {
-        let cells = fields
-            .iter()
-            .map(|field| match *field == "name" && map.is("me") {
-                true => format!("{} (me)", map.cell(field)),
-                false => map.cell(field),
-            });
+        let cells = fields.iter().map(|field| {
+            if *field == "name" && map.is("me") {
+                format!("{} (me)", map.cell(field))
+            } else {
+                map.cell(field)
+            }
+        });
         cells.collect()
     };
     let heading = fields.iter().map(heading).collect();

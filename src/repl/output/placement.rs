@@ -32,9 +32,10 @@ pub fn placement(reply: &Value) -> Option<ReplOutcome> {
 pub fn owners(reply: &Value) -> Option<ReplOutcome> {
     let fields = Fields::of(reply)?;
     let owners = fields.maps("owners")?;
-    let serves = match fields.is("serves") {
-        true => "This node holds it itself.",
-        false => "This node passes requests for it on to an owner.",
+    let serves = if fields.is("serves") {
+        "This node holds it itself."
+    } else {
+        "This node passes requests for it on to an owner."
     };
     let line = format!("Partition {}. {serves}", fields.cell("partition"));
     if owners.is_empty() {

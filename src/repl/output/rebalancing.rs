@@ -97,9 +97,10 @@ impl Rebalancing {
 
     /// The report in parts, which can be laid out for any width.
     pub fn page(&self, now_ms: u64) -> Vec<OutputPart> {
-        let total = match self.is_settled {
-            true => "Nothing is left to be moved.".to_owned(),
-            false => self.bar(None),
+        let total = if self.is_settled {
+            "Nothing is left to be moved.".to_owned()
+        } else {
+            self.bar(None)
         };
         let blockers = self.blockers(now_ms).into_iter().map(|(_, line)| line);
         let lines = [total, self.node.clone()].into_iter().chain(blockers);
@@ -161,9 +162,10 @@ fn members(members: &[Fields]) -> Rows {
         if let Some(bytes) = member.number("bytes") {
             row[7] = text::bytes(bytes);
         }
-        row[8] = match member.is("is_current") || !is_there(&member.cell("state")) {
-            true => String::new(),
-            false => "(has not heard of the last change yet)".to_owned(),
+        row[8] = if member.is("is_current") || !is_there(&member.cell("state")) {
+            String::new()
+        } else {
+            "(has not heard of the last change yet)".to_owned()
         };
     }
     rows

@@ -266,14 +266,15 @@ fn member(name: &str, state: &str, me: bool, flat: bool) -> Value {
         ),
     ];
     let named = fields.map(|(name, value)| (bulk(name.as_bytes()), value));
-    match flat {
-        true => Value::Array(
+    if flat {
+        Value::Array(
             named
                 .into_iter()
                 .flat_map(|(name, value)| [name, value])
                 .collect(),
-        ),
-        false => Value::Map(named.into_iter().collect()),
+        )
+    } else {
+        Value::Map(named.into_iter().collect())
     }
 }
 

@@ -115,9 +115,10 @@ impl ValueCommands {
         self.open[0].extend(words.iter().copied().cloned());
         self.open.extend(field_expiry(&self.key, part));
         self.weight += part.weight();
-        match self.weight < COMMAND_WEIGHT {
-            true => Vec::new(),
-            false => std::mem::take(&mut self.open),
+        if self.weight < COMMAND_WEIGHT {
+            Vec::new()
+        } else {
+            std::mem::take(&mut self.open)
         }
     }
 

@@ -179,9 +179,10 @@ impl ValueQuery {
             ValueQuestion::Items => {
                 self.value
                     .extend(words_in(reply)?.into_iter().map(RdbPart::Item).collect())?;
-                match items(reply)?.len() < self.page {
-                    true => ValueQuestion::Expiry,
-                    false => ValueQuestion::Items,
+                if items(reply)?.len() < self.page {
+                    ValueQuestion::Expiry
+                } else {
+                    ValueQuestion::Items
                 }
             }
             ValueQuestion::Scan(name, _) => self.scanned(name, reply)?,

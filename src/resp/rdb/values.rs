@@ -174,9 +174,10 @@ fn field(name: Bytes, value: Bytes, end_ms: u64) -> RdbPart {
 }
 
 fn scored(member: Bytes, score: f64) -> Result<RdbPart, RdbError> {
-    match score.is_nan() {
-        true => Err(RdbError::Malformed("a score")),
-        false => Ok(RdbPart::Scored(member, score)),
+    if score.is_nan() {
+        Err(RdbError::Malformed("a score"))
+    } else {
+        Ok(RdbPart::Scored(member, score))
     }
 }
 

@@ -22,9 +22,10 @@ pub struct RdbWriter {
 impl RdbWriter {
     /// A file for Redis 7.0 and Valkey, or with the expiries of fields one for Redis 7.4.
     pub fn new(has_field_expiry: bool) -> Self {
-        let version = match has_field_expiry {
-            true => tag::VERSION_REDIS_7_4,
-            false => tag::VERSION_REDIS_7,
+        let version = if has_field_expiry {
+            tag::VERSION_REDIS_7_4
+        } else {
+            tag::VERSION_REDIS_7
         };
         Self {
             bytes: format!("REDIS{version:04}").into_bytes(),

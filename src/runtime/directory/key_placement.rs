@@ -29,9 +29,10 @@ pub(super) fn choose(
     identity: &mut NodeIdentity,
     is_new: bool,
 ) -> Result<(), String> {
-    let kept = recorded_placement(directory).unwrap_or(match is_new {
-        true => KeyPlacement::Slots,
-        false => KeyPlacement::Hash,
+    let kept = recorded_placement(directory).unwrap_or(if is_new {
+        KeyPlacement::Slots
+    } else {
+        KeyPlacement::Hash
     });
     let asked = asked.unwrap_or(kept);
     if asked != kept && !identity.founding.is_none_or(Founding::is_provisional) {

@@ -111,16 +111,18 @@ impl ClusterSettings {
             kept: &T,
             asked: &T,
         ) -> Result<(), String> {
-            match kept == asked {
-                true => Ok(()),
-                false => Err(format!(
+            if kept == asked {
+                Ok(())
+            } else {
+                Err(format!(
                     "its cluster's {setting} is {kept}, not {asked}; start it with {flag} {kept}, or a new node with an empty directory"
-                )),
+                ))
             }
         }
-        let replicas = match self.former_replicas.contains(&asked.replicas) {
-            true => &asked.replicas,
-            false => &self.replicas,
+        let replicas = if self.former_replicas.contains(&asked.replicas) {
+            &asked.replicas
+        } else {
+            &self.replicas
         };
         let partitions = ("number of partitions", "--partitions");
         same(("name", "--cluster"), &self.name, &asked.name)?;
@@ -291,9 +293,10 @@ fn opened(bytes: &[u8]) -> Result<&str, IdentityFileError> {
     let text = std::str::from_utf8(bytes).map_err(|_| damaged())?;
     let before = text.rfind(CHECKSUM).and_then(|at| text.get(..at));
     let before = before.ok_or_else(damaged)?;
-    match sealed(before) == text {
-        true => Ok(before),
-        false => Err(damaged()),
+    if sealed(before) == text {
+        Ok(before)
+    } else {
+        Err(damaged())
     }
 }
 

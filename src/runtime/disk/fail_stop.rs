@@ -59,9 +59,10 @@ impl FailStopEngine {
 
     /// Settles earlier fsyncs, if that has not been done since. Blocks.
     pub(crate) fn settle_if_due(&self) -> Result<(), EngineError> {
-        match self.unsettled.swap(false, Ordering::AcqRel) {
-            true => self.settle(),
-            false => Ok(()),
+        if self.unsettled.swap(false, Ordering::AcqRel) {
+            self.settle()
+        } else {
+            Ok(())
         }
     }
 
@@ -82,9 +83,10 @@ impl FailStopEngine {
     /// The engine, unless an operation has failed before. After a failure nothing more runs: a second
     /// attempt could succeed although the data of the first one is lost.
     fn running(&self) -> Result<&dyn Engine, EngineError> {
-        match self.stopped.load(Ordering::Acquire) {
-            true => Err(EngineError::Failed),
-            false => Ok(&*self.engine),
+        if self.stopped.load(Ordering::Acquire) {
+            Err(EngineError::Failed)
+        } else {
+            Ok(&*self.engine)
         }
     }
 

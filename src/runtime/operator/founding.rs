@@ -77,9 +77,12 @@ impl Operator {
 
     /// Founds a cluster, unless this node knows of one.
     pub(crate) fn found(&self, is_provisional: bool) {
-        let founded = self.plane.act(|now, effects| match is_provisional {
-            true => self.node.cluster().found_provisionally(now, effects),
-            false => self.node.cluster().found(now, effects),
+        let founded = self.plane.act(|now, effects| {
+            if is_provisional {
+                self.node.cluster().found_provisionally(now, effects)
+            } else {
+                self.node.cluster().found(now, effects)
+            }
         });
         if founded {
             let name = &self.members.profile().name;

@@ -248,9 +248,10 @@ impl Owners {
                 }
                 reply.is_pending()
             });
-            match self.waits.len() < before {
-                true => Poll::Ready(()),
-                false => Poll::Pending,
+            if self.waits.len() < before {
+                Poll::Ready(())
+            } else {
+                Poll::Pending
             }
         });
         // The budget of a task would hide the answers after its first 128.

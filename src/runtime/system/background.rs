@@ -65,12 +65,13 @@ pub fn aside<T>(is_long: bool, work: impl FnOnce() -> T) -> T {
         let flavor = runtime.map(|runtime| runtime.runtime_flavor());
         IS_OWN.try_with(|()| ()).is_ok() && flavor.ok() == Some(RuntimeFlavor::MultiThread)
     };
-    match is_long && !IS_ASIDE.get() && may_leave() {
-        true => tokio::task::block_in_place(|| {
+    if is_long && !IS_ASIDE.get() && may_leave() {
+        tokio::task::block_in_place(|| {
             let _aside = ThreadAside::begin();
             work()
-        }),
-        false => work(),
+        })
+    } else {
+        work()
     }
 }
 

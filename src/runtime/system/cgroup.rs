@@ -78,9 +78,10 @@ impl Mount {
         // container's own group, so the limit at the mount point is the right one.
         let below = group.strip_prefix(&self.group).unwrap_or(Path::new(""));
         let mut names = below.components();
-        match names.all(|name| matches!(name, Component::Normal(_))) {
-            true => Some(below),
-            false => Some(Path::new("")),
+        if names.all(|name| matches!(name, Component::Normal(_))) {
+            Some(below)
+        } else {
+            Some(Path::new(""))
         }
     }
 }

@@ -50,9 +50,10 @@ pub fn fit_pages_to_budget(config: &Config) {
 
 /// The default memory budget for data.
 pub(crate) fn default_budget(is_in_memory: bool) -> u64 {
-    let part = match is_in_memory {
-        true => BUDGET_PART_IN_MEMORY,
-        false => BUDGET_PART,
+    let part = if is_in_memory {
+        BUDGET_PART_IN_MEMORY
+    } else {
+        BUDGET_PART
     };
     (available(Path::new("/")) / part).max(MEMORY_BUDGET_MIN)
 }

@@ -75,9 +75,10 @@ pub(super) enum UserSource {
 impl UserSource {
     /// The source of users that are read from now on.
     pub(super) fn of(node: &Handle) -> Self {
-        match node.operator().is_established() {
-            true => Self::Established,
-            false => Self::Provisional,
+        if node.operator().is_established() {
+            Self::Established
+        } else {
+            Self::Provisional
         }
     }
 }

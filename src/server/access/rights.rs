@@ -108,11 +108,11 @@ impl Rights {
         }
         if !self.channels.are_any() {
             let is_pattern = row.is(CommandFlags::OF_PATTERNS);
-            let channels = match row.is(CommandFlags::TO_CHANNEL) {
-                true => args.get(1..2),
-                false => args
-                    .get(1..)
-                    .filter(|_| is_pattern || row.is(CommandFlags::OF_CHANNELS)),
+            let channels = if row.is(CommandFlags::TO_CHANNEL) {
+                args.get(1..2)
+            } else {
+                args.get(1..)
+                    .filter(|_| is_pattern || row.is(CommandFlags::OF_CHANNELS))
             };
             for channel in channels.unwrap_or_default() {
                 if !self.may_listen(channel, is_pattern) {

@@ -101,9 +101,10 @@ impl ClientMemory {
     /// # Errors
     /// The error for the client.
     pub fn check(&self) -> Result<(), Failure> {
-        match self.bytes() < self.bytes_max() {
-            true => Ok(()),
-            false => Err(self.full()),
+        if self.bytes() < self.bytes_max() {
+            Ok(())
+        } else {
+            Err(self.full())
         }
     }
 
@@ -545,9 +546,10 @@ impl ReplyMemory {
         let memory = &self.client_memory;
         let pooled = memory.pooled.load(Ordering::Relaxed);
         let pool = memory.bytes_max() / POOL_PART;
-        match bytes < SHORT_REPLY_BYTES {
-            true => pooled <= pool,
-            false => pooled <= pool / 2 && memory.bytes() <= self.filled_max(),
+        if bytes < SHORT_REPLY_BYTES {
+            pooled <= pool
+        } else {
+            pooled <= pool / 2 && memory.bytes() <= self.filled_max()
         }
     }
 
@@ -560,9 +562,10 @@ impl ReplyMemory {
     /// The wait of a leader that began to wait at `since`. If earlier leaders have waited in vain
     /// since then, it does not begin again.
     async fn await_room(&self, since: Instant) -> Result<(), Failure> {
-        let patience = match self.is_in_turn {
-            true => PATIENCE_IN_TURN,
-            false => PATIENCE,
+        let patience = if self.is_in_turn {
+            PATIENCE_IN_TURN
+        } else {
+            PATIENCE
         };
         let mut least = self.filled();
         loop {
@@ -583,9 +586,10 @@ impl ReplyMemory {
     /// The client memory in use, without that of commands which may be waiting for this leader.
     fn filled(&self) -> usize {
         let memory = &self.client_memory;
-        let (ignored, own) = match self.is_in_turn {
-            true => (memory.building.load(Ordering::Relaxed), self.bytes()),
-            false => (memory.pooled.load(Ordering::Relaxed), 0),
+        let (ignored, own) = if self.is_in_turn {
+            (memory.building.load(Ordering::Relaxed), self.bytes())
+        } else {
+            (memory.pooled.load(Ordering::Relaxed), 0)
         };
         memory.bytes().saturating_sub(ignored) + own
     }

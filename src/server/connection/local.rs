@@ -45,9 +45,10 @@ pub async fn run(
     for command in asked.commands {
         let is_auth = |name: &Bytes| name.eq_ignore_ascii_case(b"auth");
         let is_stranger = needs_certificate && driver.session().user_name() == USER_DEFAULT;
-        let result = match is_stranger && !command.first().is_some_and(is_auth) {
-            true => Err(Failure::new(NO_CERTIFICATE)),
-            false => shared.exec_lock.steps(driver.value(command)).await,
+        let result = if is_stranger && !command.first().is_some_and(is_auth) {
+            Err(Failure::new(NO_CERTIFICATE))
+        } else {
+            shared.exec_lock.steps(driver.value(command)).await
         };
         replies.push(result.map_err(|failure| LocalFailure {
             needs_login: failure.code() == Code::NoAuth,

@@ -72,9 +72,10 @@ impl Lookahead {
 
     /// An attempt has read this many rows.
     fn end(&mut self, fetched: usize) {
-        self.pause = match fetched >= WORTH_ROWS {
-            true => 0,
-            false => (self.pause.saturating_mul(2) | 1).min(SKIPPED_MAX),
+        self.pause = if fetched >= WORTH_ROWS {
+            0
+        } else {
+            (self.pause.saturating_mul(2) | 1).min(SKIPPED_MAX)
         };
         self.left = self.pause;
     }

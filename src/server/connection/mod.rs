@@ -318,10 +318,11 @@ impl Connection {
     fn silent_until(&mut self, has_output: bool) -> Option<(Instant, Disconnect)> {
         let idle = *self.idle.borrow_and_update();
         let is_bounded = !idle.is_zero() && self.session.subscriptions.count() == 0;
-        let (pause, end) = match self.account.is_reading() && !has_output {
+        let (pause, end) = if self.account.is_reading() && !has_output {
             // Memory is reserved for the rest of the command.
-            true => (self.shared.settings.stall(), Disconnect::Stalled),
-            false => (Some(idle).filter(|_| is_bounded)?, Disconnect::Idle),
+            (self.shared.settings.stall(), Disconnect::Stalled)
+        } else {
+            (Some(idle).filter(|_| is_bounded)?, Disconnect::Idle)
         };
         Some((self.active_at.checked_add(pause)?, end))
     }
@@ -374,9 +375,10 @@ impl Connection {
         if !self.session.transaction.is_running() {
             let shared = Arc::clone(&self.shared);
             let Some(_guard) = shared.exec_lock.share() else {
-                return match shared.exec_lock.is_held_long() {
-                    true => Rest::NoGuard,
-                    false => Rest::MayHaveMore,
+                return if shared.exec_lock.is_held_long() {
+                    Rest::NoGuard
+                } else {
+                    Rest::MayHaveMore
                 };
             };
             let rest = self.execute_input(is_aside);
@@ -401,9 +403,10 @@ impl Connection {
         if self.session.closing && !self.session.transaction.is_running() {
             self.end = Some(Disconnect::Closed);
         }
-        match self.session.transaction.is_running() && self.node.links().are_crowded() {
-            true => Rest::Sends,
-            false => Rest::MayHaveMore,
+        if self.session.transaction.is_running() && self.node.links().are_crowded() {
+            Rest::Sends
+        } else {
+            Rest::MayHaveMore
         }
     }
 
@@ -733,12 +736,15 @@ fn waits_to_send(context: &Context<'_>, decoded: &Decoded) -> bool {
     let (true, Decoded::Command(command)) = (is_crowded || may_overtake, decoded) else {
         return false;
     };
-    let waits = |commands: &[Vec<Bytes>]| match is_crowded {
-        true => context.fill_links(commands),
-        false => commands.iter().any(|command| {
-            let found = context.table.find_call(command);
-            found.is_some_and(|(_, row)| row.is(CommandFlags::TO_CHANNEL))
-        }),
+    let waits = |commands: &[Vec<Bytes>]| {
+        if is_crowded {
+            context.fill_links(commands)
+        } else {
+            commands.iter().any(|command| {
+                let found = context.table.find_call(command);
+                found.is_some_and(|(_, row)| row.is(CommandFlags::TO_CHANNEL))
+            })
+        }
     };
     let transaction = &context.session.transaction;
     match context.table.find_call(command) {

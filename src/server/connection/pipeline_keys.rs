@@ -49,9 +49,10 @@ impl<'a, F: FnMut(&'a [u8]) -> Option<()>> KeyFinder<'_, 'a, F> {
         for at in 1..count {
             let argument = next()?;
             let is_key = counted > 0 || keys.is_at(at, count);
-            counted = match at as i64 == keys.count {
-                true => parse_i64(argument).unwrap_or(0),
-                false => counted.saturating_sub(1),
+            counted = if at as i64 == keys.count {
+                parse_i64(argument).unwrap_or(0)
+            } else {
+                counted.saturating_sub(1)
             };
             if is_key && self.last_key.replace(argument) != Some(argument) {
                 (self.take)(argument)?;

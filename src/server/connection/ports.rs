@@ -91,9 +91,10 @@ impl Ports {
 
     fn add(&mut self, listener: Socket) -> io::Result<()> {
         listener.set_nonblocking(true)?;
-        match listener.local_addr()?.is_unix() {
-            true => self.unix = Some(UnixListener::from_std(listener.into())?),
-            false => self.plain.push(TcpListener::from_std(listener.into())?),
+        if listener.local_addr()?.is_unix() {
+            self.unix = Some(UnixListener::from_std(listener.into())?)
+        } else {
+            self.plain.push(TcpListener::from_std(listener.into())?)
         }
         Ok(())
     }

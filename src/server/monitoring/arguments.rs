@@ -23,9 +23,10 @@ pub(super) fn note(args: &[Bytes], notes: &mut Vec<u8>) {
 
 /// How many of so many arguments are shown. The last place says how many are missing.
 fn shown(count: usize) -> usize {
-    match count > ARGUMENTS_MAX {
-        true => ARGUMENTS_MAX.saturating_sub(1),
-        false => count,
+    if count > ARGUMENTS_MAX {
+        ARGUMENTS_MAX.saturating_sub(1)
+    } else {
+        count
     }
 }
 

@@ -29,9 +29,12 @@ impl Rates {
         if let Some((at, last)) = sampled.last {
             let seconds = now.saturating_duration_since(at).as_secs_f64();
             // A float becomes the nearest integer that exists.
-            let rate = |now: u64, last: u64| match seconds > 0.0 {
-                true => (now.saturating_sub(last) as f64 / seconds).round() as u64,
-                false => 0,
+            let rate = |now: u64, last: u64| {
+                if seconds > 0.0 {
+                    (now.saturating_sub(last) as f64 / seconds).round() as u64
+                } else {
+                    0
+                }
             };
             sampled.per_second = TrafficTotals {
                 commands: rate(sums.commands, last.commands),

@@ -55,9 +55,10 @@ impl PipelinedCall {
         {
             return None;
         }
-        let goes_at_once = match is_program {
-            true => may_send_program(context),
-            false => keeps_order(context),
+        let goes_at_once = if is_program {
+            may_send_program(context)
+        } else {
+            keeps_order(context)
         };
         let is_local = || {
             pipelining == Pipelining::Counter

@@ -113,12 +113,11 @@ async fn answer(
     node.await_links().await;
     // No answer becomes too long because somebody watches.
     let has_room = bytes + lines.len() + ScriptLines::BYTES_MAX <= limits.message_bytes;
-    Ok(
-        match has_room && lines.iter().any(|some| !some.is_empty()) {
-            true => TurnAnswer::Monitored(replies, lines),
-            false => TurnAnswer::Replies(replies),
-        },
-    )
+    Ok(if has_room && lines.iter().any(|some| !some.is_empty()) {
+        TurnAnswer::Monitored(replies, lines)
+    } else {
+        TurnAnswer::Replies(replies)
+    })
 }
 
 /// A session like the client's own on its node.

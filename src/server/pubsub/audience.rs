@@ -176,9 +176,10 @@ fn publish_in_turn(
     let here = context.shared.subscribers.receivers(&channel);
     let known = context.session.audiences.get_or_insert_default().clone();
     let elsewhere = known.0.lock().of(&channel);
-    let survey = match asks && elsewhere.is_none() {
-        true => MemberQuestion::Receivers(channel.clone()).send(node),
-        false => None,
+    let survey = if asks && elsewhere.is_none() {
+        MemberQuestion::Receivers(channel.clone()).send(node)
+    } else {
+        None
     };
     let Some(survey) = survey else {
         return reply(here, elsewhere.unwrap_or_default()).into();

@@ -382,9 +382,10 @@ impl OrderedEvents {
             drop(told);
             reply
         });
-        match is_deferred {
-            true => Submitted::Deferred(waiting),
-            false => Submitted::Waiting(waiting),
+        if is_deferred {
+            Submitted::Deferred(waiting)
+        } else {
+            Submitted::Waiting(waiting)
         }
     }
 }

@@ -288,9 +288,10 @@ impl Mailbox {
         letters.bytes = letters.bytes.saturating_add(delivery.weight());
         letters.longest = letters.longest.max(delivery.weight());
         let fits = letters.bytes - letters.longest <= MAILBOX_BYTES_MAX;
-        match fits {
-            true => letters.waiting.push_back(delivery),
-            false => *letters = Letters::overrun(),
+        if fits {
+            letters.waiting.push_back(delivery)
+        } else {
+            *letters = Letters::overrun()
         }
         self.has_news.store(true, Ordering::Release);
         drop(letters);

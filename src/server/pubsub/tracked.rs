@@ -140,14 +140,15 @@ impl Tracked {
         if is_remembered && command.is(CommandFlags::READONLY) {
             // A command with a wrong number of keys is refused when it runs.
             for key in command.keys.among(args.all()).unwrap_or_default() {
-                match !has_run
+                if !has_run
                     && tracked
                         .node
                         .requests()
                         .has_copy(&namespace.stored_key(key.clone()))
                 {
-                    true => tracked.tracking.note(tracked.client, &key),
-                    false => tracked.tracking.invalid_at_once(tracked.client, Some(key)),
+                    tracked.tracking.note(tracked.client, &key)
+                } else {
+                    tracked.tracking.invalid_at_once(tracked.client, Some(key))
                 }
             }
         }

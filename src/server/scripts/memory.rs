@@ -50,9 +50,10 @@ impl ScriptMemory {
 
     /// The memory for one run. One that `is_large` waits for the rest, in the order of arrival.
     pub async fn grant(&self, is_large: bool) -> MemoryGrant {
-        let held = match is_large {
-            true => OnceLock::from(Arc::clone(&self.rest).lock_owned().await),
-            false => OnceLock::new(),
+        let held = if is_large {
+            OnceLock::from(Arc::clone(&self.rest).lock_owned().await)
+        } else {
+            OnceLock::new()
         };
         MemoryGrant {
             share: self.share,
@@ -86,9 +87,10 @@ impl MemoryGrant {
         {
             self.held.get_or_init(|| rest);
         }
-        match self.is_large() {
-            true => self.large,
-            false => self.share,
+        if self.is_large() {
+            self.large
+        } else {
+            self.share
         }
     }
 

@@ -119,9 +119,10 @@ impl Scripts {
         let bytes_max = client_memory.bytes_max() / SCRIPTS_PART;
         let bytes = self.kept.bytes(node).await? + new.bytes();
         let excess = bytes.saturating_sub(bytes_max + same.map_or(0, |same| same.bytes()));
-        let mut unloaded = match is_loaded && excess == 0 {
-            true => Vec::new(),
-            false => self.kept.with_label(node, UNLOADED).await?,
+        let mut unloaded = if is_loaded && excess == 0 {
+            Vec::new()
+        } else {
+            self.kept.with_label(node, UNLOADED).await?
         };
         unloaded.retain(|other| other.script.sha != new.script.sha);
         let staying_max = UNLOADED_MAX - usize::from(!is_loaded);
@@ -136,9 +137,10 @@ impl Scripts {
             .map(|old| (old.script.sha.as_str(), None))
             .collect();
         changes.push((new.script.sha.as_str(), Some(&new)));
-        let durability = match is_loaded {
-            true => Durability::Always,
-            false => node.settings().consistency().durability,
+        let durability = if is_loaded {
+            Durability::Always
+        } else {
+            node.settings().consistency().durability
         };
         write_records(node, durability, &changes).await
     }

@@ -206,9 +206,10 @@ impl SentinelClient<'_> {
                 .then(|| frame(Value::Null, self.subscriptions.len())),
         );
         for name in names {
-            match ends {
-                true => self.subscriptions.remove(&(is_pattern, name.clone())),
-                false => self.subscriptions.insert((is_pattern, name.clone())),
+            if ends {
+                self.subscriptions.remove(&(is_pattern, name.clone()))
+            } else {
+                self.subscriptions.insert((is_pattern, name.clone()))
             };
             frames.push(frame(Value::Bulk(name), self.subscriptions.len()));
         }
@@ -216,15 +217,13 @@ impl SentinelClient<'_> {
     }
 
     fn messages(&self, message: &Bytes) -> Vec<Value> {
-        let heads = self
-            .subscriptions
-            .iter()
-            .filter_map(|(is_pattern, name)| match is_pattern {
-                true => {
-                    glob::matches(name, &CHANNEL).then(|| vec!["pmessage".into(), name.clone()])
-                }
-                false => (*name == CHANNEL).then(|| vec!["message".into()]),
-            });
+        let heads = self.subscriptions.iter().filter_map(|(is_pattern, name)| {
+            if *is_pattern {
+                glob::matches(name, &CHANNEL).then(|| vec!["pmessage".into(), name.clone()])
+            } else {
+                (*name == CHANNEL).then(|| vec!["message".into()])
+            }
+        });
         let frame = |head: Vec<Bytes>| {
             Value::Push(
                 head.into_iter()

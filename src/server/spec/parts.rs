@@ -104,9 +104,10 @@ impl Begun {
     /// has begun to write does not wait.
     async fn make_room(&mut self, memory: &ReplyMemory) -> Result<(), Failure> {
         memory.resize(self.bytes)?;
-        match self.writes {
-            true => Ok(()),
-            false => memory.ready().await,
+        if self.writes {
+            Ok(())
+        } else {
+            memory.ready().await
         }
     }
 }

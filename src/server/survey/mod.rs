@@ -30,9 +30,10 @@ pub enum Whom {
 impl Whom {
     /// Those whom counts and lists cover, unless the command says otherwise.
     pub fn usually(context: &Context<'_>) -> Self {
-        match context.shared.settings.answers_per_node() {
-            true => Self::ThisNode,
-            false => Self::AllNodes,
+        if context.shared.settings.answers_per_node() {
+            Self::ThisNode
+        } else {
+            Self::AllNodes
         }
     }
 
@@ -62,9 +63,10 @@ pub fn gather(
     };
     // Answers that are on their way are not counted as the client's memory, so a pipeline has
     // only one long list under way.
-    let wait = match question.has_long_answer() {
-        true => Wait::Steps,
-        false => Wait::Replies,
+    let wait = if question.has_long_answer() {
+        Wait::Steps
+    } else {
+        Wait::Replies
     };
     Outcome::later(wait, async move {
         answers.extend(answers_of(&survey.result().await)?);
@@ -80,16 +82,17 @@ pub fn gather_by_member(
 ) -> Outcome {
     let (mut answers, mut surveys) = (Vec::new(), Vec::new());
     for member in context.node.operator().members() {
-        match member.me {
-            true => answers.push((
+        if member.me {
+            answers.push((
                 member,
                 respondent::answer(context.node, context.shared, question),
-            )),
-            false => surveys.extend(
+            ))
+        } else {
+            surveys.extend(
                 question
                     .send_to(context.node, member.id)
                     .map(|survey| (member, survey)),
-            ),
+            )
         }
     }
     Outcome::work(async move {

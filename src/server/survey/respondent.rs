@@ -35,9 +35,10 @@ pub(crate) fn respond(
     // The member's stream also carries its writes, which must not wait behind a long list or a disk.
     let shared = Arc::clone(shared);
     tokio::spawn(own_task(async move {
-        let adopted = match is_about_users {
-            true => adopt_change(&node, &shared).await,
-            false => Ok(()),
+        let adopted = if is_about_users {
+            adopt_change(&node, &shared).await
+        } else {
+            Ok(())
         };
         let answer = match adopted {
             Ok(()) => answer(&node, &shared, &question),
@@ -81,11 +82,12 @@ pub(super) fn answer(
             MemberAnswer::Count(clients.len() as u64)
         }
         MemberQuestion::Unblock { client, fails } => {
-            let ending = match fails {
-                true => Err(Failure::new(
+            let ending = if *fails {
+                Err(Failure::new(
                     "UNBLOCKED client unblocked via CLIENT UNBLOCK",
-                )),
-                false => Ok(()),
+                ))
+            } else {
+                Ok(())
             };
             let client = shared.clients.get(*client);
             let was_blocked = client.is_some_and(|client| client.unblocker().unblock(ending));

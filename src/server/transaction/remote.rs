@@ -87,9 +87,10 @@ impl Needs {
             let Some((row, runs_on)) = where_it_runs(context.table, command) else {
                 continue;
             };
-            let keys = match row.keys == Keys::NONE {
-                true => Vec::new(),
-                false => row.keys.among(command).unwrap_or_default(),
+            let keys = if row.keys == Keys::NONE {
+                Vec::new()
+            } else {
+                row.keys.among(command).unwrap_or_default()
             };
             match runs_on {
                 RunsOn::Here => continue,
@@ -197,9 +198,10 @@ pub(super) fn ask_primary(
         return None;
     }
     let mut program = TurnProgram::of(context, take(&mut needs.commands), true);
-    let if_apart = match needs.writes && needs.watches && !needs.is_whole_only {
-        true => run_with_own_watches(context, &mut program, &needs.keys, &watched),
-        false => None,
+    let if_apart = if needs.writes && needs.watches && !needs.is_whole_only {
+        run_with_own_watches(context, &mut program, &needs.keys, &watched)
+    } else {
+        None
     };
     needs
         .keys
@@ -250,9 +252,10 @@ fn run_with_own_watches(
     program.watched = own;
     let (node, ran) = (context.node.clone(), program.run(context, keys, false));
     Some(async move {
-        match are_unchanged(&node, others).await {
-            true => ran.await.map(Some),
-            false => Ok(None),
+        if are_unchanged(&node, others).await {
+            ran.await.map(Some)
+        } else {
+            Ok(None)
         }
     })
 }

@@ -123,9 +123,10 @@ pub enum EngineError {
 
 /// Refuses a note that is too long.
 pub fn check_note(note: &[u8]) -> Result<(), EngineError> {
-    match note.len() > NOTE_BYTES_MAX {
-        true => Err(EngineError::NoteTooLong(note.len())),
-        false => Ok(()),
+    if note.len() > NOTE_BYTES_MAX {
+        Err(EngineError::NoteTooLong(note.len()))
+    } else {
+        Ok(())
     }
 }
 

@@ -47,9 +47,10 @@ impl<K: Ord + Clone> Masks<K> {
 
     fn sort(&mut self) {
         for (key, is_there, replaces) in self.unsorted.drain(..) {
-            let (to, from) = match is_there {
-                true => (&mut self.present, &mut self.deleted),
-                false => (&mut self.deleted, &mut self.present),
+            let (to, from) = if is_there {
+                (&mut self.present, &mut self.deleted)
+            } else {
+                (&mut self.deleted, &mut self.present)
             };
             if replaces || !from.contains(&key) {
                 from.remove(&key);

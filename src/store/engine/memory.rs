@@ -162,9 +162,10 @@ impl Engine for Memory {
     }
 
     fn check(&self) -> Result<(), EngineError> {
-        match self.is_over.load(Ordering::Acquire) {
-            true => Err(EngineError::Closed),
-            false => Ok(()),
+        if self.is_over.load(Ordering::Acquire) {
+            Err(EngineError::Closed)
+        } else {
+            Ok(())
         }
     }
 

@@ -178,9 +178,10 @@ impl MemoryPartition {
             self.clock.insert(*actor, entry.clone());
         }
         for (actor, is_frozen) in &batch.frozen {
-            match is_frozen {
-                true => self.frozen.insert(*actor),
-                false => self.frozen.remove(actor),
+            if *is_frozen {
+                self.frozen.insert(*actor)
+            } else {
+                self.frozen.remove(actor)
             };
         }
         self.peers.extend(batch.peers.iter().copied());
@@ -190,9 +191,10 @@ impl MemoryPartition {
     }
 
     fn row(&self, key: &[u8]) -> Result<Option<Row>, EngineError> {
-        match !self.damaged.is_empty() && self.damaged.contains(key) {
-            true => Err(EngineError::Damaged("checksum does not match")),
-            false => Ok((self.rows.find(key)).and_then(|place| self.rows.row(place).unpack())),
+        if !self.damaged.is_empty() && self.damaged.contains(key) {
+            Err(EngineError::Damaged("checksum does not match"))
+        } else {
+            Ok((self.rows.find(key)).and_then(|place| self.rows.row(place).unpack()))
         }
     }
 
@@ -270,9 +272,10 @@ impl KeepsDisks for Snapshot {
         partition: PartitionId,
         read: impl FnOnce(&MemoryPartition) -> Result<T, EngineError>,
     ) -> Result<T, EngineError> {
-        match partition == self.partition {
-            true => read(&self.disk),
-            false => Err(EngineError::Damaged("snapshot is of another partition")),
+        if partition == self.partition {
+            read(&self.disk)
+        } else {
+            Err(EngineError::Damaged("snapshot is of another partition"))
         }
     }
 }

@@ -270,9 +270,10 @@ impl Reader for Overlay {
         bytes_max: usize,
     ) -> Result<bool, EngineError> {
         let layer = &mut *self.layer.lock();
-        match layer.is_spoiled || !layer.holders(names, value).is_empty() {
-            true => Ok(true),
-            false => (self.base.reader()).may_hold(partition, names, value, bytes_max),
+        if layer.is_spoiled || !layer.holders(names, value).is_empty() {
+            Ok(true)
+        } else {
+            (self.base.reader()).may_hold(partition, names, value, bytes_max)
         }
     }
 

@@ -164,9 +164,10 @@ impl PackedRow {
 
 /// The same bytes for keeping: see [`DETACHED_BYTES_MAX`].
 pub(crate) fn detached(bytes: &Bytes) -> Bytes {
-    match bytes.len() > DETACHED_BYTES_MAX {
-        true => bytes.clone(),
-        false => Bytes::copy_from_slice(bytes),
+    if bytes.len() > DETACHED_BYTES_MAX {
+        bytes.clone()
+    } else {
+        Bytes::copy_from_slice(bytes)
     }
 }
 

@@ -183,9 +183,10 @@ impl<'a> OrderTree<'a> {
     /// The number of elements under a slot, if the slot itself tells.
     fn known_count(&self, slot: BlockSlot<'_>) -> Option<u64> {
         let weight = slot.weight?;
-        match weight.newest_ms < self.gone_before_ms {
-            true => Some(0),
-            false => (weight.oldest_ms >= self.gone_before_ms).then_some(weight.count),
+        if weight.newest_ms < self.gone_before_ms {
+            Some(0)
+        } else {
+            (weight.oldest_ms >= self.gone_before_ms).then_some(weight.count)
         }
     }
 
@@ -204,9 +205,10 @@ impl<'a> OrderTree<'a> {
         slot: BlockSlot<'_>,
     ) -> Result<Arc<OrderBlock>, EngineError> {
         let child = self.block(slot.child)?;
-        match parent.level().checked_sub(1) == Some(child.level()) {
-            true => Ok(child),
-            false => Err(broken()),
+        if parent.level().checked_sub(1) == Some(child.level()) {
+            Ok(child)
+        } else {
+            Err(broken())
         }
     }
 

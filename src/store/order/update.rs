@@ -187,11 +187,13 @@ impl OrderTree<'_> {
         let (number, mut uppers) = (parent.slot(at).child, Vec::new());
         child.split(&mut uppers);
         let last = at + uppers.len();
-        let weight =
-            |block: &OrderBlock, of: usize| match is_first && of == at || is_last && of == last {
-                true => None,
-                false => block.weight(),
-            };
+        let weight = |block: &OrderBlock, of: usize| {
+            if is_first && of == at || is_last && of == last {
+                None
+            } else {
+                block.weight()
+            }
+        };
         match weight(&child, at) {
             _ if child.is_empty() => parent.to_mut().remove(at),
             same if same == parent.slot(at).weight => {}

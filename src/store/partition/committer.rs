@@ -36,9 +36,10 @@ impl Committer {
     }
 
     pub(super) fn check(&self, id: PartitionId) -> Result<(), StoreError> {
-        match self.is_poisoned {
-            true => Err(StoreError::Poisoned(id)),
-            false => Ok(()),
+        if self.is_poisoned {
+            Err(StoreError::Poisoned(id))
+        } else {
+            Ok(())
         }
     }
 

@@ -95,9 +95,10 @@ impl Partition {
         for ((dot, write), row) in dots().zip(planned).zip(batch.rows) {
             spread(self.logged(dot, row, &mut write.written));
         }
-        match self.is_alone {
-            true => self.log.raise_floor(last.actor, last.n),
-            false => self.bound_log(),
+        if self.is_alone {
+            self.log.raise_floor(last.actor, last.n)
+        } else {
+            self.bound_log()
         }
         Ok(())
     }
@@ -137,18 +138,20 @@ impl Partition {
             actor: self.actor,
             n,
         };
-        match n > COUNTER_MAX {
-            true => Err(StoreError::ClockFull),
-            false => Ok((writes > 0).then_some(last)),
+        if n > COUNTER_MAX {
+            Err(StoreError::ClockFull)
+        } else {
+            Ok((writes > 0).then_some(last))
         }
     }
 
     /// The context of a write: everything known here of all keys and of this one, and the client's
     /// context. Without other replicas no peer gets it, so it has only what the row may have to keep.
     fn written(&self, dot: Dot, write: &Planned<'_>, advance: &Advance<'_>) -> VersionVector {
-        let mut written = match self.is_alone {
-            true => VersionVector::new(),
-            false => self.bases(),
+        let mut written = if self.is_alone {
+            VersionVector::new()
+        } else {
+            self.bases()
         };
         if !write.local.residual.is_empty() {
             written.join(&write.local.residual);

@@ -55,12 +55,13 @@ impl Partition {
     /// For each other replica, how many writes it lacked at the last comparison. Later writes count
     /// too unless it is `reachable`, and so has been sent them.
     pub fn lags(&self, reachable: &BTreeSet<NodeId>) -> impl Iterator<Item = (NodeId, u64)> {
-        self.peers
-            .clocks()
-            .map(|(peer, clock)| match reachable.contains(&peer) {
-                true => (peer, self.peers.lacked(peer)),
-                false => (peer, self.clock.minus(clock).count()),
-            })
+        self.peers.clocks().map(|(peer, clock)| {
+            if reachable.contains(&peer) {
+                (peer, self.peers.lacked(peer))
+            } else {
+                (peer, self.clock.minus(clock).count())
+            }
+        })
     }
 
     /// Merges the clock entries of earlier incarnations into one record on disk if they are in

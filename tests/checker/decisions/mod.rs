@@ -67,9 +67,10 @@ impl Object {
             Self::Bank => "accounts",
             Self::Queue => "queue",
         };
-        match is_tagged {
-            true => format!("{{{tag}}}:"),
-            false => format!("{tag}:"),
+        if is_tagged {
+            format!("{{{tag}}}:")
+        } else {
+            format!("{tag}:")
         }
     }
 }
@@ -238,9 +239,10 @@ fn happened(call: &Decision, times: usize) -> Result<(), String> {
         Outcome::Unknown => 0..=1,
         Outcome::Refused => 0..=0,
     };
-    match allowed.contains(&times) {
-        true => Ok(()),
-        false => Err(format!("{call:?} has happened {times} times")),
+    if allowed.contains(&times) {
+        Ok(())
+    } else {
+        Err(format!("{call:?} has happened {times} times"))
     }
 }
 

@@ -137,9 +137,10 @@ fn the_short_cuts_change_no_verdict() {
             let [from, to, found] = [(); 3].map(|()| rng.random_range(0..3));
             let steps = [Read, Write(to), Swap { from, to }, Release(to)];
             let (step, start_us) = (steps[rng.random_range(0..4)], rng.random_range(0..9));
-            match rng.random_bool(0.4) {
-                true => unknown(step, start_us),
-                false => done(step, found, start_us, start_us + rng.random_range(0..6)),
+            if rng.random_bool(0.4) {
+                unknown(step, start_us)
+            } else {
+                done(step, found, start_us, start_us + rng.random_range(0..6))
             }
         });
         let expected = has_any_order(&Register::default(), &calls);

@@ -81,12 +81,11 @@ fn crash_after_crash_loses_nothing() {
     let mut all = Vec::new();
     let (mut kills, mut blackouts) = (0, 0);
     for round in 0..rounds {
-        let victims = match round % 4 == 3 {
-            true => 0..cluster.nodes.len(),
-            false => {
-                let victim = rng.random_range(0..cluster.nodes.len());
-                victim..victim + 1
-            }
+        let victims = if round % 4 == 3 {
+            0..cluster.nodes.len()
+        } else {
+            let victim = rng.random_range(0..cluster.nodes.len());
+            victim..victim + 1
         };
         kills += victims.len();
         blackouts += u32::from(victims.len() > 1);

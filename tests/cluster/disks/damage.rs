@@ -108,19 +108,16 @@ fn damage_anywhere_on_one_of_three_nodes_loses_nothing() {
             let story = format!("seed {seed} case {case}: {damage:?} in {}", file.display());
             let is_of_node = ["generation", "identity"].contains(kind);
             let whole = is_of_node || case % WHOLE_EVERY == 0;
-            let outcome = match whole {
-                true => {
-                    let data = cluster.nodes[2].data();
-                    fresh_copy(&pristine, &data);
-                    hit(&data.join(file), damage, &mut rng);
-                    whole_case(&mut cluster, &truth, &story)
-                }
-                false => {
-                    let data = scratch.path().join("case");
-                    fresh_copy(&pristine, &data);
-                    hit(&data.join(file), damage, &mut rng);
-                    offline_case(&data.join("store"), &truth, &mut rng, &story)
-                }
+            let outcome = if whole {
+                let data = cluster.nodes[2].data();
+                fresh_copy(&pristine, &data);
+                hit(&data.join(file), damage, &mut rng);
+                whole_case(&mut cluster, &truth, &story)
+            } else {
+                let data = scratch.path().join("case");
+                fresh_copy(&pristine, &data);
+                hit(&data.join(file), damage, &mut rng);
+                offline_case(&data.join("store"), &truth, &mut rng, &story)
             };
             *table.entry((kind, outcome)).or_default() += 1;
         }
@@ -448,9 +445,10 @@ fn files(dir: &Path) -> Vec<PathBuf> {
     let mut found = Vec::new();
     for entry in fs::read_dir(dir).unwrap() {
         let path = entry.unwrap().path();
-        match path.is_dir() {
-            true => found.extend(files(&path)),
-            false => found.push(path),
+        if path.is_dir() {
+            found.extend(files(&path))
+        } else {
+            found.push(path)
         }
     }
     found.sort();

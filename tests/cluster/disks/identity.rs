@@ -333,9 +333,10 @@ fn of_two_copies_that_meet_one_ends() {
         }
         .map_err(str::to_owned)
     });
-    let (ended, other) = match ended {
-        true => (&mut original, &copy),
-        false => (&mut copy, &original),
+    let (ended, other) = if ended {
+        (&mut original, &copy)
+    } else {
+        (&mut copy, &original)
     };
     assert_eq!(ended.ended().code(), Some(1));
     let log = ended.log();

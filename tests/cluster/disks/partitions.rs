@@ -56,9 +56,10 @@ fn await_bytes(node: &Node, bytes: u64, wait_max: Duration) {
 #[track_caller]
 fn stays_within_memory(node: &Node) {
     let peak = node.peak_bytes().unwrap_or(0);
-    let beside = match node.log().contains("disk does not keep up") {
-        true => BESIDE_BUDGET_SLOW,
-        false => BESIDE_BUDGET,
+    let beside = if node.log().contains("disk does not keep up") {
+        BESIDE_BUDGET_SLOW
+    } else {
+        BESIDE_BUDGET
     };
     // Huge pages made the peak larger by a half, and now and then too large.
     assert_eq!(node.memory("THP_enabled:").unwrap_or(0), 0);

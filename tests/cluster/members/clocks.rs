@@ -32,9 +32,12 @@ fn expires(node: &Node) -> Result<u64, String> {
 
 #[track_caller]
 fn await_log(node: &Node, words: &str) {
-    eventually(words, LATER, || match node.log().contains(words) {
-        true => Ok(()),
-        false => Err("not in the log".to_owned()),
+    eventually(words, LATER, || {
+        if node.log().contains(words) {
+            Ok(())
+        } else {
+            Err("not in the log".to_owned())
+        }
     });
 }
 

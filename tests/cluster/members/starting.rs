@@ -96,9 +96,10 @@ fn a_lost_founder_is_removed_and_the_others_go_on_with_what_they_have() {
     let refused = eventually("the founder has failed", LATER, || {
         let output = remove(&second, &["n1"]);
         let words = String::from_utf8_lossy(&output.stderr).into_owned();
-        match words.contains("alive") {
-            true => Err(words),
-            false => Ok(words),
+        if words.contains("alive") {
+            Err(words)
+        } else {
+            Ok(words)
         }
     });
     assert!(refused.contains("--accept-loss"), "{refused}");

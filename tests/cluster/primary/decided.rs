@@ -207,9 +207,10 @@ fn of_what_changes_on_all_nodes_at_once_nothing_is_lost() {
     // The last write may still be on its way to one of the replicas.
     let log = eventually("a node has heard of all", LATER, || {
         let log = cluster.nodes[0].get("log")?.unwrap_or_default();
-        match log.len() == 3 * rounds() {
-            true => Ok(log),
-            false => Err(log),
+        if log.len() == 3 * rounds() {
+            Ok(log)
+        } else {
+            Err(log)
         }
     });
     for letter in ["x", "y", "z"] {

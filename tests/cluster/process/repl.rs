@@ -95,9 +95,10 @@ fn a_session_that_was_disconnected_goes_on_and_counts_once() {
     assert_eq!(type_line("incr c"), "1");
     eventually("the node disconnects it", SOON, || {
         let clients = format!("{:?}", node.call(&["CLIENT", "LIST"]));
-        match clients.contains("name=typed") {
-            true => Err(clients),
-            false => Ok(()),
+        if clients.contains("name=typed") {
+            Err(clients)
+        } else {
+            Ok(())
         }
     });
     assert_eq!(type_line("incr c"), "2");

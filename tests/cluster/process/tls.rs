@@ -130,9 +130,10 @@ fn a_new_certificate_is_used_without_a_restart() {
     let ping = |authority: &Authority| {
         let words = ["ping", "--node", &url, "--tls-ca", text(&authority.ca)];
         let output = finish(&mut netdb(words), "");
-        match output.status.success() {
-            true => Ok(()),
-            false => Err(said(&output)),
+        if output.status.success() {
+            Ok(())
+        } else {
+            Err(said(&output))
         }
     };
     ping(&old).unwrap();

@@ -88,13 +88,13 @@ fn what_all_nodes_add_is_taken_once() {
 
 #[test]
 fn writes_that_did_not_see_each_other_merge_as_the_manual_says() {
-    check_merges(
-        "Concurrent writes of lists and sorted sets",
-        |write| match write.starts_with('Z') {
-            true => ("ZADD k 1 a 2 b", "ZRANGE k 0 -1 WITHSCORES"),
-            false => ("RPUSH k a b c", "LRANGE k 0 -1"),
-        },
-    );
+    check_merges("Concurrent writes of lists and sorted sets", |write| {
+        if write.starts_with('Z') {
+            ("ZADD k 1 a 2 b", "ZRANGE k 0 -1 WITHSCORES")
+        } else {
+            ("RPUSH k a b c", "LRANGE k 0 -1")
+        }
+    });
 }
 
 /// Runs a table of the manual. `around` gives the write before a row's first one, and the read.

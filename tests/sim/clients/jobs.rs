@@ -249,9 +249,10 @@ impl World {
                 self.plan.profile.quorum()
             },
             read: ConsistencyLevel::One,
-            durability: match is_plain {
-                true => Durability::Always,
-                false => self.plan.profile.durability,
+            durability: if is_plain {
+                Durability::Always
+            } else {
+                self.plan.profile.durability
             },
         };
         let mut reply = None;
@@ -395,16 +396,16 @@ impl World {
                 add(&self.plan.profile, ACTIVE, item),
             );
         }
-        match process
+        if process
             .data
             .decisions()
             .end_turn(now, draft, Ok(Bytes::new()), &mut effects)
         {
-            true => self
-                .jobs
+            self.jobs
                 .moved_unconfirmed
-                .extend(item.map(|item| (id, item))),
-            false => drop(self.met.insert("script whose draft was thrown away")),
+                .extend(item.map(|item| (id, item)))
+        } else {
+            self.met.insert("script whose draft was thrown away");
         }
         self.act(node, |process, now| process.settle(now, effects));
     }

@@ -165,9 +165,10 @@ impl World {
         };
         self.marks[id].partition = request.partition(&keyspace());
         let level = Consistency {
-            write: match self.plan.profile.marks_strictly {
-                true => ConsistencyLevel::StrictQuorum,
-                false => ConsistencyLevel::Quorum,
+            write: if self.plan.profile.marks_strictly {
+                ConsistencyLevel::StrictQuorum
+            } else {
+                ConsistencyLevel::Quorum
             },
             read: ConsistencyLevel::One,
             durability: Durability::Always,

@@ -73,9 +73,10 @@ impl World {
         let key = operation.key;
         let op = self.history.begin(operation, self.now);
         self.contexts.extend(seen.map(|seen| (op, seen)));
-        let request = match FIELDS.contains(&key) {
-            true => field_request(kind, key, value),
-            false => request(kind, key_bytes(key), value, context),
+        let request = if FIELDS.contains(&key) {
+            field_request(kind, key, value)
+        } else {
+            request(kind, key_bytes(key), value, context)
         };
         let consistency = Consistency {
             read: match kind {
@@ -562,12 +563,13 @@ fn field_bytes(key: u8) -> Bytes {
 /// The row that stores the key or field.
 pub fn row_bytes(key: u8) -> Bytes {
     let bytes = key_bytes(key);
-    match FIELDS.contains(&key) {
-        true => element_row(
+    if FIELDS.contains(&key) {
+        element_row(
             &object::CollectionKind::Hash.collection(&bytes),
             &field_bytes(key),
-        ),
-        false => object::value_row(bytes),
+        )
+    } else {
+        object::value_row(bytes)
     }
 }
 

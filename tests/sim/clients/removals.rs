@@ -21,9 +21,10 @@ impl World {
         if self.nodes[node].process.is_none() || self.nodes[node].leaving {
             return;
         }
-        let keys = match everything {
-            true => self.keys_of_a_partition(),
-            false => FIELDS.collect(),
+        let keys = if everything {
+            self.keys_of_a_partition()
+        } else {
+            FIELDS.collect()
         };
         let Some(&key) = keys.first() else {
             return;
@@ -41,15 +42,16 @@ impl World {
         }
         let ops = first..self.history.records.len();
         self.removals.insert(first, ops);
-        let request = match everything {
-            true => Request::Empty {
+        let request = if everything {
+            Request::Empty {
                 partition: partition_of(key),
                 after: None,
-            },
-            false => Request::Delete {
+            }
+        } else {
+            Request::Delete {
                 key: key_bytes(key),
                 context: None,
-            },
+            }
         };
         let consistency = Consistency {
             durability,

@@ -181,9 +181,10 @@ impl Script<'_> {
     }
 
     fn of_value(&mut self, step: Step) -> i64 {
-        let found = match self.watches_apart {
-            true => (self.keys.in_copy(self.data, self.now, VALUE)).expect("an owner"),
-            false => self.get(VALUE),
+        let found = if self.watches_apart {
+            (self.keys.in_copy(self.data, self.now, VALUE)).expect("an owner")
+        } else {
+            self.get(VALUE)
         };
         match step {
             Step::Swap { from, to } if found == from => self.call(self.keys.put(VALUE, to)),

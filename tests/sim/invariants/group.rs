@@ -20,9 +20,10 @@ pub fn all_follow_one_primary(world: &World) -> Verdict {
     let placement = world.placement();
     let owners = |id| BTreeSet::from_iter(placement.current(id));
     let is_sharded = (keyspace().all()).any(|id| owners(id) != owners(PartitionId(0)));
-    let expected: Vec<Option<PartitionId>> = match is_sharded {
-        true => keyspace().all().map(Some).collect(),
-        false => vec![None],
+    let expected: Vec<Option<PartitionId>> = if is_sharded {
+        keyspace().all().map(Some).collect()
+    } else {
+        vec![None]
     };
     let mut groups = vec![Vec::new(); expected.len()];
     for (node, process) in world.running() {

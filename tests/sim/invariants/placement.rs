@@ -24,9 +24,10 @@ pub fn members_are_those_who_run(world: &World) -> Verdict {
         .map(|(id, _)| id)
         .collect();
     let running: BTreeSet<_> = world.running().map(|(node, _)| node.id).collect();
-    match members == running {
-        true => Ok(()),
-        false => Err(format!("{members:?} are members and {running:?} run")),
+    if members == running {
+        Ok(())
+    } else {
+        Err(format!("{members:?} are members and {running:?} run"))
     }
 }
 

@@ -64,16 +64,15 @@ pub fn deletes_leave_nothing(world: &World) -> Verdict {
     for (node, process) in world.running() {
         let stats = process.data.stats();
         // While dead actors stay open, causal contexts may remain as rows without a version.
-        let rows = match world.plan.profile.resharding {
-            true => stats.dots_live as usize,
-            false => {
-                let engine = node.storage();
-                let names = |id| engine.reader().names(id, &[], None, usize::MAX);
-                keyspace()
-                    .all_and_system()
-                    .map(|id| names(id).expect("a readable disk").len())
-                    .sum()
-            }
+        let rows = if world.plan.profile.resharding {
+            stats.dots_live as usize
+        } else {
+            let engine = node.storage();
+            let names = |id| engine.reader().names(id, &[], None, usize::MAX);
+            keyspace()
+                .all_and_system()
+                .map(|id| names(id).expect("a readable disk").len())
+                .sum()
         };
         if stats.keys > 0 || stats.dots_live > 0 || stats.log_rows > 0 || rows > 0 {
             return Err(format!(

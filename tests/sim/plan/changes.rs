@@ -146,9 +146,10 @@ impl Draw<'_> {
 
     /// Picks a node, usually one of the initial members.
     fn member(&mut self) -> usize {
-        match self.rng.random_bool(0.8) {
-            true => self.rng.random_range(0..self.profile.members),
-            false => self.node(),
+        if self.rng.random_bool(0.8) {
+            self.rng.random_range(0..self.profile.members)
+        } else {
+            self.node()
         }
     }
 }

@@ -198,9 +198,10 @@ impl World {
                 let what = format!("{} left with {lost:?}", self.nodes[node].id);
                 self.fail("who_leaves_takes_nothing_along", what);
             }
-            self.met.insert(match force {
-                true => "member that left by force",
-                false => "member that left",
+            self.met.insert(if force {
+                "member that left by force"
+            } else {
+                "member that left"
             });
             self.destroy(&lost, false);
         }

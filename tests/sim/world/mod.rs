@@ -655,9 +655,10 @@ impl World {
                 }
                 Effect::FsyncNow => {
                     let life = self.nodes[index].life;
-                    let takes = match self.nodes[index].engine.is_slow() {
-                        true => slow_disks::SYNC_TAKES,
-                        false => self.rng.random_range(SYNC_TAKES),
+                    let takes = if self.nodes[index].engine.is_slow() {
+                        slow_disks::SYNC_TAKES
+                    } else {
+                        self.rng.random_range(SYNC_TAKES)
                     };
                     self.schedule(takes, Event::FsyncNow { node: index, life });
                 }

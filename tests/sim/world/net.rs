@@ -186,9 +186,10 @@ impl World {
                     && [a, b]
                         .iter()
                         .all(|node| self.nodes[*node].paused_until <= self.now);
-                let changes = match possible {
-                    true => !up,
-                    false => up && self.rng.random_bool(chance_to_notice()),
+                let changes = if possible {
+                    !up
+                } else {
+                    up && self.rng.random_bool(chance_to_notice())
                 };
                 if changes {
                     self.tell(|world| format!("{} to {peer}: link {possible}", world.nodes[a].id));

@@ -105,9 +105,10 @@ impl Profile {
     /// Only slots let the keys of a script lie together. No such run has operations, whose partitions
     /// the checks compute.
     pub fn keyspace(&self) -> Keyspace {
-        match self.may_be_sharded {
-            true => keyspace().placed_by(KeyPlacement::Slots),
-            false => keyspace(),
+        if self.may_be_sharded {
+            keyspace().placed_by(KeyPlacement::Slots)
+        } else {
+            keyspace()
         }
     }
 }
@@ -171,9 +172,10 @@ impl Host {
             retries_joins: profile.retries_joins,
             ..Params::lan()
         };
-        let wait_max = match profile.awaits_members {
-            true => params.detection_time(),
-            false => Duration::ZERO,
+        let wait_max = if profile.awaits_members {
+            params.detection_time()
+        } else {
+            Duration::ZERO
         };
         let fingerprint = Fingerprint {
             cluster: "sim".to_owned(),

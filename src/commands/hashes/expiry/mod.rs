@@ -161,15 +161,16 @@ impl Retiming {
         });
         context.joined(parts, move |replies| {
             let results = replies.into_iter().map(result_of);
-            Value::Array(match self.reads {
-                true => results
+            Value::Array(if self.reads {
+                results
                     .flat_map(|result| result.values)
                     .map(value_or_null)
-                    .collect(),
-                false => results
+                    .collect()
+            } else {
+                results
                     .flat_map(|result| result.fates)
                     .map(|fate| self.code(fate))
-                    .collect(),
+                    .collect()
             })
         })
     }

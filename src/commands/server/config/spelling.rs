@@ -31,11 +31,12 @@ pub fn switch(text: &str) -> Result<String, String> {
 
 pub(super) fn integer(text: &str, least: i64, most: u64) -> Result<String, String> {
     let number = parse_i64(text.as_bytes()).ok_or("argument couldn't be parsed into an integer")?;
-    match (least..=most.cast_signed()).contains(&number) {
-        true => own(text),
-        false => Err(format!(
+    if (least..=most.cast_signed()).contains(&number) {
+        own(text)
+    } else {
+        Err(format!(
             "argument must be between {least} and {most} inclusive"
-        )),
+        ))
     }
 }
 

@@ -158,10 +158,11 @@ pub(super) fn point(words: &mut OptionReader<'_>) -> Result<GeoPoint, Failure> {
         longitude,
         latitude,
     };
-    match point.is_on_grid() {
-        true => Ok(point),
-        false => Err(Failure::err(format!(
+    if point.is_on_grid() {
+        Ok(point)
+    } else {
+        Err(Failure::err(format!(
             "invalid longitude,latitude pair {longitude:.6},{latitude:.6}"
-        ))),
+        )))
     }
 }

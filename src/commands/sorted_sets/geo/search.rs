@@ -361,9 +361,10 @@ impl GeoQuery {
         let may_store = args.is(0, "georadius") || args.is(0, "georadiusbymember");
         let (words, mut options) = (&mut OptionReader::of(args, 1), GeoOptions::default());
         let key = words.take()?;
-        let centre = match has_point {
-            true => GeoCentre::Point(point(words)?),
-            false => GeoCentre::Member(words.take()?),
+        let centre = if has_point {
+            GeoCentre::Point(point(words)?)
+        } else {
+            GeoCentre::Member(words.take()?)
         };
         let (area, unit) = circle(words)?;
         while words.next() {

@@ -411,15 +411,16 @@ fn a_partition_that_waits_no_more_may_be_the_only_copy() {
             fs::copy(dir.path().join(file), copy.join(file)).unwrap();
         }
         fs::write(copy.join("fjall/version"), [0; 4]).unwrap();
-        match waits {
-            true => assert_eq!(
+        if waits {
+            assert_eq!(
                 rebuilding(&repair(copy, &HOW, &mut |_, _, _| {}).unwrap()),
                 [0, 1, 2, 3]
-            ),
-            false => assert!(matches!(
+            )
+        } else {
+            assert!(matches!(
                 repair(copy, &HOW, &mut |_, _, _| {}),
                 Err(EngineError::OnlyCopy { partitions: 4, .. })
-            )),
+            ))
         }
     }
 }

@@ -158,9 +158,10 @@ impl WriteQueue {
 
     /// Fails if an earlier batch may be lost: no batch may be stored after it.
     pub(crate) fn look_failed(&self) -> Result<(), EngineError> {
-        match self.has_failed.load(Ordering::Acquire) {
-            true => Err(EngineError::Failed),
-            false => Ok(()),
+        if self.has_failed.load(Ordering::Acquire) {
+            Err(EngineError::Failed)
+        } else {
+            Ok(())
         }
     }
 
@@ -325,9 +326,10 @@ impl WriteQueue {
             let Some((_, batch)) = state.queue.front().cloned() else {
                 // On a slow disk the next batch comes here too, and need not start a thread.
                 self.progress.wait_for(&mut state, POLL);
-                match state.queue.is_empty() {
-                    true => break,
-                    false => continue,
+                if state.queue.is_empty() {
+                    break;
+                } else {
+                    continue;
                 }
             };
             if !self.takes(&state, batch.number) {

@@ -229,9 +229,10 @@ impl LocalMember {
         .led_by(primaries);
         view.round_trips.clone_from(&self.round_trips);
         view.is_provisional = self.memory.founding.is_some_and(|one| one.is_provisional());
-        match self.refuses_writes || self.is_gone() {
-            true => view.departing(),
-            false => view,
+        if self.refuses_writes || self.is_gone() {
+            view.departing()
+        } else {
+            view
         }
     }
 

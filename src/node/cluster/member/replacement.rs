@@ -88,9 +88,10 @@ pub(crate) fn may_remove(
     }
     let mut members = roster.members();
     let is_owned = members.any(|(other, claim)| other != id && claim.phase.is_current());
-    match phase.is_current() && !is_owned && !removal.accepts_loss {
-        true => Err(RemoveError::LastMember),
-        false => Ok(()),
+    if phase.is_current() && !is_owned && !removal.accepts_loss {
+        Err(RemoveError::LastMember)
+    } else {
+        Ok(())
     }
 }
 

@@ -164,9 +164,10 @@ impl GroupRecord {
         let mut kept = 1;
         ranges.dedup_by(|(low, high), (_, end)| {
             let is_joined = low.previous() <= Some(*end) || kept == RANGES_MAX;
-            match is_joined {
-                true => *end = (*high).max(*end),
-                false => kept += 1,
+            if is_joined {
+                *end = (*high).max(*end)
+            } else {
+                kept += 1
             }
             is_joined
         });

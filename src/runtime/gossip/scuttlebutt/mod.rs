@@ -165,9 +165,10 @@ impl Scuttlebutt {
     pub(crate) fn round(&mut self) {
         self.rounds += 1;
         self.may_answer = true;
-        let fanout = match self.rounds <= self.news_until {
-            true => NEWS_FANOUT,
-            false => usize::from(self.rounds.is_multiple_of(IDLE_ROUNDS)),
+        let fanout = if self.rounds <= self.news_until {
+            NEWS_FANOUT
+        } else {
+            usize::from(self.rounds.is_multiple_of(IDLE_ROUNDS))
         };
         for peer in self.partners.sample(&mut self.rng, fanout) {
             let summary = FactsMessage::Summary(self.sums.to_vec());

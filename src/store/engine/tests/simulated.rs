@@ -190,9 +190,10 @@ impl Simulated {
     /// The state of the disk, unless this opening has ended.
     fn state(&self) -> Result<MutexGuard<'_, State>, EngineError> {
         let state = self.state.lock();
-        match state.opening == self.opening {
-            true => Ok(state),
-            false => Err(EngineError::Closed),
+        if state.opening == self.opening {
+            Ok(state)
+        } else {
+            Err(EngineError::Closed)
         }
     }
 
@@ -231,9 +232,10 @@ impl Engine for Simulated {
         }
         state.tail.push(batches.to_vec());
         state.queued += usize::from(state.slow);
-        state.staged = match batches.iter().all(|batch| batch.is_staged) {
-            true => state.staged + 1,
-            false => 0,
+        state.staged = if batches.iter().all(|batch| batch.is_staged) {
+            state.staged + 1
+        } else {
+            0
         };
         Ok(())
     }
@@ -295,9 +297,10 @@ impl Engine for Simulated {
     }
 
     fn check(&self) -> Result<(), EngineError> {
-        match self.state()?.failing {
-            true => Err(EngineError::Injected),
-            false => Ok(()),
+        if self.state()?.failing {
+            Err(EngineError::Injected)
+        } else {
+            Ok(())
         }
     }
 

@@ -68,10 +68,11 @@ impl Closings {
     /// Updates the state from a committed batch.
     pub(crate) fn install(&mut self, batch: &Batch) {
         for &(actor, is_frozen) in &batch.frozen {
-            match is_frozen {
-                true => self.frozen.entry(actor).or_default(),
-                false => &mut self.frozen.remove(&actor).unwrap_or_default(),
-            };
+            if is_frozen {
+                self.frozen.entry(actor).or_default();
+            } else {
+                self.frozen.remove(&actor);
+            }
         }
         self.peers.extend(batch.peers.iter().copied());
     }

@@ -170,15 +170,14 @@ impl ActorLog {
         let key = row.key.as_ref().filter(|_| row.n > self.first())?;
         let mut chains = self.chains.borrow_mut();
         let last = chains.last_of(xxh3_64_with_seed(key, self.seed));
-        row.earlier.set(match *last < row.n {
-            true => std::mem::replace(last, row.n),
-            false => {
-                let mut later = self.chain(*last).take(PASSED_MAX);
-                later
-                    .find(|later| later.earlier.get() < row.n)?
-                    .earlier
-                    .replace(row.n)
-            }
+        row.earlier.set(if *last < row.n {
+            std::mem::replace(last, row.n)
+        } else {
+            let mut later = self.chain(*last).take(PASSED_MAX);
+            later
+                .find(|later| later.earlier.get() < row.n)?
+                .earlier
+                .replace(row.n)
         });
         Some(())
     }
@@ -206,9 +205,10 @@ impl ActorLog {
         });
         (self.len, self.bytes) = (self.len + 1, self.bytes + row.bytes());
         let (_, rows) = &mut self.pieces[at];
-        match n > self.last {
-            true => rows.push(row),
-            false => rows.insert(rows.partition_point(|other| other.n < n), row),
+        if n > self.last {
+            rows.push(row)
+        } else {
+            rows.insert(rows.partition_point(|other| other.n < n), row)
         }
         self.last = self.last.max(n);
     }

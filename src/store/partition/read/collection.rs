@@ -101,15 +101,16 @@ impl Partition {
         key: &[u8],
     ) -> Result<CollectionStats, StoreError> {
         self.check_readable()?;
-        match self.table.may_have(kind)? {
-            false => Ok(CollectionStats::default()),
-            true => kind.with_collection(key, |name| {
+        if self.table.may_have(kind)? {
+            kind.with_collection(key, |name| {
                 let stored = self.table.elements(name)?;
                 let rows = self
                     .survivors_of(name)
                     .map_or(stored.rows, |left| left.count());
                 Ok(CollectionStats { rows, ..stored })
-            }),
+            })
+        } else {
+            Ok(CollectionStats::default())
         }
     }
 
@@ -129,9 +130,10 @@ impl Partition {
     /// [`StoreError::Unreadable`].
     pub fn expiry(&self, key: &[u8], wall_ms: u64) -> Result<Expiry, StoreError> {
         self.check_readable()?;
-        let end = match self.table.holds_nothing_else() {
-            true => None,
-            false => self.find(&end_row(key))?,
+        let end = if self.table.holds_nothing_else() {
+            None
+        } else {
+            self.find(&end_row(key))?
         };
         let of_key = end.map(|row| row.versions.expiry_at(wall_ms));
         Ok(Expiry {
@@ -229,9 +231,10 @@ impl Partition {
         let versions = self.read_row(row)?.versions;
         let is_plain =
             CollectionKind::ordered_of(collection).is_none() && expiry.gone_before_ms == 0;
-        Ok(match is_plain {
-            true => versions.into_value_at(expiry.fields_at_ms),
-            false => shown_of(collection, &versions, expiry),
+        Ok(if is_plain {
+            versions.into_value_at(expiry.fields_at_ms)
+        } else {
+            shown_of(collection, &versions, expiry)
         })
     }
 

@@ -23,9 +23,10 @@ impl Partition {
         expiry: &Expiry,
     ) -> Result<u64, StoreError> {
         let wall_ms = expiry.fields_at_ms;
-        match kind == CollectionKind::Hash && self.table.may_have_ended_fields(wall_ms)? {
-            true => self.table.ended_fields(&kind.collection(key), wall_ms),
-            false => Ok(0),
+        if kind == CollectionKind::Hash && self.table.may_have_ended_fields(wall_ms)? {
+            self.table.ended_fields(&kind.collection(key), wall_ms)
+        } else {
+            Ok(0)
         }
     }
 

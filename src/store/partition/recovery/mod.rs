@@ -122,9 +122,10 @@ impl Partition {
 
     /// Refuses reads while a missing key does not prove that the key is absent.
     pub(super) fn check_readable(&self) -> Result<(), StoreError> {
-        match self.is_rebuilding() {
-            true => Err(StoreError::Rebuilding(self.id)),
-            false => Ok(()),
+        if self.is_rebuilding() {
+            Err(StoreError::Rebuilding(self.id))
+        } else {
+            Ok(())
         }
     }
 

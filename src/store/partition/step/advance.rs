@@ -84,9 +84,12 @@ impl<'a> Advance<'a> {
     /// its dots are known.
     pub(crate) fn new_bases(&self) -> impl Iterator<Item = (ActorId, u64)> + '_ {
         self.entries()
-            .map(|(actor, entry)| match entry.is_closed() {
-                true => (actor, u64::MAX),
-                false => (actor, entry.base()),
+            .map(|(actor, entry)| {
+                if entry.is_closed() {
+                    (actor, u64::MAX)
+                } else {
+                    (actor, entry.base())
+                }
             })
             .filter(|&(actor, base)| base > self.clock.base(actor))
     }

@@ -137,9 +137,10 @@ impl Partition {
             drafted.bytes += writes.iter().map(bytes).sum::<usize>();
             let timed = writes.into_iter().map(|(row, write)| (row, write, wall_ms));
             drafted.writes.extend(timed);
-            match drafted.pushes.is_empty() {
-                true => drafted.pushes = pushes,
-                false => drafted.pushes.append(&mut pushes),
+            if drafted.pushes.is_empty() {
+                drafted.pushes = pushes
+            } else {
+                drafted.pushes.append(&mut pushes)
             }
         }
         Ok(last)

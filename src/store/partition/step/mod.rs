@@ -82,13 +82,13 @@ impl Partition {
 
     /// Strips more residual contexts that the clock covers, if there are any.
     pub(super) fn strip_some(&mut self) -> Result<(), StoreError> {
-        let bases = self
-            .table
-            .residual_actors()
-            .map(|actor| match self.clock.is_closed(actor) {
-                true => (actor, u64::MAX),
-                false => (actor, self.clock.base(actor)),
-            });
+        let bases = self.table.residual_actors().map(|actor| {
+            if self.clock.is_closed(actor) {
+                (actor, u64::MAX)
+            } else {
+                (actor, self.clock.base(actor))
+            }
+        });
         self.has_to_strip.set(false);
         let keys = self.residual_up_to(bases)?;
         if keys.is_empty() {
@@ -167,9 +167,10 @@ impl Partition {
     pub(super) fn announce(&mut self, batch: &mut Batch, is_plain: bool) -> Result<(), StoreError> {
         let arrival = self.arrival.as_ref().map(Arrival::number);
         let removing = self.removing.as_ref().and_then(Removing::number);
-        batch.unfinished = match self.is_clearing {
-            true => Some(Unfinished::Clearing),
-            false => (arrival.map(Unfinished::Arrival)).or(removing.map(Unfinished::Range)),
+        batch.unfinished = if self.is_clearing {
+            Some(Unfinished::Clearing)
+        } else {
+            (arrival.map(Unfinished::Arrival)).or(removing.map(Unfinished::Range))
         };
         self.committer
             .announce(batch, is_plain, |snapshot, batch| {
@@ -224,15 +225,17 @@ impl Partition {
         advance: &Advance<'_>,
     ) -> Option<Row> {
         let is_residual = |&(actor, n): &(ActorId, u64)| {
-            let is_implied = match self.options.breaks(InjectedFault::StripUpToMaximum) {
-                true => n <= advance.top(actor),
-                false => advance.implies(actor, n),
+            let is_implied = if self.options.breaks(InjectedFault::StripUpToMaximum) {
+                n <= advance.top(actor)
+            } else {
+                advance.implies(actor, n)
             };
             !is_implied && !versions.contains(Dot { actor, n })
         };
-        let residual = match context.is_empty() {
-            true => VersionVector::new(),
-            false => (self.clock.exceeded_by(context).filter(is_residual)).collect(),
+        let residual = if context.is_empty() {
+            VersionVector::new()
+        } else {
+            (self.clock.exceeded_by(context).filter(is_residual)).collect()
         };
         let row = Row { versions, residual };
         (!row.is_empty()).then_some(row)

@@ -231,9 +231,10 @@ impl MessageCheck<'_> {
     pub(super) fn live(&self, live: &DotSet) -> Result<(), Refusal> {
         let own = self.clock.base(self.actor);
         let mut tops = live.actors().filter(|(actor, _)| *actor == self.actor);
-        match tops.any(|(_, runs)| runs.last() > Some(own)) {
-            true => Err(Refusal::ForgedDot),
-            false => Ok(()),
+        if tops.any(|(_, runs)| runs.last() > Some(own)) {
+            Err(Refusal::ForgedDot)
+        } else {
+            Ok(())
         }
     }
 }

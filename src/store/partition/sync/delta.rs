@@ -88,9 +88,10 @@ impl Partition {
 
     /// The reply when there is nothing to send.
     fn nothing(&self, left_out: bool) -> DeltaAnswer {
-        match left_out || self.is_rebuilding() {
-            true => DeltaAnswer::Unsure,
-            false => DeltaAnswer::Nothing,
+        if left_out || self.is_rebuilding() {
+            DeltaAnswer::Unsure
+        } else {
+            DeltaAnswer::Nothing
         }
     }
 
@@ -98,9 +99,10 @@ impl Partition {
     fn take_group<'a>(&'a self, key: &'a [u8], digest: &Digest, chunk: &mut Chunk<'a>) {
         let mut frontier = self.log.frontier(key);
         let knows = chunk.agrees && frontier.all(|dot| digest.clock.contains(dot));
-        let row = match knows {
-            true => Ok(None),
-            false => self.row(key).map(Some),
+        let row = if knows {
+            Ok(None)
+        } else {
+            self.row(key).map(Some)
         };
         let bytes = |row: &Option<Row>| row_bytes(key, row.as_ref().unwrap_or(&Row::default()));
         let fits = |row: &Option<Row>| row.as_ref().is_none_or(|row| !is_oversized(key, row));
@@ -121,9 +123,10 @@ impl Partition {
         chunk.bytes += bytes;
         let dots = self.log.dots_of(key);
         let lacking = dots.filter(|&dot| !digest.clock.contains(dot));
-        let dots = match self.options.breaks(InjectedFault::DeltaSplitsKey) {
-            true => lacking.take(1).collect(),
-            false => lacking.collect(),
+        let dots = if self.options.breaks(InjectedFault::DeltaSplitsKey) {
+            lacking.take(1).collect()
+        } else {
+            lacking.collect()
         };
         let key = Bytes::copy_from_slice(key);
         chunk.covers.push(Cover {

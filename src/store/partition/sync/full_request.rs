@@ -27,9 +27,10 @@ impl Partition {
     /// on disk, and so are all copies if this replica has many rows.
     pub(super) fn aside(&mut self) -> Aside<'_> {
         Aside {
-            memory_max: match self.table.totals().rows > LOOKED_AT_ONCE {
-                true => 0,
-                false => self.options.stage_memory_max,
+            memory_max: if self.table.totals().rows > LOOKED_AT_ONCE {
+                0
+            } else {
+                self.options.stage_memory_max
             },
             shelves: &mut self.shelves,
             clock: &self.clock,

@@ -109,9 +109,10 @@ impl Partition {
     /// base, and would be stripped again.
     pub(super) fn fill_for(&self, row: &Row, against: &Versions) -> Object {
         row.filled(against, |actor| {
-            match self.options.breaks(InjectedFault::FillUpToMaximum) {
-                true => self.clock.top(actor),
-                false => self.base_of(actor),
+            if self.options.breaks(InjectedFault::FillUpToMaximum) {
+                self.clock.top(actor)
+            } else {
+                self.base_of(actor)
             }
         })
     }

@@ -306,9 +306,10 @@ impl Partition {
         }
         let is_included = |dot| dot != push.dot && push.context.contains(dot);
         let Some(mut merged) = merged else {
-            match self.is_alone && push.dot.actor == self.actor {
-                true => self.log.raise_floor(self.actor, push.dot.n),
-                false => self.log.note(push.dot, &push.key, is_included),
+            if self.is_alone && push.dot.actor == self.actor {
+                self.log.raise_floor(self.actor, push.dot.n)
+            } else {
+                self.log.note(push.dot, &push.key, is_included)
             }
             return self.learn([&push.versions], 0, wall_ms);
         };

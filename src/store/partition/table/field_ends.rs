@@ -80,9 +80,10 @@ impl RowTable {
     ) -> Result<EndedFields, StoreError> {
         let (mut count, mut next_ms) = (0, u64::MAX);
         self.walk_ends(collection, from_ms, |at_ms| {
-            match at_ms <= until_ms {
-                true => count += 1,
-                false => next_ms = at_ms,
+            if at_ms <= until_ms {
+                count += 1
+            } else {
+                next_ms = at_ms
             }
             at_ms <= until_ms
         })?;

@@ -320,9 +320,10 @@ impl RowTable {
         }
         let is_expected = |dot| self.ahead.as_ref().is_some_and(|ahead| ahead.contains(dot));
         let mut dots = row.versions.dots();
-        match dots.all(|dot| clock.contains(dot) || is_expected(dot)) {
-            true => Ok(()),
-            false => Err(damaged("a version that the clock does not know")),
+        if dots.all(|dot| clock.contains(dot) || is_expected(dot)) {
+            Ok(())
+        } else {
+            Err(damaged("a version that the clock does not know"))
         }
     }
 

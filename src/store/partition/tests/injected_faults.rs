@@ -104,12 +104,13 @@ pub(super) fn reused(actor: ActorId, options: &Options, clock: &Clock) -> ActorI
         || clock.is_empty()
             && (options.breaks(InjectedFault::ReuseActorAfterDiskLoss)
                 || options.breaks(InjectedFault::ReuseActorAfterDrop));
-    match reuses {
-        true => ActorId {
+    if reuses {
+        ActorId {
             incarnation: 0,
             ..actor
-        },
-        false => actor,
+        }
+    } else {
+        actor
     }
 }
 

@@ -297,9 +297,10 @@ impl World {
             return;
         }
         let (left, right) = self.replicas.split_at_mut(high);
-        match source < asker {
-            true => right[0].pull_permitted(&left[low]),
-            false => left[low].pull_permitted(&right[0]),
+        if source < asker {
+            right[0].pull_permitted(&left[low])
+        } else {
+            left[low].pull_permitted(&right[0])
         }
     }
 
@@ -333,10 +334,7 @@ impl World {
                 })
             }
         };
-        let op = match put {
-            true => super::put("v"),
-            false => Write::Delete,
-        };
+        let op = if put { super::put("v") } else { Write::Delete };
         let context = token.as_ref().map(|token| &token.context);
         let Some(push) = self.replicas[at].write(KEYS[key], op, context) else {
             assert!(!put);
@@ -358,12 +356,13 @@ impl World {
     }
 
     fn delete_range(&mut self, at: usize, all: bool) {
-        let range = match all {
-            true => everything(),
-            false => NameRange {
+        let range = if all {
+            everything()
+        } else {
+            NameRange {
                 after: Bytes::from_static(b"\0\x02k\0\x01"),
                 until: Some(Bytes::from_static(b"\0\x03")),
-            },
+            }
         };
         let keys = (0..KEYS.len()).filter(|key| range.contains(KEYS[*key].as_bytes()));
         let past: BTreeMap<_, _> = keys.map(|key| (key, self.includes(at, key))).collect();

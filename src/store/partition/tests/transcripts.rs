@@ -33,14 +33,18 @@ fn dot(dot: Dot) -> String {
 
 /// Formats writes; consecutive dots of one actor become a range.
 fn writes(runs: impl Iterator<Item = (ActorId, u64, u64)>) -> String {
-    let runs = runs.map(|(by, first, last)| match first == last {
-        true => format!("{}.{first}", actor(by)),
-        false => format!("{}.{first}-{last}", actor(by)),
+    let runs = runs.map(|(by, first, last)| {
+        if first == last {
+            format!("{}.{first}", actor(by))
+        } else {
+            format!("{}.{first}-{last}", actor(by))
+        }
     });
     let runs: Vec<String> = runs.collect();
-    match runs.is_empty() {
-        true => "nothing".to_owned(),
-        false => runs.join(" "),
+    if runs.is_empty() {
+        "nothing".to_owned()
+    } else {
+        runs.join(" ")
     }
 }
 
@@ -63,18 +67,20 @@ fn versions(versions: &Versions) -> String {
         format!("{value} ({})", dot(by))
     });
     let all: Vec<String> = all.collect();
-    match all.is_empty() {
-        true => "nothing".to_owned(),
-        false => all.join(" and "),
+    if all.is_empty() {
+        "nothing".to_owned()
+    } else {
+        all.join(" and ")
     }
 }
 
 fn row(key: &Bytes, row: &Row) -> String {
     let key = String::from_utf8_lossy(key);
     let versions = versions(&row.versions);
-    match row.residual.is_empty() {
-        true => format!("{key} = {versions}"),
-        false => format!("{key} = {versions}, after {}", vector(&row.residual)),
+    if row.residual.is_empty() {
+        format!("{key} = {versions}")
+    } else {
+        format!("{key} = {versions}, after {}", vector(&row.residual))
     }
 }
 

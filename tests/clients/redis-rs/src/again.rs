@@ -23,15 +23,16 @@ async fn go_on(story: &mut Story) {
     let mut c = ConnectionManager::new(third).await.expect("n3");
     // In RESP2 a connection that listens does nothing else, and is not made again.
     let listens = story.protocol == 3;
-    let config = match listens {
-        false => config,
-        true => config
+    let config = if listens {
+config
             .set_automatic_resubscription()
             .set_push_sender(move |push: PushInfo| {
                 let message = redis::Msg::from_push_info(push);
                 let text = message.and_then(|message| message.get_payload::<String>().ok());
                 text.map_or(Ok(()), |text| news.send(text).map_err(|_| SendError))
-            }),
+            })
+} else {
+config
     };
     let mut b = ConnectionManager::new_with_config(second, config)
         .await

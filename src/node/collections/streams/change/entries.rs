@@ -122,9 +122,10 @@ impl StreamChange<'_> {
         }
         // The limit of a later step is exactly what is left. Only the first one looks for a cut.
         let is_first = trim.is_rough || count < trim.limit;
-        let mut done = match is_first {
-            true => self.cut_first(head, count)?,
-            false => 0,
+        let mut done = if is_first {
+            self.cut_first(head, count)?
+        } else {
+            0
         };
         if done == 0 {
             done = count.min(TRIMMED_MAX);

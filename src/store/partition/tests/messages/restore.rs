@@ -456,9 +456,10 @@ fn run(acts: Vec<Act>) {
             }
             Act::Pull(to, from) if to != from => {
                 let (low, high) = replicas.split_at_mut(to.max(from));
-                match to < from {
-                    true => low[to].pull(&high[0]),
-                    false => high[0].pull(&low[from]),
+                if to < from {
+                    low[to].pull(&high[0])
+                } else {
+                    high[0].pull(&low[from])
                 }
             }
             Act::Pull(..) => {}

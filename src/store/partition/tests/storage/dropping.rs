@@ -35,9 +35,10 @@ fn a_dropped_copy_is_empty_and_filled_again_it_is_as_its_source() {
         b.drop_copy();
         assert_empty(&b);
         assert_ne!(a.partition.sync_hash(), b.partition.sync_hash());
-        match by_full_sync {
-            true => assert_eq!(b.pull_full(&a), Applied::New),
-            false => b.pull(&a),
+        if by_full_sync {
+            assert_eq!(b.pull_full(&a), Applied::New)
+        } else {
+            b.pull(&a)
         }
         assert_eq!(a.state(), b.state());
         assert!(b.partition.is_rebuilding(), "nobody has vouched yet");
