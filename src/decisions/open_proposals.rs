@@ -10,8 +10,8 @@ use std::time::Duration;
 use netdb_core::clock::NodeId;
 use netdb_core::machine::Instant;
 use netdb_replication::{
-    AskingRound, GroupId, LoggedDecision, ProposalResult, RESENDING_TRIPS, Reminder, Reply,
-    ReplyTo, RequestError, SentProposal, SentProposals, WithinGroup,
+    AskingRound, ConsistencyLevel, GroupId, LoggedDecision, ProposalResult, RESENDING_TRIPS,
+    Reminder, Reply, ReplyTo, RequestError, SentProposal, SentProposals, WithinGroup,
 };
 use netdb_store::InjectedFault;
 
@@ -348,6 +348,13 @@ impl OpenProposals {
         context: &mut StepContext<'_>,
         has_applied: bool,
     ) -> Vec<Proposal> {
+        // Where each side decides, an entry may be applied that no majority of the owners has.
+        if !has_applied && !context.scope().needs_majority(context.view(), false) {
+            let unconfirmed = self.open.values_mut().filter(|ask| {
+                !ask.is_released && ask.proposal.consistency.write == ConsistencyLevel::StrictQuorum
+            });
+            unconfirmed.for_each(|ask| ask.decided = None);
+        }
         self.answer_decided(context);
         let mut again = Vec::new();
         while let Some((number, ask)) = self.open.first_key_value() {

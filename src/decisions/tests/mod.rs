@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use netdb_core::clock::NodeId;
 use netdb_core::placement::{PartitionId, SplitRule};
-use netdb_replication::Reply;
+use netdb_replication::{ConsistencyLevel, Reply};
 
 use self::network::{Network, append, program};
 use crate::context::DECISION_WAIT;
@@ -85,6 +85,17 @@ fn under_each_side_the_members_that_meet_form_a_group() {
     let asked = network.ask(NodeId(2), append(b"a"));
     assert_eq!(place(&network.await_reply(asked)), 1);
     network.run_until("a second copy", |network| network.value(NodeId(3)) == "a");
+}
+
+/// Of two voters, the one that founds a group keeps the end of its log, committed or not.
+#[test]
+fn a_founder_acknowledges_no_strict_quorum_by_itself() {
+    let mut network = Network::new(2, SplitRule::EachSide);
+    let primary = network.await_primary();
+    network.cut_off(&[primary]);
+    let asked = network.ask_at(primary, append(b"a"), ConsistencyLevel::StrictQuorum);
+    network.run_until("a kept entry", |network| network.value(primary) == "a");
+    assert!(matches!(network.await_reply(asked), Reply::Failed(_)));
 }
 
 #[test]

@@ -9,8 +9,8 @@ use netdb_core::clock::NodeId;
 use netdb_core::machine::{Instant, Now};
 use netdb_core::placement::{Keyspace, Phase, Placement, Profile, Roster, SplitRule};
 use netdb_replication::{
-    Call, Change, Consistency, Effect, PeerMessage, Primaries, Reply, ReplyTo, Request, View,
-    Waiter,
+    Call, Change, Consistency, ConsistencyLevel, Effect, PeerMessage, Primaries, Reply, ReplyTo,
+    Request, View, Waiter,
 };
 use netdb_store::Options;
 use netdb_store::engine::{Engine, Memory};
@@ -144,11 +144,23 @@ impl Network {
 
     /// OpenProposals a member, and returns the number of the request.
     pub(super) fn ask(&mut self, id: NodeId, request: Request) -> usize {
+        self.ask_at(id, request, ConsistencyLevel::Quorum)
+    }
+
+    pub(super) fn ask_at(
+        &mut self,
+        id: NodeId,
+        request: Request,
+        write: ConsistencyLevel,
+    ) -> usize {
         let number = self.replies.len();
         self.replies.push(None);
         let proposal = Proposal {
             request,
-            consistency: Consistency::default(),
+            consistency: Consistency {
+                write,
+                ..Consistency::default()
+            },
             client: Some(ReplyTo::Here(Waiter::new(number))),
         };
         self.call(id, |of, call| of.decisions.propose(call, proposal));

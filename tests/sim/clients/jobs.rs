@@ -72,6 +72,13 @@ pub struct Jobs {
     was_split: bool,
 }
 
+impl Jobs {
+    /// A side has founded a group. Its view may still await the members that it has not met.
+    pub fn note_split(&mut self) {
+        self.was_split = true;
+    }
+}
+
 impl Draw<'_> {
     /// Requests come in bursts, so that several nodes ask at the moment of a fault.
     pub fn jobs(&mut self) {

@@ -138,6 +138,13 @@ impl World {
 
     /// Records the rare events among the changes of a group, which is that of a partition or not.
     pub fn see_group_noted(&mut self, partition: Option<PartitionId>, note: GroupNote) {
+        if let GroupNote::Founded {
+            reason: FoundingReason::Side,
+            ..
+        } = note
+        {
+            self.jobs.note_split();
+        }
         let unites = partition.is_none() && self.met.contains(DIVIDED);
         self.met.insert(match note {
             GroupNote::Founded { reason, .. } => match reason {
