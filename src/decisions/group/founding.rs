@@ -298,11 +298,7 @@ impl RaftGroup {
 
     /// Leaves the present group, and enters the latest unless it has ended. Open requests go to
     /// whichever group decides them next.
-    pub(crate) fn take_seat(
-        &mut self,
-        context: &mut StepContext<'_>,
-        founded: Option<Raft<EntryPayload>>,
-    ) {
+    fn take_seat(&mut self, context: &mut StepContext<'_>, founded: Option<Raft<EntryPayload>>) {
         let mut has_applied = false;
         if let Some(mut seat) = self.seat.take() {
             has_applied = seat.has_ended;

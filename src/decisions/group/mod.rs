@@ -175,7 +175,7 @@ impl GroupSeat {
 
     /// Whether it must admit voters before it decides: what a founder commits alone would be lost with
     /// its disk. A group that an operator has founded is not pinned, and goes on with any.
-    pub(crate) fn has_too_few_voters(&self, view: &View) -> bool {
+    fn has_too_few_voters(&self, view: &View) -> bool {
         let (voters, owners) = (self.raft.log().voters(), self.scope.owners(view).size());
         voters.is_pinned
             && self.needs_majority(view)
@@ -183,13 +183,13 @@ impl GroupSeat {
             && owners > 2
     }
 
-    pub(crate) fn has_log(&self) -> bool {
+    fn has_log(&self) -> bool {
         self.raft.log().last().index > 0
     }
 
     /// Whether this node may stand, or has a log in which it votes or did before it forgot. That log
     /// may be the one from which the group must begin again.
-    pub(crate) fn is_needed(&self) -> bool {
+    fn is_needed(&self) -> bool {
         self.raft.may_stand() || self.raft.is_named()
     }
 
@@ -375,7 +375,7 @@ impl RaftGroup {
     }
 
     /// What a member has said of itself within this time.
-    pub(crate) fn standing_of(
+    fn standing_of(
         &self,
         context: &StepContext<'_>,
         id: NodeId,

@@ -92,8 +92,11 @@ fn under_each_side_the_members_that_meet_form_a_group() {
 fn a_founder_acknowledges_no_strict_quorum_by_itself() {
     let mut network = Network::new(2, SplitRule::EachSide);
     let primary = network.await_primary();
-    network.cut_off(&[primary]);
+    network.run_for(Duration::from_secs(1));
+    network.mute();
     let asked = network.ask_at(primary, append(b"a"), ConsistencyLevel::StrictQuorum);
+    network.run_for(Duration::from_millis(100));
+    network.cut_off(&[primary]);
     network.run_until("a kept entry", |network| network.value(primary) == "a");
     assert!(matches!(network.await_reply(asked), Reply::Failed(_)));
 }

@@ -38,6 +38,8 @@ pub(super) struct Network {
     members: BTreeMap<NodeId, Member>,
     /// Members that reach no other member.
     cut_off: BTreeSet<NodeId>,
+    /// Whether messages are lost although the links seem to work.
+    is_mute: bool,
     now: Now,
     /// By the number of the request; none while the request waits.
     replies: Vec<Option<Reply>>,
@@ -78,6 +80,7 @@ impl Network {
             roster,
             members: BTreeMap::new(),
             cut_off: BTreeSet::new(),
+            is_mute: false,
             now: Now {
                 mono: Instant::default(),
                 wall_ms: 1_000_000,
@@ -127,6 +130,10 @@ impl Network {
     pub(super) fn cut_off(&mut self, ids: &[NodeId]) {
         self.cut_off = ids.iter().copied().collect();
         self.members.keys().for_each(|id| self.refresh_view(*id));
+    }
+
+    pub(super) fn mute(&mut self) {
+        self.is_mute = true;
     }
 
     pub(super) fn ids(&self) -> Vec<NodeId> {
@@ -244,7 +251,7 @@ impl Network {
                 Effect::Send {
                     to,
                     message: PeerMessage::Group(message),
-                } if self.is_linked(id, to) => {
+                } if self.is_linked(id, to) && !self.is_mute => {
                     let inbox = self.decisions(to).inbox();
                     inbox.leave(GroupInput::Message(id, message));
                 }
