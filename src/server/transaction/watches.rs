@@ -130,6 +130,13 @@ struct Watch {
     is_far: bool,
 }
 
+impl Watch {
+    /// Whether the key is known to have had this fingerprint when the watch began.
+    fn is_at(&self, now: Result<u64, RequestError>) -> bool {
+        now.is_ok_and(|now| self.before.get() == Some(&now))
+    }
+}
+
 impl Watches {
     /// How many keys there are.
     pub(super) fn len(&self) -> usize {
@@ -191,9 +198,8 @@ impl Watches {
         if self.is_changed.load(Ordering::Relaxed) || self.is_swapped(node) {
             return None;
         }
-        self.keys
-            .iter()
-            .map(|(key, watch)| Some((key.clone(), *watch.before.get()?)))
+        let all = self.keys.iter();
+        all.map(|(key, watch)| Some((key.clone(), *watch.before.get()?)))
             .collect()
     }
 
@@ -224,18 +230,30 @@ impl Watches {
     /// Asks owners whether far keys have changed, if there are any. They are asked only once.
     pub(super) fn check_far(&mut self, node: &Handle) -> Option<Work> {
         let is_far = |_: &Bytes, watch: &mut Watch| watch.is_far;
-        // A key whose owner has not answered `WATCH` counts as changed already.
-        let far: Vec<_> = self
-            .keys
-            .extract_if(.., is_far)
-            .filter_map(|(key, watch)| Some((key, *watch.before.get()?)))
-            .collect();
+        let far: Vec<_> = self.keys.extract_if(.., is_far).collect();
         if far.is_empty() {
             return None;
         }
-        let (node, is_changed) = (node.clone(), Arc::clone(&self.is_changed));
+        let (mut looks, mut awaited) = (FarLooks::new(node), Vec::new());
+        for (key, watch) in far {
+            match looks.ask(key) {
+                Some(reply) => {
+                    if !watch.is_at(fingerprint(reply)) {
+                        self.change();
+                    }
+                }
+                None => awaited.push(watch),
+            }
+        }
+        let is_changed = Arc::clone(&self.is_changed);
         Some(Box::pin(async move {
-            is_changed.fetch_or(!are_unchanged(&node, far).await, Ordering::Relaxed);
+            for watch in awaited {
+                let now = looks.next().await;
+                if !watch.is_at(now) {
+                    is_changed.store(true, Ordering::Relaxed);
+                    break;
+                }
+            }
             Ok(Value::Null.into())
         }))
     }
