@@ -328,7 +328,7 @@ impl Barrier {
     }
 
     /// The next message does not overtake this write, which another owner has made for a client.
-    pub(crate) fn announce_write(&self, id: PartitionId, dot: Dot, is_here: bool) {
+    fn announce_write(&self, id: PartitionId, dot: Dot, is_here: bool) {
         if let Some(shard) = self.copies.known(id).filter(|_| !is_here) {
             shard.lock().announcements.add_elsewhere(id, dot);
         }

@@ -12,8 +12,8 @@ use netdb_core::object::VALUE_BYTES_MAX;
 use netdb_resp::Value;
 use netdb_server::access::check_subscribed;
 use netdb_server::failure::Failure;
-use netdb_server::pubsub::audience;
 use netdb_server::pubsub::mailbox::SHARD_MARK;
+use netdb_server::pubsub::publishing;
 use netdb_server::pubsub::subscribers::SubscriptionKind::{self, Channel, Pattern, Shard};
 use netdb_server::spec::{Arg, Args, CommandFlags, Context, Outcome, Spec};
 use netdb_server::survey::question::{MemberAnswer, MemberQuestion, SURVEY_BYTES_MAX};
@@ -211,7 +211,7 @@ fn publish(
         }
         _ => channel,
     };
-    Ok(audience::publish(context, channel, &payload))
+    Ok(publishing::publish(context, channel, &payload))
 }
 
 fn channels(

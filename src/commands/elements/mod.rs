@@ -254,7 +254,7 @@ pub(crate) async fn all(worker: &Worker, collection: Collection) -> Result<Eleme
 }
 
 /// The page that `ask` reads, and where the next begins, once there is memory for it.
-pub(crate) async fn page_within<F>(
+async fn page_within<F>(
     memory: &ReplyMemory,
     ask: impl Fn() -> F,
 ) -> Result<(Elements, Option<u64>), Failure>
@@ -315,7 +315,7 @@ impl<'a> Pages<'a> {
     }
 
     /// Whether there may be more.
-    pub(crate) fn has_more(&self) -> bool {
+    fn has_more(&self) -> bool {
         self.from.is_some()
     }
 }

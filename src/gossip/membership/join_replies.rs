@@ -118,7 +118,7 @@ impl Membership {
     }
 
     /// Records that this node was not admitted; `seed` is the address if the HELLO went to a seed.
-    pub(super) fn turned_away(
+    fn turned_away(
         &mut self,
         now: Now,
         from: SocketAddr,

@@ -22,7 +22,7 @@ use blake2::{Blake2s256, Blake2sMac256, Digest};
 pub const SECRET_BYTES_MIN: usize = 16;
 
 /// Length of a symmetric key.
-pub(super) const KEY_BYTES: usize = 32;
+const KEY_BYTES: usize = 32;
 
 /// Why a secret is rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -42,7 +42,7 @@ pub(crate) struct FirstContact {
 
 impl FirstContact {
     /// Sets the other members.
-    pub(crate) fn members_are(&mut self, members: &BTreeSet<NodeId>) {
+    fn members_are(&mut self, members: &BTreeSet<NodeId>) {
         self.unmet.retain(|id, _| members.contains(id));
         self.settled.retain(|id| members.contains(id));
         if self.silence_max.is_zero() {
@@ -67,7 +67,7 @@ impl FirstContact {
     }
 
     /// Takes the members that have been silent for too long.
-    pub(crate) fn take_silent(&mut self, now: Instant) -> Vec<NodeId> {
+    fn take_silent(&mut self, now: Instant) -> Vec<NodeId> {
         let silence_max = self.silence_max;
         let is_over = |_: &NodeId, unmet: &mut Unmet| {
             now.since(*unmet.since.get_or_insert(now)) >= silence_max

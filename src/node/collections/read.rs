@@ -65,6 +65,28 @@ pub(crate) fn checked(
     (!is_other).then_some(expiry).ok_or(RequestError::WrongType)
 }
 
+/// The values of these elements.
+fn values(
+    partition: &Partition,
+    collection: &[u8],
+    elements: &[Bytes],
+    expiry: &Expiry,
+) -> Result<Reply, RequestError> {
+    check_elements(elements.len())?;
+    let mut values = Vec::with_capacity(elements.len());
+    let mut bytes = 0_usize;
+    for element in elements {
+        let version = partition.element(collection, element, expiry)?;
+        let value = version.map(|version| version.value);
+        bytes = bytes.saturating_add(value.as_ref().map_or(0, Bytes::len));
+        if elements.len() > 1 {
+            check_values(bytes)?;
+        }
+        values.push(value);
+    }
+    Ok(Reply::Values(values))
+}
+
 /// The reply to a read of elements.
 pub(crate) fn answer(
     partition: &Partition,
@@ -116,21 +138,7 @@ pub(crate) fn answer(
         CollectionRead::NextEnd => {
             Reply::Number(partition.next_field_end(key, now.wall_ms)?.unwrap_or(0))
         }
-        CollectionRead::Values { elements } => {
-            check_elements(elements.len())?;
-            let mut values = Vec::with_capacity(elements.len());
-            let mut bytes = 0_usize;
-            for element in &elements {
-                let version = partition.element(&collection, element, &expiry)?;
-                let value = version.map(|version| version.value);
-                bytes = bytes.saturating_add(value.as_ref().map_or(0, Bytes::len));
-                if elements.len() > 1 {
-                    check_values(bytes)?;
-                }
-                values.push(value);
-            }
-            Reply::Values(values)
-        }
+        CollectionRead::Values { elements } => values(partition, &collection, &elements, &expiry)?,
         CollectionRead::Page { from, count } => {
             let size = PageSize {
                 elements: count.clamp(1, PAGE_MAX),

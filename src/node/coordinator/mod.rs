@@ -189,7 +189,7 @@ impl Coordinator {
 
     /// The same at a level of reads. Without an `owner`, it asks the copy that serves this node's
     /// clients.
-    pub(crate) fn ask_copy(
+    fn ask_copy(
         &self,
         call: &mut Call<'_>,
         owner: Option<NodeId>,
@@ -338,7 +338,7 @@ impl Coordinator {
 
     /// Whether a read should go to another owner because this node missed writes that others have.
     /// Reads of values stay here: they merge the rows of all owners.
-    pub(crate) fn is_stale(&self, group: &ReplicaSet, request: &Request) -> bool {
+    fn is_stale(&self, group: &ReplicaSet, request: &Request) -> bool {
         !request.is_write() && !request.is_of_value() && self.has_missed(group)
     }
 
@@ -349,7 +349,7 @@ impl Coordinator {
 
     /// The owner that answers a read while the copy here is torn: the primary, or the peer whose rows
     /// have torn it. Without either, this copy does.
-    pub(crate) fn untorn_owner(&self, group: &ReplicaSet, id: PartitionId) -> Option<NodeId> {
+    fn untorn_owner(&self, group: &ReplicaSet, id: PartitionId) -> Option<NodeId> {
         let tears = self.inbox.tears_of(id);
         tears.last().filter(|_| id != SYSTEM)?;
         let source = tears.source().filter(|_| self.inbox.has_group());

@@ -116,7 +116,7 @@ pub enum TransferRequest {
 
 impl TransferRequest {
     /// Whether this request changes data, or begins a change.
-    pub(crate) fn is_change(&self) -> bool {
+    fn is_change(&self) -> bool {
         matches!(
             self,
             Self::BeginRestore { .. } | Self::RestoreRows { .. } | Self::RestoreEnd { .. }

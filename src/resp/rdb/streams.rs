@@ -12,7 +12,7 @@ const DELETED: u64 = 1;
 /// The flag of an entry whose fields are those in the head of its block.
 pub(super) const SAME_FIELDS: u64 = 2;
 
-pub(super) const BAD_STREAM: RdbError = RdbError::Malformed("a stream");
+const BAD_STREAM: RdbError = RdbError::Malformed("a stream");
 
 fn raw_id(input: &mut RdbInput<'_>) -> Result<RdbId, RdbError> {
     Ok((

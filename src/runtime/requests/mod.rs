@@ -137,7 +137,7 @@ impl Scope {
     }
 
     /// The time in milliseconds since the Unix epoch, if it stands still.
-    pub(crate) fn standing_ms(&self) -> Option<u64> {
+    fn standing_ms(&self) -> Option<u64> {
         let paused_at_ms = || self.paused_at_ms.upgrade().map(|at_ms| *at_ms);
         self.turn().map(Turn::wall_ms).or_else(paused_at_ms)
     }

@@ -15,12 +15,12 @@ use tokio::sync::Notify;
 
 /// Most messages that wait for one peer. At 50,000 writes per second that is more than a second of
 /// messages, and a silent link is given up after about that time anyway.
-pub(crate) const QUEUE_MESSAGES_MAX: usize = 65_536;
+const QUEUE_MESSAGES_MAX: usize = 65_536;
 
 /// Most bytes of keys and values that wait for one peer, without long messages. Short requests
 /// are not held back, and may bring much: a hundred workers that each pop a job of a megabyte. The
 /// writer may hold as many bytes again. Most of them are shared with rows and with other links.
-pub(crate) const QUEUE_BYTES_MAX: usize = 256 * 1024 * 1024;
+const QUEUE_BYTES_MAX: usize = 256 * 1024 * 1024;
 
 /// A stream's lists always keep their memory for so many messages and effects. Most frames have fewer.
 const MESSAGES_KEPT: usize = 128;

@@ -14,12 +14,13 @@ pub(super) mod identity;
 mod log;
 mod patterns;
 mod records;
-pub(crate) mod refusals;
+mod refusals;
 pub mod rights;
 mod sessions;
 mod table;
 #[cfg(test)]
 mod tests;
+pub(crate) mod turn_refusals;
 pub mod user;
 
 use std::collections::BTreeMap;

@@ -6,12 +6,11 @@
 use std::time::Instant;
 
 use bytes::Bytes;
-use parking_lot::Mutex;
-use serde::{Deserialize, Serialize};
 
 use super::Access;
-use super::log::{AclLogEntry, ENTRIES_MAX, OBJECT_BYTES_MAX};
+use super::log::{AclLogEntry, OBJECT_BYTES_MAX};
 use super::rights::{CommandCall, Denied};
+use super::turn_refusals::{AclRefusal, RefusedFor, RefusedIn};
 use crate::client_record::client_line;
 use crate::connection::session::Session;
 use crate::failure::Failure;
@@ -98,54 +97,5 @@ impl Access {
             id: 0,
             client: client_line(client),
         });
-    }
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-enum RefusedFor {
-    Login,
-    Command,
-    Key,
-    Channel,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-enum RefusedIn {
-    Connection,
-    Transaction,
-    Script,
-}
-
-/// One refusal, and how often it happened.
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct AclRefusal {
-    reason: RefusedFor,
-    place: RefusedIn,
-    /// The name of the command, key or channel.
-    object: Bytes,
-    count: usize,
-}
-
-/// The refusals of one turn on the primary.
-#[derive(Debug, Default)]
-pub struct TurnRefusals(Mutex<Vec<AclRefusal>>);
-
-impl TurnRefusals {
-    fn add(&self, refusal: AclRefusal) {
-        let mut all = self.0.lock();
-        let is_full = all.len() >= ENTRIES_MAX;
-        let same = all.iter_mut().find(|one| {
-            (one.reason, one.place, &one.object) == (refusal.reason, refusal.place, &refusal.object)
-        });
-        match same {
-            Some(same) => same.count = same.count.saturating_add(1),
-            None if is_full => {}
-            None => all.push(refusal),
-        }
-    }
-
-    /// All of them, if there are any.
-    pub(crate) fn take(&self) -> Option<Vec<AclRefusal>> {
-        Some(std::mem::take(&mut *self.0.lock())).filter(|all| !all.is_empty())
     }
 }

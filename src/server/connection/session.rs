@@ -11,7 +11,7 @@ use netdb_runtime::CausalSession;
 
 use super::client_memory::AnswerAccount;
 use crate::access::identity::{Principal, UNSURE};
-use crate::access::refusals::TurnRefusals;
+use crate::access::turn_refusals::TurnRefusals;
 use crate::gathering::CallGathering;
 use crate::monitoring::Called;
 use crate::primary::outbox::ItemOutbox;

@@ -102,11 +102,7 @@ pub fn block<A: Attempt>(
         let gone = client.gone();
         let mut unblocked = A::IS_ORDERED.then(|| client.unblocker().block());
         let mut called = match &mut queues {
-            Some(queues) => {
-                let end = deadline.map(|at| at.max(Instant::now() + LOOK_WAIT_MIN));
-                let looked = before(until(end), queues.look()).await;
-                looked.unwrap_or(Ok(None))?
-            }
+            Some(queues) => first_look(queues, deadline).await?,
             None => Some(0),
         };
         let mut blocked: Option<BlockedClient> = None;
@@ -125,16 +121,10 @@ pub fn block<A: Attempt>(
                     break;
                 };
                 match result {
-                    Err(failure)
-                        if failure.code().is_passing() && attempt.outlasts(failure.code()) =>
-                    {
-                        has_failed = true
-                    }
+                    Err(failure) if outlasts(&attempt, &failure) => has_failed = true,
                     Ok(answer) if answer.is_null() => tokio::task::yield_now().await,
                     // The system would take the reply although nobody reads it.
-                    _ if blocked.is_some() && gone.is_cancelled() && attempt.withdraw() => {
-                        break;
-                    }
+                    _ if blocked.is_some() && gone.is_cancelled() && attempt.withdraw() => break,
                     result => return result,
                 }
             }
@@ -169,6 +159,21 @@ pub fn block<A: Attempt>(
         Ok(Value::NULL_ARRAY.into())
     };
     Outcome::Later(Box::pin(work), Wait::Long)
+}
+
+/// The key that has an element for this client already, if any.
+async fn first_look(
+    queues: &mut InQueue,
+    deadline: Option<Instant>,
+) -> Result<Option<usize>, Failure> {
+    let end = deadline.map(|at| at.max(Instant::now() + LOOK_WAIT_MIN));
+    let looked = before(until(end), queues.look()).await;
+    Ok(looked.unwrap_or(Ok(None))?)
+}
+
+/// Whether a blocked client goes on waiting after this failure.
+fn outlasts(attempt: &impl Attempt, failure: &Failure) -> bool {
+    failure.code().is_passing() && attempt.outlasts(failure.code())
 }
 
 /// The partition of each key of an attempt.

@@ -10,7 +10,7 @@ use netdb_node::request::{Reply, Request, RequestError};
 use netdb_resp::Protocol;
 use serde::{Deserialize, Serialize};
 
-use crate::access::refusals::{AclRefusal, TurnRefusals};
+use crate::access::turn_refusals::{AclRefusal, TurnRefusals};
 use crate::connection::client_memory::SHORT_REPLY_BYTES;
 use crate::spec::{Args, Context, Spec};
 use crate::state::{ClientRecord, ServerState};

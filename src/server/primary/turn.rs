@@ -13,7 +13,7 @@ use netdb_resp::{Protocol, Value};
 use netdb_runtime::{Handle, aside};
 
 use super::program::{TurnAnswer, TurnProgram, unreadable};
-use crate::access::refusals::TurnRefusals;
+use crate::access::turn_refusals::TurnRefusals;
 use crate::answer::encode_result;
 use crate::driver::Driver;
 use crate::failure::Code;

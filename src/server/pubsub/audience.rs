@@ -1,24 +1,17 @@
-//! The reply to `PUBLISH`: how many subscriptions in the cluster its message reaches. A session
-//! remembers counts of other nodes, so that it need not ask for each message.
-//!
-//! The question leaves before the message, on the same links. So a subscriber is counted if its
-//! subscription was acknowledged before, even if it leaves as soon as it has the message.
+//! What a session knows of the subscribers on other nodes, so that it need not ask for each message.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
-use netdb_resp::Value;
 use netdb_runtime::{Handle, Survey, SurveyResult};
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::OnceCell;
 
 use super::mailbox::SHARD_MARK;
 use super::subscribers::SubscriptionKind;
 use crate::glob;
-use crate::outcome::{Outcome, Wait};
-use crate::spec::{Context, ReplyMode};
 use crate::survey::question::{MemberAnswer, MemberQuestion, answers_of};
 
 /// Most channels whose counts a script remembers, and the longest of their names: a few megabytes.
@@ -32,7 +25,7 @@ const WAITED_MAX: Duration = Duration::from_millis(20);
 /// What a script has learnt of the subscribers on other nodes. It holds its keys while it waits for
 /// members, so it asks seldom. In Redis no client subscribes during a script either.
 #[derive(Debug, Default)]
-struct KnownAudiences {
+pub(super) struct KnownAudiences {
     /// Receivers by channel. Those of `patterns` are not among them.
     channels: HashMap<Bytes, u64>,
     patterns: Vec<(Bytes, u64)>,
@@ -46,8 +39,14 @@ struct KnownAudiences {
 #[derive(Clone, Debug, Default)]
 pub struct SharedAudiences(Arc<Mutex<KnownAudiences>>);
 
+impl SharedAudiences {
+    pub(super) fn lock(&self) -> MutexGuard<'_, KnownAudiences> {
+        self.0.lock()
+    }
+}
+
 impl KnownAudiences {
-    fn of(&self, channel: &Bytes) -> Option<u64> {
+    pub(super) fn of(&self, channel: &Bytes) -> Option<u64> {
         let named = self.channels.get(channel).copied();
         let named = named.or(self.has_all.then_some(0))?;
         let is_shard = channel.starts_with(SHARD_MARK);
@@ -58,20 +57,20 @@ impl KnownAudiences {
 
     /// The question for all subscriptions, if it is due. The one for the channel goes with it, since
     /// a member may have too many.
-    fn further_question(&mut self) -> Option<MemberQuestion> {
+    pub(super) fn further_question(&mut self) -> Option<MemberQuestion> {
         let is_due = self.waited >= WAITED_MAX && !self.has_asked_for_all;
         self.has_asked_for_all |= is_due;
         is_due.then_some(MemberQuestion::Subscriptions)
     }
 
-    fn learn_one(&mut self, channel: Bytes, count: u64, waited: Duration) {
+    pub(super) fn learn_one(&mut self, channel: Bytes, count: u64, waited: Duration) {
         self.waited = self.waited.saturating_add(waited);
         if self.channels.len() < REMEMBERED_MAX && channel.len() <= REMEMBERED_NAME_BYTES_MAX {
             self.channels.insert(channel, count);
         }
     }
 
-    fn learn_all(&mut self, answers: Vec<MemberAnswer>) {
+    pub(super) fn learn_all(&mut self, answers: Vec<MemberAnswer>) {
         self.channels.clear();
         self.has_all = true;
         let all = answers.into_iter().flat_map(|answer| match answer {
@@ -104,7 +103,7 @@ pub struct PendingAudience {
 impl PendingAudience {
     /// The session's `last` question if it is under way for this channel, or a new one. None if there
     /// is no member to ask.
-    fn ask(node: &Handle, last: &mut Weak<Self>, channel: &Bytes) -> Option<Arc<Self>> {
+    pub(super) fn ask(node: &Handle, last: &mut Weak<Self>, channel: &Bytes) -> Option<Arc<Self>> {
         let is_same = |last: &Arc<Self>| last.channel == channel && !last.count.initialized();
         if let Some(same) = last.upgrade().filter(is_same) {
             return Some(same);
@@ -119,7 +118,7 @@ impl PendingAudience {
         Some(pending)
     }
 
-    async fn count(&self) -> u64 {
+    pub(super) async fn count(&self) -> u64 {
         let first = || async {
             let survey = self.survey.lock().take();
             match survey {
@@ -132,76 +131,8 @@ impl PendingAudience {
 }
 
 /// The sum of the members' counts. The message is out, so the command has not failed, whatever a member answers.
-fn receivers(result: &SurveyResult) -> u64 {
+pub(super) fn receivers(result: &SurveyResult) -> u64 {
     MemberAnswer::sum(&answers_of(result).unwrap_or_default())
-}
-
-/// The question follows a message of this length. The reply would otherwise come while the message
-/// is still on its way, and the next one could overtake it through another node.
-const LONG_BYTES: usize = 16 * 1024;
-
-/// Publishes a message, and counts its receivers. Later commands do not wait for the count.
-pub fn publish(context: &mut Context<'_>, channel: Bytes, payload: &Bytes) -> Outcome {
-    let asks =
-        !context.shared.settings.answers_per_node() && context.session.replies == ReplyMode::On;
-    if context.node.is_in_turn() {
-        return publish_in_turn(context, channel, payload, asks);
-    }
-    let (node, last) = (context.node, &mut context.session.pending_audience);
-    let ask = |last| asks.then(|| PendingAudience::ask(node, last, &channel));
-    let (pending, here) = if payload.len() < LONG_BYTES {
-        (ask(last), node.publish(&channel, payload))
-    } else {
-        let here = node.publish(&channel, payload);
-        *last = Weak::new();
-        (ask(last), here)
-    };
-    match pending.flatten() {
-        None => reply(here, 0).into(),
-        Some(pending) => Outcome::later(Wait::Replies, async move {
-            Ok(reply(here, pending.count().await))
-        }),
-    }
-}
-
-/// The same in a script, whose messages are delivered only when it has taken effect.
-fn publish_in_turn(
-    context: &mut Context<'_>,
-    channel: Bytes,
-    payload: &Bytes,
-    asks: bool,
-) -> Outcome {
-    let node = context.node;
-    node.publish(&channel, payload);
-    let here = context.shared.subscribers.receivers(&channel);
-    let known = context.session.audiences.get_or_insert_default().clone();
-    let elsewhere = known.0.lock().of(&channel);
-    let survey = if asks && elsewhere.is_none() {
-        MemberQuestion::Receivers(channel.clone()).send(node)
-    } else {
-        None
-    };
-    let Some(survey) = survey else {
-        return reply(here, elsewhere.unwrap_or_default()).into();
-    };
-    let further = known.0.lock().further_question();
-    let further = further.and_then(|question| question.send(node));
-    Outcome::later(Wait::Replies, async move {
-        let result = survey.result().await;
-        let elsewhere = receivers(&result);
-        known.0.lock().learn_one(channel, elsewhere, result.waited);
-        if let Some(further) = further {
-            let result = further.result().await;
-            if let (0, Ok(answers)) = (result.late, answers_of(&result)) {
-                known.0.lock().learn_all(answers);
-            }
-        }
-        Ok(reply(here, elsewhere))
-    })
-}
-
-fn reply(here: usize, elsewhere: u64) -> Value {
-    Value::number(elsewhere.saturating_add(here as u64))
 }
 
 #[cfg(test)]

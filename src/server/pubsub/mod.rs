@@ -1,10 +1,11 @@
 //! What clients receive without a request: published messages, keyspace events, and invalidations
 //! of keys that they cache.
 
-pub mod audience;
+pub(crate) mod audience;
 
 pub mod keyspace_events;
 pub mod mailbox;
+pub mod publishing;
 pub mod relay;
 pub mod subscribers;
 pub(super) mod subscriptions;

@@ -32,7 +32,7 @@ impl PersistedState {
 
     /// Refuses an unknown format. Otherwise the state of a later release would count as missing,
     /// and be replaced.
-    pub(crate) fn check_format(bytes: &[u8]) -> Result<(), EngineError> {
+    fn check_format(bytes: &[u8]) -> Result<(), EngineError> {
         let format = bytes.first().map(|format| u64::from(*format));
         let checked = format.map_or(Ok(()), |format| ROSTER.check(format));
         checked.map_err(EngineError::Record)

@@ -136,28 +136,15 @@ pub fn put_stream_elements(
             ..GroupRecord::default()
         };
         put(&names::group(&key), &record.encoded()?);
-        for (
-            at,
-            RdbPending {
-                consumer,
-                delivered_ms,
-                deliveries,
-            },
-        ) in group.pending
-        {
-            group
-                .consumers
-                .entry(consumer.clone())
-                .or_insert((delivered_ms, None));
-            let name = named(at, consumer);
-            put(
-                &name.pending(&key),
-                &PendingRecord {
-                    delivered_ms,
-                    deliveries,
-                }
-                .encoded()?,
-            );
+        for (at, pending) in group.pending {
+            let record = PendingRecord {
+                delivered_ms: pending.delivered_ms,
+                deliveries: pending.deliveries,
+            };
+            let consumer = group.consumers.entry(pending.consumer.clone());
+            consumer.or_insert((record.delivered_ms, None));
+            let name = named(at, pending.consumer);
+            put(&name.pending(&key), &record.encoded()?);
             put(&name.held(&key), &[]);
         }
         for (name, (seen_ms, active_ms)) in group.consumers {

@@ -132,7 +132,7 @@ impl Partition {
 
     /// Zero when there is nothing to tell about dead actors, or when not all replicas are
     /// reachable, so that telling it is of no use.
-    pub(super) fn closing_hash(&self) -> u64 {
+    fn closing_hash(&self) -> u64 {
         if !self.closings.is_complete() {
             return 0;
         }
