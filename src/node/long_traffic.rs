@@ -22,7 +22,7 @@ pub struct LongTraffic {
 
 impl LongTraffic {
     /// Adds messages of so many bytes. `commit` is the time that a long commit may take, which all
-    /// replicas make at about the same time. Returns the [extra time](crate::Node::allow_extra_time),
+    /// replicas make at about the same time. Returns the [extra time](crate::Copies::allow_extra_time),
     /// unless it was none and still is.
     pub fn add(&mut self, now: Instant, bytes: usize, commit: Duration) -> Option<Duration> {
         let left = self.carried_at.map(|at| at.since(now));

@@ -53,7 +53,7 @@ impl Cluster {
     }
 
     /// As [`change_replicas`](Self::change_replicas), for an operator who accepts
-    /// [what fails](SHARDING_COSTS). The cluster never keeps full copies by itself again.
+    /// what fails. The cluster never keeps full copies by itself again.
     ///
     /// # Errors
     /// See [`ReplicasError`].

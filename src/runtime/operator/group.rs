@@ -223,7 +223,7 @@ impl Operator {
         }
     }
 
-    /// See [`Node::set_split_rule`](netdb_node::Node::set_split_rule).
+    /// See [`Cluster::set_split_rule`](netdb_node::Cluster::set_split_rule).
     ///
     /// # Errors
     /// This node is no member yet, or the roster is full.

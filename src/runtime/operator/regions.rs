@@ -91,7 +91,7 @@ impl Operator {
         }
     }
 
-    /// See [`Node::set_regions`](netdb_node::Node::set_regions).
+    /// See [`Cluster::set_regions`](netdb_node::Cluster::set_regions).
     ///
     /// # Errors
     /// See [`RegionError`].

@@ -78,7 +78,7 @@ impl Operator {
             .act(|now, effects| self.node.cluster().change_replicas(now, count, effects))
     }
 
-    /// See [`Node::keep_full_copies`](netdb_node::Node::keep_full_copies).
+    /// See [`Cluster::keep_full_copies`](netdb_node::Cluster::keep_full_copies).
     pub fn keep_full_copies(&self) {
         self.plane
             .act(|now, effects| self.node.cluster().keep_full_copies(now, effects));
@@ -96,7 +96,7 @@ impl Operator {
         (is_large && view.placement.copy_rule().keeps_full_copies()).then_some(ROOM_ADVICE)
     }
 
-    /// See [`Node::accept_sharding`](netdb_node::Node::accept_sharding).
+    /// See [`Cluster::accept_sharding`](netdb_node::Cluster::accept_sharding).
     ///
     /// # Errors
     /// See [`ReplicasError`].
