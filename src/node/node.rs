@@ -228,18 +228,6 @@ impl Node {
         self
     }
 
-    /// Sets how long members that this process has not met yet are awaited: see `Params::detection_time`.
-    pub fn awaiting_members(self, silence_max: Duration) -> Self {
-        self.cluster.await_members(silence_max);
-        self
-    }
-
-    /// Names the machine's present boot: see [`Decisions::set_boot`].
-    pub fn in_boot(self, boot: u64) -> Self {
-        self.decisions.set_boot(boot);
-        self
-    }
-
     /// The copies of partitions.
     pub fn copies(&self) -> &Copies {
         &self.copies

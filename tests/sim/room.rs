@@ -68,7 +68,11 @@ impl Table {
         nodes
             .iter_mut()
             .for_each(|node| node.remember(&ids, &profile));
-        let open = |node: &Host| Some(node.open(at(Duration::ZERO), &profile, rng).in_boot(0));
+        let open = |node: &Host| {
+            let data = node.open(at(Duration::ZERO), &profile, rng);
+            data.decisions().set_boot(0);
+            Some(data)
+        };
         let mut table = Self {
             data: nodes.iter().map(open).collect(),
             nodes,

@@ -13,7 +13,7 @@ use super::Cluster;
 
 impl Cluster {
     /// Sets how long members that this process has not met yet are awaited.
-    pub(crate) fn await_members(&self, silence_max: Duration) {
+    pub fn await_members(&self, silence_max: Duration) {
         self.unmet.await_for(silence_max);
         self.copies.begin_with(self.compute_view());
     }

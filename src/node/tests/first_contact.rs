@@ -31,7 +31,7 @@ type Effects = Vec<Effect>;
 fn started() -> Node {
     let engine = remembering(Memory::new(), &[ME, OTHERS[0], OTHERS[1]]);
     let node = Node::open(&params(ME), &engine, SmallRng::seed_from_u64(1), at(0)).unwrap();
-    let node = node.awaiting_members(SILENCE_MAX);
+    node.cluster().await_members(SILENCE_MAX);
     node.handle_timeout(at(0), &mut Vec::new());
     node
 }

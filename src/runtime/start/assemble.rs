@@ -79,7 +79,8 @@ pub(super) fn assemble(
         bump: 0,
         addr: profile.cluster_addr,
     };
-    let node = Arc::new(node.awaiting_members(network.detection_time()));
+    node.cluster().await_members(network.detection_time());
+    let node = Arc::new(node);
     let fingerprint = profile.fingerprint.clone();
     let swim = Membership::new(me, fingerprint, network, rand::make_rng(), clock.now());
     let (profile, (ask, commands)) = (Arc::new(profile), mpsc::channel(COMMANDS_MAX));

@@ -69,7 +69,7 @@ pub(super) fn open_store(
         .allow_values(value_bytes_within(config.argument_max));
     let stored = directory.as_deref().map(engine_directory);
     if let Some(boot) = stored.as_deref().and_then(boot_of) {
-        data = data.in_boot(boot);
+        data.decisions().set_boot(boot);
     }
     let quarantine = stored.as_deref().and_then(quarantine_of);
     if quarantine.is_some() {

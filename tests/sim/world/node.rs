@@ -194,7 +194,8 @@ impl Host {
         if time.is_some() {
             data.copies().remove_expired_since(u64::MAX);
         }
-        let data = data.awaiting_members(wait_max).in_boot(self.boot);
+        data.cluster().await_members(wait_max);
+        data.decisions().set_boot(self.boot);
         self.process = Some(Process {
             membership,
             data,
