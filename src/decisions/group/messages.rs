@@ -72,6 +72,13 @@ impl RaftGroup {
             return;
         };
         let (members, reachable) = (&context.view().members, context.presence().reachable());
+        // A late message may name a primary that has left, and no link will tell of its loss again.
+        let has_left =
+            |id| id != context.me() && !members.contains(&id) && !reachable.contains(&id);
+        if seat.raft.leader().is_some_and(has_left) {
+            seat.raft.lose_leader();
+            seat.held.clear();
+        }
         let with_reach = |id: &NodeId| (*id, reachable.contains(id));
         let peers: BTreeMap<NodeId, bool> = if context.scope().is_whole() {
             if members
