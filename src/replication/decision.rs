@@ -27,7 +27,7 @@ pub enum PrimaryMessage {
     /// Writes that the primary had when it handed out an item: reads through the receiver must
     /// include them from now on.
     Preceding(Vec<(PartitionId, DotSet)>),
-    /// OpenProposals whether the receiver is still handing over the items in these rows.
+    /// Asks whether the receiver is still handing over the items in these rows.
     Overdue(Ticket, Vec<Bytes>),
     /// The answer to [`Overdue`](Self::Overdue) if it is not.
     Abandoned(Ticket, Vec<Bytes>),

@@ -178,7 +178,7 @@ pub enum ProposalResult {
     RunAlone,
 }
 
-/// OpenProposals the primary whether it works on the requests of a round.
+/// Asks the primary whether it works on the requests of a round.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Reminder {
     /// The round.

@@ -49,7 +49,7 @@ pub enum PeerMessage {
         /// The actor that sent the push. Other incarnations ignore this answer (as R17 for deltas).
         to: ActorId,
     },
-    /// OpenProposals for the state of one key (PROTOCOL 3.7).
+    /// Asks for the state of one key (PROTOCOL 3.7).
     Read {
         /// The key's partition.
         partition: PartitionId,
@@ -71,7 +71,7 @@ pub enum PeerMessage {
         /// The answerer's state of the key.
         object: Object,
     },
-    /// The hash of the sender's roster and of all partitions that both nodes replicate. OpenProposals
+    /// The hash of the sender's roster and of all partitions that both nodes replicate. Asks
     /// whether the receiver has the same hash.
     Root(#[serde(with = "fixed")] u64),
     /// The hashes are equal: the answer to [`PeerMessage::Root`] when nothing differs.
@@ -117,7 +117,7 @@ pub enum PeerMessage {
         /// The reply; none if the answerer does not serve the partition.
         reply: Option<Box<Reply>>,
     },
-    /// The asker does not own this partition, or is about to give it up. OpenProposals whether the receiver
+    /// The asker does not own this partition, or is about to give it up. Asks whether the receiver
     /// has all of this copy on disk (PROTOCOL 3.11).
     HandoffQuery {
         /// The partition.
@@ -140,7 +140,7 @@ pub enum PeerMessage {
         /// The query's `asker`. Answers to an earlier incarnation are ignored.
         to: ActorId,
     },
-    /// The clock of the asker's copy. OpenProposals for the writes that it lacks (PROTOCOL 3.4).
+    /// The clock of the asker's copy. Asks for the writes that it lacks (PROTOCOL 3.4).
     Digest {
         /// The asker's clock.
         digest: Digest,
@@ -174,11 +174,11 @@ pub enum PeerMessage {
         /// The actor of the digest's sender.
         asker: ActorId,
     },
-    /// OpenProposals for a full sync of the partition (PROTOCOL 3.6).
+    /// Asks for a full sync of the partition (PROTOCOL 3.6).
     FullRequest(FullRequest),
     /// A chunk of a full sync. The receiver stages it; it is not yet in effect.
     FullRows(FullRows),
-    /// The last chunk is staged. OpenProposals for the next one.
+    /// The last chunk is staged. Asks for the next one.
     FullNext(FullNext),
     /// The sender no longer has the session of the requested chunk. The receiver must begin again.
     FullGone {

@@ -67,7 +67,7 @@ impl Gathering {
         }
     }
 
-    /// OpenProposals for clocks and fetches writes. Those of decisions come by the log, once it is applied.
+    /// Asks for clocks and fetches writes. Those of decisions come by the log, once it is applied.
     pub(crate) fn go_on(
         &mut self,
         context: &mut StepContext<'_>,

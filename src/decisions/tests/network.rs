@@ -149,7 +149,7 @@ impl Network {
         self.members[&id].store.value(&KEY, self.now)
     }
 
-    /// OpenProposals a member, and returns the number of the request.
+    /// Asks a member, and returns the number of the request.
     pub(super) fn ask(&mut self, id: NodeId, request: Request) -> usize {
         self.ask_at(id, request, ConsistencyLevel::Quorum)
     }

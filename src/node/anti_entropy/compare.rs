@@ -98,7 +98,7 @@ impl AntiEntropy {
         self.note_even(peer, shared.iter().map(|one| one.partition));
     }
 
-    /// OpenProposals a peer whether anything differs.
+    /// Asks a peer whether anything differs.
     pub(crate) fn compare_with(&self, call: &mut Call<'_>, peer: NodeId) {
         call.send(peer, PeerMessage::Root(self.root(peer).0));
     }

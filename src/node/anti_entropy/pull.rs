@@ -206,7 +206,7 @@ impl AntiEntropy {
         });
     }
 
-    /// OpenProposals for the next piece of a running pull.
+    /// Asks for the next piece of a running pull.
     pub(crate) fn ask_on(&self, call: &mut Call<'_>, to: NodeId, partition: PartitionId) {
         if self.copies.gate().is_closed() {
             return;

@@ -97,7 +97,7 @@ impl Watermarks {
         (0..regions.names().len()).map(of_region).collect()
     }
 
-    /// OpenProposals the far members whose last watermark this node has reached, under new ids. Returns the partitions
+    /// Asks the far members whose last watermark this node has reached, under new ids. Returns the partitions
     /// whose writes are late.
     pub(crate) fn ask(
         &self,

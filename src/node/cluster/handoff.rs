@@ -28,7 +28,7 @@ impl Cluster {
         successors.or_else(|| (!group.should_hold).then(|| group.replicas.clone()))
     }
 
-    /// OpenProposals the successors about copies that are to be given up.
+    /// Asks the successors about copies that are to be given up.
     pub(crate) fn ask_successors(&self, call: &mut Call<'_>) {
         let view = self.copies.view();
         let first = self.handoff_queries.lock().cursor();

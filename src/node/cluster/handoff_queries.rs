@@ -86,7 +86,7 @@ impl HandoffQueries {
             .is_some_and(|asked| asked.confirmed.contains(&successor))
     }
 
-    /// OpenProposals about a copy, if it is time. Returns the question's id and the silent successors.
+    /// Asks about a copy, if it is time. Returns the question's id and the silent successors.
     pub(crate) fn ask(
         &mut self,
         now: Instant,

@@ -175,7 +175,7 @@ impl Coordinator {
         }
     }
 
-    /// OpenProposals the copies again whose pause is over.
+    /// Asks the copies again whose pause is over.
     pub(crate) fn tend_waits(&self, call: &mut Call<'_>) {
         let now = call.now().mono;
         for mut wait in self.paused.take(usize::MAX, |wait| wait.due() <= now) {

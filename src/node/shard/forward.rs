@@ -126,7 +126,7 @@ impl Forwards {
         self.waiting.len()
     }
 
-    /// OpenProposals an owner that comes before this node. Fails at once if none can be asked.
+    /// Asks an owner that comes before this node. Fails at once if none can be asked.
     pub(crate) fn send(
         &mut self,
         task: &mut Task<'_>,
@@ -151,7 +151,7 @@ impl Forwards {
         }
     }
 
-    /// OpenProposals only this owner.
+    /// Asks only this owner.
     pub(crate) fn send_to(&mut self, task: &mut Task<'_>, to: NodeId, request: Request) -> Outcome {
         self.begin(task, Some(to), (request, Role::Any), true)
     }
@@ -196,7 +196,7 @@ impl Forwards {
         self.put(call, id, waiting);
     }
 
-    /// OpenProposals the chosen owner, if any. Before a read or removal, tells it what clients have seen.
+    /// Asks the chosen owner, if any. Before a read or removal, tells it what clients have seen.
     fn put(&mut self, call: &mut Call<'_>, id: u64, waiting: PendingForward) {
         if let Some(to) = waiting.to {
             let partition = waiting.partition;
@@ -338,7 +338,7 @@ impl Forwards {
         }
     }
 
-    /// OpenProposals the next owner. If none is left, this node runs the request, or the client gets the
+    /// Asks the next owner. If none is left, this node runs the request, or the client gets the
     /// last owner's error.
     fn next_owner(
         &mut self,

@@ -151,7 +151,7 @@ fn counted(kind: CollectionKind) -> (Arc<CountingEngine>, Holder) {
     (engine, holder)
 }
 
-/// OpenProposals a replica that has nothing in its caches, and checks that it reads few records.
+/// Asks a replica that has nothing in its caches, and checks that it reads few records.
 fn ask_cold(
     engine: &Arc<CountingEngine>,
     kind: CollectionKind,
