@@ -73,7 +73,7 @@ pub struct Jobs {
 }
 
 impl Jobs {
-    /// A side has founded a group. Its view may still await the members that it has not met.
+    /// A node without a majority has founded a group, although it still awaits absent members.
     pub fn note_split(&mut self) {
         self.was_split = true;
     }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use netdb_core::machine::Now;
 use netdb_core::placement::PartitionId;
-use netdb_node::replication::{GroupMessage, PeerMessage, WithinGroup};
+use netdb_node::replication::{ConsistencyLevel, GroupMessage, PeerMessage, WithinGroup};
 use netdb_node::{
     Effect, FoundingReason, GroupNote, HandoverReason, LossReason, Node, VoterChange,
 };
@@ -137,13 +137,23 @@ impl World {
     }
 
     /// Records the rare events among the changes of a group, which is that of a partition or not.
-    pub fn see_group_noted(&mut self, partition: Option<PartitionId>, note: GroupNote) {
+    pub fn see_group_noted(
+        &mut self,
+        node: usize,
+        partition: Option<PartitionId>,
+        note: GroupNote,
+    ) {
         if let GroupNote::Founded {
             reason: FoundingReason::Side,
             ..
         } = note
+            && let Some(process) = &self.nodes[node].process
         {
-            self.jobs.note_split();
+            let view = process.data.view();
+            let owners = view.group(partition.unwrap_or(PartitionId(0)));
+            if owners.within_reach() < owners.needed(ConsistencyLevel::StrictQuorum) {
+                self.jobs.note_split();
+            }
         }
         let unites = partition.is_none() && self.met.contains(DIVIDED);
         self.met.insert(match note {

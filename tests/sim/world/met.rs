@@ -62,8 +62,8 @@ impl World {
             } => {
                 self.met.insert("piece out of order");
             }
-            Note::Group(note) => self.see_group_noted(None, note),
-            Note::GroupOf(partition, note) => self.see_group_noted(Some(partition), note),
+            Note::Group(note) => self.see_group_noted(node, None, note),
+            Note::GroupOf(partition, note) => self.see_group_noted(node, Some(partition), note),
             // `members` handles these.
             Note::Phase(_)
             | Note::Merged
