@@ -3,7 +3,8 @@
 //! Its requests take the same way to the primary as those of any group, and wait in the same queue.
 //! But its only voter is a majority, so a decision is committed as soon as it is made. The writes
 //! therefore go straight to the copies, as the node's own, and the log stays empty and in memory.
-//! A request that no turn is in the way of does not even come here: it runs under the shard lock.
+//! While no script or transaction runs, a request does not even come here: it runs under the shard
+//! lock.
 //!
 //! No other node ever hears of this group. It ends when a second member appears, and so it cannot
 //! displace the group of a cluster that this node finds later.
