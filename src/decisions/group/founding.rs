@@ -54,7 +54,7 @@ impl RaftGroup {
         if self.latest != Some((seat.id, GroupFate::Running)) {
             let since = *seat.superseded.get_or_insert(context.awake());
             let is_settled = seat.lead.is_some()
-                || !self.asks.is_any_exposed()
+                || !self.proposals.is_any_exposed()
                 || context.has_passed(RETURN_WAIT, since);
             let is_over = seat.has_ended || is_vacant && seat.raft.next_to_apply().is_none();
             if is_over && is_settled || context.has_passed(END_WAIT, since) {
@@ -310,7 +310,7 @@ impl RaftGroup {
             context.set_alone(false);
         }
         self.hear_own_results(context);
-        let strays = self.asks.leave(context, has_applied);
+        let strays = self.proposals.leave(context, has_applied);
         context.pass_on(strays);
         self.journal.begin_another_log();
         self.withheld.clear();
@@ -333,7 +333,7 @@ impl RaftGroup {
         let has_ended = self
             .latest
             .is_some_and(|(_, fate)| fate == GroupFate::Ended);
-        has_ended && self.seat.is_none() && self.asks.len() == 0
+        has_ended && self.seat.is_none() && self.proposals.len() == 0
     }
 
     /// Forgets the groups that a partition has had. Its next one has the name of the `parent`, so that

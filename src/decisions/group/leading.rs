@@ -114,7 +114,8 @@ impl RaftGroup {
             return false;
         };
         let was_open = lead.has_open_entry();
-        let takes_effect = lead.end_turn(context, &mut seat.raft, &mut self.asks, draft, answer);
+        let takes_effect =
+            lead.end_turn(context, &mut seat.raft, &mut self.proposals, draft, answer);
         if context.is_alone() {
             self.go_on_alone(context);
         } else if takes_effect && was_open && lead.has_queued() {

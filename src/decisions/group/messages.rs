@@ -161,7 +161,7 @@ impl RaftGroup {
                 let me = context.me();
                 results
                     .into_iter()
-                    .for_each(|result| self.asks.rule(context, me, result));
+                    .for_each(|result| self.proposals.rule(context, me, result));
             }
         }
     }
@@ -270,12 +270,12 @@ impl RaftGroup {
                 seat.raft.beat(|id| id == from && !has_all);
             }
             (WithinGroup::Reminded(reminder, has_all, works), _) => {
-                self.asks
+                self.proposals
                     .reminded(context.awake(), reminder, has_all, works);
             }
             (WithinGroup::Results(results), _) => {
                 for result in results {
-                    self.asks.rule(context, from, result);
+                    self.proposals.rule(context, from, result);
                 }
             }
             (WithinGroup::Clocks(..), _) => {}

@@ -70,7 +70,7 @@ pub(crate) struct RaftGroup {
     split_state: Option<SplitState>,
     /// When an operator has given up the voters that cannot be reached.
     given_up: Option<Instant>,
-    asks: OpenProposals,
+    proposals: OpenProposals,
     /// What reachable members have said of themselves, and when.
     standings: BTreeMap<NodeId, (SelfReport, Instant)>,
     /// What this node has told them and when, and when it last asked.
@@ -216,7 +216,7 @@ impl RaftGroup {
             unseated: Instant::ZERO,
             split_state: None,
             given_up: None,
-            asks: OpenProposals::new(random, generation),
+            proposals: OpenProposals::new(random, generation),
             standings: BTreeMap::new(),
             told: None,
             questioned: Instant::ZERO,
@@ -250,7 +250,7 @@ impl RaftGroup {
         if let Some(incarnation) = new_incarnation {
             raft.forget_all(incarnation);
         }
-        self.asks.begin_after(raft.applied());
+        self.proposals.begin_after(raft.applied());
         self.seat = Some(GroupSeat::new(id, scope, raft));
         Ok(())
     }
@@ -292,7 +292,7 @@ impl RaftGroup {
 
     /// Whether a request of this node's clients waits for its answer.
     pub(crate) fn has_open_requests(&self) -> bool {
-        self.asks.len() > 0
+        self.proposals.len() > 0
     }
 
     /// The longest round trip to a voter or the primary.
@@ -335,12 +335,12 @@ impl RaftGroup {
 
     /// Takes a request of a client of this node.
     pub(crate) fn propose(&mut self, context: &mut StepContext<'_>, proposal: Proposal) {
-        self.asks.add(context, proposal);
+        self.proposals.add(context, proposal);
     }
 
     /// Leaves the requests of this node's clients to other groups.
     pub(crate) fn pass_requests_on(&mut self, context: &mut StepContext<'_>) {
-        let strays = self.asks.leave(context, false);
+        let strays = self.proposals.leave(context, false);
         context.pass_on(strays);
     }
 

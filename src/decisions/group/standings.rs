@@ -138,8 +138,8 @@ impl RaftGroup {
             None => self.lacks_group(context),
         };
         let vacancy = vacancy.flatten().unwrap_or_default();
-        let is_concerned = self.asks.len() > 0 || standing.fitness > Fitness::Unable;
-        let is_urgent = self.asks.len() > 0
+        let is_concerned = self.proposals.len() > 0 || standing.fitness > Fitness::Unable;
+        let is_urgent = self.proposals.len() > 0
             || self.is_given_up(context)
             || is_concerned && vacancy < DECISION_WAIT;
         let pause = match context.scope() {

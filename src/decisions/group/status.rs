@@ -48,7 +48,7 @@ impl RaftGroup {
                     && !seat.raft.log().voters().agree(|id, _| runs(id))
             }
         };
-        Some(!is_needed && self.asks.len() == 0)
+        Some(!is_needed && self.proposals.len() == 0)
     }
 
     pub(crate) fn status(&self, view: &View, inbox: &Inbox) -> Option<GroupStatus> {
@@ -84,7 +84,7 @@ impl RaftGroup {
             log_bytes: self.log_bytes(),
             needs_majority: seat.needs_majority(view),
             members: ids.into_iter().map(member).collect(),
-            waiting: self.asks.len(),
+            waiting: self.proposals.len(),
             is_catching_up: !seat.is_outsider() && inbox.tears(seat.scope).last().is_some(),
             primary_changes: self.primary_changes,
         })

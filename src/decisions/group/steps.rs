@@ -71,7 +71,7 @@ impl RaftGroup {
             }
             seat.held.pass_on(context, &mut seat.raft);
             if let Some(node) = seat.raft.leader().filter(|id| *id != context.me())
-                && let Some((since, bytes)) = self.asks.unanswered()
+                && let Some((since, bytes)) = self.proposals.unanswered()
                 && (seat.election_timer).is_silent(
                     context,
                     node,
@@ -141,7 +141,7 @@ impl RaftGroup {
     /// Sends this node's requests, and fails those that have waited for too long.
     pub(crate) fn ask(&mut self, context: &mut StepContext<'_>) {
         let Some(seat) = &self.seat else {
-            return self.asks.expire(context, Duration::ZERO);
+            return self.proposals.expire(context, Duration::ZERO);
         };
         let is_there = |id: &NodeId| *id == context.me() || context.view().reachable.contains(id);
         let is_ending = context.facts().is_uniting && !context.scope().is_whole();
@@ -149,7 +149,7 @@ impl RaftGroup {
         let Some(primary) = seat.raft.leader().filter(|id| goes_on && is_there(id)) else {
             // Requests that have waited long for a busy primary get the time of a failover too.
             if (seat.election_timer.vacancy(context)).is_none_or(|time| time >= DECISION_WAIT / 2) {
-                self.asks.expire(context, Duration::ZERO);
+                self.proposals.expire(context, Duration::ZERO);
             }
             return;
         };
@@ -163,12 +163,12 @@ impl RaftGroup {
             committed: seat.committed.max(seat.raft.commit()),
             is_behind: cannot_store || seat.held.has_snapshot() || seat.is_outsider(),
         };
-        let bytes = self.asks.unanswered().map_or(0, |(_, bytes)| bytes);
+        let bytes = self.proposals.unanswered().map_or(0, |(_, bytes)| bytes);
         let bytes = bytes + cost_of_pending(&seat.raft);
-        self.asks
+        self.proposals
             .expire(context, seat.election_timer.patience(bytes));
-        self.asks.send(context, to);
-        self.asks.remind(context, to);
+        self.proposals.send(context, to);
+        self.proposals.remind(context, to);
         self.hear_itself(context);
     }
 
@@ -195,7 +195,7 @@ impl RaftGroup {
         let (me, view) = (context.me(), context.view());
         let votes = self.seat.as_ref().is_some_and(GroupSeat::is_needed);
         let author = |one: &LoggedDecision| {
-            (one.ticket.node == me).then(|| self.asks.author(one.ticket.number))?
+            (one.ticket.node == me).then(|| self.proposals.author(one.ticket.number))?
         };
         for run in batch
             .decisions
@@ -237,7 +237,7 @@ impl RaftGroup {
             for push in &decision.pushes {
                 context.replica().announce_writes_of(push.partition);
             }
-            self.asks.decided(context, decision);
+            self.proposals.decided(context, decision);
         }
         true
     }
@@ -274,9 +274,9 @@ impl RaftGroup {
                 lead.advance(context, seat.raft.commit(), batch.as_deref());
             }
             let is_forced = batch.as_ref().is_some_and(|batch| batch.is_forced);
-            self.asks.applied(context.awake(), index);
+            self.proposals.applied(context.awake(), index);
             if batch.is_some_and(|batch| !self.apply_batch(context, &batch)) {
-                self.asks.miss_entry();
+                self.proposals.miss_entry();
                 return self.lose_engine(context);
             }
             if let Some(seat) = &mut self.seat {
@@ -351,7 +351,11 @@ impl RaftGroup {
 
     fn pause(&self, context: &StepContext<'_>) -> Duration {
         let Some(seat) = &self.seat else {
-            return if self.asks.len() > 0 { TICK } else { IDLE_TICK };
+            return if self.proposals.len() > 0 {
+                TICK
+            } else {
+                IDLE_TICK
+            };
         };
         let (lead, awaits) = (seat.lead.as_ref(), self.awaits_writes());
         let is_busy = lead.is_some_and(|lead| {
@@ -368,7 +372,12 @@ impl RaftGroup {
             .is_some_and(|time| time < DECISION_WAIT && !seat.is_outsider());
         if lead.is_some_and(|lead| lead.has_open_entry()) {
             ENTRY_TIME
-        } else if awaits || is_busy || is_vacant || self.asks.len() > 0 || !self.early.is_empty() {
+        } else if awaits
+            || is_busy
+            || is_vacant
+            || self.proposals.len() > 0
+            || !self.early.is_empty()
+        {
             TICK * context.slowness()
         } else if seat.raft.leader().is_none() || lead.is_some() && seat.duties.awaits_followers {
             IDLE_TICK / 2

@@ -56,7 +56,7 @@ impl Leadership {
         &mut self,
         context: &mut StepContext<'_>,
         raft: &mut Raft<EntryPayload>,
-        asks: &mut OpenProposals,
+        proposals: &mut OpenProposals,
         mut draft: Draft,
         answer: Result<Bytes, RequestError>,
     ) -> bool {
@@ -69,7 +69,7 @@ impl Leadership {
         };
         let ended = draft.judge(answer).and_then(|answer| {
             if context.is_alone() {
-                let _authorship = Authorship::of(asks.author(number));
+                let _authorship = Authorship::of(proposals.author(number));
                 return Ok(draft
                     .commit(replica, context.call(), answer)?
                     .map(EndedTurn::Committed));
@@ -88,7 +88,7 @@ impl Leadership {
                 self.record(context, raft, queued, executed, Vec::new())
             }
             Ok(Some(EndedTurn::Committed(reply))) => {
-                if let Some(proposal) = asks.withdraw(number) {
+                if let Some(proposal) = proposals.withdraw(number) {
                     replica.reply_alone(context.call(), proposal, draft.written_bytes(), reply);
                 }
             }
