@@ -65,20 +65,22 @@ impl RaftGroup {
         }
     }
 
-    /// Has the log go to all members; that of a partition to its replicas, and to those that have it
-    /// still, until they have learned that they no longer vote.
-    pub(crate) fn review_peers(&mut self, context: &StepContext<'_>) {
+    /// Gives up a primary that is out of reach, and chooses who gets the log: all members. The log of
+    /// a partition goes to its replicas, and to former ones until they know that they no longer vote.
+    pub(crate) fn review_peers(&mut self, context: &mut StepContext<'_>) {
         let Some(seat) = self.seat.as_mut().filter(|seat| !seat.is_alone) else {
             return;
         };
-        let (members, reachable) = (&context.view().members, context.presence().reachable());
-        // A late message may name a primary that has left, and no link will tell of its loss again.
-        let has_left =
-            |id| id != context.me() && !members.contains(&id) && !reachable.contains(&id);
-        if seat.raft.leader().is_some_and(has_left) {
+        // By the present state, not by its changes: a late message may name a primary that has left.
+        let is_gone =
+            |id: &NodeId| *id != context.me() && !context.presence().reachable().contains(id);
+        if let Some(node) = seat.raft.leader().filter(is_gone) {
+            let reason = LossReason::Unreachable;
+            context.note(GroupNote::PrimaryLost { node, reason });
             seat.raft.lose_leader();
             seat.held.clear();
         }
+        let (members, reachable) = (&context.view().members, context.presence().reachable());
         let with_reach = |id: &NodeId| (*id, reachable.contains(id));
         let peers: BTreeMap<NodeId, bool> = if context.scope().is_whole() {
             if members
@@ -140,16 +142,6 @@ impl RaftGroup {
                     seat.raft.lose_leader();
                 }
                 _ => {}
-            }
-            if let Some(node) = seat
-                .raft
-                .leader()
-                .filter(|id| peer_changes.gone.contains(id))
-            {
-                let reason = LossReason::Unreachable;
-                context.note(GroupNote::PrimaryLost { node, reason });
-                seat.raft.lose_leader();
-                seat.held.clear();
             }
         }
         self.greet(context, &peer_changes.came);
