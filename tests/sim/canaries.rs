@@ -394,6 +394,32 @@ fn groups_that_unite_after_a_blackout_keep_what_their_logs_have() {
     assert!(held.is_ok(), "{held:?}");
 }
 
+/// The log was on the slow disks and the applied rows were not, when a side founded a group.
+#[test]
+fn a_decision_on_slow_disks_outlasts_the_log_that_a_side_gives_up() {
+    let each_side = Profile {
+        split_rule: SplitRule::EachSide,
+        ..quiet()
+    };
+    let held = play("slow-log", each_side, |world| {
+        let ([primary, second, absent], disk) = (world.cast(), Disk::Kept);
+        world.crash(absent, disk);
+        world.step(Fault::SlowDisks { is_slow: true });
+        world.call(primary, Transfer, 0)?;
+        let deadline = world.now + Duration::from_secs(4);
+        while world.ledger.acknowledged() == 0 {
+            assert!(world.now < deadline, "the transfer has no answer");
+            world.pass(1)?;
+        }
+        world.crash(primary, disk);
+        world.crash(second, disk);
+        world.step(Fault::SlowDisks { is_slow: false });
+        world.step(Fault::Start { node: absent });
+        world.pass(2 * GIVEN_UP_MS)
+    });
+    assert!(held.is_ok(), "{held:?}");
+}
+
 /// Seeds once found an acknowledged count that only the founder had when its disk was wiped.
 #[test]
 fn a_founder_decides_only_when_it_has_admitted_a_majority() {

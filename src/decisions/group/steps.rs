@@ -273,7 +273,7 @@ impl RaftGroup {
             if let Some(lead) = &mut seat.lead {
                 lead.advance(context, seat.raft.commit(), batch.as_deref());
             }
-            let is_forced = batch.as_ref().is_some_and(|batch| batch.is_forced);
+            let is_forced = batch.as_ref().map(|batch| batch.is_forced);
             self.proposals.applied(context.awake(), index);
             if batch.is_some_and(|batch| !self.apply_batch(context, &batch)) {
                 self.proposals.miss_entry();
@@ -281,9 +281,11 @@ impl RaftGroup {
             }
             if let Some(seat) = &mut self.seat {
                 seat.raft.mark_applied();
-                // After a loss of power a side may found a group, for which all give up their logs.
-                let must_outlast_log =
-                    is_forced && self.journal.is_on_disk() && !seat.needs_majority(context.view());
+                // A side may found a group, for which all give up their logs. By then a loss of power
+                // may have taken the rows, and so may a kill while the disk is behind.
+                let must_outlast_log = !seat.needs_majority(context.view())
+                    && self.journal.is_on_disk()
+                    && is_forced.is_some_and(|is| is || context.storage().engine().is_behind());
                 if let Some(lead) = seat.lead.as_mut().filter(|_| must_outlast_log) {
                     lead.await_fsync(context, index);
                 }
