@@ -358,7 +358,7 @@ impl Draft {
             };
             if copies.iter().all(|copy| is_valid(copy)) {
                 let drafted = copies.iter_mut().filter_map(|copy| {
-                    copy.meet(&view.group(copy.id()).replicas, view.is_single());
+                    copy.meet(&view.group(copy.id()).receivers(), view.is_single());
                     let (own, _) = self.partitions.remove(&copy.id())?;
                     Some((&mut **copy, own))
                 });

@@ -56,7 +56,7 @@ impl Copies {
                 .ask_again(call, &mut shard.partitions, &view.reachable);
             for (id, partition) in &mut shard.partitions {
                 let group = view.group(*id);
-                partition.meet(&group.replicas, view.is_single());
+                partition.meet(&group.receivers(), view.is_single());
                 let duties = SweepDuties {
                     deletes: group.is_owner && on_duty,
                     reports: group.is_owner && group.rank == 0,

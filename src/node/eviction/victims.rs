@@ -27,7 +27,7 @@ pub(super) fn evict<'a>(
         .partitions
         .get_mut(&id)
         .ok_or(StoreError::Rebuilding(id))?;
-    copy.meet(&group.replicas, view.is_single());
+    copy.meet(&group.receivers(), view.is_single());
     let (mut writes, mut gone, mut unfinished) = (Writes::new(), Vec::new(), None);
     for key in keys {
         match beside_value(copy, key, None, (wall_ms, false)) {

@@ -132,7 +132,7 @@ impl Executor<'_> {
             return Err(refused);
         }
         waits.quorums.check_room()?;
-        copy.meet(&group.replicas, task.view.is_single());
+        copy.meet(&group.receivers(), task.view.is_single());
         Ok(())
     }
 

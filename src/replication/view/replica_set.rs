@@ -1,5 +1,6 @@
 //! The replicas of one partition, and how many of them a request needs.
 
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 
 use netdb_core::clock::NodeId;
@@ -45,6 +46,14 @@ impl ReplicaSet {
     /// The part in this node's region; all of the group if there are no regions.
     pub fn near(&self) -> &Self {
         self.near.as_deref().unwrap_or(self)
+    }
+
+    /// The other members that need whole pushes. A sole owner has one while a guest is its primary.
+    pub fn receivers(&self) -> Cow<'_, BTreeSet<NodeId>> {
+        match self.guest_primary.filter(|_| self.replicas.is_empty()) {
+            Some(guest) => Cow::Owned([guest].into()),
+            None => Cow::Borrowed(&self.replicas),
+        }
     }
 
     /// The part that takes part in a request of this level. A region without an owner asks the others.
@@ -197,5 +206,18 @@ pub(super) fn confirming(
     Within {
         owners,
         copies: owners + joining.filter(counts).count().min(growth),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_sole_owner_pushes_whole_rows_to_a_guest_primary() {
+        let mut owners = ReplicaSet::default();
+        assert!(owners.receivers().is_empty());
+        owners.guest_primary = Some(NodeId(2));
+        assert_eq!(*owners.receivers(), [NodeId(2)].into());
     }
 }
