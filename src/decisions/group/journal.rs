@@ -9,7 +9,7 @@ use bytes::Bytes;
 use netdb_core::clock::NodeId;
 use netdb_core::codec;
 use netdb_core::formats::DECISIONS;
-use netdb_raft::{HardState, LogBase, LogEntry, LogPosition, Raft, RaftLog};
+use netdb_raft::{Content, HardState, LogBase, LogEntry, LogPosition, Raft, RaftLog};
 use netdb_replication::{EntryPayload, GroupFate, GroupId};
 use netdb_store::LogStore;
 use netdb_store::engine::{Engine, EngineError};
@@ -167,6 +167,8 @@ impl LogWriter {
             let mut records = vec![(STATE, Some(state))];
             for (index, entry) in unwritten {
                 is_forced |= EntryPayload::batch_in(&entry.content).is_some_and(|of| of.is_forced);
+                // Voters that hear of the end give up their logs, so its fsync must cover the rows.
+                is_forced |= matches!(entry.content, Content::Data(EntryPayload::End));
                 let bytes = raft.map_or(0, |raft| raft.log().bytes_between(index - 1, index));
                 let mut record = Vec::with_capacity(bytes as usize);
                 codec::encode_into(entry, &mut record)?;
