@@ -307,6 +307,7 @@ impl Pair {
                 | Effect::Decide
                 | Effect::Publish(_)
                 | Effect::Queued
+                | Effect::Resume(_)
                 | Effect::Run { .. }
                 | Effect::TakeIn => {}
                 Effect::Note(note) => panic!("{note:?}"),

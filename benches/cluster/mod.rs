@@ -179,6 +179,7 @@ impl Cluster {
         let residual = residual_of(partition, &key);
         self.figures.residual_stored.add(residual);
         let message = PeerMessage::Push {
+            review: netdb_node::replication::Review::None,
             durability: Durability::Interval,
             id: self.figures.residual_stored.count,
             push: Arc::new(push),

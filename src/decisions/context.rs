@@ -272,6 +272,15 @@ impl<'a> StepContext<'a> {
         copy.allows_draft() || self.is_alone && !copy.is_arriving()
     }
 
+    /// Whether the group's copies have all writes that were acknowledged before a request `arrived`.
+    pub(crate) fn is_current(&mut self, arrived: Instant) -> bool {
+        let id = match self.scope() {
+            GroupScope::Whole => None,
+            GroupScope::Part(id) => Some(id),
+        };
+        self.replica().is_current(self.call(), id, arrived)
+    }
+
     /// Whether decisions of this level must wait for a seed.
     pub(crate) fn awaits_seeds(&self, level: ConsistencyLevel) -> bool {
         self.inbox().seeds().holds_back(self.view(), level)

@@ -34,6 +34,8 @@ pub enum GroupInput {
     Message(NodeId, Box<GroupMessage>),
     /// Rows of decisions that the log is about to bring whole.
     Early(NodeId, Box<EarlyRows>),
+    /// Plain writes of this partition wait to be compared with the decisions.
+    Overlaps(PartitionId),
     /// Actors of groups that have left gaps in a partition.
     Gaps(PartitionId, BTreeSet<ActorId>),
     /// The engine may lose what was not synced.
@@ -69,6 +71,8 @@ struct GroupFlags {
     has_primary: AtomicBool,
     last_primary: AtomicU64,
     votes: AtomicBool,
+    /// Whether this node has drafted decisions for the partition that its copy may lack.
+    is_drafting: AtomicBool,
     tears: Tears,
 }
 
@@ -251,6 +255,18 @@ impl Inbox {
     pub fn primary_of(&self, id: PartitionId) -> Option<NodeId> {
         let of = self.of_partition(id);
         node_in(&of.last_primary).filter(|_| of.has_primary.load(Ordering::SeqCst))
+    }
+
+    /// Whether this node, as the primary, may have decisions for a partition that its copy lacks. This
+    /// becomes true only while the copy is locked.
+    pub fn is_drafting(&self, id: PartitionId) -> bool {
+        let flags = self.of(GroupScope::Part(id));
+        flags.is_drafting.load(Ordering::SeqCst)
+    }
+
+    pub(crate) fn set_drafting(&self, id: PartitionId, is_drafting: bool) {
+        let flags = self.of(GroupScope::Part(id));
+        flags.is_drafting.store(is_drafting, Ordering::SeqCst);
     }
 
     /// Whether this node votes in the group of a partition, or may have to.

@@ -37,6 +37,8 @@ const FAILOVER_TRIPS: u32 = RESENDING_TRIPS + 6;
 struct OpenProposal {
     proposal: Proposal,
     came: Instant,
+    /// When it came by the monotonic clock, which goes on while the process stands still.
+    arrived: Instant,
     /// How often it was sent without being returned.
     exposure: u32,
     /// No entry up to this one has it.
@@ -47,6 +49,8 @@ struct OpenProposal {
     is_unanswered: bool,
     /// Whether it may be answered as soon as this node has applied it.
     is_released: bool,
+    /// Whether a primary in this region has released it, which is when it was visible there.
+    is_visible: bool,
 }
 
 /// The primary that is asked, and how far this node has its log.
@@ -134,11 +138,13 @@ impl OpenProposals {
         let ask = OpenProposal {
             proposal,
             came: context.awake(),
+            arrived: context.now().mono,
             exposure: 0,
             since: 0,
             decided: None,
             is_unanswered: false,
             is_released: false,
+            is_visible: false,
         };
         self.open.insert(self.last_number, ask);
     }
@@ -152,6 +158,12 @@ impl OpenProposals {
             let (after, mut proposals, mut bytes) = (self.sent, Vec::new(), 0);
             for (number, ask) in self.open.range_mut(after + 1..) {
                 if bytes >= MESSAGE_BYTES || self.unanswered_bytes >= UNANSWERED_BYTES_MAX {
+                    break;
+                }
+                // A request to a far primary names the writes of this region, so they must be here.
+                let names_writes = ask.proposal.consistency.write == ConsistencyLevel::LocalQuorum
+                    && context.view().is_far(to.primary);
+                if names_writes && ask.exposure == 0 && !context.is_current(ask.arrived) {
                     break;
                 }
                 if ask.exposure == 0 {
@@ -263,6 +275,7 @@ impl OpenProposals {
         {
             self.own_writes.ran(number);
         }
+        ask.is_visible |= result == ProposalResult::InLog && !context.view().is_far(from);
         match result {
             ProposalResult::InLog if ask.decided.is_some() => self.finish(context, number, None),
             ProposalResult::InLog => ask.is_released = true,
@@ -270,7 +283,7 @@ impl OpenProposals {
                 if let Some(proposal) = self.withdraw(number) {
                     context
                         .replica()
-                        .reply_behind_writes(context.call(), from, proposal, *reply);
+                        .pass_reply_on(context.call(), from, proposal, *reply);
                 }
             }
             _ if !is_awaited => return,
@@ -398,7 +411,13 @@ impl OpenProposals {
                 Reply::Failed(RequestError::OwnerSilent { waited })
             }
         };
-        let reply = (refusal.map(Reply::Failed).or(ask.decided)).unwrap_or_else(failure);
+        let reply = match (refusal, ask.decided) {
+            (None, Some(reply)) if !ask.is_visible => {
+                let replica = context.replica();
+                return replica.reply_when_visible(context.call(), ask.proposal, reply);
+            }
+            (refusal, decided) => (refusal.map(Reply::Failed).or(decided)).unwrap_or_else(failure),
+        };
         context
             .call()
             .extend(ask.proposal.client.map(|to| to.reply(reply)));

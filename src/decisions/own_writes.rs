@@ -1,7 +1,7 @@
-//! A decision sees the earlier writes of its client (R47).
+//! A decision sees the earlier writes of its client's region (R47).
 //!
 //! With regions, a plain write does not wait for a far primary. So requests name the last writes that
-//! their node has made or forwarded, and the primary runs them when it has those.
+//! their node has of its region or has forwarded, and the primary runs them when it has those.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -58,10 +58,23 @@ impl OwnWrites {
                 self.forwarded_before = last;
             }
             if primary != context.me() {
-                writes.extend(context.replica().with_copy(id, |copy, _| {
-                    let (actor, n) = (copy.actor(), copy.clock().base(copy.actor()));
-                    (id, Dot { actor, n })
-                }));
+                context.replica().with_copy(id, |copy, _| {
+                    let view = context.view();
+                    // A near primary holds a lease, and so has the writes of the others.
+                    let is_named = |actor: &ActorId| {
+                        *actor == copy.actor()
+                            || view.is_far(primary)
+                                && !view.may_be_group(actor.node)
+                                && !view.is_far(actor.node)
+                                && !copy.clock().is_closed(*actor)
+                    };
+                    let actors = copy.clock().entries().map(|(actor, _)| actor);
+                    let last = |actor| Dot {
+                        actor,
+                        n: copy.clock().base(actor),
+                    };
+                    writes.extend(actors.filter(is_named).map(|actor| (id, last(actor))));
+                });
             }
         }
         writes.extend(
@@ -149,7 +162,8 @@ impl Prerequisites {
     /// Forgets the writes that have come, and fetches late ones. Returns whether a wait has ended.
     pub(crate) fn go_on(&mut self, context: &mut StepContext<'_>) -> bool {
         let mut has_ended = false;
-        for wait in self.0.values_mut().flatten() {
+        let of_each = self.0.iter_mut();
+        for (asker, wait) in of_each.flat_map(|(id, waits)| waits.iter_mut().map(|of| (*id, of))) {
             wait.writes
                 .retain(|(id, actor), n| context.lacks(*id, |own| own.base(*actor) >= *n));
             has_ended |= wait.writes.is_empty();
@@ -157,7 +171,10 @@ impl Prerequisites {
                 wait.fetch_at = context.awake() + context.beat();
                 let mut late: BTreeMap<NodeId, Vec<PartitionId>> = BTreeMap::new();
                 for (id, actor) in wait.writes.keys() {
-                    late.entry(actor.node).or_default().push(*id);
+                    let is_there = context.view().reachable.contains(&actor.node);
+                    late.entry(if is_there { actor.node } else { asker })
+                        .or_default()
+                        .push(*id);
                 }
                 late.into_iter()
                     .for_each(|(writer, ids)| context.fetch(writer, ids));

@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use netdb_core::clock::{DotSet, NodeId, VersionVector};
-use netdb_core::machine::Now;
+use netdb_core::machine::{Instant, Now};
 use netdb_core::placement::PartitionId;
 use netdb_replication::{
-    Call, DecisionBatch, EarlyRows, Gate, NodeStorage, Reply, Request, RequestError, View,
+    Call, Confirmed, EarlyRows, Gate, NodeStorage, Overlap, Reply, Request, RequestError, View,
     WritePolicy,
 };
 use netdb_store::exchange::Push;
@@ -89,8 +89,8 @@ pub trait Replica: Send + Sync {
         call.extend(proposal.client.map(|client| client.reply(reply)));
     }
 
-    /// Gives a reply of `primary` that has not come by the log, when this node has the writes before it.
-    fn reply_behind_writes(
+    /// Gives a reply of `primary` that has not come by the log. Later reads must find its writes.
+    fn pass_reply_on(
         &self,
         call: &mut Call<'_>,
         _primary: NodeId,
@@ -134,24 +134,42 @@ pub trait Replica: Send + Sync {
     /// The next published message must not overtake the writes that this copy has then.
     fn announce_writes_of(&self, _id: PartitionId) {}
 
-    /// An entry with writes to these partitions is stored and cannot be applied yet. Reads of several
-    /// replicas wait for it.
-    fn expect_entry(
-        &self,
-        _call: &Call<'_>,
-        _written: &BTreeSet<PartitionId>,
-        _batch: &Arc<DecisionBatch>,
-    ) {
-    }
-
-    /// An [expected](Self::expect_entry) entry was applied or discarded.
-    fn settle_entry(
+    /// Whether the copy of a partition, or each copy, has all writes that were acknowledged before a
+    /// request `arrived`. If not, the group is woken as for writes when that may have changed.
+    fn is_current(
         &self,
         _call: &mut Call<'_>,
-        _written: &BTreeSet<PartitionId>,
-        _batch: &Arc<DecisionBatch>,
-    ) {
+        _id: Option<PartitionId>,
+        _arrived: Instant,
+    ) -> bool {
+        true
     }
+
+    /// Whether a decision may be acknowledged, because each owner of a partition in this region has
+    /// applied it or is excused.
+    fn is_visible(
+        &self,
+        _call: &mut Call<'_>,
+        _id: PartitionId,
+        _decision: &Confirmed<'_>,
+    ) -> bool {
+        true
+    }
+
+    /// Gives the reply to a decision that this node has applied, when the decision is visible in this
+    /// region. No primary there has seen to that.
+    fn reply_when_visible(&self, call: &mut Call<'_>, proposal: Proposal, reply: Reply) {
+        call.extend(proposal.client.map(|client| client.reply(reply)));
+    }
+
+    /// Takes the plain writes of a partition that wait to be compared with the decisions: all, or those
+    /// that `draft` has.
+    fn take_overlaps(&self, _id: PartitionId, _draft: Option<&Partition>) -> Vec<Overlap> {
+        Vec::new()
+    }
+
+    /// Confirms such writes to their writers.
+    fn confirm_overlaps(&self, _call: &mut Call<'_>, _overlaps: Vec<Overlap>) {}
 
     /// Whether rows of a peer have writes of decisions that the log is about to bring.
     fn is_ahead_of_log(&self, _rows: &EarlyRows) -> bool {

@@ -7,14 +7,15 @@ use netdb_core::clock::NodeId;
 use netdb_core::consistency::Durability;
 use netdb_core::placement::{PartitionId, SYSTEM};
 use netdb_decisions::{GroupInput, Inbox};
-use netdb_replication::{Call, EarlyRows, Effect, Ordered, PeerMessage, UNAWAITED};
+use netdb_replication::{
+    Call, EarlyRows, Effect, Ordered, Overlap, PeerMessage, Review, UNAWAITED, WaitingWriter,
+};
 use netdb_store::exchange::Push;
 use netdb_store::{Applied, Partition};
 
 use crate::anti_entropy::AntiEntropy;
 use crate::copies::Copies;
 use crate::shard::Shard;
-use crate::shard::quorum::Confirmation;
 use crate::shard::removals::ReceivedRange;
 
 /// Merges the rows of peers into the copies.
@@ -44,7 +45,7 @@ impl IncomingRows {
         call: &mut Call<'_>,
         from: NodeId,
         partition: PartitionId,
-        durability: Durability,
+        (durability, review): (Durability, Review),
         pushes: &mut Vec<(u64, Arc<Push>)>,
     ) {
         self.relay(call, from, pushes);
@@ -60,7 +61,7 @@ impl IncomingRows {
             }
         }
         if !pushes.is_empty() {
-            self.take_pushes(call, from, partition, durability, pushes);
+            self.take_pushes(call, from, partition, (durability, review), pushes);
         }
     }
 
@@ -91,7 +92,7 @@ impl IncomingRows {
                     call,
                     from,
                     push.partition,
-                    durability,
+                    (durability, Review::None),
                     &mut vec![(id, push.into())],
                 );
                 self.flush_pushes(call);
@@ -159,12 +160,7 @@ impl IncomingRows {
         }
         for (id, push) in pushes {
             if *id == UNAWAITED && push.dot.actor.node == from {
-                call.push_to_each(
-                    &view.group(push.partition).near().pushed,
-                    UNAWAITED,
-                    push,
-                    Durability::Interval,
-                );
+                call.push_to_each(&view.group(push.partition).near().pushed, push);
             }
         }
     }
@@ -176,7 +172,7 @@ impl IncomingRows {
         call: &mut Call<'_>,
         from: NodeId,
         partition: PartitionId,
-        durability: Durability,
+        (durability, review): (Durability, Review),
         pushes: &mut Vec<(u64, Arc<Push>)>,
     ) {
         if self.copies.gate().is_closed() {
@@ -198,7 +194,20 @@ impl IncomingRows {
         }
         if let Some(shard) = self.copies.known(partition) {
             let mut shard = shard.lock();
-            apply_pushes(&mut shard, call, from, partition, durability, pushes);
+            let is_primary = || self.inbox.primary_of(partition) == Some(self.copies.me());
+            let review = if review != Review::None && is_primary() {
+                review
+            } else {
+                Review::None
+            };
+            self.apply_pushes(
+                &mut shard,
+                call,
+                from,
+                partition,
+                (durability, review),
+                pushes,
+            );
             self.copies.note_arrived(call, &mut shard, partition);
             drop(shard);
             self.copies.storage().note_commit_at(durability);
@@ -212,47 +221,73 @@ impl IncomingRows {
                 !matches!(
                     effect,
                     Effect::Send {
-                        message: PeerMessage::Pushed { .. },
+                        message: PeerMessage::Pushed { .. } | PeerMessage::PushedSecond { .. },
                         ..
                     }
                 )
             });
         }
     }
-}
 
-/// Applies writes that a peer pushed (PROTOCOL 3.3), each with its id, all of one partition.
-fn apply_pushes(
-    shard: &mut Shard,
-    call: &mut Call<'_>,
-    from: NodeId,
-    partition: PartitionId,
-    durability: Durability,
-    pushes: &mut Vec<(u64, Arc<Push>)>,
-) {
-    let Some(here) = shard.partitions.get_mut(&partition) else {
-        return;
-    };
-    let writes = pushes.iter().map(|(_, push)| &**push);
-    let applied = here.staging(true, |here| here.apply_pushes(writes, call.now().wall_ms));
-    let waits_for_disk = durability == Durability::Always || here.is_behind();
-    for ((id, push), applied) in pushes.drain(..).zip(applied) {
-        // Only full syncs and backups are `Arriving`.
-        let applied = call.applied(from, partition, applied);
-        if id == UNAWAITED || !matches!(applied, Some(Applied::New | Applied::Duplicate)) {
-            continue;
-        }
-        let confirmed = PeerMessage::Pushed {
-            partition,
-            id,
-            to: push.dot.actor,
+    /// Applies writes that a peer pushed (PROTOCOL 3.3), each with its id, all of one partition.
+    fn apply_pushes(
+        &self,
+        shard: &mut Shard,
+        call: &mut Call<'_>,
+        from: NodeId,
+        partition: PartitionId,
+        (durability, review): (Durability, Review),
+        pushes: &mut Vec<(u64, Arc<Push>)>,
+    ) {
+        let Some(here) = shard.partitions.get_mut(&partition) else {
+            return;
         };
-        if waits_for_disk {
-            shard
-                .quorums
-                .confirm_after_fsync(call, Confirmation::Peer(from, confirmed))
-        } else {
-            call.send(from, confirmed)
+        let (wall_ms, mut overlapped) = (call.now().wall_ms, Vec::new());
+        let is_referee = review != Review::None;
+        for (at, (_, push)) in pushes.iter().enumerate().rev().filter(|_| is_referee) {
+            // The row is read before all these pushes, so it says nothing of a later one of its key.
+            let is_first = |_: &_| {
+                pushes[..at]
+                    .iter()
+                    .all(|(_, earlier)| earlier.key != push.key)
+            };
+            overlapped.extend(
+                here.overlapped_by(push)
+                    .filter(is_first)
+                    .map(|row| (at, row)),
+            );
+        }
+        let writes = pushes.iter().map(|(_, push)| &**push);
+        let applied = here.staging(true, |here| here.apply_pushes(writes, wall_ms));
+        let is_behind = here.is_behind();
+        let is_drafting = is_referee && self.inbox.is_drafting(partition);
+        let listed = shard.overlaps.len();
+        for (at, ((id, push), applied)) in pushes.drain(..).zip(applied).enumerate() {
+            let row = overlapped.pop_if(|(of, _)| *of == at);
+            // Only full syncs and backups are `Arriving`.
+            let applied = call.applied(from, partition, applied);
+            if id == UNAWAITED || !matches!(applied, Some(Applied::New | Applied::Duplicate)) {
+                continue;
+            }
+            let writer = WaitingWriter {
+                node: from,
+                id,
+                durability,
+            };
+            let is_new = applied == Some(Applied::New);
+            let is_judged = (row.is_some() || is_drafting) && is_new && Overlap::may_concern(&push);
+            let mut overlap = Overlap::new(push, review, writer);
+            if let Some((_, row)) = row.filter(|_| is_judged) {
+                overlap.meet(&self.copies.current_view(), &row.versions, wall_ms);
+            }
+            if is_judged && (is_drafting || !overlap.losers().is_empty()) {
+                shard.overlaps.push(overlap);
+            } else {
+                shard.quorums.confirm_push(call, overlap, is_behind);
+            }
+        }
+        if shard.overlaps.len() > listed {
+            self.inbox.post(call, GroupInput::Overlaps(partition));
         }
     }
 }

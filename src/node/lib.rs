@@ -7,12 +7,12 @@
 //!
 //! | part | its job |
 //! |---|---|
-//! | [`Copies`] | the partitions in their shards, the engine, and the [`View`] of their other replicas |
+//! | [`Copies`] | the partitions in their shards, the engine, the [`View`] of their other replicas, and their `leases` |
 //! | [`Eviction`] | keeps the data within its limits |
 //! | [`AntiEntropy`] | compares the copies with those of peers, and fetches what lost pushes have left out |
 //! | [`Cluster`] | the roster: joining, leaving, and moving partitions to their new owners |
 //! | [`Transfers`](transfer::Transfers) | backups and restores, partition by partition |
-//! | [`Barrier`] | holds replies and messages back until the writes before them are here |
+//! | [`Announcer`] | sends published messages, and names the writes that they may overtake |
 //! | `IncomingRows` | merges the pushes and deltas of peers |
 //! | [`Coordinator`] | runs a plain request here (`execution`, `collections`), or forwards it to an owner |
 //! | [`Decisions`] | has a Raft group decide what must have one answer |
@@ -25,9 +25,9 @@
 #[cfg(any(test, feature = "testing"))]
 #[path = "tests/support/access.rs"]
 mod access;
+mod announcer;
 mod anti_entropy;
 pub mod backup;
-mod barrier;
 pub mod change;
 mod cluster;
 mod collections;
@@ -36,6 +36,7 @@ mod copies;
 mod eviction;
 mod execution;
 mod incoming;
+mod leases;
 pub mod long_traffic;
 mod node;
 mod replica;
@@ -46,8 +47,8 @@ pub mod transfer;
 
 #[cfg(any(test, feature = "testing"))]
 pub use access::{settled, settled_in};
+pub use announcer::Announcer;
 pub use anti_entropy::{AntiEntropy, RegionLag};
-pub use barrier::Barrier;
 pub use cluster::Cluster;
 pub use cluster::member::params::{
     CancelError, JoinError, LeaveError, MemberParams, NameError, Removal, RemoveError,

@@ -10,16 +10,17 @@ use netdb_core::machine::{Instant, Now};
 use netdb_core::placement::{Keyspace, PartitionId, SYSTEM};
 use netdb_decisions::{DecisionParams, Decisions, GroupInput, Inbox};
 use netdb_replication::{
-    Asker, Call, Consistency, Durability, EarlyRows, Effect, Gate, Ordered, PeerMessage, Primaries,
-    PrimaryMessage, Rank, RecoverError, Reply, Request, Requester, SyncParams, View,
+    Asker, Call, Consistency, Durability, EarlyRows, Effect, Gate, LeaseMessage, Ordered,
+    PeerMessage, Primaries, PrimaryMessage, Rank, RecoverError, Reply, Request, Requester, Review,
+    SyncParams, View,
 };
 use netdb_store::engine::Engine;
 use netdb_store::{InjectedFault, Options, StoreError};
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 
+use crate::announcer::Announcer;
 use crate::anti_entropy::{AntiEntropy, SyncEvent};
-use crate::barrier::Barrier;
 use crate::cluster::Cluster;
 use crate::cluster::member::LocalMember;
 use crate::cluster::member::params::MemberParams;
@@ -32,6 +33,7 @@ use crate::copies::{Copies, CopyParams};
 use crate::eviction::Eviction;
 use crate::incoming::IncomingRows;
 use crate::replica::LocalReplica;
+use crate::shard::quorum::AwaitedWrites;
 use crate::shard::removals::ReceivedRange;
 use crate::transfer::Transfers;
 
@@ -63,6 +65,9 @@ pub struct NodeParams {
     pub durability: Durability,
     /// Limits of each partition. Its keyspace is replaced by the one above.
     pub options: Options,
+    /// Whether copies need leases. Tests that deliver each message by hand do without them.
+    #[cfg(test)]
+    pub has_leases: bool,
 }
 
 impl NodeParams {
@@ -115,7 +120,7 @@ pub struct Node {
     anti_entropy: Arc<AntiEntropy>,
     cluster: Cluster,
     transfers: Transfers,
-    barrier: Arc<Barrier>,
+    announcer: Arc<Announcer>,
     incoming: Arc<IncomingRows>,
     coordinator: Arc<Coordinator>,
     decisions: Decisions,
@@ -159,15 +164,12 @@ impl Node {
             params.member.clone(),
             memory.unwrap_or_default(),
         );
-        let view = member.view(&Primaries::default());
-        let copies = Arc::new(Copies::open(
-            params.of_copies(gate),
-            engine,
-            view,
-            is_new,
-            fork(),
-            now,
-        )?);
+        let (view, of_copies) = (member.view(&Primaries::default()), params.of_copies(gate));
+        let copies = Arc::new(Copies::open(of_copies, engine, view, is_new, fork(), now)?);
+        #[cfg(test)]
+        if !params.has_leases {
+            copies.leases().switch_off();
+        }
         let inbox = Arc::new(Inbox::new(keyspace));
         let eviction = Arc::new(Eviction::new(copies.clone()));
         let anti_entropy = Arc::new(AntiEntropy::new(
@@ -177,7 +179,7 @@ impl Node {
             fork(),
             now,
         ));
-        let barrier = Arc::new(Barrier::new(copies.clone(), anti_entropy.clone()));
+        let announcer = Arc::new(Announcer::new(copies.clone()));
         let incoming = Arc::new(IncomingRows::new(
             copies.clone(),
             anti_entropy.clone(),
@@ -187,14 +189,14 @@ impl Node {
             copies.clone(),
             eviction.clone(),
             anti_entropy.clone(),
-            barrier.clone(),
+            announcer.clone(),
             inbox.clone(),
         ));
         let replica = Arc::new(LocalReplica {
             copies: copies.clone(),
             eviction: eviction.clone(),
             anti_entropy: anti_entropy.clone(),
-            barrier: barrier.clone(),
+            announcer: announcer.clone(),
             incoming: incoming.clone(),
             coordinator: coordinator.clone(),
         });
@@ -213,7 +215,7 @@ impl Node {
             copies,
             eviction,
             anti_entropy,
-            barrier,
+            announcer,
             incoming,
             coordinator,
         })
@@ -253,9 +255,9 @@ impl Node {
         &self.transfers
     }
 
-    /// What keeps messages behind the writes before them.
-    pub fn barrier(&self) -> &Barrier {
-        &self.barrier
+    /// What sends published messages.
+    pub fn announcer(&self) -> &Announcer {
+        &self.announcer
     }
 
     /// What runs and forwards plain requests.
@@ -314,13 +316,14 @@ impl Node {
                 id,
                 push,
                 durability,
+                review,
             } = message
             else {
                 self.receive_one(call, from, message);
                 self.pass_on_sync_events(call);
                 continue;
             };
-            let of = (push.partition, durability);
+            let of = (push.partition, (durability, review));
             pushes.clear();
             pushes.push((id, push));
             while pushes.len() < TOGETHER_MAX
@@ -356,8 +359,14 @@ impl Node {
             // Requests of clients.
             PeerMessage::Push { .. } => invariant!(false, "`receive_all` takes the pushes"),
             PeerMessage::Pushed { partition, id, to } => {
-                coordinator.push_confirmed(call, from, partition, id, to)
+                coordinator.push_confirmed(call, from, partition, id, to, None)
             }
+            PeerMessage::PushedSecond {
+                partition,
+                id,
+                to,
+                was_there,
+            } => coordinator.push_confirmed(call, from, partition, id, to, Some(was_there)),
             PeerMessage::RangeDelete {
                 id,
                 deletion,
@@ -408,7 +417,35 @@ impl Node {
                 (partition, id),
                 reply.map(|reply| *reply).ok_or(None),
             ),
-            PeerMessage::Seen(seen) => self.barrier.seen(call.now().mono, from, seen),
+            PeerMessage::Await {
+                partition,
+                id,
+                asker,
+                dots,
+            } => {
+                let came = call.now().mono;
+                coordinator.confirm_when_here(
+                    call,
+                    AwaitedWrites {
+                        from,
+                        partition,
+                        id,
+                        asker,
+                        dots,
+                        came,
+                    },
+                );
+            }
+            PeerMessage::Lease(message) => {
+                // Leases hold only between nodes with the same roster.
+                if let LeaseMessage::Request(request) = &*message
+                    && request.roster != self.copies.current_view().roster_fingerprint
+                {
+                    cluster.tell_roster(call, from, true);
+                }
+                coordinator.receive_lease(call, from, *message);
+            }
+            PeerMessage::Seen(seen) => coordinator.seen(from, &seen),
             PeerMessage::Primary(message) => self.receive_primary(call, from, *message),
             PeerMessage::Group(message) => self
                 .decisions
@@ -490,7 +527,7 @@ impl Node {
         match message {
             PrimaryMessage::Preceding(writes) => {
                 for (id, dots) in writes {
-                    self.barrier.depend_on(call.now().mono, from, id, dots);
+                    self.coordinator.require(from, id, &dots);
                 }
             }
             PrimaryMessage::Overdue(ticket, rows) => {
@@ -526,7 +563,6 @@ impl Node {
 
     /// Ends the waits for writes that have just arrived.
     fn end_waits(&self, call: &mut Call<'_>) {
-        self.barrier.release_replies(call);
         self.anti_entropy.check_watermarks(call.now().mono);
         self.coordinator.end_waits(call);
     }
@@ -692,12 +728,15 @@ fn is_on_duty(now: Now, view: &View) -> bool {
     round.wrapping_add(view.me.0).is_multiple_of(rounds)
 }
 
-/// The partition and durability of a pushed write.
-fn pushed_to(message: &PeerMessage) -> Option<(PartitionId, Durability)> {
+/// What pushes must have in common to be applied together.
+fn pushed_to(message: &PeerMessage) -> Option<(PartitionId, (Durability, Review))> {
     match message {
         PeerMessage::Push {
-            push, durability, ..
-        } => Some((push.partition, *durability)),
+            push,
+            durability,
+            review,
+            ..
+        } => Some((push.partition, (*durability, *review))),
         _ => None,
     }
 }

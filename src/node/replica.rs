@@ -6,18 +6,18 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use netdb_core::clock::{NodeId, VersionVector};
-use netdb_core::machine::Now;
-use netdb_core::placement::PartitionId;
+use netdb_core::machine::{Instant, Now};
+use netdb_core::placement::{PartitionId, SYSTEM};
 use netdb_decisions::{DraftRun, Proposal, Replica};
 use netdb_replication::{
-    Call, Consistency, DecisionBatch, EarlyRows, Gate, NodeStorage, Reply, Request, RequestError,
-    View, WritePolicy,
+    Call, Confirmed, Consistency, ConsistencyLevel, EarlyRows, Gate, NodeStorage, Overlap, Reply,
+    Request, RequestError, View, WritePolicy,
 };
 use netdb_store::exchange::Push;
-use netdb_store::{InjectedFault, Partition, StoreError};
+use netdb_store::{Partition, StoreError};
 
+use crate::announcer::Announcer;
 use crate::anti_entropy::AntiEntropy;
-use crate::barrier::Barrier;
 use crate::collections::read::fingerprint;
 use crate::coordinator::Coordinator;
 use crate::copies::Copies;
@@ -32,7 +32,7 @@ pub(crate) struct LocalReplica {
     pub(crate) copies: Arc<Copies>,
     pub(crate) eviction: Arc<Eviction>,
     pub(crate) anti_entropy: Arc<AntiEntropy>,
-    pub(crate) barrier: Arc<Barrier>,
+    pub(crate) announcer: Arc<Announcer>,
     pub(crate) incoming: Arc<IncomingRows>,
     pub(crate) coordinator: Arc<Coordinator>,
 }
@@ -145,18 +145,28 @@ impl Replica for LocalReplica {
             });
     }
 
-    fn reply_behind_writes(
+    fn pass_reply_on(
         &self,
         call: &mut Call<'_>,
         primary: NodeId,
         proposal: Proposal,
         reply: Reply,
     ) {
-        if let Some(client) = proposal.client {
-            let partition = proposal.request.partition(&self.copies.keyspace());
-            self.barrier
-                .reply_behind_writes(call, primary, partition, client, reply);
+        let partition = proposal.request.partition(&self.copies.keyspace());
+        if proposal.client.is_none() {
+            return;
         }
+        self.coordinator.note_own_writes(primary, partition, &reply);
+        // A primary waits only for its own region, and for nobody at `write=one`.
+        if self.copies.current_view().is_far(primary)
+            || proposal.consistency.write == ConsistencyLevel::One
+        {
+            return self.coordinator.reply_when_visible(call, proposal, reply);
+        }
+        if primary != self.copies.me() {
+            (self.copies.shard_of(partition).lock().forwards).prefer(partition, primary);
+        }
+        call.extend(proposal.client.map(|client| client.reply(reply)));
     }
 
     fn admit(&self, request: &Request) -> Result<(), RequestError> {
@@ -196,37 +206,40 @@ impl Replica for LocalReplica {
     }
 
     fn announce_writes_of(&self, id: PartitionId) {
-        self.barrier.announce_writes_of(id);
+        self.announcer.announce_writes_of(id);
     }
 
-    fn expect_entry(
-        &self,
-        call: &Call<'_>,
-        written: &BTreeSet<PartitionId>,
-        batch: &Arc<DecisionBatch>,
-    ) {
-        for id in written
-            .iter()
-            .filter(|_| !self.copies.breaks(InjectedFault::ReadBeforeApplying))
-        {
-            if let Some(shard) = self.copies.known(*id) {
-                shard
-                    .lock()
-                    .quorums
-                    .expect_entry(call.now().mono, *id, batch);
-            }
+    fn is_current(&self, call: &mut Call<'_>, id: Option<PartitionId>, arrived: Instant) -> bool {
+        self.coordinator.may_decide(call, id, arrived)
+    }
+
+    fn is_visible(&self, call: &mut Call<'_>, id: PartitionId, decision: &Confirmed<'_>) -> bool {
+        // While the group of a sharded cluster divides, it has no partition of its own.
+        id == SYSTEM || (self.copies.leases()).is_visible(call, &self.view(), id, decision)
+    }
+
+    fn reply_when_visible(&self, call: &mut Call<'_>, proposal: Proposal, reply: Reply) {
+        self.coordinator.reply_when_visible(call, proposal, reply);
+    }
+
+    fn take_overlaps(&self, id: PartitionId, draft: Option<&Partition>) -> Vec<Overlap> {
+        let is_meant = |overlap: &mut Overlap| {
+            let push = overlap.push();
+            push.partition == id && draft.is_none_or(|draft| draft.clock().contains(push.dot))
+        };
+        let mut shard = self.copies.shard_of(id).lock();
+        shard.overlaps.extract_if(.., is_meant).collect()
+    }
+
+    fn confirm_overlaps(&self, call: &mut Call<'_>, overlaps: Vec<Overlap>) {
+        // The writes may only be staged, by a thread that has not flushed them yet.
+        if overlaps.is_empty() || !self.copies.flush() {
+            return;
         }
-    }
-
-    fn settle_entry(
-        &self,
-        call: &mut Call<'_>,
-        written: &BTreeSet<PartitionId>,
-        batch: &Arc<DecisionBatch>,
-    ) {
-        for shard in written.iter().filter_map(|id| self.copies.known(*id)) {
-            let shard = &mut *shard.lock();
-            shard.quorums.settle_entry(call, &shard.partitions, batch);
+        let is_behind = self.storage().engine().is_behind();
+        for overlap in overlaps {
+            let mut shard = self.copies.shard_of(overlap.push().partition).lock();
+            shard.quorums.confirm_push(call, overlap, is_behind);
         }
     }
 
@@ -259,6 +272,8 @@ fn on_draft<T>(
 ) -> T {
     let effects = &mut Vec::new();
     let task = &mut Task {
+        is_drafting: false,
+        arrived: now.mono,
         call: Call::new(now, effects),
         partition: run.draft.id(),
         consistency: Consistency::default(),

@@ -62,6 +62,17 @@ impl Request {
         }
     }
 
+    /// Whether it may write the value of its key again, with another expiry.
+    pub fn rewrites(&self) -> bool {
+        matches!(
+            self,
+            Self::Update {
+                change: Change::End { .. } | Change::Persist,
+                ..
+            }
+        )
+    }
+
     /// Whether it adds to a number, and is answered with the sum.
     pub fn counts(&self) -> bool {
         matches!(

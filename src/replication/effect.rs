@@ -44,8 +44,11 @@ pub enum Effect {
     /// A large copy or range is to be installed or removed, or a copy is to be
     /// asked again: call `handle_timeout` soon.
     TakeIn,
-    /// The request has not taken effect yet: it waits for the group or for writes that were seen.
+    /// The request has not taken effect yet: it waits for the group, for a lease, or for writes that
+    /// were seen.
     Queued,
+    /// Held requests of this partition can go on: call `Coordinator::resume`.
+    Resume(PartitionId),
     /// Call `Node::step_decisions` soon.
     Decide,
     /// Publish the messages of a script or transaction, whose writes are in effect here.
@@ -123,11 +126,9 @@ pub enum Note {
         /// The partition.
         partition: PartitionId,
     },
-    /// This copy is far behind what clients have heard from the primary, so other owners answer reads.
-    ReadsElsewhere {
-        /// The partition.
-        partition: PartitionId,
-    },
+    /// Whether this node hears no majority of the owners of some of its keys. It then serves from its
+    /// own copy, which may lack acknowledged writes.
+    Isolated(bool),
     /// This node has joined its cluster, or has become an owner.
     Phase(Phase),
     /// The members of this node's cluster met those of an older one.
@@ -313,29 +314,22 @@ impl<'a> Call<'a> {
     }
 
     /// Sends one push to every reachable member of `group` that keeps the write, and to its relays.
-    pub fn push_to(&mut self, group: &ReplicaSet, id: u64, push: &Arc<Push>, level: Durability) {
-        self.push_to_each(&group.pushed, id, push, level);
-        self.push_to_each(&group.relays, UNAWAITED, push, Durability::Interval);
+    /// Nobody waits for it.
+    pub fn push_to(&mut self, group: &ReplicaSet, push: &Arc<Push>) {
+        self.push_to_each(&group.pushed, push);
+        self.push_to_each(&group.relays, push);
     }
 
-    /// Sends one push to each of these peers.
-    pub fn push_to_each(
-        &mut self,
-        peers: &[NodeId],
-        id: u64,
-        push: &Arc<Push>,
-        durability: Durability,
-    ) {
+    /// Sends one push, for which nobody waits, to each of these peers.
+    pub fn push_to_each(&mut self, peers: &[NodeId], push: &Arc<Push>) {
         for peer in peers {
-            let push = push.clone();
-            self.send(
-                *peer,
-                PeerMessage::Push {
-                    id,
-                    push,
-                    durability,
-                },
-            );
+            let message = PeerMessage::Push {
+                id: UNAWAITED,
+                push: push.clone(),
+                durability: Durability::Interval,
+                review: crate::Review::None,
+            };
+            self.send(*peer, message);
         }
     }
 

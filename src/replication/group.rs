@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Duration;
 
 use netdb_core::clock::{ActorId, Clock, Dot, DotSet, NodeId};
 use netdb_core::consistency::Consistency;
@@ -335,7 +334,3 @@ impl GroupMessage {
         }
     }
 }
-
-/// How long reads wait for one entry. That outlasts the election after a primary was killed, and is
-/// half the default timeout of a read, which must succeed without a majority too.
-pub const UNAPPLIED_WAIT: Duration = Duration::from_secs(1);

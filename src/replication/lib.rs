@@ -22,9 +22,11 @@ mod entry_form;
 mod fields;
 mod group;
 mod group_status;
+mod lease;
 mod lock_order;
 mod message;
 mod ordered;
+mod overlap;
 mod pacer;
 mod refusal;
 mod reply;
@@ -50,11 +52,13 @@ pub use fields::{FieldFate, FieldLife, FieldResult, FieldWrite};
 pub use group::{
     AskingRound, DecisionBatch, EntryPayload, Fitness, GroupFate, GroupId, GroupMessage,
     LoggedDecision, PartitionMessage, ProposalResult, Reminder, SelfReport, SentProposal,
-    SentProposals, UNAPPLIED_WAIT, WithinGroup,
+    SentProposals, WithinGroup,
 };
+pub use lease::{Confirmed, Grant, LeaseAnswer, LeaseMessage, LeaseRequest, LeaseRequestId};
 pub use message::{PartitionHash, PeerMessage, SeenWrites, SurveyMessage, WatermarkMessage};
 pub use netdb_core::consistency::{Consistency, ConsistencyLevel, Durability};
 pub use ordered::{OrderedResult, OrderedWrite, ScoreCondition, Side, Stretch};
+pub use overlap::{Overlap, Review, WaitingWriter};
 pub use pacer::Pacer;
 pub use refusal::{RequestError, check_elements};
 pub use reply::{KEYS_BYTES_MAX, Reply};
@@ -79,6 +83,6 @@ pub use storage::NodeStorage;
 pub use view::{Primaries, ReplicaSet, View};
 pub use wait_queue::{QUEUE_WAIT, QueuePlace, QueueStep};
 pub use waiter::{Requester, Waiter};
-pub use waits::{QuorumGoal, QuorumResult, QuorumTracker, Within, extra_time};
-pub use waits::{RESENDING_TRIPS, SLOWEST_BYTES_PER_SECOND, UNAWAITED};
+pub use waits::{LATE_AFTER, RESENDING_TRIPS, SLOWEST_BYTES_PER_SECOND, UNAWAITED};
+pub use waits::{QuorumGoal, QuorumResult, QuorumTracker, QuorumWait, Within, extra_time};
 pub use write_gate::Gate;

@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::decision::PrimaryMessage;
 use crate::group::GroupMessage;
+use crate::lease::LeaseMessage;
 use crate::reply::Reply;
 use crate::request::Request;
 use crate::waits::UNAWAITED;
@@ -39,6 +40,8 @@ pub enum PeerMessage {
         push: Arc<Push>,
         /// What the receiver must do with the write before it confirms.
         durability: Durability,
+        /// What the primary must do about writes that overlap with this one.
+        review: crate::Review,
     },
     /// The push is applied, now or by an earlier message.
     Pushed {
@@ -47,6 +50,17 @@ pub enum PeerMessage {
         /// The push's `id`.
         id: u64,
         /// The actor that sent the push. Other incarnations ignore this answer (as R17 for deltas).
+        to: ActorId,
+    },
+    /// As [`PeerMessage::Pushed`], from the primary: another write of the row came first.
+    PushedSecond {
+        /// Whether the row had a value then.
+        was_there: bool,
+        /// The partition of the push.
+        partition: PartitionId,
+        /// The push's `id`.
+        id: u64,
+        /// The actor that sent the push.
         to: ActorId,
     },
     /// Asks for the state of one key (PROTOCOL 3.7).
@@ -225,6 +239,19 @@ pub enum PeerMessage {
     Group(Box<GroupMessage>),
     /// A question to a member of another region, or its answer.
     Watermark(WatermarkMessage),
+    /// A request for a read lease, or its answer.
+    Lease(Box<LeaseMessage>),
+    /// Asks for a [`PeerMessage::Pushed`] as soon as the receiver's copy has certain writes.
+    Await {
+        /// Their partition.
+        partition: PartitionId,
+        /// Chosen by the sender, and echoed.
+        id: u64,
+        /// The sender's actor, echoed too.
+        asker: ActorId,
+        /// The dots of the writes.
+        dots: Arc<DotSet>,
+    },
 }
 
 /// How a node learns what a member of another region has written.
@@ -267,6 +294,12 @@ impl SurveyMessage {
             Self::Question { question, .. } => question.len(),
             Self::Answer { answer, .. } => answer.as_ref().map_or(0, Bytes::len),
         }
+    }
+}
+
+impl From<LeaseMessage> for PeerMessage {
+    fn from(message: LeaseMessage) -> Self {
+        Self::Lease(Box::new(message))
     }
 }
 

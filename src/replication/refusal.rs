@@ -176,10 +176,8 @@ pub enum RequestError {
     /// The node is stopping. Nothing was changed.
     #[error("node is shutting down; use another node")]
     ShuttingDown,
-    /// This node has just started and may lack decisions of other owners. Nothing was changed.
-    #[error(
-        "partition {0} is not compared yet with its other owners since this node started; try again in a moment"
-    )]
+    /// This node may lack writes of other owners, and has not caught up in time. Nothing was changed.
+    #[error("partition {0} is not compared yet with its other owners; try again in a moment")]
     Undecided(u16),
     /// As [`Unconfirmed`](Self::Unconfirmed), on a node that has met no member since it started.
     #[error(

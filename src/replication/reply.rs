@@ -125,6 +125,16 @@ impl Reply {
         }
     }
 
+    /// The last write in each partition, for the reply to a request of `partition`.
+    pub fn dots(&self, partition: PartitionId) -> impl Iterator<Item = (PartitionId, Dot)> {
+        let of_program = match self {
+            Self::Ran { dots, .. } => dots.as_slice(),
+            _ => &[],
+        };
+        let own = self.dot().map(|dot| (partition, dot));
+        of_program.iter().copied().chain(own)
+    }
+
     /// Approximate size of the reply in bytes.
     pub fn bytes(&self) -> usize {
         match self {

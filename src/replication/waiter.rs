@@ -51,6 +51,13 @@ impl Waiter {
         self.0.lane()
     }
 
+    /// The client, if it is of this type.
+    #[cfg(feature = "testing")]
+    pub fn client<C: Requester>(&self) -> Option<&C> {
+        let client: &dyn Any = &*self.0;
+        client.downcast_ref()
+    }
+
     /// The client that was given with the request; `None` if it is of another type.
     pub fn into_client<C: Requester>(self) -> Option<C> {
         let client: Box<dyn Any> = self.0;

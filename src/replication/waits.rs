@@ -5,11 +5,15 @@
 //! request waits. It falls when replicas become unreachable, because a consistency level counts
 //! reachable replicas only; a strict level keeps its number.
 //!
+//! A wait that is met ends only when its caller accepts the answers: a write must also be visible
+//! through every owner.
+//!
 //! Owners and copies are counted separately. A joining member owns nothing yet, so its answer never
 //! replaces an owner's. But while joining members will give a partition more owners than now, a
 //! write also needs as many copies as the future owners require.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::time::Duration;
 
 use netdb_core::clock::NodeId;
@@ -22,9 +26,13 @@ pub const UNAWAITED: u64 = 0;
 /// The slowest network that is supported for values of many megabytes.
 pub const SLOWEST_BYTES_PER_SECOND: usize = 8 * 1024 * 1024;
 
-/// How long a write waits for a primary that is not needed for its majority. One that takes longer
-/// counts as out of reach until it answers again: a frozen node must not stop all writes.
-const PRIMARY_WAIT_MAX: Duration = Duration::from_millis(250);
+/// An owner that has not confirmed a write in this time is late, and is to be excused: a frozen node
+/// must not stop all writes.
+pub const LATE_AFTER: Duration = Duration::from_millis(200);
+
+/// How much longer than its timeout a met wait may go on until it is accepted. Owners that stay
+/// silent with working links are given up after ten seconds.
+const ACCEPTING_MAX: Duration = Duration::from_secs(10);
 
 /// So many round trips does an answer from another region get beyond the time-out of a LAN: its own,
 /// and those in which TCP sends a lost packet again, twice.
@@ -38,19 +46,40 @@ pub fn extra_time(bytes: usize) -> Duration {
 
 /// A request that waits.
 #[derive(Debug)]
-struct QuorumWait<P> {
+pub struct QuorumWait<P> {
     payload: P,
     /// The members that have answered, each once, and whether each was an owner. At most a few.
     answers: SmallVec<[(NodeId, bool); 2]>,
     needs: QuorumGoal,
-    /// The primary while its answer is awaited too, and for how long that is.
-    primary: Option<(NodeId, Duration)>,
     since: Instant,
+    last_answer: Instant,
     /// From when its timeout counts.
     renewed: Instant,
 }
 
 impl<P> QuorumWait<P> {
+    /// What waits.
+    pub fn payload(&self) -> &P {
+        &self.payload
+    }
+
+    /// When the last replica answered, or else when the wait began.
+    pub fn last_answer(&self) -> Instant {
+        self.last_answer
+    }
+
+    /// Whether a replica that is so far away is late if it has not answered by `now`.
+    pub fn is_overdue(&self, now: Instant, round_trip: Duration) -> bool {
+        now.since(self.renewed)
+            >= LATE_AFTER + extra_time(self.needs.bytes) + round_trip * RESENDING_TRIPS
+    }
+
+    /// When the wait times out.
+    fn deadline(&self, timeout: Duration) -> Instant {
+        let accepting = ACCEPTING_MAX * u32::from(self.is_met());
+        self.renewed + timeout + extra_time(self.needs.bytes) + accepting
+    }
+
     /// Owners that have answered, the coordinator included.
     fn answered(&self) -> usize {
         let owners = self.answers.iter().filter(|(_, is_owner)| *is_owner);
@@ -62,14 +91,13 @@ impl<P> QuorumWait<P> {
         self.answers.len() + usize::from(self.needs.own)
     }
 
-    fn has_answer_of(&self, peer: NodeId) -> bool {
+    /// Whether this member has answered.
+    pub fn has_answer_of(&self, peer: NodeId) -> bool {
         self.answers.iter().any(|(known, _)| *known == peer)
     }
 
     fn is_met(&self) -> bool {
-        self.primary.is_none()
-            && self.answered() >= self.needs.replicas
-            && self.copies() >= self.needs.copies
+        self.answered() >= self.needs.replicas && self.copies() >= self.needs.copies
     }
 
     /// Answers received and answers needed: of owners, or of all copies if only those are missing.
@@ -79,6 +107,16 @@ impl<P> QuorumWait<P> {
             owners
         } else {
             (self.copies(), self.needs.copies)
+        }
+    }
+
+    fn end(self, now: Instant, is_accepted: bool) -> QuorumResult<P> {
+        let (answered, needed) = self.tally();
+        QuorumResult {
+            answered,
+            needed: needed.max(if is_accepted { 0 } else { answered + 1 }),
+            waited: now.since(self.since),
+            payload: self.payload,
         }
     }
 }
@@ -142,8 +180,6 @@ pub struct QuorumTracker<P> {
     timeout: Duration,
     waiting_max: usize,
     next_id: u64,
-    /// The primaries that were too slow and have not answered since.
-    lagging: BTreeSet<NodeId>,
 }
 
 impl<P> QuorumTracker<P> {
@@ -154,7 +190,6 @@ impl<P> QuorumTracker<P> {
             timeout,
             waiting_max,
             next_id: 1,
-            lagging: BTreeSet::new(),
         }
     }
 
@@ -193,19 +228,11 @@ impl<P> QuorumTracker<P> {
             payload,
             answers: SmallVec::new(),
             needs,
-            primary: None,
             since: now,
+            last_answer: now,
             renewed: now,
         };
         self.waiting.insert(id, waiting);
-    }
-
-    /// Lets the wait `id` go on until `primary` has answered too, if that takes no long time.
-    pub fn include(&mut self, id: u64, primary: NodeId, round_trip: Duration) {
-        if let Some(waiting) = self.waiting.get_mut(&id) {
-            let wait = PRIMARY_WAIT_MAX + round_trip * RESENDING_TRIPS;
-            waiting.primary = (!self.lagging.contains(&primary)).then_some((primary, wait));
-        }
     }
 
     /// Lets the timeout of the wait `id` begin anew, because its work has made progress.
@@ -220,31 +247,39 @@ impl<P> QuorumTracker<P> {
         Some(&mut self.waiting.get_mut(&id)?.payload)
     }
 
-    /// The owner `peer`, or future owner, has answered `id`. Returns the wait if this answer ends it.
-    pub fn answer(
-        &mut self,
-        now: Instant,
-        id: u64,
-        peer: NodeId,
-        is_owner: bool,
-    ) -> Option<QuorumResult<P>> {
-        self.lagging.remove(&peer);
-        let waiting = self.waiting.get_mut(&id)?;
-        waiting.primary.take_if(|(primary, _)| *primary == peer);
+    /// The owner `peer`, or future owner, has answered `id`. Returns whether that request still waits.
+    pub fn answer(&mut self, now: Instant, id: u64, peer: NodeId, is_owner: bool) -> bool {
+        let Some(waiting) = self.waiting.get_mut(&id) else {
+            return false;
+        };
         // The member may have become an owner after its first answer.
         if !waiting.has_answer_of(peer) {
             waiting.answers.push((peer, is_owner));
+            waiting.last_answer = now;
         }
-        let is_met = waiting.is_met();
-        is_met.then(|| self.end(now, id)).flatten()
+        true
     }
 
-    /// The coordinator's own answer to `id` now counts. Returns the wait if this ends it.
-    pub fn confirm(&mut self, now: Instant, id: u64) -> Option<QuorumResult<P>> {
-        let waiting = self.waiting.get_mut(&id)?;
-        waiting.needs.own = true;
-        let is_met = waiting.is_met();
-        is_met.then(|| self.end(now, id)).flatten()
+    /// The coordinator's own answer to `id` now counts.
+    pub fn confirm(&mut self, id: u64) {
+        if let Some(waiting) = self.waiting.get_mut(&id) {
+            waiting.needs.own = true;
+        }
+    }
+
+    /// Ends the wait `id` if it is met, and the caller accepts it.
+    pub fn end_if(
+        &mut self,
+        now: Instant,
+        id: u64,
+        accepts: impl FnOnce(&QuorumWait<P>) -> bool,
+    ) -> Option<QuorumResult<P>> {
+        match self.waiting.entry(id) {
+            Entry::Occupied(entry) if entry.get().is_met() => {
+                accepts(entry.get()).then(|| entry.remove().end(now, true))
+            }
+            _ => None,
+        }
     }
 
     /// The coordinator may lose its writes: no wait counts the coordinator's answer any longer.
@@ -255,8 +290,8 @@ impl<P> QuorumTracker<P> {
     }
 
     /// Lowers the needs of all waits to the number of members that can answer now. Strict waits
-    /// keep their number of owners. Returns the waits that this ends.
-    pub fn lower(&mut self, now: Instant, within: impl Fn(&P) -> Within) -> Vec<QuorumResult<P>> {
+    /// keep their number of owners.
+    pub fn lower(&mut self, within: impl Fn(&P) -> Within) {
         for waiting in self.waiting.values_mut() {
             let within = within(&waiting.payload);
             let needs = &mut waiting.needs;
@@ -265,55 +300,32 @@ impl<P> QuorumTracker<P> {
                 needs.replicas = needs.replicas.min(within.owners);
             }
         }
-        self.end_where(now, QuorumWait::is_met)
     }
 
-    /// Ends the waits that have timed out.
-    pub fn expire(&mut self, now: Instant) -> Vec<QuorumResult<P>> {
-        let timeout = self.timeout;
-        let all = self.waiting.values_mut();
-        for waiting in all.take_while(|waiting| now.since(waiting.since) >= PRIMARY_WAIT_MAX) {
-            let late = waiting
-                .primary
-                .take_if(|(_, wait)| now.since(waiting.since) >= *wait);
-            self.lagging.extend(late.map(|(primary, _)| primary));
-        }
-        self.end_where(now, |waiting| {
-            waiting.is_met()
-                || now.since(waiting.renewed) >= timeout + extra_time(waiting.needs.bytes)
-        })
+    /// Ends the waits that are met and that the caller accepts, and those that have timed out.
+    pub fn review(
+        &mut self,
+        now: Instant,
+        mut accepts: impl FnMut(&QuorumWait<P>) -> bool,
+    ) -> Vec<QuorumResult<P>> {
+        let (timeout, mut verdicts) = (self.timeout, Vec::new());
+        let ended = self.waiting.extract_if(.., |_, waiting| {
+            let is_accepted = waiting.is_met() && accepts(waiting);
+            let is_over = is_accepted || waiting.deadline(timeout) <= now;
+            verdicts.extend(is_over.then_some(is_accepted));
+            is_over
+        });
+        let ended = Vec::from_iter(ended).into_iter().zip(verdicts);
+        ended
+            .map(|((_, waiting), is_accepted)| waiting.end(now, is_accepted))
+            .collect()
     }
 
     /// When the oldest wait times out. If that wait has a long timeout, later ones may time out
     /// first; they end at the next check of their shard.
     pub fn deadline(&self) -> Option<Instant> {
         let (_, oldest) = self.waiting.first_key_value()?;
-        let wait = match oldest.primary {
-            Some((_, wait)) => wait,
-            None => self.timeout + extra_time(oldest.needs.bytes),
-        };
-        Some(oldest.renewed + wait)
-    }
-
-    fn end_where(
-        &mut self,
-        now: Instant,
-        over: impl Fn(&QuorumWait<P>) -> bool,
-    ) -> Vec<QuorumResult<P>> {
-        let ended = self.waiting.iter().filter(|(_, waiting)| over(waiting));
-        let ids: Vec<u64> = ended.map(|(id, _)| *id).collect();
-        ids.into_iter().filter_map(|id| self.end(now, id)).collect()
-    }
-
-    fn end(&mut self, now: Instant, id: u64) -> Option<QuorumResult<P>> {
-        let waiting = self.waiting.remove(&id)?;
-        let (answered, needed) = waiting.tally();
-        Some(QuorumResult {
-            answered,
-            needed,
-            waited: now.since(waiting.since),
-            payload: waiting.payload,
-        })
+        Some(oldest.deadline(self.timeout))
     }
 }
 
@@ -344,9 +356,37 @@ mod tests {
         }
     }
 
-    fn within(owners: usize) -> Within {
+    type Ended = QuorumResult<&'static str>;
+
+    fn answer(
+        waits: &mut QuorumTracker<&'static str>,
+        now: Instant,
+        id: u64,
+        peer: NodeId,
+        is_owner: bool,
+    ) -> Option<Ended> {
+        waits.answer(now, id, peer, is_owner);
+        waits.end_if(now, id, |_| true)
+    }
+
+    fn confirm(waits: &mut QuorumTracker<&'static str>, now: Instant, id: u64) -> Option<Ended> {
+        waits.confirm(id);
+        waits.end_if(now, id, |_| true)
+    }
+
+    fn lower(waits: &mut QuorumTracker<&'static str>, owners: usize) -> Vec<Ended> {
         let copies = owners;
-        Within { owners, copies }
+        waits.lower(|_| Within { owners, copies });
+        waits.review(at(1), |_| true)
+    }
+
+    #[test]
+    fn a_met_wait_that_is_not_accepted_outlasts_its_timeout_and_then_fails() {
+        let (mut waits, id) = waiting_for(2);
+        waits.answer(at(1), id, NodeId(1), true);
+        assert_eq!(waits.end_if(at(1), id, |_| false), None);
+        assert!(waits.review(at(11_999), |_| false).is_empty());
+        assert!(!waits.review(at(12_000), |_| false)[0].is_met());
     }
 
     #[test]
@@ -358,11 +398,11 @@ mod tests {
         };
         waits.wait(at(0), 1, "long", long);
         waits.wait(at(0), 2, "short", needs(2));
-        let over = waits.expire(at(2_000));
+        let over = waits.review(at(2_000), |_| true);
         assert_eq!((over.len(), over[0].payload), (1, "short"));
         assert_eq!(waits.deadline(), Some(at(5_000)));
-        assert!(waits.expire(at(4_999)).is_empty());
-        assert_eq!(waits.expire(at(5_000)).len(), 1);
+        assert!(waits.review(at(4_999), |_| true).is_empty());
+        assert_eq!(waits.review(at(5_000), |_| true).len(), 1);
     }
 
     #[test]
@@ -375,11 +415,15 @@ mod tests {
         for id in [1, 2, 3] {
             waits.wait(at(0), id, "client", later);
         }
-        assert_eq!(waits.confirm(at(1), 1), None);
-        assert!(waits.answer(at(2), 1, NodeId(1), true).unwrap().is_met());
-        assert_eq!(waits.answer(at(1), 2, NodeId(1), true), None);
-        assert!(waits.confirm(at(2), 2).unwrap().is_met());
-        let ended = waits.expire(at(2_000));
+        assert_eq!(confirm(&mut waits, at(1), 1), None);
+        assert!(
+            answer(&mut waits, at(2), 1, NodeId(1), true)
+                .unwrap()
+                .is_met()
+        );
+        assert_eq!(answer(&mut waits, at(1), 2, NodeId(1), true), None);
+        assert!(confirm(&mut waits, at(2), 2).unwrap().is_met());
+        let ended = waits.review(at(2_000), |_| true);
         assert_eq!((ended[0].answered, ended[0].is_met()), (0, false));
     }
 
@@ -387,23 +431,27 @@ mod tests {
     fn a_coordinator_that_may_lose_the_write_does_not_count() {
         let (mut waits, id) = waiting_for(2);
         waits.retract();
-        assert_eq!(waits.answer(at(1), id, NodeId(1), true), None);
-        assert!(waits.answer(at(2), id, NodeId(2), true).unwrap().is_met());
+        assert_eq!(answer(&mut waits, at(1), id, NodeId(1), true), None);
+        assert!(
+            answer(&mut waits, at(2), id, NodeId(2), true)
+                .unwrap()
+                .is_met()
+        );
     }
 
     #[test]
     fn a_write_is_confirmed_by_distinct_peers() {
         let (mut waits, id) = waiting_for(3);
-        assert_eq!(waits.answer(at(1), id, NodeId(1), true), None);
+        assert_eq!(answer(&mut waits, at(1), id, NodeId(1), true), None);
         assert_eq!(
-            waits.answer(at(2), id, NodeId(1), true),
+            answer(&mut waits, at(2), id, NodeId(1), true),
             None,
             "twice is once"
         );
-        let end = waits.answer(at(3), id, NodeId(2), true).unwrap();
+        let end = answer(&mut waits, at(3), id, NodeId(2), true).unwrap();
         assert_eq!((end.answered, end.needed, end.is_met()), (3, 3, true));
         assert_eq!(
-            waits.answer(at(4), id, NodeId(3), true),
+            answer(&mut waits, at(4), id, NodeId(3), true),
             None,
             "answered once"
         );
@@ -413,8 +461,8 @@ mod tests {
     fn a_wait_ends_unmet_when_its_time_is_over() {
         let (mut waits, _) = waiting_for(2);
         assert_eq!(waits.deadline(), Some(at(2_000)));
-        assert!(waits.expire(at(1_999)).is_empty());
-        let ends = waits.expire(at(2_000));
+        assert!(waits.review(at(1_999), |_| true).is_empty());
+        let ends = waits.review(at(2_000), |_| true);
         assert_eq!(ends.len(), 1);
         assert!(!ends[0].is_met());
         assert_eq!(ends[0].answered, 1, "the coordinator itself");
@@ -424,11 +472,15 @@ mod tests {
     #[test]
     fn a_lost_replica_lowers_what_is_needed_and_never_raises_it() {
         let (mut waits, id) = waiting_for(3);
-        assert!(waits.lower(at(1), |_| within(4)).is_empty());
-        assert!(waits.lower(at(1), |_| within(2)).is_empty());
-        assert!(waits.answer(at(2), id, NodeId(1), true).unwrap().is_met());
+        assert!(lower(&mut waits, 4).is_empty());
+        assert!(lower(&mut waits, 2).is_empty());
+        assert!(
+            answer(&mut waits, at(2), id, NodeId(1), true)
+                .unwrap()
+                .is_met()
+        );
         let (mut waits, _) = waiting_for(3);
-        assert_eq!(waits.lower(at(1), |_| within(1)).len(), 1);
+        assert_eq!(lower(&mut waits, 1).len(), 1);
     }
 
     #[test]
@@ -440,8 +492,8 @@ mod tests {
             ..needs(3)
         };
         waits.wait(at(0), id, "client", strict);
-        assert!(waits.lower(at(1), |_| within(1)).is_empty());
-        assert!(!waits.expire(at(2_000))[0].is_met());
+        assert!(lower(&mut waits, 1).is_empty());
+        assert!(!waits.review(at(2_000), |_| true)[0].is_met());
     }
 
     #[test]
@@ -453,20 +505,28 @@ mod tests {
         };
         assert!(needs(1).are_met_alone() && !grows.are_met_alone());
         waits.wait(at(0), 1, "only owner", grows);
-        assert!(waits.answer(at(1), 1, NodeId(2), false).unwrap().is_met());
+        assert!(
+            answer(&mut waits, at(1), 1, NodeId(2), false)
+                .unwrap()
+                .is_met()
+        );
         waits.wait(at(0), 2, "two owners", needs(2));
-        assert_eq!(waits.answer(at(1), 2, NodeId(3), false), None);
-        assert!(waits.answer(at(1), 2, NodeId(2), true).unwrap().is_met());
+        assert_eq!(answer(&mut waits, at(1), 2, NodeId(3), false), None);
+        assert!(
+            answer(&mut waits, at(1), 2, NodeId(2), true)
+                .unwrap()
+                .is_met()
+        );
 
         waits.wait(at(0), 3, "one that joined and went", grows);
-        let ended = waits.expire(at(2_000));
+        let ended = waits.review(at(2_000), |_| true);
         assert_eq!((ended[0].answered, ended[0].needed), (1, 2));
         let strict = QuorumGoal {
             strict: true,
             ..grows
         };
         waits.wait(at(0), 4, "strict among owners only", strict);
-        assert_eq!(waits.lower(at(1), |_| within(1)).len(), 1);
+        assert_eq!(lower(&mut waits, 1).len(), 1);
     }
 
     #[test]

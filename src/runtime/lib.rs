@@ -18,7 +18,7 @@
 //! | [`Links`] | the outgoing streams and their queues |
 //! | `Members` | what gossip has told of the members |
 //! | `Seeds` | the addresses of the seeds |
-//! | [`Messages`] | listeners, and published messages that wait for writes |
+//! | [`Messages`] | the listeners to published messages |
 //! | [`Surveys`] | open questions to all members |
 //! | `DataPlane` | the way of the data's effects to the parts above; each [`Turn`] comes from here |
 //! | `Lookout` | the search for members of older releases |

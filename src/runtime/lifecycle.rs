@@ -180,6 +180,8 @@ impl Lifecycle {
                 self.plane
                     .act(|_, effects| self.node.decisions().retire(effects));
                 holds_within(RETIRE_WAIT, || self.node.decisions().has_retired()).await;
+                self.plane
+                    .act(|now, effects| self.node.coordinator().retire(now, effects));
                 self.leave().await;
                 self.tasks.end().await;
                 self.plane.close();

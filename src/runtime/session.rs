@@ -11,6 +11,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use hashbrown::HashTable;
 use netdb_config::CounterMode;
 use netdb_core::clock::{Dot, VersionVector};
+use netdb_core::machine::Instant;
 use netdb_core::placement::{Keyspace, PartitionId};
 use netdb_node::Requester;
 use netdb_node::request::{CollectionResult, OrderedResult, Reply, Request, RequestError};
@@ -36,8 +37,14 @@ pub struct CausalSession {
     last_decision: LastDecision,
     /// The author of its changes; 0 for none.
     author: AtomicU64,
-    /// Whether a write has gone to another owner while later commands went on.
-    has_forwarded: AtomicBool,
+    /// Whether a write still waits for other owners, while later commands go on.
+    has_pending_write: AtomicBool,
+    /// When a request first had to wait since the client's input was last read. All commands of that
+    /// input had arrived by then.
+    arrived: Mutex<Option<Instant>>,
+    has_arrival: AtomicBool,
+    /// Whether the session is that of a connection, which tells when it reads input.
+    reads_input: AtomicBool,
 }
 
 /// The last write of each actor. A hash table, since every write updates one entry.
@@ -125,18 +132,46 @@ impl CausalSession {
         Some(self.author.load(Ordering::Relaxed)).filter(|author| *author != 0)
     }
 
-    pub(crate) fn note_forwarded(&self) {
-        self.has_forwarded.store(true, Ordering::Relaxed);
+    pub(crate) fn note_pending_write(&self) {
+        self.has_pending_write.store(true, Ordering::Relaxed);
     }
 
-    /// Whether a write may not have been made yet, because another owner makes it.
-    pub fn has_forwarded(&self) -> bool {
-        self.has_forwarded.load(Ordering::Relaxed)
+    /// Whether a write may not be visible through every node yet.
+    pub fn has_pending_write(&self) -> bool {
+        self.has_pending_write.load(Ordering::Relaxed)
     }
 
     /// Says that all requests so far have their replies.
     pub fn settled(&self) {
-        self.has_forwarded.store(false, Ordering::Relaxed);
+        self.has_pending_write.store(false, Ordering::Relaxed);
+    }
+
+    /// A time by which the client's next command had arrived, if one is known. A node without a lease
+    /// then asks the other owners once for a whole pipeline.
+    pub(crate) fn arrival(&self) -> Option<Instant> {
+        let is_known = self.has_arrival.load(Ordering::Relaxed);
+        is_known.then(|| *self.arrived.lock())?
+    }
+
+    /// A request has no reply yet. If it was held `since` some time, all commands had arrived by then
+    /// that run before [`note_input`](Self::note_input).
+    pub(crate) fn note_waiting(&self, is_write: bool, since: Option<Instant>) {
+        if is_write {
+            self.note_pending_write();
+        }
+        if let Some(since) = since.filter(|_| self.reads_input.load(Ordering::Relaxed)) {
+            self.arrived.lock().get_or_insert(since);
+            self.has_arrival.store(true, Ordering::Relaxed);
+        }
+    }
+
+    /// Says that more of the client's input was read. A caller that says so once must always do so.
+    pub fn note_input(&self) {
+        self.reads_input.store(true, Ordering::Relaxed);
+        if self.has_arrival.load(Ordering::Relaxed) {
+            self.has_arrival.store(false, Ordering::Relaxed);
+            *self.arrived.lock() = None;
+        }
     }
 
     /// A snapshot of the session.

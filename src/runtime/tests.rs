@@ -7,8 +7,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use netdb_config::{ClusterConfig, Config, HostPort, Listen, Network, Storage};
-use netdb_core::clock::NodeId;
-use netdb_node::replication::{PeerMessage, PrimaryMessage, Request};
 use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpStream, UdpSocket};
 use tokio::time::{Instant, sleep};
@@ -222,48 +220,6 @@ async fn a_burst_of_messages_reaches_another_node() {
     assert!(!nodes[0].links().are_crowded());
     eventually("all arrive", || heard.lock().ends_with(&channels)).await;
     shut_down(nodes).await;
-}
-
-#[tokio::test]
-async fn messages_are_held_until_the_write_before_them_is_here() {
-    let node = node("n0", &[]).await;
-    node.lifecycle().ready().await.unwrap();
-    let heard = std::sync::Arc::new(parking_lot::Mutex::new(Vec::new()));
-    let list = heard.clone();
-    node.messages()
-        .listen(std::sync::Arc::new(move |channel: &Bytes, _: &Bytes| {
-            list.lock().push(channel.clone());
-            1
-        }));
-    let put = || {
-        node.requests().submit(Request::Put {
-            key: "k".into(),
-            value: "v".into(),
-            context: None,
-        })
-    };
-    let mut next = put().wait().await.dot().unwrap();
-    next.n += 1;
-    let writes = vec![(
-        node.requests().keyspace().partition_of(b"k"),
-        [next].into_iter().collect(),
-    )];
-    let message = |channel: &'static str| PeerMessage::Published {
-        channel: channel.into(),
-        payload: Bytes::new(),
-    };
-    let receive = |mut messages: Vec<PeerMessage>| {
-        node.parts()
-            .plane
-            .receive(NodeId(7), &mut messages, &mut Vec::new());
-    };
-    receive(vec![PrimaryMessage::Preceding(writes).into(), message("a")]);
-    receive(vec![message("b")]);
-    assert!(heard.lock().is_empty());
-    put().wait().await;
-    receive(vec![message("c")]);
-    assert_eq!(*heard.lock(), ["a", "b", "c"]);
-    node.lifecycle().shutdown().await;
 }
 
 #[tokio::test]

@@ -102,9 +102,8 @@ pub enum InjectedFault {
     RepeatBeyondLog,
     /// N54: a voter that may have lost entries keeps its vote (R38).
     KeepVoteAfterLoss,
-    /// N55: a copy gives its part of a quorum read before it has applied the entries that it has
-    /// stored (R39).
-    ReadBeforeApplying,
+    /// N55: a decision is answered before each owner has applied it or is excused (R39).
+    AnswerBeforeVisible,
     /// N56: rows of a decision that the log has not brought in time are merged without the rest (R40).
     MergeAheadOfLog,
     /// N57: writes are confirmed while they are only staged (R41).
@@ -129,4 +128,18 @@ pub enum InjectedFault {
     EvictAbsentRegion,
     /// N67: a write at `local-quorum` waits for the owners of all regions (R51).
     AwaitFarOwners,
+    /// N68: a promise after an excuse comes without the giver's clocks (R53).
+    PromiseWithoutClocks,
+    /// N69: a lease counts from the arrival of the promise (R52).
+    CountFromReceipt,
+    /// N70: a node excuses others right after its start (R55).
+    ExcuseAfterStart,
+    /// N71: the excuse of one owner is enough (R54).
+    ExcuseAlone,
+    /// N72: a write does not wait for an owner whose link is closed (R54).
+    ExcuseUnreachable,
+    /// N73: a plain write leaves the version of a decision that it overlaps with (R57).
+    LeaveOverlaps,
+    /// N74: new owners serve before the earlier ones know of them (R56).
+    ForgetFormerOwners,
 }

@@ -8,7 +8,9 @@ use std::time::Duration;
 
 use netdb_core::placement::SplitRule;
 use netdb_node::Node;
-use netdb_node::replication::{Consistency, Durability, PeerMessage, Request, WithinGroup};
+use netdb_node::replication::{
+    Consistency, ConsistencyLevel, Durability, PeerMessage, Request, WithinGroup,
+};
 use netdb_store::InjectedFault;
 
 use crate::checker::decisions::{Object, Step};
@@ -64,7 +66,7 @@ pub fn stage(name: &str, profile: Profile) -> Result<World, Failure> {
     Ok(world)
 }
 
-pub fn play(name: &str, profile: Profile, story: fn(&mut World) -> Played) -> Played {
+pub fn play(name: &str, profile: Profile, story: impl Fn(&mut World) -> Played) -> Played {
     let mut world = stage(name, profile)?;
     story(&mut world)?;
     world.finish().map(drop)
@@ -93,7 +95,7 @@ impl World {
     }
 
     /// The three nodes of a whole group, its primary first.
-    fn cast(&self) -> [usize; 3] {
+    pub fn cast(&self) -> [usize; 3] {
         let primary = self
             .data(0)
             .decisions()
@@ -149,19 +151,21 @@ fn a_thawed_primary_must_not_answer_without_a_commit() {
         world.step(Fault::Pause { node, length });
         world.cut_off(node);
         world.call(other, Count, FAILOVER_MS)?;
-        world.call(node, Count, 500)
+        world.skips_leases = true;
+        world.call(node, Count, FAILOVER_MS)
     });
 }
 
 #[test]
 fn a_stale_decision_must_not_undo_acknowledged_ones() {
     let profiles = with(InjectedFault::ApplyBeforeCommit, quiet());
-    notices("decisions_happen_once_or_never", profiles, |world| {
+    notices("no_copy_shows_a_part_of_a_decision", profiles, |world| {
         let [primary, second, third] = world.cast();
         // Its links seem to work, so it does not learn that another has taken over.
         world.net.leak = Some(Leak(Some(primary), |_| true));
         world.call(second, Transfer, FAILOVER_MS)?;
         world.call(third, Transfer, 300)?;
+        world.skips_leases = true;
         world.call(primary, Transfer, GIVEN_UP_MS)
     });
 }
@@ -169,7 +173,7 @@ fn a_stale_decision_must_not_undo_acknowledged_ones() {
 #[test]
 fn a_kill_must_not_leave_a_part_of_a_decision() {
     let profiles = with(InjectedFault::ApplyWriteByWrite, quiet());
-    notices("no_copy_shows_a_part_of_a_decision", profiles, |world| {
+    notices("decisions_happen_once_or_never", profiles, |world| {
         let applied = |data: &Node| data.decisions().group_status().map(|of| of.applied);
         let (before, deadline) = (applied(world.data(0)), world.now + Duration::from_secs(1));
         world.call(0, Transfer, 0)?;
@@ -222,7 +226,12 @@ fn torn_copies_pass_their_reads_on() -> Played {
     let [primary, _, behind] = world.cast();
     let answers = |world: &World| {
         let (data, now) = (world.data(behind), world.now_at(behind));
-        let (request, level) = (Request::Get { key: "key".into() }, Consistency::default());
+        // At this level no read waits for a lease.
+        let level = Consistency {
+            write: ConsistencyLevel::One,
+            ..Consistency::default()
+        };
+        let request = Request::Get { key: "key".into() };
         (data.submit(now, request, level, || 0, &mut vec![])).is_some()
     };
     assert!(answers(world));

@@ -53,13 +53,8 @@ impl World {
 
     pub fn cached(&self, node: usize, key: &Bytes) -> Option<Bytes> {
         let get = Request::Get { key: key.clone() };
-        match self.data(node).submit(
-            self.now_at(node),
-            get,
-            Consistency::default(),
-            || 0,
-            &mut vec![],
-        ) {
+        let (data, now) = (self.data(node), self.now_at(node));
+        match (data.coordinator()).ask_owner(now, data.view().me, get, || 0, &mut vec![]) {
             Some(Reply::Value(value)) => value,
             other => panic!("{other:?}"),
         }

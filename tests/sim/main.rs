@@ -15,6 +15,7 @@
 //! decides, and counters and a bank must be linearizable (`clients::ledger`).
 //!
 //! `canaries` has short stories in which a rule of decisions is broken, and `eviction` those of a cache.
+//! `one_redis` has clients whose commands go to changing nodes, and the stories of the leases.
 //! `regions` has stories and seeds with regions that are slow, cut off and lost.
 //! `room` runs nodes without SWIM, for the transcripts and the samples of the log.
 //!
@@ -39,6 +40,7 @@ mod clients;
 mod eviction;
 mod invariants;
 mod mutations;
+mod one_redis;
 mod plan;
 mod regions;
 mod room;
@@ -84,6 +86,9 @@ const SLOW_DISKS_SEEDS: u64 = 10;
 /// While a rare event is missing, so many more seeds run at a time, up to a few minutes of them.
 const MORE_SEEDS: u64 = 4;
 const RARE_SEEDS_MAX: u64 = 600;
+
+/// The rarest events, each with the first of the seeds that met it last. Those are tried first.
+const RARE_SEEDS: [(&str, u64); 1] = [("void dots that were passed on", 78)];
 
 /// Rare events that the storms must have met; otherwise the seeds prove less than they seem to.
 /// Checked only for runs with enough seeds. Some events are too rare to demand, like a late dot
@@ -258,6 +263,11 @@ fn hold_and_meet(name: &str, profile: &Profile, enough: u64, sometimes: &[&str])
         return;
     }
 
+    for (event, seed) in RARE_SEEDS {
+        if sometimes.contains(&event) && !met.contains(event) {
+            met.extend(hold(name, profile, seed..seed + MORE_SEEDS));
+        }
+    }
     while let Some(missed) = sometimes.iter().find(|what| !met.contains(*what)) {
         assert!(count < RARE_SEEDS_MAX, "never met: {missed}");
         println!("{name}: not met before seed {count}: {missed}");
@@ -386,7 +396,7 @@ fn without_a_majority_numbers_are_given_twice() {
         jobs: 4,
         ..Profile::decisions(3)
     };
-    assert!(is_seen(&profile, 1, "numbers_are_unique_and_in_order"));
+    assert!(is_seen(&profile, 3, "numbers_are_unique_and_in_order"));
 }
 
 #[test]

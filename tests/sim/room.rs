@@ -11,6 +11,7 @@ use bytes::Bytes;
 use netdb_core::clock::NodeId;
 use netdb_core::machine::{Instant, Now};
 use netdb_core::object::{CollectionKind, Ticket};
+use netdb_core::placement::PartitionId;
 use netdb_core::transcript;
 use netdb_node::change::Change;
 use netdb_node::replication::{
@@ -132,6 +133,7 @@ impl Table {
                 Effect::Reply { reply, .. } => self.answer(node, &reply),
                 Effect::Decide => drop(self.woken.insert(node)),
                 Effect::FsyncNow => self.call(node, fsync),
+                Effect::Resume(id) => self.resume(node, id),
                 Effect::Note(Note::Group(GroupNote::Primary { node: id, term }))
                     if id == self.nodes[node].id =>
                 {
@@ -140,6 +142,15 @@ impl Table {
                 _ => {}
             }
         }
+    }
+
+    fn resume(&mut self, node: usize, id: PartitionId) {
+        self.call(
+            node,
+            |data, now, effects| {
+                while data.coordinator().resume(now, id, effects) {}
+            },
+        );
     }
 
     /// Delivers the messages one by one. Each node does its work before the next one comes.
@@ -164,7 +175,9 @@ impl Table {
             if self.cut == Some((from, to)) || self.data[to].is_none() {
                 continue;
             }
-            if let Some(message) = within_group(&message) {
+            let is_told =
+                |of: &&_| !matches!(of, WithinGroup::Remind(_) | WithinGroup::Reminded(..));
+            if let Some(message) = within_group(&message).filter(is_told) {
                 let words = self.words(message);
                 let _ = writeln!(self.text, "{} → {}: {words}", NAMES[from], NAMES[to]);
             }

@@ -100,6 +100,18 @@ impl RaftGroup {
         }
     }
 
+    /// Confirms the plain writes of a partition that overlap with no decision, and has the others settled.
+    pub(crate) fn referee(&mut self, context: &mut StepContext<'_>, id: PartitionId) {
+        let overlaps = context.replica().take_overlaps(id, None);
+        match self.leadership() {
+            Some((lead, raft)) => {
+                lead.hear_overlaps(context, raft, overlaps);
+                lead.confirm_overlaps(context);
+            }
+            None => context.replica().confirm_overlaps(context.call(), overlaps),
+        }
+    }
+
     /// Ends a turn. Returns whether its writes are committed or on their way into the log.
     pub(crate) fn end_turn(
         &mut self,

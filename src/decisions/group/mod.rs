@@ -3,14 +3,12 @@
 //! `founding` says when a group begins and ends, `standings` what the node tells the others of itself,
 //! and `election_timer` when it stands for election. `messages` passes inputs on and writes the log
 //! (`journal`), `steps` applies it. A follower stores an entry only when it has the plain writes
-//! before the entry (`following`), and may let reads wait for it (`expecting`). Rows that come by
-//! another way wait for their whole decisions (`overtaking`), or tear the copies (`mending`). The
-//! primary admits voters, hands over and ends the group (`leading`). A node without other members is
-//! a group of one (`alone`).
+//! before the entry (`following`). Rows that come by another way wait for their whole decisions
+//! (`overtaking`), or tear the copies (`mending`). The primary admits voters, hands over and ends the
+//! group (`leading`). A node without other members is a group of one (`alone`).
 
 mod alone;
 mod election_timer;
-mod expecting;
 mod following;
 mod founding;
 mod journal;
@@ -37,7 +35,6 @@ use netdb_replication::{
 use netdb_store::engine::{Engine, EngineError};
 
 use self::election_timer::ElectionTimer;
-use self::expecting::ExpectedEntries;
 use self::following::HeldEntries;
 pub(crate) use self::journal::LogWriter;
 use self::journal::{Journaled, LogTrust, Pledges};
@@ -82,7 +79,6 @@ pub(crate) struct RaftGroup {
     withheld: Vec<(NodeId, GroupId, WithinGroup)>,
     early: OvertakingRows,
     mending: Mending,
-    expected: ExpectedEntries,
 
     primary_changes: u64,
     has_failed_engine: bool,
@@ -225,7 +221,6 @@ impl RaftGroup {
             withheld: Vec::new(),
             early: OvertakingRows::default(),
             mending: Mending::default(),
-            expected: ExpectedEntries::default(),
 
             primary_changes: 0,
             has_failed_engine: false,

@@ -114,7 +114,6 @@ impl RaftGroup {
         let commit = |of: &Self| of.seat.as_ref().map(|seat| seat.raft.commit());
         let before = commit(self);
         self.apply(context);
-        (self.expected).follow(context, self.seat.as_ref().map(|seat| &seat.raft));
         self.answer(context);
         self.release_early(context);
         // A group of one knows nothing of the group whose writes have torn its copies.
@@ -296,10 +295,9 @@ impl RaftGroup {
     /// Answers clients and the primary, and drops the entries that nobody needs.
     fn answer(&mut self, context: &mut StepContext<'_>) {
         let Some(seat) = &mut self.seat else { return };
-        let needs_majority = seat.needs_majority(context.view());
         let raft = &mut seat.raft;
         if let Some(lead) = &mut seat.lead {
-            lead.answer(context, raft, needs_majority);
+            lead.answer(context, raft);
         }
         raft.acknowledge();
         if let Some((to, term)) = seat.owes_clocks.take() {

@@ -114,6 +114,11 @@ impl Groups {
                     group.hold_rows(context, from, rows);
                 });
             }
+            GroupInput::Overlaps(id) => {
+                self.hand_to(call, self.scope_of(id), |group, context| {
+                    group.referee(context, id);
+                });
+            }
             GroupInput::Gaps(id, actors) => {
                 self.hand_to(call, self.scope_of(id), |group, context| {
                     group.retire_actors(context, id, actors);

@@ -4,7 +4,7 @@
 //! Their dots are of an actor that the primary draws for its term. What a log keeps of a term is a
 //! prefix, so a discarded entry leaves no gap, and no dot is issued twice whatever a disk forgets.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use netdb_core::clock::{ActorId, NodeId};
 use netdb_core::placement::PartitionId;
@@ -42,6 +42,8 @@ pub(crate) struct DraftsAhead {
     /// The drafts that no turn is using.
     drafts: BTreeMap<PartitionId, Box<Partition>>,
     issued: BTreeMap<PartitionId, Issued>,
+    /// The partitions for which the inbox says that this node is drafting.
+    drafting: BTreeSet<PartitionId>,
 }
 
 impl DraftsAhead {
@@ -50,6 +52,7 @@ impl DraftsAhead {
             group,
             drafts: BTreeMap::new(),
             issued: BTreeMap::new(),
+            drafting: BTreeSet::new(),
         }
     }
 
@@ -72,6 +75,9 @@ impl DraftsAhead {
         let taken = context.replica().with_copy(id, |copy, policy| {
             if !context.allows_draft(copy) {
                 return Err(NoDraft::NotNow);
+            }
+            if !context.is_alone() && self.drafting.insert(id) {
+                context.inbox().set_drafting(id, true);
             }
             let kept = kept.filter(|draft| copy.backs(draft) && draft.is_up_to_date());
             let is_new = kept.is_none();
@@ -103,16 +109,28 @@ impl DraftsAhead {
 
     /// Takes a draft back, whose `pushes` become part of the entry with this index.
     pub(crate) fn keep(&mut self, draft: Box<Partition>, pushes: &[Push], index: u64) {
-        let Some(issued) = self.issued.get_mut(&draft.id()) else {
-            return;
-        };
-        if let Some(last) = pushes.last() {
-            issued.last = (last.dot.n, index);
-        }
-        let bytes = |push: &Push| size_of::<Push>() + push.key.len() + push.versions.value_bytes();
-        issued.bytes += pushes.iter().map(bytes).sum::<usize>();
-        if issued.bytes < DRAFTED_BYTES_MAX {
+        self.note_written(draft.id(), pushes, index);
+        let issued = self.issued.get(&draft.id());
+        if issued.is_some_and(|issued| issued.bytes < DRAFTED_BYTES_MAX) {
             self.drafts.insert(draft.id(), draft);
+        }
+    }
+
+    /// These writes to the draft of a partition become part of the entry with this index.
+    pub(crate) fn note_written(&mut self, id: PartitionId, pushes: &[Push], index: u64) {
+        if let Some((issued, last)) = self.issued.get_mut(&id).zip(pushes.last()) {
+            let bytes =
+                |push: &Push| size_of::<Push>() + push.key.len() + push.versions.value_bytes();
+            issued.last = (last.dot.n, index);
+            issued.bytes += pushes.iter().map(bytes).sum::<usize>();
+        }
+    }
+
+    /// The entries up to this one are applied, and no turn runs.
+    pub(crate) fn end_drafting(&mut self, context: &StepContext<'_>, applied: u64) {
+        let is_over = |id: &PartitionId| self.issued.get(id).is_none_or(|of| of.last.1 <= applied);
+        for id in self.drafting.extract_if(.., is_over) {
+            context.inbox().set_drafting(id, false);
         }
     }
 

@@ -7,7 +7,8 @@ use netdb_core::clock::NodeId;
 use netdb_core::placement::PartitionId;
 use netdb_raft::Raft;
 use netdb_replication::{
-    Effect, EntryPayload, ProposalResult, Request, RequestError, TURN_MAX, WritePolicy,
+    ConsistencyLevel, Effect, EntryPayload, ProposalResult, Request, RequestError, TURN_MAX,
+    WritePolicy,
 };
 use netdb_store::Partition;
 
@@ -35,8 +36,16 @@ const QUEUED_MAX: Duration = DECISION_WAIT.saturating_sub(Duration::from_secs(1)
 impl Leadership {
     /// Runs requests until none is left, one is a script, or too much is pending.
     pub(super) fn decide(&mut self, context: &mut StepContext<'_>, raft: &mut Raft<EntryPayload>) {
+        if self.turn.is_none() {
+            self.settle_all_conflicts(context, raft);
+        }
         let mut unparked = 0;
-        if self.prerequisites.go_on(context) || context.every(PARKED_FOR, &mut self.unparked) {
+        let has_lease = self.awaits_lease.is_some_and(|at| context.is_current(at));
+        if self.prerequisites.go_on(context)
+            || has_lease
+            || context.every(PARKED_FOR, &mut self.unparked)
+        {
+            self.awaits_lease = None;
             unparked = self.parked.len();
             for queued in std::mem::take(&mut self.parked).into_iter().rev() {
                 self.queue.push_front(queued);
@@ -60,7 +69,12 @@ impl Leadership {
                 self.refuse(&queued, refusal);
                 continue;
             }
-            let is_free = (lane.1 == 0 || !waiting.contains(&lane))
+            let has_lease = level == ConsistencyLevel::One || context.is_current(queued.arrived);
+            if !has_lease {
+                self.awaits_lease.get_or_insert(queued.arrived);
+            }
+            let is_free = has_lease
+                && (lane.1 == 0 || !waiting.contains(&lane))
                 && self.gathering.allows(context, lane.0, level)
                 && self.prerequisites.allow(lane.0, queued.ticket.number)
                 && !context.awaits_seeds(level)
@@ -126,6 +140,7 @@ impl Leadership {
                 self.refuse(&queued, RequestError::NoMajority { waited })
             }
         }
+        self.awaits_lease.take_if(|_| self.parked.is_empty());
         for queued in busy {
             let waited = context.awake().since(queued.came);
             self.refuse(&queued, RequestError::PrimaryBusy { waited });
@@ -139,13 +154,11 @@ impl Leadership {
         raft: &Raft<EntryPayload>,
         id: PartitionId,
     ) -> Result<(Box<Partition>, WritePolicy), NoDraft> {
-        let logged = raft.log().after(raft.applied());
-        let logged =
-            logged.filter_map(|(_, entry)| Some(&**EntryPayload::batch_in(&entry.content)?));
-        let batches = logged.chain(self.open.as_ref().map(|open| &open.batch));
-        let pending = batches.flat_map(|batch| &batch.decisions);
-        let draft = (self.drafts).take(context, id, pending.flat_map(|one| &one.pushes));
+        let mut draft = (self.drafts).take(context, id, super::pending(raft, self.open.as_ref()));
         self.is_lost |= matches!(draft, Err(NoDraft::Lost));
+        if let Some((draft, _)) = draft.as_mut().ok().filter(|_| !context.is_alone()) {
+            self.settle_conflicts(context, raft, draft);
+        }
         draft
     }
 
@@ -191,8 +204,12 @@ impl Leadership {
         // A later request may have to stay behind one that is parked.
         let later = self.queue.iter().take_while(|next| {
             self.parked.is_empty()
-                && (next.ticket.node, next.proposal.consistency)
-                    == (queued.ticket.node, queued.proposal.consistency)
+                && (next.ticket.node, next.proposal.consistency, next.arrived)
+                    == (
+                        queued.ticket.node,
+                        queued.proposal.consistency,
+                        queued.arrived,
+                    )
                 && self
                     .prerequisites
                     .allow(next.ticket.node, next.ticket.number)

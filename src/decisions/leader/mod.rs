@@ -3,12 +3,13 @@
 //! The primary takes requests (`accept`), and fetches the plain writes of the other owners before its
 //! first decision (`gathering`). It runs one request after the other (`deciding`, `turns`) on drafts
 //! (`ahead`), gathers their writes in entries (`recording`), and answers when enough owners have an
-//! entry (`releases`).
+//! entry (`releases`). It orders plain writes after the decisions that they overlap with (`referee`).
 
 mod ahead;
 mod deciding;
 mod gathering;
 mod recording;
+mod referee;
 mod releases;
 mod told;
 mod turns;
@@ -22,13 +23,15 @@ use netdb_core::object::Ticket;
 use netdb_core::placement::PartitionId;
 use netdb_raft::Raft;
 use netdb_replication::{
-    AskingRound, DecisionBatch, EntryPayload, GroupId, LoggedDecision, ProposalResult, Reminder,
-    RequestError, SentProposal, SentProposals, extra_time,
+    AskingRound, DecisionBatch, Effect, EntryPayload, GroupId, LoggedDecision, ProposalResult,
+    Reminder, RequestError, SentProposal, SentProposals, extra_time,
 };
 use netdb_store::InjectedFault;
+use netdb_store::exchange::Push;
 
 use self::ahead::DraftsAhead;
 use self::gathering::Gathering;
+use self::referee::Referee;
 use self::releases::{Release, Releases};
 use self::told::ToldWrites;
 use super::context::StepContext;
@@ -36,7 +39,6 @@ use super::own_writes::Prerequisites;
 use crate::context::DECISION_WAIT;
 
 pub(crate) use recording::ENTRY_TIME;
-pub(crate) use releases::commits_late;
 
 /// With so many bytes pending, or a script that has run so long, the primary may be silent for long.
 const BUSY_BYTES: u64 = 1024 * 1024;
@@ -69,6 +71,8 @@ struct QueuedProposal {
     /// Whether its node needs the whole reply.
     is_behind: bool,
     came: Instant,
+    /// When it came by the monotonic clock, which goes on while the process stands still.
+    arrived: Instant,
     /// How many of its turns were in vain, and the partitions that they could not have.
     attempts: u32,
     missed: BTreeSet<PartitionId>,
@@ -113,9 +117,12 @@ pub(crate) struct Leadership {
     /// Requests that cannot run now, and the later ones of their lanes.
     parked: Vec<QueuedProposal>,
     unparked: Instant,
+    /// The arrival of the first parked request for which the copies were not current.
+    awaits_lease: Option<Instant>,
     turn: Option<RunningTurn>,
     open: Option<OpenEntry>,
     drafts: DraftsAhead,
+    referee: Referee,
     releases: Releases,
     told: ToldWrites,
     gathering: Gathering,
@@ -140,9 +147,11 @@ impl Leadership {
             queue: VecDeque::new(),
             parked: Vec::new(),
             unparked: context.awake(),
+            awaits_lease: None,
             turn: None,
             open: None,
             drafts: DraftsAhead::new(group.name),
+            referee: Referee::default(),
             releases: Releases::default(),
             told: ToldWrites::default(),
             gathering: Gathering::default(),
@@ -157,7 +166,9 @@ impl Leadership {
 
     /// Whether it goes on when writes have arrived.
     pub(crate) fn awaits_writes(&self) -> bool {
-        self.gathering.is_open() || !self.parked.is_empty() && !self.prerequisites.is_empty()
+        self.gathering.is_open()
+            || self.awaits_lease.is_some()
+            || !self.parked.is_empty() && !self.prerequisites.is_empty()
     }
 
     /// Whether nothing has been applied for so long that requests should fail.
@@ -188,7 +199,7 @@ impl Leadership {
     }
 
     pub(crate) fn has_parked(&self) -> bool {
-        !self.parked.is_empty()
+        !self.parked.is_empty() || self.referee.has_conflicts()
     }
 
     /// Whether a decision waits for its reply.
@@ -333,16 +344,14 @@ impl Leadership {
     }
 
     /// Answers the decisions that enough owners have applied.
-    pub(crate) fn answer(
-        &mut self,
-        context: &mut StepContext<'_>,
-        raft: &Raft<EntryPayload>,
-        needs_majority: bool,
-    ) {
+    pub(crate) fn answer(&mut self, context: &mut StepContext<'_>, raft: &Raft<EntryPayload>) {
         self.drafts.drop_up_to(raft.applied());
+        if self.turn.is_none() {
+            self.drafts.end_drafting(context, raft.applied());
+        }
+        self.confirm_overlaps(context);
         if !self.releases.is_empty() {
-            self.releases
-                .release(context, raft, &mut self.told, needs_majority);
+            self.releases.release(context, raft, &mut self.told);
         }
         self.send_results(context);
     }
@@ -389,6 +398,7 @@ impl Leadership {
                 proposal,
                 is_behind,
                 came: context.awake(),
+                arrived: context.now().mono,
                 attempts: 0,
                 missed: BTreeSet::new(),
             }));
@@ -439,8 +449,9 @@ impl Leadership {
                     level: proposal.consistency.write,
                     reply: is_behind.then(|| Box::new(reply.clone())),
                     messages: Vec::new(),
-                    decided: None,
                     applied: None,
+                    confirmed: None,
+                    overlaps: Vec::new(),
                 }),
                 None if !may_be_gone || proposal.request.may_repeat() => return true,
                 Some(_) | None => self.releases.rule(ticket, round, ProposalResult::Unknown),
@@ -465,8 +476,31 @@ impl Leadership {
         for (ticket, round) in proposals.collect::<Vec<_>>() {
             self.releases.rule(ticket, round, ProposalResult::Returned);
         }
+        let messages = self.releases.take_messages();
+        context
+            .call()
+            .extend((!messages.is_empty()).then_some(Effect::Publish(messages)));
         self.send_results(context);
+        self.drafts.end_drafting(context, u64::MAX);
+        let overlaps = self
+            .releases
+            .take_overlaps()
+            .chain(self.referee.into_overlaps());
+        (context.replica()).confirm_overlaps(context.call(), overlaps.collect());
     }
+}
+
+/// The writes of the decisions that are not applied, in their order.
+fn pending<'a>(
+    raft: &'a Raft<EntryPayload>,
+    open: Option<&'a OpenEntry>,
+) -> impl Iterator<Item = &'a Push> {
+    let logged = raft.log().after(raft.applied());
+    let logged = logged.filter_map(|(_, entry)| Some(&**EntryPayload::batch_in(&entry.content)?));
+    let batches = logged.chain(open.map(|open| &open.batch));
+    batches
+        .flat_map(|batch| &batch.decisions)
+        .flat_map(|one| &one.pushes)
 }
 
 /// The time beyond the usual that the last applied entry and the later ones may take.

@@ -122,8 +122,9 @@ impl Leadership {
             level: queued.proposal.consistency.write,
             reply: whole,
             messages,
-            decided: Some(context.awake()),
             applied: None,
+            confirmed: None,
+            overlaps: Vec::new(),
         });
         decision.reply = is_logged.then_some(reply);
         open.bytes += bytes + reply_bytes;

@@ -1,6 +1,5 @@
 //! Decisions between their entry and their reply. A client hears of one when as many owners have
-//! applied it as its level of writes asks, so that a read of a quorum finds it like any other write.
-//! For a majority it is enough that they have stored it, if their reads wait.
+//! applied it as its level of writes asks, and it is visible through each owner in this region (R39).
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -11,9 +10,10 @@ use netdb_core::machine::Instant;
 use netdb_core::object::Ticket;
 use netdb_raft::{Follower, Raft};
 use netdb_replication::{
-    AskingRound, ConsistencyLevel, Durability, Effect, EntryPayload, GroupId, ProposalResult,
-    Reply, RequestError, UNAPPLIED_WAIT, WithinGroup,
+    AskingRound, Confirmed, ConsistencyLevel, Durability, Effect, EntryPayload, GroupId,
+    LATE_AFTER, Overlap, ProposalResult, Reply, RequestError, WithinGroup,
 };
+use netdb_store::InjectedFault;
 
 use super::time_for_pending;
 use super::told::ToldWrites;
@@ -22,6 +22,10 @@ use crate::scope::GroupScope;
 
 /// Most results in one message; one that has a whole reply ends it earlier.
 const RESULTS_MAX: usize = 4_096;
+
+/// How much longer than the timeout a decision may wait to become visible. Owners that stay silent with
+/// working links are given up after ten seconds.
+const UNSEEN_MAX: Duration = Duration::from_secs(10);
 
 /// A decision whose client has not been told.
 pub(crate) struct Release {
@@ -33,10 +37,12 @@ pub(crate) struct Release {
     pub(crate) reply: Option<Box<Reply>>,
     /// What its script has published.
     pub(crate) messages: Vec<(Bytes, Bytes)>,
-    /// When it was made; none if its request came again.
-    pub(crate) decided: Option<Instant>,
     /// When the primary applied it.
     pub(crate) applied: Option<Instant>,
+    /// How many other owners have applied it, and since when by the monotonic clock.
+    pub(crate) confirmed: Option<(usize, Instant)>,
+    /// The plain writes whose conflicts it settles. Then it has no client.
+    pub(crate) overlaps: Vec<Overlap>,
 }
 
 /// The releases, and results that are still to be sent.
@@ -52,6 +58,28 @@ impl Releases {
     pub(crate) fn add(&mut self, release: Release) {
         let at = (self.waiting).partition_point(|other| other.index <= release.index);
         self.waiting.insert(at, release);
+    }
+
+    /// Has plain writes confirmed when the decision with this index and ticket is visible.
+    pub(crate) fn add_overlaps(&mut self, index: u64, ticket: Ticket, overlaps: Vec<Overlap>) {
+        self.add(Release {
+            index,
+            ticket,
+            round: AskingRound::default(),
+            level: ConsistencyLevel::Quorum,
+            reply: None,
+            messages: Vec::new(),
+            applied: None,
+            confirmed: None,
+            overlaps,
+        });
+    }
+
+    /// The plain writes that still wait for their decisions.
+    pub(crate) fn take_overlaps(&mut self) -> impl Iterator<Item = Overlap> {
+        self.waiting
+            .iter_mut()
+            .flat_map(|one| std::mem::take(&mut one.overlaps))
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -83,13 +111,11 @@ impl Releases {
     }
 
     /// Rules on the decisions that enough owners have applied. The others get the usual timeout for that.
-    /// Without `needs_majority` a side may give up its log, so what is only stored never counts.
     pub(crate) fn release(
         &mut self,
         context: &mut StepContext<'_>,
         raft: &Raft<EntryPayload>,
         told_writes: &mut ToldWrites,
-        needs_majority: bool,
     ) {
         let storage = context.storage();
         self.unsynced.retain(|(of, _)| !storage.is_kept(*of));
@@ -112,56 +138,89 @@ impl Releases {
         let is_counted = owners.is_owner || counts(context.me());
         let others = followers.filter(|(id, _)| owners.owners.contains(id) || counts(**id));
         let others: Vec<_> = others
-            .map(|(id, of)| (of.stored(), of.applied(), context.view().is_far(*id)))
+            .map(|(id, of)| (*id, of.applied(), context.view().is_far(*id)))
             .collect();
         let (applied, mut told): (Vec<_>, Vec<_>) = (self.waiting.drain(..count).collect(), vec![]);
-        let mut kept = Vec::new();
+        let (replica, model) = (context.replica(), context.scope().model(context.view()));
+        let (mut kept, mut last_fate) = (Vec::new(), None);
         for mut one in applied {
-            if !one.messages.is_empty() {
-                let messages = std::mem::take(&mut one.messages);
-                if let GroupScope::Part(id) = context.scope() {
-                    context.replica().announce_writes_of(id);
-                }
-                context.call().push(Effect::Publish(messages));
-            }
             let waited = awake.since(*one.applied.get_or_insert(awake));
-            let is_awaited = |at| is_expected(raft, one.index, awake.since(at));
             let is_local = one.level == ConsistencyLevel::LocalQuorum;
             let is_quorum = is_local || one.level == ConsistencyLevel::Quorum;
-            let counts_stored = needs_majority
-                && (is_quorum || one.level == ConsistencyLevel::One)
-                && one.decided.is_some_and(is_awaited);
-            let has_it = |(stored, applied, is_far): &&(u64, u64, bool)| {
-                !(is_local && *is_far)
-                    && (*applied >= one.index || counts_stored && *stored >= one.index)
+            let has_it = |(_, applied, is_far): &&(NodeId, u64, bool)| {
+                !(is_local && *is_far) && *applied >= one.index
             };
-            let confirmed = others.iter().filter(has_it).count();
-            let confirmed = confirmed + usize::from(is_counted);
-            let needed = owners.needed(one.level);
-            if confirmed < needed && waited < timeout {
+            let count = others.iter().filter(has_it).count();
+            let (confirmed, needed) = (count + usize::from(is_counted), owners.needed(one.level));
+            one.confirmed.take_if(|(before, _)| *before != count);
+            let decision = Confirmed {
+                by: &|id| others.iter().filter(has_it).any(|(of, ..)| *of == id),
+                at: one.confirmed.get_or_insert((count, context.now().mono)).1,
+                is_overdue: waited >= LATE_AFTER + time_for_pending(raft),
+            };
+            // The decisions of one entry share their fate.
+            let is_visible = match last_fate {
+                Some((of, is_visible)) if of == (one.index, one.level) => is_visible,
+                _ if one.level == ConsistencyLevel::One => true,
+                _ if context.breaks(InjectedFault::AnswerBeforeVisible) => true,
+                _ => replica.is_visible(context.call(), model, &decision),
+            };
+            last_fate = Some(((one.index, one.level), is_visible));
+            if confirmed < needed && waited < timeout
+                || !is_visible && waited < timeout + UNSEEN_MAX
+            {
                 kept.push(one);
                 continue;
             }
-            let is_enough = confirmed >= needed || is_quorum;
-            let result = match one.reply {
-                _ if !is_enough => ProposalResult::Refused(Box::new(RequestError::Unconfirmed {
-                    confirmed,
-                    needed,
-                    waited,
-                    dot: None,
-                })),
-                Some(reply) => ProposalResult::Replied(reply),
-                None => ProposalResult::InLog,
-            };
-            if matches!(result, ProposalResult::Replied(_)) && !told.contains(&one.ticket.node) {
-                told.push(one.ticket.node);
-                told_writes.tell(context, one.ticket.node);
+            let is_enough = (confirmed >= needed || is_quorum) && is_visible;
+            let failure = (!is_enough).then(|| RequestError::Unconfirmed {
+                confirmed,
+                needed: needed.max(confirmed + 1),
+                waited,
+                dot: None,
+            });
+            let asker = one.ticket.node;
+            if failure.is_none() && one.reply.is_some() && !told.contains(&asker) {
+                told.push(asker);
+                told_writes.tell(context, asker);
             }
-            self.rule(one.ticket, one.round, result);
+            self.conclude(context, one, failure);
         }
         for one in kept.into_iter().rev() {
             self.waiting.push_front(one);
         }
+    }
+
+    /// Publishes what a decision has published, and gives it its result.
+    fn conclude(
+        &mut self,
+        context: &mut StepContext<'_>,
+        one: Release,
+        failure: Option<RequestError>,
+    ) {
+        if !one.overlaps.is_empty() {
+            return (context.replica()).confirm_overlaps(context.call(), one.overlaps);
+        }
+        if !one.messages.is_empty() {
+            if let GroupScope::Part(id) = context.scope() {
+                context.replica().announce_writes_of(id);
+            }
+            context.call().push(Effect::Publish(one.messages));
+        }
+        let result = match (failure, one.reply) {
+            (Some(error), _) => ProposalResult::Refused(Box::new(error)),
+            (None, Some(reply)) => ProposalResult::Replied(reply),
+            (None, None) => ProposalResult::InLog,
+        };
+        self.rule(one.ticket, one.round, result);
+    }
+
+    /// The messages of scripts that the primary has applied, and will not answer any more.
+    pub(crate) fn take_messages(&mut self) -> Vec<(Bytes, Bytes)> {
+        let applied = self.waiting.iter_mut().filter(|one| one.applied.is_some());
+        applied
+            .flat_map(|one| std::mem::take(&mut one.messages))
+            .collect()
     }
 
     pub(crate) fn send(&mut self, context: &mut StepContext<'_>, group: GroupId) {
@@ -178,16 +237,4 @@ impl Releases {
             }
         }
     }
-}
-
-/// Whether the primary and one follower are no majority for this entry, so that the follower must be
-/// told of its commit.
-pub(crate) fn commits_late(raft: &Raft<EntryPayload>, index: u64) -> bool {
-    raft.log().voters_at(index).majority() > 2
-}
-
-/// Whether reads wait on each follower that has stored this entry, and will until the news of its
-/// commit is there. Its decision was made `age` ago.
-fn is_expected(raft: &Raft<EntryPayload>, index: u64, age: Duration) -> bool {
-    commits_late(raft, index) && age < UNAPPLIED_WAIT / 2
 }

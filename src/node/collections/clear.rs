@@ -9,7 +9,7 @@ use netdb_core::object::{
 };
 use netdb_store::engine::fill_a_read;
 use netdb_store::exchange::{NameRange, Push};
-use netdb_store::{EXPIRE_KEYS_MAX, ExpirySweep, Partition, StoreError, VisibleKey, Write};
+use netdb_store::{EXPIRE_KEYS_MAX, ExpirySweep, Partition, Place, StoreError, VisibleKey, Write};
 
 use super::cut::{StreamCut, is_marked};
 use netdb_replication::{ELEMENTS_MAX, RequestError};
@@ -32,8 +32,8 @@ pub(super) fn lasting(value: Bytes) -> Write {
     }
 }
 
-/// The write of a field or a member. One that is added has its `place` in its request.
-pub(super) fn placed(value: Bytes, expire_at_ms: Option<u64>, place: Option<u32>) -> Write {
+/// The write of a field or a member. One that its reply may count has a `place`.
+pub(super) fn placed(value: Bytes, expire_at_ms: Option<u64>, place: Option<Place>) -> Write {
     match place {
         None => Write::Put {
             value,

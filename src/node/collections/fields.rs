@@ -4,7 +4,7 @@
 
 use bytes::Bytes;
 use netdb_core::object::{CollectionKind, Version, element_row};
-use netdb_store::Write;
+use netdb_store::{Place, Write};
 
 use super::clear::{Writes, placed};
 use super::read::check_values;
@@ -70,7 +70,11 @@ impl CollectionState<'_> {
                 writes.extend(before.map(|_| (row, Write::Delete)));
                 result.fates.push(FieldFate::Deleted);
             } else {
-                let first = writes.get(&row).and_then(Write::place).unwrap_or(place);
+                let first = writes.get(&row).and_then(Write::place);
+                let first = first.unwrap_or(Place {
+                    at: place,
+                    is_new: true,
+                });
                 let place = before.is_none().then_some(first);
                 writes.insert(row, placed(value, expire_at_ms, place));
                 result.fates.push(FieldFate::Written);

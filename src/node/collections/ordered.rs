@@ -5,9 +5,9 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use netdb_core::object::{CollectionKind, Score, Ticket};
-use netdb_store::{OrderedView, Write};
+use netdb_store::{OrderedView, Place, Write};
 
-use super::clear::{Writes, lasting};
+use super::clear::{Writes, lasting, placed};
 use super::ranks::{rank_at, ranks_of, search, visit};
 use super::state::CollectionState;
 use netdb_replication::{
@@ -333,7 +333,13 @@ impl<'a> OrderedChange<'a> {
                 let bit = |is_so: bool| u64::from(is_so).unbounded_shl(at);
                 self.result.added |= bit(old.is_none());
                 self.result.rescored |= bit(old.is_some_and(|old| old != new));
-                self.put(row, new.to_value())?;
+                check_element_row(row.len())?;
+                let earlier = self.writes.get(&row).and_then(Write::place);
+                let place = earlier.or(Some(Place {
+                    at,
+                    is_new: old.is_none(),
+                }));
+                self.writes.insert(row, placed(new.to_value(), None, place));
                 written.insert(member, new);
             }
         }

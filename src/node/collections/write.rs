@@ -15,7 +15,7 @@ use netdb_replication::{
     CollectionResult, CollectionWrite, ExpiryCondition, FieldResult, OrderedResult, OrderedWrite,
     PutMode, Reply, RequestError, Side, check_elements, check_step_names,
 };
-use netdb_store::{Partition, Write};
+use netdb_store::{Partition, Place, Write};
 
 use super::claims::settled;
 use super::clear::{Writes, cleared, placed, removed};
@@ -177,14 +177,15 @@ impl CollectionState<'_> {
             if is_there && only == PutMode::Absent {
                 continue;
             }
-            let is_added = (!is_there || only == PutMode::These) && !self.kind.is_ordered();
+            let is_new = !is_there || only == PutMode::These;
+            let place = (!self.kind.is_ordered()).then_some(Place { at: place, is_new });
             match write {
                 Entry::Occupied(mut earlier) => {
                     let place = earlier.get().place();
                     earlier.insert(placed(value, None, place));
                 }
                 Entry::Vacant(first) => {
-                    first.insert(placed(value, None, is_added.then_some(place)));
+                    first.insert(placed(value, None, place));
                 }
             }
         }

@@ -1,13 +1,16 @@
 //! What becomes of a forwarded request when its owner answers, or when it could not be sent.
 
-use netdb_core::clock::{ActorId, NodeId};
+use netdb_core::clock::{ActorId, Dot, DotSet, NodeId};
 use netdb_core::machine::Now;
 use netdb_core::object::Object;
 use netdb_core::placement::PartitionId;
+use netdb_decisions::Proposal;
 use netdb_replication::{Call, Effect, Input, PeerMessage, Reply, RequestError, SeenWrites};
+use netdb_store::StoreError;
 
 use super::{Coordinator, route};
 use crate::shard::forward::WAITING_MAX;
+use crate::shard::quorum::{Awaited, AwaitedWrites};
 use crate::shard::route::{Answer, needs_seen, reads_key};
 use crate::shard::task::{Task, replied};
 use crate::shard::wanted::Lack;
@@ -31,7 +34,8 @@ impl Coordinator {
         // The next owner matters only if this one did not run the request.
         let is_done = matches!(&answer, Ok(reply) if !matches!(reply, Reply::Failed(_)));
         let is_behind = !is_done && self.is_behind(call.now(), group);
-        let lacking = self.barrier.note_own_writes(call, from, partition, &answer);
+        let replied_by = from.zip(answer.as_ref().ok());
+        let lacking = replied_by.map(|(from, reply)| self.note_own_writes(from, partition, reply));
         let mut shard = shard.lock();
         let Some(asked) = shard.forwards.asked(id) else {
             return;
@@ -58,16 +62,17 @@ impl Coordinator {
                 key.as_ref(),
             );
         }
-        let before = call.effects().len();
         let mine = shard.forwards.answered(call, route, (from, id), answer);
         if let Some(waiting) = mine {
             let mut client = Some(waiting.client);
             let task = &mut Task {
+                arrived: waiting.arrived,
                 call: call.again(),
                 partition,
                 consistency: waiting.consistency,
                 view: &view,
                 may_stage: false,
+                is_drafting: false,
                 client: &mut || client.take(),
             };
             let reply = replied(self.run(&mut shard, task, waiting.request));
@@ -76,10 +81,8 @@ impl Coordinator {
             }
         }
         drop(shard);
-        if route.serves && is_done {
-            self.barrier.hold(call.effects(), before);
-        }
-        if let Some(from) = from.filter(|_| route.serves && !lacking.is_empty()) {
+        let lacking = lacking.filter(|ids| route.serves && !ids.is_empty());
+        if let Some((from, lacking)) = from.zip(lacking) {
             self.anti_entropy.differ(call, from, lacking, false);
         }
     }
@@ -99,9 +102,9 @@ impl Coordinator {
         }
         if !matches!(
             message,
-            PeerMessage::Published { .. } | PeerMessage::Group(_)
+            PeerMessage::Published { .. } | PeerMessage::Group(_) | PeerMessage::Lease(_)
         ) {
-            self.barrier.announce_all_writes();
+            self.announcer.announce_all_writes();
         }
         match message {
             PeerMessage::Primary(_)
@@ -130,8 +133,12 @@ impl Coordinator {
         partition: PartitionId,
         id: u64,
         to: ActorId,
+        was_there: Option<bool>,
     ) {
         if let Some(mut shard) = self.copies.of_opening(partition, to) {
+            if let Some(was_there) = was_there {
+                shard.quorums.recount(id, was_there);
+            }
             shard
                 .quorums
                 .pushed(call, &self.copies.current_view(), from, partition, id);
@@ -148,12 +155,57 @@ impl Coordinator {
         asker: ActorId,
         key: &[u8],
     ) {
-        if let Some(shard) = self.copies.known(partition) {
+        let shard = self.copies.known(partition);
+        let row = shard.and_then(|shard| Some(shard.lock().partition(partition)?.object(key)));
+        match row {
+            Some(Ok(object)) => {
+                let known = PeerMessage::Known {
+                    partition,
+                    id,
+                    to: asker,
+                    object,
+                };
+                call.send(from, known);
+            }
+            // A row that cannot be read is no answer: the peer counts the answers.
+            None | Some(Err(StoreError::Rebuilding(_))) => {}
+            Some(Err(error)) => call.storage_failed(partition, &error),
+        }
+    }
+
+    /// A peer asks for a confirmation once the copy here has certain writes.
+    pub(crate) fn confirm_when_here(&self, call: &mut Call<'_>, awaited: AwaitedWrites) {
+        if let Some(shard) = self.copies.known(awaited.partition) {
             let shard = &mut *shard.lock();
-            if let Some(copy) = shard.partitions.get(&partition) {
-                shard
-                    .quorums
-                    .answer_read(call, from, copy, (id, asker), key);
+            shard.quorums.add_awaited(call, &shard.partitions, awaited);
+        }
+    }
+
+    /// Gives the reply to a decision, when each owner in this region has its writes or is excused.
+    pub(crate) fn reply_when_visible(&self, call: &mut Call<'_>, proposal: Proposal, reply: Reply) {
+        let Some(client) = proposal.client else {
+            return;
+        };
+        let (view, level) = (self.copies.view(), proposal.consistency.write);
+        let dots = reply.dots(proposal.request.partition(&self.copies.keyspace()));
+        let must_wait = |(id, dot): &(PartitionId, Dot)| {
+            let is_lacking = || {
+                self.copies
+                    .copy_is(*id, |copy| !copy.clock().contains(*dot))
+            };
+            self.copies.leases().concern(&view, *id, level)
+                || view.group(*id).is_owner && is_lacking()
+        };
+        let dots = Vec::from_iter(dots.filter(must_wait));
+        if dots.is_empty() {
+            return call.push(client.reply(reply));
+        }
+        let parts = Awaited::parts(dots.len(), 0, client, reply);
+        for ((id, dot), part_of) in dots.into_iter().zip(parts) {
+            let shard = &mut *self.copies.shard_of(id).lock();
+            if let Some(copy) = shard.partitions.get(&id) {
+                let dots = DotSet::from_iter([dot]);
+                shard.quorums.await_writes(call, &view, copy, dots, part_of);
             }
         }
     }

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use arc_swap::Guard;
 use netdb_core::invariant;
-use netdb_core::machine::Now;
+use netdb_core::machine::{Instant, Now};
 use netdb_core::placement::PartitionId;
 use netdb_decisions::{Decisions, Proposal};
 use netdb_replication::{
@@ -39,6 +39,9 @@ pub struct ShardBatch<'a> {
     is_flushed_later: bool,
     /// Whether a request since the last release got its reply at once, which may show staged writes.
     has_replied: bool,
+    /// When the next requests reached this node, if that was before their submission.
+    arrived: Option<Instant>,
+    is_admitted: bool,
 }
 
 /// A locked shard, and the view at the time of locking.
@@ -66,6 +69,8 @@ impl<'a> ShardBatch<'a> {
             again: None,
             is_flushed_later: false,
             has_replied: false,
+            arrived: None,
+            is_admitted: false,
         }
     }
 
@@ -95,7 +100,7 @@ impl<'a> ShardBatch<'a> {
     ) -> Option<Reply> {
         let Coordinator {
             copies,
-            barrier,
+            announcer,
             inbox,
             ..
         } = self.coordinator;
@@ -120,11 +125,13 @@ impl<'a> ShardBatch<'a> {
             consistency.without_regions()
         };
         let task = &mut Task {
+            arrived: self.arrived.unwrap_or(now.mono),
             call: Call::new(now, effects),
             partition,
             consistency,
             view: &held.view,
             may_stage: false,
+            is_drafting: false,
             client: &mut ReplyTo::here(waiter),
         };
         let role = Role::of(partition, &request, wants_primary);
@@ -146,10 +153,14 @@ impl<'a> ShardBatch<'a> {
             return reply;
         }
         if (has_regions || !held.view.is_unsharded) && request.is_write() {
-            barrier.announce_writes_of(partition);
+            announcer.announce_writes_of(partition);
         }
         task.may_stage = request.is_write();
-        let reply = replied(self.coordinator.begin(&mut held.shard, task, request));
+        let reply = replied(if std::mem::take(&mut self.is_admitted) {
+            self.coordinator.run_current(&mut held.shard, task, request)
+        } else {
+            self.coordinator.begin(&mut held.shard, task, request)
+        });
         if task.may_stage && reply.is_none() {
             copies.storage().note_staged();
         }
@@ -161,11 +172,6 @@ impl<'a> ShardBatch<'a> {
 
     /// Passes a request to the group, or to the first owner that serves, which may be this node.
     fn ask_primary(&self, task: &mut Task<'_>, request: Request, role: Role) -> Option<Reply> {
-        if request.hands_out() && !task.view.is_unsharded {
-            self.coordinator
-                .barrier
-                .read_at_primaries(task.call.now().mono);
-        }
         // A shard without any owner in reach is refused at once, for decisions as for all else.
         let group = task.group();
         let has_owner = task.view.is_unsharded && group.size() > 0 || group.within_reach() > 0;
@@ -192,14 +198,31 @@ impl<'a> ShardBatch<'a> {
         self.held.is_some()
     }
 
-    /// Whether the lock of a partition is held and this node serves it. Until the lock is released,
-    /// a write that needs no primary then runs here.
-    pub fn keeps_serving(&self, partition: PartitionId) -> bool {
-        let held = self
-            .held
-            .as_ref()
-            .filter(|held| held.has(&self.coordinator.copies, partition));
-        held.is_some_and(|held| held.shard.serves(&held.view, partition))
+    /// Says when the next requests reached this node. A copy that was current then may run them.
+    pub fn set_arrival(&mut self, arrived: Option<Instant>) {
+        self.arrived = arrived;
+    }
+
+    /// Whether the lock of a partition is held, and this node serves it with a current copy. Until the
+    /// lock is released, a write that [has been admitted](Self::admit_next) then runs here.
+    pub fn keeps_serving(&self, partition: PartitionId, now: Now) -> bool {
+        let coordinator = self.coordinator;
+        let held = self.held.as_ref();
+        held.filter(|held| held.has(&coordinator.copies, partition))
+            .is_some_and(|held| {
+                held.shard.serves(&held.view, partition)
+                    && coordinator.is_current(
+                        &held.shard,
+                        partition,
+                        self.arrived.unwrap_or(now.mono),
+                    )
+            })
+    }
+
+    /// Lets the next request run on its copy whatever has become of the lease, because the batch
+    /// [kept serving](Self::keeps_serving) when the request came.
+    pub fn admit_next(&mut self) {
+        self.is_admitted = true;
     }
 
     /// Releases the shard lock, and hands the writes to the system with one call.

@@ -8,27 +8,33 @@
 
 mod answers;
 pub(crate) mod batch;
+mod leasing;
+mod seen;
 pub(crate) mod wait;
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
 
+use bytes::Bytes;
 use netdb_core::clock::NodeId;
 use netdb_core::machine::{Instant, Now};
 use netdb_core::placement::{PartitionId, SYSTEM};
-use netdb_decisions::{Inbox, Proposal};
+use netdb_decisions::{GroupInput, Inbox, Proposal};
 use netdb_replication::{
     Asker, Call, Consistency, ConsistencyLevel, Effect, Ordered, PeerMessage, ReplicaSet, Reply,
     ReplyTo, Request, RequestError, Requester, SeenWrites, View,
 };
+use netdb_store::Partition;
 
+use self::leasing::Leasing;
 use self::wait::Paused;
+use crate::announcer::Announcer;
 use crate::anti_entropy::AntiEntropy;
-use crate::barrier::Barrier;
 use crate::copies::Copies;
 use crate::eviction::Eviction;
 use crate::execution::Executor;
 use crate::shard::Shard;
-use crate::shard::route::{Role, Route, needs_seen, reads_key};
+use crate::shard::route::{Role, Route, needs_seen, reads_key, removes};
 use crate::shard::task::{Outcome, Task, replied};
 use crate::shard::wanted::Lack;
 
@@ -37,10 +43,13 @@ pub struct Coordinator {
     copies: Arc<Copies>,
     eviction: Arc<Eviction>,
     anti_entropy: Arc<AntiEntropy>,
-    barrier: Arc<Barrier>,
+    announcer: Arc<Announcer>,
     /// Says who the primaries are, and which copies are torn.
     inbox: Arc<Inbox>,
     paused: Paused,
+    leasing: Leasing,
+    /// How many requests wait for a lease, in all shards.
+    held_count: AtomicUsize,
 }
 
 impl Coordinator {
@@ -48,21 +57,25 @@ impl Coordinator {
         copies: Arc<Copies>,
         eviction: Arc<Eviction>,
         anti_entropy: Arc<AntiEntropy>,
-        barrier: Arc<Barrier>,
+        announcer: Arc<Announcer>,
         inbox: Arc<Inbox>,
     ) -> Self {
         Self {
             copies,
             eviction,
             anti_entropy,
-            barrier,
+            announcer,
             inbox,
             paused: Paused::new(),
+            leasing: Leasing::new(),
+            held_count: AtomicUsize::new(0),
         }
     }
 
     /// Ends the waits that have timed out, and asks owners again.
     pub(crate) fn handle_timeout(&self, call: &mut Call<'_>) {
+        self.renew_leases(call);
+        let view = self.copies.view();
         for shard in self.copies.shards() {
             let mut locked = shard.lock();
             let Shard {
@@ -72,7 +85,8 @@ impl Coordinator {
                 wait_queues,
                 ..
             } = &mut *locked;
-            quorums.expire(call, partitions);
+            quorums.review(call, &view);
+            quorums.confirm_awaited(call, partitions);
             if wait_queues.expire(call) {
                 partitions
                     .values()
@@ -85,7 +99,6 @@ impl Coordinator {
                 self.owner_answered(call, None, (partition, id), Err(None));
             }
         }
-        self.barrier.fetch_awaited(call);
         self.tend_waits(call);
     }
 
@@ -96,7 +109,7 @@ impl Coordinator {
         };
         let waits = self.copies.shards().iter().flat_map(of_shard);
         waits
-            .chain([self.barrier.due(), self.paused.due()])
+            .chain([self.copies.leases().due(), self.paused.due()])
             .flatten()
             .min()
     }
@@ -145,14 +158,14 @@ impl Coordinator {
         if route.lack == Lack::ForTooLong {
             return Err(RequestError::Lacking(id.0));
         }
-        let primary = route
-            .ahead()
-            .first()
-            .filter(|_| reads && id != SYSTEM && self.barrier.reads_at_primaries(now.mono))
-            .filter(|primary| !task.view.is_far(**primary));
-        let primary = untorn.as_ref().or(primary);
+        let source = self.source_for(shard, task, &request);
+        let primary = untorn.or(source);
+        let route = Route {
+            is_behind: is_stale || source.is_some(),
+            ..route
+        };
         if let Some(primary) = primary {
-            shard.forwards.prefer(id, *primary);
+            shard.forwards.prefer(id, primary);
         }
         if route.lack == Lack::Something || primary.is_some() {
             shard
@@ -167,9 +180,28 @@ impl Coordinator {
         }
     }
 
+    /// The owner that is to run a request in place of this node, whose copy is far behind.
+    fn source_for(&self, shard: &Shard, task: &Task<'_>, request: &Request) -> Option<NodeId> {
+        let source = self.copies.leases().source(task.partition)?;
+        // Held requests go first.
+        (self.needs_lease(task, request) && shard.held.first(task.partition).is_none())
+            .then_some(source)
+    }
+
+    /// Forwards a held request, because this node does not serve it or is far behind.
+    fn pass_on(&self, shard: &mut Shard, task: &mut Task<'_>, request: Request) -> Outcome {
+        let id = task.partition;
+        let route = route(shard, task.call.now(), task.view, id, true, None);
+        if let Some(source) = self.copies.leases().source(id) {
+            shard.forwards.prefer(id, source);
+        }
+        let copy = shard.partitions.get(&id).map(Box::as_ref);
+        shard.forwards.remember_read(copy, request.key());
+        shard.forwards.send(task, route, (request, Role::Any))
+    }
+
     /// Sends a read-only request to one given owner, which may be this node. The reply tells what
-    /// that owner's copy has. Its clock is a part of a read of several replicas, so that comes after
-    /// the decisions which it has stored.
+    /// that owner's copy has.
     pub fn ask_owner<C: Requester>(
         &self,
         now: Now,
@@ -179,34 +211,32 @@ impl Coordinator {
         effects: &mut Vec<Effect>,
     ) -> Option<Reply> {
         let call = &mut Call::new(now, effects);
-        let read = match request {
-            Request::Progress { .. } => ConsistencyLevel::Quorum,
-            _ => ConsistencyLevel::One,
-        };
         let client = &mut ReplyTo::here(waiter);
-        self.ask_copy(call, Some(owner), (request, read), client)
+        self.ask_copy(call, Some(owner), request, client)
     }
 
-    /// The same at a level of reads. Without an `owner`, it asks the copy that serves this node's
-    /// clients.
+    /// Sends a read-only request to `owner`, or else to the copy that serves this node's clients.
     fn ask_copy(
         &self,
         call: &mut Call<'_>,
         owner: Option<NodeId>,
-        (request, read): (Request, ConsistencyLevel),
+        request: Request,
         client: &mut dyn FnMut() -> Option<ReplyTo>,
     ) -> Option<Reply> {
         let view = self.copies.view();
         let partition = request.partition(&self.copies.keyspace());
         let task = &mut Task {
+            arrived: call.now().mono,
             call: call.again(),
             partition,
+            // The question is about the copy as it is, so it waits for no lease.
             consistency: Consistency {
-                read,
+                write: ConsistencyLevel::One,
                 ..Consistency::default()
             },
             view: &view,
             may_stage: false,
+            is_drafting: false,
             client,
         };
         let mut shard = self.copies.known(partition)?.lock();
@@ -230,8 +260,45 @@ impl Coordinator {
         ahead.or(route.serves.then_some(self.copies.me()))
     }
 
-    /// Runs a request that is served here.
+    /// Runs a request that is served here, as soon as its copy is current.
     pub(crate) fn run(&self, shard: &mut Shard, task: &mut Task<'_>, request: Request) -> Outcome {
+        let is_current = self.is_current(shard, task.partition, task.arrived);
+        // A decision must not overtake the pushes of earlier writes.
+        if !is_current && self.needs_lease(task, &request) || self.is_decided(shard, task, &request)
+        {
+            return self.hold(shard, task, request).map(|()| None);
+        }
+        self.run_current(shard, task, request)
+    }
+
+    /// Whether a request that any owner could run goes to the primary, because it writes the value again
+    /// that it finds: beside a deletion it would bring that value back.
+    fn is_decided(&self, shard: &Shard, task: &Task<'_>, request: &Request) -> bool {
+        let (id, wall_ms) = (task.partition, task.call.now().wall_ms);
+        let has_value =
+            |(copy, key): (&Partition, &Bytes)| matches!(copy.value_of(key, wall_ms), Ok(Some(_)));
+        request.rewrites()
+            && self.can_decide(task.view, id, task.consistency.write)
+            && shard
+                .partition(id)
+                .zip(request.key())
+                .is_some_and(has_value)
+    }
+
+    /// Whether a write that could merge should rather be decided: a majority can be reached, none of it
+    /// in another region, and the client has not chosen to wait for nobody.
+    pub fn can_decide(&self, view: &View, id: PartitionId, level: ConsistencyLevel) -> bool {
+        let owners = view.group(id);
+        id != SYSTEM
+            && level != ConsistencyLevel::One
+            && !view.has_regions()
+            && !owners.owners.is_empty()
+            && owners.within_reach() > owners.size() / 2
+            && self.inbox.has_group()
+            && !self.copies.leases().is_isolated(Some(id))
+    }
+
+    fn run_current(&self, shard: &mut Shard, task: &mut Task<'_>, request: Request) -> Outcome {
         if matches!(request, Request::Progress { on_disk: true, .. }) && !self.is_on_disk() {
             return Err(RequestError::InMemory);
         }
@@ -245,9 +312,22 @@ impl Coordinator {
             return Executor::of_copy(shard, task.partition)?.submit(task, request);
         }
         self.eviction.admit(&request)?;
+        let removed = request.key().filter(|_| removes(&request)).cloned();
+        task.is_drafting = self.inbox.is_drafting(task.partition);
         let mut executor = Executor::of_copy(shard, task.partition)?;
-        let outcome = executor.submit(task, request);
+        let mut outcome = executor.submit(task, request);
         let is_removing = executor.finish_write(&mut task.call);
+        if task.is_drafting && shard.quorums.move_own_overlaps(&mut shard.overlaps) {
+            (self.inbox).post(&mut task.call, GroupInput::Overlaps(task.partition));
+        }
+        if let Some((key, copy)) = removed.zip(shard.partitions.get(&task.partition)) {
+            outcome = outcome.map(|reply| match reply? {
+                done if done.dot().is_none() => {
+                    shard.quorums.await_unspread(task, copy, &key, done)
+                }
+                done => Some(done),
+            });
+        }
         self.copies
             .storage()
             .note_commit_at(task.consistency.durability);
@@ -278,16 +358,11 @@ impl Coordinator {
             && !group.owners.contains(&asker.node)
             && (self.untorn_owner(group, id))
                 .is_some_and(|at| Some(at) == self.inbox.primary_of(id));
-        let is_behind = is_behind || is_torn || self.is_stale(group, &request);
-        let reads = !is_behind && needs_seen(&request, group);
-        let route = route(
-            &mut shard,
-            call.now(),
-            &view,
-            id,
-            is_behind,
-            reads.then_some(Some(asker.node)),
-        );
+        let is_far_behind =
+            leasing::is_leased(&request, consistency) && self.copies.leases().source(id).is_some();
+        let is_behind = is_behind || is_torn || is_far_behind || self.is_stale(group, &request);
+        let reader = (!is_behind && needs_seen(&request, group)).then_some(Some(asker.node));
+        let route = route(&mut shard, call.now(), &view, id, is_behind, reader);
         if is_behind || !route.serves {
             return call.push(asker.answer(None));
         }
@@ -296,7 +371,7 @@ impl Coordinator {
             Lack::Something => {
                 drop(shard);
                 call.push(asker.answer(None));
-                return self.barrier.fetch_seen(call, &view, id);
+                return self.fetch_seen(call, &view, id);
             }
             Lack::ForTooLong => {
                 let lacking = Reply::Failed(RequestError::Lacking(id.0));
@@ -318,11 +393,13 @@ impl Coordinator {
         }
         let before = call.effects().len();
         let task = &mut Task {
+            arrived: call.now().mono,
             call: call.again(),
             partition: id,
             consistency,
             view: &view,
             may_stage: false,
+            is_drafting: false,
             client: &mut || Some(ReplyTo::Peer(asker)),
         };
         let reply = replied(self.run(&mut shard, task, request));
@@ -372,11 +449,13 @@ impl Coordinator {
     ) {
         let partition = proposal.request.partition(&self.copies.keyspace());
         let task = &mut Task {
+            arrived: call.now().mono,
             call: call.again(),
             partition,
             consistency: proposal.consistency,
             view: &self.copies.view(),
             may_stage: false,
+            is_drafting: false,
             client: &mut || proposal.client.take(),
         };
         let reply = work(

@@ -13,8 +13,7 @@ use netdb_core::clock::{DotSet, NodeId};
 use netdb_core::machine::{Instant, Now};
 use netdb_core::placement::PartitionId;
 use netdb_replication::{
-    Call, ConsistencyLevel, Effect, Ordered, Rank, Reply, ReplyTo, Request, RequestError,
-    Requester, Waiter,
+    Call, Effect, Ordered, Rank, Reply, ReplyTo, Request, RequestError, Requester, Waiter,
 };
 
 use super::Coordinator;
@@ -153,7 +152,7 @@ impl Coordinator {
             Some(ReplyTo::Wait(Box::new(|answer| wait.answered(answer))))
         };
         let request = Request::Progress { partition, on_disk };
-        let answer = self.ask_copy(call, owner, (request, ConsistencyLevel::One), client);
+        let answer = self.ask_copy(call, owner, request, client);
         if let Some(mut wait) = wait {
             wait.is_here = matches!(answer, Some(Reply::Progress(_)));
             call.push(wait.answered(answer.unwrap_or(Reply::Exists(false))));
@@ -162,6 +161,7 @@ impl Coordinator {
 
     /// Ends the waits for writes that have just arrived.
     pub(crate) fn end_waits(&self, call: &mut Call<'_>) {
+        self.compare_lacking(call);
         for wait in self.paused.take(LOOKED_AT_MAX, |wait| wait.is_here) {
             let shard = self.copies.shard_of(wait.partition).lock();
             let clock = shard.partition(wait.partition).map(|copy| copy.clock());

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use netdb_core::machine::Now;
-use netdb_replication::{Call, Durability, Effect, Note, UNAWAITED, View};
+use netdb_replication::{Call, Effect, Note, View};
 use netdb_store::ExpirySweep;
 
 use super::Copies;
@@ -76,7 +76,7 @@ impl Copies {
                         .map(|(key, lapse)| Effect::Expired { key, lapse }),
                 );
                 for push in pushes.into_iter().map(Arc::new) {
-                    call.push_to(group.near(), UNAWAITED, &push, Durability::Interval);
+                    call.push_to(group.near(), &push);
                 }
                 if let Err(error) = done {
                     call.storage_failed(*id, &error);

@@ -31,6 +31,7 @@ use rand::rngs::SmallRng;
 
 use self::databases::KnownOrder;
 use self::install_timer::InstallTimer;
+use crate::leases::Leases;
 use crate::shard::Shard;
 
 /// How long the view must have been stable, with every replica reachable, before dead actors are
@@ -58,6 +59,7 @@ pub struct Copies {
     system_changes: Arc<Changes>,
     databases: Arc<KnownOrder>,
     view: ArcSwap<View>,
+    leases: Arc<Leases>,
     /// Since when this node has seen the same members.
     view_since: Ordered<Instant>,
     timeout: Ordered<Duration>,
@@ -88,6 +90,10 @@ impl Copies {
 
     pub(crate) fn gate(&self) -> &Gate {
         &self.gate
+    }
+
+    pub(crate) fn leases(&self) -> &Leases {
+        &self.leases
     }
 
     pub(crate) fn installs(&self) -> &InstallTimer {
@@ -130,6 +136,7 @@ impl Copies {
         if before == view {
             return None;
         }
+        self.leases.follow(call, view.clone());
         if !view.sees_the_same(&before) {
             *self.view_since.lock() = call.now().mono;
         }
@@ -313,8 +320,16 @@ impl Copies {
         if let Some((id, error)) = ids.first().zip(stored.as_ref().err()) {
             call.storage_failed(*id, error);
         }
-        for id in ids {
-            self.note_arrived(call, &mut self.shard_of(id).lock(), id);
+        for (id, pushes) in of_each {
+            let shard = &mut *self.shard_of(id).lock();
+            // The primary looks only at the decisions that are not applied.
+            for overlap in &mut shard.overlaps {
+                let mut of_row = pushes.iter().filter(|push| push.key == overlap.push().key);
+                if let Some(last) = of_row.next_back() {
+                    overlap.meet_decided(&self.current_view(), last, call.now().wall_ms);
+                }
+            }
+            self.note_arrived(call, shard, id);
         }
         stored
     }
@@ -328,13 +343,7 @@ impl Copies {
                 self.installs.start(call);
             }
         }
-    }
-
-    /// Whether this node has stored decisions for a partition that it has not applied. It then tells the
-    /// clock of its copy only after them.
-    pub fn has_unapplied(&self, id: PartitionId) -> bool {
-        self.known(id)
-            .is_some_and(|shard| shard.lock().quorums.expects_entry(id))
+        shard.quorums.confirm_awaited(call, &shard.partitions);
     }
 }
 

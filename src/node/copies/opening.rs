@@ -15,6 +15,7 @@ use rand::rngs::SmallRng;
 use super::databases::KnownOrder;
 use super::install_timer::InstallTimer;
 use super::{Copies, CopyParams, new_actor};
+use crate::leases::Leases;
 use crate::shard::{Partitions, Shard};
 
 /// Most locks over which the partitions are divided. More than cores, so that two threads seldom
@@ -53,10 +54,14 @@ impl Copies {
             prepare(&mut partition, &view, is_new)?;
             shards[usize::from(id.0) % count].insert(id, partition.into());
         }
-        let shard =
-            |partitions| Ordered::new(Rank::Shard, Shard::new(partitions, timeout, rng.next_u64()));
+        let (me, view) = (view.me, Arc::new(view));
+        let leases = Arc::new(Leases::new(options, view.clone(), now.mono, rng.next_u64()));
+        let shard = |partitions| {
+            let shard = Shard::new(partitions, leases.clone(), timeout, rng.next_u64());
+            Ordered::new(Rank::Shard, shard)
+        };
         Ok(Self {
-            me: view.me,
+            me,
             options,
             shards: shards.into_iter().map(shard).collect(),
             storage: NodeStorage::new(engine, durability),
@@ -64,7 +69,8 @@ impl Copies {
             databases: KnownOrder::following(&system_changes, &changes),
             changes,
             system_changes,
-            view: ArcSwap::from_pointee(view),
+            view: ArcSwap::new(view),
+            leases,
             view_since: Ordered::new(Rank::Detail, now.mono),
             timeout: Ordered::new(Rank::Detail, timeout),
             installs: InstallTimer::new(now.mono),
@@ -93,6 +99,7 @@ impl Copies {
             fresh.push(opened.collect::<Result<_, _>>()?);
         }
         self.storage.replace_engine(engine.clone());
+        self.leases.begin_anew();
         for (shard, partitions) in self.shards.iter().zip(fresh) {
             let mut shard = shard.lock();
             // Requests that wait for replies to the old partitions time out.
@@ -102,6 +109,8 @@ impl Copies {
                 shard.partitions.insert(partition.id(), partition.into());
             }
         }
+        // Meanwhile a promise may have been compared with the old copies.
+        self.leases.begin_anew();
         Ok(())
     }
 }

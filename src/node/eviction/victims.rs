@@ -6,7 +6,7 @@ use bytes::Bytes;
 use netdb_core::clock::VersionVector;
 use netdb_core::object::{Lapse, value_row};
 use netdb_core::placement::PartitionId;
-use netdb_replication::{Call, Durability, ELEMENTS_MAX, Effect, RequestError, UNAWAITED, View};
+use netdb_replication::{Call, ELEMENTS_MAX, Effect, RequestError, View};
 use netdb_store::exchange::Push;
 use netdb_store::{InjectedFault, Partition, StoreError, Write};
 
@@ -55,12 +55,7 @@ pub(super) fn evict<'a>(
         return Ok(None);
     }
     for push in pushes.into_iter().filter(|_| !group.pushed.is_empty()) {
-        call.push_to(
-            group.near(),
-            UNAWAITED,
-            &Arc::new(push),
-            Durability::Interval,
-        );
+        call.push_to(group.near(), &Arc::new(push));
     }
     let lapse = Lapse::Evicted;
     call.extend(gone.into_iter().map(|key| Effect::Expired { key, lapse }));

@@ -6,7 +6,7 @@ use netdb_core::object::value_row;
 use netdb_replication::{Reply, RequestError};
 use netdb_store::engine::long_bytes;
 use netdb_store::exchange::{NameRange, Push};
-use netdb_store::{KnownRow, Partition, StoreError, Write};
+use netdb_store::{KnownRow, Partition, Place, StoreError, Write};
 
 use super::Executor;
 use crate::collections::clear::{Writes, beside_value};
@@ -64,21 +64,23 @@ impl Executor<'_> {
         if self.waits.is_none() {
             return Ok(Some(done(self.copy.write_draft(writes, wall_ms)?)));
         }
+        let places = Vec::from_iter(writes.iter().filter_map(|(_, write)| write.place()));
         let pushes = self.commit(task, |copy| copy.write_all(writes.into_iter(), wall_ms))?;
         let done = done(pushes.last().map(|push| push.dot));
-        self.replicate(task, pushes.into_iter(), bytes, done)
+        self.replicate(task, pushes, Some(&places), bytes, done)
     }
 
     fn replicate(
         &mut self,
         task: &mut Task<'_>,
-        pushes: impl ExactSizeIterator<Item = Push>,
+        pushes: impl AsRef<[Push]> + IntoIterator<Item = Push>,
+        places: Option<&[Place]>,
         bytes: usize,
         done: Reply,
     ) -> Outcome {
         let (copy, waits) = self.live()?;
         let needs = task.needs(bytes, copy.is_behind());
-        Ok(waits.quorums.replicate(task, pushes, needs, done))
+        Ok(waits.quorums.replicate(task, pushes, places, needs, done))
     }
 
     /// Writes a row. Replies `done` once enough replicas have it, or at once if there was nothing
@@ -93,12 +95,14 @@ impl Executor<'_> {
     ) -> Outcome {
         self.policy.limits.check_row(&key, write.bytes())?;
         let (bytes, wall_ms) = (sent_bytes(&key, &write), task.call.now().wall_ms);
+        let (place, has_context) = (write.place(), known.context.is_some());
         let written = self.commit(task, |copy| copy.write_knowing(key, write, known, wall_ms))?;
         let Some(push) = written else {
             return Ok(Some(done(None)));
         };
         let done = done(Some(push.dot));
-        self.replicate(task, std::iter::once(push), bytes, done)
+        let places = (!has_context).then_some(place.as_slice());
+        self.replicate(task, [push], places, bytes, done)
     }
 
     /// Whether to delete a range of a partition as one write: it has many rows, and every member

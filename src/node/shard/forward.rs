@@ -141,7 +141,11 @@ impl Forwards {
         );
         // It may have to wait for seen writes, and its client's next write must not overtake it.
         let is_sure = || route.lack == Lack::Nothing && self.seen.is_with(task.partition, to);
-        if removes(&request) && !is_sure() {
+        // An owner that forwards may run the next request itself, and a rewrite may become a decision.
+        if removes(&request) && !is_sure()
+            || request.is_write() && route.serves
+            || request.rewrites()
+        {
             task.call.push(Effect::Queued);
         }
         if to.is_none() && route.lack == Lack::Nothing {
@@ -178,6 +182,7 @@ impl Forwards {
                 tried: to.into_iter().collect(),
                 is_clearing: false,
                 is_personal,
+                arrived: task.arrived,
                 since,
             };
             self.ask(&mut task.call, waiting);

@@ -5,7 +5,9 @@
 //! which is given the copies that it needs.
 
 mod announcements;
+pub(crate) mod counted;
 pub(crate) mod forward;
+pub(crate) mod held;
 pub(crate) mod lost_writes;
 pub(crate) mod quorum;
 pub(crate) mod removals;
@@ -13,23 +15,25 @@ pub(crate) mod route;
 mod seen;
 pub(crate) mod sync;
 pub(crate) mod task;
-mod unapplied;
 pub(crate) mod wait_queues;
 pub(crate) mod wanted;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use netdb_core::placement::PartitionId;
-use netdb_replication::{View, WritePolicy};
+use netdb_replication::{Overlap, View, WritePolicy};
 use netdb_store::Partition;
 
 use self::announcements::Announcements;
 use self::forward::Forwards;
+use self::held::HeldRequests;
 use self::quorum::Quorums;
 use self::removals::RangeRemovals;
 use self::sync::ShardSync;
 use self::wait_queues::WaitQueues;
+use crate::leases::Leases;
 
 /// The copies of a shard.
 pub(crate) type Partitions = BTreeMap<PartitionId, Box<Partition>>;
@@ -38,7 +42,10 @@ pub(crate) type Partitions = BTreeMap<PartitionId, Box<Partition>>;
 pub(crate) struct Shard {
     pub(crate) partitions: Partitions,
     pub(crate) policy: WritePolicy,
+    pub(crate) held: HeldRequests,
     pub(crate) quorums: Quorums,
+    /// On the primary: plain writes that wait to be compared with its decisions.
+    pub(crate) overlaps: Vec<Overlap>,
     pub(crate) removals: RangeRemovals,
     pub(crate) forwards: Forwards,
     pub(crate) wait_queues: WaitQueues,
@@ -48,11 +55,18 @@ pub(crate) struct Shard {
 
 impl Shard {
     /// `first_id` is random, so that late answers to an earlier process match nothing.
-    pub(crate) fn new(partitions: Partitions, timeout: Duration, first_id: u64) -> Self {
+    pub(crate) fn new(
+        partitions: Partitions,
+        leases: Arc<Leases>,
+        timeout: Duration,
+        first_id: u64,
+    ) -> Self {
         Self {
             partitions,
             policy: WritePolicy::default(),
-            quorums: Quorums::new(timeout),
+            held: HeldRequests::default(),
+            quorums: Quorums::new(timeout, leases),
+            overlaps: Vec::new(),
             removals: RangeRemovals::default(),
             forwards: Forwards::new(timeout, first_id),
             wait_queues: WaitQueues::new(),

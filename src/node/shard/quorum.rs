@@ -4,22 +4,24 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use netdb_core::clock::{ActorId, NodeId};
+use netdb_core::clock::{ActorId, DotSet, NodeId};
 use netdb_core::machine::{Instant, Now};
 use netdb_core::object::{Object, Version};
 use netdb_core::placement::{PartitionId, SYSTEM};
 use netdb_replication::{
-    Call, ConsistencyLevel, DecisionBatch, Durability, Effect, KeySummary, PeerMessage, QuorumGoal,
-    QuorumResult, QuorumTracker, ReplicaSet, Reply, ReplyTo, RequestError, View, Within,
+    Call, Confirmed, ConsistencyLevel, Durability, Effect, KeySummary, Overlap, PeerMessage,
+    QuorumGoal, QuorumResult, QuorumTracker, QuorumWait, ReplicaSet, Reply, ReplyTo, RequestError,
+    Review, View, WaitingWriter, Within,
 };
 use netdb_store::engine::long_bytes;
 use netdb_store::exchange::{Push, RangeDelete};
-use netdb_store::{Partition, StoreError};
+use netdb_store::{Partition, Place};
 use parking_lot::Mutex;
 
 use super::Partitions;
+use super::counted::Counted;
 use super::task::{Outcome, Task};
-use super::unapplied::{HELD_PARTS_MAX, ReadPart, UnappliedEntries};
+use crate::leases::Leases;
 
 /// Requests of one kind and shard that may wait for replicas at the same time. Each holds a small
 /// record and keeps one client waiting.
@@ -28,6 +30,30 @@ const WAITING_MAX: usize = 16_384;
 /// Most confirmations of one shard that wait for an fsync. Further ones are dropped: then the
 /// coordinators' writes time out, but are not undone.
 const UNSYNCED_MAX: usize = 65_536;
+
+/// A wait for writes ends after this time. A peer has had this node excused by then.
+const AWAITED_FOR_MAX: Duration = Duration::from_secs(1);
+
+/// Writes that a peer or this node waits for, until the copy here has them too.
+pub(crate) struct AwaitedWrites {
+    pub(crate) from: NodeId,
+    pub(crate) partition: PartitionId,
+    pub(crate) id: u64,
+    pub(crate) asker: ActorId,
+    pub(crate) dots: Arc<DotSet>,
+    pub(crate) came: Instant,
+}
+
+impl AwaitedWrites {
+    fn is_in(&self, copies: &Partitions) -> bool {
+        (copies.get(&self.partition)).is_some_and(|copy| copy.clock().covers(&self.dots))
+    }
+
+    fn confirm(&self, call: &mut Call<'_>) {
+        let (partition, id, to) = (self.partition, self.id, self.asker);
+        call.send(self.from, PeerMessage::Pushed { partition, id, to });
+    }
+}
 
 /// A confirmation to give once the committed data is on the disk.
 #[derive(Debug)]
@@ -59,9 +85,32 @@ struct PendingWrite {
     part_of: Awaited,
     /// `None` if there is nothing to send again.
     kept: Option<KeptWrite>,
+    counted: Counted,
+    /// Whether this node, as the primary, has yet to compare the write with its decisions.
+    awaits_referee: bool,
+    /// Whether the copy here has yet to get the write.
+    awaits_own_copy: bool,
 }
 
 impl PendingWrite {
+    /// A wait that no referee has a part in.
+    fn new(
+        partition: PartitionId,
+        level: ConsistencyLevel,
+        part_of: Awaited,
+        kept: Option<KeptWrite>,
+    ) -> Self {
+        Self {
+            partition,
+            level,
+            part_of,
+            kept,
+            counted: Counted::Not,
+            awaits_referee: false,
+            awaits_own_copy: false,
+        }
+    }
+
     /// The replicas whose confirmations count.
     fn group<'a>(&self, view: &'a View) -> &'a ReplicaSet {
         view.group(self.partition).at(self.level)
@@ -72,30 +121,39 @@ impl PendingWrite {
 /// waits, and shares its value with the partition's row.
 #[derive(Clone, Debug)]
 pub(crate) enum KeptWrite {
-    Push(Arc<Push>, Durability),
+    Push(Arc<Push>, Durability, Review),
     Range(Arc<RangeDelete>, Durability),
+    /// Writes that reach the owners by other ways, and the actor of this node's copy.
+    Dots(PartitionId, ActorId, Arc<DotSet>),
 }
 
 impl KeptWrite {
     /// The message that asks a replica to apply the write and to confirm `id`.
     pub(crate) fn message(&self, id: u64) -> PeerMessage {
         match self.clone() {
-            Self::Push(push, durability) => PeerMessage::Push {
+            Self::Push(push, durability, review) => PeerMessage::Push {
                 id,
                 push,
                 durability,
+                review,
             },
             Self::Range(deletion, durability) => PeerMessage::RangeDelete {
                 id,
                 deletion,
                 durability,
             },
+            Self::Dots(partition, asker, dots) => PeerMessage::Await {
+                partition,
+                id,
+                asker,
+                dots,
+            },
         }
     }
 }
 
 /// The reply to give when enough replicas have the write, or all of several writes.
-enum Awaited {
+pub(crate) enum Awaited {
     /// The client's one write.
     One(ReplyTo, Reply),
 
@@ -104,15 +162,52 @@ enum Awaited {
 }
 
 /// Writes of one client that are answered together.
-struct Several {
+pub(crate) struct Several {
     /// How many still wait.
     left: usize,
+    /// How many of the deletions among them are not known to be second.
+    deletions: usize,
     client: ReplyTo,
     /// The reply when enough replicas have all of them.
     done: Reply,
 }
 
 impl Awaited {
+    /// Changes the reply, unless the client has it already.
+    fn correct(&mut self, counted: Counted) {
+        match self {
+            Self::One(_, done) => counted.correct(done, true),
+            Self::Several(several) => {
+                if let Some(several) = several.lock().as_mut() {
+                    several.deletions -= usize::from(counted == Counted::Deletion);
+                    counted.correct(&mut several.done, several.deletions == 0);
+                }
+            }
+        }
+    }
+
+    /// The waits of so many writes, after the last of which the client gets `done`.
+    pub(crate) fn parts(
+        left: usize,
+        deletions: usize,
+        client: ReplyTo,
+        done: Reply,
+    ) -> impl Iterator<Item = Self> {
+        let (one, several) = if left == 1 {
+            (Some(Self::One(client, done)), None)
+        } else {
+            let several = Mutex::new(Some(Several {
+                left,
+                deletions,
+                client,
+                done,
+            }));
+            (None, Some(Arc::new(several)))
+        };
+        let several = several.into_iter().cycle().take(left);
+        one.into_iter().chain(several.map(Self::Several))
+    }
+
     /// The client and its reply, if it gets one now.
     fn answer(self, met: bool) -> Option<(ReplyTo, Reply)> {
         let several = match self {
@@ -187,6 +282,45 @@ fn write_reply(ended: QuorumResult<PendingWrite>) -> Option<Effect> {
     Some(client.reply(reply))
 }
 
+/// Whether a write that enough replicas have may be acknowledged.
+fn is_visible(
+    leases: &Leases,
+    call: &mut Call<'_>,
+    view: &View,
+    wait: &QuorumWait<PendingWrite>,
+) -> bool {
+    let (write, now) = (wait.payload(), call.now().mono);
+    if write.kept.is_none() || write.level == ConsistencyLevel::One || write.partition == SYSTEM {
+        return true;
+    }
+    let is_overdue = wait.is_overdue(now, Duration::ZERO);
+    if write.awaits_own_copy || write.awaits_referee && !is_overdue {
+        return false;
+    }
+    let primary = write
+        .group(view)
+        .primary()
+        .filter(|id| !wait.has_answer_of(*id));
+    if let Some((primary, KeptWrite::Push(.., review))) = primary.zip(write.kept.as_ref()) {
+        let waits = if view.group(write.partition).near().owners.contains(&primary) {
+            // Even a primary that is excused referees, as long as it answers in time.
+            *review != Review::None && !is_overdue && leases.is_timely(primary)
+        } else {
+            // A primary that holds no lease here must still know the write when it decides.
+            leases.awaits(now, primary, wait.is_overdue(now, view.round_trip(primary)))
+        };
+        if waits {
+            return false;
+        }
+    }
+    let confirmed = Confirmed {
+        by: &|id| wait.has_answer_of(id),
+        at: wait.last_answer(),
+        is_overdue,
+    };
+    leases.is_visible(call, view, write.partition, &confirmed)
+}
+
 /// The reply when the wait of a read ends.
 fn read_reply(now: Now, ended: QuorumResult<PendingRead>) -> Effect {
     let met = ended.is_met();
@@ -212,16 +346,22 @@ fn read_reply(now: Now, ended: QuorumResult<PendingRead>) -> Effect {
 pub(crate) struct Quorums {
     writes: QuorumTracker<PendingWrite>,
     reads: QuorumTracker<PendingRead>,
-    unapplied: UnappliedEntries,
+    leases: Arc<Leases>,
+    me: NodeId,
+    awaited: Vec<AwaitedWrites>,
+    own_overlaps: Vec<Overlap>,
     unsynced: Vec<Confirmation>,
 }
 
 impl Quorums {
-    pub(crate) fn new(timeout: Duration) -> Self {
+    pub(crate) fn new(timeout: Duration, leases: Arc<Leases>) -> Self {
         Self {
             writes: QuorumTracker::new(timeout, WAITING_MAX),
             reads: QuorumTracker::new(timeout, WAITING_MAX),
-            unapplied: UnappliedEntries::default(),
+            me: leases.view().me,
+            leases,
+            awaited: Vec::new(),
+            own_overlaps: Vec::new(),
             unsynced: Vec::new(),
         }
     }
@@ -241,40 +381,38 @@ impl Quorums {
     }
 
     pub(crate) fn deadline(&self) -> Option<Instant> {
-        [
-            self.reads.deadline(),
-            self.unapplied.deadline(),
-            self.writes.deadline(),
-        ]
-        .into_iter()
-        .flatten()
-        .min()
+        [self.reads.deadline(), self.writes.deadline()]
+            .into_iter()
+            .flatten()
+            .min()
     }
 
-    /// Ends the waits that have timed out.
-    pub(crate) fn expire(&mut self, call: &mut Call<'_>, partitions: &Partitions) {
+    /// Ends the waits that are over, or have timed out.
+    pub(crate) fn review(&mut self, call: &mut Call<'_>, view: &View) {
+        self.review_writes(call, view);
         let now = call.now();
-        call.extend(
-            self.writes
-                .expire(now.mono)
-                .into_iter()
-                .filter_map(write_reply),
-        );
-        self.unapplied.expire(now.mono);
-        self.give_free_parts(call, partitions);
-        call.extend(
-            self.reads
-                .expire(now.mono)
-                .into_iter()
-                .map(|read| read_reply(now, read)),
-        );
+        let reads = self.reads.review(now.mono, |_| true);
+        call.extend(reads.into_iter().map(|read| read_reply(now, read)));
+    }
+
+    pub(crate) fn review_writes(&mut self, call: &mut Call<'_>, view: &View) {
+        let now = call.now().mono;
+        let ended = (self.writes).review(now, |wait| is_visible(&self.leases, call, view, wait));
+        call.extend(ended.into_iter().filter_map(write_reply));
+    }
+
+    /// Ends the wait of one write, if it is over.
+    fn review_write(&mut self, call: &mut Call<'_>, view: &View, id: u64) {
+        let now = call.now().mono;
+        let ended =
+            (self.writes).end_if(now, id, |wait| is_visible(&self.leases, call, view, wait));
+        call.extend(ended.and_then(write_reply));
     }
 
     /// The view changed: waiting requests need no more replicas than can answer now.
     pub(crate) fn view_changed(&mut self, call: &mut Call<'_>, view: &View) {
         let confirming = |writing: &PendingWrite| writing.group(view).confirming;
-        let writes = self.writes.lower(call.now().mono, confirming);
-        call.extend(writes.into_iter().filter_map(write_reply));
+        self.writes.lower(confirming);
         let answering = |read: &PendingRead| {
             let owners = view.group(read.partition).at(read.level).confirming.owners;
             Within {
@@ -282,10 +420,8 @@ impl Quorums {
                 copies: owners,
             }
         };
-        let reads = self.reads.lower(call.now().mono, answering);
-        for read in reads {
-            call.push(read_reply(call.now(), read));
-        }
+        self.reads.lower(answering);
+        self.review(call, view);
     }
 
     /// Whether a client request that runs here still waits for replicas of this partition.
@@ -304,7 +440,7 @@ impl Quorums {
                 KeptWrite::Push(..) => {
                     group.replicas.contains(&peer) || group.guest_primary == Some(peer)
                 }
-                KeptWrite::Range(..) => group.owners.contains(&peer),
+                KeptWrite::Range(..) | KeptWrite::Dots(..) => group.owners.contains(&peer),
             };
             if let Some(kept) = writing.kept.as_ref().filter(is_for_peer) {
                 call.send(peer, kept.message(id));
@@ -327,48 +463,247 @@ impl Quorums {
         check_room(&self.writes)
     }
 
-    /// Pushes the committed writes of a request, which have so many bytes. Replies `done` once enough
-    /// replicas have all of them.
+    /// Pushes the committed writes of a request. Replies `done` once enough replicas have all of them.
+    /// Unless they are to become siblings of the writes that they overlap with, `places` has those of the
+    /// fields and members, which come last.
     pub(crate) fn replicate(
         &mut self,
         task: &mut Task<'_>,
-        mut pushes: impl ExactSizeIterator<Item = Push>,
+        pushes: impl AsRef<[Push]> + IntoIterator<Item = Push>,
+        places: Option<&[Place]>,
         needs: QuorumGoal,
         done: Reply,
     ) -> Option<Reply> {
-        let left = pushes.len();
-        if left == 0 || needs.are_met_alone() {
-            pushes.for_each(|push| drop(self.spread(task, push)));
+        let (count, view) = (pushes.as_ref().len(), task.view);
+        let is_concerned = (self.leases).concern(view, task.partition, task.consistency.write);
+        if count == 0 || needs.are_met_alone() && !is_concerned {
+            (pushes.into_iter()).for_each(|push| drop(self.spread(task, push, Review::None)));
             return Some(done);
         }
         let Some(client) = (task.client)() else {
-            pushes.for_each(|push| drop(self.spread(task, push)));
+            (pushes.into_iter()).for_each(|push| drop(self.spread(task, push, Review::None)));
             return None;
         };
-        if left == 1 {
-            let (id, kept) = self.spread(task, pushes.next()?);
-            self.wait(task, id, Awaited::One(client, done), kept, needs);
-            return None;
-        }
-        let several = Arc::new(Mutex::new(Some(Several { left, client, done })));
-        for (id, kept) in Vec::from_iter(pushes.map(|push| self.spread(task, push))) {
-            self.wait(task, id, Awaited::Several(several.clone()), kept, needs);
+        // The decision that settles a conflict would take a far round trip.
+        let review = match &done {
+            _ if !is_concerned || places.is_none() || view.has_regions() => Review::None,
+            Reply::Altered(_) if places == Some(&[]) => Review::Removal,
+            _ => Review::Write,
+        };
+        let counted = |at, push: &Push| Counted::of(push, at, count, places.unwrap_or_default());
+        let all = pushes.as_ref().iter().enumerate();
+        let deletions = all
+            .filter(|(at, push)| counted(*at, push) == Counted::Deletion)
+            .count();
+        let parts = Awaited::parts(count, deletions, client, done);
+        for ((at, push), part_of) in pushes.into_iter().enumerate().zip(parts) {
+            let counted = counted(at, &push);
+            let (id, kept) = self.spread(task, push, review);
+            let mut awaits_referee = false;
+            if let Some(KeptWrite::Push(push, durability, _)) = &kept
+                && review != Review::None
+                && task.is_drafting
+                && Overlap::may_concern(push)
+            {
+                let (node, durability) = (view.me, *durability);
+                let writer = WaitingWriter {
+                    node,
+                    id,
+                    durability,
+                };
+                self.own_overlaps
+                    .push(Overlap::new(push.clone(), review, writer));
+                awaits_referee = true;
+            }
+            let writing = PendingWrite {
+                partition: task.partition,
+                level: task.consistency.write,
+                part_of,
+                kept,
+                counted,
+                awaits_referee,
+                awaits_own_copy: false,
+            };
+            self.wait(task, id, writing, needs);
         }
         None
     }
 
+    /// Moves the writes of the last request that this node has to referee. Returns whether there are any.
+    pub(crate) fn move_own_overlaps(&mut self, overlaps: &mut Vec<Overlap>) -> bool {
+        let has_any = !self.own_overlaps.is_empty();
+        overlaps.append(&mut self.own_overlaps);
+        has_any
+    }
+
+    /// Confirms a push to its writer, as soon as the disk allows that. It may be behind.
+    pub(crate) fn confirm_push(
+        &mut self,
+        call: &mut Call<'_>,
+        mut overlap: Overlap,
+        is_behind: bool,
+    ) {
+        let Some(WaitingWriter {
+            node,
+            id,
+            durability,
+        }) = overlap.take_writer()
+        else {
+            return;
+        };
+        let (partition, to) = (overlap.push().partition, overlap.push().dot.actor);
+        if node == self.me {
+            if let Some(was_there) = overlap.was_there() {
+                self.recount(id, was_there);
+            }
+            if let Some(writing) = self.writes.payload_mut(id) {
+                writing.awaits_referee = false;
+            }
+            return self.review_write(call, &self.leases.view(), id);
+        }
+        let confirmed = match overlap.was_there() {
+            Some(was_there) => PeerMessage::PushedSecond {
+                partition,
+                id,
+                to,
+                was_there,
+            },
+            None => PeerMessage::Pushed { partition, id, to },
+        };
+        if durability == Durability::Always || is_behind {
+            self.confirm_after_fsync(call, Confirmation::Peer(node, confirmed));
+        } else {
+            call.send(node, confirmed);
+        }
+    }
+
+    /// The primary has said whether the row of a write was there.
+    pub(crate) fn recount(&mut self, id: u64, was_there: bool) {
+        if let Some(writing) = self.writes.payload_mut(id) {
+            let counted = std::mem::replace(&mut writing.counted, Counted::Not);
+            if counted.is_wrong(was_there) {
+                writing.part_of.correct(counted);
+            }
+        }
+    }
+
+    /// Replies `done` to a write that has changed nothing, when the writes that made it needless are
+    /// visible. A second `DEL` must not end before the first has reached every owner.
+    pub(crate) fn await_unspread(
+        &mut self,
+        task: &mut Task<'_>,
+        copy: &Partition,
+        key: &Bytes,
+        done: Reply,
+    ) -> Option<Reply> {
+        let is_concerned = (self.leases).concern(task.view, task.partition, task.consistency.write);
+        let dots = is_concerned.then(|| copy.unspread(key));
+        let Some(dots) = dots.filter(|dots| !dots.is_empty() && self.writes.full().is_none())
+        else {
+            return Some(done);
+        };
+        let part_of = Awaited::One((task.client)()?, done);
+        self.await_writes(&mut task.call, task.view, copy, dots, part_of);
+        None
+    }
+
+    /// Waits until writes that are on their way to the owners are visible.
+    pub(crate) fn await_writes(
+        &mut self,
+        call: &mut Call<'_>,
+        view: &View,
+        copy: &Partition,
+        dots: DotSet,
+        part_of: Awaited,
+    ) {
+        let (id, partition) = (self.writes.next_id(), copy.id());
+        let (asker, dots) = (copy.actor(), Arc::new(dots));
+        // The reply of a far primary may come before the writes.
+        let awaits_own_copy = view.group(partition).is_owner && !copy.clock().covers(&dots);
+        if awaits_own_copy {
+            let (from, came, dots) = (self.me, call.now().mono, dots.clone());
+            self.awaited.push(AwaitedWrites {
+                from,
+                partition,
+                id,
+                asker,
+                dots,
+                came,
+            });
+        }
+        let kept = KeptWrite::Dots(partition, asker, dots);
+        for peer in &view.group(partition).near().reachable_owners {
+            call.send(*peer, kept.message(id));
+        }
+        let writing = PendingWrite {
+            awaits_own_copy,
+            ..PendingWrite::new(
+                partition,
+                ConsistencyLevel::LocalQuorum,
+                part_of,
+                Some(kept),
+            )
+        };
+        let needs = QuorumGoal {
+            own: true,
+            ..own_disk(0)
+        };
+        self.writes.wait(call.now().mono, id, writing, needs);
+        self.review_write(call, view, id);
+    }
+
+    /// Confirms writes to a peer, now or when they have come.
+    pub(crate) fn add_awaited(
+        &mut self,
+        call: &mut Call<'_>,
+        copies: &Partitions,
+        awaited: AwaitedWrites,
+    ) {
+        if awaited.is_in(copies) {
+            awaited.confirm(call);
+        } else if self.awaited.len() < WAITING_MAX {
+            self.awaited.push(awaited);
+        }
+    }
+
+    /// Gives the confirmations whose writes have come. This node's own client has its reply in the end
+    /// without them: its decision stands, and other owners answer its reads meanwhile.
+    pub(crate) fn confirm_awaited(&mut self, call: &mut Call<'_>, copies: &Partitions) {
+        for awaited in std::mem::take(&mut self.awaited) {
+            let is_late = call.now().mono.since(awaited.came) >= AWAITED_FOR_MAX;
+            if awaited.from == self.me && (is_late || awaited.is_in(copies)) {
+                if let Some(writing) = self.writes.payload_mut(awaited.id) {
+                    writing.awaits_own_copy = false;
+                }
+                self.review_write(call, &self.leases.view(), awaited.id);
+            } else if awaited.is_in(copies) {
+                awaited.confirm(call);
+            } else if !is_late {
+                self.awaited.push(awaited);
+            }
+        }
+    }
+
     /// Pushes a committed write. Returns the id with which replicas confirm it, and what to send again.
-    fn spread(&mut self, task: &mut Task<'_>, push: Push) -> (u64, Option<KeptWrite>) {
+    fn spread(
+        &mut self,
+        task: &mut Task<'_>,
+        push: Push,
+        review: Review,
+    ) -> (u64, Option<KeptWrite>) {
         let id = self.writes.next_id();
         let durability = task.consistency.durability;
-        let (group, awaits) = (task.group(), !task.view.awaited.is_empty());
-        if group.pushed.is_empty() && !awaits {
+        let group = task.group();
+        if group.pushed.is_empty() && group.replicas.is_empty() {
             return (id, None);
         }
-        let push = Arc::new(push);
-        task.call
-            .push_to(group.at(task.consistency.write), id, &push, durability);
-        (id, Some(KeptWrite::Push(push, durability)))
+        let (push, group) = (Arc::new(push), group.at(task.consistency.write));
+        let kept = KeptWrite::Push(push.clone(), durability, review);
+        for peer in &group.pushed {
+            task.call.send(*peer, kept.message(id));
+        }
+        task.call.push_to_each(&group.relays, &push);
+        (id, Some(kept))
     }
 
     /// Replies `done` once the disk has what is committed, as far as `needs` asks for that.
@@ -382,7 +717,13 @@ impl Quorums {
             return Some(done);
         }
         let (client, id) = ((task.client)()?, self.writes.next_id());
-        self.wait(task, id, Awaited::One(client, done), None, needs);
+        let writing = PendingWrite::new(
+            task.partition,
+            task.consistency.write,
+            Awaited::One(client, done),
+            None,
+        );
+        self.wait(task, id, writing, needs);
         None
     }
 
@@ -401,12 +742,7 @@ impl Quorums {
             task.consistency.write,
             self.writes.next_id(),
         );
-        let writing = PendingWrite {
-            partition,
-            level,
-            part_of: Awaited::One(client, done),
-            kept,
-        };
+        let writing = PendingWrite::new(partition, level, Awaited::One(client, done), kept);
         self.writes.wait(task.call.now().mono, id, writing, needs);
         id
     }
@@ -416,33 +752,13 @@ impl Quorums {
         self.writes.prolong(now, id);
     }
 
-    fn wait(
-        &mut self,
-        task: &mut Task<'_>,
-        id: u64,
-        part_of: Awaited,
-        kept: Option<KeptWrite>,
-        needs: QuorumGoal,
-    ) {
-        let (partition, level) = (task.partition, task.consistency.write);
-        let group = task.group().at(level);
-        // The primary must know every acknowledged write when it decides.
-        let has_primary =
-            partition != SYSTEM && (needs.replicas > 1 || group.guest_primary.is_some());
-        let primary = group.primary().filter(|_| has_primary);
-        let writing = PendingWrite {
-            partition,
-            level,
-            part_of,
-            kept,
-        };
+    fn wait(&mut self, task: &mut Task<'_>, id: u64, writing: PendingWrite, needs: QuorumGoal) {
+        let partition = task.partition;
         self.writes.wait(task.call.now().mono, id, writing, needs);
-        if let Some(primary) = primary {
-            self.writes
-                .include(id, primary, task.view.round_trip(primary));
-        }
         if !needs.own {
             self.confirm_after_fsync(&mut task.call, Confirmation::Own { partition, id });
+        } else if needs.are_met_alone() {
+            self.review_write(&mut task.call, task.view, id);
         }
     }
 
@@ -458,8 +774,8 @@ impl Quorums {
     pub(crate) fn confirm(&mut self, call: &mut Call<'_>, confirmation: Confirmation) {
         match confirmation {
             Confirmation::Own { id, .. } => {
-                let ended = self.writes.confirm(call.now().mono, id);
-                call.extend(ended.and_then(write_reply));
+                self.writes.confirm(id);
+                self.review_write(call, &self.leases.view(), id);
             }
             Confirmation::Peer(to, message) => call.send(to, message),
         }
@@ -496,11 +812,12 @@ impl Quorums {
             .flatten();
         let group = waiting.map_or(view.group(partition), |write| write.group(view));
         // A stand-in for an absent owner also confirms, but does not count.
-        if group.replicas.contains(&from) || group.guest_primary == Some(from) {
-            let ended = self
-                .writes
-                .answer(call.now().mono, id, from, group.owners.contains(&from));
-            call.extend(ended.and_then(write_reply));
+        let (counts, is_owner) = (
+            group.replicas.contains(&from) || group.guest_primary == Some(from),
+            group.owners.contains(&from),
+        );
+        if counts && self.writes.answer(call.now().mono, id, from, is_owner) {
+            self.review_write(call, view, id);
         }
     }
 
@@ -519,7 +836,6 @@ impl Quorums {
         }
         check_room(&self.reads)?;
         let (asker, local) = (partition.actor(), partition.object(&key)?);
-        let awaited = self.unapplied.of_row(partition, &key);
         let Some(client) = (task.client)() else {
             return Ok(None);
         };
@@ -534,15 +850,11 @@ impl Quorums {
             replicas: needed,
             copies: needed,
             strict: level == ConsistencyLevel::StrictQuorum,
-            own: awaited.is_none(),
+            own: true,
             bytes: key_bytes + local.versions.value_bytes(),
         };
         for peer in &group.at(level).reachable_owners {
             task.call.send(*peer, message.clone());
-        }
-        if let Some(awaited) = awaited {
-            self.unapplied
-                .hold(awaited, ReadPart::Own(id, local.clone()));
         }
         let gathering = PendingRead {
             partition: task.partition,
@@ -557,28 +869,13 @@ impl Quorums {
         Ok(None)
     }
 
-    /// Tells the clock of a copy: at once, when the disk has everything in it, or, for a read of several
-    /// replicas, after the entries that are stored here.
+    /// Tells the clock of a copy: at once, or when the disk has everything in it.
     pub(crate) fn tell_clock(
         &mut self,
         task: &mut Task<'_>,
         copy: &Partition,
         on_disk: bool,
     ) -> Outcome {
-        if !on_disk
-            && task.consistency.read != ConsistencyLevel::One
-            && let Some(awaited) = self.unapplied.of_partition(task.partition)
-        {
-            if self.unapplied.is_full() {
-                return Err(RequestError::Busy {
-                    limit: HELD_PARTS_MAX,
-                });
-            }
-            if let Some(client) = (task.client)() {
-                self.unapplied.hold(awaited, ReadPart::Clock(client));
-            }
-            return Ok(None);
-        }
         let done = Reply::Progress(copy.clock().clone());
         if !on_disk {
             return Ok(Some(done));
@@ -601,95 +898,11 @@ impl Quorums {
         };
         let differs = gathering.local.versions != object.versions;
         gathering.merged = gathering.merged.merge(object);
-        let ended = self.reads.answer(call.now().mono, read, from, true);
         let now = call.now();
+        self.reads.answer(now.mono, read, from, true);
+        let ended = self.reads.end_if(now.mono, read, |_| true);
         call.extend(ended.map(|ended| read_reply(now, ended)));
         differs
-    }
-
-    /// Answers a peer that reads a key from this node.
-    pub(crate) fn answer_read(
-        &mut self,
-        call: &mut Call<'_>,
-        from: NodeId,
-        copy: &Partition,
-        read: (u64, ActorId),
-        key: &[u8],
-    ) {
-        let id = copy.id();
-        let part = match copy.object(key) {
-            Ok(row) => ReadPart::Peer(from, read, row),
-            // A row that cannot be read is no answer: the peer counts the answers.
-            Err(StoreError::Rebuilding(_)) => return,
-            Err(error) => return call.storage_failed(id, &error),
-        };
-        match self.unapplied.of_row(copy, key) {
-            Some(awaited) => self.unapplied.hold(awaited, part),
-            None => self.give_part(call, copy, part),
-        }
-    }
-
-    /// This node has stored an entry that writes to a partition, and cannot apply it yet.
-    pub(crate) fn expect_entry(
-        &mut self,
-        now: Instant,
-        id: PartitionId,
-        batch: &Arc<DecisionBatch>,
-    ) {
-        self.unapplied.add(now, id, batch);
-    }
-
-    /// An expected entry was applied or discarded.
-    pub(crate) fn settle_entry(
-        &mut self,
-        call: &mut Call<'_>,
-        partitions: &Partitions,
-        batch: &Arc<DecisionBatch>,
-    ) {
-        self.unapplied.remove(batch);
-        self.give_free_parts(call, partitions);
-    }
-
-    pub(crate) fn expects_entry(&self, id: PartitionId) -> bool {
-        self.unapplied.of_partition(id).is_some()
-    }
-
-    fn give_free_parts(&mut self, call: &mut Call<'_>, partitions: &Partitions) {
-        for (awaited, mut part) in self.unapplied.take_free() {
-            let Some(copy) = partitions.get(&awaited.partition()) else {
-                continue;
-            };
-            if let ReadPart::Own(_, row) | ReadPart::Peer(_, _, row) = &mut part {
-                *row = awaited.added_to(std::mem::take(row), copy);
-            }
-            self.give_part(call, copy, part);
-        }
-    }
-
-    fn give_part(&mut self, call: &mut Call<'_>, copy: &Partition, part: ReadPart) {
-        let (now, partition) = (call.now(), copy.id());
-        match part {
-            ReadPart::Own(id, row) => {
-                if let Some(gathering) = self.reads.payload_mut(id) {
-                    gathering.merged = gathering.merged.merge(&row);
-                    gathering.local = row;
-                }
-                let ended = self.reads.confirm(now.mono, id);
-                call.extend(ended.map(|ended| read_reply(now, ended)));
-            }
-            ReadPart::Peer(peer, (id, to), object) => {
-                let known = PeerMessage::Known {
-                    partition,
-                    id,
-                    to,
-                    object,
-                };
-                call.send(peer, known);
-            }
-            ReadPart::Clock(client) => {
-                call.push(client.reply(Reply::Progress(copy.clock().clone())))
-            }
-        }
     }
 }
 

@@ -54,6 +54,7 @@ pub(crate) struct PendingForward {
     pub(crate) is_clearing: bool,
     /// Whether only this owner can answer.
     pub(crate) is_personal: bool,
+    pub(crate) arrived: Instant,
     pub(crate) since: Instant,
 }
 

@@ -63,13 +63,6 @@ impl Seen {
         }
     }
 
-    /// Whether clients have seen writes that a copy with this clock lacks.
-    pub(crate) fn is_ahead_of(&self, partition: PartitionId, clock: &Clock) -> bool {
-        self.0
-            .get(&partition)
-            .is_some_and(|sight| !clock.covers(&sight.wanted.dots))
-    }
-
     /// The writes that `to` must be told of before it is asked, if any.
     pub(crate) fn untold(&mut self, partition: PartitionId, to: NodeId) -> Option<DotSet> {
         let sight = self.0.get_mut(&partition)?;

@@ -1,5 +1,6 @@
 //! A client's request on its way through a node.
 
+use netdb_core::machine::Instant;
 use netdb_core::placement::PartitionId;
 use netdb_replication::{
     Call, Consistency, ConsistencyLevel, Durability, QuorumGoal, ReplicaSet, Reply, ReplyTo,
@@ -14,9 +15,13 @@ pub(crate) struct Task<'a> {
     pub(crate) call: Call<'a>,
     pub(crate) partition: PartitionId,
     pub(crate) consistency: Consistency,
+    /// When the request reached this node. It must see all writes that were acknowledged by then.
+    pub(crate) arrived: Instant,
     pub(crate) view: &'a View,
     /// Whether the caller flushes before it acts on the effects, so that a commit may be staged.
     pub(crate) may_stage: bool,
+    /// Whether this node is the primary, and may have decisions for the partition that its copy lacks.
+    pub(crate) is_drafting: bool,
     /// Gives the client, once, if the reply comes later. It is a `dyn` type because each closure
     /// type would compile the whole path of a request again.
     pub(crate) client: &'a mut dyn FnMut() -> Option<ReplyTo>,

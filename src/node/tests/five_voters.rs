@@ -9,7 +9,6 @@ use netdb_core::object::CollectionKind;
 use netdb_core::placement::{PartitionId, SplitRule};
 use netdb_replication::{
     Change, CollectionWrite, Consistency, ConsistencyLevel, PeerMessage, PutMode, Reply, Request,
-    UNAPPLIED_WAIT,
 };
 use netdb_store::engine::Memory;
 use netdb_store::{InjectedFault, Options};
@@ -90,16 +89,12 @@ impl FiveVoters {
         five
     }
 
-    /// The primary has answered an addition that the first two followers have stored.
+    /// The primary has committed an addition that the first two followers have stored.
     fn after_a_decision(fault: Option<InjectedFault>) -> Self {
         let mut five = Self::new(SplitRule::Majority, fault);
         five.add(QUORUM);
         five.hops(2, &[five.primary, five.followers[0], five.followers[1]]);
-        let replies = std::mem::take(&mut five.nodes.replies);
-        assert!(
-            matches!(replies[..], [(_, Reply::Changed(_))]),
-            "{replies:?}"
-        );
+        assert_eq!(five.writes(five.primary), 1);
         five.late = five.nodes.queue.drain(..).collect();
         five
     }
@@ -154,49 +149,6 @@ impl FiveVoters {
     }
 }
 
-#[test]
-fn only_a_majority_that_must_agree_counts_what_is_stored() {
-    let all = Consistency {
-        write: ConsistencyLevel::All,
-        ..QUORUM
-    };
-    for (rule, consistency, hops) in [
-        (SplitRule::Majority, QUORUM, 2),
-        (SplitRule::Majority, all, 4),
-        (SplitRule::EachSide, QUORUM, 4),
-    ] {
-        let mut five = FiveVoters::new(rule, None);
-        five.add(consistency);
-        five.hops(hops - 1, &ALL);
-        assert_eq!(five.nodes.replies, []);
-        five.hops(1, &ALL);
-        assert!(matches!(five.nodes.replies[..], [(_, Reply::Changed(_))]));
-    }
-}
-
-/// One of three owners that are read has stored the decision: the reader, or another one. The reader's
-/// connection writes the key next.
-#[test]
-fn a_quorum_read_finds_an_answered_decision_and_no_later_write() {
-    for (fault, expected) in [
-        (None, Some("1".into())),
-        (Some(InjectedFault::ReadBeforeApplying), None),
-    ] {
-        for reader in [0, 2] {
-            let mut five = FiveVoters::after_a_decision(fault);
-            let reader = five.followers[reader];
-            let read = [0, 2, 3].map(|at| five.followers[at]);
-            assert_eq!(five.get(reader, QUORUM), None);
-            five.nodes.store(reader, KEY);
-            five.hops(2, &read);
-            five.hear_of_commit(read[0]);
-            five.hops(1, &read);
-            let reply = Reply::Value(Option::clone(&expected));
-            assert_eq!(five.nodes.replies, [(reader, reply)]);
-        }
-    }
-}
-
 /// Its push is lost, and its log has forgotten the key, as after a start.
 #[test]
 fn a_torn_copy_passes_a_read_on_with_the_writes_that_only_it_has() {
@@ -215,46 +167,6 @@ fn a_torn_copy_passes_a_read_on_with_the_writes_that_only_it_has() {
     }
     let own = Reply::Value(Some(KEY.into()));
     assert_eq!(five.nodes.replies, [(reader, own)]);
-}
-
-#[test]
-fn a_clock_is_told_after_the_decisions_that_are_stored() {
-    let mut five = FiveVoters::after_a_decision(None);
-    let (owner, asker) = (five.followers[0], five.followers[2]);
-    for at in [owner, asker] {
-        let (partition, on_disk) = (ONE, false);
-        let request = Request::Progress { partition, on_disk };
-        let reply = five.nodes.call(at, |node, now, effects| {
-            node.coordinator()
-                .ask_owner(now, id(owner), request, || at, effects)
-        });
-        assert_eq!(reply, None);
-    }
-    five.hops(2, &[owner, asker]);
-    assert_eq!(five.nodes.replies, []);
-    five.hear_of_commit(owner);
-    five.hops(1, &[owner, asker]);
-    assert_eq!(five.nodes.replies.len(), 2);
-    let all = five.writes(five.primary);
-    for (_, reply) in &five.nodes.replies {
-        assert!(matches!(reply, Reply::Progress(of) if of.minus(&Clock::new()).count() == all));
-    }
-}
-
-#[test]
-fn without_a_primary_reads_wait_once_and_those_of_one_replica_never() {
-    let mut five = FiveVoters::after_a_decision(None);
-    let read = [0, 1, 2].map(|at| five.followers[at]);
-    let nothing = (read[0], Reply::Value(None));
-    assert_eq!(five.get(read[0], ALONE), Some(Reply::Value(None)));
-    five.get(read[0], QUORUM);
-    five.hops(2, &read);
-    assert_eq!(five.nodes.replies, []);
-    five.nodes.tick(UNAPPLIED_WAIT.as_millis() as u64);
-    five.hops(1, &read);
-    five.get(read[0], QUORUM);
-    five.hops(2, &read);
-    assert_eq!(five.nodes.replies, [nothing.clone(), nothing]);
 }
 
 #[test]

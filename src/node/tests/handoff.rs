@@ -86,6 +86,7 @@ fn pair() -> (TestCluster, usize) {
 fn write_to(nodes: &TestCluster, seconds: u64) {
     for data in nodes.nodes.iter().flatten() {
         let message = PeerMessage::Push {
+            review: netdb_replication::Review::None,
             id: 1,
             push: Arc::new(push()),
             durability: Default::default(),
@@ -207,6 +208,7 @@ fn a_copy_is_handed_off_as_the_manual_says() {
     let run = |(nodes, b): &mut (TestCluster, usize), line: &str| {
         if line == "b keeps a write for a" {
             let message = PeerMessage::Push {
+                review: netdb_replication::Review::None,
                 id: 1,
                 push: Arc::new(push()),
                 durability: Default::default(),

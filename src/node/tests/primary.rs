@@ -368,7 +368,7 @@ fn who_asked_sees_what_was_decided_when_it_is_told() {
 /// The write left from the primary and the message from the asked node, so a third node could get the
 /// message first.
 #[test]
-fn a_message_waits_for_the_decision_before_it() {
+fn reads_after_a_message_wait_for_the_decision_before_it() {
     let mut nodes = Nodes::in_a_group(3);
     nodes.change(2, claim("mine"));
     let late = nodes.hear_without(1);
@@ -376,18 +376,17 @@ fn a_message_waits_for_the_decision_before_it() {
 
     let publish = |nodes: &mut Nodes| {
         nodes.call(2, |node, _, effects| {
-            node.barrier()
+            node.announcer()
                 .publish(&"changed".into(), &"key".into(), effects);
         });
     };
     publish(&mut nodes);
     nodes.hear();
-    assert_eq!(nodes.node(0).barrier().end(), None);
-    let writes = nodes.node(1).barrier().end().expect("it lacks the write");
-    assert!(!nodes.node(1).barrier().has_passed(writes));
-    nodes.queue = late;
+    let key = Bytes::from_static(b"key");
+    let read = nodes.submit(1, Request::Get { key }, Consistency::default());
+    assert_eq!(read, None, "the subscriber's node lacks the write");
+    nodes.queue.extend(late);
     nodes.hear();
-    assert!(nodes.node(1).barrier().has_passed(writes));
     assert_eq!(nodes.get(1), Some(Bytes::from_static(b"mine")));
 
     publish(&mut nodes);
@@ -681,10 +680,7 @@ fn owners_that_all_lack_what_was_seen_say_so() {
         dots: [lost].into_iter().collect(),
         is_here: true,
     };
-    nodes
-        .node(0)
-        .barrier()
-        .seen(nodes.now().mono, NodeId(9), seen);
+    nodes.node(0).coordinator().seen(NodeId(9), &seen);
     nodes.wait_in_vain();
     let read = |nodes: &mut Nodes| {
         let key = Bytes::from_static(b"key");

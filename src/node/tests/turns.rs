@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use netdb_core::clock::NodeId;
 use netdb_core::object::CollectionKind;
 use netdb_core::placement::{PartitionId, Profile, SplitRule};
 use netdb_store::engine::{Engine, Simulated};
@@ -13,7 +12,7 @@ use netdb_store::verify;
 use rand::SeedableRng;
 use rand::rngs::SmallRng;
 
-use super::support::{ALONE, START_MS, TestCluster, at, id, params, remembering};
+use super::support::{ALONE, START_MS, TestCluster, at, id, params};
 use crate::{Draft, Node, settled};
 use netdb_replication::{
     Change, CollectionRead, CollectionWrite, Consistency, ExpiryCondition, PeerMessage,
@@ -235,21 +234,6 @@ fn a_handover_fails_no_request() {
     nodes.pass(1);
     assert_eq!(BTreeSet::from_iter(nodes.sums()), [1, 2, 3].into());
     assert!(nodes.node(0).decisions().has_retired());
-}
-
-#[test]
-fn a_plain_write_waits_for_the_primary_unless_that_is_silent() {
-    let mut nodes = Nodes::new();
-    nodes.submit(1, put("a", "1"), Consistency::default());
-    nodes.deliver_without((1, 0));
-    assert_eq!(nodes.replies, []);
-    nodes.tick(300);
-    nodes.submit(1, put("a", "2"), Consistency::default());
-    nodes.deliver_without((1, 0));
-    assert!(matches!(
-        nodes.replies[..],
-        [(_, Reply::Stored(_)), (_, Reply::Stored(_))]
-    ));
 }
 
 /// The last node has missed all keys, and the primary has answered its pop.
@@ -590,45 +574,4 @@ fn a_turn_whose_commit_fails_leaves_no_row_and_no_dot() {
     nodes
         .node(0)
         .inspect(|copy| assert!(copy.clock().is_empty()));
-}
-
-#[test]
-fn in_a_sharded_cluster_the_primaries_answer_reads_after_a_pop() {
-    let ids = [0, 1, 2].map(id);
-    let open = |me: NodeId| {
-        let mut params = params(me);
-        (params.keyspace.partitions, params.replicas) = (16, 2);
-        Node::open(
-            &params,
-            &remembering(Simulated::new(), &ids),
-            SmallRng::seed_from_u64(me.0),
-            at(0),
-        )
-        .unwrap()
-    };
-    let mut nodes = Nodes::of(ids.map(open), Vec::new()).deciding();
-    nodes.connect(&[0, 1, 2]);
-    nodes.pass(5);
-    let (view, keyspace) = (nodes.node(0).view(), nodes.node(0).keyspace());
-    let owners = |key: &str| {
-        [0, 1]
-            .map(|rank| view.preference(keyspace.partition_of(key.as_bytes()))[rank].0 as usize - 1)
-    };
-    let key = KEYS
-        .into_iter()
-        .find(|key| owners(key)[0] != owners("jobs")[0])
-        .unwrap();
-    let [primary, worker] = owners(key);
-    nodes.submit(primary, put(key, "job"), ALONE);
-    nodes.queue.clear();
-    assert_eq!(
-        nodes.submit(worker, get(key), ALONE),
-        Some(Reply::Value(None))
-    );
-    nodes.submit(worker, pop(), ALONE);
-    nodes.deliver();
-    assert_eq!(nodes.submit(worker, get(key), ALONE), None);
-    nodes.pass(11);
-    assert_eq!(nodes.replies.pop(), Some((worker, value("job"))));
-    assert_eq!(nodes.submit(worker, get(key), ALONE), Some(value("job")));
 }

@@ -12,6 +12,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use netdb_core::clock::NodeId;
 use netdb_core::machine::Now;
+use netdb_core::placement::PartitionId;
 use netdb_node::long_traffic::LongTraffic;
 use netdb_node::replication::{PeerMessage, Reply};
 use netdb_node::request::ConsistencyLevel;
@@ -124,7 +125,6 @@ impl DataPlane {
                 .receive_all(now, from, messages.drain(..), effects)
         });
         self.execute(effects.drain(..));
-        self.messages.deliver_held();
         messages.shrink_to(kept);
         effects.shrink_to(kept);
     }
@@ -144,7 +144,11 @@ impl DataPlane {
             // Links flush before they write.
             let stays_here = matches!(
                 effect,
-                Effect::Send { .. } | Effect::Queued | Effect::Decide | Effect::FsyncNow
+                Effect::Send { .. }
+                    | Effect::Queued
+                    | Effect::Decide
+                    | Effect::FsyncNow
+                    | Effect::TakeIn
             );
             if !stays_here && !std::mem::replace(&mut is_flushed, true) {
                 self.node.copies().flush();
@@ -168,16 +172,19 @@ impl DataPlane {
                 }
                 // The timer comes soon enough for what only waits.
                 Effect::Queued => {}
+                Effect::Resume(id) => self.resume(id),
                 Effect::Decide => self.decide.notify_one(),
                 Effect::Publish(messages) => {
                     // The client's earlier writes have come from its own node, over other links.
-                    self.node.barrier().announce_all_writes();
+                    self.node.announcer().announce_all_writes();
                     self.publish_all(&messages);
                 }
                 Effect::FsyncNow => self.fsync_now.notify_one(),
                 Effect::Run { turn, program } => self.begin_turn(turn, program),
                 Effect::TakeIn => self.take_in.notify_one(),
-                Effect::Published { channel, payload } => self.messages.deliver(channel, payload),
+                Effect::Published { channel, payload } => {
+                    _ = self.messages.tell(&channel, &payload)
+                }
                 Effect::Expired { key, lapse } => {
                     self.publish_all(&self.messages.of_expired(&key, lapse));
                 }
@@ -185,6 +192,13 @@ impl DataPlane {
                 Effect::Note(note) => self.notes.note(note),
             }
         }
+    }
+
+    /// Runs the held requests of a partition whose wait is over.
+    fn resume(&self, id: PartitionId) {
+        let coordinator = self.node.coordinator();
+        while self.act(|now, effects| self.near_disk(|| coordinator.resume(now, id, effects))) {}
+        self.make_room();
     }
 
     /// Queues a message on the peer's link. The data plane is told of a dropped message, since the
@@ -260,7 +274,6 @@ impl DataPlane {
                 });
             });
         });
-        self.messages.deliver_held();
         self.links.write_queued(&self.node);
     }
 
@@ -293,7 +306,6 @@ impl DataPlane {
                 let work = || self.near_disk(|| self.node.handle_timeout(now, effects));
                 aside(self.node.is_taking_in(), work);
             });
-            self.messages.deliver_held();
             self.notes.sum_up_groups(GATHERED_FOR);
             self.follow_regions(&settings, &members);
         }

@@ -256,11 +256,11 @@ impl NoteLog {
                     "no member has a whole copy of a partition: going on with what is left"
                 )
             }
-            Note::ReadsElsewhere { partition } => {
-                log_limited!(self.limiter, "behind" => info, %partition,
-                    "other owners answer reads until this node has caught up"
-                )
-            }
+            Note::Isolated(true) => warn!(
+                "this node hears no majority of the owners: it serves from its own copy, which may \
+                 lack acknowledged writes, and its writes merge later"
+            ),
+            Note::Isolated(false) => info!("this node hears a majority of the owners again"),
             Note::Group(note) => self.tell_of_group(note),
             Note::GroupOf(partition, note) => self.tell_of_partition(partition, note),
             Note::Phase(phase) => info!(%phase, "place in the cluster"),

@@ -152,10 +152,15 @@ impl<'a> RequestBatch<'a> {
             let partition = path.node.keyspace().partition_of(put.key);
             // A script writes to its draft, and a slow disk is read without the lock.
             let is_plain = self.requests.scope.turn().is_none() && !path.store.reads_slowly();
-            self.joined = (is_plain && self.shards.keeps_serving(partition))
+            let serves = self
+                .now
+                .is_some_and(|now| self.shards.keeps_serving(partition, now));
+            self.joined = (is_plain && serves)
                 .then(|| JoinedPuts::like(&put, partition, session, consistency));
         }
-        self.joined.as_mut()?.add(put, session, consistency)
+        let receiver = self.joined.as_mut()?.add(put, session, consistency)?;
+        session.note_pending_write();
+        Some(receiver)
     }
 
     /// Passes joined puts to the data.
@@ -172,6 +177,7 @@ impl<'a> RequestBatch<'a> {
             let session = Some((Arc::clone(&session), partition));
             path.waiters.waiter(recipient, session, false)
         };
+        self.shards.admit_next();
         let reply = self.pass(partition, (request, false), consistency, &mut waiter);
         if let Some(reply) = reply {
             self.shards.release();
@@ -235,17 +241,20 @@ impl<'a> RequestBatch<'a> {
         self.has_written |= is_write;
         let author = session.and_then(|session| session.author());
         let authorship = author.map(|author| Authorship::of(Some(author)));
+        self.shards
+            .set_arrival(session.and_then(|session| session.arrival()));
         let reply = self.pass(partition, (request, wants_primary), consistency, waiter);
         drop(authorship);
         let mut new = self.effects.iter().skip(before);
-        if let Some(session) = session.filter(|_| is_write && new.clone().any(defers)) {
-            session.note_forwarded();
-        }
         let is_deferred = if needs_primary {
             new.any(defers)
         } else {
             new.any(|effect| matches!(effect, Effect::Queued))
         };
+        if let Some(session) = session.filter(|_| reply.is_none()) {
+            let since = self.now.filter(|_| is_deferred && !needs_primary);
+            session.note_waiting(is_write, since.map(|now| now.mono));
+        }
         if !self.shards.is_held() {
             self.release();
         }

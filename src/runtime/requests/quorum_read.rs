@@ -5,8 +5,7 @@
 //! would cost too much. Instead the serving copy catches up first: as many owners as the
 //! consistency level asks for report the clocks of their copies. Once the serving copy has
 //! everything in these clocks, it is read alone. Missing writes arrive as usual, by pushes that are
-//! on their way or by sync. An owner that has stored decisions reports its clock after it has applied
-//! them, and so does the serving copy.
+//! on their way or by sync.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -81,8 +80,6 @@ impl Requests<'_> {
         let data = &self.path.node;
         let is_served_here = data.copies().serves(partition);
         let others = needed.saturating_sub(is_served_here.into());
-        let own = (is_served_here && others > 0 && data.copies().has_unapplied(partition))
-            .then(|| self.ask_progress(data.view().me, partition).wait());
         let (mut answered, mut dots) = (0, DotSet::new());
         while answered < others {
             match timeout_at(deadline, asked.join_next()).await {
@@ -101,11 +98,6 @@ impl Requests<'_> {
                 Ok(Some(_)) => {}
                 Ok(None) | Err(_) => return Err(unanswered(answered)),
             }
-        }
-        if let Some(own) = own
-            && !matches!(timeout_at(deadline, own).await, Ok(Reply::Progress(_)))
-        {
-            return Err(unanswered(answered));
         }
         let served = self.wait_for_writes((Holder::Serving, partition), dots, Some(deadline));
         match self.in_time(Some(deadline), served.wait()).await {

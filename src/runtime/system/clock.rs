@@ -34,15 +34,21 @@ impl TimeSource {
 
     /// The present time.
     pub(crate) fn now(&self) -> Now {
+        // A lease must end while the machine sleeps.
+        let awake = self.awake();
         Now {
-            mono: Instant::from_elapsed(self.started.elapsed()),
-            wall_ms: self.wall_us() / 1_000,
+            mono: Instant::from_elapsed(awake),
+            wall_ms: self.wall_us_at(awake) / 1_000,
         }
     }
 
     /// Wall time in microseconds since the Unix epoch.
     pub(crate) fn wall_us(&self) -> u64 {
-        let awake_us = i64::try_from(self.awake().as_micros()).unwrap_or(i64::MAX);
+        self.wall_us_at(self.awake())
+    }
+
+    fn wall_us_at(&self, awake: Duration) -> u64 {
+        let awake_us = i64::try_from(awake.as_micros()).unwrap_or(i64::MAX);
         let offset_us = self.offset_ms.load(Ordering::Acquire).saturating_mul(1_000);
         u64::try_from(awake_us.saturating_add(offset_us)).unwrap_or(0)
     }
@@ -62,7 +68,7 @@ impl TimeSource {
 
     /// Converts `at` to tokio's clock.
     pub(crate) fn when(&self, at: Instant) -> tokio::time::Instant {
-        self.started + at.elapsed().min(FAR)
+        tokio::time::Instant::now() + at.elapsed().saturating_sub(self.awake()).min(FAR)
     }
 
     /// How long the node has been running, in milliseconds.

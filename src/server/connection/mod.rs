@@ -345,6 +345,7 @@ impl Connection {
             // The client may have closed only its sending half: all replies are still sent.
             Some(0) => self.backlog.end(),
             Some(read) => {
+                self.session.causal_session.note_input();
                 self.active_at = Instant::now();
                 if let Some(meter) = self.replies.meter() {
                     meter.set_now(self.active_at.into_std());
@@ -731,8 +732,8 @@ fn waits_to_send(context: &Context<'_>, decoded: &Decoded) -> bool {
         return true;
     }
     let is_crowded = context.node.links().are_crowded();
-    // A message can only be kept behind writes that have been made.
-    let may_overtake = context.session.causal_session.has_forwarded();
+    // A subscriber must find the earlier writes of this connection through any node.
+    let may_overtake = context.session.causal_session.has_pending_write();
     let (true, Decoded::Command(command)) = (is_crowded || may_overtake, decoded) else {
         return false;
     };

@@ -20,6 +20,7 @@ impl Partition {
         }
         let is_there = match write {
             Write::Put { .. } | Write::End { .. } => true,
+            Write::Insert { place, .. } => !place.is_new,
             Write::Add { gone_before_ms, .. } => {
                 versions.last_hlc()?.wall_ms() >= *gone_before_ms
                     && versions.shown_until_ms().is_none_or(|end| end > wall_ms)

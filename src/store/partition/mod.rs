@@ -95,8 +95,8 @@ pub use self::sync::full_source::{FullChunk, FullSource};
 pub use self::sync::restore::{Restore, RestoreEnd, Restored};
 pub use self::sync::shelf::place_of;
 pub use self::upkeep::{EXPIRE_KEYS_MAX, ExpirySweep};
-pub use self::write::KnownRow;
 pub use self::write::Write;
+pub use self::write::{KnownRow, Place};
 
 use netdb_core::clock::{ActorId, Clock, HybridClock};
 use netdb_core::object::{Object, Row, Version, Versions};

@@ -24,14 +24,14 @@ pub enum Write {
         /// When the value expires, in milliseconds since the Unix epoch, if it does.
         expire_at_ms: Option<u64>,
     },
-    /// Set the value of a field or a member that is not there: it goes behind all others.
+    /// Set the value of a field or a member. One that is not there goes behind all others.
     Insert {
         /// The value.
         value: Bytes,
         /// When the value expires, in milliseconds since the Unix epoch, if it does.
         expire_at_ms: Option<u64>,
-        /// Its place among the elements that its request names. They are written in this order.
-        place: u32,
+        /// Its place in its request.
+        place: Place,
     },
     /// Add to a number; a missing key counts as 0.
     Add {
@@ -77,12 +77,21 @@ impl Write {
     }
 
     /// The place of an [insertion](Self::Insert).
-    pub fn place(&self) -> Option<u32> {
+    pub fn place(&self) -> Option<Place> {
         match self {
             Self::Insert { place, .. } => Some(*place),
             _ => None,
         }
     }
+}
+
+/// The place of a field or a member among those that one request names. They are written in this order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Place {
+    /// The position.
+    pub at: u32,
+    /// Whether the element was not there.
+    pub is_new: bool,
 }
 
 /// What a writer knows of its row.

@@ -9,7 +9,7 @@ use std::fs::File;
 use std::io::BufWriter;
 use std::time::Duration;
 
-use netdb_core::clock::ActorId;
+use netdb_core::clock::{ActorId, Dot};
 
 use crate::checker::{self, About, Answer, History, Kind, Operation, Status};
 use crate::clients::history::{Outcome, Record, Value};
@@ -48,6 +48,7 @@ fn history(world: &World) -> History {
         .enumerate()
         .filter(|(_, record)| told(&record.operation.key))
         .filter_map(|(id, record)| operation(world, id, record))
+        .chain(removals(world, told))
         .collect();
     History {
         about: About {
@@ -77,15 +78,7 @@ fn operation(world: &World, id: usize, record: &Record) -> Option<Operation> {
     if kind != Kind::Get && record.dot.is_none() && status != Status::Failed {
         return None;
     }
-    let replaced = record.dot.map(|dot| {
-        let past = world.ghost.past(dot);
-        past.filter_map(|dot| {
-            let issue = world.ghost.issued.get(&dot)?;
-            issue.value.filter(|_| issue.key == asked.key)
-        })
-        .map(name)
-        .collect()
-    });
+    let replaced = record.dot.map(|dot| replaced_by(world, dot, asked.key));
     Some(Operation {
         session: asked.node as u32,
         node: match (asked.kind, record.served) {
@@ -101,6 +94,33 @@ fn operation(world: &World, id: usize, record: &Record) -> Option<Operation> {
         status,
         start_us: micros(record.began),
         end_us: micros(record.ended.unwrap_or(world.now)),
+    })
+}
+
+fn replaced_by(world: &World, dot: Dot, key: u8) -> Vec<String> {
+    let past = world.ghost.past(dot);
+    let issues = past.filter_map(|dot| world.ghost.issued.get(&dot));
+    let values = issues.filter_map(|issue| issue.value.filter(|_| issue.key == key));
+    values.map(name).collect()
+}
+
+/// The decisions with which primaries have removed what a plain write overlapped with. No client
+/// knows when they happened.
+fn removals(world: &World, told: impl Fn(&u8) -> bool) -> impl Iterator<Item = Operation> {
+    world.decided.iter().filter_map(move |dot| {
+        let issue = world.ghost.issued.get(dot)?;
+        (issue.value.is_none() && told(&issue.key)).then(|| Operation {
+            session: u32::MAX,
+            node: format!("the primary of {dot:?}"),
+            key: key_name(issue.key),
+            kind: Kind::Delete,
+            value: None,
+            replaced: Some(replaced_by(world, *dot, issue.key)),
+            read: Vec::new(),
+            status: Status::Indeterminate,
+            start_us: 0,
+            end_us: micros(world.now),
+        })
     })
 }
 

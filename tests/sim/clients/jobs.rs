@@ -250,7 +250,9 @@ impl World {
         // A plain write must outlast the lost disk by its own means.
         let is_plain = !request.needs_primary() && !request.counts();
         let consistency = Consistency {
-            write: if self.is_strict() || is_plain && self.plan.profile.is_linearizable() {
+            write: if self.skips_leases {
+                ConsistencyLevel::One
+            } else if self.is_strict() || is_plain && self.plan.profile.is_linearizable() {
                 ConsistencyLevel::StrictQuorum
             } else {
                 self.plan.profile.quorum()
@@ -386,7 +388,9 @@ impl World {
         self.jobs
             .turns
             .insert((node, turn), (decode(program) as usize, draft, item));
-        let takes = Duration::from_millis(self.rng.random_range(0..30));
+        // Some last long enough for their primary to be replaced.
+        let longest_ms = if self.rng.random_bool(0.2) { 600 } else { 30 };
+        let takes = Duration::from_millis(self.rng.random_range(0..longest_ms));
         self.schedule(takes, Event::Script { node, turn });
     }
 

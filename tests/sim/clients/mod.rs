@@ -10,6 +10,7 @@ pub mod jobs;
 pub mod leases;
 pub mod ledger;
 pub mod marks;
+pub mod pool;
 mod reads;
 mod removals;
 pub mod scripts;
@@ -19,10 +20,11 @@ pub mod waits;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use netdb_core::clock::{Dot, NodeId, VersionVector};
+use netdb_core::clock::{Clock, Dot, NodeId, VersionVector};
 use netdb_core::object::{self, element_row};
 use netdb_core::placement::{PartitionId, SYSTEM_KEY};
 use netdb_gossip::membership::Params;
+use netdb_node::Effect;
 use netdb_node::change::{Change, OnlyIf, SetExpiry};
 use netdb_node::replication::{CollectionWrite, ConsistencyLevel, PeerMessage, PutMode};
 use netdb_node::request::{Consistency, Durability, Reply, Request, RequestError};
@@ -236,17 +238,49 @@ impl World {
         }
     }
 
+    /// Runs the requests of a partition whose wait for a lease is over, and records what each has done.
+    pub fn resume(&mut self, node: usize, id: PartitionId) {
+        let mut goes_on = true;
+        while goes_on && let Some(process) = &self.nodes[node].process {
+            let op = process.data.first_held(id).and_then(|waiter| match waiter {
+                Ok(op) => Some(op).filter(|op| *op < self.history.records.len()),
+                Err(forward) => self.underway.get(&forward).copied(),
+            });
+            let key_of = |op: usize| self.history.records[op].operation.key;
+            let before = op.map(|op| (op, self.coordinator(node, key_of(op))));
+            let (now, mut effects) = (self.now_at(node), Vec::new());
+            self.see_copies(node);
+            goes_on = self.data(node).coordinator().resume(now, id, &mut effects);
+            if let Some((op, before)) = before.filter(|_| goes_on) {
+                self.note_served(op, node, &before);
+                for effect in &effects {
+                    if let Effect::Send { message, .. } = effect {
+                        self.underway
+                            .extend(message.forwards().map(|(_, id)| (id, op)));
+                    }
+                }
+            }
+            self.act(node, |process, now| process.settle(now, effects));
+            self.met
+                .extend(goes_on.then_some("request that waited for a lease"));
+        }
+    }
+
     /// The deletes that may wait at a node for writes that its clients have seen, each with the state
     /// of the node. A timer ends that wait.
     pub fn waiting_deletes(&self, node: usize) -> Vec<(usize, Coordinator)> {
+        let Some(process) = &self.nodes[node].process else {
+            return Vec::new();
+        };
+        let started = self.time_of(node, process.began);
         let waits = |(_, record): &(usize, &Record)| {
             matches!(record.operation.kind, Kind::Delete | Kind::DeleteSeen)
                 && record.operation.node == node
+                && record.began >= started
                 && (record.ended, record.dot) == (None, None)
         };
         let all = self.history.records.iter().enumerate().filter(waits);
-        all.filter(|_| self.nodes[node].process.is_some())
-            .map(|(op, record)| (op, self.coordinator(node, record.operation.key)))
+        all.map(|(op, record)| (op, self.coordinator(node, record.operation.key)))
             .collect()
     }
 
@@ -321,6 +355,7 @@ impl World {
         for (request, dot, clock) in process.data.take_decisions() {
             let value = match &request {
                 Request::Update { key, .. } if scripts::is_of_ledger(key) => continue,
+                _ if request.key().is_some_and(|key| pool::is_of_pool(key)) => continue,
                 Request::Update {
                     change: Change::Set { value, .. },
                     ..
@@ -329,6 +364,13 @@ impl World {
                     alter: CollectionWrite::Put { elements, .. },
                     ..
                 } => decode(&elements[0].1),
+                Request::Delete {
+                    key,
+                    context: Some(losers),
+                } => {
+                    self.note_removal(key, losers, dot, &clock);
+                    continue;
+                }
                 _ => continue,
             };
             self.decided.insert(dot);
@@ -349,6 +391,24 @@ impl World {
         }
     }
 
+    /// Records a decision with which a primary removes the versions of a row that a plain write has
+    /// overlapped with.
+    fn note_removal(&mut self, row: &Bytes, losers: &VersionVector, dot: Dot, clock: &Clock) {
+        let mut keys = self.plan.profile.registers().chain(NUMBERS);
+        if let Some(key) = keys.find(|key| row_bytes(*key) == row) {
+            self.met.insert("decision that a plain write replaced");
+            let (known, seen) = (
+                self.ghost.knowledge(clock, key),
+                self.ghost.included(losers, key),
+            );
+            self.decided.insert(dot);
+            self.ghost.drafted.insert(dot);
+            if !self.ghost.issue(dot, key, None, known, Some(seen)) {
+                self.fail("no_dot_is_issued_twice", format!("{dot:?}"));
+            }
+        }
+    }
+
     /// Records the decisions of a group that have reached a node's copies. The log may also bring
     /// back one that all copies have lost.
     pub fn see_commits(&mut self, node: usize) {
@@ -362,8 +422,9 @@ impl World {
         let is_here = |dot: &Dot| clocks.iter().any(|clock| clock.contains(*dot));
         for dot in Vec::from_iter(self.ghost.drafted.extract_if(.., is_here)) {
             self.met.insert("conditional write of a group");
-            let value = self.ghost.issued[&dot].value.expect("a put");
-            self.note_effect(value as usize, dot);
+            if let Some(value) = self.ghost.issued[&dot].value {
+                self.note_effect(value as usize, dot);
+            }
         }
     }
 
@@ -382,6 +443,7 @@ impl World {
             || self.answer_job(op, &reply)
             || self.answer_ledger(op, &reply)
             || self.answer_wait(op, &reply)
+            || self.answer_pool(op, &reply)
             || self.answer_mark(op, &reply)
             || self.answer_lease(op, &reply)
         {

@@ -61,7 +61,11 @@ pub struct Profile {
     pub stream_uses: usize,
     /// Requests to registers, locks, a counter, a bank and a queue.
     pub ledger_uses: usize,
-
+    /// Clients whose commands go to changing nodes, and whether each at times sends two at once.
+    pub pool_clients: usize,
+    pub pool_overlaps: bool,
+    /// Whether the monotonic clocks of the nodes run at different rates.
+    pub has_drift: bool,
     /// The rule that is set before the weather of a profile with a ledger.
     pub split_rule: SplitRule,
     /// What the decisions of workers, streams and the ledger ask for.
@@ -153,7 +157,9 @@ impl Profile {
             marks_strictly: true,
             stream_uses: 0,
             ledger_uses: 0,
-
+            pool_clients: 0,
+            pool_overlaps: false,
+            has_drift: false,
             split_rule: SplitRule::EachSide,
             durability: Durability::Always,
             claims_items: true,
@@ -273,6 +279,19 @@ impl Profile {
         }
     }
 
+    /// Clusters of all shapes with drifting clocks, and clients with pools of connections.
+    pub fn pools() -> Self {
+        Self {
+            jobs: 4,
+            ledger_uses: 1,
+            pool_clients: 40,
+            pool_overlaps: true,
+            has_drift: true,
+            crashes_max: 2,
+            ..Self::decisions_in_all_shapes()
+        }
+    }
+
     /// A squall over few workers, beside clients of bitmaps, places and fields that expire.
     pub fn marks() -> Self {
         Self {
@@ -355,6 +374,10 @@ pub enum Fault {
     Partition { side: Vec<usize>, one_way: bool },
     /// The network partition ends.
     Heal,
+    /// Nothing passes between these two nodes, or all links are whole again.
+    Cut(Option<(usize, usize)>),
+    /// A client with a pool begins, in the region of this node. Its key is a set or a number.
+    Pool { node: usize, has_set: bool },
     /// The process stalls for a while.
     Pause { node: usize, length: Duration },
     /// All messages from and to the node are late for a while.
@@ -493,6 +516,7 @@ impl Plan {
             draw.turnover(turnover);
         }
         draw.troubles_of_regions();
+        draw.pool();
         let (profile, mut steps) = (draw.profile, draw.steps);
         steps.sort_by_key(|step| step.at);
         Self {
@@ -530,7 +554,13 @@ impl Draw<'_> {
             // Short logs cause full syncs, and small messages many pieces, too many for one step.
             let options = &mut self.profile.options;
             let rows = options.log_rows_max;
-            options.log_rows_max = [rows, rows, 16, 2][self.rng.random_range(0..4)];
+            let drawn = [rows, rows, 16, 2][self.rng.random_range(0..4)];
+            // The primary finds overlapping writes in its log of dots.
+            options.log_rows_max = if self.profile.pool_overlaps {
+                rows
+            } else {
+                drawn
+            };
             options.delta_bytes = [options.delta_bytes, 1][self.rng.random_range(0..2)];
             if options.delta_bytes == 1 {
                 options.stage_memory_max = 0;

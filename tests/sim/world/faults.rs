@@ -66,6 +66,8 @@ impl World {
                 self.net.side = side.into_iter().collect();
                 self.net.one_way = one_way;
             }
+            Fault::Cut(link) => self.net.cut = link,
+            Fault::Pool { node, has_set } => self.start_pool_client(node, has_set),
             Fault::Heal => self.net.side.clear(),
             Fault::Pause { node, length } => {
                 self.nodes[node].paused_until = self.now + length;
@@ -94,7 +96,10 @@ impl World {
     fn leave(&mut self, node: usize) {
         self.met.insert("graceful leave");
         self.nodes[node].leaving = true;
-        self.with_data(node, |data, _, effects| data.decisions().retire(effects));
+        self.with_data(node, |data, now, effects| {
+            data.decisions().retire(effects);
+            data.coordinator().retire(now, effects);
+        });
         self.act(node, |process, now| process.membership(now, Input::Leave));
         let life = self.nodes[node].life;
         self.schedule(LEAVE_WAIT, Event::Stop { node, life });

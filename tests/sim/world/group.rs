@@ -71,11 +71,11 @@ impl World {
             return;
         };
         process.restless = process.decides.map_or(0, |_| process.restless + 1);
-        let due = process.data.decisions().due().elapsed();
+        let due = process.data.decisions().due();
         if process.restless > RESTLESS_MAX {
             self.fail("no_task_spins", format!("that of node {node}"));
         }
-        self.decide_at(node, due.max(self.now + WAKING));
+        self.decide_at(node, self.time_of(node, due).max(self.now + WAKING));
     }
 
     /// Calls a node's data, and carries out the effects.

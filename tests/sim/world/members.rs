@@ -259,9 +259,10 @@ impl World {
             return;
         };
         let copies = &mut self.copies;
-        copies.clear();
         process.inspect(|partition| {
-            copies.insert(partition.id(), partition.clock().clone());
+            if copies.get(&partition.id()).map(|clock| clock.hash()) != Some(partition.hash()) {
+                copies.insert(partition.id(), partition.clock().clone());
+            }
         });
     }
 

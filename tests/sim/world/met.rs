@@ -34,9 +34,7 @@ impl World {
                     self.met.insert("full sync that went on after a loss");
                 }
             }
-            Note::ReadsElsewhere { .. } => {
-                self.met.insert("copy that stayed behind its primary");
-            }
+            Note::Isolated(is_isolated) => self.see_isolated(node, is_isolated),
             Note::Synced { .. } => {
                 self.met.insert("sync that fetched something");
             }

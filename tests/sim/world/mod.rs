@@ -26,7 +26,7 @@ use netdb_core::placement::PartitionId;
 use netdb_gossip::membership::{self, Packet, Sender};
 use netdb_gossip::timekeeping::{self, TimeMessage};
 use netdb_node::Effect;
-use netdb_node::replication::{PeerMessage, Reply, Request};
+use netdb_node::replication::{LeaseMessage, PeerMessage, Reply, Request};
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 use xxhash_rust::xxh3::Xxh3;
@@ -38,6 +38,7 @@ use crate::clients::jobs::Jobs;
 use crate::clients::leases::Lease;
 use crate::clients::ledger::Ledger;
 use crate::clients::marks::Mark;
+use crate::clients::pool::Pool;
 use crate::clients::streams::StreamClients;
 use crate::clients::waits::Wait;
 use crate::invariants::{self, Broken, Watch};
@@ -52,6 +53,9 @@ const EPOCH_MS: u64 = 1_700_000_000_000;
 /// Duration of an fsync that a request waits for.
 const SYNC_TAKES: std::ops::Range<Duration> = Duration::from_millis(1)..Duration::from_millis(20);
 
+/// The rates of drifting clocks, in thousandths of the true one.
+const CLOCK_RATES: Range<u32> = 960..1_041;
+
 /// Interval of the checks whether everything has healed, once the weather is over.
 const CALM_CHECK: Duration = Duration::from_millis(500);
 
@@ -61,6 +65,7 @@ pub enum Event {
     Wake {
         node: usize,
         life: u64,
+        at: Instant,
     },
     Packet {
         to: usize,
@@ -101,6 +106,16 @@ pub enum Event {
         node: usize,
         life: u64,
         at: Duration,
+    },
+    /// A node reads the command of a client with a pool.
+    Pool {
+        node: usize,
+        id: usize,
+    },
+    /// Requests of a partition have their lease.
+    Resume {
+        node: usize,
+        partition: PartitionId,
     },
     LinkCheck,
     Stop {
@@ -154,6 +169,9 @@ pub struct World {
     pub jobs: Jobs,
     pub ledger: Ledger,
     pub marks: Vec<Mark>,
+    pub pool: Pool,
+    /// Whether workers ask at `write=one`, so that no lease guards their decisions.
+    pub skips_leases: bool,
     pub waits: Vec<Wait>,
     /// The replies to the requests of a story about regions.
     pub replies: Vec<Option<Reply>>,
@@ -200,8 +218,12 @@ impl World {
         for node in nodes.iter_mut().filter(|_| plan.profile.has_files) {
             node.files = Some(journal::Files::new(!plan.profile.keeps_journals));
         }
+        let mut rng = SmallRng::seed_from_u64(plan.seed ^ 0x5eed);
+        for node in nodes.iter_mut().filter(|_| plan.profile.has_drift) {
+            node.clock_rate = rng.random_range(CLOCK_RATES);
+        }
         Self {
-            rng: SmallRng::seed_from_u64(plan.seed ^ 0x5eed),
+            rng,
             now: Duration::ZERO,
             seq: 0,
             queue: BinaryHeap::new(),
@@ -216,6 +238,8 @@ impl World {
             jobs: Jobs::default(),
             ledger: Ledger::default(),
             marks: Vec::new(),
+            pool: Pool::default(),
+            skips_leases: false,
             waits: Vec::new(),
             replies: Vec::new(),
             stream: StreamClients::default(),
@@ -295,6 +319,7 @@ impl World {
             acknowledged: self.history.acknowledged()
                 + self.jobs.acknowledged.len()
                 + self.ledger.acknowledged()
+                + self.pool.checked
                 + self.stream.acknowledged.len(),
             destroyed: self.history.destroyed(),
             met: self.met,
@@ -388,6 +413,13 @@ impl World {
         times.max().unwrap_or(self.now)
     }
 
+    pub fn is_lease_answer_on_its_way(&self, node: usize) -> bool {
+        self.events.values().any(|event| {
+            matches!(event, Event::Message { to, message: PeerMessage::Lease(message), .. }
+                if *to == node && matches!(**message, LeaseMessage::Answer(_)))
+        })
+    }
+
     pub fn run_until(&mut self, end: Duration) -> Result<(), Failure> {
         while let Some(Reverse((at, seq))) = self.queue.peek().copied() {
             if at > end {
@@ -404,12 +436,20 @@ impl World {
                 continue;
             }
             self.trace(format_args!("{at:?} {event:?}\n"));
-            self.handled += 1;
+            // Leases and their timer make most events, and seldom change a copy.
+            let counts = !matches!(
+                event,
+                Event::Message {
+                    message: PeerMessage::Lease(_),
+                    ..
+                } | Event::Wake { .. }
+            );
+            self.handled += u64::from(counts);
             self.handle(event);
             if let Some(broken) = self.broken.take() {
                 return Err(self.failure(broken));
             }
-            if self.handled.is_multiple_of(256) {
+            if counts && self.handled.is_multiple_of(256) {
                 self.look_around()?;
             }
         }
@@ -469,6 +509,8 @@ impl World {
             | Event::Script { node, .. }
             | Event::LedgerScript { node, .. }
             | Event::Decide { node, .. }
+            | Event::Pool { node, .. }
+            | Event::Resume { node, .. }
             | Event::Sync { node }
             | Event::FsyncNow { node, .. } => *node,
             Event::Packet { to, .. } | Event::Message { to, .. } | Event::Time { to, .. } => *to,
@@ -503,12 +545,19 @@ impl World {
     pub fn system_now_at(&self, index: usize) -> Now {
         let right = EPOCH_MS + self.now.as_millis() as u64;
         Now {
-            mono: Instant::from_elapsed(self.now),
+            mono: Instant::from_elapsed(self.now * self.nodes[index].clock_rate / 1_000),
             wall_ms: right.saturating_add_signed(self.nodes[index].skew_ms),
         }
     }
 
+    /// When the monotonic clock of a node shows this time.
+    pub fn time_of(&self, index: usize, at: Instant) -> Duration {
+        let rate = self.nodes[index].clock_rate;
+        at.elapsed() * 1_000 / rate + Duration::from_nanos(2) * u32::from(rate != 1_000)
+    }
+
     pub fn start(&mut self, index: usize) {
+        self.forget_isolation(index);
         let now = self.now_at(index);
         // While members come and go, no single seed address is certain to answer.
         let count = if self.plan.profile.resharding
@@ -530,17 +579,7 @@ impl World {
 
     fn handle(&mut self, event: Event) {
         match event {
-            Event::Wake { node, life } => {
-                if self.nodes[node].life == life {
-                    if let Some(process) = &mut self.nodes[node].process {
-                        process.wake = None;
-                    }
-                    self.keep_time(node, None);
-                    let waiting = self.waiting_deletes(node);
-                    self.act(node, |process, now| process.timeout(now));
-                    self.note_resumed(node, waiting);
-                }
-            }
+            Event::Wake { node, life, at } => self.wake(node, life, at),
             Event::Packet {
                 to,
                 from,
@@ -558,6 +597,10 @@ impl World {
                 if self.story.is_some() {
                     self.tell(|world| format!("{from} to {}: {message:?}", world.nodes[to].id));
                 }
+                if matches!(message, PeerMessage::Lease(_)) {
+                    return self.deliver_lease(to, from, message);
+                }
+                self.see_delta(to, &message);
                 let asked = self.see_forwarded(to, &message);
                 self.see_replied(from, &message);
                 let is_answer = matches!(message, PeerMessage::Forwarded { .. });
@@ -601,6 +644,8 @@ impl World {
                     self.decide(node, at);
                 }
             }
+            Event::Pool { node, id } => self.run_pool_call(node, id),
+            Event::Resume { node, partition } => self.resume(node, partition),
             Event::LinkCheck => {
                 self.report_deliveries();
                 self.check_links();
@@ -632,12 +677,31 @@ impl World {
             return;
         };
         let actions = what(process, now);
+        let mut has_changed = false;
+        process.inspect(|copy| {
+            let before = self.copies.get(&copy.id()).map(Clock::hash);
+            has_changed |= copy.is_arriving() || before != Some(copy.hash());
+        });
         self.note_decisions(index);
-        self.see_commits(index);
+        if has_changed {
+            self.see_commits(index);
+        }
         self.see_reach(index);
         self.carry_out(index, actions);
         self.see_leaving(index);
         self.rearm(index);
+    }
+
+    /// Delivers a message about leases. It changes neither copies nor members, so none is looked at.
+    fn deliver_lease(&mut self, to: usize, from: NodeId, message: PeerMessage) {
+        let (now, mut actions) = (self.now_at(to), Actions::default());
+        if let Some(process) = &self.nodes[to].process {
+            process
+                .data
+                .receive(now, from, message, &mut actions.effects);
+            self.carry_out(to, actions);
+            self.rearm(to);
+        }
     }
 
     fn carry_out(&mut self, index: usize, actions: Actions) {
@@ -661,6 +725,15 @@ impl World {
                         self.rng.random_range(SYNC_TAKES)
                     };
                     self.schedule(takes, Event::FsyncNow { node: index, life });
+                }
+                Effect::Resume(partition) => {
+                    self.schedule(
+                        Duration::ZERO,
+                        Event::Resume {
+                            node: index,
+                            partition,
+                        },
+                    );
                 }
                 Effect::Decide => self.decide_at(index, self.now + group::WAKING),
                 // The simulator has no subscribers.
@@ -707,7 +780,19 @@ impl World {
             return;
         }
         process.wake = Some(at);
-        let at = at.elapsed().max(self.now);
-        self.schedule_at(at, Event::Wake { node: index, life });
+        let (node, when) = (index, self.time_of(index, at).max(self.now));
+        self.schedule_at(when, Event::Wake { node, life, at });
+    }
+
+    /// Runs the timers that were due `at`, unless earlier ones have replaced them.
+    fn wake(&mut self, node: usize, life: u64, at: Instant) {
+        let host = &mut self.nodes[node];
+        let process = host.process.as_mut().filter(|_| host.life == life);
+        if process.is_some_and(|process| process.wake.take_if(|due| *due == at).is_some()) {
+            self.keep_time(node, None);
+            let waiting = self.waiting_deletes(node);
+            self.act(node, |process, now| process.timeout(now));
+            self.note_resumed(node, waiting);
+        }
     }
 }

@@ -28,6 +28,8 @@ pub struct Net {
     pub side: BTreeSet<usize>,
     /// Whether only messages that leave `side` are lost.
     pub one_way: bool,
+    /// Two nodes between which nothing passes.
+    pub cut: Option<(usize, usize)>,
     /// Messages that vanish although their streams stay up.
     pub leak: Option<Leak>,
     /// A region whose nodes do not start before the calm.
@@ -41,7 +43,10 @@ pub struct Net {
 pub struct Leak(pub Option<usize>, pub fn(&PeerMessage) -> bool);
 
 impl Net {
-    fn passes(&self, from: usize, to: usize) -> bool {
+    pub fn passes(&self, from: usize, to: usize) -> bool {
+        if self.cut == Some((from, to)) || self.cut == Some((to, from)) {
+            return false;
+        }
         let (from, to) = (self.side.contains(&from), self.side.contains(&to));
         from == to || (self.one_way && !from)
     }

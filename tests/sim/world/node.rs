@@ -76,6 +76,8 @@ pub struct Host {
     pub process: Option<Process>,
     /// The error of the node's wall clock.
     pub skew_ms: i64,
+    /// How fast its monotonic clock runs, in thousandths.
+    pub clock_rate: u32,
     pub paused_until: Duration,
     pub slow_until: Duration,
     pub leaving: bool,
@@ -126,6 +128,7 @@ impl Host {
             boot: 0,
             process: None,
             skew_ms: 0,
+            clock_rate: 1_000,
             paused_until: Duration::ZERO,
             slow_until: Duration::ZERO,
             leaving: false,

@@ -5,7 +5,7 @@ use std::error::Error;
 use netdb_core::clock::{Clock, Dot, NodeId};
 use netdb_core::machine::Now;
 use netdb_core::placement::{Founding, PartitionId, Phase, Profile, RegionRule, Roster, SYSTEM};
-use netdb_replication::{PeerMessage, Request};
+use netdb_replication::{PeerMessage, ReplyTo, Request};
 use netdb_store::Partition;
 
 use crate::cluster::member::persisted_state::PersistedState;
@@ -47,6 +47,22 @@ impl Node {
         let is_torn = |id: &PartitionId| self.decisions().inbox().tears_of(*id).last().is_some();
         let owned = self.keyspace().all().filter(|id| view.group(*id).is_owner);
         owned.filter(is_torn).collect()
+    }
+
+    /// Who waits for the first held request of a partition: the client with this number, or else a peer
+    /// under this id.
+    pub fn first_held(&self, id: PartitionId) -> Option<Result<usize, u64>> {
+        let shard = self.copies().shard_of(id).lock();
+        match &shard.held.first(id)?.client {
+            ReplyTo::Here(waiter) => waiter.client().copied().map(Ok),
+            ReplyTo::Peer(asker) => Some(Err(asker.id)),
+            ReplyTo::Wait(_) => None,
+        }
+    }
+
+    /// Whether earlier owners of some partition may not know the present roster.
+    pub fn awaits_former_owners(&self) -> bool {
+        self.copies().leases().awaits_former_owners()
     }
 
     /// Handles one message of a peer.

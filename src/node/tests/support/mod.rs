@@ -47,6 +47,7 @@ pub(crate) fn params(me: NodeId) -> NodeParams {
         sync_rate: NonZeroU64::MAX,
         durability: Durability::default(),
         options: Options::default(),
+        has_leases: false,
     }
 }
 
@@ -184,6 +185,11 @@ impl<X> TestCluster<X> {
                 Effect::Note(note) => self.notes.push((at, note)),
                 Effect::Expired { key, .. } => self.expired.push(key),
                 Effect::FsyncNow => self.sync(at),
+                Effect::Resume(id) => {
+                    while self.call(at, |node, now, effects| {
+                        node.coordinator().resume(now, id, effects)
+                    }) {}
+                }
                 Effect::Run { turn, .. } => self.turns.push(turn),
                 Effect::Queued | Effect::TakeIn | Effect::Decide | Effect::Publish(_) => {}
                 Effect::Published { .. } | Effect::Survey { .. } => {}

@@ -13,7 +13,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use netdb_core::clock::{ActorId, Dot};
+use netdb_core::clock::{ActorId, Dot, VersionVector};
 use netdb_core::object::{end_row, shared_key_of};
 
 use crate::engine::Overlay;
@@ -144,6 +144,24 @@ impl Partition {
             }
         }
         Ok(last)
+    }
+
+    /// Removes the versions of a row that `losers` covers from a draft, and leaves the others.
+    pub fn remove_from_draft(
+        &mut self,
+        row: Bytes,
+        losers: &VersionVector,
+        wall_ms: u64,
+    ) -> Result<Option<Push>, StoreError> {
+        if !self
+            .row(&row)?
+            .versions
+            .dots()
+            .any(|dot| losers.contains(dot))
+        {
+            return Ok(None);
+        }
+        self.write(row, Write::Delete, Some(losers), wall_ms)
     }
 
     /// Whether this is a draft.

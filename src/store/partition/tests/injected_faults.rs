@@ -16,7 +16,7 @@ use crate::partition::DeltaAnswer;
 
 impl InjectedFault {
     /// Each fault with its counterexample on the protocol page and the rule that it breaks.
-    const CATALOGUE: [(Self, &'static str, &'static str); 57] = [
+    const CATALOGUE: [(Self, &'static str, &'static str); 64] = [
         (Self::ReuseActorAfterCrash, "N01", "R1"),
         (Self::ReuseActorAfterDiskLoss, "N01w", "R1"),
         (Self::PushClaimsItsContext, "N02", "R2"),
@@ -61,7 +61,7 @@ impl InjectedFault {
         (Self::RepeatWithoutTicket, "N52", "R37"),
         (Self::RepeatBeyondLog, "N53", "R37"),
         (Self::KeepVoteAfterLoss, "N54", "R38"),
-        (Self::ReadBeforeApplying, "N55", "R39"),
+        (Self::AnswerBeforeVisible, "N55", "R39"),
         (Self::MergeAheadOfLog, "N56", "R40"),
         (Self::NeverFlush, "N57", "R41"),
         (Self::CutOutOfStep, "N58", "R42"),
@@ -74,6 +74,13 @@ impl InjectedFault {
         (Self::IgnoreRoundTrips, "N65", "R49"),
         (Self::EvictAbsentRegion, "N66", "R50"),
         (Self::AwaitFarOwners, "N67", "R51"),
+        (Self::PromiseWithoutClocks, "N68", "R53"),
+        (Self::CountFromReceipt, "N69", "R52"),
+        (Self::ExcuseAfterStart, "N70", "R55"),
+        (Self::ExcuseAlone, "N71", "R54"),
+        (Self::ExcuseUnreachable, "N72", "R54"),
+        (Self::LeaveOverlaps, "N73", "R57"),
+        (Self::ForgetFormerOwners, "N74", "R56"),
     ];
 
     /// The faults of partitions that the simulator's keys can show, in the order of the catalogue.

@@ -55,7 +55,14 @@ fn story(mutation: InjectedFault) -> (&'static str, Story) {
         | InjectedFault::EvictAbsentRegion
         | InjectedFault::AwaitFarOwners
         | InjectedFault::SkipLateEntries
-        | InjectedFault::ReadBeforeApplying
+        | InjectedFault::AnswerBeforeVisible
+        | InjectedFault::PromiseWithoutClocks
+        | InjectedFault::CountFromReceipt
+        | InjectedFault::ExcuseAfterStart
+        | InjectedFault::ExcuseAlone
+        | InjectedFault::LeaveOverlaps
+        | InjectedFault::ForgetFormerOwners
+        | InjectedFault::ExcuseUnreachable
         | InjectedFault::MergeAheadOfLog
         | InjectedFault::AnswerBeforeCommit
         | InjectedFault::ApplyBeforeCommit

@@ -1,0 +1,152 @@
+//! The primary orders a plain write after the decisions that it overlaps with (R57).
+//!
+//! Such a write has not replaced what those decisions left in its row. So the primary removes that by a
+//! decision of its own, before any other decision sees the row, and then confirms the write.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use bytes::Bytes;
+use netdb_core::machine::Instant;
+use netdb_core::object::Ticket;
+use netdb_core::placement::PartitionId;
+use netdb_raft::Raft;
+use netdb_replication::{EntryPayload, LoggedDecision, Overlap};
+use netdb_store::{InjectedFault, Partition};
+
+use super::{Leadership, OpenEntry};
+use crate::context::StepContext;
+
+/// A write is confirmed after this time although a long script keeps its conflict from being settled.
+/// Its writer would otherwise take the primary for late.
+const CONFLICT_WAIT: Duration = Duration::from_millis(150);
+
+/// The plain writes that the primary has compared with its decisions.
+#[derive(Default)]
+pub(super) struct Referee {
+    /// Those that need no decision, until they are confirmed.
+    cleared: Vec<Overlap>,
+    /// The others, each with the time when it was heard, until their partition has a draft.
+    conflicts: BTreeMap<PartitionId, Vec<(Overlap, Instant)>>,
+}
+
+impl Referee {
+    pub(super) fn has_conflicts(&self) -> bool {
+        !self.conflicts.is_empty()
+    }
+
+    /// All writes that have not been confirmed.
+    pub(super) fn into_overlaps(self) -> impl Iterator<Item = Overlap> {
+        let conflicts = self.conflicts.into_values().flatten();
+        (self.cleared.into_iter()).chain(conflicts.map(|(overlap, _)| overlap))
+    }
+}
+
+impl Leadership {
+    /// Compares plain writes with the decisions that the copies lack.
+    pub(crate) fn hear_overlaps(
+        &mut self,
+        context: &StepContext<'_>,
+        raft: &Raft<EntryPayload>,
+        mut overlaps: Vec<Overlap>,
+    ) {
+        if overlaps.is_empty() {
+            return;
+        }
+        let rows = BTreeSet::<Bytes>::from_iter(overlaps.iter().map(|of| of.push().key.clone()));
+        let pending = super::pending(raft, self.open.as_ref());
+        let pending = pending.filter(|push| rows.contains(&push.key));
+        // A push has the whole row, so the last one stands for those before it.
+        let last = BTreeMap::from_iter(pending.map(|push| (&push.key, push)));
+        for overlap in &mut overlaps {
+            if let Some(decided) = last.get(&overlap.push().key) {
+                overlap.meet_decided(context.view(), decided, context.now().wall_ms);
+            }
+        }
+        for overlap in overlaps {
+            if overlap.losers().is_empty() || context.breaks(InjectedFault::LeaveOverlaps) {
+                self.referee.cleared.push(overlap);
+            } else {
+                let conflicts = self.referee.conflicts.entry(overlap.push().partition);
+                conflicts.or_default().push((overlap, context.awake()));
+            }
+        }
+    }
+
+    /// Confirms the writes that need no decision, and those that have waited for too long.
+    pub(crate) fn confirm_overlaps(&mut self, context: &mut StepContext<'_>) {
+        let mut overlaps = std::mem::take(&mut self.referee.cleared);
+        for (overlap, heard) in self.referee.conflicts.values_mut().flatten() {
+            if context.has_passed(CONFLICT_WAIT, *heard) {
+                overlaps.extend(overlap.without_losers());
+            }
+        }
+        if !overlaps.is_empty() {
+            (context.replica()).confirm_overlaps(context.call(), overlaps);
+        }
+    }
+
+    /// Settles the conflicts of all partitions that can have a draft now.
+    pub(super) fn settle_all_conflicts(
+        &mut self,
+        context: &StepContext<'_>,
+        raft: &Raft<EntryPayload>,
+    ) {
+        for id in Vec::from_iter(self.referee.conflicts.keys().copied()) {
+            if let Ok((draft, _)) = self.draft(context, raft, id) {
+                self.drafts.keep(draft, &[], 0);
+            }
+        }
+    }
+
+    /// Removes from a new draft the versions that plain writes should have replaced, as a decision of
+    /// the next entry.
+    pub(super) fn settle_conflicts(
+        &mut self,
+        context: &StepContext<'_>,
+        raft: &Raft<EntryPayload>,
+        draft: &mut Partition,
+    ) {
+        let id = draft.id();
+        let overlaps = context.replica().take_overlaps(id, Some(draft));
+        self.hear_overlaps(context, raft, overlaps);
+        let Some(conflicts) = self.referee.conflicts.remove(&id) else {
+            return;
+        };
+        let (overlaps, mut pushes) = (
+            Vec::from_iter(conflicts.into_iter().map(|of| of.0)),
+            Vec::new(),
+        );
+        for overlap in &overlaps {
+            let (row, wall_ms) = (overlap.push().key.clone(), context.now().wall_ms);
+            // After an error the versions stay, and merge as in a failover.
+            let Ok(Some(push)) = draft.remove_from_draft(row, overlap.losers(), wall_ms) else {
+                continue;
+            };
+            #[cfg(feature = "testing")]
+            context
+                .inbox()
+                .observe(&overlap.as_request(), draft, std::slice::from_ref(&push));
+            pushes.push(push);
+        }
+        let index = raft.log().last().index + 1;
+        self.drafts.note_written(id, &pushes, index);
+        let open =
+            (self.open).get_or_insert_with(|| OpenEntry::new(context, Some(BTreeSet::new())));
+        if let Some(used) = &mut open.used {
+            used.insert(id);
+        }
+        let decision = LoggedDecision {
+            // No request has this number.
+            ticket: Ticket {
+                node: context.me(),
+                number: 0,
+            },
+            pushes,
+            reply: None,
+        };
+        open.bytes += decision.bytes();
+        self.releases.add_overlaps(index, decision.ticket, overlaps);
+        open.batch.decisions.push(decision);
+    }
+}

@@ -1,0 +1,142 @@
+//! Published messages, and the writes that they may overtake.
+//!
+//! A subscriber must find the writes that came before a message. Within a region the publisher waits
+//! until they are visible. Other writes may still be on their way: those to another region, those at
+//! `write=one`, and those of an isolated node. They are *announced* before the next message, and the
+//! receiver's reads and removals then wait for them (`shard::seen`).
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use bytes::Bytes;
+use netdb_core::clock::Dot;
+use netdb_core::placement::PartitionId;
+use netdb_replication::{Effect, PeerMessage, PrimaryMessage};
+
+use crate::copies::Copies;
+
+/// Sends published messages, each behind the news of the writes before it.
+pub struct Announcer {
+    copies: Arc<Copies>,
+    /// A bit for each shard with writes that this node's next message could overtake.
+    unannounced: AtomicU64,
+}
+
+impl Announcer {
+    pub(crate) fn new(copies: Arc<Copies>) -> Self {
+        Self {
+            copies,
+            unannounced: AtomicU64::new(0),
+        }
+    }
+
+    /// Marks the shard at this place. While nothing is published, this only reads.
+    fn mark_unannounced(&self, shard: usize) {
+        if self.unannounced.load(Ordering::SeqCst) & bit(shard) == 0 {
+            self.unannounced.fetch_or(bit(shard), Ordering::SeqCst);
+        }
+    }
+
+    /// The next message overtakes no write that this node has, whichever node has made it.
+    pub fn announce_all_writes(&self) {
+        self.unannounced.store(u64::MAX, Ordering::SeqCst);
+    }
+
+    /// Those of all `shards` that were marked since the last call.
+    fn take_unannounced<'a, S>(&self, shards: &'a [S]) -> impl Iterator<Item = &'a S> {
+        let marked = self.unannounced.swap(0, Ordering::SeqCst);
+        let all = shards.iter().enumerate();
+        all.filter_map(move |(at, shard)| (marked & bit(at) != 0).then_some(shard))
+    }
+
+    /// Sends what a client of this node publishes to every reachable member, at most once. The caller must inform
+    /// the subscribers of this node, and carry out the effects before it publishes again.
+    pub fn publish(&self, channel: &Bytes, payload: &Bytes, effects: &mut Vec<Effect>) {
+        let view = self.copies.view();
+        if view.reachable.is_empty() {
+            return;
+        }
+        let mut writes = Vec::new();
+        for shard in self.take_unannounced(self.copies.shards()) {
+            let shard = &mut *shard.lock();
+            shard.announcements.take(&shard.partitions, &mut writes);
+        }
+        writes.retain(|(_, dots)| !dots.is_empty());
+        for &to in &view.reachable {
+            if !writes.is_empty() {
+                let message = PrimaryMessage::Preceding(writes.clone()).into();
+                effects.push(Effect::Send { to, message });
+            }
+            let message = PeerMessage::Published {
+                channel: channel.clone(),
+                payload: payload.clone(),
+            };
+            effects.push(Effect::Send { to, message });
+        }
+    }
+
+    /// The next message overtakes no write that this node's copy of the partition has then.
+    pub(crate) fn announce_writes_of(&self, id: PartitionId) {
+        self.mark_unannounced(self.copies.place_of(id));
+    }
+
+    /// The next message does not overtake this write, which another owner has made for a client.
+    pub(crate) fn announce_write(&self, id: PartitionId, dot: Dot, is_here: bool) {
+        if let Some(shard) = self.copies.known(id).filter(|_| !is_here) {
+            shard.lock().announcements.add_elsewhere(id, dot);
+        }
+        self.announce_writes_of(id);
+    }
+}
+
+fn bit(shard: usize) -> u64 {
+    1 << (shard % u64::BITS as usize)
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::Node;
+
+    use std::time::Duration;
+
+    use netdb_core::clock::NodeId;
+    use netdb_core::machine::{Instant, Now};
+    use netdb_store::engine::Memory;
+    use rand::SeedableRng;
+    use rand::rngs::SmallRng;
+
+    use super::*;
+    use crate::tests::support::{params, remembering};
+
+    #[test]
+    fn each_member_within_reach_is_told_once_and_sends_nothing_on() {
+        let (me, peers) = (NodeId(1), [NodeId(2), NodeId(3)]);
+        let now = Now {
+            mono: Instant::from_elapsed(Duration::ZERO),
+            wall_ms: 0,
+        };
+        let engine = remembering(Memory::new(), &[me, peers[0], peers[1]]);
+        let rng = SmallRng::seed_from_u64(1);
+        let node: Node = Node::open(&params(me), &engine, rng, now).unwrap();
+        let (channel, payload) = (Bytes::from_static(b"news"), Bytes::from_static(b"hello"));
+        let mut effects = Vec::new();
+        node.announcer().publish(&channel, &payload, &mut effects);
+        assert!(effects.is_empty(), "nobody is within reach");
+
+        node.cluster().reach(now, peers.into(), &mut Vec::new());
+        node.announcer().publish(&channel, &payload, &mut effects);
+        let message = PeerMessage::Published {
+            channel: channel.clone(),
+            payload: payload.clone(),
+        };
+        let to = |to| Effect::Send {
+            to,
+            message: message.clone(),
+        };
+        assert_eq!(effects, peers.map(to));
+
+        effects.clear();
+        node.receive(now, peers[0], message, &mut effects);
+        assert_eq!(effects, [Effect::Published { channel, payload }]);
+    }
+}

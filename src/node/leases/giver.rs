@@ -1,0 +1,191 @@
+//! Another owner, as the node sees it that asks it for promises.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use netdb_core::clock::{Clock, NodeId};
+use netdb_core::machine::Instant;
+use netdb_core::placement::PartitionId;
+use netdb_replication::Grant;
+
+use super::{LATE_AFTER, LEASE, RENEWAL};
+
+/// An owner without a link that has not answered for so long is silent.
+const SILENCE: Duration = Duration::from_secs(2);
+
+/// The same for an owner whose link works. It is busy with a large value or script, or hangs.
+pub(crate) const BUSY_SILENCE: Duration = Duration::from_secs(10);
+
+/// A snapshot that the copies have not reached in this time is replaced: its giver may have lost it.
+const SNAPSHOT_MAX: Duration = Duration::from_secs(1);
+
+/// Writes that have not come in this time are being fetched, which may take minutes.
+const BEHIND_AFTER: Duration = Duration::from_millis(100);
+
+/// The clocks of a giver that the copies here have not reached.
+pub(crate) type Lacking = BTreeMap<PartitionId, Arc<Clock>>;
+
+/// What this node has asked of one owner, and what it has got.
+#[derive(Default)]
+pub(super) struct Giver {
+    /// When the last request was sent, and the last one that was answered.
+    asked: Option<Instant>,
+    answered: Option<Instant>,
+    /// For how long this node has run and asked since the last answer.
+    silence: Duration,
+    /// Whether the giver has said that it stops.
+    is_stopping: bool,
+    word: Word,
+}
+
+/// What a giver has said under the present roster.
+#[derive(Default)]
+struct Word {
+    agreed_until: Option<Instant>,
+    /// Until when each suspect is excused.
+    excuses: BTreeMap<NodeId, Instant>,
+    /// The id of the last snapshot, and when that came.
+    snapshot: Option<(u64, Instant)>,
+    lacking: Lacking,
+    lacking_since: Instant,
+    /// The copies are current for requests that have arrived by the first time; those that lack
+    /// writes, by the second.
+    current_until: Option<Instant>,
+    lacking_current_until: Option<Instant>,
+}
+
+impl Giver {
+    pub(super) fn asked(&self) -> Option<Instant> {
+        self.asked
+    }
+
+    pub(super) fn owes_answer(&self) -> bool {
+        self.answered < self.asked
+    }
+
+    /// Whether the giver has left a request unanswered, and has answered none since.
+    pub(super) fn was_missed(&self) -> bool {
+        !self.silence.is_zero()
+    }
+
+    pub(super) fn is_late(&self) -> bool {
+        self.silence >= LATE_AFTER
+    }
+
+    pub(super) fn is_silent(&self, is_reachable: bool) -> bool {
+        self.silence >= BUSY_SILENCE
+            || !is_reachable && (self.is_stopping || self.silence >= SILENCE)
+    }
+
+    /// A link to the giver has come up, over which it has had no time to answer yet.
+    pub(super) fn note_link(&mut self) {
+        (self.is_stopping, self.silence) = (false, self.silence.min(SILENCE));
+    }
+
+    pub(super) fn set_stopping(&mut self, is_stopping: bool) {
+        self.is_stopping = is_stopping;
+    }
+
+    /// Notes a request. Returns the snapshot to name in it, and whether writes of that are missing.
+    pub(super) fn ask(&mut self, now: Instant) -> (Option<u64>, bool) {
+        if let Some(asked) = self.asked.filter(|_| self.owes_answer()) {
+            // A longer pause was one of this process, and says nothing of the giver.
+            self.silence += now.since(asked).min(RENEWAL + RENEWAL / 2);
+        }
+        self.asked = Some(now);
+        let is_fetching = !self.word.lacking.is_empty();
+        match self.word.snapshot {
+            Some((id, came)) if !is_fetching || now.since(came) < SNAPSHOT_MAX => {
+                (Some(id), is_fetching)
+            }
+            _ => (None, false),
+        }
+    }
+
+    /// The giver has answered the request that was `sent` then.
+    pub(super) fn hear(&mut self, sent: Instant) {
+        self.answered = self.answered.max(Some(sent));
+        self.silence = Duration::ZERO;
+    }
+
+    /// Takes a grant, which counts from `start`. `lacking` has the clocks of a new snapshot that the
+    /// copies have not reached.
+    pub(super) fn take(
+        &mut self,
+        now: Instant,
+        start: Instant,
+        grant: &Grant,
+        lacking: Option<Lacking>,
+    ) {
+        let (word, end) = (&mut self.word, start + LEASE);
+        word.agreed_until = word.agreed_until.max(Some(end));
+        word.excuses.retain(|id, _| grant.excused.contains(id));
+        for id in &grant.excused {
+            let until = word.excuses.entry(*id).or_default();
+            *until = end.max(*until);
+        }
+        let until = Some(if grant.is_promise { end } else { start });
+        if let Some((id, lacking)) = grant.snapshot.zip(lacking) {
+            if word.lacking.is_empty() {
+                (word.lacking_current_until, word.lacking_since) = (word.current_until, now);
+            }
+            (word.snapshot, word.lacking) = (Some((id, now)), lacking);
+            word.current_until = until.max(word.lacking_current_until);
+        } else if grant.is_promise && grant.snapshot == word.snapshot.map(|(id, _)| id) {
+            word.current_until = word.current_until.max(until);
+        }
+    }
+
+    /// Forgets all that the giver has granted.
+    pub(super) fn forget(&mut self) {
+        self.word = Word::default();
+    }
+
+    /// Lets no promise count for requests that arrive after `now`.
+    pub(super) fn return_promises(&mut self, now: Instant) {
+        let word = &mut self.word;
+        word.current_until = word.current_until.min(Some(now));
+        word.lacking_current_until = word.lacking_current_until.min(Some(now));
+    }
+
+    pub(super) fn agreed_until(&self) -> Option<Instant> {
+        self.word.agreed_until
+    }
+
+    /// Whether the giver would not have promised anything to `suspect` by that time.
+    pub(super) fn excuses(&self, suspect: NodeId, at: Instant) -> bool {
+        (self.word.excuses.get(&suspect)).is_some_and(|until| at <= *until)
+    }
+
+    /// The latest arrival of a request for which the giver vouches for the copy of a partition.
+    pub(super) fn current_until(&self, id: PartitionId) -> Option<Instant> {
+        if self.word.lacking.contains_key(&id) {
+            self.word.lacking_current_until
+        } else {
+            self.word.current_until
+        }
+    }
+
+    /// Whether it vouches for all copies, for a request that has arrived then.
+    pub(super) fn vouches_for(&self, arrived: Instant) -> bool {
+        self.word.lacking.is_empty() && self.word.current_until >= Some(arrived)
+    }
+
+    /// Whether the giver has had writes of a partition for some time that the copy here lacks.
+    pub(super) fn is_ahead_in(&self, id: PartitionId, now: Instant) -> bool {
+        self.word.lacking.contains_key(&id) && now.since(self.word.lacking_since) >= BEHIND_AFTER
+    }
+
+    pub(super) fn lacking(&self) -> &Lacking {
+        &self.word.lacking
+    }
+
+    /// The copy of a partition has reached this clock.
+    pub(super) fn reach(&mut self, id: PartitionId, clock: &Arc<Clock>) {
+        let lacking = &mut self.word.lacking;
+        if lacking.get(&id).is_some_and(|of| Arc::ptr_eq(of, clock)) {
+            lacking.remove(&id);
+        }
+    }
+}

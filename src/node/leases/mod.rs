@@ -1,0 +1,409 @@
+//! Read leases: why a command through any node sees every acknowledged write (PROTOCOL R52 to R56).
+//!
+//! Each owner of a partition asks the others in its region for a *promise* not to excuse it for the
+//! length of a lease. A copy is *current* while a majority of the owners, itself included, have
+//! promised that; only then does it run requests. A write is *visible*, and may be acknowledged, when
+//! each owner has it or is *excused* by owners that have it and meet every majority. So the next
+//! majority that promises to an excused owner includes one with the write, and its clocks come with
+//! the promise.
+//!
+//! An owner that may not promise still sends its clocks. They make the copy current for the requests
+//! that had arrived when it asked, so a slow or suspected node pays a round trip and goes on.
+//!
+//! A node that hears no majority is *isolated*: it serves from its copy, and says so.
+//!
+//! Only the rates of the clocks must agree. Nothing here reads a copy or holds a request: see
+//! `coordinator::leasing`.
+
+mod former;
+mod giver;
+mod promises;
+mod state;
+mod suspects;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
+
+use netdb_core::clock::{Clock, NodeId};
+use netdb_core::machine::Instant;
+use netdb_core::placement::PartitionId;
+use netdb_replication::{
+    Call, Confirmed, ConsistencyLevel, Effect, LATE_AFTER, LeaseAnswer, LeaseRequest, Ordered,
+    Rank, View,
+};
+use netdb_store::Options;
+
+pub(crate) use self::giver::{BUSY_SILENCE, Lacking};
+use self::state::LeaseState;
+
+/// How long a promise counts for its holder, from when the holder asked. Writes wait so long for an
+/// owner that has failed.
+const LEASE: Duration = Duration::from_millis(400);
+
+/// How long its giver keeps it, from when the request came: a tenth more, for the drift of clocks.
+const LEASE_AS_GIVEN: Duration = Duration::from_millis(440);
+
+/// The pause between two requests. A lease outlasts two that are lost.
+const RENEWAL: Duration = Duration::from_millis(100);
+
+const FOREVER: Instant = Instant::from_elapsed(Duration::from_micros(u64::MAX - 1));
+
+/// What the leases say of one partition.
+#[derive(Clone, Copy)]
+struct Standing {
+    /// The latest arrival of a request that the copy may run.
+    current_until: Option<Instant>,
+    /// Until then no owner is current that this node's roster does not name.
+    agreed_until: Option<Instant>,
+    /// An owner that is far ahead of the copy.
+    source: Option<NodeId>,
+    is_isolated: bool,
+}
+
+/// A [`Standing`] that requests read without a lock. Zero stands for none.
+#[derive(Default)]
+struct SharedStanding {
+    current_until: AtomicU64,
+    agreed_until: AtomicU64,
+    source: AtomicU64,
+    is_isolated: AtomicBool,
+}
+
+/// This node's leases, and those that it has given.
+pub(crate) struct Leases {
+    partitions: Box<[SharedStanding]>,
+    /// The earliest `current_until` of all partitions.
+    all_current_until: AtomicU64,
+    is_isolated: AtomicBool,
+    /// Whether a request has come since the timer last looked.
+    is_used: AtomicBool,
+    has_suspects: AtomicBool,
+    /// How many clocks of givers the copies have yet to reach.
+    lacking_count: AtomicU64,
+    /// Whether a write waits for something else than confirmations.
+    is_awaited: AtomicBool,
+    /// When the next request is to be sent.
+    due: AtomicU64,
+    state: Ordered<LeaseState>,
+}
+
+impl Leases {
+    pub(crate) fn new(options: Options, view: Arc<View>, now: Instant, random: u64) -> Self {
+        let partitions = options.keyspace.all().map(|_| SharedStanding::default());
+        let leases = Self {
+            partitions: partitions.collect(),
+            all_current_until: AtomicU64::new(0),
+            is_isolated: AtomicBool::new(false),
+            is_used: AtomicBool::new(false),
+            has_suspects: AtomicBool::new(false),
+            lacking_count: AtomicU64::new(0),
+            is_awaited: AtomicBool::new(false),
+            due: AtomicU64::new(0),
+            state: Ordered::new(Rank::Detail, LeaseState::new(options, view, now, random)),
+        };
+        leases.publish(now, &leases.state.lock());
+        leases
+    }
+
+    /// Lets requests see what has changed.
+    fn publish(&self, now: Instant, state: &LeaseState) {
+        let (mut all_until, mut is_isolated) = (Some(FOREVER), false);
+        for (shared, standing) in self.partitions.iter().zip(state.standings(now)) {
+            store(&shared.current_until, encoded(standing.current_until));
+            store(&shared.agreed_until, encoded(standing.agreed_until));
+            store(&shared.source, standing.source.unwrap_or_default().0);
+            (shared.is_isolated).store(standing.is_isolated, Ordering::Release);
+            all_until = all_until.min(standing.current_until);
+            is_isolated |= standing.is_isolated;
+        }
+        store(&self.all_current_until, encoded(all_until));
+        store(&self.lacking_count, state.lacking().count() as u64);
+        #[cfg(test)]
+        let is_isolated = is_isolated && !state.is_off();
+        self.is_isolated.store(is_isolated, Ordering::Release);
+        self.plan(now, state);
+    }
+
+    /// Notes when to ask next. Returns whether that is earlier than before.
+    fn plan(&self, now: Instant, state: &LeaseState) -> bool {
+        (self.has_suspects).store(state.has_suspects(now), Ordering::Release);
+        let due = state.due(now).map_or(u64::MAX, micros);
+        due < self.due.swap(due, Ordering::AcqRel)
+    }
+
+    /// Runs `work` on the state, and wakes the timer if that has to ask earlier than it knows.
+    fn change<T>(
+        &self,
+        call: &mut Call<'_>,
+        work: impl FnOnce(&mut LeaseState, &mut Call<'_>) -> T,
+    ) -> T {
+        let state = &mut *self.state.lock();
+        let done = work(state, call);
+        if self.plan(call.now().mono, state) {
+            call.push(Effect::TakeIn);
+        }
+        done
+    }
+
+    /// The same for work that may change the standing of partitions.
+    fn review<T>(
+        &self,
+        call: &mut Call<'_>,
+        work: impl FnOnce(&mut LeaseState, &mut Call<'_>) -> T,
+    ) -> T {
+        let due = self.due.load(Ordering::Acquire);
+        let state = &mut *self.state.lock();
+        let done = work(state, call);
+        self.publish(call.now().mono, state);
+        if self.due.load(Ordering::Acquire) < due {
+            call.push(Effect::TakeIn);
+        }
+        done
+    }
+
+    fn of(&self, id: PartitionId) -> Option<&SharedStanding> {
+        self.partitions.get(usize::from(id.0))
+    }
+
+    /// Whether the copy of a partition, or each copy, has all writes that were acknowledged before a
+    /// request `arrived`. The cluster's own partition has no leases, and always counts.
+    pub(crate) fn is_current(&self, id: Option<PartitionId>, arrived: Instant) -> bool {
+        if !self.is_used.load(Ordering::Relaxed) {
+            self.is_used.store(true, Ordering::Relaxed);
+        }
+        let until = match id {
+            None => Some(&self.all_current_until),
+            Some(id) => self.of(id).map(|of| &of.current_until),
+        };
+        until.is_none_or(|until| micros(arrived) < until.load(Ordering::Acquire))
+    }
+
+    /// Asks the owners for what a request needs that has `arrived` then.
+    pub(crate) fn demand(&self, call: &mut Call<'_>, arrived: Instant) {
+        self.change(call, |state, call| state.demand(call, arrived));
+    }
+
+    /// The owner that should run requests, because the copy here is far behind.
+    pub(crate) fn source(&self, id: PartitionId) -> Option<NodeId> {
+        let source = self.of(id)?.source.load(Ordering::Acquire);
+        (source != 0).then_some(NodeId(source))
+    }
+
+    /// Whether this node hears no majority of the owners of a partition, or of any that it owns.
+    pub(crate) fn is_isolated(&self, id: Option<PartitionId>) -> bool {
+        let flag = id.map_or(Some(&self.is_isolated), |id| {
+            Some(&self.of(id)?.is_isolated)
+        });
+        flag.is_some_and(|flag| flag.load(Ordering::Acquire))
+    }
+
+    /// Whether a write of this level must be visible before it is acknowledged, and is not at once.
+    pub(crate) fn concern(&self, view: &View, id: PartitionId, level: ConsistencyLevel) -> bool {
+        level != ConsistencyLevel::One
+            && !view.group(id).near().owners.is_empty()
+            && (self.of(id)).is_some_and(|of| !of.is_isolated.load(Ordering::Acquire))
+    }
+
+    /// Whether a write that this node has may be acknowledged. If not, sees to the excuses that it lacks.
+    pub(crate) fn is_visible(
+        &self,
+        call: &mut Call<'_>,
+        view: &View,
+        id: PartitionId,
+        write: &Confirmed<'_>,
+    ) -> bool {
+        let owners = view.group(id).near();
+        // Without a copy, a node is never isolated.
+        let is_cut_off = !owners.is_owner && owners.within_reach() <= owners.size() / 2;
+        let Some(standing) = self.of(id).filter(|_| !is_cut_off) else {
+            return true;
+        };
+        if standing.is_isolated.load(Ordering::Acquire) {
+            return true;
+        }
+        if !owners.owners.iter().all(|id| (write.by)(*id)) {
+            let may_be_excused = write.is_overdue
+                || owners.reachable_owners.len() < owners.owners.len()
+                || self.has_suspects.load(Ordering::Acquire);
+            if !may_be_excused {
+                return false;
+            }
+            self.is_awaited.store(true, Ordering::SeqCst);
+            if !self.change(call, |state, call| state.are_excused(call, owners, write)) {
+                return false;
+            }
+        }
+        let is_agreed = || micros(write.at) < standing.agreed_until.load(Ordering::SeqCst);
+        is_agreed() || {
+            self.is_awaited.store(true, Ordering::SeqCst);
+            self.demand(call, write.at);
+            is_agreed()
+        }
+    }
+
+    /// Whether a write should still wait for a primary that is far, or no owner. Such a primary holds no
+    /// lease of the write's owners, so the wait only ends when it is late.
+    pub(crate) fn awaits(&self, now: Instant, primary: NodeId, is_overdue: bool) -> bool {
+        self.state.lock().awaits(now, primary, is_overdue)
+    }
+
+    /// Whether an owner answers in time, as far as this node knows.
+    pub(crate) fn is_timely(&self, id: NodeId) -> bool {
+        !self.has_suspects.load(Ordering::Acquire) || self.state.lock().is_timely(id)
+    }
+
+    /// Whether a write has waited for more than confirmations since the last call.
+    pub(crate) fn take_awaited(&self) -> bool {
+        self.is_awaited.swap(false, Ordering::SeqCst)
+    }
+
+    /// Whether earlier owners of some partition may not know the present roster.
+    #[cfg(any(test, feature = "testing"))]
+    pub(crate) fn awaits_former_owners(&self) -> bool {
+        self.state.lock().awaits_former_owners()
+    }
+
+    /// The view that the leases follow.
+    pub(crate) fn view(&self) -> Arc<View> {
+        self.state.lock().view()
+    }
+
+    /// Takes a view that is in effect.
+    pub(crate) fn follow(&self, call: &mut Call<'_>, view: Arc<View>) {
+        self.review(call, |state, call| {
+            let now = call.now().mono;
+            if state.follow(now, view) && state.is_awake(now) {
+                state.ask(call, |_, _| true);
+            }
+        });
+    }
+
+    /// Has each copy serve as that of an isolated node, without any message or announcement.
+    #[cfg(test)]
+    pub(crate) fn switch_off(&self) {
+        let state = &mut *self.state.lock();
+        state.switch_off();
+        self.publish(Instant::ZERO, state);
+    }
+
+    /// The copies may have lost writes.
+    pub(crate) fn begin_anew(&self) {
+        let state = &mut *self.state.lock();
+        state.begin_anew();
+        self.publish(Instant::ZERO, state);
+    }
+
+    /// Gives all promises back, so that no write waits for this node once it has stopped.
+    pub(crate) fn retire(&self, call: &mut Call<'_>) {
+        self.review(call, LeaseState::retire);
+    }
+
+    /// When [`renew`](Self::renew) has something to do.
+    pub(crate) fn due(&self) -> Option<Instant> {
+        let due = self.due.load(Ordering::Acquire);
+        (due != u64::MAX).then(|| Instant::from_elapsed(Duration::from_micros(due)))
+    }
+
+    /// Sends the requests that are due. Returns the partitions to fetch from each owner that was asked,
+    /// or none if it was not time to ask.
+    pub(crate) fn renew(&self, call: &mut Call<'_>) -> Option<Vec<(NodeId, Vec<PartitionId>)>> {
+        let (now, state) = (call.now().mono, &mut *self.state.lock());
+        if self.is_used.swap(false, Ordering::Relaxed) {
+            state.note_use(now);
+        }
+        let asked = state.ask_due(call);
+        if asked.is_some() {
+            self.publish(now, state);
+        } else {
+            self.plan(now, state);
+        }
+        asked
+    }
+
+    /// Answers a request, except for the clocks.
+    pub(crate) fn answer(
+        &self,
+        now: Instant,
+        from: NodeId,
+        request: &mut LeaseRequest,
+    ) -> Answered {
+        let state = &mut *self.state.lock();
+        let was_bound = state.is_bound(now);
+        let granted = state.grant(now, from, request);
+        let is_freed = was_bound && !state.is_bound(now);
+        if is_freed {
+            self.publish(now, state);
+        }
+        Answered {
+            needs_clocks: granted.as_ref().is_some_and(|of| of.needs_clocks),
+            is_freed,
+            answer: LeaseAnswer {
+                id: request.id,
+                roster: state.roster(),
+                grant: granted.map(|of| of.grant),
+            },
+        }
+    }
+
+    /// Takes an answer. `lacking` has those of its clocks that the copies have not reached.
+    pub(crate) fn take_answer(
+        &self,
+        call: &mut Call<'_>,
+        from: NodeId,
+        answer: LeaseAnswer,
+        lacking: Option<Lacking>,
+    ) {
+        self.review(call, |state, call| {
+            state.take_answer(call, from, answer, lacking);
+        });
+    }
+
+    /// How many clocks of other owners the copies have yet to reach.
+    pub(crate) fn lacking_count(&self) -> u64 {
+        self.lacking_count.load(Ordering::Acquire)
+    }
+
+    /// Forgets the clocks that the copies have reached, as `has_reached` tells. Returns whether there
+    /// were any.
+    pub(crate) fn note_reached(
+        &self,
+        call: &mut Call<'_>,
+        has_reached: impl Fn(PartitionId, &Clock) -> bool,
+    ) -> bool {
+        let owned = |(from, id, clock): (_, _, &Arc<Clock>)| (from, id, clock.clone());
+        let mut reached = Vec::from_iter(self.state.lock().lacking().map(owned));
+        reached.retain(|(_, id, clock)| has_reached(*id, clock));
+        if !reached.is_empty() {
+            self.review(call, |state, _| {
+                (reached.iter()).for_each(|(from, id, clock)| state.reach(*from, *id, clock));
+            });
+        }
+        !reached.is_empty()
+    }
+}
+
+/// The answer to a request, before its clocks are read.
+pub(crate) struct Answered {
+    pub(crate) answer: LeaseAnswer,
+    /// Whether the answer has a new snapshot, whose clocks must be added.
+    pub(crate) needs_clocks: bool,
+    /// Whether the asker was the last node that could rely on an earlier roster.
+    pub(crate) is_freed: bool,
+}
+
+fn micros(at: Instant) -> u64 {
+    u64::try_from(at.elapsed().as_micros()).unwrap_or(u64::MAX)
+}
+
+/// One more than the microseconds of a time, and zero for none.
+fn encoded(at: Option<Instant>) -> u64 {
+    at.map_or(0, |at| micros(at).saturating_add(1))
+}
+
+/// Leaves the cache line alone if the value is the same: every request reads it.
+fn store(cell: &AtomicU64, value: u64) {
+    if cell.load(Ordering::Relaxed) != value {
+        cell.store(value, Ordering::SeqCst);
+    }
+}

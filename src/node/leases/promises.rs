@@ -1,0 +1,129 @@
+//! What this node has promised to other owners, and whom it has excused.
+
+use std::collections::BTreeMap;
+
+use netdb_core::clock::NodeId;
+use netdb_core::machine::Instant;
+use netdb_replication::{Grant, LeaseRequest, LeaseRequestId};
+use netdb_store::{InjectedFault, Options};
+
+use super::LEASE_AS_GIVEN;
+
+/// An owner that has asked for promises, or that another has suspected.
+#[derive(Default)]
+struct LeaseHolder {
+    last_request: LeaseRequestId,
+    /// The roster under which the holder relies on this node, and until when.
+    agreement: Option<(u64, Instant)>,
+    promised_until: Instant,
+    barred_until: Instant,
+    /// The last snapshot that the holder was sent.
+    snapshot: Option<u64>,
+    /// Whether no write can have been acknowledged with an excuse of the holder since that snapshot.
+    is_unbroken: bool,
+}
+
+/// The giver's side of the leases.
+pub(super) struct Promises {
+    options: Options,
+    holders: BTreeMap<NodeId, LeaseHolder>,
+    /// Until then the promises and excuses of an earlier process may hold, and nobody knows whose.
+    silent_until: Instant,
+    next_snapshot: u64,
+}
+
+/// What a request gets.
+pub(super) struct Granted {
+    /// Without its clocks.
+    pub(super) grant: Grant,
+    /// Whether the snapshot is new, so that the clocks must be added.
+    pub(super) needs_clocks: bool,
+}
+
+impl Promises {
+    /// `first_snapshot` is random, so that no snapshot of an earlier process is taken for one of this.
+    pub(super) fn new(options: Options, now: Instant, first_snapshot: u64) -> Self {
+        let forgets = options.breaks(InjectedFault::ExcuseAfterStart);
+        Self {
+            options,
+            holders: BTreeMap::new(),
+            silent_until: if forgets { now } else { now + LEASE_AS_GIVEN },
+            next_snapshot: first_snapshot,
+        }
+    }
+
+    /// Whether some node may still serve under another roster, on the word of this node.
+    pub(super) fn is_bound_to_other_than(&self, roster: u64, now: Instant) -> bool {
+        let mut agreements = self.holders.values().filter_map(|holder| holder.agreement);
+        agreements.any(|(of, until)| of != roster && now < until)
+    }
+
+    /// Forgets the nodes that are no members any more, unless they may still rely on this node.
+    pub(super) fn retain(&mut self, now: Instant, is_member: impl Fn(&NodeId) -> bool) {
+        self.holders.retain(|id, holder| {
+            is_member(id) || holder.agreement.is_some_and(|(_, until)| now < until)
+        });
+    }
+
+    /// Gives a node no promise for the length of a lease. Returns whether its last one has ended too.
+    pub(super) fn excuse(&mut self, now: Instant, id: NodeId) -> bool {
+        let holder = self.holders.entry(id).or_default();
+        holder.barred_until = now + LEASE_AS_GIVEN;
+        let is_excused = holder.promised_until.max(self.silent_until) <= now;
+        holder.is_unbroken &= !is_excused;
+        is_excused
+    }
+
+    /// Answers the request of a member that has the same roster as this node.
+    pub(super) fn grant(
+        &mut self,
+        now: Instant,
+        from: NodeId,
+        request: &LeaseRequest,
+    ) -> Option<Granted> {
+        let holder = self.holders.entry(from).or_default();
+        // A node drops its leases when it learns of another roster.
+        holder.agreement.take_if(|(of, _)| *of != request.roster);
+        let (last, id) = (holder.last_request, request.id);
+        if last.process != id.process || last.sent_us <= id.sent_us {
+            holder.last_request = id;
+            if request.is_stopping && last.process == id.process {
+                holder.promised_until = now;
+            }
+        }
+        if self.is_bound_to_other_than(request.roster, now) {
+            return None;
+        }
+        let suspects = request.suspects.iter().copied();
+        let excused = suspects.filter(|id| self.excuse(now, *id)).collect();
+
+        let holder = self.holders.entry(from).or_default();
+        holder.agreement = Some((request.roster, now + LEASE_AS_GIVEN));
+        let may_promise = holder.barred_until.max(self.silent_until) <= now && !request.is_stopping;
+        let skips_clocks = self.options.breaks(InjectedFault::PromiseWithoutClocks);
+        let is_renewal = may_promise
+            && (holder.is_unbroken || skips_clocks)
+            && request.snapshot.is_some()
+            && request.snapshot == holder.snapshot;
+        // Under load, a node that got ever newer clocks might never reach any.
+        let needs_clocks = !is_renewal && !request.is_fetching;
+        if needs_clocks {
+            self.next_snapshot = self.next_snapshot.wrapping_add(1);
+            (holder.snapshot, holder.is_unbroken) = (Some(self.next_snapshot), may_promise);
+        }
+        let is_promise = is_renewal || needs_clocks && may_promise;
+        if is_promise {
+            holder.promised_until = now + LEASE_AS_GIVEN;
+        }
+        let grant = Grant {
+            snapshot: holder.snapshot,
+            clocks: None,
+            is_promise,
+            excused,
+        };
+        Some(Granted {
+            grant,
+            needs_clocks,
+        })
+    }
+}

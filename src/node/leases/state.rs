@@ -1,0 +1,468 @@
+//! Whom this node asks for promises and when, and what follows from the answers.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use netdb_core::clock::{Clock, NodeId};
+use netdb_core::machine::Instant;
+use netdb_core::placement::PartitionId;
+use netdb_replication::{
+    Call, Confirmed, LeaseAnswer, LeaseMessage, LeaseRequest, LeaseRequestId, ReplicaSet, View,
+};
+use netdb_store::{InjectedFault, Options};
+
+use super::former::FormerOwners;
+use super::giver::{Giver, Lacking};
+use super::promises::{Granted, Promises};
+use super::suspects::Suspects;
+use super::{FOREVER, LATE_AFTER, RENEWAL, Standing};
+
+/// A node that has had no request for so long asks for no promise.
+const IDLE_AFTER: Duration = Duration::from_secs(10);
+
+/// The pause between two requests to an owner while a client waits for its word, and for how long
+/// after the client's arrival that pace is kept.
+const HURRIED_PAUSE: Duration = Duration::from_millis(10);
+const HURRIED_FOR: Duration = Duration::from_secs(1);
+
+/// Both sides of this node's leases.
+pub(super) struct LeaseState {
+    options: Options,
+    view: Arc<View>,
+    process: u64,
+    /// The owners in this region with which this node shares a partition or a waiting write.
+    givers: BTreeMap<NodeId, Giver>,
+    former_owners: FormerOwners,
+    promises: Promises,
+    suspects: Suspects,
+    /// When a request was last seen, and when the last one arrived that had to wait.
+    used: Option<Instant>,
+    wanted: Option<Instant>,
+    /// Whether the links reach no majority for some partition. Even an idle node then counts silence.
+    lacks_links: bool,
+    is_stopping: bool,
+    #[cfg(test)]
+    is_off: bool,
+}
+
+impl LeaseState {
+    pub(super) fn new(options: Options, view: Arc<View>, now: Instant, random: u64) -> Self {
+        let mut state = Self {
+            options,
+            view: view.clone(),
+            process: random,
+            givers: BTreeMap::new(),
+            former_owners: FormerOwners::default(),
+            promises: Promises::new(options, now, random),
+            suspects: Suspects::default(),
+            used: None,
+            wanted: None,
+            lacks_links: false,
+            is_stopping: false,
+            #[cfg(test)]
+            is_off: false,
+        };
+        state.follow(now, view);
+        state
+    }
+
+    /// Takes a new view. Returns whether owners may now answer differently.
+    pub(super) fn follow(&mut self, now: Instant, view: Arc<View>) -> bool {
+        let before = std::mem::replace(&mut self.view, view.clone());
+        #[cfg(test)]
+        if self.is_off {
+            return false;
+        }
+        let has_new_roster = before.roster_fingerprint != view.roster_fingerprint;
+        if has_new_roster && !self.options.breaks(InjectedFault::ForgetFormerOwners) {
+            self.former_owners.follow(&before, &view);
+        }
+        let mut former = std::mem::take(&mut self.givers);
+        self.lacks_links = false;
+        for id in view.placement.keyspace().all() {
+            let owners = view.group(id).near();
+            for peer in owners.owners.iter().filter(|_| owners.is_owner) {
+                let giver = || former.remove(peer).unwrap_or_default();
+                self.givers.entry(*peer).or_insert_with(giver);
+            }
+            self.lacks_links |= owners.is_owner && owners.within_reach() <= owners.size() / 2;
+        }
+        if has_new_roster {
+            self.givers.values_mut().for_each(Giver::forget);
+            self.promises.retain(now, |id| view.members.contains(id));
+            self.settle_former_owners();
+            let is_other = |id: &NodeId| *id != view.me && view.members.contains(id);
+            for id in self.former_owners.all().filter(is_other) {
+                self.givers.entry(id).or_default();
+            }
+        } else {
+            self.givers.append(&mut former);
+        }
+        for id in view.reachable.difference(&before.reachable) {
+            if let Some(giver) = self.givers.get_mut(id) {
+                giver.note_link();
+            }
+        }
+        has_new_roster || !view.reachable.is_subset(&before.reachable)
+    }
+
+    /// An earlier owner has moved on if it is gone, or if the copy has what it had under this roster.
+    fn settle_former_owners(&mut self) {
+        if self.former_owners.is_empty() {
+            return;
+        }
+        let (view, givers) = (&self.view, &self.givers);
+        self.former_owners.settle(|id, owner| {
+            let has_answered = |giver: &Giver| giver.current_until(id).is_some();
+            owner == view.me
+                || !view.members.contains(&owner)
+                || givers.get(&owner).is_some_and(has_answered)
+        });
+        if self.former_owners.is_empty() {
+            let all = view
+                .placement
+                .keyspace()
+                .all()
+                .map(|id| view.group(id).near());
+            let present =
+                BTreeSet::from_iter(all.filter(|of| of.is_owner).flat_map(|of| &of.owners));
+            self.givers.retain(|id, _| present.contains(id));
+        }
+    }
+
+    pub(super) fn awaits_former_owners(&self) -> bool {
+        !self.former_owners.is_empty()
+    }
+
+    #[cfg(test)]
+    pub(super) fn switch_off(&mut self) {
+        self.is_off = true;
+        self.givers.clear();
+    }
+
+    #[cfg(test)]
+    pub(super) fn is_off(&self) -> bool {
+        self.is_off
+    }
+
+    /// The copies may have lost writes, so nothing counts that was granted for them.
+    pub(super) fn begin_anew(&mut self) {
+        self.process = self.process.wrapping_add(1);
+        self.givers.values_mut().for_each(Giver::forget);
+    }
+
+    /// Gives all promises back, and takes no more.
+    pub(super) fn retire(&mut self, call: &mut Call<'_>) {
+        self.is_stopping = true;
+        for giver in self.givers.values_mut() {
+            giver.return_promises(call.now().mono);
+        }
+        self.ask(call, |_, _| true);
+    }
+
+    pub(super) fn note_use(&mut self, now: Instant) {
+        self.used = Some(now);
+    }
+
+    /// A client waits until the owners have answered a request that was sent at `since` or later.
+    pub(super) fn demand(&mut self, call: &mut Call<'_>, since: Instant) {
+        self.used = Some(call.now().mono);
+        let since = in_micros(since);
+        if self.wanted < Some(since) {
+            self.wanted = Some(since);
+            let has_answered = |giver: &Giver| !giver.owes_answer() && giver.asked() < Some(since);
+            self.ask(call, |_, giver| {
+                has_answered(giver) && giver.lacking().is_empty() && !giver.vouches_for(since)
+            });
+        }
+    }
+
+    pub(super) fn is_awake(&self, now: Instant) -> bool {
+        self.lacks_links
+            || self.awaits_former_owners()
+            || self.used.is_some_and(|at| now.since(at) < IDLE_AFTER)
+    }
+
+    /// When a giver is to be asked next, if at all.
+    fn next_request(&self, now: Instant, id: NodeId, giver: &Giver) -> Option<Instant> {
+        let is_back = giver.was_missed() && self.view.reachable.contains(&id);
+        if !self.is_awake(now) && !is_back {
+            return None;
+        }
+        let Some(asked) = giver.asked() else {
+            return Some(Instant::ZERO);
+        };
+        let is_awaited = |wanted| asked < wanted + HURRIED_FOR && !giver.vouches_for(wanted);
+        let lacks_excuse = |suspect| suspect != id && !giver.excuses(suspect, now);
+        let pause = if giver.owes_answer() {
+            RENEWAL
+        } else if self.wanted.is_some_and(is_awaited) {
+            HURRIED_PAUSE
+        } else if self.suspects.all(now).any(lacks_excuse) {
+            RENEWAL / 2
+        } else {
+            RENEWAL
+        };
+        Some(asked + pause)
+    }
+
+    pub(super) fn due(&self, now: Instant) -> Option<Instant> {
+        let all = self.givers.iter();
+        all.filter_map(|(id, giver)| self.next_request(now, *id, giver))
+            .min()
+    }
+
+    /// Sends the requests that are due. Returns the partitions to fetch from each giver that was asked,
+    /// or none if no request was due.
+    pub(super) fn ask_due(
+        &mut self,
+        call: &mut Call<'_>,
+    ) -> Option<Vec<(NodeId, Vec<PartitionId>)>> {
+        let now = call.now().mono;
+        let is_due = |(id, giver): &(&NodeId, &Giver)| {
+            (self.next_request(now, **id, giver)).is_some_and(|at| at <= now)
+        };
+        let due = self.givers.iter().filter(is_due);
+        let due = Vec::from_iter(due.map(|(id, of)| (*id, of.lacking().keys().copied().collect())));
+        self.ask(call, |id, _| due.iter().any(|(of, _)| *of == id));
+        (!due.is_empty()).then_some(due)
+    }
+
+    /// Asks the chosen givers. A request to one without a link is not sent, but its silence counts.
+    pub(super) fn ask(&mut self, call: &mut Call<'_>, is_chosen: impl Fn(NodeId, &Giver) -> bool) {
+        let now = in_micros(call.now().mono);
+        let suspects = Vec::from_iter(self.suspects.all(now));
+        for (id, giver) in &mut self.givers {
+            if !is_chosen(*id, giver) {
+                continue;
+            }
+            let (snapshot, is_fetching) = giver.ask(now);
+            let is_reachable = self.view.reachable.contains(id);
+            if !is_reachable || giver.is_late() {
+                self.suspects.prolong(now, *id);
+            }
+            if !is_reachable {
+                continue;
+            }
+            // A node that hears nobody is itself the likely cause, and must get nobody barred.
+            let names = |suspect: &NodeId| suspect != id && !giver.is_late();
+            let request = LeaseRequest {
+                id: LeaseRequestId {
+                    process: self.process,
+                    sent_us: super::micros(now),
+                },
+                roster: self.view.roster_fingerprint,
+                snapshot,
+                is_fetching,
+                is_stopping: self.is_stopping,
+                suspects: suspects.iter().copied().filter(names).collect(),
+            };
+            call.send(*id, LeaseMessage::Request(request).into());
+        }
+    }
+
+    pub(super) fn view(&self) -> Arc<View> {
+        self.view.clone()
+    }
+
+    pub(super) fn roster(&self) -> u64 {
+        self.view.roster_fingerprint
+    }
+
+    /// Whether this node must not count itself yet, because a node may serve under an earlier roster.
+    pub(super) fn is_bound(&self, now: Instant) -> bool {
+        self.promises.is_bound_to_other_than(self.roster(), now)
+    }
+
+    pub(super) fn grant(
+        &mut self,
+        now: Instant,
+        from: NodeId,
+        request: &mut LeaseRequest,
+    ) -> Option<Granted> {
+        if let Some(giver) = self.givers.get_mut(&from) {
+            giver.set_stopping(request.is_stopping);
+        }
+        let members = &self.view.members;
+        request.suspects.retain(|id| members.contains(id));
+        let is_alike = request.roster == self.roster() && members.contains(&from);
+        is_alike.then(|| self.promises.grant(now, from, request))?
+    }
+
+    /// Takes an answer. `lacking` has those of its clocks that the copies have not reached.
+    pub(super) fn take_answer(
+        &mut self,
+        call: &mut Call<'_>,
+        from: NodeId,
+        answer: LeaseAnswer,
+        lacking: Option<Lacking>,
+    ) {
+        let (now, roster) = (call.now().mono, self.roster());
+        let sent = Instant::from_elapsed(Duration::from_micros(answer.id.sent_us));
+        let giver = self.givers.get_mut(&from);
+        let Some(giver) = giver.filter(|_| answer.id.process == self.process && sent <= now) else {
+            return;
+        };
+        giver.hear(sent);
+        if now.since(sent) >= LATE_AFTER {
+            self.suspects.prolong(now, from);
+        }
+        let Some(mut grant) = answer.grant.filter(|_| answer.roster == roster) else {
+            return;
+        };
+        grant.is_promise &= !self.is_stopping;
+        let counts_late = self.options.breaks(InjectedFault::CountFromReceipt);
+        giver.take(now, if counts_late { now } else { sent }, &grant, lacking);
+        let is_outdated = |wanted| sent < wanted && !giver.vouches_for(wanted);
+        if self.wanted.is_some_and(is_outdated)
+            && !giver.owes_answer()
+            && giver.lacking().is_empty()
+        {
+            self.ask(call, |id, _| id == from);
+        }
+        self.settle_former_owners();
+    }
+
+    /// All clocks that the copies have yet to reach, each with its giver.
+    pub(super) fn lacking(&self) -> impl Iterator<Item = (NodeId, PartitionId, &Arc<Clock>)> {
+        self.givers.iter().flat_map(|(from, giver)| {
+            let lacking = giver.lacking().iter();
+            lacking.map(|(id, clock)| (*from, *id, clock))
+        })
+    }
+
+    pub(super) fn reach(&mut self, from: NodeId, id: PartitionId, clock: &Arc<Clock>) {
+        if let Some(giver) = self.givers.get_mut(&from) {
+            giver.reach(id, clock);
+        }
+        self.settle_former_owners();
+    }
+
+    pub(super) fn is_timely(&self, id: NodeId) -> bool {
+        self.givers.get(&id).is_some_and(|giver| !giver.is_late())
+    }
+
+    pub(super) fn has_suspects(&self, now: Instant) -> bool {
+        self.suspects.all(now).next().is_some()
+    }
+
+    /// The standing of each partition of clients' keys.
+    pub(super) fn standings(&self, now: Instant) -> impl Iterator<Item = Standing> {
+        let is_bound = self.is_bound(now);
+        let mut last: Option<(&ReplicaSet, Standing)> = None;
+        let may_differ = self.lacking().next().is_some() || self.awaits_former_owners();
+        self.view.placement.keyspace().all().map(move |id| {
+            let owners = self.view.group(id).near();
+            let is_alike =
+                |of: &ReplicaSet| of.is_owner == owners.is_owner && of.owners == owners.owners;
+            match last {
+                Some((of, standing)) if !may_differ && is_alike(of) => standing,
+                _ => last.insert((owners, self.standing(now, id, is_bound))).1,
+            }
+        })
+    }
+
+    fn standing(&self, now: Instant, id: PartitionId, is_bound: bool) -> Standing {
+        let owners = self.view.group(id).near();
+        let givers = || {
+            let all = owners.owners.iter();
+            all.filter_map(|peer| Some((*peer, self.givers.get(peer)?)))
+        };
+        let needed = owners.size() / 2;
+        let is_heard =
+            |(peer, giver): &(NodeId, &Giver)| !giver.is_silent(self.view.reachable.contains(peer));
+        let may_answer = |peer| {
+            self.givers
+                .get(&peer)
+                .is_none_or(|giver| is_heard(&(peer, giver)))
+        };
+        let is_isolated = owners.is_owner
+            && (givers().filter(is_heard).count() < needed
+                || !self.former_owners.are_heard(id, may_answer));
+        if !owners.is_owner || needed == 0 || is_isolated {
+            return Standing {
+                current_until: Some(FOREVER),
+                agreed_until: Some(FOREVER),
+                source: None,
+                is_isolated,
+            };
+        }
+        let by_majority = |until: &dyn Fn(&Giver) -> Option<Instant>| {
+            let all = || givers().map(|(_, giver)| until(giver));
+            let is_shared = |one: &Option<Instant>| all().filter(|of| of >= one).count() >= needed;
+            all()
+                .filter(is_shared)
+                .max()
+                .flatten()
+                .filter(|_| !is_bound && !self.former_owners.has(id))
+        };
+        let current_until = by_majority(&|giver| giver.current_until(id));
+        let is_source = |(peer, giver): &(NodeId, &Giver)| {
+            giver.is_ahead_in(id, now) && !giver.is_late() && self.view.reachable.contains(peer)
+        };
+        let source = givers().find(is_source).map(|(peer, _)| peer);
+        Standing {
+            current_until,
+            agreed_until: by_majority(&Giver::agreed_until),
+            source: source.filter(|_| current_until < Some(now)),
+            is_isolated,
+        }
+    }
+
+    /// Whether a write need not wait for these owners, which have not confirmed it.
+    pub(super) fn are_excused(
+        &mut self,
+        call: &mut Call<'_>,
+        owners: &ReplicaSet,
+        write: &Confirmed<'_>,
+    ) -> bool {
+        let now = call.now().mono;
+        // So many owners, without the suspect, meet every majority.
+        let needed = if self.options.breaks(InjectedFault::ExcuseAlone) {
+            1
+        } else {
+            owners.size().div_ceil(2)
+        };
+        let (mut are_excused, mut has_news) = (true, false);
+        for id in owners.owners.iter().filter(|id| !(write.by)(**id)) {
+            let is_reachable = self.view.reachable.contains(id);
+            if !is_reachable && self.options.breaks(InjectedFault::ExcuseUnreachable) {
+                continue;
+            }
+            if write.is_overdue || !is_reachable {
+                has_news |= self.suspects.add(now, *id);
+            }
+            let own = self.suspects.has(now, *id) && self.promises.excuse(now, *id);
+            let excuses = |peer: &&NodeId| {
+                let giver = self.givers.get(peer);
+                (write.by)(**peer) && giver.is_some_and(|giver| giver.excuses(*id, write.at))
+            };
+            let others = owners.owners.iter().filter(excuses).count();
+            are_excused &= others + usize::from(own && owners.is_owner) >= needed;
+        }
+        if !are_excused {
+            self.used = Some(now);
+            for id in owners.owners.iter().filter(|_| !owners.is_owner) {
+                self.givers.entry(*id).or_default();
+            }
+        }
+        if has_news {
+            self.ask(call, |id, _| owners.owners.contains(&id));
+        }
+        are_excused
+    }
+
+    /// Whether a write should still wait for a primary that holds no lease of these owners.
+    pub(super) fn awaits(&mut self, now: Instant, primary: NodeId, is_overdue: bool) -> bool {
+        if is_overdue {
+            self.suspects.add(now, primary);
+        }
+        !self.suspects.has(now, primary)
+    }
+}
+
+/// A time as exactly as a request names it.
+fn in_micros(at: Instant) -> Instant {
+    Instant::from_elapsed(Duration::from_micros(super::micros(at)))
+}

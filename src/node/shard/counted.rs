@@ -1,0 +1,60 @@
+//! What a write adds to the number in its reply. Of two writes that add or remove the same row at once,
+//! each counts what it has found on the primary.
+
+use netdb_core::object::Name;
+use netdb_replication::{CollectionResult, OrderedResult, Reply};
+use netdb_store::Place;
+use netdb_store::exchange::Push;
+
+/// The part of one row in a reply.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Counted {
+    Not,
+    Deletion,
+    Element(Place),
+}
+
+impl Counted {
+    /// The part of the push at a position among the `count` pushes of a request. The last of them write
+    /// elements, at these `places`.
+    pub(crate) fn of(push: &Push, at: usize, count: usize, places: &[Place]) -> Self {
+        match (at + places.len()).checked_sub(count) {
+            Some(element) => Self::Element(places[element]),
+            None if places.is_empty() && is_deletion(push) => Self::Deletion,
+            None => Self::Not,
+        }
+    }
+
+    /// Whether the reply is wrong, given whether the row `was_there` on the primary.
+    pub(crate) fn is_wrong(self, was_there: bool) -> bool {
+        match self {
+            Self::Not => false,
+            Self::Deletion => !was_there,
+            Self::Element(place) => place.is_new == was_there,
+        }
+    }
+
+    /// Corrects a wrong reply. A key counts as deleted until its `last` deletion is taken out.
+    pub(crate) fn correct(self, reply: &mut Reply, is_last: bool) {
+        match (self, reply) {
+            (Self::Deletion, Reply::Deleted(dot)) if is_last => *dot = None,
+            (Self::Deletion, Reply::Altered(result)) => {
+                result.count = result.count.saturating_sub(1);
+                result.done = result.count > 0;
+            }
+            (
+                Self::Element(Place { at, is_new }),
+                Reply::Altered(CollectionResult { count, added, .. })
+                | Reply::Ordered(OrderedResult { count, added, .. }),
+            ) => {
+                *count = count.saturating_add_signed(if is_new { -1 } else { 1 });
+                *added ^= 1_u64.unbounded_shl(at);
+            }
+            _ => {}
+        }
+    }
+}
+
+fn is_deletion(push: &Push) -> bool {
+    push.versions.is_empty() && Name::of(&push.key) != Name::End
+}

@@ -1,0 +1,60 @@
+//! The requests of one shard that wait until their copy is current.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use netdb_core::machine::Instant;
+use netdb_core::placement::PartitionId;
+use netdb_replication::{Consistency, ReplyTo, Request, RequestError};
+
+use super::task::{Outcome, Task};
+
+/// Most held requests of one partition. A connection has one command held at a time, but a command may
+/// name many keys, and a peer forwards whole pipelines.
+const HELD_MAX: usize = 1_048_576;
+
+/// A request that has not begun.
+pub(crate) struct HeldRequest {
+    pub(crate) client: ReplyTo,
+    pub(crate) request: Request,
+    pub(crate) consistency: Consistency,
+    pub(crate) arrived: Instant,
+}
+
+/// The held requests of each partition, in their order.
+#[derive(Default)]
+pub(crate) struct HeldRequests(BTreeMap<PartitionId, VecDeque<HeldRequest>>);
+
+impl HeldRequests {
+    pub(crate) fn add(&mut self, task: &mut Task<'_>, request: Request) -> Outcome {
+        if (self.0.get(&task.partition)).is_some_and(|queue| queue.len() >= HELD_MAX) {
+            return Err(RequestError::Busy { limit: HELD_MAX });
+        }
+        if let Some(client) = (task.client)() {
+            let held = HeldRequest {
+                client,
+                request,
+                consistency: task.consistency,
+                arrived: task.arrived,
+            };
+            self.0.entry(task.partition).or_default().push_back(held);
+        }
+        Ok(None)
+    }
+
+    pub(crate) fn first(&self, id: PartitionId) -> Option<&HeldRequest> {
+        self.0.get(&id)?.front()
+    }
+
+    pub(crate) fn partitions(&self) -> impl Iterator<Item = PartitionId> {
+        self.0.keys().copied()
+    }
+
+    pub(crate) fn take_first(&mut self, id: PartitionId) -> Option<HeldRequest> {
+        let queue = self.0.get_mut(&id)?;
+        let first = queue.pop_front();
+        if queue.is_empty() {
+            self.0.remove(&id);
+        }
+        first
+    }
+}

@@ -1,0 +1,75 @@
+//! The messages with which the owners of a partition give each other read leases.
+
+use netdb_core::clock::{Clock, NodeId};
+use netdb_core::machine::Instant;
+use netdb_core::placement::PartitionId;
+use serde::{Deserialize, Serialize};
+
+/// A request for a lease, or its answer.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum LeaseMessage {
+    /// The sender asks.
+    Request(LeaseRequest),
+    /// The sender answers.
+    Answer(LeaseAnswer),
+}
+
+/// Names a request. Its answer echoes this, so the asker keeps no table of requests.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LeaseRequestId {
+    /// Random, and new whenever the asker may have lost writes.
+    pub process: u64,
+    /// When the request was sent, in microseconds of the asker's monotonic clock.
+    pub sent_us: u64,
+}
+
+/// Asks an owner for a promise, and for the excuse of owners that leave writes unconfirmed.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LeaseRequest {
+    /// Echoed in the answer.
+    pub id: LeaseRequestId,
+    /// The fingerprint of the asker's roster.
+    pub roster: u64,
+    /// The last snapshot of the receiver's clocks that the asker has got.
+    pub snapshot: Option<u64>,
+    /// Whether the asker still lacks writes of that snapshot.
+    pub is_fetching: bool,
+    /// Whether the asker is about to stop. It has dropped its leases, and wants no more.
+    pub is_stopping: bool,
+    /// The owners that are to get no promise for a while.
+    pub suspects: Vec<NodeId>,
+}
+
+/// The answer to a [`LeaseRequest`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LeaseAnswer {
+    /// The id of the request.
+    pub id: LeaseRequestId,
+    /// The fingerprint of the sender's roster.
+    pub roster: u64,
+    /// None while the two rosters differ, or a third node may still rely on an earlier one.
+    pub grant: Option<Grant>,
+}
+
+/// What an owner says to another with the same roster. Each part holds for the length of a lease.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Grant {
+    /// The snapshot of the sender's clocks that the asker's copies must reach first.
+    pub snapshot: Option<u64>,
+    /// If the snapshot is new: its clocks, except those that the asker has reached before.
+    pub clocks: Option<Vec<(PartitionId, Clock)>>,
+    /// Whether the sender promises not to excuse the asker.
+    pub is_promise: bool,
+    /// The suspects that have no promise of the sender, and will get none.
+    pub excused: Vec<NodeId>,
+}
+
+/// Which owners have confirmed a write.
+pub struct Confirmed<'a> {
+    /// Whether an owner has.
+    pub by: &'a dyn Fn(NodeId) -> bool,
+    /// When the last of them did.
+    pub at: Instant,
+    /// Whether the others are late.
+    pub is_overdue: bool,
+}

@@ -1,0 +1,453 @@
+//! Clients with a pool of connections: each sends its next command to any node of its region as soon as
+//! it has the last reply. Every reply must be that of one Redis.
+//!
+//! Each client has a key of its own, and at times sends two commands for it at once. It knows the states
+//! that the key may have. It takes a new key when a command has failed, or when a node that has
+//! announced its isolation may have served one.
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+use std::time::Duration;
+
+use bytes::Bytes;
+use netdb_core::object::{CollectionKind, key_of};
+use netdb_node::replication::{
+    Change, CollectionRead, CollectionWrite, Consistency, ExpiryCondition, OnlyIf, PeerMessage,
+    PutMode, Reply, Request, SetExpiry,
+};
+use rand::RngExt;
+use rand::seq::IndexedRandom;
+
+use crate::plan::{Disk, Draw, FORMED, Fault};
+use crate::world::{Event, World};
+
+/// The request ids of these clients, between those of stories and marks.
+const IDS: Range<usize> = 1 << 35..1 << 36;
+
+const PREFIX: &str = "pool:";
+
+/// The commands of one client.
+const ROUNDS: usize = 24;
+
+/// From a reply to the client's next command.
+const THINKING: Duration = Duration::from_micros(20);
+
+/// Commands that overlap for longer have met a fault, and may merge as in a failover.
+const OVERLAP_MAX: Duration = Duration::from_millis(150);
+
+/// The number in a key, or the presence of its one member as a zero.
+type State = Option<i64>;
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub enum Command {
+    Get,
+    Set(i64),
+    SetNx(i64),
+    GetSet(i64),
+    Del,
+    Incr,
+    /// With a time that the run never reaches.
+    Expire,
+    IsMember,
+    Add,
+    Remove,
+}
+
+impl Command {
+    /// The reply of Redis, and the state after it.
+    fn in_redis(self, state: State) -> (Option<i64>, State) {
+        let yes = |is_so: bool| Some(i64::from(is_so));
+        match self {
+            Self::Get => (state, state),
+            Self::Set(value) => (None, Some(value)),
+            Self::SetNx(value) => (yes(state.is_none()), state.or(Some(value))),
+            Self::GetSet(value) => (state, Some(value)),
+            Self::Del | Self::Remove => (yes(state.is_some()), None),
+            Self::Incr => (Some(state.unwrap_or(0) + 1), Some(state.unwrap_or(0) + 1)),
+            Self::Expire | Self::IsMember => (yes(state.is_some()), state),
+            Self::Add => (yes(state.is_none()), Some(0)),
+        }
+    }
+
+    fn request(self, key: Bytes) -> Request {
+        let text = |value: i64| Bytes::from(value.to_string());
+        let set = |value, only_if, is_swap| Change::Set {
+            value: text(value),
+            ends: SetExpiry::Never,
+            only_if,
+            is_swap,
+        };
+        let (kind, member, context) = (CollectionKind::Set, Bytes::from("member"), None);
+        let change = match self {
+            Self::Get => return Request::Get { key },
+            Self::Set(value) => {
+                let value = text(value);
+                return Request::Put {
+                    key,
+                    value,
+                    context,
+                };
+            }
+            Self::Del => return Request::Delete { key, context },
+            Self::IsMember => {
+                let ask = CollectionRead::Count;
+                return Request::Ask { key, kind, ask };
+            }
+            Self::Add => {
+                let (elements, only) = (vec![(member, Bytes::new())], PutMode::All);
+                let alter = CollectionWrite::Put { elements, only };
+                return Request::Alter { key, kind, alter };
+            }
+            Self::Remove => {
+                let elements = vec![member];
+                let alter = CollectionWrite::Remove { elements };
+                return Request::Alter { key, kind, alter };
+            }
+            Self::SetNx(value) => set(value, OnlyIf::Absent, false),
+            Self::GetSet(value) => set(value, OnlyIf::Always, true),
+            Self::Incr => Change::Add {
+                amount: 1.into(),
+                whole: true,
+            },
+            Self::Expire => Change::End {
+                at_ms: 4_000_000_000_000,
+                only_if: ExpiryCondition::Any,
+            },
+        };
+        Request::Update { key, change }
+    }
+
+    /// A node's reply in the form of [`in_redis`](Self::in_redis); none after a failure.
+    fn read(self, reply: &Reply) -> Option<Option<i64>> {
+        let number = |text: &[u8]| String::from_utf8_lossy(text).parse().expect("a number");
+        Some(match (self, reply) {
+            (_, Reply::Failed(_)) => return None,
+            (_, Reply::Value(value)) => value.as_deref().map(number),
+            (_, Reply::Stored(_)) => None,
+            (_, Reply::Deleted(dot)) => Some(dot.is_some().into()),
+            (Self::GetSet(_), Reply::Changed(changed)) => changed.before.as_deref().map(number),
+            (Self::Incr, Reply::Changed(changed)) => Some(number(changed.sum?.text().as_bytes())),
+            (_, Reply::Changed(changed)) => Some(changed.done.into()),
+            (_, Reply::Number(count)) => Some(*count as i64),
+            (_, Reply::Altered(altered)) => Some(altered.count as i64),
+            _ => panic!("{self:?} got {reply:?}"),
+        })
+    }
+}
+
+struct Call {
+    id: usize,
+    node: usize,
+    command: Command,
+    /// None while it is open, and then none after a failure.
+    reply: Option<Option<Option<i64>>>,
+}
+
+struct Client {
+    region: usize,
+    has_set: bool,
+    key: usize,
+    states: BTreeSet<State>,
+    rounds_left: usize,
+    /// The commands that are under way, when they began, and whether an isolated node may serve them.
+    calls: Vec<Call>,
+    began: Duration,
+    is_excused: bool,
+}
+
+#[derive(Default)]
+pub struct Pool {
+    clients: Vec<Client>,
+    next_id: usize,
+    /// How many commands had the replies of Redis.
+    pub checked: usize,
+    isolated: BTreeSet<usize>,
+}
+
+pub fn is_of_pool(key: &[u8]) -> bool {
+    key.starts_with(PREFIX.as_bytes())
+}
+
+impl Draw<'_> {
+    /// Adds the clients, and faults that leave a majority. All crashes must have been drawn.
+    pub fn pool(&mut self) {
+        if self.profile.pool_clients == 0 {
+            return;
+        }
+        // Where disks forget, an acknowledged write may be lost for good.
+        self.disks().for_each(|disk| *disk = Disk::Kept);
+        // A stream repeats no message, and the primary compares a write only when it first comes.
+        if self.profile.pool_overlaps {
+            self.profile.duplication = 0.0;
+        }
+        self.profile.loss = [0.0, 0.0, 0.0, 0.02][self.rng.random_range(0..4)];
+        self.profile.straggling = self.profile.straggling.min(self.profile.loss / 2.0);
+        let (from, link) = (self.during(), (self.node(), self.node()));
+        let until = self.between(from, from + FORMED * 2);
+        self.step(from, Fault::Cut(Some(link)));
+        self.step(until, Fault::Cut(None));
+        for _ in 0..self.profile.pool_clients {
+            let (at, node, has_set) = (self.during(), self.node(), self.rng.random_bool(0.3));
+            self.step(at, Fault::Pool { node, has_set });
+        }
+    }
+}
+
+impl World {
+    /// Adds a client in the region of a node, which sends so many commands by itself.
+    pub fn add_pool_client(&mut self, node: usize, has_set: bool, rounds: usize) -> usize {
+        self.pool.next_id += 1;
+        self.pool.clients.push(Client {
+            region: self.plan.profile.region_of(node),
+            has_set,
+            key: self.pool.next_id,
+            states: [None].into(),
+            rounds_left: rounds,
+            calls: Vec::new(),
+            began: self.now,
+            is_excused: false,
+        });
+        self.pool.clients.len() - 1
+    }
+
+    pub fn start_pool_client(&mut self, node: usize, has_set: bool) {
+        let client = self.add_pool_client(node, has_set, ROUNDS);
+        self.next_round(client);
+    }
+
+    fn next_round(&mut self, client: usize) {
+        use Command::{Add, Del, Expire, Get, GetSet, Incr, IsMember, Remove, Set, SetNx};
+        let of = &self.pool.clients[client];
+        let mut nodes = self.plan.profile.nodes_in(of.region);
+        nodes.retain(|node| self.takes_clients(*node) && !self.nodes[*node].leaving);
+        if of.rounds_left == 0 || nodes.is_empty() {
+            return;
+        }
+        let (has_set, mut calls) = (of.has_set, Vec::new());
+        let overlaps = self.plan.profile.pool_overlaps && self.rng.random_bool(0.3);
+        for _ in 0..=usize::from(overlaps) {
+            let value = 1_000 * self.rng.random_range(1..1_000);
+            let commands = if has_set {
+                vec![IsMember, Add, Remove]
+            } else {
+                vec![
+                    Get,
+                    Get,
+                    Get,
+                    Set(value),
+                    Set(value),
+                    SetNx(value),
+                    GetSet(value),
+                    Del,
+                    Del,
+                    Incr,
+                    Expire,
+                ]
+            };
+            let command = *commands.choose(&mut self.rng).expect("some");
+            calls.push((*nodes.choose(&mut self.rng).expect("some"), command));
+        }
+        self.pool.clients[client].rounds_left -= 1;
+        self.send_to_pool(client, &calls);
+    }
+
+    /// A client sends these commands to these nodes at once. A paused node reads them when it wakes.
+    pub fn send_to_pool(&mut self, client: usize, calls: &[(usize, Command)]) {
+        for &(node, command) in calls {
+            self.pool.next_id += 1;
+            let id = IDS.start + self.pool.next_id;
+            let (of, reply) = (&mut self.pool.clients[client], None);
+            of.calls.push(Call {
+                id,
+                node,
+                command,
+                reply,
+            });
+            of.began = self.now;
+            let delay = THINKING * self.rng.random_range(1..=20 * calls.len() as u32 - 19);
+            self.schedule(delay, Event::Pool { node, id });
+        }
+        self.excuse_pool_clients();
+    }
+
+    fn client_of(&self, id: usize) -> Option<(usize, usize)> {
+        let mut clients = self.pool.clients.iter().enumerate();
+        clients.find_map(|(client, of)| Some((client, of.calls.iter().position(|of| of.id == id)?)))
+    }
+
+    /// A node reads a command.
+    pub fn run_pool_call(&mut self, node: usize, id: usize) {
+        let (client, call) = self.client_of(id).expect("an open call");
+        let of = &self.pool.clients[client];
+        let command = of.calls[call].command;
+        let request = command.request(format!("{PREFIX}{}", of.key).into());
+        let consistency = Consistency {
+            write: self.plan.profile.quorum(),
+            ..Consistency::default()
+        };
+        self.tell(|world| format!("{} reads {id}: {request:?}", world.nodes[node].id));
+        let mut reply = None;
+        self.with_data(node, |data, now, effects| {
+            let asked = (request, command == Command::Incr);
+            reply = data.batch().submit(now, asked, consistency, || id, effects);
+        });
+        if let Some(reply) = reply {
+            self.answer_pool(id, &reply);
+        }
+    }
+
+    /// A node has announced that it is isolated, or that it is not any more.
+    pub fn see_isolated(&mut self, node: usize, is_isolated: bool) {
+        if !is_isolated {
+            self.pool.isolated.remove(&node);
+            return;
+        }
+        self.met.insert("node that was isolated");
+        self.pool.isolated.insert(node);
+        self.excuse_pool_clients();
+        let view = self.data(node).view();
+        let is_heard = |id: &&_| {
+            let (peer, now) = (self.index_of(**id), self.now);
+            let is_quick = |of: usize| {
+                self.nodes[of].paused_until.max(self.nodes[of].slow_until) + FORMED < now
+            };
+            self.net.passes(node, peer)
+                && self.net.passes(peer, node)
+                && self.nodes[peer]
+                    .process
+                    .as_ref()
+                    .is_some_and(|of| of.reachable().contains(&view.me))
+                && is_quick(node)
+                && is_quick(peer)
+        };
+        let mut owned = view
+            .partitions()
+            .map(|id| view.group(id).near())
+            .filter(|of| of.is_owner);
+        if self.net.leak.is_none()
+            && !self.data(node).awaits_former_owners()
+            && owned.all(|of| of.reachable_owners.iter().filter(is_heard).count() >= of.size() / 2)
+        {
+            self.fail("only_silence_isolates", format!("node {node}"));
+        }
+    }
+
+    /// A process has begun, which has announced nothing.
+    pub fn forget_isolation(&mut self, node: usize) {
+        self.pool.isolated.remove(&node);
+    }
+
+    /// Excuses the open commands that an isolated node may serve. In a sharded cluster that is any.
+    fn excuse_pool_clients(&mut self) {
+        let profile = &self.plan.profile;
+        let may_forward = profile.resharding || profile.may_be_sharded;
+        for client in &mut self.pool.clients {
+            client.is_excused |= self.pool.isolated.iter().any(|node| {
+                let may_serve = |call: &Call| {
+                    call.node == *node || may_forward && profile.region_of(*node) == client.region
+                };
+                client.calls.iter().any(may_serve)
+            });
+        }
+    }
+
+    /// Excuses overlapping commands if anti-entropy brings their key to its primary before their pushes.
+    pub fn see_delta(&mut self, node: usize, message: &PeerMessage) {
+        let (PeerMessage::Delta(delta), Some(process)) = (message, &self.nodes[node].process)
+        else {
+            return;
+        };
+        if process.data.decisions().inbox().primary_of(delta.partition) == Some(self.nodes[node].id)
+        {
+            for client in self.pool.clients.iter_mut().filter(|of| of.calls.len() > 1) {
+                let key = format!("{PREFIX}{}", client.key);
+                client.is_excused |= delta
+                    .rows
+                    .iter()
+                    .any(|(row, _)| *key_of(row) == *key.as_bytes());
+            }
+        }
+    }
+
+    /// Returns whether the reply was for such a client.
+    pub fn answer_pool(&mut self, id: usize, reply: &Reply) -> bool {
+        let Some((client, call)) = IDS.contains(&id).then(|| self.client_of(id)).flatten() else {
+            return IDS.contains(&id);
+        };
+        self.tell(|_| format!("pool {id}: {reply:?}"));
+        let of = &mut self.pool.clients[client];
+        // The step that announces an isolation first ends the waits.
+        let process = self.nodes[of.calls[call].node].process.as_ref();
+        of.is_excused |= process.is_some_and(|process| process.data.coordinator().is_isolated());
+        of.calls[call].reply = Some(of.calls[call].command.read(reply));
+        if of.calls.iter().all(|call| call.reply.is_some()) {
+            self.end_round(client);
+            self.next_round(client);
+        }
+        true
+    }
+
+    fn end_round(&mut self, client: usize) {
+        let has_one_primary = self.has_settled_primaries();
+        let of = &mut self.pool.clients[client];
+        let calls = std::mem::take(&mut of.calls);
+        let replies: Option<Vec<_>> = (calls.iter())
+            .map(|call| Some((call.command, call.reply??)))
+            .collect();
+        let has_met_fault =
+            calls.len() > 1 && (self.now - of.began > OVERLAP_MAX || !has_one_primary);
+        let is_excused = std::mem::take(&mut of.is_excused) || has_met_fault;
+        let Some(replies) = replies.filter(|_| !is_excused) else {
+            self.pool.next_id += 1;
+            (of.key, of.states) = (self.pool.next_id, [None].into());
+            return;
+        };
+        let after = |mut order: Box<dyn Iterator<Item = &(Command, Option<i64>)> + '_>, state| {
+            order.try_fold(state, |state, (command, got)| {
+                let (reply, state) = command.in_redis(state);
+                (reply == *got).then_some(state)
+            })
+        };
+        let before = std::mem::take(&mut of.states);
+        for state in &before {
+            of.states.extend(after(Box::new(replies.iter()), *state));
+            of.states
+                .extend(after(Box::new(replies.iter().rev()), *state));
+        }
+        self.pool.checked += calls.len();
+        if of.states.is_empty() {
+            let nodes = Vec::from_iter(calls.iter().map(|call| call.node));
+            let what = format!(
+                "{PREFIX}{} was {before:?}; {replies:?} on {nodes:?}",
+                of.key
+            );
+            self.fail("replies_are_those_of_one_redis", what);
+        } else if calls.len() > 1 {
+            self.met.insert("commands that overlapped");
+        }
+    }
+
+    /// Whether all running nodes know the same primaries, and reach them.
+    fn has_settled_primaries(&self) -> bool {
+        let ids = || self.plan.profile.keyspace().all();
+        let mut known = self.running().map(|(_, process)| {
+            let (view, inbox) = (process.data.view(), process.data.decisions().inbox());
+            let runs = |id: &_| self.nodes[self.index_of(*id)].process.is_some();
+            let is_there = |id: &_| *id == view.me || view.reachable.contains(id) && runs(id);
+            let is_in_place = view.is_settled && self.net.cut.is_none();
+            let primary = |id| {
+                inbox
+                    .primary_of(id)
+                    .filter(|id| is_in_place && is_there(id))
+            };
+            ids().map(primary).collect::<Option<Vec<_>>>()
+        });
+        let first = known.next().flatten();
+        first.is_some() && known.all(|other| other == first)
+    }
+
+    /// Whether a client waits for a reply.
+    pub fn is_pool_client_waiting(&self, client: usize) -> bool {
+        !self.pool.clients[client].calls.is_empty()
+    }
+}

@@ -1,0 +1,260 @@
+//! Through any node the cluster is one Redis: seeds with pools of connections, and a story for each
+//! rule of the leases. Each story is played with its rule kept and broken, as in `canaries`.
+
+use std::time::Duration;
+
+use netdb_node::replication::{PeerMessage, WithinGroup};
+use netdb_store::InjectedFault;
+
+use crate::canaries::{Played, notices, play, quiet, with};
+use crate::clients::pool::Command::{self, Del, Get, Incr, Set};
+use crate::plan::{Disk, Fault, Plan, Profile};
+use crate::search::is_seen;
+use crate::world::World;
+use crate::world::group::within_group;
+use crate::world::net::Leak;
+use crate::{hold, hold_and_meet, seeds};
+
+const POOL_SEEDS: u64 = 12;
+const REGION_SEEDS: u64 = 4;
+
+const INVARIANT: &str = "replies_are_those_of_one_redis";
+
+/// Longer than any command takes while a majority works.
+const COMMAND_MAX: Duration = Duration::from_secs(5);
+
+#[test]
+fn pools_then_calm() {
+    let sometimes = [
+        "node that was isolated",
+        "request that waited for a lease",
+        "commands that overlapped",
+    ];
+    hold_and_meet("pools", &Profile::pools(), POOL_SEEDS, &sometimes);
+}
+
+/// It takes a split in the moment after a newcomer has got its data.
+#[test]
+fn new_owners_must_wait_for_the_earlier_ones() {
+    let [_, broken] = with(InjectedFault::ForgetFormerOwners, Profile::pools());
+    assert!(is_seen(&broken, 130, INVARIANT));
+}
+
+#[test]
+fn pools_in_regions_then_calm() {
+    let profile = Profile {
+        has_shapes: false,
+        pool_overlaps: false,
+        ..Profile::pools().in_regions()
+    };
+    // A node without a copy cannot name its region's writes to a far primary.
+    let has_all_copies = |seed: &u64| !Plan::draw(*seed, &profile).profile.may_be_sharded;
+    let seeds = seeds(REGION_SEEDS).filter(has_all_copies);
+    hold("pools in regions", &profile, seeds);
+}
+
+/// Only leases bring a node the news of a write, and not the write.
+fn rows_are_lost(node: usize) -> Option<Leak> {
+    Some(Leak(Some(node), |message| message.is_kept()))
+}
+
+impl World {
+    /// The first client of the pool sends a command, and waits for its reply. Returns how long that took.
+    fn command(&mut self, node: usize, command: Command) -> Result<Duration, crate::Failure> {
+        let began = self.now;
+        self.send_to_pool(0, &[(node, command)]);
+        while self.is_pool_client_waiting(0) {
+            assert!(self.now - began < COMMAND_MAX, "no reply to {command:?}");
+            self.run_until(self.now + Duration::from_micros(200))?;
+        }
+        Ok(self.now - began)
+    }
+
+    /// A client writes its key, and all three nodes have leases. Returns them, the primary first.
+    fn warm_up(&mut self) -> Result<[usize; 3], crate::Failure> {
+        self.add_pool_client(0, false, 0);
+        self.pass(1_000)?;
+        self.command(0, Set(1))?;
+        (0..3).try_for_each(|node| self.command(node, Get).map(drop))?;
+        self.pass(2_000)?;
+        Ok(self.cast())
+    }
+
+    /// One node acknowledges a write, and another is asked at once.
+    fn write_then_read(&mut self, writer: usize, reader: usize) -> Played {
+        let checked = self.pool.checked;
+        self.command(writer, Set(2))?;
+        self.command(reader, Get)?;
+        assert_eq!(self.pool.checked, checked + 2, "a command was excused");
+        Ok(())
+    }
+
+    /// Cuts one link, and waits until the first of its nodes has noticed that.
+    fn lose_link(&mut self, one: usize, other: usize) -> Played {
+        self.step(Fault::Cut(Some((one, other))));
+        while self
+            .data(one)
+            .view()
+            .reachable
+            .contains(&self.nodes[other].id)
+        {
+            self.command(other, Get)?;
+            self.pass(100)?;
+        }
+        Ok(())
+    }
+}
+
+#[test]
+fn a_promise_after_an_excuse_must_bring_the_clocks() {
+    let profiles = with(InjectedFault::PromiseWithoutClocks, quiet());
+    notices(INVARIANT, profiles, |world| {
+        let [writer, _, node] = world.warm_up()?;
+        world.net.leak = Some(Leak(Some(node), |_| true));
+        world.command(writer, Set(2))?;
+        // The suspicion ends when the node answers in time again.
+        world.net.leak = Some(Leak(Some(node), |message| {
+            use netdb_node::replication::LeaseMessage::Request;
+            let asks = |of: &_| matches!(of, Request(request) if request.suspects.is_empty());
+            message.is_kept() || matches!(message, PeerMessage::Lease(of) if !asks(of))
+        }));
+        let length = Duration::from_secs(1);
+        world.step(Fault::Pause { node, length });
+        world.nodes[writer].paused_until = world.now + length;
+        world.pass(1_000)?;
+        world.net.leak = rows_are_lost(node);
+        world.command(node, Get).map(drop)
+    });
+}
+
+#[test]
+fn a_lease_must_count_from_its_request() {
+    let profiles = with(InjectedFault::CountFromReceipt, quiet());
+    notices(INVARIANT, profiles, |world| {
+        let [writer, _, node] = world.warm_up()?;
+        // It stands still with an answer on its way.
+        while !world.is_lease_answer_on_its_way(node) {
+            world.run_until(world.now + Duration::from_micros(50))?;
+        }
+        let length = Duration::from_secs(3);
+        world.step(Fault::Pause { node, length });
+        world.net.leak = rows_are_lost(node);
+        world.command(writer, Set(2))?;
+        world.command(node, Get).map(drop)
+    });
+}
+
+#[test]
+fn one_owner_must_not_excuse_alone() {
+    let profiles = with(InjectedFault::ExcuseAlone, quiet());
+    notices(INVARIANT, profiles, |world| {
+        let [_, writer, reader] = world.warm_up()?;
+        world.step(Fault::Cut(Some((writer, reader))));
+        world.net.leak = rows_are_lost(reader);
+        world.write_then_read(writer, reader)
+    });
+}
+
+#[test]
+fn a_closed_link_must_not_count_as_an_excuse() {
+    let profiles = with(InjectedFault::ExcuseUnreachable, quiet());
+    notices(INVARIANT, profiles, |world| {
+        let [_, writer, reader] = world.warm_up()?;
+        world.lose_link(writer, reader)?;
+        world.write_then_read(writer, reader)
+    });
+}
+
+#[test]
+fn a_node_must_keep_the_promises_of_its_last_process() {
+    let profiles = with(InjectedFault::ExcuseAfterStart, quiet());
+    notices(INVARIANT, profiles, |world| {
+        let [writer, node, reader] = world.warm_up()?;
+        world.lose_link(writer, reader)?;
+        world.pass(500)?;
+        world.net.leak = rows_are_lost(reader);
+        let disk = Disk::Kept;
+        world.step(Fault::Crash { node, disk });
+        world.step(Fault::Start { node });
+        world.pass(20)?;
+        let peer = world.nodes[writer].id;
+        world.act(node, |process, now| process.link(now, peer, true));
+        world.write_then_read(writer, reader)
+    });
+}
+
+#[test]
+fn a_decision_must_be_visible_before_its_reply() {
+    let profiles = with(InjectedFault::AnswerBeforeVisible, quiet());
+    notices(INVARIANT, profiles, |world| {
+        let [primary, _, reader] = world.warm_up()?;
+        world.net.leak = Some(Leak(Some(reader), |message| {
+            matches!(within_group(message), Some(WithinGroup::Raft { .. }))
+        }));
+        world.command(primary, Incr)?;
+        world.command(reader, Get).map(drop)
+    });
+}
+
+#[test]
+fn a_deletion_must_take_what_a_decision_beside_it_has_left() {
+    let profiles = with(InjectedFault::LeaveOverlaps, quiet());
+    notices(INVARIANT, profiles, |world| {
+        let [primary, node, _] = world.warm_up()?;
+        for _ in 0..20 {
+            world.command(node, Set(5))?;
+            world.send_to_pool(0, &[(primary, Incr), (node, Del)]);
+            world.pass(300)?;
+            world.command(node, Get)?;
+        }
+        Ok(())
+    });
+}
+
+/// Whichever node fails, and the primary too, a plain write waits once and for less than a second.
+#[test]
+fn a_failed_node_stops_plain_writes_for_less_than_a_second() {
+    type Failing = fn(&mut World, usize, usize);
+    const FAULTS: [Failing; 4] = [
+        |world, node, _| world.crash(node, Disk::Kept),
+        |world, node, _| world.nodes[node].paused_until = world.now + Duration::from_secs(4),
+        |world, node, _| world.cut_off(node),
+        |world, node, writer| world.step(Fault::Cut(Some((node, writer)))),
+    ];
+    for (fault, failing) in FAULTS.iter().flat_map(|fault| [(fault, 0), (fault, 2)]) {
+        let story = |world: &mut World| {
+            let cast = world.warm_up()?;
+            fault(world, cast[failing], cast[1]);
+            let first = world.command(cast[1], Set(2))?;
+            assert!(first < Duration::from_secs(1), "{first:?}");
+            for value in 3..30 {
+                let later = world.command(cast[1], Set(value))?;
+                assert!(later < Duration::from_millis(250), "{later:?}");
+                world.pass(100)?;
+            }
+            Ok(())
+        };
+        play("failed-node", quiet(), story).expect("it holds");
+    }
+}
+
+#[test]
+fn a_node_that_is_cut_off_goes_on_after_two_seconds_and_says_so() {
+    let held = play("isolated", quiet(), |world| {
+        let [_, _, node] = world.warm_up()?;
+        world.cut_off(node);
+        for peer in world.data(node).view().members.clone() {
+            world.act(node, |process, now| process.link(now, peer, false));
+        }
+        assert!(world.data(node).coordinator().lacks_majority());
+        let waited = world.command(node, Set(2))?;
+        assert!((2_000..2_400).contains(&waited.as_millis()), "{waited:?}");
+        assert!(world.data(node).coordinator().is_isolated());
+        assert!(world.command(node, Get)? < Duration::from_millis(1));
+        world.step(Fault::Heal);
+        world.pass(20_000)?;
+        assert!(!world.data(node).coordinator().lacks_majority());
+        Ok(())
+    });
+    assert!(held.is_ok(), "{held:?}");
+}
