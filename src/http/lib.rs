@@ -192,7 +192,7 @@ impl HttpState {
             Ok(page) => *page,
         };
         if let HttpRoute::Metrics | HttpRoute::Healthz | HttpRoute::Readyz = page {
-            return self.for_monitors(page);
+            return self.for_monitors(page, &asked.query);
         }
         let caller = Caller {
             client,
@@ -207,7 +207,8 @@ impl HttpState {
         answer.unwrap_or(Response::TOO_SLOW)
     }
 
-    fn for_monitors(&self, page: HttpRoute) -> Response {
+    fn for_monitors(&self, page: HttpRoute, query: &str) -> Response {
+        let wants_majority = query.split(['&', '=']).any(|word| word == "majority");
         match (page, self.node.get()) {
             (HttpRoute::Healthz, _) => Response::ok("ok\n"),
             (_, None) if self.is_waiting.load(Ordering::Relaxed) => Response::unavailable(format!(
@@ -217,9 +218,13 @@ impl HttpState {
             (HttpRoute::Metrics, Some(node)) => {
                 Response::metrics(metrics::text(node, self.why_not_ready(node).is_none()))
             }
-            (_, Some(node)) => self
-                .why_not_ready(node)
-                .map_or(Response::ok("ready\n"), Response::unavailable),
+            (_, Some(node)) => match self.why_not_ready(node) {
+                Some(reason) => Response::unavailable(reason),
+                None if wants_majority && node.operator().lacks_majority() => {
+                    Response::unavailable("this node reaches no majority of the cluster\n")
+                }
+                None => Response::ok("ready\n"),
+            },
         }
     }
 

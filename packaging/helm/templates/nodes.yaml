@@ -86,7 +86,7 @@ spec:
             periodSeconds: 10
             failureThreshold: 6
           readinessProbe:
-            httpGet: { path: /readyz, port: http }
+            httpGet: { path: "/readyz?majority", port: http }
             periodSeconds: 2
           lifecycle:
             preStop:

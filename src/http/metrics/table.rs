@@ -41,6 +41,7 @@ pub(super) const METRICS: &[Metric] = &[
     gauge("netdb_partitions", Count(|facts| Some(facts.status.partitions.into())), "Partitions of the keyspace."),
     gauge("netdb_partitions_owned", Number("partitions_owned"), "Partitions that this node owns."),
     gauge("netdb_partitions_unserved", Number("partitions_unserved"), "Partitions that no reachable member can serve completely."),
+    gauge("netdb_isolated", Number("isolated"), "1 while this node hears no majority of the owners of some keys, and serves them from its own copy."),
     gauge("netdb_partitions_degraded", Number("partitions_degraded"), "Partitions of which not all owners can be reached."),
     gauge("netdb_partitions_incomplete", Number("quarantined_partitions"), "Partitions that this node owns and has not restored or fetched completely yet."),
     gauge("netdb_partitions_to_fetch", Count(|facts| Some(facts.change.own.to_fetch)), "Partitions that this node must fetch after a change of members."),

@@ -197,6 +197,9 @@ fn problems(status: &Fields, members: &[Fields], now_ms: u64) -> Vec<String> {
     if status.number("partitions_unserved") > Some(0) {
         all.push("It reaches no owner of some keys. Start the members that are down.".into());
     }
+    if status.number("isolated") > Some(0) {
+        all.push("It hears no majority, so its answers may lack acknowledged writes.".into());
+    }
     let mode = status.cell("decisions_mode");
     let (vacant, primary) = (
         status.text("decisions_without_primary"),

@@ -39,6 +39,7 @@ impl Operator {
             ("partitions_owned", data.owned),
             ("quarantined_partitions", data.rebuilding),
             ("partitions_unserved", data.unserved),
+            ("isolated", self.node.coordinator().is_isolated().into()),
             ("partitions_degraded", data.degraded),
             ("own_writes_lost", data.own_writes_lost),
             ("writes_waiting", data.waiting),
@@ -101,6 +102,11 @@ impl Operator {
     /// The member that clients should use: the primary if this node reaches it.
     pub fn best_member(&self) -> NodeId {
         self.node.coordinator().best_member()
+    }
+
+    /// Whether a majority must decide about most keys of this node, and the node reaches none.
+    pub fn lacks_majority(&self) -> bool {
+        self.node.coordinator().lacks_majority()
     }
 
     /// Whether a field of a hash on this node has an expiry time.

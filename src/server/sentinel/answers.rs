@@ -80,7 +80,9 @@ impl SentinelView<'_> {
             .iter()
             .filter(|one| one.id == best)
             .chain(members.iter().filter(|one| one.me));
+        // Clients then ask the next Sentinel.
         candidates
+            .filter(|one| !one.me || !self.node.operator().lacks_majority())
             .filter_map(|one| Some((one, self.addr_of(one)?)))
             .next()
     }

@@ -77,6 +77,7 @@ fn metrics_and_status_show_a_lost_member_and_what_to_do() {
         "200",
         "this node still serves all"
     );
+    assert_eq!(get(first, "/readyz?majority").unwrap().0, "200");
     for key in ["a", "b", "c"] {
         first.put(key, "value");
     }
@@ -425,6 +426,31 @@ fn hosts_proxies_and_the_console_are_what_the_operator_has_allowed() {
             "{line}: {answer:?}"
         );
     }
+}
+
+#[test]
+fn the_last_of_three_nodes_goes_on_and_says_that_it_has_no_majority() {
+    let mut cluster = Cluster::start(3);
+    let code = |node: &Node, page| get(node, page).map(|(code, _)| code);
+    eventually("all three have joined", LATER, || {
+        let others = &cluster.nodes[1..];
+        others
+            .iter()
+            .try_for_each(|node| same(code(node, "/readyz?majority")?.as_str(), "200"))?;
+        same(
+            cluster.nodes[0].status()?["decisions_mode"].as_str(),
+            "majority",
+        )
+    });
+    cluster.nodes[1..].iter_mut().for_each(|node| node.kill());
+    let last = &cluster.nodes[0];
+    eventually("it is isolated", LATER, || {
+        same(metric(last, "netdb_isolated")?.as_str(), "1")
+    });
+    assert_eq!(code(last, "/readyz?majority").unwrap(), "503");
+    assert_eq!(code(last, "/readyz").unwrap(), "200");
+    assert!(last.log().contains("hears no majority"), "{}", last.log());
+    last.put("key", "value");
 }
 
 #[test]
