@@ -1,5 +1,4 @@
-//! Values of many keys at once. `MGET` and `MSET` read or write each key by itself: other clients
-//! and other nodes may see some keys written and others not.
+//! Values of many keys at once.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,7 +14,7 @@ use netdb_server::spec::{Arg, Args, BatchContext, Context, Keys, Outcome, Pace, 
 use super::values::{changed, found, value_or_null};
 use crate::generic::copy::is_there;
 use crate::options::{EXPIRY_OR_KEEPTTL, NX_OR_XX, SetOptions};
-use crate::rows::{ADD, CREATE, KEY, NUMKEYS, OVERWRITE, READ_FAST, VALUE};
+use crate::rows::{ADD, CREATE, KEY, NUMKEYS, OVERWRITE, READ_FAST, VALUE, flags};
 use crate::strings::values::setting;
 
 const BASE: Spec = Spec::family("string");
@@ -38,13 +37,15 @@ pub(super) const COMMANDS: &[Spec] = &[
         .keys(Keys::ALL)
         .run_in_batch(mget),
     BASE.command("mset", ADD)
+        .and(flags!(RATHER_AS_ONE))
         .access(&[OVERWRITE])
         .args(DATA)
         .since("1.0.1")
-        .summary("Sets the string values of one or more keys, one after the other.")
+        .summary("Sets the string values of one or more keys.")
         .keys(PAIRS)
         .run_in_batch(mset),
     BASE.command("msetex", ADD)
+        .and(flags!(RATHER_AS_ONE))
         .args(&[NUMKEYS, PAIRED, NX_OR_XX, EXPIRY_OR_KEEPTTL.optional()])
         .since("8.4.0")
         .summary("Sets the string values of one or more keys, with a common expiration time.")

@@ -25,7 +25,7 @@ use netdb_config::CounterMode;
 use netdb_core::placement::{Keyspace, PartitionId};
 use netdb_node::Node;
 use netdb_node::replication::RowLimits;
-use netdb_node::request::{Consistency, Reply, Request, RequestError};
+use netdb_node::request::{Consistency, ConsistencyLevel, Reply, Request, RequestError};
 use netdb_node::transfer::{TransferError, TransferReply, TransferRequest};
 use tokio::sync::oneshot;
 
@@ -291,6 +291,16 @@ impl Requests<'_> {
                 .is_some_and(|of| of.is_sharded());
         let keyspace = self.keyspace();
         is_sharded && !keys.is_sorted_by(|one, next| keyspace.lie_together(one, next))
+    }
+
+    /// Whether one group can decide about these stored keys now, with no member in another region.
+    pub fn can_decide(self, keys: &[Bytes], level: ConsistencyLevel) -> bool {
+        let (node, view) = (&self.path.node, self.path.node.view());
+        let can_decide = |key: &Bytes| {
+            let id = self.keyspace().partition_of(key);
+            view.is_single() || node.coordinator().can_decide(&view, id, level)
+        };
+        keys.first().is_some_and(can_decide) && !self.lie_apart(keys)
     }
 
     /// Whether a group decides for a partition, and this node knows no primary of it.

@@ -23,7 +23,7 @@ pub(crate) fn attempt(
     row: &'static Spec,
     args: &mut Args,
 ) -> Result<Outcome, Failure> {
-    let is_program = row.is_program(args);
+    let is_program = row.is_program_in(context, args);
     if (is_program || row.pipelining.is_some()) && !context.session.transaction.is_running() {
         context.session.pipelined = PipelinedCall::of(context, row, args, is_program);
     }

@@ -164,7 +164,7 @@ impl DecisionPipeline {
         } else {
             // It opens again when the call has begun as a decision.
             self.last = None;
-            let call = PipelinedCall::of(context, row, args, row.is_program(args));
+            let call = PipelinedCall::of(context, row, args, row.is_program_in(context, args));
             call.is_some_and(|call| {
                 let is_alike = (call.name, call.is_program) == (last.name, last.is_program);
                 last.shares_group(context, call) && (!are_events_told || is_alike)

@@ -149,7 +149,7 @@ impl TurnProgram {
 }
 
 /// The stored keys of a call. The first one chooses its primary.
-pub(super) fn stored_keys(context: &Context<'_>, row: &Spec, args: &Args) -> Vec<Bytes> {
+pub(crate) fn stored_keys(context: &Context<'_>, row: &Spec, args: &Args) -> Vec<Bytes> {
     let keys = row.keys.among(args.all()).unwrap_or_default().into_iter();
     keys.map(|key| context.stored_key(key)).collect()
 }

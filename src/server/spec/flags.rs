@@ -54,6 +54,9 @@ bitflags::bitflags! {
         const DIVIDES = 1 << 36;
         /// A call that the primary cannot run as one fails: in steps it would decide wrongly.
         const NEVER_IN_STEPS = 1 << 60;
+        /// It writes several keys without reading them. The primary runs it as one while that needs no
+        /// far round trip and a majority can be reached; otherwise its writes are plain ones.
+        const RATHER_AS_ONE = 1 << 61;
         /// It is in a transaction only if the primary can run that as a whole, or that is too large
         /// and only adds. The others ran in steps in the first release, and still do where that is
         /// the only way.

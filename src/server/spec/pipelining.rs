@@ -3,6 +3,7 @@
 use netdb_core::consistency::ConsistencyLevel;
 
 use super::{Args, CommandFlags, Context, Spec};
+use crate::primary::program::stored_keys;
 
 /// Whether a call may begin while earlier decisions of its connection are pending, and whether the
 /// next call may begin while it is. That is so only while the node
@@ -37,6 +38,17 @@ impl Spec {
         self.atomic.is_some_and(|is_atomic| is_atomic(args))
     }
 
+    /// Whether it does so now.
+    pub(crate) fn is_program_in(&self, context: &Context<'_>, args: &Args) -> bool {
+        let can_be_one = || {
+            let keys = stored_keys(context, self, args);
+            keys.len() > 1
+                && (context.node.requests()).can_decide(&keys, context.consistency().write)
+        };
+        self.is_program(args)
+            || self.is(CommandFlags::RATHER_AS_ONE) && !context.node.is_in_turn() && can_be_one()
+    }
+
     /// Whether a program that the primary cannot run as one runs in steps.
     pub(crate) fn has_steps(&self) -> bool {
         self.group != "scripting" && !self.is(CommandFlags::NEVER_IN_STEPS)
@@ -49,9 +61,20 @@ impl Spec {
             _ if self.blocks.is_some() => Pipelining::Waits,
             false => said,
             true if said == Pipelining::Long || !self.has_steps() => Pipelining::Long,
+            true if self.is(CommandFlags::RATHER_AS_ONE) && is_short(args) => Pipelining::Long,
             true => Pipelining::Last,
         }
     }
+}
+
+/// Whether no primary finds a call too large that writes only its arguments.
+fn is_short(args: &Args) -> bool {
+    const BYTES_MAX: usize = 64 * 1024;
+    args.all()
+        .iter()
+        .map(|arg| arg.len() + size_of_val(arg))
+        .sum::<usize>()
+        <= BYTES_MAX
 }
 
 impl Context<'_> {
