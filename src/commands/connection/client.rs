@@ -274,7 +274,7 @@ fn parse(context: &Context<'_>, args: &mut Args) -> Result<(ClientFilter, Whom),
             return Err(Failure::SYNTAX);
         }
     }
-    Ok((filter, by_name.or(by_id).unwrap_or(Whom::ThisNode)))
+    Ok((filter, by_name.or(by_id).unwrap_or(Whom::usually(context))))
 }
 
 /// Selects the clients of a type.
@@ -321,7 +321,7 @@ fn kill(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> 
             addr: Some(args.take(2)),
             ..ClientFilter::default()
         };
-        (filter, Whom::ThisNode)
+        (filter, Whom::usually(context))
     } else {
         parse(context, args)?
     };

@@ -1,15 +1,15 @@
 //! `ACL`: the users of the cluster, and what clients were refused.
 
-use std::time::Instant;
-
 use netdb_config::USER_DEFAULT;
 use netdb_resp::Value;
 use netdb_server::access::rights::{CommandCall, Denied};
 use netdb_server::access::user::User;
-use netdb_server::access::{self, file};
+use netdb_server::access::{self, AclLogEntry, file};
 use netdb_server::failure::{Failure, quoted};
 use netdb_server::spec::access::CATEGORIES;
 use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
+use netdb_server::survey::question::{MemberAnswer, MemberQuestion};
+use netdb_server::survey::{Whom, gather};
 use rand::Rng;
 
 use super::help;
@@ -239,31 +239,46 @@ fn dryrun(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure
 }
 
 fn log(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
-    let log = context.shared.access.log();
+    let whom = Whom::usually(context);
     if args.is(2, "reset") {
-        log.clear();
-        return Ok(Outcome::OK);
+        return Ok(gather(
+            context,
+            whom,
+            &MemberQuestion::ForgetRefusals,
+            |_| Ok(Value::ok()),
+        ));
     }
     let count = match args.len() {
         2 => ENTRIES_DEFAULT,
         _ => args.integer(2)?,
     };
-    let entries = log.latest(usize::try_from(count).unwrap_or(0)).into_iter();
     let now_ms = context.node.wall_ms();
-    let ms_of = |at: Instant| now_ms.saturating_sub(at.elapsed().as_millis() as u64);
-    let entries = entries.map(|entry| {
-        record([
-            ("count", &entry.count),
-            ("reason", &entry.reason),
-            ("context", &entry.context),
-            ("object", &entry.object),
-            ("username", &entry.user),
-            ("age-seconds", &entry.at.elapsed().as_secs_f64()),
-            ("client-info", &entry.client),
-            ("entry-id", &entry.id),
-            ("timestamp-created", &ms_of(entry.first_at)),
-            ("timestamp-last-updated", &ms_of(entry.at)),
-        ])
-    });
-    Ok(Value::Array(entries.collect()).into())
+    let join = move |answers: Vec<MemberAnswer>| {
+        let all = answers.into_iter().flat_map(|answer| match answer {
+            MemberAnswer::Refusals(entries) => entries,
+            _ => Vec::new(),
+        });
+        let entries = AclLogEntry::merge(all.collect());
+        let entries = entries.iter().take(usize::try_from(count).unwrap_or(0));
+        Ok(Value::Array(
+            entries.map(|entry| log_entry(entry, now_ms)).collect(),
+        ))
+    };
+    Ok(gather(context, whom, &MemberQuestion::Refusals, join))
+}
+
+fn log_entry(entry: &AclLogEntry, now_ms: u64) -> Value {
+    let age_s = now_ms.saturating_sub(entry.last_ms) as f64 / 1_000.0;
+    record([
+        ("count", &entry.count),
+        ("reason", &entry.reason),
+        ("context", &entry.context),
+        ("object", &entry.object),
+        ("username", &entry.user),
+        ("age-seconds", &age_s),
+        ("client-info", &entry.client),
+        ("entry-id", &entry.id),
+        ("timestamp-created", &entry.first_ms),
+        ("timestamp-last-updated", &entry.last_ms),
+    ])
 }

@@ -72,6 +72,30 @@ async fn subscribers_of_all_nodes_are_counted() {
     }
 }
 
+#[tokio::test]
+async fn of_two_msets_on_different_nodes_one_wins_as_a_whole() {
+    let [one, two] = two_servers().await;
+    let (mut near, mut far) = (one.connect().await, two.connect().await);
+    let keys = Vec::from_iter((0..64).map(|n| format!("k{n}")));
+    let mset = |value| format!("MSET {} {value}", keys.join(&format!(" {value} ")));
+    let (ours, theirs, mget) = (
+        mset("near"),
+        mset("far"),
+        format!("MGET {}", keys.join(" ")),
+    );
+    let mut reader = one.connect().await;
+    near.call(&ours).await;
+    for _ in 0..30 {
+        let (.., seen) = tokio::join!(near.call(&ours), far.call(&theirs), reader.call(&mget));
+        for seen in [seen, reader.call(&mget).await] {
+            assert!(
+                [bulks(&["near"; 64]), bulks(&["far"; 64])].contains(&seen),
+                "{seen:?}"
+            );
+        }
+    }
+}
+
 /// BullMQ found one worker of three, and each node numbered its clients from 1.
 #[tokio::test]
 async fn clients_of_all_nodes_are_listed_and_found_by_their_ids() {
@@ -110,7 +134,7 @@ async fn clients_of_all_nodes_are_listed_and_found_by_their_ids() {
     }
     for (line, count, mut killed) in [
         ("CLIENT KILL MAXAGE 3600 NODE *".to_owned(), 0, None),
-        ("CLIENT KILL TYPE normal".to_owned(), 1, Some(near)),
+        ("CLIENT KILL TYPE normal NODE one".to_owned(), 1, Some(near)),
         (format!("CLIENT KILL ID {id}"), 1, Some(far)),
     ] {
         assert_eq!(admin.call(&line).await, Value::Integer(count), "{line}");
@@ -118,8 +142,17 @@ async fn clients_of_all_nodes_are_listed_and_found_by_their_ids() {
             assert_eq!(killed.receive().await, None, "{line}");
         }
     }
-    assert_eq!(other.call("PING").await, Value::simple("PONG"));
-    admin.call("CLIENT KILL USER default NODE *").await;
+    for client in [&mut admin, &mut other] {
+        client.error("AUTH nobody wrong").await;
+    }
+    let log = format!("{:?}", admin.call("ACL LOG").await);
+    assert!(
+        log.matches("nobody").count() == 1 && log.contains("Integer(2)"),
+        "{log}"
+    );
+    admin.call("ACL LOG RESET").await;
+    assert_eq!(other.call("ACL LOG").await, Value::Array(Vec::new()));
+    admin.call("CLIENT KILL USER default").await;
     assert_eq!(other.receive().await, None);
 }
 

@@ -41,6 +41,7 @@ use super::spec::{CommandFlags, CommandTable, Context, Spec};
 use doubt::Doubt;
 use file::FileOfNode;
 use identity::{EarlyLogin, Principal, UNSURE, UserSource};
+pub use log::AclLogEntry;
 use log::RefusalLog;
 use records::UserMirror;
 use rights::CommandCall;

@@ -3,7 +3,7 @@
 //! Both belong to the client's node. So the primary collects what it refuses in a turn, and sends
 //! that behind its answer.
 
-use std::time::Instant;
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
 
@@ -82,18 +82,21 @@ impl Access {
             RefusedFor::Channel => (&self.denied.channels, "channel"),
         };
         counter.add(refusal.count);
+        let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH);
+        let now_ms = since_epoch.unwrap_or_default().as_millis() as u64;
         self.log.add(AclLogEntry {
             count: refusal.count as u64,
-            reason,
+            reason: reason.into(),
             context: match refusal.place {
                 RefusedIn::Connection => "toplevel",
                 RefusedIn::Transaction => "multi",
                 RefusedIn::Script => "lua",
-            },
+            }
+            .into(),
             object: refusal.object,
             user: Bytes::copy_from_slice(user),
-            first_at: Instant::now(),
-            at: Instant::now(),
+            first_ms: now_ms,
+            last_ms: now_ms,
             id: 0,
             client: client_line(client),
         });

@@ -7,6 +7,7 @@ use netdb_core::object::VALUE_BYTES_MAX;
 use netdb_runtime::{GroupReport, Handle, Survey, SurveyResult};
 use serde::{Deserialize, Serialize};
 
+use crate::access::AclLogEntry;
 use crate::client_filter::ClientFilter;
 use crate::failure::Failure;
 use crate::monitoring::{HotKey, MemberLoad};
@@ -52,6 +53,10 @@ pub enum MemberQuestion {
     Load(u64),
     /// The keys that its clients name most.
     HotKeys,
+    /// The entries of `ACL LOG`.
+    Refusals,
+    /// Forgets those entries.
+    ForgetRefusals,
 }
 
 /// The answer of one server.
@@ -77,6 +82,8 @@ pub enum MemberAnswer {
     Load(MemberLoad),
     /// The hottest first.
     HotKeys(Vec<HotKey>),
+    /// The latest first.
+    Refusals(Vec<AclLogEntry>),
 }
 
 impl MemberQuestion {
@@ -96,7 +103,11 @@ impl MemberQuestion {
     pub(crate) fn has_long_answer(&self) -> bool {
         matches!(
             self,
-            Self::Names(..) | Self::Clients(_) | Self::Subscriptions | Self::Load(_)
+            Self::Names(..)
+                | Self::Clients(_)
+                | Self::Subscriptions
+                | Self::Load(_)
+                | Self::Refusals
         )
     }
 }

@@ -99,6 +99,11 @@ pub(super) fn answer(
         }
         MemberQuestion::Groups => MemberAnswer::Groups(node.operator().decisions().reports()),
         MemberQuestion::Users => MemberAnswer::Done,
+        MemberQuestion::Refusals => MemberAnswer::Refusals(shared.access.log().entries()),
+        MemberQuestion::ForgetRefusals => {
+            shared.access.log().clear();
+            MemberAnswer::Done
+        }
         MemberQuestion::Load(after_s) => MemberAnswer::Load(MemberLoad::of(node, shared, *after_s)),
         MemberQuestion::HotKeys => MemberAnswer::HotKeys(shared.monitor.hot_keys().hottest()),
         MemberQuestion::Subscriptions => match subscribers.counts(COUNTED_BYTES_MAX) {
