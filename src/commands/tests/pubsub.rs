@@ -418,6 +418,21 @@ async fn invalidations_are_redirected_to_a_client_of_the_new_dialect() {
 }
 
 #[tokio::test]
+async fn a_key_that_a_script_has_read_is_tracked() {
+    let server = Server::with_defaults().await;
+    let (mut cache, mut other) = (server.connect().await, server.connect().await);
+    for line in [
+        "HELLO 3",
+        "CLIENT TRACKING ON",
+        "EVAL return(redis.call('get',KEYS[1])) 1 k",
+    ] {
+        cache.call(line).await;
+    }
+    other.call("SET k 1").await;
+    cache.next_is(">2|$10|invalidate|*1|$1|k|").await;
+}
+
+#[tokio::test]
 async fn a_write_of_many_elements_is_broadcast_once() {
     let server = Server::with_defaults().await;
     let (mut cache, mut other) = (server.connect().await, server.connect().await);

@@ -137,7 +137,8 @@ impl Tracked {
             Mode::OptOut => tracked.caching != Some(false),
             Mode::Broadcast(_) => false,
         };
-        if is_remembered && command.is(CommandFlags::READONLY) {
+        // A script runs on the primary, so all keys that it declares count as read.
+        if is_remembered && (command.is(CommandFlags::READONLY) || command.group == "scripting") {
             // A command with a wrong number of keys is refused when it runs.
             for key in command.keys.among(args.all()).unwrap_or_default() {
                 if !has_run
