@@ -571,6 +571,7 @@ impl Node {
     pub fn handle_timeout(&self, now: Now, effects: &mut Vec<Effect>) {
         let call = &mut Call::new(now, effects);
         self.coordinator.handle_timeout(call);
+        self.copies.report_expired(call);
         if *self.housekeeping_due.lock() <= now.mono {
             *self.housekeeping_due.lock() = now.mono + HOUSEKEEPING_INTERVAL;
             self.keep_house(call);

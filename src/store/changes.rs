@@ -88,6 +88,11 @@ impl Changes {
         self.is_wanted.store(is_wanted, Ordering::SeqCst);
     }
 
+    /// Whether the listener is called.
+    pub fn is_wanted(&self) -> bool {
+        self.is_wanted.load(Ordering::SeqCst)
+    }
+
     /// Sets whether writes are weighed.
     pub fn weigh(&self, is_weighed: bool) {
         self.is_weighed.store(is_weighed, Ordering::Relaxed);

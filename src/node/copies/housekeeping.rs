@@ -15,6 +15,9 @@ use crate::shard::sync::settle;
 /// a message: each may take megabytes on every link.
 const COLLAPSED_MAX: usize = 1;
 
+/// The shortest pause between two reports of expired keys. The timer comes every 100 ms at least.
+const REPORT_PAUSE_MS: u64 = 50;
+
 impl Copies {
     /// Removes expired data only if it was written at `since_ms` or later, in milliseconds since
     /// the Unix epoch: 0 (the default) for all of it, `u64::MAX` for none.
@@ -22,6 +25,23 @@ impl Copies {
     /// Call it before [`Now`] jumps, so that nothing is removed because of a doubtful time.
     pub fn remove_expired_since(&self, since_ms: u64) {
         self.expiries_since_ms.store(since_ms, Ordering::Release);
+    }
+
+    /// Tells clients that cache of the keys that have just expired. Their removal comes a second later.
+    pub(crate) fn report_expired(&self, call: &mut Call<'_>) {
+        let (now_ms, reported) = (call.now().wall_ms, &self.expiries_reported_ms);
+        let before_ms = reported.load(Ordering::Relaxed);
+        if now_ms.abs_diff(before_ms) < REPORT_PAUSE_MS {
+            return;
+        }
+        reported.store(now_ms, Ordering::Relaxed);
+        for shard in self.shards.iter().filter(|_| self.changes.is_wanted()) {
+            for (id, partition) in &shard.lock().partitions {
+                if let Err(error) = partition.report_expired(before_ms + 1, now_ms) {
+                    call.storage_failed(*id, &error);
+                }
+            }
+        }
     }
 
     /// Cleans up memory: removes dot-log rows that every replica has or that are too old, and full syncs

@@ -197,6 +197,27 @@ fn an_end_and_a_value_written_at_once_do_not_mix() {
 }
 
 #[test]
+fn listeners_hear_of_an_expiry_before_the_removal() {
+    let node = node(ME, PEER, false);
+    let put = set("a", SetExpiry::At(START_MS + 500), OnlyIf::Always);
+    change(&node, at(0), ConsistencyLevel::One, put, &mut Vec::new());
+    let (sender, heard) = std::sync::mpsc::channel();
+    let changes = node.copies().changes();
+    changes.listen(Box::new(move |key| {
+        sender.send(key.map(<[u8]>::to_vec)).unwrap()
+    }));
+    changes.want(true);
+    for (ms, count) in [(450, 0), (550, 1), (650, 0)] {
+        node.handle_timeout(at(ms), &mut Vec::new());
+        assert_eq!(
+            Vec::from_iter(heard.try_iter()),
+            vec![Some(b"key".to_vec()); count],
+            "{ms}"
+        );
+    }
+}
+
+#[test]
 fn a_lookup_asks_as_many_replicas_as_a_read() {
     let (one, two) = (node(ME, PEER, true), node(PEER, ME, true));
     let there = set("a", SetExpiry::At(START_MS + 500), OnlyIf::Always);

@@ -234,6 +234,16 @@ impl Partition {
         self.table.ending(from_ms, until_ms, EXPIRE_KEYS_MAX)
     }
 
+    /// Tells the listeners of the keys that have expired between these times. Of more than
+    /// [`EXPIRE_KEYS_MAX`], they hear the rest when those are removed.
+    pub fn report_expired(&self, from_ms: u64, until_ms: u64) -> Result<(), StoreError> {
+        let rows = self.table.ending(from_ms, until_ms, EXPIRE_KEYS_MAX)?;
+        self.committer
+            .changes()
+            .rows(rows.iter().map(|row| &row[..]));
+        Ok(())
+    }
+
     fn sweep_from(&self, removal: &ExpirySweep) -> u64 {
         self.sweep_from_ms.0.max(removal.written_since_ms)
     }
