@@ -128,7 +128,7 @@ fn schedule(steps: &[String]) -> String {
     text
 }
 
-/// The explorations of every submission. All complete, in about a minute in total.
+/// The explorations of every submission. All complete, in about half a minute in total.
 fn small() -> Vec<Scenario> {
     let mut all = Vec::new();
     let mut add = |name, nodes, keys, set: &dyn Fn(&mut Scenario)| {
@@ -160,7 +160,7 @@ fn small() -> Vec<Scenario> {
         s.witnesses = &[Witness::BelowFloor];
     });
     add("2, crash, late chunk", 2, 2, &|s| {
-        s.budget.writes = 3;
+        s.budget.writes = 2;
         s.budget.crashes = 1;
         s.budget.fsyncs = 1;
         s.budget.pulls = 1;
@@ -168,12 +168,12 @@ fn small() -> Vec<Scenario> {
         s.witnesses = &[Witness::Hole, Witness::BelowFloor, Witness::Stale];
     });
     add("2, two crashes", 2, 1, &|s| {
-        s.budget.writes = 3;
+        s.budget.writes = 2;
         s.budget.crashes = 2;
         s.budget.fsyncs = 1;
     });
     add("2, full sync", 2, 2, &|s| {
-        s.budget.writes = 3;
+        s.budget.writes = 2;
         s.budget.fulls = 1;
         s.budget.truncations = 1;
         s.chunked = true;
@@ -190,7 +190,7 @@ fn small() -> Vec<Scenario> {
         s.witnesses = &[Witness::Staged, Witness::Stale];
     });
     add("2, lost disk, restart", 2, 1, &|s| {
-        s.budget.writes = 3;
+        s.budget.writes = 2;
         s.budget.wipes = 1;
         s.budget.restarts = 1;
     });

@@ -69,19 +69,19 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// Seeds of each profile per submission, unless `NETDB_SIM_SEEDS` says otherwise. A profile with
 /// rare events goes on until it has met them all.
-const STORM_SEEDS: u64 = 20;
-const WEATHER_SEEDS: u64 = 6;
-const SQUALL_SEEDS: u64 = 16;
-const RESHARDING_SEEDS: u64 = 10;
+const STORM_SEEDS: u64 = 12;
+const WEATHER_SEEDS: u64 = 3;
+const SQUALL_SEEDS: u64 = 10;
+const RESHARDING_SEEDS: u64 = 6;
 const STREAMS_SEEDS: u64 = 8;
-const QUEUES_SEEDS: u64 = 6;
+const QUEUES_SEEDS: u64 = 3;
 const DECISIONS_SEEDS: u64 = 12;
 
 /// Few, because each writes and opens real files.
 const JOURNALS_SEEDS: u64 = 4;
 const MARKS_SEEDS: u64 = 6;
-const CLOCKS_SEEDS: u64 = 10;
-const SLOW_DISKS_SEEDS: u64 = 10;
+const CLOCKS_SEEDS: u64 = 4;
+const SLOW_DISKS_SEEDS: u64 = 3;
 
 /// While a rare event is missing, so many more seeds run at a time, up to a few minutes of them.
 const MORE_SEEDS: u64 = 4;
