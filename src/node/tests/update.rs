@@ -201,7 +201,7 @@ fn listeners_hear_of_an_expiry_before_the_removal() {
     let node = node(ME, PEER, false);
     let put = set("a", SetExpiry::At(START_MS + 500), OnlyIf::Always);
     change(&node, at(0), ConsistencyLevel::One, put, &mut Vec::new());
-    let (sender, heard) = std::sync::mpsc::channel();
+    let (sender, heard) = std::sync::mpsc::sync_channel(8);
     let changes = node.copies().changes();
     changes.listen(Box::new(move |key| {
         sender.send(key.map(<[u8]>::to_vec)).unwrap()
