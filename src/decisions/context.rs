@@ -10,6 +10,7 @@ use netdb_core::placement::{Keyspace, PartitionId};
 use netdb_replication::{
     Call, ConsistencyLevel, Gate, GroupId, GroupMessage, GroupNote, NodeStorage, Note,
     PartitionMessage, PeerMessage, ReplicaSet, SelfReport, View, WithinGroup, WritePolicy,
+    WriteWait,
 };
 use netdb_store::{InjectedFault, Options, Partition};
 use rand::rngs::SmallRng;
@@ -393,28 +394,32 @@ impl<'a> StepContext<'a> {
         all.filter_map(clock).collect()
     }
 
-    /// Whether this node should have a partition, and its clock there is not as `suffices` asks.
-    pub(crate) fn lacks(&self, id: PartitionId, suffices: impl FnOnce(&Clock) -> bool) -> bool {
+    /// Whether this node should have a partition, and its copy lacks some of these writes.
+    pub(crate) fn lacks(&self, id: PartitionId, dots: &DotSet) -> bool {
         self.view().group(id).should_hold
-            && self.replica().copy_is(id, |copy| !suffices(copy.clock()))
+            && self
+                .replica()
+                .copy_is(id, |copy| !copy.clock().covers(dots))
     }
 
-    /// Fetches what a peer has of these partitions. Incomplete copies are being fetched anyway.
-    pub(crate) fn fetch(&mut self, from: NodeId, mut partitions: Vec<PartitionId>) {
-        partitions.retain(|id| self.replica().copy_is(*id, Partition::is_whole));
-        if !partitions.is_empty() {
-            self.replica().fetch(&mut self.call, from, partitions);
+    /// Whether the writes of a wait have come.
+    pub(crate) fn has_reached(&self, wait: &mut WriteWait) -> bool {
+        wait.is_over(&|id, dots| self.lacks(id, dots))
+    }
+
+    /// Fetches the writes of a wait from these peers, if they have not come within `patience`. Incomplete
+    /// copies are being fetched anyway.
+    pub(crate) fn fetch_late(&mut self, wait: &mut WriteWait, patience: Duration, from: &[NodeId]) {
+        let lacks = &|id, dots: &_| self.lacks(id, dots);
+        let mut late = wait.take_late(self.awake(), patience, self.beat(), lacks);
+        late.retain(|id| self.replica().copy_is(*id, Partition::is_whole));
+        for peer in from.iter().filter(|_| !late.is_empty()) {
+            self.replica().fetch(&mut self.call, *peer, late.clone());
         }
     }
 }
 
-/// The writes of decisions that a clock has.
-pub(crate) fn decided_in(view: &View, clock: &Clock) -> DotSet {
-    let mut dots = DotSet::new();
-    for (actor, runs) in clock.minus(&Clock::new()).actors() {
-        if view.may_be_group(actor.node) {
-            dots.insert_runs(actor, runs);
-        }
-    }
-    dots
+/// Those of some writes that are of decisions.
+pub(crate) fn decided_in(view: &View, dots: DotSet) -> DotSet {
+    dots.of_actors(|actor| view.may_be_group(actor.node))
 }

@@ -337,7 +337,7 @@ type Observed = (Request, netdb_core::clock::Dot, netdb_core::clock::Clock);
 #[cfg(feature = "testing")]
 impl Inbox {
     /// Notes a decision, which may never be committed.
-    pub(crate) fn observe(
+    pub fn observe(
         &self,
         request: &Request,
         draft: &netdb_store::Partition,

@@ -49,8 +49,8 @@ struct OpenProposal {
     is_unanswered: bool,
     /// Whether it may be answered as soon as this node has applied it.
     is_released: bool,
-    /// Whether a primary in this region has released it, which is when it was visible there.
-    is_visible: bool,
+    /// The primary that has released it, in any round.
+    released_by: Option<NodeId>,
 }
 
 /// The primary that is asked, and how far this node has its log.
@@ -85,6 +85,8 @@ pub(crate) struct OpenProposals {
     is_behind: bool,
     is_late: bool,
     own_writes: OwnWrites,
+    /// Whether a request is not sent because this node does not know the writes of its region yet.
+    awaits_region: bool,
 }
 
 impl OpenProposals {
@@ -104,6 +106,7 @@ impl OpenProposals {
             is_behind: false,
             is_late: false,
             own_writes: OwnWrites::default(),
+            awaits_region: false,
         }
     }
 
@@ -114,6 +117,11 @@ impl OpenProposals {
 
     pub(crate) fn len(&self) -> usize {
         self.open.len()
+    }
+
+    /// Whether a request waits for a message from this region.
+    pub(crate) fn awaits_region(&self) -> bool {
+        self.awaits_region && !self.open.is_empty()
     }
 
     /// Whether a request may be with a primary.
@@ -144,7 +152,7 @@ impl OpenProposals {
             decided: None,
             is_unanswered: false,
             is_released: false,
-            is_visible: false,
+            released_by: None,
         };
         self.open.insert(self.last_number, ask);
     }
@@ -163,7 +171,9 @@ impl OpenProposals {
                 // A request to a far primary names the writes of this region, so they must be here.
                 let names_writes = ask.proposal.consistency.write == ConsistencyLevel::LocalQuorum
                     && context.view().is_far(to.primary);
-                if names_writes && ask.exposure == 0 && !context.is_current(ask.arrived) {
+                self.awaits_region =
+                    names_writes && ask.exposure == 0 && !context.is_current(ask.arrived);
+                if self.awaits_region {
                     break;
                 }
                 if ask.exposure == 0 {
@@ -275,7 +285,9 @@ impl OpenProposals {
         {
             self.own_writes.ran(number);
         }
-        ask.is_visible |= result == ProposalResult::InLog && !context.view().is_far(from);
+        if result == ProposalResult::InLog {
+            ask.released_by = Some(from);
+        }
         match result {
             ProposalResult::InLog if ask.decided.is_some() => self.finish(context, number, None),
             ProposalResult::InLog => ask.is_released = true,
@@ -283,7 +295,7 @@ impl OpenProposals {
                 if let Some(proposal) = self.withdraw(number) {
                     context
                         .replica()
-                        .pass_reply_on(context.call(), from, proposal, *reply);
+                        .pass_reply_on(context.call(), Some(from), proposal, *reply);
                 }
             }
             _ if !is_awaited => return,
@@ -411,10 +423,14 @@ impl OpenProposals {
                 Reply::Failed(RequestError::OwnerSilent { waited })
             }
         };
+        // As a rule the primary has waited until every node shows the decision.
+        let is_plain = ask.released_by.is_some()
+            && ask.proposal.consistency.write != ConsistencyLevel::One
+            && !context.view().has_regions();
         let reply = match (refusal, ask.decided) {
-            (None, Some(reply)) if !ask.is_visible => {
-                let replica = context.replica();
-                return replica.reply_when_visible(context.call(), ask.proposal, reply);
+            (None, Some(reply)) if !is_plain => {
+                let (replica, call) = (context.replica(), context.call());
+                return replica.pass_reply_on(call, ask.released_by, ask.proposal, reply);
             }
             (refusal, decided) => (refusal.map(Reply::Failed).or(decided)).unwrap_or_else(failure),
         };

@@ -1,18 +1,18 @@
 //! A decision sees the earlier writes of its client's region (R47).
 //!
-//! With regions, a plain write does not wait for a far primary. So requests name the last writes that
-//! their node has of its region or has forwarded, and the primary runs them when it has those.
+//! With regions, a plain write does not wait for a far primary. So requests name the last writes of
+//! their region, as their node has them or has heard of them, and the primary runs them when it has those.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use netdb_core::clock::{ActorId, Dot, NodeId};
+use netdb_core::clock::{Dot, DotSet, NodeId, VersionVector};
 use netdb_core::machine::Instant;
 use netdb_core::placement::PartitionId;
+use netdb_replication::{Frontier, SentProposals, WriteWait};
 use netdb_store::InjectedFault;
 
 use super::context::StepContext;
-use netdb_replication::SentProposals;
 
 /// A write of another owner may have been lost with that owner's disk. It is given up when requests
 /// have been refused for so long.
@@ -21,16 +21,13 @@ const FORWARDED_WAIT: Duration = Duration::from_secs(60);
 /// After this time a push that has not arrived is taken for lost, and its write is fetched.
 const FETCH_AFTER: Duration = Duration::from_millis(20);
 
-/// The number of the last write of each actor.
-type LastWrites = BTreeMap<(PartitionId, ActorId), u64>;
-
 /// The writes of this node's clients.
 #[derive(Default)]
 pub(crate) struct OwnWrites {
     /// What the primary was told in this round.
-    told: LastWrites,
+    told: BTreeMap<PartitionId, DotSet>,
     /// Those that other owners have made, until a request has run that came after them.
-    forwarded: LastWrites,
+    forwarded: BTreeMap<PartitionId, VersionVector>,
     /// The number of the first such request.
     forwarded_before: u64,
     refused_since: Option<Instant>,
@@ -47,42 +44,45 @@ impl OwnWrites {
         context: &StepContext<'_>,
         primary: NodeId,
         last: u64,
-    ) -> Vec<(PartitionId, Dot)> {
-        let mut writes = Vec::new();
-        if !context.view().has_regions() || context.breaks(InjectedFault::DecideWithoutOwnWrites) {
+    ) -> Frontier {
+        let (view, mut writes) = (context.view(), Vec::new());
+        if !view.has_regions() || context.breaks(InjectedFault::DecideWithoutOwnWrites) {
             return writes;
         }
         for id in context.scope().partitions(context.keyspace()) {
-            for (actor, n) in context.replica().take_forwarded(id).iter() {
-                raise(&mut self.forwarded, id, Dot { actor, n });
+            if let Some(writes) = context.replica().take_forwarded(id) {
+                self.forwarded.entry(id).or_default().join(&writes);
                 self.forwarded_before = last;
+            }
+            let told = self.told.entry(id).or_default();
+            let mut news = DotSet::new();
+            let mut name = |actor, n| {
+                let last = Dot { actor, n };
+                if n > 0 && !told.contains(last) {
+                    news.join(&DotSet::up_to(last));
+                }
+            };
+            for (actor, n) in self
+                .forwarded
+                .get(&id)
+                .into_iter()
+                .flat_map(VersionVector::iter)
+            {
+                name(actor, n);
             }
             if primary != context.me() {
                 context.replica().with_copy(id, |copy, _| {
-                    let view = context.view();
-                    // A near primary holds a lease, and so has the writes of the others.
-                    let is_named = |actor: &ActorId| {
-                        *actor == copy.actor()
-                            || view.is_far(primary)
-                                && !view.may_be_group(actor.node)
-                                && !view.is_far(actor.node)
-                                && !copy.clock().is_closed(*actor)
-                    };
-                    let actors = copy.clock().entries().map(|(actor, _)| actor);
-                    let last = |actor| Dot {
-                        actor,
-                        n: copy.clock().base(actor),
-                    };
-                    writes.extend(actors.filter(is_named).map(|actor| (id, last(actor))));
+                    for (actor, n) in view.made_in_region(copy.clock()) {
+                        // A near primary holds a lease, and so has the writes of the others.
+                        if actor == copy.actor() || view.is_far(primary) {
+                            name(actor, n);
+                        }
+                    }
                 });
             }
+            told.join(&news);
+            writes.extend((!news.is_empty()).then_some((id, news)));
         }
-        writes.extend(
-            self.forwarded
-                .iter()
-                .map(|(&(id, actor), &n)| (id, Dot { actor, n })),
-        );
-        writes.retain(|(id, dot)| dot.n > 0 && raise(&mut self.told, *id, *dot));
         writes
     }
 
@@ -107,17 +107,10 @@ impl OwnWrites {
     }
 }
 
-/// Returns whether the write is later than the last one of its actor.
-fn raise(writes: &mut LastWrites, id: PartitionId, dot: Dot) -> bool {
-    let last = writes.entry((id, dot.actor)).or_default();
-    std::mem::replace(last, dot.n.max(*last)) < dot.n
-}
-
 /// Writes for which the requests from a number on wait.
 struct Prerequisite {
     from: u64,
-    writes: LastWrites,
-    fetch_at: Instant,
+    wait: WriteWait,
 }
 
 /// What the primary waits for. Each node has two entries at most: the first takes no further writes, so
@@ -142,14 +135,11 @@ impl Prerequisites {
         if waits.len() < 2 {
             waits.push(Prerequisite {
                 from: asked.after.saturating_add(1),
-                writes: LastWrites::new(),
-                fetch_at: now + FETCH_AFTER,
+                wait: WriteWait::new(now, []),
             });
         }
         if let Some(last) = waits.last_mut() {
-            for (id, dot) in &asked.own_writes {
-                raise(&mut last.writes, *id, *dot);
-            }
+            last.wait.add(asked.own_writes.iter().cloned());
         }
     }
 
@@ -161,27 +151,18 @@ impl Prerequisites {
 
     /// Forgets the writes that have come, and fetches late ones. Returns whether a wait has ended.
     pub(crate) fn go_on(&mut self, context: &mut StepContext<'_>) -> bool {
-        let mut has_ended = false;
-        let of_each = self.0.iter_mut();
-        for (asker, wait) in of_each.flat_map(|(id, waits)| waits.iter_mut().map(|of| (*id, of))) {
-            wait.writes
-                .retain(|(id, actor), n| context.lacks(*id, |own| own.base(*actor) >= *n));
-            has_ended |= wait.writes.is_empty();
-            if wait.fetch_at <= context.awake() {
-                wait.fetch_at = context.awake() + context.beat();
-                let mut late: BTreeMap<NodeId, Vec<PartitionId>> = BTreeMap::new();
-                for (id, actor) in wait.writes.keys() {
-                    let is_there = context.view().reachable.contains(&actor.node);
-                    late.entry(if is_there { actor.node } else { asker })
-                        .or_default()
-                        .push(*id);
-                }
-                late.into_iter()
-                    .for_each(|(writer, ids)| context.fetch(writer, ids));
-            }
-        }
-        self.0.retain(|_, waits| {
-            waits.retain(|wait| !wait.writes.is_empty());
+        let (view, mut has_ended) = (context.view(), false);
+        self.0.retain(|asker, waits| {
+            // The writes are in the region of the node that has named them.
+            let mut sources = context.owners().reachable_owners.clone();
+            sources.retain(|id| id != asker && !view.placement.are_apart(*id, *asker));
+            sources.extend(view.reachable.get(asker));
+            waits.retain_mut(|Prerequisite { wait, .. }| {
+                let is_over = context.has_reached(wait);
+                context.fetch_late(wait, FETCH_AFTER, &sources);
+                has_ended |= is_over;
+                !is_over
+            });
             !waits.is_empty()
         });
         has_ended

@@ -89,11 +89,12 @@ pub trait Replica: Send + Sync {
         call.extend(proposal.client.map(|client| client.reply(reply)));
     }
 
-    /// Gives a reply of `primary` that has not come by the log. Later reads must find its writes.
+    /// Gives the reply to a decision, whose writes the client must find from now on. `primary` has released
+    /// the decision; none has if this node only found it in its log.
     fn pass_reply_on(
         &self,
         call: &mut Call<'_>,
-        _primary: NodeId,
+        _primary: Option<NodeId>,
         proposal: Proposal,
         reply: Reply,
     ) {
@@ -121,9 +122,9 @@ pub trait Replica: Send + Sync {
         Vec::new()
     }
 
-    /// The last writes that other owners have made for this node's clients since the last call.
-    fn take_forwarded(&self, _id: PartitionId) -> VersionVector {
-        VersionVector::default()
+    /// The last writes that other owners in this region have told this node of, since the last call.
+    fn take_forwarded(&self, _id: PartitionId) -> Option<VersionVector> {
+        None
     }
 
     /// Whether a plain write still waits for replicas.
@@ -131,8 +132,8 @@ pub trait Replica: Send + Sync {
         false
     }
 
-    /// The next published message must not overtake the writes that this copy has then.
-    fn announce_writes_of(&self, _id: PartitionId) {}
+    /// The next published message must not overtake the writes that the copies have then.
+    fn announce_writes(&self) {}
 
     /// Whether the copy of a partition, or each copy, has all writes that were acknowledged before a
     /// request `arrived`. If not, the group is woken as for writes when that may have changed.
@@ -145,6 +146,11 @@ pub trait Replica: Send + Sync {
         true
     }
 
+    /// Whether the other owners have refused this node a lease for long, because it keeps stalling.
+    fn is_suspected(&self, _now: Instant) -> bool {
+        false
+    }
+
     /// Whether a decision may be acknowledged, because each owner of a partition in this region has
     /// applied it or is excused.
     fn is_visible(
@@ -154,12 +160,6 @@ pub trait Replica: Send + Sync {
         _decision: &Confirmed<'_>,
     ) -> bool {
         true
-    }
-
-    /// Gives the reply to a decision that this node has applied, when the decision is visible in this
-    /// region. No primary there has seen to that.
-    fn reply_when_visible(&self, call: &mut Call<'_>, proposal: Proposal, reply: Reply) {
-        call.extend(proposal.client.map(|client| client.reply(reply)));
     }
 
     /// Takes the plain writes of a partition that wait to be compared with the decisions: all, or those

@@ -3,15 +3,16 @@
 //! A subscriber must find the writes that came before a message. Within a region the publisher waits
 //! until they are visible. Other writes may still be on their way: those to another region, those at
 //! `write=one`, and those of an isolated node. They are *announced* before the next message, and the
-//! receiver's reads and removals then wait for them (`shard::seen`).
+//! receiver's reads and removals then wait for them (`shard::required`).
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
-use netdb_core::clock::Dot;
-use netdb_core::placement::PartitionId;
-use netdb_replication::{Effect, PeerMessage, PrimaryMessage};
+use netdb_core::clock::{Dot, DotSet, VersionVector};
+use netdb_core::placement::{PartitionId, SYSTEM};
+use netdb_replication::{Effect, Frontier, Ordered, PeerMessage, PrimaryMessage, Rank};
 
 use crate::copies::Copies;
 
@@ -20,6 +21,10 @@ pub struct Announcer {
     copies: Arc<Copies>,
     /// A bit for each shard with writes that this node's next message could overtake.
     unannounced: AtomicU64,
+    /// The hash of each copy when its writes were last announced.
+    hashes: Ordered<BTreeMap<PartitionId, u64>>,
+    /// The last write of each actor since then that was made for a client, and is in no copy here.
+    elsewhere: Ordered<BTreeMap<PartitionId, VersionVector>>,
 }
 
 impl Announcer {
@@ -27,26 +32,51 @@ impl Announcer {
         Self {
             copies,
             unannounced: AtomicU64::new(0),
-        }
-    }
-
-    /// Marks the shard at this place. While nothing is published, this only reads.
-    fn mark_unannounced(&self, shard: usize) {
-        if self.unannounced.load(Ordering::SeqCst) & bit(shard) == 0 {
-            self.unannounced.fetch_or(bit(shard), Ordering::SeqCst);
+            hashes: Ordered::new(Rank::Detail, BTreeMap::new()),
+            elsewhere: Ordered::new(Rank::Detail, BTreeMap::new()),
         }
     }
 
     /// The next message overtakes no write that this node has, whichever node has made it.
-    pub fn announce_all_writes(&self) {
+    pub(crate) fn announce_all_writes(&self) {
         self.unannounced.store(u64::MAX, Ordering::SeqCst);
     }
 
-    /// Those of all `shards` that were marked since the last call.
-    fn take_unannounced<'a, S>(&self, shards: &'a [S]) -> impl Iterator<Item = &'a S> {
-        let marked = self.unannounced.swap(0, Ordering::SeqCst);
-        let all = shards.iter().enumerate();
-        all.filter_map(move |(at, shard)| (marked & bit(at) != 0).then_some(shard))
+    /// The next message overtakes no write that this node's copy of the partition has then. While nothing
+    /// is published, this only reads.
+    pub(crate) fn announce_writes_of(&self, id: PartitionId) {
+        let bit = bit(self.copies.place_of(id));
+        if self.unannounced.load(Ordering::SeqCst) & bit == 0 {
+            self.unannounced.fetch_or(bit, Ordering::SeqCst);
+        }
+    }
+
+    /// The next message does not overtake this write, which another owner has made for a client.
+    pub(crate) fn announce_write(&self, id: PartitionId, dot: Dot) {
+        self.elsewhere.lock().entry(id).or_default().add(dot);
+    }
+
+    /// The writes that were to be announced since the last call.
+    fn take_unannounced(&self) -> Frontier {
+        let (marked, mut writes) = (self.unannounced.swap(0, Ordering::SeqCst), Vec::new());
+        for (at, shard) in self.copies.shards().iter().enumerate() {
+            if marked & bit(at) == 0 {
+                continue;
+            }
+            for copy in shard.lock().partitions().filter(|of| of.id() != SYSTEM) {
+                if self.hashes.lock().insert(copy.id(), copy.hash()) != Some(copy.hash()) {
+                    writes.push((copy.id(), copy.of_recent_writers()));
+                }
+            }
+        }
+        for (id, last) in std::mem::take(&mut *self.elsewhere.lock()) {
+            writes.push((
+                id,
+                DotSet::from_iter(last.iter().map(|(actor, n)| Dot { actor, n })),
+            ));
+        }
+        writes.retain(|(_, dots)| !dots.is_empty());
+        writes
     }
 
     /// Sends what a client of this node publishes to every reachable member, at most once. The caller must inform
@@ -56,12 +86,7 @@ impl Announcer {
         if view.reachable.is_empty() {
             return;
         }
-        let mut writes = Vec::new();
-        for shard in self.take_unannounced(self.copies.shards()) {
-            let shard = &mut *shard.lock();
-            shard.announcements.take(&shard.partitions, &mut writes);
-        }
-        writes.retain(|(_, dots)| !dots.is_empty());
+        let writes = self.take_unannounced();
         for &to in &view.reachable {
             if !writes.is_empty() {
                 let message = PrimaryMessage::Preceding(writes.clone()).into();
@@ -73,19 +98,6 @@ impl Announcer {
             };
             effects.push(Effect::Send { to, message });
         }
-    }
-
-    /// The next message overtakes no write that this node's copy of the partition has then.
-    pub(crate) fn announce_writes_of(&self, id: PartitionId) {
-        self.mark_unannounced(self.copies.place_of(id));
-    }
-
-    /// The next message does not overtake this write, which another owner has made for a client.
-    pub(crate) fn announce_write(&self, id: PartitionId, dot: Dot, is_here: bool) {
-        if let Some(shard) = self.copies.known(id).filter(|_| !is_here) {
-            shard.lock().announcements.add_elsewhere(id, dot);
-        }
-        self.announce_writes_of(id);
     }
 }
 

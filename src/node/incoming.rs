@@ -8,7 +8,8 @@ use netdb_core::consistency::Durability;
 use netdb_core::placement::{PartitionId, SYSTEM};
 use netdb_decisions::{GroupInput, Inbox};
 use netdb_replication::{
-    Call, EarlyRows, Effect, Ordered, Overlap, PeerMessage, Review, UNAWAITED, WaitingWriter,
+    Call, Consistency, ConsistencyLevel, EarlyRows, Effect, Ordered, Overlap, PeerMessage, Reply,
+    ReplyTo, Review, UNAWAITED, WaitingWriter,
 };
 use netdb_store::exchange::Push;
 use netdb_store::{Applied, Partition};
@@ -17,6 +18,7 @@ use crate::anti_entropy::AntiEntropy;
 use crate::copies::Copies;
 use crate::shard::Shard;
 use crate::shard::removals::ReceivedRange;
+use crate::shard::task::Task;
 
 /// Merges the rows of peers into the copies.
 pub(crate) struct IncomingRows {
@@ -194,8 +196,16 @@ impl IncomingRows {
         }
         if let Some(shard) = self.copies.known(partition) {
             let mut shard = shard.lock();
-            let is_primary = || self.inbox.primary_of(partition) == Some(self.copies.me());
-            let review = if review != Review::None && is_primary() {
+            let is_referee = || {
+                let view = self.copies.current_view();
+                let referee = if view.decides_nearby() {
+                    self.inbox.primary_of(partition)
+                } else {
+                    view.referee(partition)
+                };
+                referee == Some(view.me) && !view.is_far(from)
+            };
+            let review = if review != Review::None && is_referee() {
                 review
             } else {
                 Review::None
@@ -221,7 +231,7 @@ impl IncomingRows {
                 !matches!(
                     effect,
                     Effect::Send {
-                        message: PeerMessage::Pushed { .. } | PeerMessage::PushedSecond { .. },
+                        message: PeerMessage::Pushed { .. },
                         ..
                     }
                 )
@@ -260,7 +270,8 @@ impl IncomingRows {
         let writes = pushes.iter().map(|(_, push)| &**push);
         let applied = here.staging(true, |here| here.apply_pushes(writes, wall_ms));
         let is_behind = here.is_behind();
-        let is_drafting = is_referee && self.inbox.is_drafting(partition);
+        let view = self.copies.current_view();
+        let is_drafting = is_referee && view.decides_nearby() && self.inbox.is_drafting(partition);
         let listed = shard.overlaps.len();
         for (at, ((id, push), applied)) in pushes.drain(..).zip(applied).enumerate() {
             let row = overlapped.pop_if(|(of, _)| *of == at);
@@ -278,16 +289,57 @@ impl IncomingRows {
             let is_judged = (row.is_some() || is_drafting) && is_new && Overlap::may_concern(&push);
             let mut overlap = Overlap::new(push, review, writer);
             if let Some((_, row)) = row.filter(|_| is_judged) {
-                overlap.meet(&self.copies.current_view(), &row.versions, wall_ms);
+                overlap.meet(&view, &row.versions, wall_ms);
             }
-            if is_judged && (is_drafting || !overlap.losers().is_empty()) {
+            if !is_judged || !is_drafting && overlap.losers().is_empty() {
+                shard.quorums.confirm_push(call, overlap, is_behind);
+            } else if view.decides_nearby() {
                 shard.overlaps.push(overlap);
             } else {
-                shard.quorums.confirm_push(call, overlap, is_behind);
+                self.remove_losers(shard, call, overlap, writer);
             }
         }
         if shard.overlaps.len() > listed {
             self.inbox.post(call, GroupInput::Overlaps(partition));
         }
+    }
+
+    /// Where a decision would take a far round trip, the referee removes the losers of a conflict by a
+    /// plain write. It confirms the writer's push when that write is visible.
+    fn remove_losers(
+        &self,
+        shard: &mut Shard,
+        call: &mut Call<'_>,
+        overlap: Overlap,
+        writer: WaitingWriter,
+    ) {
+        let (view, push) = (self.copies.view(), overlap.push());
+        let Some(copy) = shard.partitions.get_mut(&push.partition) else {
+            return;
+        };
+        copy.meet(&view.group(push.partition).receivers(), false);
+        // After an error the versions stay, and merge as in a failover.
+        let removal =
+            copy.remove_from_draft(push.key.clone(), overlap.losers(), call.now().wall_ms);
+        let Ok(Some(removal)) = removal else {
+            return shard.quorums.confirm_push(call, overlap, copy.is_behind());
+        };
+        #[cfg(feature = "testing")]
+        (self.inbox).observe(&overlap.as_request(), copy, std::slice::from_ref(&removal));
+        let (to, message) = (writer.node, overlap.confirmation(writer.id));
+        let mut client = Some(ReplyTo::Wait(Box::new(move |reply| match reply {
+            Reply::Failed(_) => Effect::TakeIn,
+            _ => Effect::Send { to, message },
+        })));
+        let consistency = Consistency {
+            write: ConsistencyLevel::LocalQuorum,
+            durability: writer.durability,
+            ..Consistency::default()
+        };
+        let client = &mut || client.take();
+        let task = &mut Task::new(call.again(), push.partition, consistency, &view, client);
+        let needs = task.needs(0, copy.is_behind());
+        let reply = (shard.quorums).replicate(task, [removal], None, needs, Reply::Deleted(None));
+        task.conclude(Ok(reply));
     }
 }

@@ -10,9 +10,9 @@ use netdb_core::machine::{Instant, Now};
 use netdb_core::placement::{Keyspace, PartitionId, SYSTEM};
 use netdb_decisions::{DecisionParams, Decisions, GroupInput, Inbox};
 use netdb_replication::{
-    Asker, Call, Consistency, Durability, EarlyRows, Effect, Gate, LeaseMessage, Ordered,
-    PeerMessage, Primaries, PrimaryMessage, Rank, RecoverError, Reply, Request, Requester, Review,
-    SyncParams, View,
+    Call, Consistency, Durability, EarlyRows, Effect, Gate, LeaseMessage, Ordered, PeerMessage,
+    Primaries, PrimaryMessage, Rank, RecoverError, Reply, Request, Requester, Review, SyncParams,
+    View, WatermarkMessage, WriteWait,
 };
 use netdb_store::engine::Engine;
 use netdb_store::{InjectedFault, Options, StoreError};
@@ -358,15 +358,12 @@ impl Node {
         match message {
             // Requests of clients.
             PeerMessage::Push { .. } => invariant!(false, "`receive_all` takes the pushes"),
-            PeerMessage::Pushed { partition, id, to } => {
-                coordinator.push_confirmed(call, from, partition, id, to, None)
-            }
-            PeerMessage::PushedSecond {
+            PeerMessage::Pushed {
                 partition,
                 id,
                 to,
                 was_there,
-            } => coordinator.push_confirmed(call, from, partition, id, to, Some(was_there)),
+            } => coordinator.push_confirmed(call, from, partition, id, to, was_there),
             PeerMessage::RangeDelete {
                 id,
                 deletion,
@@ -392,38 +389,30 @@ impl Node {
                 to,
                 object,
             } => coordinator.receive_known(call, from, partition, id, to, &object),
-            PeerMessage::Forward {
+            PeerMessage::Forward(forward) => coordinator.forwarded(call, from, *forward),
+            PeerMessage::Ran {
                 partition,
                 id,
-                consistency,
-                request,
-            } => coordinator.forwarded(
-                call,
-                Asker {
-                    node: from,
-                    partition,
-                    id,
-                },
-                request,
-                consistency,
-            ),
+                epoch,
+                reply,
+            } => coordinator.owner_ran(from, partition, id, epoch, *reply),
             PeerMessage::Forwarded {
                 partition,
                 id,
+                epoch,
                 reply,
-            } => coordinator.owner_answered(
-                call,
-                Some(from),
-                (partition, id),
-                reply.map(|reply| *reply).ok_or(None),
-            ),
+            } => {
+                let answer = reply.map(|reply| *reply).ok_or(None);
+                coordinator.owner_answered(call, Some(from), partition, id, epoch, answer);
+            }
             PeerMessage::Await {
                 partition,
                 id,
                 asker,
                 dots,
             } => {
-                let came = call.now().mono;
+                let wait =
+                    WriteWait::new(call.now().mono, [(partition, Arc::unwrap_or_clone(dots))]);
                 coordinator.confirm_when_here(
                     call,
                     AwaitedWrites {
@@ -431,8 +420,7 @@ impl Node {
                         partition,
                         id,
                         asker,
-                        dots,
-                        came,
+                        wait,
                     },
                 );
             }
@@ -445,7 +433,6 @@ impl Node {
                 }
                 coordinator.receive_lease(call, from, *message);
             }
-            PeerMessage::Seen(seen) => coordinator.seen(from, &seen),
             PeerMessage::Primary(message) => self.receive_primary(call, from, *message),
             PeerMessage::Group(message) => self
                 .decisions
@@ -457,7 +444,13 @@ impl Node {
             }
 
             // What differs, and which member holds what.
-            PeerMessage::Watermark(message) => sync.receive_watermark(call, from, message),
+            PeerMessage::Watermark(message) => {
+                if let WatermarkMessage::Answer(id, writes) = &message {
+                    self.transfers
+                        .hear_writes(call.now().mono, from, *id, writes);
+                }
+                sync.receive_watermark(call, from, message);
+            }
             PeerMessage::Root(root) => sync.answer_root(call, from, root),
             PeerMessage::Same(root) => sync.same(call, from, root),
             PeerMessage::Hashes { roster, partitions } => {
@@ -527,7 +520,7 @@ impl Node {
         match message {
             PrimaryMessage::Preceding(writes) => {
                 for (id, dots) in writes {
-                    self.coordinator.require(from, id, &dots);
+                    self.coordinator.require(None, id, &dots, false);
                 }
             }
             PrimaryMessage::Overdue(ticket, rows) => {
@@ -544,17 +537,9 @@ impl Node {
                 SyncEvent::KnowsRoster(peer, roster) => {
                     self.cluster.note_roster_of(peer, roster);
                 }
-                SyncEvent::Compared(peer, differing) => {
-                    self.transfers.compared(call, peer, &differing)
-                }
-                SyncEvent::Fetched {
-                    peer,
-                    partition,
-                    bytes,
-                    is_all,
-                } => {
+                SyncEvent::Fetched { partition, bytes } => {
                     self.cluster.note_fetched(partition, bytes);
-                    self.transfers.fetched(call, peer, partition, is_all);
+                    self.transfers.note_progress(call.now().mono);
                 }
                 SyncEvent::Finished => self.cluster.note_synced(call.now()),
             }

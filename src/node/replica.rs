@@ -148,25 +148,29 @@ impl Replica for LocalReplica {
     fn pass_reply_on(
         &self,
         call: &mut Call<'_>,
-        primary: NodeId,
+        primary: Option<NodeId>,
         proposal: Proposal,
         reply: Reply,
     ) {
-        let partition = proposal.request.partition(&self.copies.keyspace());
-        if proposal.client.is_none() {
+        let (partition, level) = (
+            proposal.request.partition(&self.copies.keyspace()),
+            proposal.consistency.write,
+        );
+        let Some(client) = proposal.client else {
             return;
-        }
-        self.coordinator.note_own_writes(primary, partition, &reply);
+        };
         // A primary waits only for its own region, and for nobody at `write=one`.
-        if self.copies.current_view().is_far(primary)
-            || proposal.consistency.write == ConsistencyLevel::One
-        {
-            return self.coordinator.reply_when_visible(call, proposal, reply);
-        }
+        let has_waited =
+            |id: &NodeId| level != ConsistencyLevel::One && !self.copies.current_view().is_far(*id);
+        let near = primary.filter(has_waited);
+        (self.coordinator).note_own_writes(primary, near.is_some(), reply.dots(partition));
+        let Some(primary) = near else {
+            return (self.coordinator).reply_when_visible(call, client, partition, level, reply);
+        };
         if primary != self.copies.me() {
             (self.copies.shard_of(partition).lock().forwards).prefer(partition, primary);
         }
-        call.extend(proposal.client.map(|client| client.reply(reply)));
+        call.push(client.reply(reply));
     }
 
     fn admit(&self, request: &Request) -> Result<(), RequestError> {
@@ -190,12 +194,8 @@ impl Replica for LocalReplica {
             .take_written(self.copies.keyspace().partitions)
     }
 
-    fn take_forwarded(&self, id: PartitionId) -> VersionVector {
-        self.copies
-            .shard_of(id)
-            .lock()
-            .announcements
-            .take_forwarded(id)
+    fn take_forwarded(&self, id: PartitionId) -> Option<VersionVector> {
+        self.coordinator.take_region_writes(id)
     }
 
     fn has_pending_writes(&self) -> bool {
@@ -205,21 +205,21 @@ impl Replica for LocalReplica {
             .any(|shard| shard.lock().quorums.has_writes())
     }
 
-    fn announce_writes_of(&self, id: PartitionId) {
-        self.announcer.announce_writes_of(id);
+    fn announce_writes(&self) {
+        self.announcer.announce_all_writes();
     }
 
     fn is_current(&self, call: &mut Call<'_>, id: Option<PartitionId>, arrived: Instant) -> bool {
         self.coordinator.may_decide(call, id, arrived)
     }
 
+    fn is_suspected(&self, now: Instant) -> bool {
+        self.copies.leases().is_suspected(now)
+    }
+
     fn is_visible(&self, call: &mut Call<'_>, id: PartitionId, decision: &Confirmed<'_>) -> bool {
         // While the group of a sharded cluster divides, it has no partition of its own.
         id == SYSTEM || (self.copies.leases()).is_visible(call, &self.view(), id, decision)
-    }
-
-    fn reply_when_visible(&self, call: &mut Call<'_>, proposal: Proposal, reply: Reply) {
-        self.coordinator.reply_when_visible(call, proposal, reply);
     }
 
     fn take_overlaps(&self, id: PartitionId, draft: Option<&Partition>) -> Vec<Overlap> {
@@ -270,16 +270,14 @@ fn on_draft<T>(
     now: Now,
     work: impl FnOnce(&mut Executor<'_>, &mut Task<'_>) -> T,
 ) -> T {
-    let effects = &mut Vec::new();
-    let task = &mut Task {
-        is_drafting: false,
-        arrived: now.mono,
-        call: Call::new(now, effects),
-        partition: run.draft.id(),
-        consistency: Consistency::default(),
-        view: run.view,
-        may_stage: false,
-        client: &mut || None,
-    };
+    let (effects, client) = (&mut Vec::new(), &mut || None);
+    let call = Call::new(now, effects);
+    let task = &mut Task::new(
+        call,
+        run.draft.id(),
+        Consistency::default(),
+        run.view,
+        client,
+    );
     work(&mut Executor::of_draft(run.draft, run.policy), task)
 }

@@ -3,14 +3,14 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use netdb_core::clock::DotSet;
 use netdb_core::object::{CollectionKind, Ticket};
-use netdb_core::placement::PartitionId;
 use serde::{Deserialize, Serialize};
 
 use crate::change::Change;
 use crate::elements::{CollectionRead, CollectionWrite};
+use crate::ordered::OrderedWrite;
 use crate::request::Request;
+use crate::write_wait::Frontier;
 
 /// The longest turn of a script or transaction on the primary: longer than a script may run, so it
 /// ends only turns that hang.
@@ -24,9 +24,9 @@ pub const CLAIM_OVERDUE_AFTER: Duration = Duration::from_millis(1_500);
 /// A message to or from a primary.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum PrimaryMessage {
-    /// Writes that the primary had when it handed out an item: reads through the receiver must
-    /// include them from now on.
-    Preceding(Vec<(PartitionId, DotSet)>),
+    /// Writes that came before the sender's next reply or published message. Reads through the receiver
+    /// must include them from now on.
+    Preceding(Frontier),
     /// Asks whether the receiver is still handing over the items in these rows.
     Overdue(Ticket, Vec<Bytes>),
     /// The answer to [`Overdue`](Self::Overdue) if it is not.
@@ -82,6 +82,17 @@ impl Request {
                 ..
             } | Self::Alter {
                 alter: CollectionWrite::Add { .. },
+                ..
+            }
+        )
+    }
+
+    /// Whether it adds items to a list, which would be there twice if two owners ran it.
+    pub fn pushes(&self) -> bool {
+        matches!(
+            self,
+            Self::Alter {
+                alter: CollectionWrite::Ordered(OrderedWrite::Push { .. }),
                 ..
             }
         )

@@ -44,8 +44,8 @@ pub enum Effect {
     /// A large copy or range is to be installed or removed, or a copy is to be
     /// asked again: call `handle_timeout` soon.
     TakeIn,
-    /// The request has not taken effect yet: it waits for the group, for a lease, or for writes that
-    /// were seen.
+    /// The request has not taken effect yet: it waits for the group, for a lease, or for earlier
+    /// writes.
     Queued,
     /// Held requests of this partition can go on: call `Coordinator::resume`.
     Resume(PartitionId),
@@ -197,7 +197,7 @@ pub enum ReplyTo {
     Here(Waiter),
     /// A node that has forwarded the request.
     Peer(Asker),
-    /// A wait that has asked a copy for its clock.
+    /// A wait of the node itself, which goes on with the reply.
     Wait(Box<dyn FnOnce(Reply) -> Effect + Send>),
 }
 
@@ -247,9 +247,24 @@ pub struct Asker {
     pub partition: PartitionId,
     /// The request's id at that node.
     pub id: u64,
+    /// See [`ForwardedRequest::epoch`](crate::ForwardedRequest::epoch).
+    pub epoch: Option<u64>,
 }
 
 impl Asker {
+    /// Tells the node that its write has run, and which reply it gets when the write is visible.
+    pub fn report(self, reply: Reply) -> Effect {
+        Effect::Send {
+            to: self.node,
+            message: PeerMessage::Ran {
+                partition: self.partition,
+                id: self.id,
+                epoch: self.epoch,
+                reply: Box::new(reply),
+            },
+        }
+    }
+
     /// The answer to a forwarded request; no reply if this node does not serve the partition.
     pub fn answer(self, reply: Option<Reply>) -> Effect {
         Effect::Send {
@@ -257,6 +272,7 @@ impl Asker {
             message: PeerMessage::Forwarded {
                 partition: self.partition,
                 id: self.id,
+                epoch: self.epoch,
                 reply: reply.map(Box::new),
             },
         }

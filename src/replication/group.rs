@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use netdb_core::clock::{ActorId, Clock, Dot, DotSet, NodeId};
+use netdb_core::clock::{ActorId, Clock, NodeId};
 use netdb_core::consistency::Consistency;
 use netdb_core::object::Ticket;
 use netdb_core::placement::PartitionId;
@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 use crate::refusal::RequestError;
 use crate::reply::Reply;
 use crate::request::Request;
+use crate::write_wait::Frontier;
 
 /// About how many bytes a clock or the dots of one partition take.
 const DOTS_BYTES: usize = 128;
@@ -53,7 +54,7 @@ pub struct LoggedDecision {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct DecisionBatch {
     /// Plain writes that the primary had. A node stores the entry only when it has them too.
-    pub preceding: Vec<(PartitionId, DotSet)>,
+    pub preceding: Frontier,
     /// The decisions, in their order.
     pub decisions: Vec<LoggedDecision>,
     /// Whether the entry counts as stored only after an fsync.
@@ -81,7 +82,7 @@ pub enum EntryPayload {
 pub enum Fitness {
     /// It is no owner, or stores nothing.
     Unable,
-    /// It stops or leaves, lacks data, or takes only deletions.
+    /// It stops or leaves, lacks data, keeps stalling, or takes only deletions.
     Reluctant,
     /// Nothing speaks against it.
     Fit,
@@ -153,8 +154,8 @@ pub struct SentProposals {
     pub after: u64,
     /// Whether the sender does not get the log in time, and so needs whole replies.
     pub is_behind: bool,
-    /// With regions: these requests and later ones must see the writes of each actor up to these.
-    pub own_writes: Vec<(PartitionId, Dot)>,
+    /// With regions: these requests and later ones must see these writes.
+    pub own_writes: Frontier,
     /// The requests, with rising numbers.
     pub proposals: Vec<SentProposal>,
 }

@@ -47,6 +47,9 @@ pub struct LeaseAnswer {
     pub id: LeaseRequestId,
     /// The fingerprint of the sender's roster.
     pub roster: u64,
+    /// The writes that the sender has forwarded to the receiver with a lower epoch are withdrawn. The
+    /// others may run for the length of a lease.
+    pub withdrawn_below: u64,
     /// None while the two rosters differ, or a third node may still rely on an earlier one.
     pub grant: Option<Grant>,
 }

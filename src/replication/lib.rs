@@ -38,6 +38,7 @@ mod sync;
 mod view;
 mod waiter;
 mod write_gate;
+mod write_wait;
 
 mod wait_queue;
 mod waits;
@@ -55,7 +56,7 @@ pub use group::{
     SentProposals, WithinGroup,
 };
 pub use lease::{Confirmed, Grant, LeaseAnswer, LeaseMessage, LeaseRequest, LeaseRequestId};
-pub use message::{PartitionHash, PeerMessage, SeenWrites, SurveyMessage, WatermarkMessage};
+pub use message::{ForwardedRequest, PartitionHash, PeerMessage, SurveyMessage, WatermarkMessage};
 pub use netdb_core::consistency::{Consistency, ConsistencyLevel, Durability};
 pub use ordered::{OrderedResult, OrderedWrite, ScoreCondition, Side, Stretch};
 pub use overlap::{Overlap, Review, WaitingWriter};
@@ -86,3 +87,4 @@ pub use waiter::{Requester, Waiter};
 pub use waits::{LATE_AFTER, RESENDING_TRIPS, SLOWEST_BYTES_PER_SECOND, UNAWAITED};
 pub use waits::{QuorumGoal, QuorumResult, QuorumTracker, QuorumWait, Within, extra_time};
 pub use write_gate::Gate;
+pub use write_wait::{Frontier, WriteWait};

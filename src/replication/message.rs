@@ -18,6 +18,7 @@ use crate::lease::LeaseMessage;
 use crate::reply::Reply;
 use crate::request::Request;
 use crate::waits::UNAWAITED;
+use crate::write_wait::Frontier;
 
 /// A hash of the state of one partition on a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -51,17 +52,8 @@ pub enum PeerMessage {
         id: u64,
         /// The actor that sent the push. Other incarnations ignore this answer (as R17 for deltas).
         to: ActorId,
-    },
-    /// As [`PeerMessage::Pushed`], from the primary: another write of the row came first.
-    PushedSecond {
-        /// Whether the row had a value then.
-        was_there: bool,
-        /// The partition of the push.
-        partition: PartitionId,
-        /// The push's `id`.
-        id: u64,
-        /// The actor that sent the push.
-        to: ActorId,
+        /// From the referee, if another write of the row came first: whether the row had a value then.
+        was_there: Option<bool>,
     },
     /// Asks for the state of one key (PROTOCOL 3.7).
     Read {
@@ -111,16 +103,18 @@ pub enum PeerMessage {
         mutual: bool,
     },
     /// A client's request for a key that the sender does not serve.
-    Forward {
-        /// The key's partition.
+    Forward(Box<ForwardedRequest>),
+    /// The sender has run a forwarded write, and now waits for the other owners. If the sender fails,
+    /// the receiver waits for them in its place.
+    Ran {
+        /// The partition of the request.
         partition: PartitionId,
-        /// Chosen by the sender, echoed in [`PeerMessage::Forwarded`]. The first id after a start is
-        /// random, so that late answers to an earlier incarnation match no request.
+        /// The request's `id`.
         id: u64,
-        /// The consistency of the request.
-        consistency: Consistency,
-        /// The client's request.
-        request: Request,
+        /// The request's `epoch`.
+        epoch: Option<u64>,
+        /// The reply that the client gets when the write is visible.
+        reply: Box<Reply>,
     },
     /// The answer to [`PeerMessage::Forward`].
     Forwarded {
@@ -128,6 +122,8 @@ pub enum PeerMessage {
         partition: PartitionId,
         /// The request's `id`.
         id: u64,
+        /// The request's `epoch`. A request that was withdrawn may come to the same owner again.
+        epoch: Option<u64>,
         /// The reply; none if the answerer does not serve the partition.
         reply: Option<Box<Reply>>,
     },
@@ -220,8 +216,6 @@ pub enum PeerMessage {
         /// The payload.
         payload: Bytes,
     },
-    /// Clients have seen these writes. Sent before a read that must include them, or a reply.
-    Seen(SeenWrites),
     /// A range deletion by a client, sent as a push or as the answer to a digest.
     RangeDelete {
         /// Chosen by the sender, echoed in [`PeerMessage::Pushed`]; 0 if the sender does not wait.
@@ -237,7 +231,7 @@ pub enum PeerMessage {
     Survey(SurveyMessage),
     /// A message about the log of decisions.
     Group(Box<GroupMessage>),
-    /// A question to a member of another region, or its answer.
+    /// A question about the writes that a member has, or its answer.
     Watermark(WatermarkMessage),
     /// A request for a read lease, or its answer.
     Lease(Box<LeaseMessage>),
@@ -254,7 +248,7 @@ pub enum PeerMessage {
     },
 }
 
-/// How a node learns what a member of another region has written.
+/// How a node learns which writes a member has: for the lag behind a region, and before a backup.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum WatermarkMessage {
     /// The sender asks.
@@ -265,7 +259,7 @@ pub enum WatermarkMessage {
         after: Option<u64>,
     },
     /// The writes that the sender has made since that answer, or else all that it has.
-    Answer(u64, Vec<(PartitionId, DotSet)>),
+    Answer(u64, Frontier),
 }
 
 /// A part of a survey. Only the servers know what its bytes mean.
@@ -309,15 +303,23 @@ impl From<PrimaryMessage> for PeerMessage {
     }
 }
 
-/// Writes that clients have seen and that some owner may lack.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SeenWrites {
-    /// Their partition.
+/// A client's request on its way to an owner of its key.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct ForwardedRequest {
+    /// The key's partition.
     pub partition: PartitionId,
-    /// The dots of the writes.
-    pub dots: DotSet,
-    /// Whether the sender has the writes.
-    pub is_here: bool,
+    /// Chosen by the sender, echoed in [`PeerMessage::Forwarded`]. The first id after a start is
+    /// random, so that late answers to an earlier incarnation match no request.
+    pub id: u64,
+    /// If the sender may withdraw the request: a write runs only while this number is no lower than the
+    /// sender's [`withdrawn_below`](crate::LeaseAnswer::withdrawn_below).
+    pub epoch: Option<u64>,
+    /// Writes that the request must find.
+    pub after: DotSet,
+    /// The consistency of the request.
+    pub consistency: Consistency,
+    /// The client's request.
+    pub request: Request,
 }
 
 impl PeerMessage {
@@ -329,8 +331,7 @@ impl PeerMessage {
     /// The partition and id of the request, if this message forwards one.
     pub fn forwards(&self) -> Option<(PartitionId, u64)> {
         match self {
-            Self::Forward { partition, id, .. } => Some((*partition, *id)),
-
+            Self::Forward(forward) => Some((forward.partition, forward.id)),
             _ => None,
         }
     }

@@ -1,7 +1,8 @@
 //! Plain writes that overlap with another write of their row (PROTOCOL R57).
 //!
-//! Every plain write passes the primary before its reply, so the order of arrival there can count. The
-//! later of two writes counts what the earlier one has left, and replaces what a decision has left in its row.
+//! Every plain write passes the *referee* before its reply, so the order of arrival there can count. The
+//! later of two writes counts what the earlier one has left, and replaces what a decision has left in its
+//! row. The referee is the primary, or in a region without voters its first owner there.
 
 use std::sync::Arc;
 
@@ -11,6 +12,7 @@ use netdb_core::object::{CollectionKind, Name, Version, VersionKind, Versions};
 use netdb_store::exchange::Push;
 use serde::{Deserialize, Serialize};
 
+use crate::message::PeerMessage;
 use crate::view::View;
 
 /// What the primary does about the writes that overlap with a plain write.
@@ -98,6 +100,16 @@ impl Overlap {
         }
     }
 
+    /// The message that confirms the write, which its writer has sent under this id.
+    pub fn confirmation(&self, id: u64) -> PeerMessage {
+        PeerMessage::Pushed {
+            partition: self.push.partition,
+            id,
+            to: self.push.dot.actor,
+            was_there: self.was_there,
+        }
+    }
+
     /// Takes the writer, who is confirmed once.
     pub fn take_writer(&mut self) -> Option<WaitingWriter> {
         self.writer.take()
@@ -126,6 +138,9 @@ impl Overlap {
         if versions.claims().next().is_some() {
             return;
         }
+        // Where decisions are far, the referee itself runs the commands that rewrite a value.
+        let may_rewrite =
+            |node| view.may_be_group(node) || node == view.me && !view.decides_nearby();
         for (dot, version) in versions
             .iter()
             .filter(|(dot, _)| !push.context.contains(*dot))
@@ -134,9 +149,11 @@ impl Overlap {
                 version.part.as_deref(),
                 Some(VersionKind::Sum { .. } | VersionKind::Increase { .. })
             );
-            if self.review == Review::Removal && own.is_none() {
+            if view.is_far(dot.actor.node) && !view.may_be_group(dot.actor.node) {
+                // Writes of two regions merge.
+            } else if self.review == Review::Removal && own.is_none() {
                 self.losers.add(dot);
-            } else if view.may_be_group(dot.actor.node) {
+            } else if may_rewrite(dot.actor.node) {
                 // The deletion of a key must not take only some of the fields that a script has set.
                 if own.is_some() || is_sum || Name::of(&push.key) == Name::Value {
                     self.losers.add(dot);

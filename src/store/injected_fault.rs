@@ -142,4 +142,16 @@ pub enum InjectedFault {
     LeaveOverlaps,
     /// N74: new owners serve before the earlier ones know of them (R56).
     ForgetFormerOwners,
+    /// N75: an owner runs a forwarded write without asking whether it was withdrawn (R58).
+    RunWithdrawnWrites,
+    /// N76: a deletion that finds nothing is answered at once (R54).
+    AnswerNeedlessDeletion,
+    /// N77: the confirmation of a stand-in counts for the absent owner (R54).
+    CountStandIns,
+    /// N78: a script's messages are published when the primary has applied the script (R39).
+    PublishBeforeVisible,
+    /// N79: an owner that is late again is barred no longer than the first time (R59).
+    ForgiveAtOnce,
+    /// N80: a writer does not name a late owner to the other owners (R59).
+    KeepSuspicion,
 }

@@ -43,7 +43,7 @@ pub fn quiet() -> Profile {
 }
 
 /// Four such nodes with three replicas, so that each partition has an outsider.
-fn sharded() -> Profile {
+pub fn sharded() -> Profile {
     Profile {
         nodes: 4,
         members: 4,

@@ -545,19 +545,6 @@ fn without_waiting_for_copies_owners_lack_what_they_own() {
     assert!(is_seen(&profile, 6, "owners_hold_what_a_change_gives_them"));
 }
 
-/// A node that forwards a read without naming the writes its clients have seen may get an older
-/// reply. The simulator must detect that, but few seeds show it. The test
-/// `reads_through_one_node_never_go_back` shows the same with scripted nodes.
-#[test]
-#[ignore = "searches for minutes"]
-fn without_telling_what_was_seen_reads_go_back() {
-    let profile = Profile {
-        tells_seen: false,
-        ..Profile::resharding(None)
-    };
-    assert!(is_seen(&profile, 0, "reads_never_go_back"));
-}
-
 /// The same seed gives the same run, also in another process.
 #[test]
 fn a_seed_is_one_run() {

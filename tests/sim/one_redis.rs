@@ -3,12 +3,14 @@
 
 use std::time::Duration;
 
-use netdb_node::replication::{PeerMessage, WithinGroup};
+use netdb_node::replication::{Consistency, PeerMessage, Reply, Request, WithinGroup};
 use netdb_store::InjectedFault;
 
-use crate::canaries::{Played, notices, play, quiet, with};
+use crate::canaries::{Played, notices, play, quiet, sharded, with};
+use crate::clients::ledger::LedgerUse;
 use crate::clients::pool::Command::{self, Del, Get, Incr, Set};
-use crate::plan::{Disk, Fault, Plan, Profile};
+use crate::clients::pool::IGNORED;
+use crate::plan::{Disk, Fault, Profile};
 use crate::search::is_seen;
 use crate::world::World;
 use crate::world::group::within_group;
@@ -20,8 +22,20 @@ const REGION_SEEDS: u64 = 4;
 
 const INVARIANT: &str = "replies_are_those_of_one_redis";
 
+const PROMPT: &str = "commands_are_answered_in_time";
+
 /// Longer than any command takes while a majority works.
 const COMMAND_MAX: Duration = Duration::from_secs(5);
+
+/// Makes the first node fail, as the second one sees it.
+type Failing = fn(&mut World, usize, usize);
+
+const FAULTS: [Failing; 4] = [
+    |world, node, _| world.crash(node, Disk::Kept),
+    |world, node, _| world.nodes[node].paused_until = world.now + Duration::from_secs(4),
+    |world, node, _| world.cut_off(node),
+    |world, node, writer| world.step(Fault::Cut(Some((node, writer)))),
+];
 
 #[test]
 fn pools_then_calm() {
@@ -44,13 +58,9 @@ fn new_owners_must_wait_for_the_earlier_ones() {
 fn pools_in_regions_then_calm() {
     let profile = Profile {
         has_shapes: false,
-        pool_overlaps: false,
         ..Profile::pools().in_regions()
     };
-    // A node without a copy cannot name its region's writes to a far primary.
-    let has_all_copies = |seed: &u64| !Plan::draw(*seed, &profile).profile.may_be_sharded;
-    let seeds = seeds(REGION_SEEDS).filter(has_all_copies);
-    hold("pools in regions", &profile, seeds);
+    hold("pools in regions", &profile, seeds(REGION_SEEDS));
 }
 
 /// Only leases bring a node the news of a write, and not the write.
@@ -64,7 +74,9 @@ impl World {
         let began = self.now;
         self.send_to_pool(0, &[(node, command)]);
         while self.is_pool_client_waiting(0) {
-            assert!(self.now - began < COMMAND_MAX, "no reply to {command:?}");
+            if self.now - began >= COMMAND_MAX {
+                self.fail(PROMPT, format!("no reply to {command:?}"));
+            }
             self.run_until(self.now + Duration::from_micros(200))?;
         }
         Ok(self.now - began)
@@ -78,6 +90,17 @@ impl World {
         (0..3).try_for_each(|node| self.command(node, Get).map(drop))?;
         self.pass(2_000)?;
         Ok(self.cast())
+    }
+
+    /// The same for four nodes. Returns the owners of the client's key, and last the outsider.
+    fn warm_up_sharded(&mut self) -> Result<[usize; 4], crate::Failure> {
+        self.add_pool_client(0, false, 0);
+        self.pass(2_000)?;
+        let nodes: [usize; 4] = self.pool_owners(0).try_into().expect("four nodes");
+        self.command(nodes[3], Set(1))?;
+        (0..4).try_for_each(|node| self.command(node, Get).map(drop))?;
+        self.pass(1_000)?;
+        Ok(nodes)
     }
 
     /// One node acknowledges a write, and another is asked at once.
@@ -211,16 +234,139 @@ fn a_deletion_must_take_what_a_decision_beside_it_has_left() {
     });
 }
 
+#[test]
+fn a_deletion_that_finds_nothing_must_wait_for_the_one_before_it() {
+    let profiles = with(InjectedFault::AnswerNeedlessDeletion, quiet());
+    notices(INVARIANT, profiles, |world| {
+        let [first, second, reader] = world.warm_up()?;
+        world.net.leak = rows_are_lost(reader);
+        world.delete_beside(0, first);
+        world.pass(5)?;
+        world.command(second, Del)?;
+        world.command(reader, Get).map(drop)
+    });
+}
+
+#[test]
+fn a_stand_in_must_not_count_for_the_absent_owner() {
+    let profiles = with(InjectedFault::CountStandIns, sharded());
+    notices(INVARIANT, profiles, |world| {
+        let [writer, _, reader, _] = world.warm_up_sharded()?;
+        world.lose_link(writer, reader)?;
+        world.net.leak = rows_are_lost(reader);
+        world.write_then_read(writer, reader)
+    });
+}
+
+#[test]
+fn an_owner_that_wakes_must_not_run_a_write_that_another_has_run() {
+    let profiles = with(InjectedFault::RunWithdrawnWrites, sharded());
+    notices(INVARIANT, profiles, |world| {
+        let [node, other, _, outsider] = world.warm_up_sharded()?;
+        let length = Duration::from_millis(1_500);
+        world.step(Fault::Pause { node, length });
+        world.command(outsider, Set(2))?;
+        world.command(outsider, Set(3))?;
+        world.pass(2_500)?;
+        world.command(other, Get).map(drop)
+    });
+}
+
+#[test]
+fn a_writer_must_name_a_late_owner_to_the_others() {
+    let profiles = with(InjectedFault::KeepSuspicion, quiet());
+    notices(PROMPT, profiles, |world| {
+        let [_, writer, other] = world.warm_up()?;
+        world.step(Fault::Cut(Some((writer, other))));
+        world.command(writer, Set(2)).map(drop)
+    });
+}
+
+#[test]
+fn a_node_that_keeps_stalling_must_get_no_promise_for_ever_longer() {
+    let profiles = with(InjectedFault::ForgiveAtOnce, quiet());
+    notices(PROMPT, profiles, |world| {
+        let [writer, _, node] = world.warm_up()?;
+        let (length, mut stalls) = (Duration::from_millis(400), 0);
+        for value in 0..12 {
+            world.command(node, Get)?;
+            world.step(Fault::Pause { node, length });
+            stalls += usize::from(world.command(writer, Set(value))? > length / 2);
+            world.pass(1_200)?;
+        }
+        if stalls > 4 {
+            world.fail(PROMPT, format!("{stalls} of 12 writes waited"));
+        }
+        world.pass(100)
+    });
+}
+
+#[test]
+fn a_primary_that_keeps_stalling_hands_over() {
+    let story = |world: &mut World| {
+        let [node, writer, _] = world.warm_up()?;
+        let (length, mut stalls) = (Duration::from_millis(400), 0);
+        for value in 0..12 {
+            world.step(Fault::Pause { node, length });
+            let waited = world.command(writer, Set(value))? + world.command(writer, Incr)?;
+            stalls += usize::from(waited > length / 2);
+            world.pass(600)?;
+        }
+        assert!(stalls <= 4, "{stalls} of 12");
+        Ok(())
+    };
+    play("stalling-primary", quiet(), story).expect("it holds");
+}
+
+#[test]
+fn a_script_must_be_visible_before_its_message() {
+    let profiles = with(InjectedFault::PublishBeforeVisible, quiet());
+    notices("subscribers_find_the_write", profiles, |world| {
+        let [primary, _, reader] = world.warm_up()?;
+        world.net.leak = Some(Leak(Some(reader), |message| {
+            matches!(within_group(message), Some(WithinGroup::Raft { .. }))
+        }));
+        world.call(primary, LedgerUse::Transfer, 0)?;
+        while world.published.is_empty() {
+            world.pass(1)?;
+        }
+        let key = world.published.remove(0);
+        let (get, level) = (Request::Get { key }, Consistency::default());
+        // A node without a lease gives no reply at once.
+        let mut reply = None;
+        world.with_data(reader, |data, now, effects| {
+            reply = data.submit(now, get, level, || IGNORED, effects);
+        });
+        if reply == Some(Reply::Value(None)) {
+            world.fail("subscribers_find_the_write", format!("node {reader}"));
+        }
+        world.pass(100)
+    });
+}
+
+/// A write that was forwarded to the failed owner once got an error.
+#[test]
+fn a_failed_owner_stops_forwarded_commands_for_less_than_a_second() {
+    for (fault, command) in FAULTS
+        .iter()
+        .flat_map(|fault| [Get, Set(2), Del].map(|of| (fault, of)))
+    {
+        let story = |world: &mut World| {
+            let [owner, .., outsider] = world.warm_up_sharded()?;
+            let checked = world.pool.checked;
+            fault(world, owner, outsider);
+            let waited = world.command(outsider, command)?;
+            assert!(waited < Duration::from_secs(1), "{command:?}: {waited:?}");
+            assert_eq!(world.pool.checked, checked + 1, "{command:?} has failed");
+            Ok(())
+        };
+        play("failed-owner", sharded(), story).expect("it holds");
+    }
+}
+
 /// Whichever node fails, and the primary too, a plain write waits once and for less than a second.
 #[test]
 fn a_failed_node_stops_plain_writes_for_less_than_a_second() {
-    type Failing = fn(&mut World, usize, usize);
-    const FAULTS: [Failing; 4] = [
-        |world, node, _| world.crash(node, Disk::Kept),
-        |world, node, _| world.nodes[node].paused_until = world.now + Duration::from_secs(4),
-        |world, node, _| world.cut_off(node),
-        |world, node, writer| world.step(Fault::Cut(Some((node, writer)))),
-    ];
     for (fault, failing) in FAULTS.iter().flat_map(|fault| [(fault, 0), (fault, 2)]) {
         let story = |world: &mut World| {
             let cast = world.warm_up()?;

@@ -17,6 +17,21 @@ impl DotSet {
         Self(BTreeMap::new())
     }
 
+    /// A write and all earlier ones of its actor.
+    pub fn up_to(last: Dot) -> Self {
+        let (mut dots, mut runs) = (Self::new(), RunSet::new());
+        runs.insert_run(1, last.n);
+        dots.insert_runs(last.actor, &runs);
+        dots
+    }
+
+    /// Keeps only the dots of the actors for which `is_kept` is true.
+    #[must_use]
+    pub fn of_actors(mut self, is_kept: impl Fn(ActorId) -> bool) -> Self {
+        self.0.retain(|actor, _| is_kept(*actor));
+        self
+    }
+
     /// Adds `dot`. False if it was already there or is not a valid dot.
     pub fn insert(&mut self, dot: Dot) -> bool {
         let runs = self.0.entry(dot.actor).or_default();

@@ -179,6 +179,11 @@ impl Clock {
         missing
     }
 
+    /// All dots of this clock.
+    pub fn dots(&self) -> DotSet {
+        self.minus(&Self::new())
+    }
+
     /// Whether this clock has all dots of `other`.
     pub fn dominates(&self, other: &Self) -> bool {
         other.entries_unlike(self).all(|(actor, theirs)| {

@@ -7,11 +7,10 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use netdb_core::clock::{Clock, DotSet, NodeId};
-use netdb_core::machine::Instant;
+use netdb_core::clock::{Clock, NodeId};
 use netdb_core::placement::PartitionId;
 use netdb_raft::{Raft, RaftMessage};
-use netdb_replication::{EntryPayload, GroupNote};
+use netdb_replication::{DecisionBatch, EntryPayload, GroupNote, WriteWait};
 
 use crate::context::{DECISION_WAIT, StepContext};
 
@@ -27,7 +26,7 @@ const HELD_MAX: Duration = Duration::from_secs(10);
 
 struct HeldBack {
     message: RaftMessage<EntryPayload>,
-    /// For a snapshot, the clocks that the copies here have not reached.
+    /// For a snapshot, the clocks that the copies here must reach.
     clocks: Vec<(PartitionId, Clock)>,
 }
 
@@ -37,8 +36,8 @@ pub(crate) struct HeldEntries {
     /// The primary and its term.
     of: (NodeId, u64),
     messages: VecDeque<HeldBack>,
-    /// Since when the first one waits, and when its writes were last fetched.
-    waits: Option<(Instant, Option<Instant>)>,
+    /// The writes that the first message needs.
+    wait: Option<WriteWait>,
     /// Entries of terms before this one wait for no writes.
     first_awaited: u64,
 }
@@ -50,7 +49,7 @@ impl HeldEntries {
 
     /// Whether the first message lacks writes that have not come by themselves.
     pub(crate) fn is_fetching(&self) -> bool {
-        matches!(self.waits, Some((_, Some(_))))
+        self.wait.as_ref().is_some_and(WriteWait::has_fetched)
     }
 
     pub(crate) fn has_snapshot(&self) -> bool {
@@ -76,7 +75,7 @@ impl HeldEntries {
 
     pub(crate) fn clear(&mut self) {
         self.messages.clear();
-        (self.waits, self.first_awaited) = (None, 0);
+        (self.wait, self.first_awaited) = (None, 0);
     }
 
     /// Passes on what may be stored now, and fetches what the next message lacks.
@@ -85,71 +84,78 @@ impl HeldEntries {
         if term != raft.hard().term {
             return self.clear();
         }
-        while let Some(first) = self.messages.front_mut() {
-            if !context.is_insider() && matches!(first.message, RaftMessage::Install { .. }) {
+        while let Some(first) = self.messages.front() {
+            let is_snapshot = self.has_snapshot();
+            if is_snapshot && !context.is_insider() {
                 return;
             }
             // An outsider stores nothing, and the primary must hear that it has no log.
             let is_outsider = !context.is_insider() && raft.log().last().index == 0;
-            let lacking = first.lacking(context, self.first_awaited);
-            let Some(lacking) = lacking.filter(|_| !is_outsider) else {
+            let wait = (self.wait).get_or_insert_with(|| first.needs(context, self.first_awaited));
+            let is_refused = first.is_refused(context);
+            if is_outsider || !is_refused && context.has_reached(wait) {
+                if is_snapshot {
+                    context.miss_entries();
+                }
+                self.wait = None;
                 if let Some(first) = self.messages.pop_front() {
-                    if matches!(first.message, RaftMessage::Install { .. }) {
-                        context.miss_entries();
-                    }
                     raft.receive(primary, first.message);
                 }
-                self.waits = None;
-                continue;
-            };
-            let (since, fetched) = self.waits.get_or_insert((context.awake(), None));
-            if context.has_passed(HELD_MAX, *since) {
+            } else if context.has_passed(HELD_MAX, wait.since()) {
                 return self.clear();
-            }
-            if context.has_passed(LOST_AFTER, *since) && first.clocks.is_empty() {
-                self.first_awaited = term;
-            }
-            if context.has_passed(FETCH_AFTER + context.view().round_trip(primary) / 2, *since)
-                && fetched.is_none_or(|at| context.has_passed(context.beat(), at))
+            } else if context.has_passed(LOST_AFTER, wait.since())
+                && !is_snapshot
+                && self.first_awaited != term
             {
-                if fetched.replace(context.awake()).is_none() && !first.clocks.is_empty() {
+                (self.first_awaited, self.wait) = (term, None);
+            } else {
+                let had_fetched = wait.has_fetched();
+                if !is_refused {
+                    let patience = FETCH_AFTER + context.view().round_trip(primary) / 2;
+                    context.fetch_late(wait, patience, &[primary]);
+                }
+                if is_snapshot && wait.has_fetched() != had_fetched {
                     context.note(GroupNote::CatchesUp);
                     context.inbox().tears(context.scope()).tear(Some(primary));
                 }
-                context.fetch(primary, lacking);
+                return;
             }
-            return;
         }
     }
 }
 
 impl HeldBack {
-    /// The partitions for which it waits; none if it may be stored.
-    fn lacking(
-        &mut self,
-        context: &StepContext<'_>,
-        first_awaited: u64,
-    ) -> Option<Vec<PartitionId>> {
-        (self.clocks).retain(|(id, theirs)| context.lacks(*id, |own| own.dominates(theirs)));
-        let mut lacking: Vec<_> = self.clocks.iter().map(|(id, _)| *id).collect();
-        let mut adds = false;
-        if let RaftMessage::Append(append) = &self.message {
-            for entry in &append.entries {
-                let Some(batch) = EntryPayload::batch_in(&entry.content) else {
-                    continue;
-                };
-                adds |= batch.adds;
-                let lacks = |(id, dots): &&(_, DotSet)| {
-                    entry.term >= first_awaited && context.lacks(*id, |own| own.covers(dots))
-                };
-                lacking.extend(batch.preceding.iter().filter(lacks).map(|(id, _)| *id));
-            }
+    /// The decisions of its entries, each with its term.
+    fn batches(&self) -> impl Iterator<Item = (u64, &DecisionBatch)> {
+        let entries = match &self.message {
+            RaftMessage::Append(append) => &append.entries[..],
+            _ => &[],
+        };
+        (entries.iter())
+            .filter_map(|entry| Some((entry.term, &**EntryPayload::batch_in(&entry.content)?)))
+    }
+
+    /// The wait for the writes that the copies must have before the message is stored.
+    fn needs(&self, context: &StepContext<'_>, first_awaited: u64) -> WriteWait {
+        let mut wait = WriteWait::for_clocks(context.awake(), &self.clocks);
+        for (_, batch) in self.batches().filter(|(term, _)| *term >= first_awaited) {
+            let preceding = batch.preceding.iter();
+            wait.add(
+                preceding
+                    .filter(|(id, dots)| context.lacks(*id, dots))
+                    .cloned(),
+            );
         }
-        let gate = context.gate();
-        if gate.is_closed() && gate.why_refused(!adds).is_some() {
+        wait
+    }
+
+    /// Whether this node may store nothing of the message now.
+    fn is_refused(&self, context: &StepContext<'_>) -> bool {
+        let (gate, adds) = (context.gate(), self.batches().any(|(_, batch)| batch.adds));
+        let is_full = gate.is_closed() && gate.why_refused(!adds).is_some();
+        if is_full {
             gate.miss();
-            return Some(Vec::new());
         }
-        (!lacking.is_empty() || context.view().is_departing).then_some(lacking)
+        is_full || context.view().is_departing
     }
 }

@@ -272,7 +272,11 @@ fn successor(
         return None;
     }
     let stands = |(_, since, last): &(NodeId, Instant, Instant)| {
-        last.since(*since) >= OFFER_STANDS && !context.has_passed(OFFER_STANDS / 2, *last)
+        // When a link of the primary has just closed, its member's decisions have waited long already.
+        let is_recent = |lost: &Instant| since.since(*lost) < OFFER_STANDS;
+        let has_lost_link = context.presence().away().values().any(is_recent);
+        (has_lost_link || last.since(*since) >= OFFER_STANDS)
+            && !context.has_passed(OFFER_STANDS / 2, *last)
     };
     let offered = duties.offer.filter(stands).map(|(from, ..)| from);
     let reaches_as_many = |id: &NodeId| {

@@ -7,13 +7,10 @@
 use netdb_core::clock::{Clock, DotSet, NodeId};
 use netdb_core::machine::Instant;
 use netdb_core::placement::PartitionId;
-use netdb_replication::{GroupId, WithinGroup};
+use netdb_replication::{Frontier, GroupId, WithinGroup, WriteWait};
 
 use crate::context::{DECISION_WAIT, StepContext, decided_in};
 use crate::leader::Leadership;
-
-/// The writes of decisions, by partition.
-type DecidedDots = Vec<(PartitionId, DotSet)>;
 
 /// The way of a group's copies from their last tear to being mended.
 #[derive(Default)]
@@ -21,10 +18,10 @@ pub(crate) struct Mending {
     /// The number of that tear, when it was noticed, and what the copies had after it.
     tear: u64,
     since: Instant,
-    had: Option<DecidedDots>,
+    had: Option<Frontier>,
     asked: Option<Instant>,
     /// What they still lack of a peer's untorn copies.
-    lacking: Option<DecidedDots>,
+    lacking: Option<WriteWait>,
 }
 
 impl Mending {
@@ -36,7 +33,8 @@ impl Mending {
             theirs.is_some_and(|(_, clock)| clock.covers(dots))
         };
         if (self.had.as_ref()).is_some_and(|had| had.iter().all(is_there)) {
-            self.lacking.get_or_insert_with(|| decided(context, clocks));
+            (self.lacking)
+                .get_or_insert_with(|| WriteWait::new(context.awake(), decided(context, clocks)));
         }
     }
 
@@ -56,14 +54,12 @@ impl Mending {
             *self = Self::default();
             (self.tear, self.since) = (tear, context.awake());
         }
-        if let Some(lacking) = &mut self.lacking {
-            lacking.retain(|(id, dots)| context.lacks(*id, |own| own.covers(dots)));
-        }
+        let is_mended = (self.lacking.as_mut()).is_some_and(|wait| context.has_reached(wait));
         let source = (tears.source()).filter(|id| context.presence().reachable().contains(id));
         // The primary has all committed decisions.
         let is_measure =
             lead.is_some_and(|lead| lead.has_all_decisions(context, self.since, source.is_some()));
-        if is_measure || self.lacking.as_ref().is_some_and(Vec::is_empty) {
+        if is_measure || is_mended {
             return tears.mend(tear);
         }
         let primary = primary.filter(|id| *id != context.me());
@@ -79,9 +75,9 @@ impl Mending {
     }
 }
 
-fn decided(context: &StepContext<'_>, clocks: &[(PartitionId, Clock)]) -> DecidedDots {
+fn decided(context: &StepContext<'_>, clocks: &[(PartitionId, Clock)]) -> Frontier {
     let of_copy = |(id, clock): &(PartitionId, Clock)| {
-        let dots = decided_in(context.view(), clock);
+        let dots = decided_in(context.view(), clock.dots());
         (!dots.is_empty()).then_some((*id, dots))
     };
     let held = clocks.iter();

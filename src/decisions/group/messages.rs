@@ -243,7 +243,7 @@ impl RaftGroup {
                 seat.follow_raft(context);
             }
             (WithinGroup::Clocks(term, clocks), Some(lead)) if lead.term() == term => {
-                lead.hear_clocks(from, clocks);
+                lead.hear_clocks(from, &clocks);
             }
             (WithinGroup::Ask(asked), Some(lead)) if lead.term() == asked.term => {
                 lead.accept(context, &seat.raft, (from, asked));

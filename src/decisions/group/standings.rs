@@ -75,6 +75,7 @@ impl RaftGroup {
             Fitness::Unable
         } else if is_going
             || lacks_data
+            || context.replica().is_suspected(context.now().mono)
             || context.gate().is_closed() && !context.gate().is_paused()
         {
             Fitness::Reluctant
@@ -264,7 +265,12 @@ impl GroupSeat {
             let has_forgotten = admitted.is_some_and(|of| theirs.seat != Some((self.id, of)));
             (self.raft).beat(|id| id == from && is_ours && (seeks || has_forgotten));
             let (offer, votes) = (&mut self.duties.offer, admitted.is_some());
-            if is_ours && votes && theirs.reach as usize > context.presence().reachable().len() {
+            let reachable = context.presence().reachable();
+            if is_ours
+                && votes
+                && reachable.contains(&from)
+                && theirs.reach as usize > reachable.len()
+            {
                 let is_same = |(by, _, last): &(NodeId, Instant, Instant)| {
                     *by == from && !context.has_passed(FRESH, *last)
                 };

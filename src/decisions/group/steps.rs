@@ -233,9 +233,6 @@ impl RaftGroup {
             return false;
         }
         for decision in batch.decisions.iter().filter(|one| one.ticket.node == me) {
-            for push in &decision.pushes {
-                context.replica().announce_writes_of(push.partition);
-            }
             self.proposals.decided(context, decision);
         }
         true
@@ -341,6 +338,7 @@ impl RaftGroup {
         let lead = seat.and_then(|seat| seat.lead.as_ref());
         seat.is_some_and(|seat| !seat.held.is_empty())
             || lead.is_some_and(|lead| lead.awaits_writes())
+            || self.proposals.awaits_region()
     }
 
     /// Whether it goes on when an fsync has ended.

@@ -7,7 +7,7 @@ use std::time::Duration;
 use netdb_core::clock::{Clock, NodeId};
 use netdb_core::machine::Instant;
 use netdb_core::placement::PartitionId;
-use netdb_replication::{ConsistencyLevel, GroupId, WithinGroup};
+use netdb_replication::{ConsistencyLevel, GroupId, WithinGroup, WriteWait};
 
 use crate::context::{StepContext, decided_in};
 
@@ -25,17 +25,15 @@ const FOUNDER_WAIT: Duration = Duration::from_secs(10);
 struct Ungathered {
     since: Instant,
     asked: Option<Instant>,
-    /// The clocks that the copies here have not reached; none until the member has sent them.
-    clocks: Option<Vec<(PartitionId, Clock)>>,
+    /// None until the member has sent its clocks.
+    wait: Option<WriteWait>,
 }
 
 impl Ungathered {
-    /// Whether it is known to have writes of decisions that the copies here lack.
+    /// Whether the member is known to have writes of decisions that the copies here lack.
     fn has_decisions(&self, context: &StepContext<'_>) -> bool {
-        self.clocks.iter().flatten().any(|(id, theirs)| {
-            let decided = decided_in(context.view(), theirs);
-            context.lacks(*id, |own| own.covers(&decided))
-        })
+        let mut lacking = self.wait.iter().flat_map(WriteWait::lacking);
+        lacking.any(|(id, dots)| context.lacks(*id, &decided_in(context.view(), dots.clone())))
     }
 }
 
@@ -61,9 +59,9 @@ impl Gathering {
         self.open.values().any(|open| open.has_decisions(context))
     }
 
-    pub(crate) fn told(&mut self, from: NodeId, clocks: Vec<(PartitionId, Clock)>) {
-        if let Some(open) = self.open.get_mut(&from).filter(|of| of.clocks.is_none()) {
-            (open.clocks, open.asked) = (Some(clocks), None);
+    pub(crate) fn told(&mut self, from: NodeId, clocks: &[(PartitionId, Clock)]) {
+        if let Some(open) = self.open.get_mut(&from) {
+            (open.wait).get_or_insert_with(|| WriteWait::for_clocks(open.since, clocks));
         }
     }
 
@@ -83,28 +81,23 @@ impl Gathering {
                 self.open.entry(*id).or_insert(Ungathered {
                     since: context.awake(),
                     asked: None,
-                    clocks: None,
+                    wait: None,
                 });
             }
         }
         for (id, open) in &mut self.open {
-            let is_due = open
-                .asked
-                .is_none_or(|at| context.has_passed(context.beat(), at));
-            match &mut open.clocks {
-                None if is_due => context.send(*id, group, WithinGroup::Gather(term)),
-                Some(clocks) if is_applied => {
-                    clocks.retain(|(id, theirs)| context.lacks(*id, |own| own.dominates(theirs)));
-                    if clocks.is_empty() {
-                        self.gathered.insert(*id);
-                        self.ever.insert(*id);
-                    } else if is_due {
-                        context.fetch(*id, clocks.iter().map(|(id, _)| *id).collect());
-                    }
+            if let Some(wait) = open.wait.as_mut().filter(|_| is_applied) {
+                if context.has_reached(wait) {
+                    self.gathered.insert(*id);
+                    self.ever.insert(*id);
                 }
-                _ => continue,
+                context.fetch_late(wait, Duration::ZERO, &[*id]);
+            } else if open.wait.is_none()
+                && (open.asked).is_none_or(|at| context.has_passed(context.beat(), at))
+            {
+                open.asked = Some(context.awake());
+                context.send(*id, group, WithinGroup::Gather(term));
             }
-            open.asked = is_due.then_some(context.awake()).or(open.asked);
         }
         self.open.retain(|id, _| !self.gathered.contains(id));
         // The decisions before a group's first term are in no log of it, and may be on any member.

@@ -243,7 +243,7 @@ impl Leadership {
     }
 
     /// Takes the clocks of a member's copies.
-    pub(crate) fn hear_clocks(&mut self, from: NodeId, clocks: Vec<(PartitionId, Clock)>) {
+    pub(crate) fn hear_clocks(&mut self, from: NodeId, clocks: &[(PartitionId, Clock)]) {
         self.gathering.told(from, clocks);
     }
 
@@ -477,9 +477,11 @@ impl Leadership {
             self.releases.rule(ticket, round, ProposalResult::Returned);
         }
         let messages = self.releases.take_messages();
-        context
-            .call()
-            .extend((!messages.is_empty()).then_some(Effect::Publish(messages)));
+        if !messages.is_empty() {
+            // Their decisions may not be visible yet.
+            context.replica().announce_writes();
+            context.call().push(Effect::Publish(messages));
+        }
         self.send_results(context);
         self.drafts.end_drafting(context, u64::MAX);
         let overlaps = self

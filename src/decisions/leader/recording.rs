@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use netdb_core::clock::DotSet;
 use netdb_raft::Raft;
 use netdb_replication::{Durability, EntryPayload, LoggedDecision, ProposalResult, Reply};
 use netdb_store::InjectedFault;
@@ -170,12 +169,7 @@ impl Leadership {
         };
         for id in told {
             let recent = context.replica().recent_writes(id);
-            let mut plain = DotSet::new();
-            for (actor, runs) in recent.actors() {
-                if actor.node != name {
-                    plain.insert_runs(actor, runs);
-                }
-            }
+            let plain = recent.of_actors(|actor| actor.node != name);
             (batch.preceding).extend((!plain.is_empty()).then_some((id, plain)));
         }
         raft.propose(EntryPayload::Decided(Arc::new(batch)));

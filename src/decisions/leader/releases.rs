@@ -18,7 +18,6 @@ use netdb_store::InjectedFault;
 use super::time_for_pending;
 use super::told::ToldWrites;
 use crate::context::StepContext;
-use crate::scope::GroupScope;
 
 /// Most results in one message; one that has a whole reply ends it earlier.
 const RESULTS_MAX: usize = 4_096;
@@ -145,6 +144,11 @@ impl Releases {
         let (mut kept, mut last_fate) = (Vec::new(), None);
         for mut one in applied {
             let waited = awake.since(*one.applied.get_or_insert(awake));
+            if context.breaks(InjectedFault::PublishBeforeVisible) && !one.messages.is_empty() {
+                context
+                    .call()
+                    .push(Effect::Publish(std::mem::take(&mut one.messages)));
+            }
             let is_local = one.level == ConsistencyLevel::LocalQuorum;
             let is_quorum = is_local || one.level == ConsistencyLevel::Quorum;
             let has_it = |(_, applied, is_far): &&(NodeId, u64, bool)| {
@@ -202,8 +206,8 @@ impl Releases {
             return (context.replica()).confirm_overlaps(context.call(), one.overlaps);
         }
         if !one.messages.is_empty() {
-            if let GroupScope::Part(id) = context.scope() {
-                context.replica().announce_writes_of(id);
+            if one.level == ConsistencyLevel::One || context.view().has_regions() {
+                context.replica().announce_writes();
             }
             context.call().push(Effect::Publish(one.messages));
         }

@@ -59,7 +59,6 @@ impl AntiEntropy {
             self.note_holdings(from, |id| !view.group(id).is_replica);
         }
         self.handle(call, Input::Same(from));
-        self.report(SyncEvent::Compared(from, Vec::new()));
     }
 
     pub(crate) fn compare_hashes(
@@ -84,9 +83,8 @@ impl AntiEntropy {
         if partitions.is_empty() {
             self.handle(call, Input::Same(from));
         } else {
-            self.differ(call, from, partitions.clone(), true);
+            self.differ(call, from, partitions, true);
         }
-        self.report(SyncEvent::Compared(from, partitions));
     }
 
     /// A peer knows the same roster, and has everything that both should have.

@@ -34,15 +34,8 @@ pub use watermarks::RegionLag;
 pub(crate) enum SyncEvent {
     /// A peer knows the roster with this fingerprint.
     KnowsRoster(NodeId, u64),
-    /// A peer has said that these partitions differ.
-    Compared(NodeId, Vec<PartitionId>),
-    /// So many bytes of a partition have come from a peer: all that the peer has, or a part of it.
-    Fetched {
-        peer: NodeId,
-        partition: PartitionId,
-        bytes: u64,
-        is_all: bool,
-    },
+    /// So many bytes of a partition have come from a peer.
+    Fetched { partition: PartitionId, bytes: u64 },
     /// All that differed from some peer has been fetched.
     Finished,
 }
@@ -88,6 +81,11 @@ impl AntiEntropy {
         self.pacer.lock().set_rate(rate);
     }
 
+    /// An id for a question about a peer's writes.
+    pub(crate) fn new_id(&self) -> u64 {
+        self.rng.lock().next_u64()
+    }
+
     pub(crate) fn take_events(&self) -> Vec<SyncEvent> {
         std::mem::take(&mut self.events.lock())
     }
@@ -131,7 +129,7 @@ impl AntiEntropy {
         self.tell_of_losses(call);
         for (peer, late) in self
             .watermarks
-            .ask(call, &self.copies, view, || self.rng.lock().next_u64())
+            .ask(call, &self.copies, view, || self.new_id())
         {
             self.differ(call, peer, late, false);
         }

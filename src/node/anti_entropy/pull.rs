@@ -199,10 +199,8 @@ impl AntiEntropy {
             self.on_copy(partition, |sync, _| sync.postpone(partition, next));
         }
         self.report(SyncEvent::Fetched {
-            peer,
             partition,
             bytes: brought.bytes,
-            is_all: done,
         });
     }
 

@@ -7,10 +7,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use netdb_core::clock::{Clock, DotSet, NodeId};
+use netdb_core::clock::{DotSet, NodeId};
 use netdb_core::machine::{Instant, Now};
 use netdb_core::placement::PartitionId;
-use netdb_replication::{Call, Ordered, PeerMessage, Rank, View, WatermarkMessage};
+use netdb_replication::{Call, Ordered, PeerMessage, Rank, View, WatermarkMessage, WriteWait};
 use netdb_store::Partition;
 
 use crate::copies::Copies;
@@ -22,8 +22,6 @@ const FETCH_AFTER: Duration = Duration::from_millis(1_500);
 /// second, because its writes may have been lost with their node.
 const ANSWER_WAIT: Duration = Duration::from_secs(3);
 const WRITES_WAIT: Duration = Duration::from_secs(30);
-
-type DotsByPartition = Vec<(PartitionId, DotSet)>;
 
 /// How far this node is behind a region.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,7 +37,7 @@ struct AwaitedWatermark {
     /// When the member got the question.
     taken: Instant,
     /// None until it has answered.
-    lacking: Option<DotsByPartition>,
+    lacking: Option<WriteWait>,
 }
 
 /// What this node knows of one far member, and has told it.
@@ -135,10 +133,12 @@ impl Watermarks {
                 waited,
             ) {
                 (None, Some(waited)) if waited < ANSWER_WAIT => {}
-                (Some(_), Some(waited)) if waited < FETCH_AFTER => {}
-                (Some(lacking), Some(waited)) if waited < WRITES_WAIT => {
-                    lacking.retain(|(id, dots)| lacks_writes(copies, view, *id, dots));
-                    late.push((peer, lacking.iter().map(|(id, _)| *id).collect()));
+                (Some(wait), Some(waited)) if waited < WRITES_WAIT => {
+                    let lacks = &|id, dots: &_| lacks_writes(copies, view, id, dots);
+                    late.push((
+                        peer,
+                        wait.take_late(now, FETCH_AFTER, Duration::ZERO, lacks),
+                    ));
                 }
                 _ => {
                     let (id, after) = (new_id(), member.reached.map(|(id, _)| id));
@@ -154,6 +154,7 @@ impl Watermarks {
                 }
             }
         }
+        late.retain(|(_, ids): &(_, Vec<_>)| !ids.is_empty());
         late
     }
 
@@ -172,18 +173,17 @@ impl Watermarks {
                 let follows = member.answered.replace(id) == after && after.is_some();
                 let mut writes = Vec::new();
                 for shard in copies.shards() {
-                    for copy in shard
-                        .lock()
-                        .partitions()
-                        .filter(|copy| view.shares(from, copy.id()))
-                    {
+                    // A former owner may still have writes that the present ones lack.
+                    let is_for_peer =
+                        |copy: &&Partition| view.group(copy.id()).replicas.contains(&from);
+                    for copy in shard.lock().partitions().filter(is_for_peer) {
                         let own = made_here(view, copy);
                         let is_news =
                             member.told.insert(copy.id(), own.clone()).as_ref() != Some(&own);
                         if follows {
                             writes.extend(is_news.then_some((copy.id(), own)))
                         } else {
-                            writes.push((copy.id(), copy.clock().minus(&Clock::new())))
+                            writes.push((copy.id(), copy.clock().dots()))
                         }
                     }
                 }
@@ -195,7 +195,7 @@ impl Watermarks {
             }
             WatermarkMessage::Answer(id, writes) => {
                 if let Some(mark) = member.awaited.as_mut().filter(|mark| mark.id == id) {
-                    mark.lacking = Some(writes);
+                    mark.lacking = Some(WriteWait::new(mark.taken, writes));
                 }
             }
         }
@@ -215,11 +215,7 @@ impl Watermarks {
             else {
                 continue;
             };
-            while lacking
-                .pop_if(|(id, dots)| !lacks_writes(copies, view, *id, dots))
-                .is_some()
-            {}
-            if lacking.is_empty() {
+            if lacking.is_over(&|id, dots| lacks_writes(copies, view, id, dots)) {
                 member.reached = Some((*id, now.since(*taken)));
                 (member.awaited, member.behind_since) = (None, None);
             }
@@ -230,13 +226,8 @@ impl Watermarks {
 /// The recent writes of this node in a copy, and if it is the primary, those of the decisions.
 fn made_here(view: &View, copy: &Partition) -> DotSet {
     let is_primary = view.preference(copy.id()).first() == Some(&view.me);
-    let mut dots = DotSet::new();
-    for (actor, runs) in copy.of_recent_writers().actors() {
-        if actor.node == view.me || is_primary && view.may_be_group(actor.node) {
-            dots.insert_runs(actor, runs);
-        }
-    }
-    dots
+    let recent = copy.of_recent_writers();
+    recent.of_actors(|actor| actor.node == view.me || is_primary && view.may_be_group(actor.node))
 }
 
 fn lacks_writes(copies: &Copies, view: &View, id: PartitionId, dots: &DotSet) -> bool {

@@ -4,26 +4,27 @@ use netdb_core::clock::{ActorId, Dot, DotSet, NodeId};
 use netdb_core::machine::Now;
 use netdb_core::object::Object;
 use netdb_core::placement::PartitionId;
-use netdb_decisions::Proposal;
-use netdb_replication::{Call, Effect, Input, PeerMessage, Reply, RequestError, SeenWrites};
-use netdb_store::StoreError;
+use netdb_replication::{
+    Call, ConsistencyLevel, Effect, Input, PeerMessage, Reply, ReplyTo, RequestError,
+};
+use netdb_store::{Partition, StoreError};
 
 use super::{Coordinator, route};
 use crate::shard::forward::WAITING_MAX;
 use crate::shard::quorum::{Awaited, AwaitedWrites};
-use crate::shard::route::{Answer, needs_seen, reads_key};
-use crate::shard::task::{Task, replied};
-use crate::shard::wanted::Lack;
+use crate::shard::route::{Answer, reads_key};
+use crate::shard::task::Task;
 
 impl Coordinator {
-    /// The owner `from` has answered a forwarded request, or did not run it. Without `from`, the
-    /// owners lacked writes that clients have seen, and are to be asked again. If none of them runs
-    /// the request, this node does.
+    /// The owner `from` has answered a forwarded request, or did not run it. Without `from`, the request
+    /// has waited to be sent again. If no other owner runs the request, this node does.
     pub(crate) fn owner_answered(
         &self,
         call: &mut Call<'_>,
         from: Option<NodeId>,
-        (partition, id): (PartitionId, u64),
+        partition: PartitionId,
+        id: u64,
+        epoch: Option<u64>,
         answer: Answer,
     ) {
         let view = self.copies.view();
@@ -34,57 +35,41 @@ impl Coordinator {
         // The next owner matters only if this one did not run the request.
         let is_done = matches!(&answer, Ok(reply) if !matches!(reply, Reply::Failed(_)));
         let is_behind = !is_done && self.is_behind(call.now(), group);
-        let replied_by = from.zip(answer.as_ref().ok());
-        let lacking = replied_by.map(|(from, reply)| self.note_own_writes(from, partition, reply));
+        let written = answer
+            .as_ref()
+            .ok()
+            .and_then(Reply::dot)
+            .filter(|_| is_done);
         let mut shard = shard.lock();
-        let Some(asked) = shard.forwards.asked(id) else {
+        let Some(asked) = shard.forwards.asked(id, from, epoch) else {
             return;
         };
-        let is_behind = is_behind || self.is_stale(group, &asked.request);
-        let reads = !is_done && needs_seen(&asked.request, group);
-        let key = asked.request.key().filter(|_| reads).cloned();
-        let may_be_torn = reads && reads_key(&asked.request);
-        let mut route = route(
-            &mut shard,
-            call.now(),
-            &view,
-            partition,
-            is_behind,
-            reads.then_some(None),
+        // Only an owner that waits until a write is visible reports that it has run.
+        let (is_visible, undone) = (
+            asked.ran.is_some(),
+            (!is_done).then(|| asked.request.clone()),
         );
-        if may_be_torn && route.serves {
-            route.untorn = self.untorn_owner(group, partition);
+        let mut route = route(&shard, &view, partition, is_behind);
+        if let Some(request) = undone {
+            route.untorn = (route.serves && reads_key(&request))
+                .then(|| self.untorn_owner(group, partition))
+                .flatten();
+            route.is_behind |=
+                self.is_stale(group, &request) || shard.lacks(partition, &request).is_some();
         }
-        if route.lack == Lack::Something || route.untorn.is_some() {
-            let shard = &mut *shard;
-            shard.forwards.remember_read(
-                shard.partitions.get(&partition).map(Box::as_ref),
-                key.as_ref(),
-            );
-        }
-        let mine = shard.forwards.answered(call, route, (from, id), answer);
-        if let Some(waiting) = mine {
+        if let Some(waiting) = shard
+            .forwards
+            .answered(call, &view, route, from, id, answer)
+        {
             let mut client = Some(waiting.client);
-            let task = &mut Task {
-                arrived: waiting.arrived,
-                call: call.again(),
-                partition,
-                consistency: waiting.consistency,
-                view: &view,
-                may_stage: false,
-                is_drafting: false,
-                client: &mut || client.take(),
-            };
-            let reply = replied(self.run(&mut shard, task, waiting.request));
-            if let Some((reply, client)) = reply.zip(client) {
-                call.push(client.reply(reply));
-            }
+            let client = &mut || client.take();
+            let task = &mut Task::new(call.again(), partition, waiting.consistency, &view, client);
+            (task.arrived, task.was_forwarded) = (waiting.arrived, true);
+            let outcome = self.hold(&mut shard, task, waiting.request, DotSet::new());
+            task.conclude(outcome);
         }
         drop(shard);
-        let lacking = lacking.filter(|ids| route.serves && !ids.is_empty());
-        if let Some((from, lacking)) = from.zip(lacking) {
-            self.anti_entropy.differ(call, from, lacking, false);
-        }
+        self.note_own_writes(from, is_visible, written.map(|dot| (partition, dot)));
     }
 
     /// A message to `peer` was not sent: its queue was full or its link is down.
@@ -96,32 +81,22 @@ impl Coordinator {
         effects: &mut Vec<Effect>,
     ) {
         let call = &mut Call::new(now, effects);
-        if let Some(request) = message.forwards() {
+        if let PeerMessage::Forward(forward) = message {
             let busy = RequestError::Busy { limit: WAITING_MAX };
-            return self.owner_answered(call, Some(peer), request, Err(Some(busy)));
+            return self.owner_answered(
+                call,
+                Some(peer),
+                forward.partition,
+                forward.id,
+                forward.epoch,
+                Err(Some(busy)),
+            );
         }
-        if !matches!(
+        if matches!(
             message,
-            PeerMessage::Published { .. } | PeerMessage::Group(_) | PeerMessage::Lease(_)
+            PeerMessage::Primary(_) | PeerMessage::Push { .. } | PeerMessage::RangeDelete { .. }
         ) {
-            self.announcer.announce_all_writes();
-        }
-        match message {
-            PeerMessage::Primary(_)
-            | PeerMessage::Push { .. }
-            | PeerMessage::RangeDelete { .. } => {
-                self.anti_entropy.handle(call, Input::PushDropped(peer));
-            }
-            PeerMessage::Seen(SeenWrites { partition, .. }) => {
-                if let Some(shard) = self.copies.known(*partition) {
-                    shard
-                        .lock()
-                        .forwards
-                        .seen_through(None)
-                        .distrust(|id| id != peer);
-                }
-            }
-            _ => {}
+            self.anti_entropy.handle(call, Input::PushDropped(peer));
         }
     }
 
@@ -181,22 +156,23 @@ impl Coordinator {
         }
     }
 
-    /// Gives the reply to a decision, when each owner in this region has its writes or is excused.
-    pub(crate) fn reply_when_visible(&self, call: &mut Call<'_>, proposal: Proposal, reply: Reply) {
-        let Some(client) = proposal.client else {
-            return;
-        };
-        let (view, level) = (self.copies.view(), proposal.consistency.write);
-        let dots = reply.dots(proposal.request.partition(&self.copies.keyspace()));
+    /// Gives the reply to a request of `partition` that has run elsewhere, when each owner in this region
+    /// has its writes or is excused.
+    pub(crate) fn reply_when_visible(
+        &self,
+        call: &mut Call<'_>,
+        client: ReplyTo,
+        partition: PartitionId,
+        level: ConsistencyLevel,
+        reply: Reply,
+    ) {
+        let view = self.copies.view();
         let must_wait = |(id, dot): &(PartitionId, Dot)| {
-            let is_lacking = || {
-                self.copies
-                    .copy_is(*id, |copy| !copy.clock().contains(*dot))
-            };
+            let is_lacking = |copy: &Partition| !copy.clock().contains(*dot);
             self.copies.leases().concern(&view, *id, level)
-                || view.group(*id).is_owner && is_lacking()
+                || view.group(*id).is_owner && self.copies.copy_is(*id, is_lacking)
         };
-        let dots = Vec::from_iter(dots.filter(must_wait));
+        let dots = Vec::from_iter(reply.dots(partition).filter(must_wait));
         if dots.is_empty() {
             return call.push(client.reply(reply));
         }

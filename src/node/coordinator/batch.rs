@@ -124,16 +124,15 @@ impl<'a> ShardBatch<'a> {
         } else {
             consistency.without_regions()
         };
-        let task = &mut Task {
-            arrived: self.arrived.unwrap_or(now.mono),
-            call: Call::new(now, effects),
+        let client = &mut ReplyTo::here(waiter);
+        let task = &mut Task::new(
+            Call::new(now, effects),
             partition,
             consistency,
-            view: &held.view,
-            may_stage: false,
-            is_drafting: false,
-            client: &mut ReplyTo::here(waiter),
-        };
+            &held.view,
+            client,
+        );
+        task.arrived = self.arrived.unwrap_or(now.mono);
         let role = Role::of(partition, &request, wants_primary);
         // In a group of one, a decision that no turn is in the way of runs like any other request.
         let runs_at_once = || {
@@ -152,7 +151,12 @@ impl<'a> ShardBatch<'a> {
             self.has_replied |= reply.is_some();
             return reply;
         }
-        if (has_regions || !held.view.is_unsharded) && request.is_write() {
+        if request.is_write()
+            && (has_regions
+                || !copies
+                    .leases()
+                    .concern(&held.view, partition, consistency.write))
+        {
             announcer.announce_writes_of(partition);
         }
         task.may_stage = request.is_write();
@@ -211,6 +215,7 @@ impl<'a> ShardBatch<'a> {
         held.filter(|held| held.has(&coordinator.copies, partition))
             .is_some_and(|held| {
                 held.shard.serves(&held.view, partition)
+                    && !held.shard.forwards.requires_writes_of(partition)
                     && coordinator.is_current(
                         &held.shard,
                         partition,

@@ -1,25 +1,26 @@
 //! Where leases meet copies: the clocks that go with a promise, and the requests that wait for one.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use netdb_core::clock::{Clock, NodeId};
+use netdb_core::clock::{Clock, DotSet, NodeId};
 use netdb_core::machine::{Instant, Now};
 use netdb_core::placement::{PartitionId, SplitRule};
 use netdb_decisions::{GroupInput, Proposal};
 use netdb_replication::{
     Call, Consistency, ConsistencyLevel, Effect, LeaseAnswer, LeaseMessage, LeaseRequest, Note,
-    Ordered, Rank, ReplyTo, Request, RequestError, View,
+    Ordered, Rank, ReplyTo, Request, RequestError, View, WriteWait,
 };
 use netdb_store::{Authorship, Partition};
 
 use super::Coordinator;
-use crate::leases::BUSY_SILENCE;
+use crate::leases::{BUSY_SILENCE, Permit};
 use crate::shard::Shard;
-use crate::shard::held::HeldRequest;
-use crate::shard::task::{Task, replied};
+use crate::shard::held::PASSED_ON_AFTER;
+use crate::shard::required::LACKING_MAX;
+use crate::shard::route::reads_key;
+use crate::shard::task::{Outcome, Task};
 
 /// A request is held for so long at most. By then a node that hears no majority is isolated.
 pub(crate) const HELD_FOR_MAX: Duration = BUSY_SILENCE.saturating_add(Duration::from_secs(2));
@@ -53,11 +54,7 @@ impl Leasing {
 
 /// Whether a request uses data, for a client that has not given up the guarantee.
 pub(super) fn is_leased(request: &Request, consistency: Consistency) -> bool {
-    let uses_no_data = matches!(
-        request,
-        Request::Progress { .. } | Request::WaitQueue { .. }
-    );
-    consistency.write != ConsistencyLevel::One && !uses_no_data
+    consistency.write != ConsistencyLevel::One && !matches!(request, Request::WaitQueue { .. })
 }
 
 /// What becomes of a held request.
@@ -65,6 +62,8 @@ pub(super) fn is_leased(request: &Request, consistency: Consistency) -> bool {
 enum Fate {
     Runs,
     PassesOn,
+    /// No owner has had the required writes in time.
+    GivesUpWrites,
     Fails,
 }
 
@@ -121,7 +120,15 @@ impl Coordinator {
         id: Option<PartitionId>,
         arrived: Instant,
     ) -> bool {
-        let leases = self.copies.leases();
+        let (leases, view) = (self.copies.leases(), self.copies.view());
+        let is_outsider = |id: &PartitionId| {
+            view.has_regions()
+                && !view.group(*id).is_owner
+                && self.inbox.primary_of(*id) != Some(view.me)
+        };
+        if let Some(id) = id.filter(is_outsider) {
+            return self.knows_region(call, id, arrived);
+        }
         if !leases.is_current(id, arrived) && !self.copies.gate().has_missed() {
             leases.demand(call, arrived);
             return false;
@@ -185,18 +192,21 @@ impl Coordinator {
         clocks
     }
 
-    fn has_reached(&self, id: PartitionId, clock: &Clock) -> bool {
-        self.copies
-            .copy_is(id, |copy| copy.clock().dominates(clock))
+    /// Whether the copy of a partition lacks some of these writes.
+    pub(super) fn lacks(&self, id: PartitionId, dots: &DotSet) -> bool {
+        !self.copies.copy_is(id, |copy| copy.clock().covers(dots))
     }
 
     fn take_answer(&self, call: &mut Call<'_>, from: NodeId, mut answer: LeaseAnswer) {
         let clocks = answer.grant.as_mut().and_then(|grant| grant.clocks.take());
-        let lacking = clocks.map(|mut clocks| {
-            clocks.retain(|(id, clock)| !self.has_reached(*id, clock));
-            let shared = clocks.into_iter().map(|(id, clock)| (id, Arc::new(clock)));
-            shared.collect()
-        });
+        let missing = |(id, clock): (PartitionId, Clock)| {
+            Some((
+                id,
+                clock.minus(self.copies.known(id)?.lock().partition(id)?.clock()),
+            ))
+        };
+        let lacking =
+            clocks.map(|all| WriteWait::new(call.now().mono, all.into_iter().filter_map(missing)));
         (self.copies.leases()).take_answer(call, from, answer, lacking);
         self.follow_leases(call);
     }
@@ -211,7 +221,7 @@ impl Coordinator {
         let is_due = now_us >= compared_us.load(Ordering::Relaxed) + COMPARING_PAUSE_US;
         if count > 0 && (count <= COMPARED_AT_ONCE || is_due) {
             compared_us.store(now_us, Ordering::Relaxed);
-            if leases.note_reached(call, |id, clock| self.has_reached(id, clock)) {
+            if leases.note_reached(call, |id, dots| self.lacks(id, dots)) {
                 self.follow_leases(call);
             }
         }
@@ -244,52 +254,92 @@ impl Coordinator {
             self.copies.changes().all();
         }
         let are_writes_awaited = leases.take_awaited() || is_news;
-        if !are_writes_awaited && self.held_count.load(Ordering::SeqCst) == 0 {
-            return self.inbox.note_writes(call);
+        for shard in self.copies.shards().iter().filter(|_| are_writes_awaited) {
+            shard.lock().quorums.review_writes(call, &view);
         }
-        for shard in self.copies.shards() {
-            let mut shard = shard.lock();
-            if are_writes_awaited {
-                shard.quorums.review_writes(call, &view);
-            }
-            let now = call.now().mono;
-            let is_over = |id: &PartitionId| self.fate(now, &view, &shard, *id).is_some();
-            call.extend(shard.held.partitions().filter(is_over).map(Effect::Resume));
-        }
+        self.review_held(call);
         self.inbox.note_writes(call);
     }
 
-    /// Holds a request back until its copy is current, and until the caller has carried out the effects
-    /// of earlier requests.
+    /// Has the held requests go on whose wait is over.
+    pub(super) fn review_held(&self, call: &mut Call<'_>) {
+        if self.held_count.load(Ordering::SeqCst) == 0 {
+            return;
+        }
+        let (now, view) = (call.now().mono, self.copies.view());
+        for shard in self.copies.shards() {
+            let shard = &mut *shard.lock();
+            let ids = Vec::from_iter(shard.held.partitions());
+            let is_over = |id: &PartitionId| self.fate(now, &view, shard, *id).is_some();
+            call.extend(ids.into_iter().filter(is_over).map(Effect::Resume));
+        }
+    }
+
+    /// Holds a request back until its copy is current and has the required writes, `after` among them,
+    /// and until the caller has carried out the effects of earlier requests.
     pub(super) fn hold(
         &self,
         shard: &mut Shard,
         task: &mut Task<'_>,
         request: Request,
-    ) -> Result<(), RequestError> {
-        shard.held.add(task, request)?;
+        after: DotSet,
+    ) -> Outcome {
+        let (id, now) = (task.partition, task.call.now().mono);
+        let required = shard
+            .lacks(id, &request)
+            .cloned()
+            .into_iter()
+            .chain([after]);
+        let needs_lease = is_leased(&request, task.consistency)
+            && !self.copies.leases().is_current(Some(id), task.arrived);
+        (shard.held).add(
+            task,
+            request,
+            WriteWait::new(now, required.map(|dots| (id, dots))),
+        )?;
         self.held_count.fetch_add(1, Ordering::SeqCst);
         task.call.push(Effect::Queued);
-        let (leases, id) = (self.copies.leases(), task.partition);
-        if leases.is_current(Some(id), task.arrived) {
+        if self.fate(now, task.view, shard, id).is_some() {
             task.call.push(Effect::Resume(id));
-        } else {
-            leases.demand(&mut task.call, task.arrived);
         }
-        Ok(())
+        if needs_lease {
+            self.copies.leases().demand(&mut task.call, task.arrived);
+        }
+        Ok(None)
     }
 
     /// The fate of the first held request of a partition; none if there is none, or it goes on waiting.
-    fn fate(&self, now: Instant, view: &View, shard: &Shard, id: PartitionId) -> Option<Fate> {
-        let (first, leases) = (shard.held.first(id)?, self.copies.leases());
-        if !shard.serves(view, id) {
+    fn fate(&self, now: Instant, view: &View, shard: &mut Shard, id: PartitionId) -> Option<Fate> {
+        let (serves, leases) = (shard.serves(view, id), self.copies.leases());
+        let (first, copy) = (shard.held.first_mut(id)?, shard.partitions.get(&id)?);
+        let (permit, age) = match first.client {
+            ReplyTo::Peer(asker) => (leases.permit(now, asker), Duration::ZERO),
+            _ => (Permit::Given, now.since(first.arrived)),
+        };
+        let is_current = !is_leased(&first.request, first.consistency)
+            || leases.is_current(Some(id), first.arrived)
+            || self.copies.gate().has_missed();
+        if !serves || permit == Permit::Withdrawn {
             Some(Fate::PassesOn)
-        } else if leases.is_current(Some(id), first.arrived) || self.copies.gate().has_missed() {
+        } else if !first
+            .required
+            .is_over(&|_, dots| !copy.clock().covers(dots))
+        {
+            let fate = if age < LACKING_MAX {
+                Fate::PassesOn
+            } else {
+                Fate::GivesUpWrites
+            };
+            (now.since(first.required.since()) >= PASSED_ON_AFTER).then_some(fate)
+        } else if is_current && permit == Permit::Given {
             Some(Fate::Runs)
         } else if now.since(first.arrived) >= HELD_FOR_MAX {
             Some(Fate::Fails)
         } else {
-            leases.source(id).map(|_| Fate::PassesOn)
+            // The source of a request that has come back is asked again only after a pause.
+            let is_due =
+                !first.was_forwarded || now.since(first.required.since()) >= PASSED_ON_AFTER;
+            leases.source(id).filter(|_| is_due).map(|_| Fate::PassesOn)
         }
     }
 
@@ -297,56 +347,69 @@ impl Coordinator {
     /// there is none whose wait is over; until then, carry out the effects and call this again.
     pub fn resume(&self, now: Now, id: PartitionId, effects: &mut Vec<Effect>) -> bool {
         let (call, view) = (&mut Call::new(now, effects), self.copies.view());
-        let shard = &mut *self.copies.shard_of(id).lock();
+        let mut locked = self.copies.shard_of(id).lock();
+        let shard = &mut *locked;
         let fate = self.fate(now.mono, &view, shard, id);
         let Some((fate, held)) = fate.and_then(|fate| Some((fate, shard.held.take_first(id)?)))
         else {
             return false;
         };
-        let HeldRequest {
-            client,
-            request,
-            consistency,
-            arrived,
-        } = held;
-        let _authorship = Authorship::of(client.author());
-        let asker = match &client {
+        let (request, consistency) = (held.request, held.consistency);
+        let _authorship = Authorship::of(held.client.author());
+        let asker = match &held.client {
             ReplyTo::Peer(asker) => Some(*asker),
             _ => None,
         };
-        let mut client = Some(client);
-        let task = &mut Task {
-            call: call.again(),
-            partition: id,
-            consistency,
-            arrived,
-            view: &view,
-            may_stage: false,
-            is_drafting: false,
-            client: &mut || client.take(),
-        };
+        let mut client = Some(held.client);
+        let client = &mut || client.take();
+        let task = &mut Task::new(call.again(), id, consistency, &view, client);
+        task.arrived = held.arrived;
+        let may_pass_on = reads_key(&request) && !held.was_forwarded;
+        let untorn = may_pass_on
+            .then(|| self.untorn_owner(task.group(), id))
+            .flatten();
         let outcome = match (fate, asker) {
             (Fate::Runs, _) if self.is_decided(shard, task, &request) => {
-                let client = (task.client)();
                 let proposal = Proposal {
                     request,
                     consistency,
-                    client,
+                    client: (task.client)(),
                 };
-                self.inbox
-                    .post(&mut task.call, GroupInput::Request(proposal));
+                (self.inbox).post(&mut task.call, GroupInput::Request(proposal));
                 Ok(None)
             }
+            (Fate::Runs, None) if untorn.is_some() => {
+                self.pass_on(shard, task, request, untorn, untorn)
+            }
             (Fate::Runs, _) => self.run_current(shard, task, request),
-            (Fate::PassesOn, None) => self.pass_on(shard, task, request),
+            (Fate::PassesOn, None) => {
+                self.pass_on(shard, task, request, self.copies.leases().source(id), None)
+            }
             (Fate::PassesOn, Some(asker)) => {
                 task.call.push(asker.answer(None));
                 Ok(None)
             }
+            (Fate::GivesUpWrites, _) => {
+                shard.forwards.required().forget(id);
+                if request.is_write() {
+                    self.run(shard, task, request)
+                } else {
+                    Err(RequestError::Lacking(id.0))
+                }
+            }
             (Fate::Fails, _) => Err(RequestError::Undecided(id.0)),
         };
-        let reply = replied(outcome).zip(client);
-        call.extend(reply.map(|(reply, client)| client.reply(reply)));
+        task.conclude(outcome);
+        drop(locked);
+        if !held.required.lacking().is_empty() {
+            // A node that has just ceased to be an owner may be the only one with its last writes.
+            let sources = view
+                .group(id)
+                .replicas
+                .iter()
+                .chain(asker.as_ref().map(|of| &of.node));
+            self.fetch_from(call, id, sources.filter(|id| view.reachable.contains(id)));
+        }
         if self.held_count.fetch_sub(1, Ordering::SeqCst) == 1 {
             self.inbox.note_writes(call);
         }

@@ -8,35 +8,37 @@
 
 mod answers;
 pub(crate) mod batch;
+mod failover;
 mod leasing;
-mod seen;
+mod required;
 pub(crate) mod wait;
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 
 use bytes::Bytes;
-use netdb_core::clock::NodeId;
+use netdb_core::clock::{Dot, DotSet, NodeId};
 use netdb_core::machine::{Instant, Now};
 use netdb_core::placement::{PartitionId, SYSTEM};
 use netdb_decisions::{GroupInput, Inbox, Proposal};
 use netdb_replication::{
-    Asker, Call, Consistency, ConsistencyLevel, Effect, Ordered, PeerMessage, ReplicaSet, Reply,
-    ReplyTo, Request, RequestError, Requester, SeenWrites, View,
+    Asker, Call, Consistency, ConsistencyLevel, Effect, ForwardedRequest, Ordered, ReplicaSet,
+    Reply, ReplyTo, Request, RequestError, Requester, View,
 };
 use netdb_store::Partition;
 
 use self::leasing::Leasing;
+use self::required::RegionWrites;
 use self::wait::Paused;
 use crate::announcer::Announcer;
 use crate::anti_entropy::AntiEntropy;
 use crate::copies::Copies;
 use crate::eviction::Eviction;
 use crate::execution::Executor;
+use crate::leases::Permit;
 use crate::shard::Shard;
-use crate::shard::route::{Role, Route, needs_seen, reads_key, removes};
+use crate::shard::route::{Role, Route, reads_key, removes};
 use crate::shard::task::{Outcome, Task, replied};
-use crate::shard::wanted::Lack;
 
 /// Runs the requests of clients here, or forwards them.
 pub struct Coordinator {
@@ -48,6 +50,7 @@ pub struct Coordinator {
     inbox: Arc<Inbox>,
     paused: Paused,
     leasing: Leasing,
+    region_writes: RegionWrites,
     /// How many requests wait for a lease, in all shards.
     held_count: AtomicUsize,
 }
@@ -68,6 +71,7 @@ impl Coordinator {
             inbox,
             paused: Paused::new(),
             leasing: Leasing::new(),
+            region_writes: RegionWrites::new(),
             held_count: AtomicUsize::new(0),
         }
     }
@@ -76,6 +80,7 @@ impl Coordinator {
     pub(crate) fn handle_timeout(&self, call: &mut Call<'_>) {
         self.renew_leases(call);
         let view = self.copies.view();
+        self.fail_over(call, &view);
         for shard in self.copies.shards() {
             let mut locked = shard.lock();
             let Shard {
@@ -94,18 +99,38 @@ impl Coordinator {
             }
             forwards.expire(call);
             let due = forwards.due(call.now().mono);
+            let late = quorums.take_late(call.now().mono);
             drop(locked);
             for (id, partition) in due {
-                self.owner_answered(call, None, (partition, id), Err(None));
+                self.owner_answered(call, None, partition, id, None, Err(None));
+            }
+            for id in late {
+                self.fetch_from(call, id, &view.group(id).near().reachable_owners);
             }
         }
         self.tend_waits(call);
     }
 
+    /// Fetches what these peers have of a partition.
+    fn fetch_from<'a>(
+        &self,
+        call: &mut Call<'_>,
+        id: PartitionId,
+        peers: impl IntoIterator<Item = &'a NodeId>,
+    ) {
+        for peer in peers {
+            self.anti_entropy.differ(call, *peer, vec![id], false);
+        }
+    }
+
     pub(crate) fn poll_timeout(&self) -> Option<Instant> {
         let of_shard = |shard: &Ordered<Shard>| {
             let shard = shard.lock();
-            [shard.quorums.deadline(), shard.forwards.deadline()]
+            [
+                shard.quorums.deadline(),
+                shard.forwards.deadline(),
+                shard.held.deadline(),
+            ]
         };
         let waits = self.copies.shards().iter().flat_map(of_shard);
         waits
@@ -131,11 +156,11 @@ impl Coordinator {
         let (now, id) = (task.call.now(), task.partition);
         let is_behind = self.is_behind(now, task.group());
         let mut shard = self.copies.shard_of(id).lock();
-        let route = route(&mut shard, now, task.view, id, is_behind, None);
+        let route = route(&shard, task.view, id, is_behind);
         replied(if route.serves && route.is_primary() {
             self.run(&mut shard, task, request)
         } else {
-            shard.forwards.send(task, route, (request, role))
+            shard.forwards.send(task, route, request, role)
         })
     }
 
@@ -146,58 +171,71 @@ impl Coordinator {
         task: &mut Task<'_>,
         request: Request,
     ) -> Outcome {
-        let (now, id) = (task.call.now(), task.partition);
+        let id = task.partition;
         let reads = reads_key(&request);
-        let untorn = reads.then(|| self.untorn_owner(task.group(), id)).flatten();
-        let is_stale = untorn.is_some() || self.is_stale(task.group(), &request);
-        let waits = needs_seen(&request, task.group());
+        // A far owner is told of this region's writes, so the copy here must have them first.
+        let may_ask = |owner: &NodeId| {
+            !task.view.is_far(*owner)
+                || !self.needs_lease(task, &request)
+                || self.is_current(shard, id, task.arrived)
+        };
+        let untorn = reads
+            .then(|| self.untorn_owner(task.group(), id))
+            .flatten()
+            .filter(may_ask);
+        let better = untorn.or_else(|| self.better_owner(shard, task, &request));
+        if better.is_none() && shard.serves(task.view, id) && !self.is_stale(task.group(), &request)
+        {
+            return self.run(shard, task, request);
+        }
+        self.pass_on(shard, task, request, better, untorn)
+    }
+
+    /// The owner that is to run a request in place of this node: because the copy here is far behind, or
+    /// because that owner orders the writes of a region, and the request rewrites a value.
+    fn better_owner(&self, shard: &Shard, task: &Task<'_>, request: &Request) -> Option<NodeId> {
+        let (leases, view, id) = (self.copies.leases(), task.view, task.partition);
+        let referee = || {
+            let is_other = |id: &NodeId| *id != view.me && leases.is_timely(*id);
+            let is_needed = request.rewrites() && !view.decides_nearby();
+            is_needed.then(|| view.referee(id))?.filter(is_other)
+        };
+        let owner = leases.source(id).or_else(referee)?;
+        // Held requests go first.
+        (self.needs_lease(task, request) && shard.held.first(id).is_none()).then_some(owner)
+    }
+
+    /// Forwards a request, if possible to the `better` owner.
+    fn pass_on(
+        &self,
+        shard: &mut Shard,
+        task: &mut Task<'_>,
+        request: Request,
+        better: Option<NodeId>,
+        untorn: Option<NodeId>,
+    ) -> Outcome {
+        let id = task.partition;
+        if let Some(owner) = better {
+            shard.forwards.prefer(id, owner);
+        }
+        // The other owner must have what this node has written, and a far one what this region has.
+        if let Some(copy) = shard.partitions.get(&id) {
+            for (actor, n) in task.view.made_in_region(copy.clock()) {
+                if actor == copy.actor() || untorn.is_some_and(|owner| task.view.is_far(owner)) {
+                    (shard.forwards.required()).add(
+                        id,
+                        &DotSet::up_to(Dot { actor, n }),
+                        None,
+                        false,
+                    );
+                }
+            }
+        }
         let route = Route {
             untorn,
-            ..route(shard, now, task.view, id, is_stale, waits.then_some(None))
+            ..route(shard, task.view, id, true)
         };
-        if route.lack == Lack::ForTooLong {
-            return Err(RequestError::Lacking(id.0));
-        }
-        let source = self.source_for(shard, task, &request);
-        let primary = untorn.or(source);
-        let route = Route {
-            is_behind: is_stale || source.is_some(),
-            ..route
-        };
-        if let Some(primary) = primary {
-            shard.forwards.prefer(id, primary);
-        }
-        if route.lack == Lack::Something || primary.is_some() {
-            shard
-                .forwards
-                .remember_read(shard.partitions.get(&id).map(Box::as_ref), request.key());
-        }
-        let is_free = !is_stale && primary.is_none() && route.lack == Lack::Nothing;
-        if route.serves && is_free {
-            self.run(shard, task, request)
-        } else {
-            shard.forwards.send(task, route, (request, Role::Any))
-        }
-    }
-
-    /// The owner that is to run a request in place of this node, whose copy is far behind.
-    fn source_for(&self, shard: &Shard, task: &Task<'_>, request: &Request) -> Option<NodeId> {
-        let source = self.copies.leases().source(task.partition)?;
-        // Held requests go first.
-        (self.needs_lease(task, request) && shard.held.first(task.partition).is_none())
-            .then_some(source)
-    }
-
-    /// Forwards a held request, because this node does not serve it or is far behind.
-    fn pass_on(&self, shard: &mut Shard, task: &mut Task<'_>, request: Request) -> Outcome {
-        let id = task.partition;
-        let route = route(shard, task.call.now(), task.view, id, true, None);
-        if let Some(source) = self.copies.leases().source(id) {
-            shard.forwards.prefer(id, source);
-        }
-        let copy = shard.partitions.get(&id).map(Box::as_ref);
-        shard.forwards.remember_read(copy, request.key());
-        shard.forwards.send(task, route, (request, Role::Any))
+        shard.forwards.send(task, route, request, Role::Any)
     }
 
     /// Sends a read-only request to one given owner, which may be this node. The reply tells what
@@ -225,27 +263,19 @@ impl Coordinator {
     ) -> Option<Reply> {
         let view = self.copies.view();
         let partition = request.partition(&self.copies.keyspace());
-        let task = &mut Task {
-            arrived: call.now().mono,
-            call: call.again(),
-            partition,
-            // The question is about the copy as it is, so it waits for no lease.
-            consistency: Consistency {
-                write: ConsistencyLevel::One,
-                ..Consistency::default()
-            },
-            view: &view,
-            may_stage: false,
-            is_drafting: false,
-            client,
+        // The question is about the copy as it is, so it waits for no lease.
+        let consistency = Consistency {
+            write: ConsistencyLevel::One,
+            ..Consistency::default()
         };
+        let task = &mut Task::new(call.again(), partition, consistency, &view, client);
         let mut shard = self.copies.known(partition)?.lock();
         replied(match owner {
             None => self.begin(&mut shard, task, request),
             Some(owner) if owner != self.copies.me() => {
                 shard.forwards.send_to(task, owner, request)
             }
-            _ if shard.serves(&view, partition) => self.run(&mut shard, task, request),
+            _ if shard.serves(&view, partition) => self.run_current(&mut shard, task, request),
             _ => Err(RequestError::Rebuilding(partition.0)),
         })
     }
@@ -254,19 +284,20 @@ impl Coordinator {
     pub fn primary(&self, now: Now, id: PartitionId) -> Option<NodeId> {
         let view = self.copies.view();
         let is_behind = self.is_behind(now, view.group(id));
-        let mut shard = self.copies.known(id)?.lock();
-        let route = route(&mut shard, now, &view, id, is_behind, None);
+        let route = route(&self.copies.known(id)?.lock(), &view, id, is_behind);
         let ahead = route.ahead().first().copied();
         ahead.or(route.serves.then_some(self.copies.me()))
     }
 
-    /// Runs a request that is served here, as soon as its copy is current.
+    /// Runs a request that is served here, as soon as its copy is current and has the required writes.
     pub(crate) fn run(&self, shard: &mut Shard, task: &mut Task<'_>, request: Request) -> Outcome {
         let is_current = self.is_current(shard, task.partition, task.arrived);
         // A decision must not overtake the pushes of earlier writes.
-        if !is_current && self.needs_lease(task, &request) || self.is_decided(shard, task, &request)
+        if !is_current && self.needs_lease(task, &request)
+            || self.is_decided(shard, task, &request)
+            || shard.lacks(task.partition, &request).is_some()
         {
-            return self.hold(shard, task, request).map(|()| None);
+            return self.hold(shard, task, request, DotSet::new());
         }
         self.run_current(shard, task, request)
     }
@@ -288,10 +319,10 @@ impl Coordinator {
     /// Whether a write that could merge should rather be decided: a majority can be reached, none of it
     /// in another region, and the client has not chosen to wait for nobody.
     pub fn can_decide(&self, view: &View, id: PartitionId, level: ConsistencyLevel) -> bool {
-        let owners = view.group(id);
+        let owners = view.group(id).near();
         id != SYSTEM
             && level != ConsistencyLevel::One
-            && !view.has_regions()
+            && view.decides_nearby()
             && !owners.owners.is_empty()
             && owners.within_reach() > owners.size() / 2
             && self.inbox.has_group()
@@ -313,7 +344,7 @@ impl Coordinator {
         }
         self.eviction.admit(&request)?;
         let removed = request.key().filter(|_| removes(&request)).cloned();
-        task.is_drafting = self.inbox.is_drafting(task.partition);
+        task.is_drafting = self.inbox.is_drafting(task.partition) && task.view.decides_nearby();
         let mut executor = Executor::of_copy(shard, task.partition)?;
         let mut outcome = executor.submit(task, request);
         let is_removing = executor.finish_write(&mut task.call);
@@ -338,79 +369,55 @@ impl Coordinator {
     }
 
     /// A peer forwards a client's request.
-    pub(crate) fn forwarded(
-        &self,
-        call: &mut Call<'_>,
-        asker: Asker,
-        request: Request,
-        consistency: Consistency,
-    ) {
-        let (id, role) = (asker.partition, Role::of(asker.partition, &request, false));
+    pub(crate) fn forwarded(&self, call: &mut Call<'_>, from: NodeId, forward: ForwardedRequest) {
+        let (id, request) = (forward.partition, forward.request);
+        let asker = Asker {
+            node: from,
+            partition: id,
+            id: forward.id,
+            epoch: forward.epoch,
+        };
+        let role = Role::of(id, &request, false);
         if request.partition(&self.copies.keyspace()) != id || role == Role::Decision {
             return;
         }
-        let view = self.copies.view();
+        let (view, leases) = (self.copies.view(), self.copies.leases());
         let group = view.group(id);
         let is_behind = role.needs_primary() && self.is_behind(call.now(), group);
         let mut shard = self.copies.shard_of(id).lock();
         // An owner asks another only if its own copy is no better.
         let is_torn = reads_key(&request)
-            && !group.owners.contains(&asker.node)
+            && !group.owners.contains(&from)
             && (self.untorn_owner(group, id))
                 .is_some_and(|at| Some(at) == self.inbox.primary_of(id));
         let is_far_behind =
-            leasing::is_leased(&request, consistency) && self.copies.leases().source(id).is_some();
-        let is_behind = is_behind || is_torn || is_far_behind || self.is_stale(group, &request);
-        let reader = (!is_behind && needs_seen(&request, group)).then_some(Some(asker.node));
-        let route = route(&mut shard, call.now(), &view, id, is_behind, reader);
-        if is_behind || !route.serves {
+            leasing::is_leased(&request, forward.consistency) && leases.source(id).is_some();
+        if is_behind
+            || is_torn
+            || is_far_behind
+            || self.is_stale(group, &request)
+            || !shard.serves(&view, id)
+        {
             return call.push(asker.answer(None));
         }
-        match route.lack {
-            Lack::Nothing => {}
-            Lack::Something => {
-                drop(shard);
-                call.push(asker.answer(None));
-                return self.fetch_seen(call, &view, id);
+        let is_ready = leases.permit(call.now().mono, asker) == Permit::Given
+            && (shard.partition(id)).is_some_and(|copy| copy.clock().covers(&forward.after));
+        let (before, client) = (call.effects().len(), &mut || Some(ReplyTo::Peer(asker)));
+        let task = &mut Task::new(call.again(), id, forward.consistency, &view, client);
+        let outcome = if is_ready {
+            self.run(&mut shard, task, request)
+        } else {
+            if asker.epoch.is_some() {
+                leases.listen_to(&mut task.call, from);
             }
-            Lack::ForTooLong => {
-                let lacking = Reply::Failed(RequestError::Lacking(id.0));
-                return call.push(asker.answer(Some(lacking)));
-            }
-        }
-        // Read this first: a write made now may never be confirmed.
-        let here = shard.partition(id).zip(request.key());
-        // A wait queue shows nothing.
-        let here = here.filter(|_| !matches!(request, Request::WaitQueue { .. }));
-        let unspread = here.map(|(here, key)| here.unspread(key));
-        if let Some(dots) = unspread.filter(|dots| !dots.is_empty()) {
-            let seen = SeenWrites {
-                partition: id,
-                dots,
-                is_here: true,
-            };
-            call.send(asker.node, PeerMessage::Seen(seen));
-        }
-        let before = call.effects().len();
-        let task = &mut Task {
-            arrived: call.now().mono,
-            call: call.again(),
-            partition: id,
-            consistency,
-            view: &view,
-            may_stage: false,
-            is_drafting: false,
-            client: &mut || Some(ReplyTo::Peer(asker)),
+            self.hold(&mut shard, task, request, forward.after)
         };
-        let reply = replied(self.run(&mut shard, task, request));
         drop(shard);
-        // Send the asker's push first, or the reply could arrive before it.
+        task.conclude(outcome);
+        // The asker must hear that its write has run before any other owner has the write.
         if let Some(new) = call.effects().get_mut(before..) {
-            let is_first =
-                |effect: &Effect| matches!(effect, Effect::Send { to, .. } if *to == asker.node);
-            new.sort_by_key(|effect| !is_first(effect));
+            new.sort_by_key(|effect| !matches!(effect, Effect::Send { to, .. } if *to == from));
         }
-        call.extend(reply.map(|reply| asker.answer(Some(reply))));
     }
 
     /// Whether a read should go to another owner because this node missed writes that others have.
@@ -448,26 +455,14 @@ impl Coordinator {
         work: impl FnOnce(&mut Shard, &mut Task<'_>, Request) -> Option<Reply>,
     ) {
         let partition = proposal.request.partition(&self.copies.keyspace());
-        let task = &mut Task {
-            arrived: call.now().mono,
-            call: call.again(),
-            partition,
-            consistency: proposal.consistency,
-            view: &self.copies.view(),
-            may_stage: false,
-            is_drafting: false,
-            client: &mut || proposal.client.take(),
-        };
+        let (view, client) = (self.copies.view(), &mut || proposal.client.take());
+        let task = &mut Task::new(call.again(), partition, proposal.consistency, &view, client);
         let reply = work(
             &mut self.copies.shard_of(partition).lock(),
             task,
             proposal.request,
         );
-        call.extend(
-            reply
-                .zip(proposal.client)
-                .map(|(reply, to)| to.reply(reply)),
-        );
+        task.conclude(Ok(reply));
     }
 
     /// Whether data is stored on a disk; true if the engine cannot tell.
@@ -498,30 +493,12 @@ impl Coordinator {
     }
 }
 
-/// This node's role for a request. One that reads or removes a key needs what its clients have `seen`.
-fn route<'a>(
-    shard: &mut Shard,
-    now: Now,
-    view: &'a View,
-    id: PartitionId,
-    is_behind: bool,
-    seen: Option<SeenBy>,
-) -> Route<'a> {
-    let serves = shard.serves(view, id);
-    let needed = seen
-        .filter(|_| serves)
-        .and_then(|peer| Some((peer, shard.partitions.get(&id)?)));
-    let lack = needed.map_or(Lack::Nothing, |(peer, copy)| {
-        shard.forwards.lack(now, peer, copy)
-    });
+/// This node's role for a request.
+fn route<'a>(shard: &Shard, view: &'a View, id: PartitionId, is_behind: bool) -> Route<'a> {
     Route {
         group: view.group(id),
-        serves,
+        serves: shard.serves(view, id),
         is_behind,
-        lack,
         untorn: None,
     }
 }
-
-/// The peer whose clients have seen writes; none for the clients of this node.
-type SeenBy = Option<NodeId>;

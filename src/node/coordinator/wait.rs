@@ -1,7 +1,7 @@
 //! The wait until a copy has certain writes, or until a deadline.
 //!
-//! [`Wanted`] is the rule. This module applies it to any copy, for quorum reads, tokens and `WAIT`: the copy is asked for its clock, and asked again after a
-//! pause while it lacks something. A copy on this node is also looked at whenever messages have
+//! This is the [`WriteWait`] of quorum reads, tokens and `WAIT`, whose copy may be on any node. The copy
+//! is asked for its clock, and asked again after a pause while it lacks something. A copy on this node is also looked at whenever messages have
 //! arrived.
 //!
 //! An owner does not know that somebody waits: it only answers `Request::Progress`.
@@ -14,10 +14,10 @@ use netdb_core::machine::{Instant, Now};
 use netdb_core::placement::PartitionId;
 use netdb_replication::{
     Call, Effect, Ordered, Rank, Reply, ReplyTo, Request, RequestError, Requester, Waiter,
+    WriteWait,
 };
 
 use super::Coordinator;
-use crate::shard::wanted::{Lack, Wanted};
 
 /// One copy of a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,7 +35,8 @@ struct CopyWait {
     waiter: Waiter,
     partition: PartitionId,
     holder: Holder,
-    wanted: Wanted,
+    wanted: WriteWait,
+    deadline: Option<Instant>,
     /// When the copy was asked last, and the pause after that.
     asked: Instant,
     pause: Duration,
@@ -70,21 +71,21 @@ impl Paused {
 impl CopyWait {
     pub(crate) fn due(&self) -> Instant {
         let due = self.asked + self.pause;
-        self.wanted.deadline.map_or(due, |end| end.min(due))
+        self.deadline.map_or(due, |end| end.min(due))
     }
 
     /// Ends the wait or pauses it, after the copy's answer.
-    fn answered(self, answer: Reply) -> Effect {
-        let clock = match &answer {
-            Reply::Progress(clock) => Some(clock),
-            _ => None,
-        };
-        let reply = match (self.wanted.lack(self.asked, clock), answer) {
-            (Lack::Nothing, _) => Reply::Exists(true),
-            (_, failed @ Reply::Failed(RequestError::InMemory))
-            | (Lack::ForTooLong, failed @ Reply::Failed(_)) => failed,
-            (Lack::ForTooLong, _) => Reply::Exists(false),
-            (Lack::Something, _) => {
+    fn answered(mut self, answer: Reply) -> Effect {
+        let is_last = self.deadline.is_some_and(|end| end <= self.asked);
+        let reply = match answer {
+            Reply::Progress(clock) if self.wanted.is_over(&|_, dots| !clock.covers(dots)) => {
+                Reply::Exists(true)
+            }
+            Reply::Failed(error) if is_last || error == RequestError::InMemory => {
+                Reply::Failed(error)
+            }
+            _ if is_last => Reply::Exists(false),
+            _ => {
                 self.pause();
                 return Effect::TakeIn;
             }
@@ -124,7 +125,8 @@ impl Coordinator {
             waiter: Waiter::new(client),
             partition,
             holder,
-            wanted: Wanted { dots, deadline },
+            wanted: WriteWait::new(now.mono, [(partition, dots)]),
+            deadline,
             asked: now.mono,
             pause: PAUSE_MIN,
             is_here: false,
@@ -162,15 +164,13 @@ impl Coordinator {
     /// Ends the waits for writes that have just arrived.
     pub(crate) fn end_waits(&self, call: &mut Call<'_>) {
         self.compare_lacking(call);
+        self.review_held(call);
         for wait in self.paused.take(LOOKED_AT_MAX, |wait| wait.is_here) {
-            let shard = self.copies.shard_of(wait.partition).lock();
-            let clock = shard.partition(wait.partition).map(|copy| copy.clock());
-            let lack = wait.wanted.lack(call.now().mono, clock);
-            drop(shard);
-            match lack {
-                Lack::Something => wait.pause(),
+            if (wait.wanted.lacking().iter()).any(|(id, dots)| self.lacks(*id, dots)) {
+                wait.pause();
+            } else {
                 // Another copy may serve the clients by now.
-                _ => self.ask_for_clock(call, wait),
+                self.ask_for_clock(call, wait);
             }
         }
     }

@@ -152,9 +152,6 @@ impl Copies {
         }
         for shard in &self.shards {
             let shard = &mut *shard.lock();
-            shard
-                .forwards
-                .remember_served(&shard.partitions, &before, &view);
             shard.quorums.view_changed(call, &view);
             shard.forwards.lost(call, &view);
             shard.sync.view_changed();

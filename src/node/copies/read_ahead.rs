@@ -276,8 +276,8 @@ impl Copies {
                 PeerMessage::Read { partition, key, .. } => {
                     reads.push(Ahead::row(*partition, key.clone()));
                 }
-                PeerMessage::Forward { request, .. } => {
-                    reads.extend(read_by(request, &self.keyspace()))
+                PeerMessage::Forward(forward) => {
+                    reads.extend(read_by(&forward.request, &self.keyspace()))
                 }
                 _ => {}
             }

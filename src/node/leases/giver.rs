@@ -1,15 +1,14 @@
 //! Another owner, as the node sees it that asks it for promises.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 
-use netdb_core::clock::{Clock, NodeId};
+use netdb_core::clock::{DotSet, NodeId};
 use netdb_core::machine::Instant;
 use netdb_core::placement::PartitionId;
-use netdb_replication::Grant;
+use netdb_replication::{Grant, WriteWait};
 
-use super::{LATE_AFTER, LEASE, RENEWAL};
+use super::{LATE_AFTER, LEASE, Permit, RENEWAL};
 
 /// An owner without a link that has not answered for so long is silent.
 const SILENCE: Duration = Duration::from_secs(2);
@@ -23,8 +22,8 @@ const SNAPSHOT_MAX: Duration = Duration::from_secs(1);
 /// Writes that have not come in this time are being fetched, which may take minutes.
 const BEHIND_AFTER: Duration = Duration::from_millis(100);
 
-/// The clocks of a giver that the copies here have not reached.
-pub(crate) type Lacking = BTreeMap<PartitionId, Arc<Clock>>;
+/// After a single stall an owner gets promises again within this time.
+const REFUSED_ONCE_MAX: Duration = Duration::from_millis(1_200);
 
 /// What this node has asked of one owner, and what it has got.
 #[derive(Default)]
@@ -36,6 +35,8 @@ pub(super) struct Giver {
     silence: Duration,
     /// Whether the giver has said that it stops.
     is_stopping: bool,
+    /// Until then this node may begin the writes that the giver has forwarded, from this epoch on.
+    permit: (Instant, u64),
     word: Word,
 }
 
@@ -43,11 +44,14 @@ pub(super) struct Giver {
 #[derive(Default)]
 struct Word {
     agreed_until: Option<Instant>,
+    /// Since when its answers have had no promise, without a pause between them.
+    refused_since: Option<Instant>,
     /// Until when each suspect is excused.
     excuses: BTreeMap<NodeId, Instant>,
     /// The id of the last snapshot, and when that came.
     snapshot: Option<(u64, Instant)>,
-    lacking: Lacking,
+    /// The writes of that snapshot that the copies lack, and since when they have lacked any.
+    wait: WriteWait,
     lacking_since: Instant,
     /// The copies are current for requests that have arrived by the first time; those that lack
     /// writes, by the second.
@@ -94,7 +98,7 @@ impl Giver {
             self.silence += now.since(asked).min(RENEWAL + RENEWAL / 2);
         }
         self.asked = Some(now);
-        let is_fetching = !self.word.lacking.is_empty();
+        let is_fetching = !self.lacking().is_empty();
         match self.word.snapshot {
             Some((id, came)) if !is_fetching || now.since(came) < SNAPSHOT_MAX => {
                 (Some(id), is_fetching)
@@ -104,21 +108,39 @@ impl Giver {
     }
 
     /// The giver has answered the request that was `sent` then.
-    pub(super) fn hear(&mut self, sent: Instant) {
+    pub(super) fn hear(&mut self, sent: Instant, withdrawn_below: u64) {
         self.answered = self.answered.max(Some(sent));
         self.silence = Duration::ZERO;
+        self.permit = self.permit.max((sent + LEASE, withdrawn_below));
     }
 
-    /// Takes a grant, which counts from `start`. `lacking` has the clocks of a new snapshot that the
-    /// copies have not reached.
+    /// Whether this node may begin a write that the giver has forwarded in this epoch.
+    pub(super) fn permit(&self, now: Instant, epoch: u64) -> Permit {
+        let (until, withdrawn_below) = self.permit;
+        if until <= now {
+            Permit::Unknown
+        } else if epoch < withdrawn_below {
+            Permit::Withdrawn
+        } else {
+            Permit::Given
+        }
+    }
+
+    /// Takes a grant, which counts from `start`. `lacking` has the writes of a new snapshot that the
+    /// copies lack.
     pub(super) fn take(
         &mut self,
         now: Instant,
         start: Instant,
         grant: &Grant,
-        lacking: Option<Lacking>,
+        lacking: Option<WriteWait>,
     ) {
         let (word, end) = (&mut self.word, start + LEASE);
+        let goes_on = word.refused_since.filter(|_| {
+            word.agreed_until
+                .is_some_and(|until| start <= until + LEASE)
+        });
+        word.refused_since = (!grant.is_promise).then(|| goes_on.unwrap_or(now));
         word.agreed_until = word.agreed_until.max(Some(end));
         word.excuses.retain(|id, _| grant.excused.contains(id));
         for id in &grant.excused {
@@ -127,10 +149,10 @@ impl Giver {
         }
         let until = Some(if grant.is_promise { end } else { start });
         if let Some((id, lacking)) = grant.snapshot.zip(lacking) {
-            if word.lacking.is_empty() {
+            if word.wait.lacking().is_empty() {
                 (word.lacking_current_until, word.lacking_since) = (word.current_until, now);
             }
-            (word.snapshot, word.lacking) = (Some((id, now)), lacking);
+            (word.snapshot, word.wait) = (Some((id, now)), lacking);
             word.current_until = until.max(word.lacking_current_until);
         } else if grant.is_promise && grant.snapshot == word.snapshot.map(|(id, _)| id) {
             word.current_until = word.current_until.max(until);
@@ -149,6 +171,11 @@ impl Giver {
         word.lacking_current_until = word.lacking_current_until.min(Some(now));
     }
 
+    pub(super) fn keeps_refusing(&self, now: Instant) -> bool {
+        self.word.agreed_until > Some(now)
+            && (self.word.refused_since).is_some_and(|since| now.since(since) >= REFUSED_ONCE_MAX)
+    }
+
     pub(super) fn agreed_until(&self) -> Option<Instant> {
         self.word.agreed_until
     }
@@ -160,7 +187,7 @@ impl Giver {
 
     /// The latest arrival of a request for which the giver vouches for the copy of a partition.
     pub(super) fn current_until(&self, id: PartitionId) -> Option<Instant> {
-        if self.word.lacking.contains_key(&id) {
+        if self.lacking().contains_key(&id) {
             self.word.lacking_current_until
         } else {
             self.word.current_until
@@ -169,23 +196,20 @@ impl Giver {
 
     /// Whether it vouches for all copies, for a request that has arrived then.
     pub(super) fn vouches_for(&self, arrived: Instant) -> bool {
-        self.word.lacking.is_empty() && self.word.current_until >= Some(arrived)
+        self.lacking().is_empty() && self.word.current_until >= Some(arrived)
     }
 
     /// Whether the giver has had writes of a partition for some time that the copy here lacks.
     pub(super) fn is_ahead_in(&self, id: PartitionId, now: Instant) -> bool {
-        self.word.lacking.contains_key(&id) && now.since(self.word.lacking_since) >= BEHIND_AFTER
+        self.lacking().contains_key(&id) && now.since(self.word.lacking_since) >= BEHIND_AFTER
     }
 
-    pub(super) fn lacking(&self) -> &Lacking {
-        &self.word.lacking
+    pub(super) fn lacking(&self) -> &BTreeMap<PartitionId, DotSet> {
+        self.word.wait.lacking()
     }
 
-    /// The copy of a partition has reached this clock.
-    pub(super) fn reach(&mut self, id: PartitionId, clock: &Arc<Clock>) {
-        let lacking = &mut self.word.lacking;
-        if lacking.get(&id).is_some_and(|of| Arc::ptr_eq(of, clock)) {
-            lacking.remove(&id);
-        }
+    /// The copies have these writes.
+    pub(super) fn reach(&mut self, reached: &BTreeMap<PartitionId, DotSet>) {
+        (self.word.wait).prune(&|id, dots| reached.get(&id) != Some(dots));
     }
 }

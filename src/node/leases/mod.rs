@@ -25,16 +25,16 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use netdb_core::clock::{Clock, NodeId};
+use netdb_core::clock::{DotSet, NodeId};
 use netdb_core::machine::Instant;
 use netdb_core::placement::PartitionId;
 use netdb_replication::{
-    Call, Confirmed, ConsistencyLevel, Effect, LATE_AFTER, LeaseAnswer, LeaseRequest, Ordered,
-    Rank, View,
+    Asker, Call, Confirmed, ConsistencyLevel, Effect, LATE_AFTER, LeaseAnswer, LeaseRequest,
+    Ordered, Rank, View, WriteWait,
 };
-use netdb_store::Options;
+use netdb_store::{InjectedFault, Options};
 
-pub(crate) use self::giver::{BUSY_SILENCE, Lacking};
+pub(crate) use self::giver::BUSY_SILENCE;
 use self::state::LeaseState;
 
 /// How long a promise counts for its holder, from when the holder asked. Writes wait so long for an
@@ -48,6 +48,16 @@ const LEASE_AS_GIVEN: Duration = Duration::from_millis(440);
 const RENEWAL: Duration = Duration::from_millis(100);
 
 const FOREVER: Instant = Instant::from_elapsed(Duration::from_micros(u64::MAX - 1));
+
+/// Whether an owner may begin a write that another node has forwarded.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Permit {
+    Given,
+    /// The other node may have given the write to another owner.
+    Withdrawn,
+    /// The other node must be asked first.
+    Unknown,
+}
 
 /// What the leases say of one partition.
 #[derive(Clone, Copy)]
@@ -72,6 +82,7 @@ struct SharedStanding {
 
 /// This node's leases, and those that it has given.
 pub(crate) struct Leases {
+    options: Options,
     partitions: Box<[SharedStanding]>,
     /// The earliest `current_until` of all partitions.
     all_current_until: AtomicU64,
@@ -92,6 +103,7 @@ impl Leases {
     pub(crate) fn new(options: Options, view: Arc<View>, now: Instant, random: u64) -> Self {
         let partitions = options.keyspace.all().map(|_| SharedStanding::default());
         let leases = Self {
+            options,
             partitions: partitions.collect(),
             all_current_until: AtomicU64::new(0),
             is_isolated: AtomicBool::new(false),
@@ -118,7 +130,10 @@ impl Leases {
             is_isolated |= standing.is_isolated;
         }
         store(&self.all_current_until, encoded(all_until));
-        store(&self.lacking_count, state.lacking().count() as u64);
+        store(
+            &self.lacking_count,
+            state.lacking().map(|(_, of)| of.len() as u64).sum(),
+        );
         #[cfg(test)]
         let is_isolated = is_isolated && !state.is_off();
         self.is_isolated.store(is_isolated, Ordering::Release);
@@ -160,6 +175,11 @@ impl Leases {
             call.push(Effect::TakeIn);
         }
         done
+    }
+
+    /// Whether a test has broken this rule.
+    pub(crate) fn breaks(&self, fault: InjectedFault) -> bool {
+        self.options.breaks(fault)
     }
 
     fn of(&self, id: PartitionId) -> Option<&SharedStanding> {
@@ -253,6 +273,11 @@ impl Leases {
         !self.has_suspects.load(Ordering::Acquire) || self.state.lock().is_timely(id)
     }
 
+    /// Whether most owners have refused this node a promise for longer than one stall would cause.
+    pub(crate) fn is_suspected(&self, now: Instant) -> bool {
+        self.state.lock().is_suspected(now)
+    }
+
     /// Whether a write has waited for more than confirmations since the last call.
     pub(crate) fn take_awaited(&self) -> bool {
         self.is_awaited.swap(false, Ordering::SeqCst)
@@ -341,18 +366,19 @@ impl Leases {
             answer: LeaseAnswer {
                 id: request.id,
                 roster: state.roster(),
+                withdrawn_below: state.promises().permit(now, from),
                 grant: granted.map(|of| of.grant),
             },
         }
     }
 
-    /// Takes an answer. `lacking` has those of its clocks that the copies have not reached.
+    /// Takes an answer. `lacking` has the writes of its clocks that the copies lack.
     pub(crate) fn take_answer(
         &self,
         call: &mut Call<'_>,
         from: NodeId,
         answer: LeaseAnswer,
-        lacking: Option<Lacking>,
+        lacking: Option<WriteWait>,
     ) {
         self.review(call, |state, call| {
             state.take_answer(call, from, answer, lacking);
@@ -364,22 +390,49 @@ impl Leases {
         self.lacking_count.load(Ordering::Acquire)
     }
 
-    /// Forgets the clocks that the copies have reached, as `has_reached` tells. Returns whether there
-    /// were any.
+    /// Forgets the writes that have come, as `lacks` tells. Returns whether there were any.
     pub(crate) fn note_reached(
         &self,
         call: &mut Call<'_>,
-        has_reached: impl Fn(PartitionId, &Clock) -> bool,
+        lacks: impl Fn(PartitionId, &DotSet) -> bool,
     ) -> bool {
-        let owned = |(from, id, clock): (_, _, &Arc<Clock>)| (from, id, clock.clone());
-        let mut reached = Vec::from_iter(self.state.lock().lacking().map(owned));
-        reached.retain(|(_, id, clock)| has_reached(*id, clock));
+        let mut reached =
+            Vec::from_iter(self.state.lock().lacking().map(|(id, of)| (id, of.clone())));
+        reached.retain_mut(|(_, writes)| {
+            writes.retain(|id, dots| !lacks(*id, dots));
+            !writes.is_empty()
+        });
         if !reached.is_empty() {
             self.review(call, |state, _| {
-                (reached.iter()).for_each(|(from, id, clock)| state.reach(*from, *id, clock));
+                (reached.iter()).for_each(|(from, writes)| state.reach(*from, writes));
             });
         }
         !reached.is_empty()
+    }
+
+    /// Whether this node may begin a request that another has forwarded (PROTOCOL R58).
+    pub(crate) fn permit(&self, now: Instant, asker: Asker) -> Permit {
+        (asker.epoch).map_or(Permit::Given, |epoch| {
+            self.state.lock().permit(now, asker.node, epoch)
+        })
+    }
+
+    /// Asks a member that has forwarded a write for its permit, from now on.
+    pub(crate) fn listen_to(&self, call: &mut Call<'_>, id: NodeId) {
+        self.change(call, |state, call| state.listen_to(call.now().mono, id));
+    }
+
+    /// Watches an owner that is late with a forwarded request. If it has failed, withdraws all writes
+    /// that were forwarded to it, and returns the epoch of later ones.
+    pub(crate) fn withdraw_if_silent(&self, call: &mut Call<'_>, id: NodeId) -> Option<u64> {
+        self.listen_to(call, id);
+        let state = &mut *self.state.lock();
+        state.has_failed(id).then(|| state.promises().withdraw(id))
+    }
+
+    /// Whether an owner may still begin a write that was withdrawn.
+    pub(crate) fn may_begin_withdrawn(&self, now: Instant, id: NodeId) -> bool {
+        self.state.lock().promises().may_begin_withdrawn(now, id)
     }
 }
 

@@ -21,6 +21,10 @@ struct LeaseHolder {
     snapshot: Option<u64>,
     /// Whether no write can have been acknowledged with an excuse of the holder since that snapshot.
     is_unbroken: bool,
+    /// Until then the holder may begin forwarded writes, by the last answer.
+    permitted_until: Instant,
+    /// The epoch of the last withdrawal from the holder, and until when the holder may not know of it.
+    withdrawal: (u64, Instant),
 }
 
 /// The giver's side of the leases.
@@ -30,6 +34,7 @@ pub(super) struct Promises {
     /// Until then the promises and excuses of an earlier process may hold, and nobody knows whose.
     silent_until: Instant,
     next_snapshot: u64,
+    last_epoch: u64,
 }
 
 /// What a request gets.
@@ -49,6 +54,7 @@ impl Promises {
             holders: BTreeMap::new(),
             silent_until: if forgets { now } else { now + LEASE_AS_GIVEN },
             next_snapshot: first_snapshot,
+            last_epoch: 0,
         }
     }
 
@@ -60,9 +66,8 @@ impl Promises {
 
     /// Forgets the nodes that are no members any more, unless they may still rely on this node.
     pub(super) fn retain(&mut self, now: Instant, is_member: impl Fn(&NodeId) -> bool) {
-        self.holders.retain(|id, holder| {
-            is_member(id) || holder.agreement.is_some_and(|(_, until)| now < until)
-        });
+        self.holders
+            .retain(|id, holder| is_member(id) || now < holder.permitted_until);
     }
 
     /// Gives a node no promise for the length of a lease. Returns whether its last one has ended too.
@@ -72,6 +77,26 @@ impl Promises {
         let is_excused = holder.promised_until.max(self.silent_until) <= now;
         holder.is_unbroken &= !is_excused;
         is_excused
+    }
+
+    /// Lets a node begin the forwarded writes that are not withdrawn. Returns their lowest epoch.
+    pub(super) fn permit(&mut self, now: Instant, id: NodeId) -> u64 {
+        let holder = self.holders.entry(id).or_default();
+        holder.permitted_until = now + LEASE_AS_GIVEN;
+        holder.withdrawal.0
+    }
+
+    /// Withdraws all writes that were forwarded to a node. Returns the epoch of later ones.
+    pub(super) fn withdraw(&mut self, id: NodeId) -> u64 {
+        self.last_epoch += 1;
+        let holder = self.holders.entry(id).or_default();
+        holder.withdrawal = (self.last_epoch, holder.permitted_until);
+        self.last_epoch
+    }
+
+    /// Whether a node may still begin a write that was withdrawn.
+    pub(super) fn may_begin_withdrawn(&self, now: Instant, id: NodeId) -> bool {
+        (self.holders.get(&id)).is_some_and(|holder| now < holder.withdrawal.1)
     }
 
     /// Answers the request of a member that has the same roster as this node.

@@ -4,19 +4,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use netdb_core::clock::{Clock, NodeId};
+use netdb_core::clock::{DotSet, NodeId};
 use netdb_core::machine::Instant;
 use netdb_core::placement::PartitionId;
 use netdb_replication::{
     Call, Confirmed, LeaseAnswer, LeaseMessage, LeaseRequest, LeaseRequestId, ReplicaSet, View,
+    WriteWait,
 };
 use netdb_store::{InjectedFault, Options};
 
 use super::former::FormerOwners;
-use super::giver::{Giver, Lacking};
+use super::giver::Giver;
 use super::promises::{Granted, Promises};
 use super::suspects::Suspects;
-use super::{FOREVER, LATE_AFTER, RENEWAL, Standing};
+use super::{FOREVER, LATE_AFTER, Permit, RENEWAL, Standing};
 
 /// A node that has had no request for so long asks for no promise.
 const IDLE_AFTER: Duration = Duration::from_secs(10);
@@ -31,7 +32,8 @@ pub(super) struct LeaseState {
     options: Options,
     view: Arc<View>,
     process: u64,
-    /// The owners in this region with which this node shares a partition or a waiting write.
+    /// The owners in this region with which this node shares a partition, a waiting write or a forwarded
+    /// request.
     givers: BTreeMap<NodeId, Giver>,
     former_owners: FormerOwners,
     promises: Promises,
@@ -232,7 +234,8 @@ impl LeaseState {
     /// Asks the chosen givers. A request to one without a link is not sent, but its silence counts.
     pub(super) fn ask(&mut self, call: &mut Call<'_>, is_chosen: impl Fn(NodeId, &Giver) -> bool) {
         let now = in_micros(call.now().mono);
-        let suspects = Vec::from_iter(self.suspects.all(now));
+        let is_told = |_: &NodeId| !self.options.breaks(InjectedFault::KeepSuspicion);
+        let suspects = Vec::from_iter(self.suspects.all(now).filter(is_told));
         for (id, giver) in &mut self.givers {
             if !is_chosen(*id, giver) {
                 continue;
@@ -284,19 +287,22 @@ impl LeaseState {
         if let Some(giver) = self.givers.get_mut(&from) {
             giver.set_stopping(request.is_stopping);
         }
+        if self.suspects.has(now, from) {
+            self.promises.excuse(now, from);
+        }
         let members = &self.view.members;
         request.suspects.retain(|id| members.contains(id));
         let is_alike = request.roster == self.roster() && members.contains(&from);
         is_alike.then(|| self.promises.grant(now, from, request))?
     }
 
-    /// Takes an answer. `lacking` has those of its clocks that the copies have not reached.
+    /// Takes an answer. `lacking` has the writes of its clocks that the copies lack.
     pub(super) fn take_answer(
         &mut self,
         call: &mut Call<'_>,
         from: NodeId,
         answer: LeaseAnswer,
-        lacking: Option<Lacking>,
+        lacking: Option<WriteWait>,
     ) {
         let (now, roster) = (call.now().mono, self.roster());
         let sent = Instant::from_elapsed(Duration::from_micros(answer.id.sent_us));
@@ -304,7 +310,7 @@ impl LeaseState {
         let Some(giver) = giver.filter(|_| answer.id.process == self.process && sent <= now) else {
             return;
         };
-        giver.hear(sent);
+        giver.hear(sent, answer.withdrawn_below);
         if now.since(sent) >= LATE_AFTER {
             self.suspects.prolong(now, from);
         }
@@ -324,23 +330,59 @@ impl LeaseState {
         self.settle_former_owners();
     }
 
-    /// All clocks that the copies have yet to reach, each with its giver.
-    pub(super) fn lacking(&self) -> impl Iterator<Item = (NodeId, PartitionId, &Arc<Clock>)> {
-        self.givers.iter().flat_map(|(from, giver)| {
-            let lacking = giver.lacking().iter();
-            lacking.map(|(id, clock)| (*from, *id, clock))
-        })
+    /// The writes that the copies lack, for each giver that has any.
+    pub(super) fn lacking(&self) -> impl Iterator<Item = (NodeId, &BTreeMap<PartitionId, DotSet>)> {
+        let all = self.givers.iter().map(|(id, giver)| (*id, giver.lacking()));
+        all.filter(|(_, writes)| !writes.is_empty())
     }
 
-    pub(super) fn reach(&mut self, from: NodeId, id: PartitionId, clock: &Arc<Clock>) {
+    pub(super) fn reach(&mut self, from: NodeId, reached: &BTreeMap<PartitionId, DotSet>) {
         if let Some(giver) = self.givers.get_mut(&from) {
-            giver.reach(id, clock);
+            giver.reach(reached);
         }
         self.settle_former_owners();
     }
 
+    pub(super) fn promises(&mut self) -> &mut Promises {
+        &mut self.promises
+    }
+
+    /// Asks a member from now on, as if it shared a partition with this node.
+    pub(super) fn listen_to(&mut self, now: Instant, id: NodeId) {
+        #[cfg(test)]
+        if self.is_off {
+            return;
+        }
+        self.used = Some(now);
+        self.givers.entry(id).or_default();
+    }
+
+    /// Whether a member has no link, or answers no request in time.
+    pub(super) fn has_failed(&self, id: NodeId) -> bool {
+        !self.view.reachable.contains(&id) || self.givers.get(&id).is_some_and(Giver::is_late)
+    }
+
+    pub(super) fn permit(&self, now: Instant, from: NodeId, epoch: u64) -> Permit {
+        #[cfg(test)]
+        if self.is_off {
+            return Permit::Given;
+        }
+        if self.options.breaks(InjectedFault::RunWithdrawnWrites) {
+            return Permit::Given;
+        }
+        (self.givers.get(&from)).map_or(Permit::Unknown, |giver| giver.permit(now, epoch))
+    }
+
     pub(super) fn is_timely(&self, id: NodeId) -> bool {
         self.givers.get(&id).is_some_and(|giver| !giver.is_late())
+    }
+
+    pub(super) fn is_suspected(&self, now: Instant) -> bool {
+        let refusing = self
+            .givers
+            .values()
+            .filter(|giver| giver.keeps_refusing(now));
+        refusing.count() > self.givers.len() / 2
     }
 
     pub(super) fn has_suspects(&self, now: Instant) -> bool {
@@ -431,6 +473,9 @@ impl LeaseState {
                 continue;
             }
             if write.is_overdue || !is_reachable {
+                if self.options.breaks(InjectedFault::ForgiveAtOnce) && !self.has_suspects(now) {
+                    self.suspects = Suspects::default();
+                }
                 has_news |= self.suspects.add(now, *id);
             }
             let own = self.suspects.has(now, *id) && self.promises.excuse(now, *id);
@@ -442,10 +487,7 @@ impl LeaseState {
             are_excused &= others + usize::from(own && owners.is_owner) >= needed;
         }
         if !are_excused {
-            self.used = Some(now);
-            for id in owners.owners.iter().filter(|_| !owners.is_owner) {
-                self.givers.entry(*id).or_default();
-            }
+            owners.owners.iter().for_each(|id| self.listen_to(now, *id));
         }
         if has_news {
             self.ask(call, |id, _| owners.owners.contains(&id));

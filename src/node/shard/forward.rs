@@ -1,29 +1,27 @@
 //! Requests forwarded to another owner: those for keys that this node does not serve, and those
 //! for the first owner that serves ([`Role::Preferred`]).
 //!
-//! This node keeps asking the same owner while that owner is alive and serves, so clients read
-//! their own writes. A request is forwarded only once: a node that does not serve it says so, and
-//! this node asks the next owner. It also does that if the request was not sent. A write that may
-//! have begun is not repeated, since it might apply twice. A request for the first owner goes to
-//! the owners in order of preference; an owner runs its own requests when it is the next.
+//! This node keeps asking the same owner while that owner answers and serves. A request is forwarded only
+//! once: a node that does not serve it says so, and this node asks the next owner. A request for the
+//! first owner goes to the owners in order of preference; an owner runs its own requests when it is the
+//! next.
+//!
+//! If an owner fails, its requests are *withdrawn* (PROTOCOL R58). Another owner gets the reads at once,
+//! and the writes when the failed owner can no longer begin them. A write that the owner has reported as
+//! run is not repeated.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use bytes::Bytes;
-use netdb_core::clock::{Clock, NodeId};
-use netdb_core::machine::{Instant, Now};
+use netdb_core::clock::{DotSet, NodeId};
+use netdb_core::machine::Instant;
 use netdb_core::placement::PartitionId;
-use netdb_replication::{
-    Call, Effect, PeerMessage, Reply, Request, RequestError, SeenWrites, View,
-};
-use netdb_store::Partition;
+use netdb_replication::{Call, Effect, Reply, Request, RequestError, View};
 
-use super::Partitions;
-use super::route::{Answer, PendingForward, Role, Route, reads_key, removes};
-use super::seen::{LACKING_MAX, Seen};
+use super::required::{LACKING_MAX, RequiredWrites};
+use super::route::{Answer, PendingForward, Role, Route};
 use super::task::{Outcome, Task};
-use super::wanted::Lack;
+use crate::leases::BUSY_SILENCE;
 
 /// Requests of one shard that may wait for owners at the same time. Each keeps its key and
 /// value until it is answered.
@@ -32,9 +30,16 @@ pub(crate) const WAITING_MAX: usize = 16_384;
 /// This node waits for the owner this much longer than the owner waits for its replicas.
 const SLACK: Duration = Duration::from_millis(500);
 
-/// Pause before this node asks owners again that lacked writes which clients have seen. These
-/// writes are on their way, or are fetched within a second.
+/// The pause before a request that no owner could take is sent again, and between two looks at
+/// requests that are late.
 const AGAIN: Duration = Duration::from_millis(50);
+
+/// An owner is watched when a request has waited for this part of its timeout, which grows with the
+/// traffic of large values. By default that is 250 ms.
+const LATE_PART: u32 = 10;
+
+/// For this time after it has failed, an owner is asked only if no other near one can be.
+const AVOIDED_FOR: Duration = Duration::from_secs(10);
 
 /// How long a read waits for an untorn owner to fetch what the torn copy here has. That takes one
 /// round trip; after this time the torn copy answers.
@@ -46,13 +51,15 @@ pub(crate) struct Forwards {
     choice: OwnerChoice,
     next_id: u64,
     timeout: Duration,
-    /// Writes that clients have seen and other owners may lack.
-    seen: Seen,
-    /// The same for the clients of each member that asks this node. Giving them up for one member
-    /// must not do so, unnoticed, for another.
-    seen_elsewhere: BTreeMap<NodeId, Seen>,
-    /// When to ask owners again that lacked writes which clients have seen, by request.
+    required: RequiredWrites,
+    /// When to send requests again, by id.
     again: BTreeMap<u64, Instant>,
+    /// The number of the last withdrawal, from any owner.
+    epoch: u64,
+    /// The partitions with withdrawn requests, which later ones must not overtake.
+    withdrawn: BTreeSet<PartitionId>,
+    /// When the late requests were last looked at.
+    watched: Instant,
 }
 
 impl Forwards {
@@ -64,9 +71,11 @@ impl Forwards {
             choice: OwnerChoice::default(),
             next_id: first_id,
             timeout: timeout + SLACK,
-            seen: Seen::default(),
-            seen_elsewhere: BTreeMap::new(),
+            required: RequiredWrites::default(),
             again: BTreeMap::new(),
+            epoch: 0,
+            withdrawn: BTreeSet::new(),
+            watched: Instant::ZERO,
         }
     }
 
@@ -75,40 +84,13 @@ impl Forwards {
         self.timeout = timeout + SLACK;
     }
 
-    /// What the clients of `peer` have seen, or those of this node.
-    pub(crate) fn seen_through(&mut self, peer: Option<NodeId>) -> &mut Seen {
-        peer.map_or(&mut self.seen, |peer| {
-            self.seen_elsewhere.entry(peer).or_default()
-        })
+    /// The writes that this node's clients must find.
+    pub(crate) fn required(&mut self) -> &mut RequiredWrites {
+        &mut self.required
     }
 
-    /// What a copy lacks of the writes that the clients of `peer` have seen, or those of this node.
-    pub(crate) fn lack(&mut self, now: Now, peer: Option<NodeId>, copy: &Partition) -> Lack {
-        let seen = self.seen_through(peer);
-        if seen.has(copy.id()) {
-            seen.lack(now.mono, copy.id(), copy.clock())
-        } else {
-            Lack::Nothing
-        }
-    }
-    /// The owner that answers a read instead of this one must have what clients have read here.
-    pub(crate) fn remember_read(&mut self, copy: Option<&Partition>, key: Option<&Bytes>) {
-        if let Some((here, key)) = copy.zip(key) {
-            let served = here.unspread(key);
-            self.seen.add(here.id(), &served, None);
-        }
-    }
-
-    /// Clients have read the copies that this node no longer owns. The owners that answer them from
-    /// now on must have the same writes. The log cannot say which they may lack: it forgets what the
-    /// former replicas had, and after a split the new owners may be none of those.
-    pub(crate) fn remember_served(&mut self, partitions: &Partitions, before: &View, now: &View) {
-        for (id, partition) in partitions {
-            if before.group(*id).is_owner && !now.group(*id).is_owner {
-                let served = partition.clock().minus(&Clock::new());
-                self.seen.add(*id, &served, None);
-            }
-        }
+    pub(crate) fn requires_writes_of(&self, id: PartitionId) -> bool {
+        self.required.has_own(id)
     }
 
     /// The next requests for a partition go to this owner, unless they could overtake earlier ones.
@@ -131,47 +113,40 @@ impl Forwards {
         &mut self,
         task: &mut Task<'_>,
         route: Route<'_>,
-        (request, role): (Request, Role),
+        request: Request,
+        role: Role,
     ) -> Outcome {
-        let to = self.choose(
-            (route.ahead(), route.untorn),
-            task.partition,
-            role.needs_primary(),
-            &[],
-        );
-        // It may have to wait for seen writes, and its client's next write must not overtake it.
-        let is_sure = || route.lack == Lack::Nothing && self.seen.is_with(task.partition, to);
-        // An owner that forwards may run the next request itself, and a rewrite may become a decision.
-        if removes(&request) && !is_sure()
-            || request.is_write() && route.serves
-            || request.rewrites()
-        {
+        let id = task.partition;
+        let to = self.choose(route, id, role, &[]);
+        if to.is_none() && !(route.serves && role == Role::Any) {
+            return Err(route.no_owner(id));
+        }
+        let to = to.filter(|_| role != Role::Any || !self.withdrawn.contains(&id));
+        // The client's next request must not overtake one that may wait, run here, or become a decision.
+        let may_be_overtaken = route.serves || self.required.of(id, &request, to).is_some();
+        if to.is_none() || request.is_write() && may_be_overtaken || request.rewrites() {
             task.call.push(Effect::Queued);
         }
-        if to.is_none() && route.lack == Lack::Nothing {
-            Err(route.no_owner(task.partition))
-        } else {
-            self.begin(task, to, (request, role), false)
-        }
+        self.begin(task, to, request, role, false)
     }
 
     /// Asks only this owner.
     pub(crate) fn send_to(&mut self, task: &mut Task<'_>, to: NodeId, request: Request) -> Outcome {
-        self.begin(task, Some(to), (request, Role::Any), true)
+        self.begin(task, Some(to), request, Role::Any, true)
     }
 
     fn begin(
         &mut self,
         task: &mut Task<'_>,
         to: Option<NodeId>,
-        (request, role): (Request, Role),
+        request: Request,
+        role: Role,
         is_personal: bool,
     ) -> Outcome {
         if self.waiting.len() >= WAITING_MAX {
             return Err(RequestError::Busy { limit: WAITING_MAX });
         }
         if let Some(client) = (task.client)() {
-            let since = task.call.now().mono;
             let waiting = PendingForward {
                 client,
                 partition: task.partition,
@@ -179,41 +154,47 @@ impl Forwards {
                 role,
                 consistency: task.consistency,
                 to,
-                tried: to.into_iter().collect(),
+                tried: Vec::new(),
                 is_clearing: false,
                 is_personal,
                 arrived: task.arrived,
-                since,
+                since: task.call.now().mono,
+                after: DotSet::new(),
+                epoch: None,
+                is_withdrawn: false,
+                ran: None,
             };
-            self.ask(&mut task.call, waiting);
+            self.ask(&mut task.call, task.view, waiting);
         }
         Ok(None)
     }
 
-    /// The forwarded request with this id.
-    pub(crate) fn asked(&mut self, id: u64) -> Option<&mut PendingForward> {
-        self.waiting.get_mut(&id)
+    /// The request with this id, if it was last sent to this owner and in this epoch.
+    pub(crate) fn asked(
+        &mut self,
+        id: u64,
+        to: Option<NodeId>,
+        epoch: Option<u64>,
+    ) -> Option<&mut PendingForward> {
+        (self.waiting.get_mut(&id))
+            .filter(|one| one.to == to && (to.is_none() || one.epoch == epoch))
     }
 
-    fn ask(&mut self, call: &mut Call<'_>, waiting: PendingForward) {
+    fn ask(&mut self, call: &mut Call<'_>, view: &View, waiting: PendingForward) {
         let id = self.next_id;
         self.next_id = self.next_id.wrapping_add(1);
-        self.put(call, id, waiting);
+        self.put(call, view, id, waiting);
     }
 
-    /// Asks the chosen owner, if any. Before a read or removal, tells it what clients have seen.
-    fn put(&mut self, call: &mut Call<'_>, id: u64, waiting: PendingForward) {
+    /// Asks the chosen owner, or else lets the request wait to be sent again.
+    fn put(&mut self, call: &mut Call<'_>, view: &View, id: u64, mut waiting: PendingForward) {
+        (waiting.is_withdrawn, waiting.ran) = (false, None);
+        if let Some(dots) = (self.required).of(waiting.partition, &waiting.request, waiting.to) {
+            waiting.after.join(dots);
+        }
         if let Some(to) = waiting.to {
-            let partition = waiting.partition;
-            let tells = !waiting.is_personal && waiting.depends_on_seen();
-            if let Some(dots) = tells.then(|| self.seen.untold(partition, to)).flatten() {
-                let seen = SeenWrites {
-                    partition,
-                    dots,
-                    is_here: false,
-                };
-                call.send(to, PeerMessage::Seen(seen));
-            }
+            waiting.tried.push(to);
+            waiting.epoch = waiting.can_be_withdrawn(view).then_some(self.epoch);
             call.send(to, waiting.message(id));
         } else {
             self.again.insert(id, call.now().mono + AGAIN);
@@ -226,29 +207,29 @@ impl Forwards {
     pub(crate) fn answered(
         &mut self,
         call: &mut Call<'_>,
+        view: &View,
         route: Route<'_>,
-        (from, id): (Option<NodeId>, u64),
+        from: Option<NodeId>,
+        id: u64,
         answer: Answer,
     ) -> Option<PendingForward> {
-        let waiting = self.waiting.get_mut(&id).filter(|one| one.to == from)?;
+        let waiting = self.waiting.get_mut(&id)?;
         if from.is_none() {
             waiting.tried.clear();
+            if waiting.role == Role::Any && self.withdrawn.contains(&waiting.partition) {
+                self.again.insert(id, call.now().mono + AGAIN);
+                return None;
+            }
         }
         let reply = match answer {
-            Err(why) => return self.next_owner(call, route, id, why),
+            Err(why) => return self.next_owner(call, view, route, id, why),
             // That owner did nothing; another one may do it.
             Ok(Reply::Failed(
                 error @ (RequestError::WritesStopped(_)
                 | RequestError::OutOfMemory { .. }
                 | RequestError::Rebuilding(_)
                 | RequestError::ShuttingDown),
-            )) => return self.next_owner(call, route, id, Some(error)),
-            // The copy here has what that owner lacks.
-            Ok(Reply::Failed(error @ RequestError::Lacking(_)))
-                if route.untorn.is_some() && route.lack == Lack::Nothing =>
-            {
-                return self.next_owner(call, route, id, Some(error));
-            }
+            )) => return self.next_owner(call, view, route, id, Some(error)),
             Ok(reply) => reply,
         };
         let mut waiting = self.waiting.remove(&id)?;
@@ -256,10 +237,8 @@ impl Forwards {
             Reply::Failed(RequestError::InSteps(_)) => true,
             Reply::Cleared(has_more) if waiting.is_clearing => has_more,
             reply => {
-                if matches!(reply, Reply::Failed(RequestError::Lacking(_))) {
-                    self.seen.forget(waiting.partition);
-                } else if reads_key(&waiting.request) || removes(&waiting.request) {
-                    self.seen.confirm(waiting.partition, from);
+                if !matches!(reply, Reply::Failed(_)) {
+                    (self.required).confirm(waiting.partition, &waiting.after, from);
                 }
                 call.push(waiting.client.reply(reply));
                 return None;
@@ -269,34 +248,94 @@ impl Forwards {
         // request. Each step has its own timeout.
         waiting.is_clearing = has_more;
         waiting.since = call.now().mono;
-        self.ask(call, waiting);
+        self.ask(call, view, waiting);
         None
     }
 
-    /// Owners that cannot be reached any more do not answer. Reads go to other owners. Plain writes
-    /// fail, because their result is unknown.
+    /// Owners that cannot be reached any more do not answer. Their requests fail, unless they can be
+    /// withdrawn.
     pub(crate) fn lost(&mut self, call: &mut Call<'_>, view: &View) {
-        let is_there = |id: &NodeId| view.reachable.contains(id);
+        let is_there = |id: NodeId| view.reachable.contains(&id);
         self.choice.follow(view);
-        self.seen.distrust(|id| is_there(&id));
-        self.seen_elsewhere
-            .retain(|id, _| view.members.contains(id));
-        let is_lost = |waiting: &PendingForward| waiting.to.is_some_and(|to| !is_there(&to));
-        for id in self.waiting_where(is_lost) {
-            // A request for one particular owner cannot go to another one.
-            let is_read = |one: &PendingForward| {
-                !one.is_personal && one.role == Role::Any && !one.request.is_write()
-            };
-            let waiting = self.waiting.get_mut(&id);
-            let Some(waiting) = waiting.filter(|one| is_read(one)) else {
+        self.required.distrust(is_there);
+        for id in self.waiting_where(|one| one.to.is_some_and(|to| !is_there(to))) {
+            let is_read = |one: &PendingForward| one.is_for_any_owner() && !one.request.is_write();
+            if (self.waiting.get(&id)).is_some_and(|one| is_read(one) || one.epoch.is_some()) {
+                self.watched = Instant::ZERO;
+                call.push(Effect::TakeIn);
+            } else {
                 self.give_up(call, id);
-                continue;
-            };
-
-            waiting.to = None;
-            self.again.insert(id, call.now().mono);
-            call.push(Effect::TakeIn);
+            }
         }
+    }
+
+    /// The owners that have left a request unanswered for long or cannot be reached, unless all their
+    /// requests are withdrawn already.
+    pub(crate) fn late_owners(&mut self, now: Instant, view: &View) -> BTreeSet<NodeId> {
+        self.watched = now;
+        self.choice
+            .failed
+            .retain(|_, at| now.since(*at) < AVOIDED_FOR);
+        let late_after = self.timeout / LATE_PART;
+        let late_owner = |one: &PendingForward| {
+            let to = (one.to).filter(|_| one.is_for_any_owner() && !one.is_withdrawn)?;
+            let is_late = now.since(one.since) >= late_after + one.extra_time()
+                && !view.is_far(to)
+                && view.group(one.partition).near().within_reach() > 1;
+            (is_late || !view.reachable.contains(&to)).then_some(to)
+        };
+        self.waiting.values().filter_map(late_owner).collect()
+    }
+
+    /// Withdraws the requests that a failed owner has, under a new epoch.
+    pub(crate) fn withdraw(&mut self, now: Instant, owner: NodeId, epoch: u64) {
+        self.epoch = epoch;
+        self.choice.failed.insert(owner, now);
+        for one in self.waiting.values_mut() {
+            if one.to == Some(owner) && one.is_for_any_owner() {
+                one.is_withdrawn = true;
+                self.withdrawn.insert(one.partition);
+            }
+        }
+    }
+
+    /// Has other owners run the withdrawn requests of each partition, in their order, as soon as all of
+    /// them allow that. Returns the writes that have run already.
+    pub(crate) fn fail_over(
+        &mut self,
+        now: Instant,
+        view: &View,
+        may_begin_writes: impl Fn(NodeId) -> bool,
+    ) -> Vec<PendingForward> {
+        if self.withdrawn.is_empty() {
+            return Vec::new();
+        }
+        // An owner that stands still between a write and its report has run the write all the same. So a
+        // push waits for as long as its owner has a link.
+        let must_stay = |one: &&PendingForward| {
+            let is_open = one.is_withdrawn && one.request.is_write() && one.ran.is_none();
+            one.to.filter(|_| is_open).is_some_and(|to| {
+                one.epoch.is_none()
+                    || may_begin_writes(to)
+                    || one.request.pushes() && view.reachable.contains(&to)
+            })
+        };
+        let staying = self.waiting.values().filter(must_stay);
+        self.withdrawn = staying.map(|one| one.partition).collect();
+        let is_free =
+            |one: &PendingForward| one.is_withdrawn && !self.withdrawn.contains(&one.partition);
+        for (id, one) in &mut self.waiting {
+            if is_free(one) && one.ran.is_none() {
+                (one.to, one.is_withdrawn) = (None, false);
+                self.choice.chosen.remove(&one.partition);
+                self.again.insert(*id, now);
+                if now.since(one.arrived) < BUSY_SILENCE {
+                    one.since = now;
+                }
+            }
+        }
+        let ran = self.waiting.extract_if(.., |_, one| is_free(one));
+        ran.map(|(_, one)| one).collect()
     }
 
     /// Ends waits that timed out.
@@ -314,13 +353,16 @@ impl Forwards {
         all.map(|(id, _)| *id).collect()
     }
 
-    /// When the oldest wait ends, as in [`QuorumTracker`](netdb_replication::QuorumTracker), or
-    /// when an owner is to be asked again, if that is earlier.
+    /// When the requests are to be looked at next.
     pub(crate) fn deadline(&self) -> Option<Instant> {
         let (_, oldest) = self.waiting.first_key_value()?;
-        let end = oldest.since + self.timeout + oldest.extra_time();
-        let again = self.again.values().min();
-        Some(again.map_or(end, |again| end.min(*again)))
+        let pause = if oldest.is_for_any_owner() {
+            AGAIN
+        } else {
+            SLACK
+        };
+        let look = self.watched.max(oldest.since) + pause;
+        self.again.values().copied().chain([look]).min()
     }
 
     /// The requests for which to ask owners again now.
@@ -348,47 +390,50 @@ impl Forwards {
     fn next_owner(
         &mut self,
         call: &mut Call<'_>,
+        view: &View,
         route: Route<'_>,
         id: u64,
         said: Option<RequestError>,
     ) -> Option<PendingForward> {
         let mut waiting = self.waiting.remove(&id)?;
-        let (partition, waited) = (waiting.partition, call.now().mono.since(waiting.since));
-        let untorn = (route.untorn).filter(|_| said.is_none() && waited < UNTORN_WAIT);
+        let (partition, now) = (waiting.partition, call.now().mono);
+        let untorn =
+            (route.untorn).filter(|_| said.is_none() && now.since(waiting.since) < UNTORN_WAIT);
         let error = if waiting.is_personal {
             said.unwrap_or(RequestError::Rebuilding(partition.0))
-        } else if route.lack == Lack::ForTooLong {
-            RequestError::Lacking(partition.0)
         } else if let Some(owner) = untorn {
             waiting.to = (!waiting.tried.contains(&owner)).then_some(owner);
-            waiting.tried.extend(waiting.to);
-            self.put(call, id, waiting);
+            self.put(call, view, id, waiting);
             return None;
         } else {
             self.choice.chosen.remove(&partition);
-            let (owners, needs_primary) = (route.ahead(), waiting.role.needs_primary());
-            let is_read = waiting.depends_on_seen();
-            let may_come = is_read && said.is_none() && self.seen.has(partition);
-            let may_come = may_come && !route.serves && !owners.is_empty();
-            let may_still_come = may_come && waited < LACKING_MAX;
             // Another owner may lack what this copy has got meanwhile.
-            let owners = if !needs_primary && is_read && route.serves && route.is_caught_up() {
-                &[]
+            let is_best_here =
+                route.serves && !route.is_behind && waiting.role == Role::Any && said.is_none();
+            waiting.to = if is_best_here {
+                None
             } else {
-                owners
+                self.choose(route, partition, waiting.role, &waiting.tried)
             };
-            waiting.to = self.choose((owners, None), partition, needs_primary, &waiting.tried);
-            waiting.tried.extend(waiting.to);
-            if waiting.to.is_some() || route.lack == Lack::Something || may_still_come {
-                self.put(call, id, waiting);
-                return None;
-            }
-            if route.serves && !(route.is_behind && needs_primary) {
+            if waiting.to.is_none()
+                && route.serves
+                && !(route.is_behind && waiting.role.needs_primary())
+            {
                 return Some(waiting);
             }
-            if may_come {
-                self.seen.forget(partition);
+            // The owners may have declined for want of required writes, which they fetch now.
+            let may_come = said.is_none() && !route.ahead().is_empty() && !waiting.after.is_empty();
+            let is_overdue =
+                may_come && waiting.to.is_none() && now.since(waiting.arrived) >= LACKING_MAX;
+            if is_overdue {
+                self.required.forget(partition);
+                waiting.after = DotSet::new();
+            }
+            if is_overdue && !waiting.request.is_write() {
                 RequestError::Lacking(partition.0)
+            } else if waiting.to.is_some() || may_come {
+                self.put(call, view, id, waiting);
+                return None;
             } else {
                 said.unwrap_or_else(|| route.no_owner(partition))
             }
@@ -397,21 +442,25 @@ impl Forwards {
         None
     }
 
-    /// The one of `owners` to ask. A far or stopping one stays chosen if it is the `untorn` one, or while
+    /// The owner to ask. A worse one stays chosen if it is the untorn one, or while
     /// the next request could overtake earlier ones.
     fn choose(
         &mut self,
-        (owners, untorn): (&[NodeId], Option<NodeId>),
+        route: Route<'_>,
         partition: PartitionId,
-        needs_primary: bool,
+        role: Role,
         tried: &[NodeId],
     ) -> Option<NodeId> {
-        let untried = owners.iter().copied().filter(|id| !tried.contains(id));
-        let owner = if needs_primary {
+        let untried = route
+            .ahead()
+            .iter()
+            .copied()
+            .filter(|id| !tried.contains(id));
+        let owner = if role.needs_primary() {
             untried.clone().next()
         } else {
             self.choice.among(untried, partition, |id| {
-                untorn == Some(id) || self.has_any_of(partition)
+                route.untorn == Some(id) || self.has_any_of(partition)
             })
         }?;
         self.choice.chosen.insert(partition, owner);
@@ -419,15 +468,17 @@ impl Forwards {
     }
 }
 
-/// Which owner gets the requests that any owner can run. It stays the same, so that clients read their
-/// own writes, unless a better one is there.
+/// Which owner gets the requests that any owner can run. It stays the same, so that requests keep
+/// their order, unless a better one is there.
 #[derive(Default)]
 struct OwnerChoice {
     /// The owner that this node currently asks, per partition.
     chosen: BTreeMap<PartitionId, NodeId>,
-    /// Owners that are asked only if no other can be: a write that is on its way when they end fails.
+    /// Owners that are asked only if no other can be: a write that is on its way when they end has to wait.
     stopping: BTreeSet<NodeId>,
     far: BTreeSet<NodeId>,
+    /// The owners from which requests were lately withdrawn, and when.
+    failed: BTreeMap<NodeId, Instant>,
 }
 
 impl OwnerChoice {
@@ -445,7 +496,13 @@ impl OwnerChoice {
         partition: PartitionId,
         must_stay: impl Fn(NodeId) -> bool,
     ) -> Option<NodeId> {
-        let drawbacks = |id: &NodeId| (self.stopping.contains(id), self.far.contains(id));
+        let drawbacks = |id: &NodeId| {
+            (
+                self.stopping.contains(id),
+                self.far.contains(id),
+                self.failed.contains_key(id),
+            )
+        };
         let best = owners.clone().min_by_key(drawbacks)?;
         let chosen = owners.find(|id| self.chosen.get(&partition) == Some(id));
         chosen

@@ -1,10 +1,11 @@
-//! The requests of one shard that wait until their copy is current.
+//! The requests of one shard that wait until their copy is current, and has the writes that they require.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
 
 use netdb_core::machine::Instant;
 use netdb_core::placement::PartitionId;
-use netdb_replication::{Consistency, ReplyTo, Request, RequestError};
+use netdb_replication::{Consistency, ReplyTo, Request, RequestError, WriteWait};
 
 use super::task::{Outcome, Task};
 
@@ -12,12 +13,17 @@ use super::task::{Outcome, Task};
 /// name many keys, and a peer forwards whole pipelines.
 const HELD_MAX: usize = 1_048_576;
 
+/// Required writes that have not come in this time are fetched, and another owner is asked meanwhile.
+pub(crate) const PASSED_ON_AFTER: Duration = Duration::from_millis(100);
+
 /// A request that has not begun.
 pub(crate) struct HeldRequest {
     pub(crate) client: ReplyTo,
     pub(crate) request: Request,
     pub(crate) consistency: Consistency,
     pub(crate) arrived: Instant,
+    pub(crate) was_forwarded: bool,
+    pub(crate) required: WriteWait,
 }
 
 /// The held requests of each partition, in their order.
@@ -25,7 +31,12 @@ pub(crate) struct HeldRequest {
 pub(crate) struct HeldRequests(BTreeMap<PartitionId, VecDeque<HeldRequest>>);
 
 impl HeldRequests {
-    pub(crate) fn add(&mut self, task: &mut Task<'_>, request: Request) -> Outcome {
+    pub(crate) fn add(
+        &mut self,
+        task: &mut Task<'_>,
+        request: Request,
+        required: WriteWait,
+    ) -> Outcome {
         if (self.0.get(&task.partition)).is_some_and(|queue| queue.len() >= HELD_MAX) {
             return Err(RequestError::Busy { limit: HELD_MAX });
         }
@@ -35,6 +46,8 @@ impl HeldRequests {
                 request,
                 consistency: task.consistency,
                 arrived: task.arrived,
+                was_forwarded: task.was_forwarded,
+                required,
             };
             self.0.entry(task.partition).or_default().push_back(held);
         }
@@ -43,6 +56,20 @@ impl HeldRequests {
 
     pub(crate) fn first(&self, id: PartitionId) -> Option<&HeldRequest> {
         self.0.get(&id)?.front()
+    }
+
+    pub(crate) fn first_mut(&mut self, id: PartitionId) -> Option<&mut HeldRequest> {
+        self.0.get_mut(&id)?.front_mut()
+    }
+
+    /// When the first request goes to another owner, whose required writes have not come.
+    pub(crate) fn deadline(&self) -> Option<Instant> {
+        let waits = self
+            .0
+            .values()
+            .filter_map(|queue| Some(&queue.front()?.required));
+        let open = waits.filter(|wait| !wait.lacking().is_empty());
+        open.map(|wait| wait.since() + PASSED_ON_AFTER).min()
     }
 
     pub(crate) fn partitions(&self) -> impl Iterator<Item = PartitionId> {

@@ -4,29 +4,27 @@
 //! effects to be executed after the lock is released. Each kind of waiting has a type of its own,
 //! which is given the copies that it needs.
 
-mod announcements;
 pub(crate) mod counted;
 pub(crate) mod forward;
 pub(crate) mod held;
 pub(crate) mod lost_writes;
 pub(crate) mod quorum;
 pub(crate) mod removals;
+pub(crate) mod required;
 pub(crate) mod route;
-mod seen;
 pub(crate) mod sync;
 pub(crate) mod task;
 pub(crate) mod wait_queues;
-pub(crate) mod wanted;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use netdb_core::clock::DotSet;
 use netdb_core::placement::PartitionId;
-use netdb_replication::{Overlap, View, WritePolicy};
+use netdb_replication::{Overlap, Request, View, WritePolicy};
 use netdb_store::Partition;
 
-use self::announcements::Announcements;
 use self::forward::Forwards;
 use self::held::HeldRequests;
 use self::quorum::Quorums;
@@ -49,7 +47,6 @@ pub(crate) struct Shard {
     pub(crate) removals: RangeRemovals,
     pub(crate) forwards: Forwards,
     pub(crate) wait_queues: WaitQueues,
-    pub(crate) announcements: Announcements,
     pub(crate) sync: ShardSync,
 }
 
@@ -70,7 +67,6 @@ impl Shard {
             removals: RangeRemovals::default(),
             forwards: Forwards::new(timeout, first_id),
             wait_queues: WaitQueues::new(),
-            announcements: Announcements::default(),
             sync: ShardSync::new(first_id),
         }
     }
@@ -81,6 +77,11 @@ impl Shard {
 
     pub(crate) fn partitions(&self) -> impl Iterator<Item = &Partition> {
         self.partitions.values().map(Box::as_ref)
+    }
+
+    /// The required writes that the copy of a partition lacks for a request.
+    pub(crate) fn lacks(&mut self, id: PartitionId, request: &Request) -> Option<&DotSet> {
+        (self.forwards.required()).lacked_by(self.partitions.get(&id)?, request)
     }
 
     /// Whether this node serves client requests for a partition. It does not if it is no owner, or

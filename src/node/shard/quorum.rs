@@ -1,5 +1,6 @@
 //! The requests of one shard that wait for replicas or for the disk, and their final replies.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,17 +12,17 @@ use netdb_core::placement::{PartitionId, SYSTEM};
 use netdb_replication::{
     Call, Confirmed, ConsistencyLevel, Durability, Effect, KeySummary, Overlap, PeerMessage,
     QuorumGoal, QuorumResult, QuorumTracker, QuorumWait, ReplicaSet, Reply, ReplyTo, RequestError,
-    Review, View, WaitingWriter, Within,
+    Review, View, WaitingWriter, Within, WriteWait,
 };
 use netdb_store::engine::long_bytes;
 use netdb_store::exchange::{Push, RangeDelete};
-use netdb_store::{Partition, Place};
+use netdb_store::{InjectedFault, Partition, Place};
 use parking_lot::Mutex;
 
 use super::Partitions;
 use super::counted::Counted;
 use super::task::{Outcome, Task};
-use crate::leases::Leases;
+use crate::leases::{BUSY_SILENCE, Leases};
 
 /// Requests of one kind and shard that may wait for replicas at the same time. Each holds a small
 /// record and keeps one client waiting.
@@ -31,8 +32,11 @@ const WAITING_MAX: usize = 16_384;
 /// coordinators' writes time out, but are not undone.
 const UNSYNCED_MAX: usize = 65_536;
 
-/// A wait for writes ends after this time. A peer has had this node excused by then.
-const AWAITED_FOR_MAX: Duration = Duration::from_secs(1);
+/// A decision's client waits so long for this node's own copy. Its later requests then wait instead.
+const OWN_COPY_WAIT: Duration = Duration::from_secs(1);
+
+/// Awaited writes that have not come in this time are fetched, and again after each such time.
+const FETCH_AFTER: Duration = Duration::from_millis(100);
 
 /// Writes that a peer or this node waits for, until the copy here has them too.
 pub(crate) struct AwaitedWrites {
@@ -40,18 +44,29 @@ pub(crate) struct AwaitedWrites {
     pub(crate) partition: PartitionId,
     pub(crate) id: u64,
     pub(crate) asker: ActorId,
-    pub(crate) dots: Arc<DotSet>,
-    pub(crate) came: Instant,
+    pub(crate) wait: WriteWait,
 }
 
 impl AwaitedWrites {
-    fn is_in(&self, copies: &Partitions) -> bool {
-        (copies.get(&self.partition)).is_some_and(|copy| copy.clock().covers(&self.dots))
+    fn is_in(&mut self, copies: &Partitions) -> bool {
+        (self.wait).is_over(&|id, dots| {
+            !copies
+                .get(&id)
+                .is_some_and(|copy| copy.clock().covers(dots))
+        })
     }
 
     fn confirm(&self, call: &mut Call<'_>) {
-        let (partition, id, to) = (self.partition, self.id, self.asker);
-        call.send(self.from, PeerMessage::Pushed { partition, id, to });
+        let (partition, id, to, was_there) = (self.partition, self.id, self.asker, None);
+        call.send(
+            self.from,
+            PeerMessage::Pushed {
+                partition,
+                id,
+                to,
+                was_there,
+            },
+        );
     }
 }
 
@@ -297,19 +312,19 @@ fn is_visible(
     if write.awaits_own_copy || write.awaits_referee && !is_overdue {
         return false;
     }
-    let primary = write
-        .group(view)
-        .primary()
-        .filter(|id| !wait.has_answer_of(*id));
-    if let Some((primary, KeptWrite::Push(.., review))) = primary.zip(write.kept.as_ref()) {
-        let waits = if view.group(write.partition).near().owners.contains(&primary) {
-            // Even a primary that is excused referees, as long as it answers in time.
-            *review != Review::None && !is_overdue && leases.is_timely(primary)
-        } else {
-            // A primary that holds no lease here must still know the write when it decides.
-            leases.awaits(now, primary, wait.is_overdue(now, view.round_trip(primary)))
-        };
-        if waits {
+    if let Some(KeptWrite::Push(.., review)) = &write.kept {
+        let is_awaited = |id: &NodeId| *id != view.me && !wait.has_answer_of(*id);
+        // Even a referee that is excused orders the write, as long as it answers in time.
+        let referee = (view.referee(write.partition)).filter(is_awaited);
+        if *review != Review::None && !is_overdue && referee.is_some_and(|id| leases.is_timely(id))
+        {
+            return false;
+        }
+        // A primary that holds no lease here must still know the write when it decides.
+        if let Some(primary) = write.group(view).primary().filter(is_awaited)
+            && !view.group(write.partition).near().owners.contains(&primary)
+            && leases.awaits(now, primary, wait.is_overdue(now, view.round_trip(primary)))
+        {
             return false;
         }
     }
@@ -484,9 +499,13 @@ impl Quorums {
             (pushes.into_iter()).for_each(|push| drop(self.spread(task, push, Review::None)));
             return None;
         };
-        // The decision that settles a conflict would take a far round trip.
+        if let ReplyTo::Peer(asker) = &client
+            && asker.epoch.is_some()
+        {
+            task.call.push(asker.report(done.clone()));
+        }
         let review = match &done {
-            _ if !is_concerned || places.is_none() || view.has_regions() => Review::None,
+            _ if !is_concerned || places.is_none() => Review::None,
             Reply::Altered(_) if places == Some(&[]) => Review::Removal,
             _ => Review::Write,
         };
@@ -551,7 +570,6 @@ impl Quorums {
         else {
             return;
         };
-        let (partition, to) = (overlap.push().partition, overlap.push().dot.actor);
         if node == self.me {
             if let Some(was_there) = overlap.was_there() {
                 self.recount(id, was_there);
@@ -561,15 +579,7 @@ impl Quorums {
             }
             return self.review_write(call, &self.leases.view(), id);
         }
-        let confirmed = match overlap.was_there() {
-            Some(was_there) => PeerMessage::PushedSecond {
-                partition,
-                id,
-                to,
-                was_there,
-            },
-            None => PeerMessage::Pushed { partition, id, to },
-        };
+        let confirmed = overlap.confirmation(id);
         if durability == Durability::Always || is_behind {
             self.confirm_after_fsync(call, Confirmation::Peer(node, confirmed));
         } else {
@@ -596,7 +606,8 @@ impl Quorums {
         key: &Bytes,
         done: Reply,
     ) -> Option<Reply> {
-        let is_concerned = (self.leases).concern(task.view, task.partition, task.consistency.write);
+        let is_concerned = (self.leases).concern(task.view, task.partition, task.consistency.write)
+            && !self.leases.breaks(InjectedFault::AnswerNeedlessDeletion);
         let dots = is_concerned.then(|| copy.unspread(key));
         let Some(dots) = dots.filter(|dots| !dots.is_empty() && self.writes.full().is_none())
         else {
@@ -621,14 +632,12 @@ impl Quorums {
         // The reply of a far primary may come before the writes.
         let awaits_own_copy = view.group(partition).is_owner && !copy.clock().covers(&dots);
         if awaits_own_copy {
-            let (from, came, dots) = (self.me, call.now().mono, dots.clone());
             self.awaited.push(AwaitedWrites {
-                from,
+                from: self.me,
                 partition,
                 id,
                 asker,
-                dots,
-                came,
+                wait: WriteWait::new(call.now().mono, [(partition, DotSet::clone(&dots))]),
             });
         }
         let kept = KeptWrite::Dots(partition, asker, dots);
@@ -657,7 +666,7 @@ impl Quorums {
         &mut self,
         call: &mut Call<'_>,
         copies: &Partitions,
-        awaited: AwaitedWrites,
+        mut awaited: AwaitedWrites,
     ) {
         if awaited.is_in(copies) {
             awaited.confirm(call);
@@ -666,22 +675,31 @@ impl Quorums {
         }
     }
 
-    /// Gives the confirmations whose writes have come. This node's own client has its reply in the end
-    /// without them: its decision stands, and other owners answer its reads meanwhile.
+    /// Gives the confirmations whose writes have come.
     pub(crate) fn confirm_awaited(&mut self, call: &mut Call<'_>, copies: &Partitions) {
-        for awaited in std::mem::take(&mut self.awaited) {
-            let is_late = call.now().mono.since(awaited.came) >= AWAITED_FOR_MAX;
-            if awaited.from == self.me && (is_late || awaited.is_in(copies)) {
+        for mut awaited in std::mem::take(&mut self.awaited) {
+            let (waited, is_in) = (
+                call.now().mono.since(awaited.wait.since()),
+                awaited.is_in(copies),
+            );
+            if awaited.from == self.me && (is_in || waited >= OWN_COPY_WAIT) {
                 if let Some(writing) = self.writes.payload_mut(awaited.id) {
                     writing.awaits_own_copy = false;
                 }
                 self.review_write(call, &self.leases.view(), awaited.id);
-            } else if awaited.is_in(copies) {
+            } else if is_in {
                 awaited.confirm(call);
-            } else if !is_late {
+            } else if waited < BUSY_SILENCE {
                 self.awaited.push(awaited);
             }
         }
+    }
+
+    /// The partitions whose awaited writes are to be fetched now.
+    pub(crate) fn take_late(&mut self, now: Instant) -> BTreeSet<PartitionId> {
+        let all = self.awaited.iter_mut();
+        all.flat_map(|of| (of.wait).take_late(now, FETCH_AFTER, FETCH_AFTER, &|_, _| true))
+            .collect()
     }
 
     /// Pushes a committed write. Returns the id with which replicas confirm it, and what to send again.
@@ -802,7 +820,7 @@ impl Quorums {
         &mut self,
         call: &mut Call<'_>,
         view: &View,
-        from: NodeId,
+        mut from: NodeId,
         partition: PartitionId,
         id: u64,
     ) {
@@ -811,6 +829,13 @@ impl Quorums {
             .then(|| self.writes.payload_mut(id))
             .flatten();
         let group = waiting.map_or(view.group(partition), |write| write.group(view));
+        if self.leases.breaks(InjectedFault::CountStandIns) && !group.replicas.contains(&from) {
+            let mut absent = group
+                .owners
+                .iter()
+                .filter(|id| !view.reachable.contains(id));
+            from = absent.next().copied().unwrap_or(from);
+        }
         // A stand-in for an absent owner also confirms, but does not count.
         let (counts, is_owner) = (
             group.replicas.contains(&from) || group.guest_primary == Some(from),

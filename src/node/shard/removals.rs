@@ -145,6 +145,7 @@ impl RangeRemovals {
         let (from, id, durability) = (range.from, range.deletion.partition, range.durability);
 
         let confirmed = PeerMessage::Pushed {
+            was_there: None,
             partition: id,
             id: range.id,
             to: range.deletion.dot.actor,

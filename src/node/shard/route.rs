@@ -2,15 +2,13 @@
 
 use std::time::Duration;
 
-use netdb_core::clock::NodeId;
+use netdb_core::clock::{DotSet, NodeId};
 use netdb_core::machine::Instant;
 use netdb_core::placement::{PartitionId, SYSTEM};
 use netdb_replication::{
-    Consistency, PeerMessage, QUEUE_WAIT, ReplicaSet, Reply, ReplyTo, Request, RequestError,
-    extra_time,
+    Consistency, ConsistencyLevel, ForwardedRequest, PeerMessage, QUEUE_WAIT, ReplicaSet, Reply,
+    ReplyTo, Request, RequestError, View, extra_time,
 };
-
-use super::wanted::Lack;
 
 /// Which owner runs a request, and how.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,7 +44,7 @@ pub(crate) struct PendingForward {
     pub(crate) request: Request,
     pub(crate) role: Role,
     pub(crate) consistency: Consistency,
-    /// `None` while all owners that were asked lack writes which clients have seen.
+    /// `None` while the request waits to be sent again.
     pub(crate) to: Option<NodeId>,
     /// Owners that were asked already, `to` included.
     pub(crate) tried: Vec<NodeId>,
@@ -56,28 +54,49 @@ pub(crate) struct PendingForward {
     pub(crate) is_personal: bool,
     pub(crate) arrived: Instant,
     pub(crate) since: Instant,
+    /// The required writes that the request names.
+    pub(crate) after: DotSet,
+    /// The epoch in which a write was sent to `to`, if the write can be withdrawn.
+    pub(crate) epoch: Option<u64>,
+    /// Whether `to` has failed, and must not run the request from now on.
+    pub(crate) is_withdrawn: bool,
+    /// The reply to a write that `to` has run, and that is not visible yet.
+    pub(crate) ran: Option<Reply>,
 }
 
 impl PendingForward {
     /// The message that asks an owner, under this id.
     pub(crate) fn message(&self, id: u64) -> PeerMessage {
-        let (partition, consistency) = (self.partition, self.consistency);
         let request = if self.is_clearing {
             self.request.clearing()
         } else {
             self.request.clone()
         };
-        PeerMessage::Forward {
-            partition,
+        PeerMessage::Forward(Box::new(ForwardedRequest {
+            partition: self.partition,
             id,
-            consistency,
+            epoch: self.epoch,
+            after: self.after.clone(),
+            consistency: self.consistency,
             request,
-        }
+        }))
     }
 
-    /// Whether its result depends on the writes that clients have seen.
-    pub(crate) fn depends_on_seen(&self) -> bool {
-        !self.request.is_write() || removes(&self.request)
+    /// Whether any owner may run the request.
+    pub(crate) fn is_for_any_owner(&self) -> bool {
+        self.role == Role::Any && !self.is_personal
+    }
+
+    /// Whether the request is a write that this node can withdraw from its owner. That takes a lease of
+    /// the owner, so it holds only within a region. A write may run twice that way, so an
+    /// addition is never withdrawn, nor is a write that an owner has passed on because it is behind.
+    pub(crate) fn can_be_withdrawn(&self, view: &View) -> bool {
+        self.request.is_write()
+            && !self.request.counts()
+            && (!view.group(self.partition).is_owner || self.request.rewrites())
+            && self.is_for_any_owner()
+            && self.consistency.write != ConsistencyLevel::One
+            && self.to.is_some_and(|to| !view.is_far(to))
     }
 
     /// Extra time for a long request.
@@ -98,10 +117,8 @@ pub(crate) struct Route<'a> {
     pub(crate) group: &'a ReplicaSet,
     /// Whether this node serves client requests.
     pub(crate) serves: bool,
-    /// Whether this node may lack decisions that another primary made before or during its start.
+    /// Whether the copy here may lack writes that the request needs, so that other owners come first.
     pub(crate) is_behind: bool,
-    /// Whether this copy lacks writes that clients have seen, if it serves and the request needs them.
-    pub(crate) lack: Lack,
     /// The owner that is to answer a read, because the copy here is torn.
     pub(crate) untorn: Option<NodeId>,
 }
@@ -109,12 +126,12 @@ pub(crate) struct Route<'a> {
 impl Route<'_> {
     /// The owners to ask before this node may act as primary.
     pub(crate) fn ahead(&self) -> &[NodeId] {
-        self.group.ahead(self.serves && self.is_caught_up())
+        self.group.ahead(self.serves && !self.is_behind)
     }
 
     /// Whether this node is the primary now.
     pub(crate) fn is_primary(&self) -> bool {
-        self.ahead().is_empty() && self.is_caught_up()
+        self.ahead().is_empty() && !self.is_behind
     }
 
     /// The error when no owner can be asked.
@@ -129,25 +146,14 @@ impl Route<'_> {
             },
         }
     }
-
-    pub(crate) fn is_caught_up(&self) -> bool {
-        !self.is_behind && self.lack == Lack::Nothing
-    }
 }
 
-/// Whether a request reads a key, so that it must see the writes that clients have seen.
+/// Whether a request reads a key, on any owner.
 pub(crate) fn reads_key(request: &Request) -> bool {
     !request.is_write() && !request.needs_primary() && request.key().is_some()
 }
 
-/// Whether a plain write removes something of a key. It removes only what its owner has, so it must
-/// see those writes too.
+/// Whether a plain write removes something of a key.
 pub(crate) fn removes(request: &Request) -> bool {
     request.is_write() && !request.adds() && !request.needs_primary() && request.key().is_some()
-}
-
-/// Whether only an owner with the writes that clients have seen may run a request. A removal waits
-/// for them only while an owner is out of reach: it must not fail for writes that no owner has.
-pub(crate) fn needs_seen(request: &Request, group: &ReplicaSet) -> bool {
-    reads_key(request) || removes(request) && group.reachable_owners.len() < group.owners.len()
 }

@@ -22,12 +22,43 @@ pub(crate) struct Task<'a> {
     pub(crate) may_stage: bool,
     /// Whether this node is the primary, and may have decisions for the partition that its copy lacks.
     pub(crate) is_drafting: bool,
+    /// Whether other owners were asked in vain.
+    pub(crate) was_forwarded: bool,
     /// Gives the client, once, if the reply comes later. It is a `dyn` type because each closure
     /// type would compile the whole path of a request again.
     pub(crate) client: &'a mut dyn FnMut() -> Option<ReplyTo>,
 }
 
 impl<'a> Task<'a> {
+    /// A request that arrives in this call, and whose commit is not staged.
+    pub(crate) fn new(
+        call: Call<'a>,
+        partition: PartitionId,
+        consistency: Consistency,
+        view: &'a View,
+        client: &'a mut dyn FnMut() -> Option<ReplyTo>,
+    ) -> Self {
+        Self {
+            arrived: call.now().mono,
+            call,
+            partition,
+            consistency,
+            view,
+            may_stage: false,
+            is_drafting: false,
+            was_forwarded: false,
+            client,
+        }
+    }
+
+    /// Gives the client the reply of an outcome, if that has one.
+    pub(crate) fn conclude(&mut self, outcome: Outcome) {
+        if let Some(reply) = replied(outcome) {
+            self.call
+                .extend((self.client)().map(|client| client.reply(reply)));
+        }
+    }
+
     /// The replicas of its partition.
     pub(crate) fn group(&self) -> &'a ReplicaSet {
         self.view.group(self.partition)

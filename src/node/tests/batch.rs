@@ -84,7 +84,12 @@ fn a_write_that_waits_is_answered_after_the_streak() {
         _ => None,
     });
     let (id, partition, to) = id.unwrap();
-    let pushed = PeerMessage::Pushed { partition, id, to };
+    let pushed = PeerMessage::Pushed {
+        was_there: None,
+        partition,
+        id,
+        to,
+    };
     effects.clear();
     node.receive(at(2), PEER, pushed, &mut effects);
     let waits = Waiter::new("waits");

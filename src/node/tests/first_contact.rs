@@ -92,6 +92,7 @@ fn a_write_right_after_a_start_waits_for_the_first_member_that_is_met() {
         panic!("{effects:?}");
     };
     let pushed = PeerMessage::Pushed {
+        was_there: None,
         partition: PARTITION,
         id,
         to: opening(&node),
@@ -158,6 +159,7 @@ fn a_member_whose_link_was_reset_gets_the_requests_that_wait_for_it() {
     assert_eq!(submitted, None);
     let id = pushes(&lost, OTHERS[0])[0];
     let pushed = PeerMessage::Pushed {
+        was_there: None,
         partition: PARTITION,
         id,
         to: opening(&node),

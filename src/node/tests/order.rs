@@ -161,14 +161,21 @@ fn a_deletion_has_time_while_it_removes_rows() {
 
 /// The next owner lacked the key, so the deletion found nothing, and the key stayed.
 #[test]
-fn what_was_read_can_be_deleted_at_another_owner() {
+fn what_was_written_can_be_deleted_at_another_owner() {
     let mut nodes = cluster(3, 2);
     nodes.reach(0, &[1]);
-    nodes.store(1, "key");
-    nodes.queue.clear();
-    nodes.submit(0, Request::Get { key: KEY }, ALONE);
+    let (key, value, context) = (KEY, KEY, None);
+    nodes.submit(
+        0,
+        Request::Put {
+            key,
+            value,
+            context,
+        },
+        ALONE,
+    );
     nodes.deliver_if(|message| !matches!(message, PeerMessage::Push { .. }));
-    assert_eq!(nodes.replies, [(0, Reply::Value(Some(KEY)))]);
+    assert!(matches!(nodes.replies[..], [(0, Reply::Stored(_))]));
     nodes.reach(0, &[2]);
     nodes.reach(2, &[0]);
     nodes.submit(0, delete(), ALONE);

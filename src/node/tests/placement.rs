@@ -648,7 +648,7 @@ fn two_clusters_that_meet_become_one_and_lose_nothing() {
 }
 
 #[test]
-fn a_request_that_no_owner_can_do_is_refused_and_a_lost_one_is_told_of() {
+fn a_request_that_no_owner_can_do_is_refused_and_a_lost_one_goes_to_another() {
     let mut nodes = Nodes::settled(4);
     nodes.put_all("one");
     let view = nodes.node(0).view();
@@ -658,8 +658,7 @@ fn a_request_that_no_owner_can_do_is_refused_and_a_lost_one_is_told_of() {
     let owners = view.group(keyspace.partition_of(&key(n))).owners.clone();
     let owners: Vec<usize> = owners.iter().map(|id| id.0 as usize - 1).collect();
 
-    // The owner dies before its reply arrives. The result of a write is unknown; a read goes to the
-    // other owner.
+    // The owner dies before its reply arrives. The request goes to the other owner.
     for is_write in [true, false] {
         let request = if is_write {
             Request::Delete {
@@ -681,10 +680,7 @@ fn a_request_that_no_owner_can_do_is_refused_and_a_lost_one_is_told_of() {
         nodes.deliver();
         let (_, reply) = nodes.replies.pop().expect("an answer");
         if is_write {
-            assert!(
-                matches!(reply, Reply::Failed(RequestError::OwnerSilent { .. })),
-                "{reply:?}"
-            )
+            assert!(matches!(reply, Reply::Deleted(Some(_))), "{reply:?}")
         } else {
             assert!(matches!(reply, Reply::Value(_)), "{reply:?}")
         }

@@ -6,15 +6,18 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use netdb_core::clock::{ActorId, Dot, NodeId};
+use netdb_core::object::CollectionKind;
 use netdb_core::placement::{PartitionId, SYSTEM, SYSTEM_KEY};
-use netdb_replication::{Call, ConsistencyLevel, Input, PeerMessage, SeenWrites};
+use netdb_replication::{Call, ConsistencyLevel, Input, PeerMessage, PrimaryMessage};
 use netdb_store::engine::{Engine, Memory};
 use rand::SeedableRng;
 use rand::rngs::SmallRng;
 
-use super::support::{TestCluster, at, params, remembering};
+use super::support::{ALONE, TestCluster, at, params, remembering};
 use crate::change::{Change, OnlyIf, SetExpiry};
-use crate::request::{Consistency, Reply, Request, RequestError};
+use crate::request::{
+    CollectionRead, CollectionWrite, Consistency, OrderedWrite, Reply, Request, RequestError, Side,
+};
 use crate::{MissingSeeds, Node, NodeParams};
 
 const ONE: PartitionId = PartitionId(0);
@@ -218,6 +221,7 @@ fn declined(forward: &PeerMessage) -> PeerMessage {
     PeerMessage::Forwarded {
         partition,
         id,
+        epoch: None,
         reply: None,
     }
 }
@@ -370,7 +374,8 @@ fn who_asked_sees_what_was_decided_when_it_is_told() {
 #[test]
 fn reads_after_a_message_wait_for_the_decision_before_it() {
     let mut nodes = Nodes::in_a_group(3);
-    nodes.change(2, claim("mine"));
+    let (key, change) = (Bytes::from("key"), claim("mine"));
+    nodes.submit(2, Request::Update { key, change }, ALONE);
     let late = nodes.hear_without(1);
     assert_eq!(nodes.winners(), [2]);
 
@@ -387,7 +392,10 @@ fn reads_after_a_message_wait_for_the_decision_before_it() {
     assert_eq!(read, None, "the subscriber's node lacks the write");
     nodes.queue.extend(late);
     nodes.hear();
-    assert_eq!(nodes.get(1), Some(Bytes::from_static(b"mine")));
+    assert_eq!(
+        nodes.replies.pop(),
+        Some((1, Reply::Value(Some("mine".into()))))
+    );
 
     publish(&mut nodes);
     assert_eq!(nodes.queue.len(), 2, "a write is announced once");
@@ -555,57 +563,60 @@ fn one_that_has_just_started_decides_alone_only_when_it_is_sure_to_be_alone() {
     assert_eq!((nodes.winners(), nodes.last_writer()), (vec![2], Some(0)));
 }
 
-/// The second owner lacks the last write when it is asked. If it is told which writes were seen, it
-/// fetches them first; otherwise it returns the old value.
+/// The second owner lacks the write when it is asked, and fetches it first.
 #[test]
-fn reads_through_one_node_never_go_back() {
-    for (is_told, expected) in [(true, "new"), (false, "old")] {
-        let mut nodes = Nodes::sharing(3, 2);
-        if !is_told {
-            nodes.extra.loses = |message| matches!(message, PeerMessage::Seen(_));
-        }
-        let write = |nodes: &mut Nodes, value: &'static str| {
-            let key = Bytes::from_static(b"key");
-            let (value, context) = (Bytes::from_static(value.as_bytes()), None);
-            let request = Request::Put {
-                key,
-                value,
-                context,
-            };
-            let (now, mut effects) = (nodes.now(), Vec::new());
-            nodes
-                .node(1)
-                .submit(now, request, Consistency::default(), || 1, &mut effects);
-            nodes.carry_out(1, effects);
+fn a_client_finds_its_write_at_the_next_owner() {
+    let mut nodes = Nodes::sharing(3, 2);
+    let (key, value) = (Bytes::from("key"), Bytes::from("new"));
+    let put = Request::Put {
+        key: key.clone(),
+        value: value.clone(),
+        context: None,
+    };
+    nodes.reach_all_but(0, &[2]);
+    nodes.submit(0, put, ALONE);
+    nodes.deliver_if(|message| !is_push(message));
+    assert!(matches!(nodes.replies.pop(), Some((0, Reply::Stored(_)))));
+    nodes.reach_all_but(0, &[1]);
+    nodes.submit(0, Request::Get { key }, ALONE);
+    nodes.hear();
+    assert_eq!(nodes.replies, []);
+    nodes.pass(1);
+    assert_eq!(nodes.replies, [(0, Reply::Value(Some(value)))]);
+}
+
+/// Such a push once got an error, whether or not the owner had run it.
+#[test]
+fn a_push_whose_owner_is_killed_runs_once() {
+    for has_run in [false, true] {
+        let mut nodes = Nodes::sharing(4, 3);
+        let (key, kind) = (Bytes::from("key"), CollectionKind::List);
+        let alter = CollectionWrite::Ordered(OrderedWrite::Push {
+            side: Side::Last,
+            items: vec!["job".into()],
+            if_exists: false,
+        });
+        let push = Request::Alter {
+            key: key.clone(),
+            kind,
+            alter,
         };
-        let read = |nodes: &mut Nodes| {
-            let key = Bytes::from_static(b"key");
-            let (now, mut effects) = (nodes.now(), Vec::new());
-            let (request, one) = (Request::Get { key }, Consistency::default());
-            let reply = nodes.node(0).submit(now, request, one, || 0, &mut effects);
-            assert_eq!(reply, None, "no owner");
-            nodes.carry_out(0, effects);
-            nodes.replies.clear();
-            nodes.hear();
-        };
-        let value = |value: &'static str| Reply::Value(Some(value.into()));
-        write(&mut nodes, "old");
-        nodes.hear();
-        // Only the first owner can be reached, and only it gets the next write.
-        nodes.reach_all_but(0, &[2]);
-        write(&mut nodes, "new");
-        nodes.intercept(is_push);
-        read(&mut nodes);
-        assert_eq!(nodes.replies, [(0, value("new"))]);
-        nodes.reach_all_but(0, &[1]);
-        read(&mut nodes);
-        if is_told {
-            assert_eq!(nodes.replies, []);
-            nodes.pass_a_round();
+        nodes.submit(0, push, Consistency::default());
+        nodes.deliver_if(|message| has_run && !matches!(message, PeerMessage::Pushed { .. }));
+        assert_eq!(nodes.replies, []);
+        nodes.nodes[1] = None;
+        for at in [0, 2, 3] {
+            nodes.reach_all_but(at, &[1]);
         }
-        // Ignore the write at the first owner: it still waits for the other one.
-        nodes.replies.retain(|(waiter, _)| *waiter == 0);
-        assert_eq!(nodes.replies, [(0, value(expected))]);
+        nodes.pass(1);
+        assert!(
+            matches!(nodes.replies[..], [(0, Reply::Ordered(_))]),
+            "{:?}",
+            nodes.replies
+        );
+        let ask = CollectionRead::Count;
+        let count = nodes.submit(2, Request::Ask { key, kind, ask }, ALONE);
+        assert_eq!(count, Some(Reply::Number(1)), "{has_run}");
     }
 }
 
@@ -646,27 +657,21 @@ fn is_read_elsewhere(mut nodes: Nodes) {
 }
 
 #[test]
-fn an_owner_that_passes_a_read_on_names_what_it_has_served() {
+fn an_owner_that_passes_a_read_on_names_its_own_writes() {
     let mut nodes = Nodes::new(2);
     nodes.store(0, "key");
     nodes.store(1, "other");
     nodes.queue.clear();
-    let mut seen = None;
-    nodes.node(1).inspect(|copy| {
-        seen = Some(SeenWrites {
-            partition: copy.id(),
-            dots: copy.of_recent_writers(),
-            is_here: true,
-        });
-    });
-    nodes.deliver_one((1, 0, PeerMessage::Seen(seen.unwrap())));
+    let mut writes = Vec::new();
+    (nodes.node(1)).inspect(|copy| writes.push((copy.id(), copy.of_recent_writers())));
+    nodes.deliver_one((1, 0, PrimaryMessage::Preceding(writes).into()));
     nodes.wait_in_vain();
     is_read_elsewhere(nodes);
 }
 
 /// Each owner leaves the answer to the other one. The first must not answer then either.
 #[test]
-fn owners_that_all_lack_what_was_seen_say_so() {
+fn owners_that_all_lack_a_required_write_say_so() {
     let mut nodes = Nodes::new(2);
     let lost = Dot {
         actor: ActorId {
@@ -675,12 +680,8 @@ fn owners_that_all_lack_what_was_seen_say_so() {
         },
         n: 1,
     };
-    let seen = SeenWrites {
-        partition: ONE,
-        dots: [lost].into_iter().collect(),
-        is_here: true,
-    };
-    nodes.node(0).coordinator().seen(NodeId(9), &seen);
+    let writes = vec![(ONE, [lost].into_iter().collect())];
+    nodes.deliver_one((1, 0, PrimaryMessage::Preceding(writes).into()));
     nodes.wait_in_vain();
     let read = |nodes: &mut Nodes| {
         let key = Bytes::from_static(b"key");
@@ -694,11 +695,8 @@ fn owners_that_all_lack_what_was_seen_say_so() {
     assert_eq!(read(&mut nodes), None);
     assert_eq!(nodes.replies, []);
     nodes.pass_a_round();
-    let [(0, Reply::Failed(RequestError::OwnerSilent { .. }))] = nodes.replies[..] else {
-        panic!("{:?}", nodes.replies);
-    };
     let lacking = Reply::Failed(RequestError::Lacking(ONE.0));
-    assert_eq!(read(&mut nodes), Some(lacking));
+    assert_eq!(nodes.replies, [(0, lacking)]);
     assert_eq!(read(&mut nodes), Some(Reply::Value(None)));
 }
 

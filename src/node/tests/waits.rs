@@ -63,10 +63,7 @@ fn wait(nodes: &mut TestCluster, at: usize, holder: Holder, dots: &DotSet, ms: O
 fn is_question(message: &PeerMessage) -> bool {
     matches!(
         message,
-        PeerMessage::Forward {
-            request: Request::Progress { .. },
-            ..
-        }
+        PeerMessage::Forward(forward) if matches!(forward.request, Request::Progress { .. })
     )
 }
 

@@ -12,13 +12,14 @@
 use std::collections::BTreeMap;
 
 use netdb_core::clock::{Clock, NodeId};
+use netdb_core::machine::Instant;
 use netdb_core::object::is_large_row;
 use netdb_core::placement::PartitionId;
-use netdb_replication::{Call, View};
+use netdb_replication::{Call, Frontier, View};
 use netdb_store::exchange::FullRequest;
 use netdb_store::{FullChunk, FullSource, Partition, StoreError};
 
-use super::catch_up::{CatchUp, CatchUpQuery};
+use super::catch_up::CatchUp;
 use super::sessions::{Backup, Sending};
 use super::{Layout, Origin, Step, TransferError, TransferReply, Transfers};
 use crate::backup::{FRAME_BYTES_MAX, Ranges, Tail, encode_rows, encode_tail};
@@ -33,15 +34,11 @@ const PIECE_BYTES_MAX: usize = 72 * 1024 * 1024 - size_of::<u16>();
 impl Transfers {
     pub(crate) fn begin_backup(&self, call: &mut Call<'_>, client: u64) -> Step {
         let view = self.copies.view();
-        let catch_up = CatchUp::new(call.now().mono, &view.members, &view.reachable);
-        let questions = catch_up.questions();
-        let backup = Backup {
-            catch_up,
-            sending: None,
-        };
         let now = call.now().mono;
-        self.backups.lock().begin(now, client, backup)?;
-        self.ask_for_backup(call, questions);
+        let mut catch_up = CatchUp::new(now, self.anti_entropy.new_id(), &view);
+        self.catch_up(call, &mut catch_up);
+        let sending = None;
+        (self.backups.lock()).begin(now, client, Backup { catch_up, sending })?;
         Ok(TransferReply::Begun(Origin {
             partitions: self.copies.keyspace().partitions,
             hash_seed: self.copies.keyspace().hash_seed,
@@ -60,7 +57,7 @@ impl Transfers {
     ) -> Step {
         let view = self.copies.view();
         let mut backup = self.backups.lock().take(client)?;
-        let questions = backup.catch_up.tick(call.now().mono, &view.reachable);
+        self.catch_up(call, &mut backup.catch_up);
         let waiting = backup.catch_up.waiting();
         let done = if waiting.is_empty() {
             step(&view, &mut backup)
@@ -69,42 +66,33 @@ impl Transfers {
         };
         let backup = done.is_ok().then_some(backup);
         self.backups.lock().back(call.now().mono, client, backup);
-        self.ask_for_backup(call, questions);
         done
     }
 
-    /// A peer reported which partitions differ, in answer to this node's root hash.
-    pub(crate) fn compared(&self, call: &mut Call<'_>, peer: NodeId, differing: &[PartitionId]) {
-        if self.backups.lock().is_empty() {
-            return;
-        }
+    /// Asks the peers of a backup for their writes, and fetches those that this node lacks.
+    fn catch_up(&self, call: &mut Call<'_>, catch_up: &mut CatchUp) {
         let view = self.copies.view();
-        let given = differing.iter().copied();
-        let given: Vec<_> = given.filter(|id| self.gives(&view, *id)).collect();
-        let questions = self
-            .backups
-            .lock()
-            .catching_up(|one| one.compared(call.now().mono, peer, given.iter().copied()));
-
-        self.ask_for_backup(call, questions);
-    }
-
-    /// A pull brought data: everything that `peer` has, or a part of it.
-    pub(crate) fn fetched(&self, call: &mut Call<'_>, peer: NodeId, id: PartitionId, all: bool) {
-        let questions = self
-            .backups
-            .lock()
-            .catching_up(|one| one.fetched(call.now().mono, peer, id, all));
-
-        self.ask_for_backup(call, questions);
-    }
-
-    fn ask_for_backup(&self, call: &mut Call<'_>, questions: Vec<CatchUpQuery>) {
-        for question in questions {
-            match question {
-                CatchUpQuery::Compare(peer) => self.anti_entropy.compare_with(call, peer),
-                CatchUpQuery::Fetch(peer, ids) => self.anti_entropy.differ(call, peer, ids, false),
+        let lacks = |id, dots: &_| {
+            self.gives(&view, id) && self.copies.copy_is(id, |copy| !copy.clock().covers(dots))
+        };
+        for (peer, late) in catch_up.go_on(call, &view, &lacks) {
+            if !late.is_empty() {
+                self.anti_entropy.differ(call, peer, late, false);
             }
+        }
+    }
+
+    /// A peer has named its writes, in answer to the question with this id.
+    pub(crate) fn hear_writes(&self, now: Instant, peer: NodeId, id: u64, writes: &Frontier) {
+        for backup in self.backups.lock().states() {
+            backup.catch_up.hear(now, peer, id, writes);
+        }
+    }
+
+    /// A pull has brought rows.
+    pub(crate) fn note_progress(&self, now: Instant) {
+        for backup in self.backups.lock().states() {
+            backup.catch_up.note_progress(now);
         }
     }
 

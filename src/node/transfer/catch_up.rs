@@ -1,23 +1,16 @@
 //! Fetches everything that the other members had when a backup began.
 //!
-//! A write is acknowledged when enough replicas have it, and this node need not be one of them. So
-//! before a backup it compares itself with every reachable member by the usual messages, and
-//! fetches what differs.
-//!
-//! Answers do not say to which question they belong. They come in the order of the questions, and
-//! at most two of a kind were on their way at the start: one for the comparison that always runs,
-//! and one for another backup. So the third answer belongs to a question that was asked later, and
-//! covers everything that the peer had at the start.
+//! A write may be acknowledged without this node: at `write=one`, in another region, or while this node
+//! has no lease. So before a backup it asks every reachable member which writes that has, and waits for
+//! them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use netdb_core::clock::NodeId;
+use netdb_core::clock::{DotSet, NodeId};
 use netdb_core::machine::Instant;
 use netdb_core::placement::PartitionId;
-
-/// Number of answers until one surely belongs to a question that was asked after the start.
-const ANSWERS: u8 = 3;
+use netdb_replication::{Call, Frontier, PeerMessage, View, WatermarkMessage, WriteWait};
 
 /// How long to wait without progress before the remaining peers are given up. A pull waits as long
 /// for an answer.
@@ -26,51 +19,28 @@ const STALLED_AFTER: Duration = Duration::from_secs(5);
 /// How long to wait for an answer before asking again: a message may have been dropped.
 const ASK_AGAIN_AFTER: Duration = Duration::from_secs(1);
 
-/// A question to a peer.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum CatchUpQuery {
-    /// What differs?
-    Compare(NodeId),
-    /// What do you have of these that I lack?
-    Fetch(NodeId, Vec<PartitionId>),
-}
-
-/// The progress with one peer.
-#[derive(Debug)]
-enum PeerProgress {
-    /// It is being compared; this many answers have come.
-    Comparing(u8),
-    /// These partitions are being fetched; this many answers are still to come.
-    Fetching(BTreeMap<PartitionId, u8>),
-}
-
 /// Waits until this node has everything that its peers had when this was created.
 #[derive(Debug)]
 pub(crate) struct CatchUp {
-    /// The peers that are not done.
-    peers: BTreeMap<NodeId, PeerProgress>,
+    /// The id of its question.
+    id: u64,
+    /// The peers that are not done, with their writes once they have named them.
+    peers: BTreeMap<NodeId, Option<WriteWait>>,
     /// Peers that were given up.
     unheard: BTreeSet<NodeId>,
-    /// When an answer last came, and when a question was last asked.
+    /// When an answer or rows last came, and when the question was last asked.
     moved: Instant,
-    asked: Instant,
+    asked: Option<Instant>,
 }
 
 impl CatchUp {
-    /// Begins with `reachable` of `members`; ask the [`questions`](Self::questions).
-    pub(crate) fn new(
-        now: Instant,
-        members: &BTreeSet<NodeId>,
-        reachable: &BTreeSet<NodeId>,
-    ) -> Self {
-        let peers = reachable
-            .iter()
-            .map(|peer| (*peer, PeerProgress::Comparing(0)));
+    pub(crate) fn new(now: Instant, id: u64, view: &View) -> Self {
         Self {
-            peers: peers.collect(),
-            unheard: members.difference(reachable).copied().collect(),
+            id,
+            peers: view.reachable.iter().map(|peer| (*peer, None)).collect(),
+            unheard: &view.members - &view.reachable,
             moved: now,
-            asked: now,
+            asked: None,
         }
     }
 
@@ -84,79 +54,46 @@ impl CatchUp {
         &self.unheard
     }
 
-    /// The questions for all peers that are not done.
-    pub(crate) fn questions(&self) -> Vec<CatchUpQuery> {
-        let questions = self.peers.iter().map(|(peer, step)| match step {
-            PeerProgress::Comparing(_) => CatchUpQuery::Compare(*peer),
-            PeerProgress::Fetching(left) => {
-                CatchUpQuery::Fetch(*peer, left.keys().copied().collect())
+    /// A peer has answered the question with this id.
+    pub(crate) fn hear(&mut self, now: Instant, peer: NodeId, id: u64, writes: &Frontier) {
+        if let Some(wait @ None) = self.peers.get_mut(&peer).filter(|_| id == self.id) {
+            (*wait, self.moved) = (Some(WriteWait::new(now, writes.clone())), now);
+        }
+    }
+
+    pub(crate) fn note_progress(&mut self, now: Instant) {
+        self.moved = now;
+    }
+
+    /// Asks the peers, and gives up those that are unreachable or silent. Returns what to fetch from each.
+    pub(crate) fn go_on(
+        &mut self,
+        call: &mut Call<'_>,
+        view: &View,
+        lacks: &dyn Fn(PartitionId, &DotSet) -> bool,
+    ) -> Vec<(NodeId, Vec<PartitionId>)> {
+        let (now, id, mut late) = (call.now().mono, self.id, Vec::new());
+        let is_due = (self.asked).is_none_or(|at| now.since(at) >= ASK_AGAIN_AFTER);
+        self.asked = is_due.then_some(now).or(self.asked);
+        self.peers.retain(|peer, wait| {
+            if wait.as_mut().is_some_and(|wait| wait.is_over(lacks)) {
+                return false;
             }
+            if now.since(self.moved) >= STALLED_AFTER || !view.reachable.contains(peer) {
+                self.unheard.insert(*peer);
+                return false;
+            }
+            if let Some(wait) = wait {
+                late.push((
+                    *peer,
+                    wait.take_late(now, Duration::ZERO, ASK_AGAIN_AFTER, lacks),
+                ));
+            } else if is_due {
+                let question = WatermarkMessage::Question { id, after: None };
+                call.send(*peer, PeerMessage::Watermark(question));
+            }
+            true
         });
-        questions.collect()
-    }
-
-    /// `peer` reported which partitions differ.
-    pub(crate) fn compared(
-        &mut self,
-        now: Instant,
-        peer: NodeId,
-        differing: impl IntoIterator<Item = PartitionId>,
-    ) -> Option<CatchUpQuery> {
-        let Some(PeerProgress::Comparing(answers)) = self.peers.get_mut(&peer) else {
-            return None;
-        };
-        self.moved = now;
-        *answers += 1;
-        if *answers < ANSWERS {
-            return Some(CatchUpQuery::Compare(peer));
-        }
-        let left: BTreeMap<_, _> = differing.into_iter().map(|id| (id, ANSWERS)).collect();
-        if left.is_empty() {
-            self.peers.remove(&peer);
-            return None;
-        }
-        let question = CatchUpQuery::Fetch(peer, left.keys().copied().collect());
-        self.peers.insert(peer, PeerProgress::Fetching(left));
-        Some(question)
-    }
-
-    /// Data of a partition came from `peer`: `all` that it had, or a part of it.
-    pub(crate) fn fetched(
-        &mut self,
-        now: Instant,
-        peer: NodeId,
-        id: PartitionId,
-        all: bool,
-    ) -> Option<CatchUpQuery> {
-        let Some(PeerProgress::Fetching(left)) = self.peers.get_mut(&peer) else {
-            return None;
-        };
-        let answers = left.get_mut(&id)?;
-        self.moved = now;
-        if !all {
-            return None;
-        }
-        *answers -= 1;
-        if *answers > 0 {
-            return Some(CatchUpQuery::Fetch(peer, vec![id]));
-        }
-        left.remove(&id);
-        if left.is_empty() {
-            self.peers.remove(&peer);
-        }
-        None
-    }
-
-    /// Gives up peers that are unreachable or silent. Returns the questions to repeat.
-    pub(crate) fn tick(&mut self, now: Instant, reachable: &BTreeSet<NodeId>) -> Vec<CatchUpQuery> {
-        let stalled = now.since(self.moved) >= STALLED_AFTER;
-        let is_lost = |peer: &NodeId, _: &mut PeerProgress| stalled || !reachable.contains(peer);
-        let lost = self.peers.extract_if(.., is_lost);
-        self.unheard.extend(lost.map(|(peer, _)| peer));
-        if now.since(self.moved.max(self.asked)) < ASK_AGAIN_AFTER {
-            return Vec::new();
-        }
-        self.asked = now;
-        self.questions()
+        late
     }
 }

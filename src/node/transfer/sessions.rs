@@ -9,10 +9,9 @@ use netdb_core::placement::PartitionId;
 use netdb_store::{FullSource, Restore, RestoreEnd};
 
 use super::TransferError;
-use super::catch_up::{CatchUp, CatchUpQuery};
+use super::catch_up::CatchUp;
 
-/// Backups that run at the same time. Each holds a snapshot of one partition. `catch_up` relies on
-/// this limit.
+/// Backups that run at the same time. Each holds a snapshot of one partition.
 pub(super) const BACKUPS_MAX: usize = 2;
 
 /// Restores that run at the same time. Each stages one partition after another.
@@ -122,8 +121,11 @@ impl<T> Running<T> {
         self.slots.clear();
     }
 
-    pub(crate) fn is_empty(&self) -> bool {
-        self.slots.is_empty()
+    /// The states that no step uses now.
+    pub(crate) fn states(&mut self) -> impl Iterator<Item = &mut T> {
+        self.slots
+            .values_mut()
+            .filter_map(|slot| slot.state.as_mut())
     }
 
     pub(super) fn forget_idle(&mut self, now: Instant) {
@@ -133,19 +135,5 @@ impl<T> Running<T> {
     #[cfg(test)]
     pub(crate) fn len(&self) -> usize {
         self.slots.len()
-    }
-}
-
-impl Running<Backup> {
-    /// Tells all running backups of an answer. Returns their next questions.
-    pub(crate) fn catching_up(
-        &mut self,
-        mut tell: impl FnMut(&mut CatchUp) -> Option<CatchUpQuery>,
-    ) -> Vec<CatchUpQuery> {
-        let slots = self.slots.values_mut();
-        let backups = slots.filter_map(|slot| slot.state.as_mut());
-        backups
-            .filter_map(|backup| tell(&mut backup.catch_up))
-            .collect()
     }
 }

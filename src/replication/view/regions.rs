@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use netdb_core::clock::NodeId;
-use netdb_core::placement::PartitionId;
+use netdb_core::clock::{ActorId, Clock, NodeId};
+use netdb_core::placement::{PartitionId, VoterRegions};
 
 use super::View;
 use super::replica_set::{ReplicaSet, confirming};
@@ -18,6 +18,27 @@ impl View {
     /// Whether a member is in another region than this node.
     pub fn is_far(&self, id: NodeId) -> bool {
         self.placement.are_apart(self.me, id)
+    }
+
+    /// Whether a decision that is asked here takes no far round trip, because the voters are near.
+    pub fn decides_nearby(&self) -> bool {
+        self.placement.regions().is_none_or(|regions| {
+            regions.rule().voters() == VoterRegions::Home && !self.placement.is_abroad(self.me)
+        })
+    }
+
+    /// The owner that orders the overlapping writes of this region: the primary if that is near, or else
+    /// the first near owner that can be reached.
+    pub fn referee(&self, id: PartitionId) -> Option<NodeId> {
+        let mut owners = self.preference(id).iter().copied();
+        owners.find(|id| *id == self.me || self.reachable.contains(id) && !self.is_far(*id))
+    }
+
+    /// The actors of this region's members in a clock, each with its last write before any gap.
+    pub fn made_in_region(&self, clock: &Clock) -> impl Iterator<Item = (ActorId, u64)> {
+        let open = clock.entries().filter(|(_, entry)| !entry.is_closed());
+        open.filter(|(actor, _)| !self.may_be_group(actor.node) && !self.is_far(actor.node))
+            .map(|(actor, entry)| (actor, entry.base()))
     }
 
     /// The members of other regions.

@@ -174,11 +174,7 @@ impl DataPlane {
                 Effect::Queued => {}
                 Effect::Resume(id) => self.resume(id),
                 Effect::Decide => self.decide.notify_one(),
-                Effect::Publish(messages) => {
-                    // The client's earlier writes have come from its own node, over other links.
-                    self.node.announcer().announce_all_writes();
-                    self.publish_all(&messages);
-                }
+                Effect::Publish(messages) => self.publish_all(&messages),
                 Effect::FsyncNow => self.fsync_now.notify_one(),
                 Effect::Run { turn, program } => self.begin_turn(turn, program),
                 Effect::TakeIn => self.take_in.notify_one(),

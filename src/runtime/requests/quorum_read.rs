@@ -10,7 +10,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use netdb_core::clock::{Clock, DotSet, NodeId};
+use netdb_core::clock::{DotSet, NodeId};
 use netdb_core::placement::PartitionId;
 use netdb_node::Holder;
 use netdb_node::request::{Consistency, ConsistencyLevel, Reply, Request, RequestError};
@@ -92,7 +92,7 @@ impl Requests<'_> {
                                 .fetch_if_behind(now, owner, partition, &clock, effects)
                         });
                     }
-                    dots.join(&clock.minus(&Clock::new()));
+                    dots.join(&clock.dots());
                     answered += 1;
                 }
                 Ok(Some(_)) => {}

@@ -10,7 +10,7 @@ use std::pin::Pin;
 use std::task::Poll;
 use std::time::Duration;
 
-use netdb_core::clock::{ActorId, Dot, DotSet, NodeId, RunSet};
+use netdb_core::clock::{ActorId, Dot, DotSet, NodeId};
 use netdb_core::placement::PartitionId;
 use netdb_node::request::{Reply, Request, RequestError};
 use netdb_node::{Holder, View};
@@ -148,7 +148,7 @@ impl Requests<'_> {
                 if asked.have.contains_key(&share) {
                     continue;
                 }
-                let dots = up_to(last);
+                let dots = DotSet::up_to(last);
                 let has = match self.wait_for_writes((holder(owner), partition), dots, deadline) {
                     Submitted::Ready(Reply::Failed(error @ RequestError::InMemory)) => {
                         return Err(error.into());
@@ -340,12 +340,4 @@ fn has_majority(
         .iter()
         .filter(|id| region.contains(id));
     holders.intersection(region).count() * 2 > owners.count()
-}
-
-/// A write and all earlier ones of its actor.
-pub(super) fn up_to(last: Dot) -> DotSet {
-    let (mut dots, mut runs) = (DotSet::new(), RunSet::new());
-    runs.insert_run(1, last.n);
-    dots.insert_runs(last.actor, &runs);
-    dots
 }

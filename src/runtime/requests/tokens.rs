@@ -19,11 +19,11 @@ use netdb_core::codec::{decode, encode};
 use netdb_core::placement::PartitionId;
 use netdb_gossip::wire::{TokenSubject, open_token, seal_token};
 use netdb_node::Holder;
-use netdb_node::request::{Reply, Request, RequestError};
+use netdb_node::request::{Consistency, ConsistencyLevel, Reply, Request, RequestError};
 use thiserror::Error;
 use tokio::time::Instant;
 
-use super::replicas::{ProgressError, up_to};
+use super::replicas::ProgressError;
 use super::{Requests, Submitted, failure};
 use crate::session::CausalSession;
 
@@ -168,7 +168,12 @@ impl Requests<'_> {
     /// Asks for the clock of the copy that serves this node's clients.
     fn ask_served(self, partition: PartitionId) -> Submitted {
         let on_disk = false;
-        self.submit(Request::Progress { partition, on_disk })
+        // The question is about the copy as it is, so it waits for no lease.
+        let consistency = Consistency {
+            write: ConsistencyLevel::One,
+            ..Consistency::default()
+        };
+        self.submit_at(consistency, Request::Progress { partition, on_disk })
     }
 
     /// Encodes a context of `key` as text.
@@ -196,9 +201,9 @@ const SESSION_DECODED_MAX: usize = 16 * SESSION_BYTES_MAX;
 
 /// All writes that a client has seen of a partition.
 fn dots_of((_, clock, written): &Seen) -> DotSet {
-    let mut dots = clock.minus(&Clock::new());
+    let mut dots = clock.dots();
     for (actor, n) in written.iter() {
-        dots.join(&up_to(Dot { actor, n }));
+        dots.join(&DotSet::up_to(Dot { actor, n }));
     }
     dots
 }

@@ -33,6 +33,9 @@ pub struct Record {
     pub outcome: Outcome,
     /// The dot of a write that had an effect.
     pub dot: Option<Dot>,
+    /// Whether its node has heard that an owner has run it, and whether a second owner has run it too.
+    pub is_reported: bool,
+    pub is_repeated: bool,
     /// The values that a read returned.
     pub read: Vec<Value>,
     /// Whether a fault destroyed every copy of the write, so that it may be missing.
@@ -63,6 +66,8 @@ impl History {
             ended: None,
             outcome: Outcome::Unknown,
             dot: None,
+            is_reported: false,
+            is_repeated: false,
             read: Vec::new(),
             destroyed: false,
             betrayed: false,

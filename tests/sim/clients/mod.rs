@@ -24,13 +24,14 @@ use netdb_core::clock::{Clock, Dot, NodeId, VersionVector};
 use netdb_core::object::{self, element_row};
 use netdb_core::placement::{PartitionId, SYSTEM_KEY};
 use netdb_gossip::membership::Params;
-use netdb_node::Effect;
 use netdb_node::change::{Change, OnlyIf, SetExpiry};
-use netdb_node::replication::{CollectionWrite, ConsistencyLevel, PeerMessage, PutMode};
+use netdb_node::replication::{
+    CollectionWrite, ConsistencyLevel, ForwardedRequest, PeerMessage, PutMode,
+};
 use netdb_node::request::{Consistency, Durability, Reply, Request, RequestError};
 
 use crate::clients::ghost::Dots;
-use crate::clients::history::{Outcome, Record, Value};
+use crate::clients::history::{Outcome, Value};
 use crate::plan::{FIELDS, Kind, NUMBERS, Operation};
 use crate::world::World;
 use crate::world::node::{Host, keyspace};
@@ -100,7 +101,6 @@ impl World {
         consistency: Consistency,
     ) {
         self.submitting = Some(op);
-        let asked = ((node, self.nodes[node].life), request.clone());
         let mut reply = None;
         self.act(node, |process, now| {
             let mut effects = Vec::new();
@@ -116,9 +116,6 @@ impl World {
         }
         if self.submitting.take().is_some() {
             self.note_served(op, node, before);
-            if self.history.records[op].dot.is_none() {
-                self.postponed.insert(op, asked);
-            }
         }
         if let Some(reply) = reply {
             self.answer(op, reply);
@@ -173,44 +170,49 @@ impl World {
         found.expect("every node holds every partition")
     }
 
-    /// A node forwards the current client request to an owner of the key.
-    pub fn see_forward(&mut self, id: u64) {
-        if let Some(op) = self.submitting.take() {
-            self.underway.insert(id, op);
+    /// A node forwards a request to an owner of its key.
+    pub fn see_forward(&mut self, node: usize, to: NodeId, forward: &ForwardedRequest) {
+        let process = self.nodes[node].process.as_ref();
+        let op = process.and_then(|process| {
+            process
+                .data
+                .forwarded_for(to, forward.partition, forward.id, forward.epoch)
+        });
+        if let Some(op) = op.filter(|op| *op < self.history.records.len()) {
+            self.submitting.take_if(|own| *own == op);
+            self.underway.insert(forward.id, op);
         }
     }
 
-    /// A node forwards a request, perhaps one that has waited for an owner with what its clients saw.
-    pub fn see_late_forward(&mut self, node: usize, id: u64, request: &Request) {
-        let process = (node, self.nodes[node].life);
-        let mut postponed = self.postponed.iter();
-        let found = postponed.find(|(_, (by, asked))| *by == process && asked == request);
-        if let Some(op) = found.map(|(op, _)| *op)
-            && !self.underway.contains_key(&id)
-        {
-            self.postponed.remove(&op);
-            self.underway.insert(id, op);
-        }
-    }
-
-    /// Before a forwarded request or its reply is delivered, or after its sending failed: the
-    /// operation that it belongs to, and the state of the node.
+    /// Before a forwarded request is delivered: the operation that it belongs to, and the state of the node.
     pub fn see_forwarded(
         &self,
         node: usize,
         message: &PeerMessage,
     ) -> Option<(usize, Coordinator)> {
-        let (PeerMessage::Forward { id, .. } | PeerMessage::Forwarded { id, .. }) = message else {
-            return None;
-        };
+        let (_, id) = message.forwards()?;
         self.nodes[node].process.as_ref()?;
-        let op = *self.underway.get(id)?;
+        let op = *self.underway.get(&id)?;
         let key = self.history.records[op].operation.key;
         Some((op, self.coordinator(node, key)))
     }
 
     /// An owner's reply is about to arrive. A slow one may come after another has answered the client.
     pub fn see_replied(&mut self, from: NodeId, message: &PeerMessage) {
+        if let PeerMessage::Ran {
+            partition,
+            id,
+            epoch,
+            ..
+        } = *message
+            && let Some(op) = self.underway.get(&id)
+            && let Some(process) = &self.nodes[self.history.records[*op].operation.node].process
+        {
+            self.history.records[*op].is_reported |= process
+                .data
+                .forwarded_for(from, partition, id, epoch)
+                .is_some();
+        }
         if let PeerMessage::Forwarded {
             id,
             reply: Some(reply),
@@ -225,16 +227,6 @@ impl World {
                 .iter()
                 .rfind(|of| of.node == from && record.ended.is_none());
             record.served = opening.copied().or(record.served);
-        }
-    }
-
-    /// A node learned that another owner did not execute its client's request. If this node is the
-    /// next owner in order, it has executed the request itself.
-    pub fn note_served_late(&mut self, op: usize, node: usize, before: &Coordinator) {
-        let is_up = self.nodes[node].process.is_some();
-        let key = self.history.records[op].operation.key;
-        if is_up && self.coordinator(node, key).own != before.own {
-            self.note_served(op, node, before);
         }
     }
 
@@ -253,12 +245,6 @@ impl World {
             goes_on = self.data(node).coordinator().resume(now, id, &mut effects);
             if let Some((op, before)) = before.filter(|_| goes_on) {
                 self.note_served(op, node, &before);
-                for effect in &effects {
-                    if let Effect::Send { message, .. } = effect {
-                        self.underway
-                            .extend(message.forwards().map(|(_, id)| (id, op)));
-                    }
-                }
             }
             self.act(node, |process, now| process.settle(now, effects));
             self.met
@@ -266,34 +252,13 @@ impl World {
         }
     }
 
-    /// The deletes that may wait at a node for writes that its clients have seen, each with the state
-    /// of the node. A timer ends that wait.
-    pub fn waiting_deletes(&self, node: usize) -> Vec<(usize, Coordinator)> {
-        let Some(process) = &self.nodes[node].process else {
-            return Vec::new();
-        };
-        let started = self.time_of(node, process.began);
-        let waits = |(_, record): &(usize, &Record)| {
-            matches!(record.operation.kind, Kind::Delete | Kind::DeleteSeen)
-                && record.operation.node == node
-                && record.began >= started
-                && (record.ended, record.dot) == (None, None)
-        };
-        let all = self.history.records.iter().enumerate().filter(waits);
-        all.map(|(op, record)| (op, self.coordinator(node, record.operation.key)))
-            .collect()
-    }
-
-    /// Records those of these deletes that the node has executed since.
-    pub fn note_resumed(&mut self, node: usize, waiting: Vec<(usize, Coordinator)>) {
-        for (op, before) in waiting {
-            let key = self.history.records[op].operation.key;
-            let own = self.nodes[node].process.as_ref();
-            let own = own.map(|_| self.coordinator(node, key).own);
-            if own.is_some_and(|own| own != before.own && self.ghost.key_of(own).is_none()) {
-                self.note_served(op, node, &before);
-            }
-        }
+    /// Whether a write may take effect now. It may do so again only if it was forwarded, and its owner has
+    /// failed before it could report the write (PROTOCOL R58).
+    pub fn may_run(&mut self, op: usize) -> bool {
+        let is_forwarded = self.underway.values().any(|forwarded| *forwarded == op);
+        let record = &mut self.history.records[op];
+        record.is_repeated = record.dot.is_some();
+        !record.is_repeated || is_forwarded && !record.is_reported
     }
 
     /// A node executed a client request or refused it. If it issued a dot, records what the dot
@@ -313,7 +278,7 @@ impl World {
         if after.own.n == before.own.n || self.decided.contains(&after.own) {
             return;
         }
-        if after.own.n != before.own.n + 1 || self.history.records[op].dot.is_some() {
+        if after.own.n != before.own.n + 1 || !self.may_run(op) {
             let what = format!("{:?}, and before {:?}", after.own, before.own);
             self.fail("one_write_issues_one_dot", what);
         }
@@ -451,7 +416,6 @@ impl World {
         }
         self.trace(format_args!("reply {op} {reply:?}\n"));
         self.tell(|_| format!("operation {op}: {reply:?}"));
-        self.postponed.remove(&op);
         self.see_read(op, &reply);
         let is_conditional = self.history.records[op].operation.kind == Kind::PutAbsent;
         let outcome = match &reply {

@@ -24,6 +24,9 @@ use crate::world::{Event, World};
 /// The request ids of these clients, between those of stories and marks.
 const IDS: Range<usize> = 1 << 35..1 << 36;
 
+/// The id of a request whose reply nobody looks at.
+pub const IGNORED: usize = IDS.start;
+
 const PREFIX: &str = "pool:";
 
 /// The commands of one client.
@@ -67,6 +70,10 @@ impl Command {
             Self::Expire | Self::IsMember => (yes(state.is_some()), state),
             Self::Add => (yes(state.is_none()), Some(0)),
         }
+    }
+
+    fn is_decision(self) -> bool {
+        matches!(self, Self::SetNx(_) | Self::GetSet(_) | Self::Incr)
     }
 
     fn request(self, key: Bytes) -> Request {
@@ -177,9 +184,7 @@ impl Draw<'_> {
         // Where disks forget, an acknowledged write may be lost for good.
         self.disks().for_each(|disk| *disk = Disk::Kept);
         // A stream repeats no message, and the primary compares a write only when it first comes.
-        if self.profile.pool_overlaps {
-            self.profile.duplication = 0.0;
-        }
+        self.profile.duplication = 0.0;
         self.profile.loss = [0.0, 0.0, 0.0, 0.02][self.rng.random_range(0..4)];
         self.profile.straggling = self.profile.straggling.min(self.profile.loss / 2.0);
         let (from, link) = (self.during(), (self.node(), self.node()));
@@ -224,7 +229,7 @@ impl World {
             return;
         }
         let (has_set, mut calls) = (of.has_set, Vec::new());
-        let overlaps = self.plan.profile.pool_overlaps && self.rng.random_bool(0.3);
+        let overlaps = self.rng.random_bool(0.3);
         for _ in 0..=usize::from(overlaps) {
             let value = 1_000 * self.rng.random_range(1..1_000);
             let commands = if has_set {
@@ -246,6 +251,16 @@ impl World {
             };
             let command = *commands.choose(&mut self.rng).expect("some");
             calls.push((*nodes.choose(&mut self.rng).expect("some"), command));
+        }
+        // A plain write takes no far round trip, so it merges with a far decision beside it.
+        let is_far = |(node, _): &(usize, Command)| !self.data(*node).view().decides_nearby();
+        let is_plain_write = |(_, of): &(usize, Command)| *of != Get && !of.is_decision();
+        if calls
+            .iter()
+            .any(|call| call.1.is_decision() && is_far(call))
+            && calls.iter().any(is_plain_write)
+        {
+            calls.truncate(1);
         }
         self.pool.clients[client].rounds_left -= 1;
         self.send_to_pool(client, &calls);
@@ -444,6 +459,34 @@ impl World {
         });
         let first = known.next().flatten();
         first.is_some() && known.all(|other| other == first)
+    }
+
+    /// The nodes that own a client's key, in their order of preference, and then the others.
+    pub fn pool_owners(&self, client: usize) -> Vec<usize> {
+        let key = format!("{PREFIX}{}", self.pool.clients[client].key);
+        let (view, id) = (
+            self.data(0).view(),
+            self.data(0).keyspace().partition_of(key.as_bytes()),
+        );
+        let place = |node: &usize| {
+            view.preference(id)
+                .iter()
+                .take_while(|of| **of != self.nodes[*node].id)
+                .count()
+        };
+        let mut nodes = Vec::from_iter(0..self.nodes.len());
+        nodes.sort_by_key(place);
+        nodes
+    }
+
+    /// Somebody else deletes a client's key, and the client does not wait for that.
+    pub fn delete_beside(&mut self, client: usize, node: usize) {
+        let of = &mut self.pool.clients[client];
+        of.states.insert(None);
+        let request = Command::Del.request(format!("{PREFIX}{}", of.key).into());
+        self.with_data(node, |data, now, effects| {
+            data.submit(now, request, Consistency::default(), || IGNORED, effects);
+        });
     }
 
     /// Whether a client waits for a reply.

@@ -1,7 +1,8 @@
-//! Reads through one node never go back, whichever owners answer them.
+//! Reads that one copy answers never go back.
 //!
-//! The check compares successive reads of a key through one node while its process lives. Quorum
-//! reads are not counted: they may show writes that later reads of one replica do not.
+//! The check compares successive reads of a key through one node while its process lives, as long as the
+//! same copy answers them: a write that is under way may show on one owner before another. Quorum reads
+//! are not counted: they may show writes that later reads of one replica do not.
 
 use netdb_core::clock::Dot;
 use netdb_node::request::{Reply, RequestError};
@@ -19,7 +20,7 @@ impl World {
         let Some(process) = self.nodes[node].process.as_ref() else {
             return;
         };
-        let began = process.began;
+        let copy = (process.began, self.history.records[op].served);
         if matches!(reply, Reply::Failed(RequestError::Lacking(_))) {
             self.met.insert("read that no owner could answer as before");
             self.seen.retain(|(by, ..), _| *by != node);
@@ -48,7 +49,7 @@ impl World {
             }
             _ => return,
         };
-        let seen = self.seen.entry((node, key, began)).or_default();
+        let seen = self.seen.entry((node, key, copy)).or_default();
         let lives = |dot: &&Dot| !self.ghost.destroyed.contains(dot);
         // Reads that overlap have no order.
         let asked = self.history.records[op].began;

@@ -113,7 +113,7 @@ impl World {
         let there: Vec<_> = there.cloned().collect();
         let is_range = after.is_removing && !before.is_removing;
         let issued = if is_range { 1 } else { there.len() as u64 };
-        if after.own.n != before.own.n + issued || self.history.records[ops.start].dot.is_some() {
+        if after.own.n != before.own.n + issued || !self.may_run(ops.start) {
             let what = format!("{:?}, and before {:?}", after.own, before.own);
             return self.fail("one_write_issues_one_dot", what);
         }

@@ -211,6 +211,8 @@ impl Script<'_> {
                 self.call(self.keys.push(JOURNAL, Side::Last, number));
                 answer[0] += 1;
                 self.call(self.keys.put(VALUE, answer[0]));
+                self.draft
+                    .publish(vec![(Bytes::new(), self.keys.key(VALUE))]);
             }
             _ => {}
         }

@@ -61,9 +61,8 @@ pub struct Profile {
     pub stream_uses: usize,
     /// Requests to registers, locks, a counter, a bank and a queue.
     pub ledger_uses: usize,
-    /// Clients whose commands go to changing nodes, and whether each at times sends two at once.
+    /// Clients whose commands go to changing nodes, at times two at once.
     pub pool_clients: usize,
-    pub pool_overlaps: bool,
     /// Whether the monotonic clocks of the nodes run at different rates.
     pub has_drift: bool,
     /// The rule that is set before the weather of a profile with a ledger.
@@ -93,8 +92,6 @@ pub struct Profile {
     /// Whether a node that has just started waits for members it has not met yet. Off is a mutation
     /// that must be caught.
     pub awaits_members: bool,
-    /// Whether owners are told which writes clients saw. Off is a mutation that must be caught.
-    pub tells_seen: bool,
     /// Whether a new number of replicas takes effect only when every member holds its new copies.
     /// Off is a mutation that must be caught.
     pub awaits_copies: bool,
@@ -158,7 +155,6 @@ impl Profile {
             stream_uses: 0,
             ledger_uses: 0,
             pool_clients: 0,
-            pool_overlaps: false,
             has_drift: false,
             split_rule: SplitRule::EachSide,
             durability: Durability::Always,
@@ -174,7 +170,6 @@ impl Profile {
             awaits_members: true,
             awaits_copies: true,
             is_traced: false,
-            tells_seen: true,
             slow_disks: false,
             awaits_disks: true,
             has_files: false,
@@ -285,7 +280,6 @@ impl Profile {
             jobs: 4,
             ledger_uses: 1,
             pool_clients: 40,
-            pool_overlaps: true,
             has_drift: true,
             crashes_max: 2,
             ..Self::decisions_in_all_shapes()
@@ -556,7 +550,7 @@ impl Draw<'_> {
             let rows = options.log_rows_max;
             let drawn = [rows, rows, 16, 2][self.rng.random_range(0..4)];
             // The primary finds overlapping writes in its log of dots.
-            options.log_rows_max = if self.profile.pool_overlaps {
+            options.log_rows_max = if self.profile.pool_clients > 0 {
                 rows
             } else {
                 drawn

@@ -77,12 +77,9 @@ impl World {
     }
 
     /// A node is about to send a message.
-    pub fn see_sent(&mut self, node: usize, message: &PeerMessage) {
-        if let Some((_, id)) = message.forwards() {
-            self.see_forward(id);
-        }
-        if let PeerMessage::Forward { id, request, .. } = message {
-            self.see_late_forward(node, *id, request);
+    pub fn see_sent(&mut self, node: usize, to: NodeId, message: &PeerMessage) {
+        if let PeerMessage::Forward(forward) = message {
+            self.see_forward(node, to, forward);
         }
         self.see_asked(node, message);
         match message {

@@ -20,13 +20,14 @@ use std::ops::Range;
 use std::path::Path;
 use std::time::Duration;
 
-use netdb_core::clock::{Clock, Dot, NodeId};
+use bytes::Bytes;
+use netdb_core::clock::{ActorId, Clock, Dot, NodeId};
 use netdb_core::machine::{Instant, Now};
 use netdb_core::placement::PartitionId;
 use netdb_gossip::membership::{self, Packet, Sender};
 use netdb_gossip::timekeeping::{self, TimeMessage};
 use netdb_node::Effect;
-use netdb_node::replication::{LeaseMessage, PeerMessage, Reply, Request};
+use netdb_node::replication::{LeaseMessage, PeerMessage, Reply};
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 use xxhash_rust::xxh3::Xxh3;
@@ -151,6 +152,9 @@ pub struct Report {
     pub healed_after: Duration,
 }
 
+/// The start of the node that a client asks, and the copy that answers.
+type Answerer = (Instant, Option<ActorId>);
+
 pub struct World {
     pub plan: Plan,
     pub rng: SmallRng,
@@ -163,8 +167,8 @@ pub struct World {
     pub history: History,
     pub ghost: Ghost,
     pub readings: Vec<Reading>,
-    /// The writes that a node's clients have seen and since when, by node, key and start of the node.
-    pub seen: BTreeMap<(usize, u8, Instant), BTreeMap<Dot, Duration>>,
+    /// The writes that a node's clients have seen and since when, by node and key.
+    pub seen: BTreeMap<(usize, u8, Answerer), BTreeMap<Dot, Duration>>,
     pub leases: Vec<Lease>,
     pub jobs: Jobs,
     pub ledger: Ledger,
@@ -178,6 +182,8 @@ pub struct World {
     pub stream: StreamClients,
     /// The dots of conditional writes under a term.
     pub decided: Dots,
+    /// What scripts have published.
+    pub published: Vec<Bytes>,
     /// The operations of each removal, one per key, by the first of them.
     pub removals: BTreeMap<usize, Range<usize>>,
     /// The dots that the context of each write included, by operation.
@@ -186,8 +192,6 @@ pub struct World {
     pub submitting: Option<usize>,
     /// Operations that were forwarded to an owner, by request id.
     pub underway: BTreeMap<u64, usize>,
-    /// Requests that their nodes, in these lives, may still forward, by operation.
-    pub postponed: BTreeMap<usize, ((usize, u64), Request)>,
     /// Whether any disk was replaced by an empty one or by its backup.
     pub disk_replaced: bool,
     /// When a disk last lost data.
@@ -244,11 +248,11 @@ impl World {
             replies: Vec::new(),
             stream: StreamClients::default(),
             decided: Dots::new(),
+            published: Vec::new(),
             removals: BTreeMap::new(),
             contexts: BTreeMap::new(),
             submitting: None,
             underway: BTreeMap::new(),
-            postponed: BTreeMap::new(),
             met: BTreeSet::new(),
             disk_replaced: false,
             forgot_at: None,
@@ -603,15 +607,12 @@ impl World {
                 self.see_delta(to, &message);
                 let asked = self.see_forwarded(to, &message);
                 self.see_replied(from, &message);
-                let is_answer = matches!(message, PeerMessage::Forwarded { .. });
                 let frame = self.with_others(to, from, message);
                 let news: Vec<_> = frame.iter().map(|m| self.see_push(to, m)).collect();
                 self.act(to, |process, now| process.messages(now, from, frame));
                 news.into_iter().for_each(|news| self.see_pushed(to, news));
-                match asked {
-                    Some((op, before)) if is_answer => self.note_served_late(op, to, &before),
-                    Some((op, before)) => self.note_served(op, to, &before),
-                    None => {}
+                if let Some((op, before)) = asked {
+                    self.note_served(op, to, &before);
                 }
             }
             Event::Time { to, from, message } => {
@@ -711,7 +712,7 @@ impl World {
         for effect in actions.effects {
             match effect {
                 Effect::Send { to, message } => {
-                    self.see_sent(index, &message);
+                    self.see_sent(index, to, &message);
                     self.send_message(index, to, message);
                 }
                 Effect::Reply { waiter, reply } => {
@@ -736,9 +737,12 @@ impl World {
                     );
                 }
                 Effect::Decide => self.decide_at(index, self.now + group::WAKING),
+                Effect::Publish(messages) => {
+                    self.published
+                        .extend(messages.into_iter().map(|(_, payload)| payload));
+                }
                 // The simulator has no subscribers.
                 Effect::Published { .. }
-                | Effect::Publish(_)
                 | Effect::Survey { .. }
                 | Effect::Expired { .. }
                 | Effect::TakeIn
@@ -790,9 +794,7 @@ impl World {
         let process = host.process.as_mut().filter(|_| host.life == life);
         if process.is_some_and(|process| process.wake.take_if(|due| *due == at).is_some()) {
             self.keep_time(node, None);
-            let waiting = self.waiting_deletes(node);
             self.act(node, |process, now| process.timeout(now));
-            self.note_resumed(node, waiting);
         }
     }
 }

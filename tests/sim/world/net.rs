@@ -95,9 +95,6 @@ impl World {
     }
 
     pub fn send_message(&mut self, from: usize, to: NodeId, message: PeerMessage) {
-        if matches!(message, PeerMessage::Seen(_)) && !self.plan.profile.tells_seen {
-            return;
-        }
         let process = self.nodes[from].process.as_ref();
         let linked = process.is_some_and(|process| process.linked.contains(&to));
         let target = self.nodes.iter().position(|node| node.id == to);
@@ -105,11 +102,7 @@ impl World {
             if matches!(message, PeerMessage::Push { .. }) {
                 self.met.insert("push without a stream");
             }
-            let asked = self.see_forwarded(from, &message);
             self.act(from, |process, now| process.dropped(now, to, &message));
-            if let Some((op, before)) = asked {
-                self.note_served_late(op, from, &before);
-            }
             return;
         };
         if let Some(Leak(node, is_lost)) = self.net.leak
@@ -124,7 +117,10 @@ impl World {
         let mut delays = self.fate(from, target);
         // A stream may break, but it delivers nothing twice and nothing to a restarted peer.
         let is_once = message.forwards().is_some()
-            || matches!(message, PeerMessage::Forwarded { .. })
+            || matches!(
+                message,
+                PeerMessage::Forwarded { .. } | PeerMessage::Ran { .. }
+            )
             || matches!(
                 within_group(&message),
                 Some(
@@ -136,11 +132,6 @@ impl World {
             );
         if is_once {
             delays.truncate(1);
-        }
-        // On a stream, the request or reply that follows this message cannot arrive without it.
-        if matches!(message, PeerMessage::Seen(_)) {
-            let (to, from, message) = (target, sender, message.clone());
-            self.schedule(Duration::ZERO, Event::Message { to, from, message });
         }
         for mut delay in delays {
             if !is_once && self.rng.random_bool(self.plan.profile.straggling) {

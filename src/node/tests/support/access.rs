@@ -60,6 +60,21 @@ impl Node {
         }
     }
 
+    /// The number of the client for which this node has forwarded a request.
+    pub fn forwarded_for(
+        &self,
+        to: NodeId,
+        partition: PartitionId,
+        id: u64,
+        epoch: Option<u64>,
+    ) -> Option<usize> {
+        let mut shard = self.copies().shard_of(partition).lock();
+        match &shard.forwards.asked(id, Some(to), epoch)?.client {
+            ReplyTo::Here(waiter) => waiter.client().copied(),
+            ReplyTo::Peer(_) | ReplyTo::Wait(_) => None,
+        }
+    }
+
     /// Whether earlier owners of some partition may not know the present roster.
     pub fn awaits_former_owners(&self) -> bool {
         self.copies().leases().awaits_former_owners()

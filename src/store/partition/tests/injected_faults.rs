@@ -16,7 +16,7 @@ use crate::partition::DeltaAnswer;
 
 impl InjectedFault {
     /// Each fault with its counterexample on the protocol page and the rule that it breaks.
-    const CATALOGUE: [(Self, &'static str, &'static str); 64] = [
+    const CATALOGUE: [(Self, &'static str, &'static str); 70] = [
         (Self::ReuseActorAfterCrash, "N01", "R1"),
         (Self::ReuseActorAfterDiskLoss, "N01w", "R1"),
         (Self::PushClaimsItsContext, "N02", "R2"),
@@ -81,6 +81,12 @@ impl InjectedFault {
         (Self::ExcuseUnreachable, "N72", "R54"),
         (Self::LeaveOverlaps, "N73", "R57"),
         (Self::ForgetFormerOwners, "N74", "R56"),
+        (Self::RunWithdrawnWrites, "N75", "R58"),
+        (Self::AnswerNeedlessDeletion, "N76", "R54"),
+        (Self::CountStandIns, "N77", "R54"),
+        (Self::PublishBeforeVisible, "N78", "R39"),
+        (Self::ForgiveAtOnce, "N79", "R59"),
+        (Self::KeepSuspicion, "N80", "R59"),
     ];
 
     /// The faults of partitions that the simulator's keys can show, in the order of the catalogue.

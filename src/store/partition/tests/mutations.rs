@@ -62,6 +62,12 @@ fn story(mutation: InjectedFault) -> (&'static str, Story) {
         | InjectedFault::ExcuseAlone
         | InjectedFault::LeaveOverlaps
         | InjectedFault::ForgetFormerOwners
+        | InjectedFault::RunWithdrawnWrites
+        | InjectedFault::AnswerNeedlessDeletion
+        | InjectedFault::CountStandIns
+        | InjectedFault::PublishBeforeVisible
+        | InjectedFault::ForgiveAtOnce
+        | InjectedFault::KeepSuspicion
         | InjectedFault::ExcuseUnreachable
         | InjectedFault::MergeAheadOfLog
         | InjectedFault::AnswerBeforeCommit

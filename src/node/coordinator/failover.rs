@@ -1,0 +1,55 @@
+//! Forwarded requests whose owner has failed (PROTOCOL R58).
+
+use std::collections::BTreeSet;
+
+use netdb_core::clock::NodeId;
+use netdb_core::placement::PartitionId;
+use netdb_replication::{Call, Ordered, Reply, View};
+
+use super::Coordinator;
+
+impl Coordinator {
+    /// An owner has run a forwarded write, which is not visible yet.
+    pub(crate) fn owner_ran(
+        &self,
+        from: NodeId,
+        partition: PartitionId,
+        id: u64,
+        epoch: Option<u64>,
+        reply: Reply,
+    ) {
+        if let Some(mut shard) = self.copies.known(partition).map(Ordered::lock)
+            && let Some(asked) = shard.forwards.asked(id, Some(from), epoch)
+            // A step of a deletion can simply run again.
+            && !asked.is_clearing
+        {
+            asked.ran = Some(reply);
+        }
+    }
+
+    /// Withdraws the requests of owners that are silent, and gives them to others.
+    pub(super) fn fail_over(&self, call: &mut Call<'_>, view: &View) {
+        let (now, leases, shards) = (call.now().mono, self.copies.leases(), self.copies.shards());
+        let mut late = BTreeSet::new();
+        for shard in shards {
+            late.append(&mut shard.lock().forwards.late_owners(now, view));
+        }
+        for owner in late {
+            if let Some(epoch) = leases.withdraw_if_silent(call, owner) {
+                for shard in shards {
+                    shard.lock().forwards.withdraw(now, owner, epoch);
+                }
+            }
+        }
+        for shard in shards {
+            let may_begin_writes = |owner| leases.may_begin_withdrawn(now, owner);
+            let ran = shard.lock().forwards.fail_over(now, view, may_begin_writes);
+            for one in ran {
+                let Some(reply) = one.ran else { continue };
+                let level = one.consistency.write;
+                self.note_own_writes(one.to, false, reply.dots(one.partition));
+                self.reply_when_visible(call, one.client, one.partition, level, reply);
+            }
+        }
+    }
+}
