@@ -3,7 +3,8 @@
 # joins, while clients put, get, delete and ask for decisions; then everything is healed, all
 # nodes must agree, and a checker judges what the clients saw. Exit status 0 if it finds
 # nothing: no acknowledged write lost, no replaced or deleted value back, no node that forgot
-# what it had, all decisions linearizable, no job lost or done twice, all nodes equal.
+# what it had, the replies of one Redis through changing nodes, no isolation without cause,
+# all decisions linearizable, no job lost or done twice, all nodes equal.
 # Prints a table in Markdown on standard output. Ends what it starts. After a failure the
 # history and the logs stay, and it says where.
 set -euo pipefail
@@ -19,7 +20,7 @@ usage: scripts/chaos.sh [--seconds N] [--nodes N] [--replicas N] [--clients N] [
   --replicas N    how many nodes hold each key (default: all); 3 of 5 is a sharded cluster.
                   With 2 each side of a split decides, so decisions are not checked
                   for linearizability, and no member leaves or loses its disk
-  --clients N     how many clients of plain keys, spread over the nodes (default 8)
+  --clients N     how many clients of plain keys stay with one node each (default 8)
   --seed S        what faults and load are drawn from (default: another one each time)
   --check FILE    judge a history of an earlier run again
 

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use netdb_resp::Value;
 
 use crate::HEAL_WAIT;
+use crate::checker::weather::Trouble;
 use crate::checker::{History, Kind, Operation};
 use crate::cluster::{Cluster, State, until};
 use crate::support::Node;
@@ -21,9 +22,9 @@ const AFTER_WAIT_MS: &str = "500";
 
 /// A time in which other owners may have served a node's clients, and after which it has a new copy.
 pub struct Absence {
-    node: usize,
-    from: Instant,
-    until: Option<Instant>,
+    pub node: usize,
+    pub from: Instant,
+    pub until: Option<Instant>,
 }
 
 impl Cluster {
@@ -41,6 +42,7 @@ impl Cluster {
         self.recover()?;
         self.begin_absence(node);
         self.states[node] = State::Leaving;
+        self.diary.begin(Trouble::Stopped(node));
         match self.nodes[node].try_call(&["NETDB", "LEAVE"])? {
             Value::Error(error) => {
                 Err(format!("{} does not leave: {error}", self.nodes[node].name))
@@ -57,6 +59,7 @@ impl Cluster {
             Err(_) => Ok(()),
         })?;
         leaver.ended();
+        self.diary.note_exit(node);
         self.start_empty(node)
     }
 
@@ -114,6 +117,7 @@ impl Cluster {
             return Err(format!("{} does not start again: {refusal}", empty.name));
         }
         self.states[node] = State::Runs;
+        self.diary.note_launch(node);
         self.await_whole(HEAL_WAIT)
     }
 

@@ -6,6 +6,8 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use crate::changes::Absence;
+use crate::checker::weather::Trouble;
+use crate::diary::Diary;
 use crate::options::Options;
 use crate::support::{Node, unique_cluster_name};
 
@@ -46,6 +48,7 @@ pub struct Cluster {
     pub nodes: Vec<Node>,
     pub states: Vec<State>,
     pub absences: Vec<Absence>,
+    pub diary: Diary,
     blocked: Vec<PathBuf>,
     cut: BTreeSet<(usize, usize)>,
 }
@@ -58,6 +61,7 @@ impl Cluster {
             nodes: Vec::new(),
             states: Vec::new(),
             absences: Vec::new(),
+            diary: Diary::default(),
             blocked: Vec::new(),
             cut: BTreeSet::new(),
         };
@@ -110,33 +114,43 @@ impl Cluster {
     }
 
     pub fn kill(&mut self, node: usize) {
+        self.diary.begin(Trouble::Killed(node));
         self.nodes[node].kill();
+        self.diary.note_exit(node);
         self.states[node] = State::Dead;
     }
 
     /// Stops the node by SIGTERM, and waits until it has ended.
     pub fn stop(&mut self, node: usize) {
+        self.diary.begin(Trouble::Stopped(node));
         self.nodes[node].stop();
+        self.diary.note_exit(node);
         self.states[node] = State::Dead;
     }
 
     pub fn launch(&mut self, node: usize) {
         self.nodes[node].launch();
+        self.diary.note_launch(node);
         self.states[node] = State::Runs;
     }
 
     pub fn pause(&mut self, node: usize) {
+        self.diary.begin(Trouble::Paused(node));
         self.nodes[node].signal("STOP");
         self.states[node] = State::Paused;
     }
 
     pub fn resume(&mut self, node: usize) {
         self.nodes[node].signal("CONT");
+        self.diary.end(Trouble::Paused(node));
         self.states[node] = State::Runs;
     }
 
     /// Cuts exactly these links, each from the first node to the second only.
     pub fn cut(&mut self, cut: BTreeSet<(usize, usize)>) -> Result<(), String> {
+        for (from, to) in cut.difference(&self.cut) {
+            self.diary.begin(Trouble::Cut(*from, *to));
+        }
         for (from, path) in self.blocked.iter().enumerate() {
             let to = cut.iter().filter(|(f, _)| *f == from);
             let lines = to.map(|(_, to)| format!("{}\n", self.nodes[*to].ports.cluster));
@@ -145,6 +159,9 @@ impl Cluster {
             fs::write(&fresh, lines.collect::<String>())
                 .and_then(|()| fs::rename(&fresh, path))
                 .map_err(|error| format!("{}: {error}", path.display()))?;
+        }
+        for (from, to) in self.cut.difference(&cut) {
+            self.diary.end(Trouble::Cut(*from, *to));
         }
         self.cut = cut;
         Ok(())

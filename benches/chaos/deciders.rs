@@ -1,6 +1,6 @@
-//! Clients on each node use registers, locks and a counter, and run the scripts of a bank and of a
+//! Clients use registers, locks and a counter, and run the scripts of a bank and of a
 //! queue, with default settings. The checker chooses their steps and judges the answers, as it does
-//! in the simulator (`checker::decisions`). No fault excuses anything.
+//! in the simulator (`checker::decisions`). No fault excuses a decision.
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -14,8 +14,9 @@ use tokio::task::JoinSet;
 use crate::caller::{Called, Caller, status_of};
 use crate::checker::Status;
 use crate::checker::decisions::queue::LISTS;
-use crate::checker::decisions::{ACCOUNTS, Decision, Decisions, Object, Step};
+use crate::checker::decisions::{ACCOUNTS, Allowances, Decision, Decisions, Object, Step};
 use crate::checker::linear::Outcome;
+use crate::checker::weather::Weather;
 use crate::load::Stage;
 use crate::support::client::text;
 
@@ -28,10 +29,13 @@ const THINK_US_MAX: u64 = 30_000;
 const OBJECT_US: u64 = 50_000;
 
 /// Longer than a decision waits for a majority, so that refusals are judged too.
-const ANSWER_WAIT: Duration = Duration::from_secs(7);
+pub const ANSWER_WAIT: Duration = Duration::from_secs(7);
 
 /// Pause before an inventory is asked for again.
 const ASK_AGAIN: Duration = Duration::from_millis(100);
+
+/// Each node keeps the agreed time by its own estimate, which slow messages put off.
+const AGREED_TIME_ERROR_US: u64 = 50_000;
 
 /// The beginning of every script. `ARGV[1]` is the prefix of its keys, and only one is declared.
 const PRELUDE: &str = "
@@ -108,6 +112,8 @@ pub struct Deciders {
     /// Whether the keys of a script have a common tag.
     is_tagged: bool,
     decisions: Mutex<Decisions>,
+    /// The index of each plain write, and the node that was asked.
+    plain_writes: Mutex<Vec<(usize, usize)>>,
     /// The first reply that no fault explains.
     complaint: Mutex<Option<String>>,
 }
@@ -120,6 +126,7 @@ impl Deciders {
             stage,
             is_tagged,
             decisions: Mutex::default(),
+            plain_writes: Mutex::default(),
             complaint: Mutex::default(),
         });
         let clients = (0..count).map(|id| deciders.clone().client(id, seed));
@@ -129,15 +136,24 @@ impl Deciders {
 
     async fn client(self: Arc<Self>, id: usize, seed: u64) {
         let mut rng = SmallRng::seed_from_u64(seed ^ ((id as u64 + 1) << 48));
-        let mut caller = self.caller(id / CLIENTS_PER_NODE);
+        let count = self.stage.nodes.len();
+        let mut callers = Vec::from_iter((0..count).map(|node| self.caller(node)));
+        // Clients that change nodes soon all wait for a frozen one, so half of them stay.
+        let (mut node, stays) = (id / CLIENTS_PER_NODE, id.is_multiple_of(CLIENTS_PER_NODE));
         while !self.stage.stop.load(Ordering::Relaxed) {
-            if !caller.connect().await {
+            if !stays {
+                node = (node + rng.random_range(1..count)) % count;
+            }
+            if !callers[node].connect().await {
                 continue;
             }
             let turn = (self.stage.now_us() / OBJECT_US) as usize;
             let object = Object::ALL[turn % Object::ALL.len()];
             let index = self.begin(object, |decisions| decisions.choose(object, &mut rng));
-            self.send(&mut caller, index).await;
+            if lock(&self.decisions).calls()[index].operation.1.is_plain() {
+                lock(&self.plain_writes).push((index, node));
+            }
+            self.send(&mut callers[node], index).await;
             let think = Duration::from_micros(rng.random_range(0..THINK_US_MAX));
             tokio::time::sleep(think).await;
         }
@@ -160,6 +176,25 @@ impl Deciders {
         (lock(&self.decisions).calls().to_vec(), complaint)
     }
 
+    /// What the check must allow for in this weather, if the system clock has moved by `drift_us`.
+    pub fn allowances(&self, weather: &Weather, drift_us: u64) -> Allowances {
+        let decisions = lock(&self.decisions);
+        let excused = |(index, node): &(usize, usize)| {
+            let call = &decisions.calls()[*index];
+            Some((
+                *index,
+                weather.excuse(*node, call.start_us, call.answered()?.1)?,
+            ))
+        };
+        Allowances {
+            clock_skew_us: drift_us + AGREED_TIME_ERROR_US,
+            excuses: lock(&self.plain_writes)
+                .iter()
+                .filter_map(excused)
+                .collect(),
+        }
+    }
+
     fn caller(&self, node: usize) -> Caller {
         Caller::new(self.stage.nodes[node].1).waiting(ANSWER_WAIT)
     }
@@ -176,36 +211,46 @@ impl Deciders {
         let (object, step) = lock(&self.decisions).calls()[index].operation;
         let command = command(&object.prefix(self.is_tagged), object, step);
         let words: Vec<&[u8]> = command.iter().map(String::as_bytes).collect();
-        let outcome = match caller.call(&words).await {
-            Called::NotSent => Outcome::Refused,
-            Called::Unknown => Outcome::Unknown,
-            Called::Answered(reply) => self.outcome_of(step, &reply),
+        let called = caller.call(&words).await;
+        let read = |reply: &Value| match step {
+            Step::Set(_) | Step::PushJob(_) => Some(Vec::new()),
+            _ => numbers(reply),
         };
+        let outcome = outcome_of(called, self.stage.now_us(), read).unwrap_or_else(|reply| {
+            lock(&self.complaint).get_or_insert(format!("{step:?} was answered {reply:?}"));
+            Outcome::Unknown
+        });
         let is_answered = matches!(outcome, Outcome::Answered { .. });
         lock(&self.decisions).end(index, outcome);
         is_answered
     }
-
-    fn outcome_of(&self, step: Step, reply: &Value) -> Outcome<Vec<i64>> {
-        let end_us = self.stage.now_us();
-        let is_invalid = matches!(reply, Value::Error(error)
-            if ["ERR ", "WRONGTYPE ", "CROSSSLOT "].iter().any(|code| error.starts_with(code)));
-        let answer = match status_of(reply) {
-            Status::Indeterminate => return Outcome::Unknown,
-            Status::Failed if !is_invalid => return Outcome::Refused,
-            Status::Failed => None,
-            Status::Ok if step.is_plain() => Some(Vec::new()),
-            Status::Ok => numbers(reply),
-        };
-        let Some(answer) = answer else {
-            lock(&self.complaint).get_or_insert(format!("{step:?} was answered {reply:?}"));
-            return Outcome::Unknown;
-        };
-        Outcome::Answered { answer, end_us }
-    }
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+/// The outcome of a call whose reply `read` turns into numbers. The error is a reply that no fault
+/// explains.
+pub fn outcome_of(
+    called: Called,
+    end_us: u64,
+    read: impl FnOnce(&Value) -> Option<Vec<i64>>,
+) -> Result<Outcome<Vec<i64>>, Value> {
+    let reply = match called {
+        Called::NotSent => return Ok(Outcome::Refused),
+        Called::Unknown => return Ok(Outcome::Unknown),
+        Called::Answered(reply) => reply,
+    };
+    let is_invalid = matches!(&reply, Value::Error(error)
+        if ["ERR ", "WRONGTYPE ", "CROSSSLOT "].iter().any(|code| error.starts_with(code)));
+    let answer = match status_of(&reply) {
+        Status::Indeterminate => return Ok(Outcome::Unknown),
+        Status::Failed if !is_invalid => return Ok(Outcome::Refused),
+        Status::Failed => None,
+        Status::Ok => read(&reply),
+    };
+    let answer = answer.ok_or(reply)?;
+    Ok(Outcome::Answered { answer, end_us })
+}
+
+pub fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().expect("no client panics")
 }
 
@@ -228,6 +273,10 @@ fn command(prefix: &str, object: Object, step: Step) -> Vec<String> {
         Step::Write(value) => words(&["SET", &key, &value.to_string(), "GET"]),
         Step::Swap { from, to } => script(SWAP, &[from, to]),
         Step::Acquire(token) => words(&["SET", &key, &token.to_string(), "NX", "GET"]),
+        Step::AcquireFor { token, ms } => {
+            let (token, ms) = (token.to_string(), ms.to_string());
+            words(&["SET", &key, &token, "NX", "GET", "PX", &ms])
+        }
         Step::Release(token) => script(RELEASE, &[token]),
         Step::Transfer {
             number,
@@ -251,7 +300,7 @@ fn command(prefix: &str, object: Object, step: Step) -> Vec<String> {
 }
 
 /// All numbers of a reply; none if it has anything else.
-fn numbers(reply: &Value) -> Option<Vec<i64>> {
+pub fn numbers(reply: &Value) -> Option<Vec<i64>> {
     match reply {
         Value::Null => Some(vec![0]),
         Value::Array(parts) => {

@@ -1,7 +1,8 @@
 //! Real nodes under faults, and a check of what their clients saw. `scripts/chaos.sh` builds and
 //! runs it.
 //!
-//! Each client stays with one node and puts, gets and deletes keys, or asks for decisions.
+//! Clients put, get and delete keys, or ask for decisions. Some stay with one node, and some send each
+//! command to another.
 //! Meanwhile processes are killed, frozen and stopped, links are cut, disks are lost, and members
 //! leave and join. Then all faults end, all nodes must see each other and agree within a time limit,
 //! every key is read on every node, and the checker judges the history.
@@ -13,6 +14,7 @@ mod changes;
 mod cluster;
 mod counters;
 mod deciders;
+mod diary;
 mod elements;
 mod finale;
 mod jobs;
@@ -20,6 +22,7 @@ mod load;
 mod marks;
 mod nemesis;
 mod options;
+mod pool;
 mod streams;
 
 #[path = "../../tests/checker/mod.rs"]
@@ -36,7 +39,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant, SystemTime};
 
-use checker::decisions::{self, Decision, Object};
+use checker::decisions::{self, Excuse, Object, Step};
 use checker::linear::Outcome;
 use checker::{About, History, Operation, Rule, Verdict};
 use cluster::Cluster;
@@ -101,14 +104,15 @@ fn judge_file(path: &Path) -> Result<bool, String> {
 fn judge(history: &History) -> bool {
     let verdict = checker::check(history);
     tell_figures(&verdict);
-    let wrong = judge_decisions(&history.decisions);
+    let wrong = [judge_decisions(history), judge_pool(history)].concat();
     tell_violations(&verdict);
     wrong.iter().for_each(|what| println!("{what}"));
     verdict.violations.is_empty() && wrong.is_empty()
 }
 
 /// Prints the figures of the decisions, and returns what is wrong with each object.
-fn judge_decisions(calls: &[Decision]) -> Vec<String> {
+fn judge_decisions(history: &History) -> Vec<String> {
+    let (calls, allowances) = (&history.decisions, &history.allowances);
     if calls.is_empty() {
         return Vec::new();
     }
@@ -119,11 +123,54 @@ fn judge_decisions(calls: &[Decision]) -> Vec<String> {
         "calls of registers, locks, a counter, a bank and a queue: answered, unknown, refused",
         format!("{answered}, {unknown}, {refused}"),
     );
-    let verdicts = Object::ALL.map(|object| decisions::judge(object, calls));
+    let is_plain = |index: &usize| {
+        let call = &calls[*index];
+        matches!(call.operation.1, Step::Set(_) | Step::Delete) && call.answer().is_some()
+    };
+    let plain = (0..calls.len()).filter(is_plain).count();
+    let late = (allowances.excuses.iter()).filter(|of| of.1 == Excuse::Late && is_plain(&of.0));
+    let late = late.count();
+    row(
+        "plain `SET` and `DEL` among them: counted as done, excused by an isolation",
+        format!("{}, {late}", plain - late),
+    );
+    let verdicts = Object::ALL.map(|object| decisions::judge(object, calls, allowances));
     let mut wrong = Vec::from_iter(verdicts.into_iter().filter_map(Result::err));
     row("of these objects are wrong", wrong.len());
     if answered <= Object::ALL.len() {
         wrong.push("no decision was answered before the inventories".to_owned());
+    }
+    wrong
+}
+
+/// Prints the figures of the clients that change nodes, and returns wrong replies and announcements.
+fn judge_pool(history: &History) -> Vec<String> {
+    if history.pool.is_empty() {
+        return Vec::new();
+    }
+    let verdict = checker::pool::judge(&history.pool, &history.weather);
+    row("commands through changing nodes: checked", verdict.checked);
+    row(
+        "of these, writes that overlapped and had to end in one order",
+        verdict.ordered,
+    );
+    row("excused by an isolation", verdict.excused);
+    row(
+        "not checked after an unknown outcome, or a conflict in a failover",
+        verdict.unchecked,
+    );
+    row(
+        "keys with a reply that Redis would not give",
+        verdict.wrong.len(),
+    );
+    let mut wrong = history.weather.false_isolations();
+    row(
+        "isolations that nodes announced, and those without cause",
+        format!("{}, {}", history.weather.isolations().count(), wrong.len()),
+    );
+    wrong.extend(verdict.wrong.into_iter().take(SHOWN_MAX));
+    if verdict.checked == 0 {
+        wrong.push("no command through changing nodes was checked".to_owned());
     }
     wrong
 }
@@ -143,7 +190,7 @@ struct Run {
     jobs: (String, Option<String>),
     marks: (String, Option<String>),
     stream: (String, Option<String>),
-    /// A reply to a decision that no fault explains.
+    /// A reply that no fault explains.
     unexplained: Option<String>,
 }
 
@@ -220,6 +267,7 @@ fn weather_and_calm(options: &Options, cluster: &mut Cluster) -> Result<Run, Str
     let consumers: Vec<_> = (0..options.nodes).map(consume).collect();
     let decide = || Deciders::run(stage.clone(), options.is_sharded(), options.seed);
     let deciders = options.needs_majority().then(|| runtime.spawn(decide()));
+    let pool = runtime.spawn(pool::Pool::run(stage.clone(), options.seed));
     let measuring = load::measure_arrivals(stage.clone(), ARRIVALS_ID, options.seed);
     let measuring = runtime.spawn(measuring);
     let drift = runtime.spawn(wall_clock_drift(stage.clone()));
@@ -264,24 +312,31 @@ fn weather_and_calm(options: &Options, cluster: &mut Cluster) -> Result<Run, Str
     let jobs = runtime.block_on(jobs::judge(workers));
     let deciders = deciders.map(|running| runtime.block_on(running));
     let deciders = deciders.transpose().map_err(failed)?;
-    let closed = deciders.map(|deciders| runtime.block_on(deciders.close(HEAL_WAIT)));
+    let closed = (deciders.as_ref()).map(|deciders| runtime.block_on(deciders.close(HEAL_WAIT)));
     let (decisions, unexplained) = closed.unwrap_or_default();
+    let (pool, unexpected) = runtime.block_on(pool).map_err(failed)?;
+    let weather = cluster.weather(options.replicas, stage.began, &pool);
+    let skew_us = drift.as_micros() as u64 + TIMESTAMP_ERROR_US;
+    let allowances = deciders.map(|deciders| deciders.allowances(&weather, skew_us));
     let mut history = History {
         about: About {
-            clock_skew_us: Some(drift.as_micros() as u64 + TIMESTAMP_ERROR_US),
+            clock_skew_us: Some(skew_us),
             local_reads: !options.is_sharded(),
             whole: false,
         },
         operations,
         finally: finale.answers,
         decisions,
+        allowances: allowances.unwrap_or_default(),
+        pool,
+        weather,
     };
     cluster.name_copies(&mut history, stage.began);
     Ok(Run {
         stream,
         marks,
         jobs,
-        unexplained,
+        unexplained: unexplained.or(unexpected),
         history,
         deeds,
         arrivals,

@@ -11,7 +11,9 @@ use std::io::{BufRead, Write};
 
 use serde::{Deserialize, Serialize};
 
-use super::decisions::Decision;
+use super::decisions::{Allowances, Decision};
+use super::pool::PoolKey;
+use super::weather::Weather;
 
 /// The operations of all clients, and the answers of every node at the end.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -24,6 +26,12 @@ pub struct History {
     pub finally: Vec<Answer>,
     /// The calls that [`decisions`](super::decisions) judges. They use other keys.
     pub decisions: Vec<Decision>,
+    /// What the check of these calls allows for.
+    pub allowances: Allowances,
+    /// The keys that [`pool`](super::pool) judges.
+    pub pool: Vec<PoolKey>,
+    /// The faults, and the isolations that nodes have announced.
+    pub weather: Weather,
 }
 
 /// Assumptions that the checker may make about a history.
@@ -122,16 +130,25 @@ enum Line {
     Operation(Operation),
     Answer(Answer),
     Decision(Decision),
+    Allowances(Allowances),
+    Pool(PoolKey),
+    Weather(Weather),
 }
 
 impl History {
     /// Writes the history as lines of JSON.
     pub fn write(&self, mut to: impl Write) -> std::io::Result<()> {
-        let about = [Line::About(self.about)].into_iter();
+        let about = [
+            Line::About(self.about),
+            Line::Allowances(self.allowances.clone()),
+            Line::Weather(self.weather.clone()),
+        ];
         let operations = self.operations.iter().cloned().map(Line::Operation);
         let finally = self.finally.iter().cloned().map(Line::Answer);
         let decisions = self.decisions.iter().cloned().map(Line::Decision);
-        for line in about.chain(operations).chain(finally).chain(decisions) {
+        let pool = self.pool.iter().cloned().map(Line::Pool);
+        let calls = operations.chain(finally).chain(decisions).chain(pool);
+        for line in about.into_iter().chain(calls) {
             serde_json::to_writer(&mut to, &line)?;
             to.write_all(b"\n")?;
         }
@@ -154,6 +171,9 @@ impl History {
                 Line::Operation(operation) => history.operations.push(operation),
                 Line::Answer(answer) => history.finally.push(answer),
                 Line::Decision(call) => history.decisions.push(call),
+                Line::Allowances(allowances) => history.allowances = allowances,
+                Line::Pool(key) => history.pool.push(key),
+                Line::Weather(weather) => history.weather = weather,
             }
         }
         Ok(history)

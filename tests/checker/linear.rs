@@ -29,6 +29,11 @@ pub trait Model: Clone + Debug + Default + Ord {
 
     /// Whether the operation changes no state in which it gives this answer.
     fn only_reads(operation: &Self::Operation, answer: &Self::Answer) -> bool;
+
+    /// Whether the operation, if it was answered, may also leave this state as it is.
+    fn may_lose(&self, _: &Self::Operation) -> bool {
+        false
+    }
 }
 
 /// One call of one client. Times are microseconds of one clock.
@@ -258,6 +263,11 @@ impl<'a, M: Model> Search<'a, M> {
             after.place.next = point.place.next.max(at + 1);
             if M::only_reads(call.operation, call.answer) {
                 return (vec![after], true);
+            }
+            if point.place.state.may_lose(call.operation) {
+                let mut lost = after.clone();
+                lost.place.state = point.place.state.clone();
+                points.push(lost);
             }
             points.push(after);
         }

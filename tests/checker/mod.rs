@@ -40,7 +40,8 @@
 //! The run time of [`check`] is linear in the number of operations, up to logarithms: a million
 //! operations take seconds.
 //!
-//! These rules are for plain reads and writes. Decisions promise more: [`decisions`] judges them.
+//! These rules are for plain reads and writes, and hold even on a node that is cut off. Nodes that
+//! reach a majority promise more: [`pool`] judges their replies, and [`decisions`] their decisions.
 #![allow(dead_code, reason = "each test and bench uses a part of it")]
 
 pub mod decisions;
@@ -48,7 +49,9 @@ mod figures;
 mod history;
 pub mod linear;
 mod order;
+pub mod pool;
 mod rules;
+pub mod weather;
 
 pub use figures::Figures;
 pub use history::{About, Answer, History, Kind, Operation, Status};

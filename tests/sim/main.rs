@@ -396,7 +396,7 @@ fn without_a_majority_numbers_are_given_twice() {
         jobs: 4,
         ..Profile::decisions(3)
     };
-    assert!(is_seen(&profile, 3, "numbers_are_unique_and_in_order"));
+    assert!(is_seen(&profile, 1, "numbers_are_unique_and_in_order"));
 }
 
 #[test]

@@ -7,7 +7,8 @@
 //! | object | must hold |
 //! |---|---|
 //! | counter, register, lock | it is [linearizable](super::linear) |
-//! | the same with plain `SET` or `DEL` | so are its decisions, if each plain write takes effect once after its start, or loses to a concurrent write |
+//! | the same with plain `SET` or `DEL` | so it is, but for what [`plain`] writes may do while they overlap, or have an [`Excuse`] for |
+//! | lock with an [`expiry`] | so it is, and each holder keeps it for its time and no longer |
 //! | [`bank`] | every script has read the balances that the journal of transfers gives |
 //! | [`queue`] | no job is lost, taken twice or finished twice |
 //!
@@ -15,10 +16,13 @@
 //! been answered. It shows what became of the calls with an unknown outcome.
 
 pub mod bank;
+pub mod expiry;
 pub mod models;
+pub mod plain;
 pub mod queue;
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use rand::RngExt;
 use rand::rngs::SmallRng;
@@ -26,9 +30,13 @@ use serde::{Deserialize, Serialize};
 
 use super::linear::{Call, Outcome};
 use models::{Counter, Register};
+pub use plain::Excuse;
 
 /// The accounts of the bank: more than the simulator has partitions.
 pub const ACCOUNTS: usize = 6;
+
+/// The times of locks that expire: some end between two calls, and some outlast a failover.
+const LOCK_MS: Range<u64> = 100..2_000;
 
 /// What clients work on. Objects share no key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -40,17 +48,20 @@ pub enum Object {
     Lock,
     /// A lock that is also broken by plain `DEL`s.
     MixedLock,
+    /// A lock that each holder gets for a time.
+    ExpiringLock,
     Bank,
     Queue,
 }
 
 impl Object {
-    pub const ALL: [Self; 7] = [
+    pub const ALL: [Self; 8] = [
         Self::Counter,
         Self::Register,
         Self::MixedRegister,
         Self::Lock,
         Self::MixedLock,
+        Self::ExpiringLock,
         Self::Bank,
         Self::Queue,
     ];
@@ -64,6 +75,7 @@ impl Object {
             Self::MixedRegister => "mixed-register",
             Self::Lock => "mutex",
             Self::MixedLock => "mixed-lock",
+            Self::ExpiringLock => "expiring-lock",
             Self::Bank => "accounts",
             Self::Queue => "queue",
         };
@@ -91,6 +103,8 @@ pub enum Step {
     Swap { from: i64, to: i64 },
     /// `SET … NX GET` with a token.
     Acquire(i64),
+    /// The same with `PX`.
+    AcquireFor { token: i64, ms: u64 },
     /// A script that deletes the lock if it has this token.
     Release(i64),
     /// A script that moves money, and appends its number to the journal. It answers with the next
@@ -110,9 +124,9 @@ pub enum Step {
     /// A script that moves the job of an active item to the completed ones, and deletes its hash.
     /// It answers with the job, or with nothing.
     FinishJob(i64),
-    /// A plain `SET`. The answers of plain writes are ignored.
+    /// A plain `SET`.
     Set(i64),
-    /// A plain `DEL`.
+    /// A plain `DEL`, which answers 0 if it has found nothing.
     Delete,
     /// A plain `LPUSH` of the negated job, which needs no hash.
     PushJob(i64),
@@ -132,6 +146,15 @@ impl Step {
 
 /// A call about an object.
 pub type Decision = Call<(Object, Step), Vec<i64>>;
+
+/// What the checker must allow for, beyond what the calls show.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Allowances {
+    /// By how much the clocks of two nodes may differ, all errors included.
+    pub clock_skew_us: u64,
+    /// Pairs of the index of a plain write and an excuse. Of several, the widest counts.
+    pub excuses: Vec<(usize, Excuse)>,
+}
 
 /// All calls so far. It chooses steps by what the answers have shown, so that many of them succeed.
 #[derive(Debug, Default)]
@@ -169,6 +192,12 @@ impl Decisions {
                 to: number,
             },
             (Object::MixedLock, 2) => Step::Delete,
+            // Half of the holders never release their lock, as if they had crashed.
+            (Object::ExpiringLock, 2..4) if latest != 0 && latest % 2 == 0 => Step::Release(latest),
+            (Object::ExpiringLock, _) => Step::AcquireFor {
+                token: number,
+                ms: rng.random_range(LOCK_MS),
+            },
             (_, share) if share < 7 && latest != 0 => Step::Release(latest),
             (Object::Lock | Object::MixedLock, _) => Step::Acquire(number),
         }
@@ -216,16 +245,21 @@ impl Decisions {
 }
 
 /// Judges the calls about one object.
-pub fn judge(object: Object, calls: &[Decision]) -> Result<(), String> {
-    let calls = Vec::from_iter(calls.iter().filter(|call| call.operation.0 == object));
+pub fn judge(object: Object, all: &[Decision], allowances: &Allowances) -> Result<(), String> {
+    let mut excused = Vec::from_iter(all.iter().map(|call| (call, None)));
+    for (index, excuse) in &allowances.excuses {
+        excused[*index].1 = excused[*index].1.max(Some(*excuse));
+    }
+    excused.retain(|(call, _)| call.operation.0 == object);
+    let calls = Vec::from_iter(excused.iter().map(|(call, _)| *call));
     let inventories = (calls.iter()).filter(|call| call.operation.1 == Step::Inventory);
     let inventory = inventories.rev().find_map(|call| call.answer());
     let verdict = match (object, inventory) {
         (_, None) => Err(String::from("its inventory was not answered")),
         (Object::Counter, _) => models::check::<Counter>(&calls),
-        (Object::Register | Object::MixedRegister | Object::Lock | Object::MixedLock, _) => {
-            models::check::<Register>(&calls)
-        }
+        (Object::Register | Object::Lock, _) => models::check::<Register>(&calls),
+        (Object::MixedRegister | Object::MixedLock, _) => plain::judge(&excused),
+        (Object::ExpiringLock, _) => expiry::judge(&calls, allowances.clock_skew_us),
         (Object::Bank, Some(inventory)) => bank::judge(&calls, inventory),
         (Object::Queue, Some(inventory)) => queue::judge(&calls, inventory),
     };

@@ -6,11 +6,16 @@ use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 
 use crate::checker::History;
-use crate::checker::decisions::{ACCOUNTS, Decision, Decisions, Object, Step, judge, models};
+use crate::checker::decisions::{
+    self, ACCOUNTS, Allowances, Decision, Decisions, Excuse, Object, Step, models,
+};
 use crate::checker::linear::Outcome;
 
 /// Calls that are under way at once, at most.
 const OPEN_MAX: usize = 12;
+
+/// The time between two events, in which many locks expire.
+const TICK_US: u64 = 10_000;
 
 /// What a faulty store does now and then.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -27,6 +32,9 @@ enum Bug {
 struct Store {
     /// Of a register, a lock, a counter, or the serial number.
     value: i64,
+    now_us: u64,
+    /// When the lock expires, if it does.
+    ends_us: Option<u64>,
     balances: [i64; ACCOUNTS],
     journal: Vec<i64>,
     /// The lists of the queue: items with their jobs.
@@ -35,6 +43,16 @@ struct Store {
 
 impl Store {
     fn run(&mut self, object: Object, step: Step) -> Vec<i64> {
+        if self
+            .ends_us
+            .take_if(|ends_us| *ends_us <= self.now_us)
+            .is_some()
+        {
+            self.value = 0;
+        }
+        if let (Step::AcquireFor { ms, .. }, 0) = (step, self.value) {
+            self.ends_us = Some(self.now_us + ms * 1_000);
+        }
         self.value += i64::from(step.draws_number());
         let mut answer = vec![self.value];
         self.value = models::after(self.value, step);
@@ -94,7 +112,8 @@ fn generate(object: Object, count: usize, seed: u64, bug: Option<Bug>) -> Vec<De
     let mut open: BTreeMap<usize, Option<Vec<i64>>> = BTreeMap::new();
     let mut now_us = 0;
     while decisions.calls().len() < count {
-        now_us += 1;
+        now_us += TICK_US;
+        store.now_us = now_us;
         let chosen = open.iter_mut().nth(rng.random_range(0..OPEN_MAX));
         let Some((&index, answer)) = chosen else {
             let step = decisions.choose(object, rng);
@@ -129,6 +148,11 @@ fn generate(object: Object, count: usize, seed: u64, bug: Option<Bug>) -> Vec<De
     decisions.calls().to_vec()
 }
 
+/// The verdict without any excuse.
+fn judge(object: Object, calls: &[Decision]) -> Result<(), String> {
+    decisions::judge(object, calls, &Allowances::default())
+}
+
 #[test]
 fn a_correct_store_passes() {
     for object in Object::ALL {
@@ -156,12 +180,24 @@ fn nothing_passes_without_its_inventory() {
 
 /// The verdict on calls that follow each other.
 fn verdict(object: Object, calls: &[(Step, &[i64])]) -> Result<(), String> {
+    judge(object, in_turn(object, calls).calls())
+}
+
+fn in_turn(object: Object, calls: &[(Step, &[i64])]) -> Decisions {
     let mut decisions = Decisions::default();
     for (end_us, (step, answer)) in (0..).zip(calls) {
         let (index, answer) = (decisions.begin(object, *step, end_us), answer.to_vec());
         decisions.end(index, Outcome::Answered { answer, end_us });
     }
-    judge(object, decisions.calls())
+    decisions
+}
+
+/// The first call is a plain write of an isolated node.
+fn first_is_late() -> Allowances {
+    Allowances {
+        clock_skew_us: 0,
+        excuses: vec![(0, Excuse::Late)],
+    }
 }
 
 #[test]
@@ -200,7 +236,7 @@ fn a_job_is_neither_lost_nor_repeated_nor_passed_over() {
 }
 
 #[test]
-fn a_plain_write_may_come_late_but_not_twice() {
+fn a_plain_write_of_an_isolated_node_may_come_late_but_not_twice() {
     let reads = |found: [i64; 3]| {
         let calls = [
             (Step::Set(1), &[][..]),
@@ -208,7 +244,8 @@ fn a_plain_write_may_come_late_but_not_twice() {
             (Step::Write(2), &found[1..2]),
             (Step::Inventory, &found[2..]),
         ];
-        verdict(Object::MixedRegister, &calls).is_ok()
+        let calls = in_turn(Object::MixedRegister, &calls);
+        decisions::judge(Object::MixedRegister, calls.calls(), &first_is_late()).is_ok()
     };
     assert!(reads([1, 1, 2]) && reads([0, 0, 1]) && reads([0, 0, 2]));
     assert!(!reads([1, 0, 2]) && !reads([1, 1, 1]));
@@ -219,6 +256,7 @@ fn decisions_are_kept_with_the_history() {
     let calls = Object::ALL.map(|object| generate(object, 50, 0, None));
     let history = History {
         decisions: calls.concat(),
+        allowances: first_is_late(),
         ..History::default()
     };
     let mut lines = Vec::new();

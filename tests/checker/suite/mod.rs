@@ -4,7 +4,9 @@ mod corruptions;
 mod decisions;
 mod linear;
 mod minimal;
+mod pool;
 mod stores;
+mod timed;
 
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom;

@@ -91,7 +91,7 @@ pub fn generate(model: Model, seed: u64) -> History {
         },
         operations: plans.into_iter().map(|plan| plan.operation).collect(),
         finally,
-        decisions: Vec::new(),
+        ..History::default()
     }
 }
 

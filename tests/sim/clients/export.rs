@@ -59,6 +59,8 @@ fn history(world: &World) -> History {
         operations,
         finally: answers(world, told),
         decisions: world.ledger.calls().to_vec(),
+        allowances: world.allowances(),
+        ..History::default()
     }
 }
 

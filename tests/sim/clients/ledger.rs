@@ -8,15 +8,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
+use netdb_core::object::key_of;
 use netdb_node::Draft;
-use netdb_node::replication::{Durability, Reply, RequestError};
+use netdb_node::replication::{Durability, PeerMessage, Reply, RequestError};
 use rand::RngExt;
 
-use crate::checker::decisions::{Decision, Decisions, Object, Step, judge};
+use crate::checker::decisions::{Allowances, Decision, Decisions, Excuse, Object, Step, judge};
 use crate::checker::linear::Outcome;
+use crate::clients::pool::OVERLAP_MAX;
 use crate::clients::scripts::{Keys, Script, numbers};
 use crate::clients::{decode, encode};
-use crate::plan::{Disk, Draw, Fault};
+use crate::plan::{Disk, Draw, Fault, Profile};
 use crate::world::{Event, Failure, World};
 
 /// The request ids of the ledger, between those of waits and jobs.
@@ -25,6 +27,12 @@ const IDS: std::ops::Range<usize> = 1 << 38..1 << 39;
 /// Time for the inventories of a cluster that has healed, and the pause between two looks at them.
 const INVENTORY_MAX: Duration = Duration::from_secs(10);
 const INVENTORY_CHECK: Duration = Duration::from_millis(100);
+
+/// How far a wall clock jumps at most in a run with locks that expire.
+const JUMP_MS_MAX: i64 = 40;
+
+/// Wall clocks count whole milliseconds, on the asked node and on the primary.
+const ROUNDING_US: u64 = 2_000;
 
 /// What a client does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,6 +51,10 @@ pub struct Ledger {
     decisions: Decisions,
     /// The calls without a reply: the node that was asked, and its life.
     unanswered: BTreeMap<usize, (usize, u64)>,
+    /// Plain writes that promise less, by their calls.
+    excuses: BTreeSet<(usize, Excuse)>,
+    /// The plain writes that no answered decision has followed yet.
+    fresh_writes: Vec<usize>,
     /// Scripts that are running: by node and turn, the node's life, their draft and their answer.
     turns: BTreeMap<(usize, u64), (u64, Draft, Bytes)>,
 }
@@ -60,12 +72,6 @@ impl Ledger {
 
     fn objects(&self) -> BTreeSet<Object> {
         self.calls().iter().map(|call| call.operation.0).collect()
-    }
-
-    /// Judges those of these objects that clients have used.
-    fn judge(&self, fits: impl Fn(&Object) -> bool) -> Result<(), String> {
-        let mut objects = self.objects().into_iter().filter(fits);
-        objects.try_for_each(|object| judge(object, self.calls()))
     }
 
     /// An answered call with the number that `call` has drawn, or with a higher one before it began.
@@ -88,9 +94,19 @@ impl Draw<'_> {
         if self.profile.ledger_uses == 0 {
             return;
         }
+        // Nodes that do not agree on the time keep no lock for its time if a clock jumps far.
+        let has_jumps = self.steps().any(|step| matches!(step, Fault::Jump { .. }));
+        let mut objects = Object::ALL.to_vec();
+        if has_jumps {
+            objects.retain(|object| *object != Object::ExpiringLock);
+        } else if self.profile.ledger_uses >= BURST {
+            let (at, node) = (self.during(), self.node());
+            let ms = self.rng.random_range(-JUMP_MS_MAX..=JUMP_MS_MAX);
+            self.step(at, Fault::Jump { node, ms });
+        }
         for _ in 0..self.profile.ledger_uses / BURST {
             let at = self.during();
-            let what = LedgerUse::Any(Object::ALL[self.rng.random_range(0..Object::ALL.len())]);
+            let what = LedgerUse::Any(objects[self.rng.random_range(0..objects.len())]);
             for _ in 0..BURST {
                 let node = self.node();
                 self.step(at, Fault::Ledger { node, what });
@@ -151,8 +167,12 @@ impl World {
         let (waiter, process) = (IDS.start + id, (node, self.nodes[node].life));
         self.ledger.unanswered.insert(id, process);
         let keys = Keys::of(object, self.plan.profile.may_be_sharded);
-        let request = keys.request(step, encode(waiter as u64));
+        let request = keys.request(self.now_at(node), step, encode(waiter as u64));
         self.tell(|_| format!("call {id} on {node}: {object:?} {step:?}"));
+        if matches!(step, Step::Set(_) | Step::Delete) {
+            self.ledger.fresh_writes.push(id);
+            self.excuse_troubled_write(id);
+        }
         if let Some(reply) = self.ask_primary(node, waiter, request) {
             self.answer_ledger(waiter, &reply);
         }
@@ -220,19 +240,122 @@ impl World {
         }
         let id = waiter - IDS.start;
         self.tell(|_| format!("call {id}: {reply:?}"));
+        if self.ledger.fresh_writes.contains(&id) {
+            self.excuse_troubled_write(id);
+        }
         if self.ledger.unanswered.remove(&id).is_none() {
             self.fail("each_call_has_one_answer", format!("call {id}: {reply:?}"));
         }
         let outcome = match reply {
             Reply::Failed(error) => self.outcome_of(id, error),
             _ => {
-                let (answer, end_us) = (numbers(reply), self.now.as_micros() as u64);
+                let answer = match reply {
+                    Reply::Deleted(dot) => vec![dot.is_some().into()],
+                    _ => numbers(reply),
+                };
+                let end_us = self.now.as_micros() as u64;
+                self.excuse_lost_writes(id);
                 self.see_answer(id, &answer);
                 Outcome::Answered { answer, end_us }
             }
         };
         self.ledger.decisions.end(id, outcome);
         true
+    }
+
+    /// The plain writes that are under way, each with the node that was asked.
+    fn open_writes(&self) -> Vec<(usize, usize)> {
+        let open = |id: &usize| {
+            let (node, life) = *self.ledger.unanswered.get(id)?;
+            self.still_runs(node, life).then_some((*id, node))
+        };
+        self.ledger.fresh_writes.iter().filter_map(open).collect()
+    }
+
+    /// Excuses the open plain writes that an isolated node may serve. In a sharded cluster that is any.
+    pub fn excuse_isolated_writes(&mut self) {
+        let may_forward = self.plan.profile.resharding || self.plan.profile.may_be_sharded;
+        for (id, asked) in self.open_writes() {
+            let may_serve = self.running().any(|(node, process)| {
+                process.data.coordinator().is_isolated()
+                    && (may_forward || self.index_of(node.id) == asked)
+            });
+            self.ledger
+                .excuses
+                .extend(may_serve.then_some((id, Excuse::Late)));
+        }
+    }
+
+    /// Looks for an excuse at the start and at the end of a plain write.
+    fn excuse_troubled_write(&mut self, id: usize) {
+        self.excuse_isolated_writes();
+        let profile = &self.plan.profile;
+        let took = self.now - Duration::from_micros(self.ledger.calls()[id].start_us);
+        // The primary compares a write only when it first comes, and by its log of dots.
+        let may_miss_conflicts = profile.duplication > 0.0
+            || profile.options.log_rows_max < Profile::storm().options.log_rows_max;
+        if profile.regions.is_some() {
+            // The next decision may be asked in another region.
+            self.ledger.excuses.insert((id, Excuse::Late));
+        } else if may_miss_conflicts || took > OVERLAP_MAX || !self.has_settled_primaries() {
+            self.ledger.excuses.insert((id, Excuse::Failover));
+        }
+    }
+
+    /// The primary does not compare a plain write that anti-entropy brings before its push.
+    pub fn excuse_overtaken_writes(&mut self, node: usize, message: &PeerMessage) {
+        let (PeerMessage::Delta(delta), Some(process)) = (message, &self.nodes[node].process)
+        else {
+            return;
+        };
+        let primary = process.data.decisions().inbox().primary_of(delta.partition);
+        if primary != Some(self.nodes[node].id) {
+            return;
+        }
+        for (id, _) in self.open_writes() {
+            let prefix =
+                (self.ledger.calls()[id].operation.0).prefix(self.plan.profile.may_be_sharded);
+            let mut rows = delta.rows.iter();
+            if rows.any(|(row, _)| key_of(row).starts_with(prefix.as_bytes())) {
+                self.ledger.excuses.insert((id, Excuse::Failover));
+            }
+        }
+    }
+
+    /// A call was answered. If a disk was replaced since a plain write of its object began, and no
+    /// decision had followed that write, a majority may have lacked the write for a while.
+    fn excuse_lost_writes(&mut self, id: usize) {
+        let lost_at = self.forgot_at.filter(|_| self.disk_replaced);
+        let (calls, excuses) = (self.ledger.decisions.calls(), &mut self.ledger.excuses);
+        let (object, step) = calls[id].operation;
+        self.ledger.fresh_writes.retain(|index| {
+            let write = &calls[*index];
+            if lost_at.is_some_and(|at| at >= Duration::from_micros(write.start_us)) {
+                excuses.insert((*index, Excuse::Late));
+            }
+            let has_ended =
+                (write.answered()).is_some_and(|(_, end_us)| end_us < calls[id].start_us);
+            !(has_ended && write.operation.0 == object && !step.is_plain())
+        });
+    }
+
+    /// What the checker must allow for.
+    pub fn allowances(&self) -> Allowances {
+        let jumps = self.plan.steps.iter().map(|step| match step.fault {
+            Fault::Jump { ms, .. } => ms.unsigned_abs() * 1_000,
+            _ => 0,
+        });
+        Allowances {
+            clock_skew_us: jumps.sum::<u64>() + ROUNDING_US,
+            excuses: self.ledger.excuses.iter().copied().collect(),
+        }
+    }
+
+    /// Judges those of these objects that clients have used.
+    fn judge_ledger(&self, fits: impl Fn(&Object) -> bool) -> Result<(), String> {
+        let (calls, allowances) = (self.ledger.calls(), self.allowances());
+        let mut objects = self.ledger.objects().into_iter().filter(fits);
+        objects.try_for_each(|object| judge(object, calls, &allowances))
     }
 
     fn outcome_of(&mut self, id: usize, error: &RequestError) -> Outcome<Vec<i64>> {
@@ -300,16 +423,16 @@ impl World {
     /// Acknowledged counts and transfers have happened once, refused ones never, and the others at
     /// most once; each as a whole, and all in one order.
     pub fn decisions_happen_once_or_never(&self) -> Result<(), String> {
-        (self.ledger).judge(|object| matches!(object, Object::Counter | Object::Bank))
+        self.judge_ledger(|object| matches!(object, Object::Counter | Object::Bank))
     }
 
     /// The calls of each register and lock have an order that explains all answers.
     pub fn decisions_are_linearizable(&self) -> Result<(), String> {
         let others = [Object::Counter, Object::Bank, Object::Queue];
-        self.ledger.judge(|object| !others.contains(object))
+        self.judge_ledger(|object| !others.contains(object))
     }
 
     pub fn no_job_is_lost_or_done_twice(&self) -> Result<(), String> {
-        self.ledger.judge(|object| *object == Object::Queue)
+        self.judge_ledger(|object| *object == Object::Queue)
     }
 }

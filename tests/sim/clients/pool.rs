@@ -36,7 +36,7 @@ const ROUNDS: usize = 24;
 const THINKING: Duration = Duration::from_micros(20);
 
 /// Commands that overlap for longer have met a fault, and may merge as in a failover.
-const OVERLAP_MAX: Duration = Duration::from_millis(150);
+pub const OVERLAP_MAX: Duration = Duration::from_millis(150);
 
 /// The number in a key, or the presence of its one member as a zero.
 type State = Option<i64>;
@@ -443,7 +443,7 @@ impl World {
     }
 
     /// Whether all running nodes know the same primaries, and reach them.
-    fn has_settled_primaries(&self) -> bool {
+    pub fn has_settled_primaries(&self) -> bool {
         let ids = || self.plan.profile.keyspace().all();
         let mut known = self.running().map(|(_, process)| {
             let (view, inbox) = (process.data.view(), process.data.decisions().inbox());

@@ -40,21 +40,24 @@ impl Keys {
     }
 
     /// The request for a step. One that is a script gets `program`, and declares only one key.
-    pub fn request(&self, step: Step, program: Bytes) -> Request {
+    pub fn request(&self, now: Now, step: Step, program: Bytes) -> Request {
         let key = self.key(VALUE);
-        let set = |value, only_if| Request::Update {
+        let set = |value, only_if, ends| Request::Update {
             key: key.clone(),
             change: Change::Set {
                 value: text(value),
-                ends: SetExpiry::Never,
+                ends,
                 only_if,
                 is_swap: true,
             },
         };
         match step {
             Step::Add => self.add(VALUE, 1),
-            Step::Write(value) => set(value, OnlyIf::Always),
-            Step::Acquire(token) => set(token, OnlyIf::Absent),
+            Step::Write(value) => set(value, OnlyIf::Always, SetExpiry::Never),
+            Step::Acquire(token) => set(token, OnlyIf::Absent, SetExpiry::Never),
+            Step::AcquireFor { token, ms } => {
+                set(token, OnlyIf::Absent, SetExpiry::At(now.wall_ms + ms))
+            }
             Step::Set(value) => self.put(VALUE, value),
             Step::Delete => self.delete(VALUE),
             Step::PushJob(job) => self.push(WAITING, Side::First, -job),

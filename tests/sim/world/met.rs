@@ -34,7 +34,10 @@ impl World {
                     self.met.insert("full sync that went on after a loss");
                 }
             }
-            Note::Isolated(is_isolated) => self.see_isolated(node, is_isolated),
+            Note::Isolated(is_isolated) => {
+                self.see_isolated(node, is_isolated);
+                self.excuse_isolated_writes();
+            }
             Note::Synced { .. } => {
                 self.met.insert("sync that fetched something");
             }

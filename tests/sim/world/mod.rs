@@ -605,6 +605,7 @@ impl World {
                     return self.deliver_lease(to, from, message);
                 }
                 self.see_delta(to, &message);
+                self.excuse_overtaken_writes(to, &message);
                 let asked = self.see_forwarded(to, &message);
                 self.see_replied(from, &message);
                 let frame = self.with_others(to, from, message);
