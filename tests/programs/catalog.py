@@ -4,10 +4,11 @@ from dataclasses import dataclass
 
 from install import DebianPhp, DebianRuby, Npm, Pip, SystemResque
 from checks import (BulkTrial, CensusTrial, ChannelTrial, ChatTrial, LimiterTrial, LockTrial,
-                    QueueTrial, Safe)
+                    PoolTrial, QueueTrial, Safe)
 from trial import FAULTS
 
-USUAL = ("calm", *FAULTS, "crash")
+CALM = ("calm", "balanced")
+USUAL = (*CALM, *FAULTS, "crash")
 MODES = (*USUAL, "large")
 
 
@@ -41,11 +42,12 @@ CATALOG = [
     Program("huey", Pip("huey", "redis"), "with_huey.py", 2, "huey.redis.jobs",
             safe=Safe.ONCE_STARTED),
     Program("rq", Pip("rq"), "with_rq.py", 6, "rq:queue:jobs", safe=Safe.ONCE_STARTED, modes=MODES),
-    Program("rq-bulk", Pip("rq"), "with_rq_bulk.py", 0, "", BulkTrial, modes=("large",)),
+    Program("rq-bulk", Pip("rq"), "with_rq_bulk.py", 0, "", BulkTrial,
+            modes=("balanced", "large")),
     Program("bullmq", Npm("bullmq", "ioredis"), "with_bullmq.cjs", 0, "bull:jobs:events",
             modes=MODES, tagged_key="{jobs}"),
     Program("bullmq-workers", Npm("bullmq", "ioredis"), "with_bullmq_workers.cjs", 0, "",
-            CensusTrial, modes=("calm",)),
+            CensusTrial, modes=CALM),
     Program("bull", Npm("bull"), "with_bull.cjs", 0, "bull:jobs:wait", tagged_key="{jobs}"),
     Program("bee-queue", Npm("bee-queue"), "with_bee_queue.cjs", 3, "bq:jobs:waiting",
             tagged_key="{jobs}"),
@@ -66,12 +68,13 @@ CATALOG = [
             "with_socket_io.cjs", 0, "socket.io", ChatTrial),
     Program("socket.io-sockets",
             Npm("@socket.io/redis-adapter", "socket.io", "socket.io-client", "ioredis"),
-            "with_socket_io_sockets.cjs", 0, "", CensusTrial, modes=("calm",)),
+            "with_socket_io_sockets.cjs", 0, "", CensusTrial, modes=CALM),
     Program("limits", Pip("limits[redis]"), "with_limits.py", 15, "LIMITS:{limits}", LimiterTrial,
             tagged_key="{limits}"),
     Program("rate-limiter-flexible", Npm("rate-limiter-flexible", "ioredis"),
             "with_rate_limiter.cjs", 0, "{limits}", LimiterTrial, tagged_key="{limits}"),
     Program("redlock", Npm("redlock", "ioredis"), "with_redlock.cjs", 0, "lock", LockTrial,
             tagged_key="lock"),
+    Program("node-redis", Npm("redis"), "with_node_redis.cjs", 0, "", PoolTrial, modes=CALM),
 ]
 PROGRAMS = {program.name: program for program in CATALOG}

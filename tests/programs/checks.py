@@ -1,6 +1,7 @@
 """What must hold for queues, for rate limiters and for locks."""
 
 import random
+import re
 import time
 from collections import Counter
 from enum import Enum, auto
@@ -13,6 +14,7 @@ DELAYED_EVERY = 20  # few enough that delayed jobs do not fill the backlog
 LIMIT = 20  # hits that one user may have
 HITS = 30  # hits that one user tries: three nodes race for the last ones of each
 BULK = 100_000  # jobs in one call
+VISITS = 150  # of about 45 commands each
 FAULT_LINGER = 0.3  # seconds; a job that was queued twice runs well within them
 EXAMPLES = 5  # job numbers in a complaint; the history has all
 
@@ -170,6 +172,25 @@ class BulkTrial(Trial):
 
     def judge(self):
         return f"{BULK} jobs added in one call, and found from every node"
+
+
+class PoolTrial(Trial):
+    """A request is a user's visit. The driver answers `no` if any reply is not one of Redis's."""
+
+    def request(self):
+        return (next(self.numbers),)
+
+    def course(self):
+        self.advance(VISITS, "with all nodes")
+
+    def judge(self):
+        visits = len(self.answers)
+        if wrong := self.answered("no"):
+            logged = "".join(log.read_text() for log in self.logs.glob("ask-*.log"))
+            steps = Counter(re.findall(r"^wrong reply to (.+?):", logged, re.M)).most_common()
+            counts = ", ".join(f"{step} {count}" for step, count in steps)
+            raise Failure(f"{len(wrong)} of {visits} visits got a wrong reply: {counts}")
+        return f"{visits} visits with a session, a lock, a limit and a code, every reply right"
 
 
 class LimiterTrial(Trial):

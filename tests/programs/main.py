@@ -2,12 +2,13 @@
 
 Each run has a new cluster, and is of one of these modes:
 
-  calm    clients on every node, and no fault
-  kill    clients with default settings on two nodes; the third is the primary, and gets -9
-  pause   the same, but the primary is stopped for 5 s
-  cut     the same, but the primary is cut off from the others for 5 s
-  crash   clients on every node; the primary gets -9, and its clients lose their connections
-  large   as calm, with jobs of 1 MB and results of 10 MB
+  calm      clients on every node, and no fault
+  balanced  as calm, but all clients use one address, which gives each connection to the next node
+  kill      clients with default settings on two nodes; the third is the primary, and gets -9
+  pause     the same, but the primary is stopped for 5 s
+  cut       the same, but the primary is cut off from the others for 5 s
+  crash     clients on every node; the primary gets -9, and its clients lose their connections
+  large     as calm, with jobs of 1 MB and results of 10 MB
 
 Only in `crash` may a request fail or a job run twice, and in none may a job be lost. Prints one
 line for each run. The logs of a run that fails stay.
@@ -32,7 +33,7 @@ from pathlib import Path
 from catalog import MODES, PROGRAMS
 from install import Lacking
 from processes import Failure
-from servers import Cluster, ProxiedRedis
+from servers import Cluster, ProxiedRedis, start_balancer
 from trial import FAULTS
 
 
@@ -80,7 +81,8 @@ def run_once(program, installed, mode, options):
     try:
         with ExitStack() as cleanup:
             servers = start_servers(logs, cleanup, mode, options)
-            summary = program.trial(program, installed, servers, logs, mode).run()
+            balancer = start_balancer(servers, logs, cleanup) if mode == "balanced" else None
+            summary = program.trial(program, installed, servers, logs, mode, balancer).run()
         outcome, text = "passed", f"passed: {summary}"
     except (Failure, OSError) as failure:
         outcome, text = "failed", f"FAILED: {failure}"

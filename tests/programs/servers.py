@@ -65,6 +65,30 @@ def free_ports():
         yield port
 
 
+def start_server(command, port, log, cleanup):
+    def answers():
+        with suppress(ConnectionError):
+            return ask(port, "PING") == "PONG"
+        return False
+
+    process = Process(command, log)
+    cleanup.callback(process.end)
+    wait_until(answers, lambda: f"{log.stem} does not answer")
+    return process
+
+
+def start_proxy(port, targets, log, cleanup):
+    command = [sys.executable, HERE / "proxy.py", *map(str, (port, *targets))]
+    return start_server(command, port, log, cleanup)
+
+
+def start_balancer(servers, logs, cleanup):
+    """Returns one port that gives each new connection to the next node."""
+    port = next(free_ports())
+    start_proxy(port, servers.ports.values(), logs / "balancer.log", cleanup)
+    return port
+
+
 class Cluster:
     """Nodes with default settings and data on disk: three, or five with three replicas."""
 
@@ -189,7 +213,7 @@ class ProxiedRedis:
         self.port = self.reserve_port()
         self.ports = {node: self.reserve_port() for node in NODES}
         command = ["redis-server", "--bind", "127.0.0.1", "--port", str(self.port), "--save", ""]
-        self.launch("redis", command, self.port)
+        start_server(command, self.port, logs / "redis.log", cleanup)
         for node in NODES:
             self.start(node)
 
@@ -200,23 +224,12 @@ class ProxiedRedis:
         holder.bind(("127.0.0.1", 0))
         return holder.getsockname()[1]
 
-    def launch(self, name, command, port):
-        def answers():
-            with suppress(ConnectionError):
-                return ask(port, "PING") == "PONG"
-            return False
-
-        process = Process(command, self.logs / f"{name}.log")
-        self.cleanup.callback(process.end)
-        wait_until(answers, lambda: f"{name} does not answer")
-        return process
-
     def primary(self, _database, _key):
         return NODES[0]
 
     def start(self, node):
-        command = [sys.executable, HERE / "proxy.py", str(self.ports[node]), str(self.port)]
-        self.proxies[node] = self.launch(f"proxy-{node}", command, self.ports[node])
+        log = self.logs / f"proxy-{node}.log"
+        self.proxies[node] = start_proxy(self.ports[node], [self.port], log, self.cleanup)
 
     def kill(self, node):
         self.proxies[node].end()

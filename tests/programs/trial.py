@@ -43,9 +43,11 @@ class Trial:
 
     has_workers = False
 
-    def __init__(self, program, installed, servers, logs, mode):
+    def __init__(self, program, installed, servers, logs, mode, balancer=None):
         self.program, self.installed, self.servers = program, installed, servers
         self.logs, self.crashes, self.is_large = logs, mode == "crash", mode == "large"
+        # The port of all clients, if they have one. Their `node` then only tells them apart.
+        self.balancer = balancer
         self.fault = mode if mode in FAULTS else None
         self.key = program.tagged_key if servers.is_sharded else program.key
         self.victim = self.killed_at = None
@@ -196,7 +198,7 @@ class Trial:
     def launch(self, node, role, **options):
         settings = {
             "TRIAL_NODE": node,
-            "TRIAL_PORT": self.servers.ports[node],
+            "TRIAL_PORT": self.balancer or self.servers.ports[node],
             "TRIAL_DATABASE": self.program.database,
             "TRIAL_WITNESS": self.witness.server_address[1],
             "TRIAL_QUEUE": "{jobs}" if self.servers.is_sharded else "jobs",
