@@ -1,4 +1,4 @@
-"""The network between the nodes, in which one node can be cut off.
+"""The network between the nodes, in which one node can be cut off, or one link cut.
 
 Each node advertises a port of the relay, which passes datagrams and streams on. While a node is cut
 off, its datagrams are dropped and its streams stand still, in both directions: as with a pulled
@@ -55,9 +55,10 @@ class Relay:
             in_background(self.accept, node)
             in_background(self.pass_datagrams, node)
 
-    def cut_off(self, node):
+    def cut(self, *ends):
+        """Cuts all links of one node, or the link between two."""
         self.whole.clear()
-        self.apart = node
+        self.apart = set(ends)
 
     def heal(self):
         self.apart = None
@@ -72,7 +73,8 @@ class Relay:
                 one.close()
 
     def is_cut(self, ends):
-        return self.apart in ends
+        apart = self.apart
+        return apart is not None and apart.issubset(ends)
 
     def pass_datagrams(self, to):
         senders = {(LOOPBACK, port): node for node, port in self.listening.items()}

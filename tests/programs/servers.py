@@ -95,9 +95,9 @@ class Cluster:
     # An item goes back to its list if the node that was to hand it over dies.
     returns_items = True
 
-    def __init__(self, logs, cleanup, is_sharded=False, is_relayed=False):
+    def __init__(self, logs, cleanup, is_sharded=False, is_relayed=False, nodes=None):
         self.directory, self.is_sharded = logs / "cluster", is_sharded
-        nodes, free = SHARDED_NODES if is_sharded else NODES, free_ports()
+        nodes, free = nodes or (SHARDED_NODES if is_sharded else NODES), free_ports()
         self.ports = {node: next(free) for node in nodes}
         self.listening = self.advertised = {node: next(free) for node in nodes}
         self.processes, self.pids = {}, {}
@@ -110,10 +110,13 @@ class Cluster:
             self.start(node)
         self.await_whole()
 
+    def program(self):
+        return netdb()
+
     def launch(self, node):
         home = self.directory / f"n{node}"
         home.mkdir(parents=True, exist_ok=True)
-        command = [netdb(), "start", "--no-repl", "--name", f"n{node}", "--data", home / "data"]
+        command = [self.program(), "start", "--no-repl", "--name", f"n{node}", "--data", home / "data"]
         command += ["--cluster", f"programs-{self.listening[1]}", "--http", "off"]
         command += ["--listen", f":{self.listening[node]}", "--client", f":{self.ports[node]}"]
         command += ["--advertise", f":{self.advertised[node]}"]
@@ -192,7 +195,7 @@ class Cluster:
         elif fault == "pause":
             self.processes[node].send_signal(signal.SIGSTOP)
         else:
-            self.relay.cut_off(node)
+            self.relay.cut(node)
 
     def mend(self, fault, node):
         if fault == "kill":

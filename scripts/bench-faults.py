@@ -1,0 +1,351 @@
+#!/usr/bin/env python3
+"""What a fault of one node costs the clients of the others, and what an idle cluster sends.
+
+faults   the longest call of each command while the primary, or another owner of the keys, is
+           stop   stopped in order        cut    cut off
+           kill   killed                  link   without its link to one follower
+           pause  paused                  stall  paused for 0.4 s of each second
+starved  the same while all nodes share one core with busy loops
+idle     bytes and messages that a node sends per second, after 15 s without a request
+
+Each row has a new cluster on disk with default settings: three nodes, or five with three replicas.
+Every node has one client for each command, and all keys have one tag. The clients of the faulty
+node do not count, unless it has only lost a link. `afterwards` is the longest call of any command
+while the node returns, and `slow` the most calls above 0.2 s that one client had during the fault.
+
+The exit status is 1 if a command got an error or a wrong reply, and 2 if a row could not be
+measured. No time and no traffic changes it. Needs Linux.
+
+NETDB_BIN names the program; without it, a release build of this tree is measured.
+"""
+
+import argparse
+import os
+import random
+import signal
+import socket
+import sys
+import tempfile
+import threading
+import time
+from collections import Counter, namedtuple
+from contextlib import ExitStack, suppress
+from itertools import count, product
+from pathlib import Path
+from statistics import fmean
+from subprocess import TimeoutExpired
+
+sys.dont_write_bytecode = True
+sys.path.insert(0, str(Path(__file__).resolve().parent.parent / "tests/programs"))
+from processes import WAIT, Failure, Process  # noqa: E402
+from servers import Cluster, ask, fields, netdb, read_reply  # noqa: E402
+
+PARTS = ("faults", "starved", "idle")
+SHAPES = {"three": "3 nodes", "sharded": "5 nodes, 3 replicas"}
+ROLES = ("primary", "follower")
+FAULTS = {
+    "stop": "stopped in order",
+    "kill": "killed",
+    "pause": "paused",
+    "cut": "cut off",
+    "link": "with one link cut",
+    "stall": "stalling",
+}
+COMMANDS = ("GET", "SET", "DEL", "EXPIRE", "HSET", "MSET", "INCR", "script")
+TAG = "{faults}"
+SCRIPT = "\"redis.call('SET', KEYS[2], 'v') return redis.call('INCR', KEYS[1])\""
+CALL_PAUSE = 0.02  # seconds between two calls of a client; a wait may be this much longer than shown
+DELETABLE = 1_000  # keys for each client of DEL, which last for 20 s
+CALM_SECONDS = 1  # before a fault, so that every node has a lease, and after the node's return
+STALL_SECONDS = 0.4
+SLOW_SECONDS = 0.2  # half a stall
+QUIET_SECONDS = 15  # a node lets its lease end after 10
+IDLE_SECONDS = 10  # ten rounds of anti-entropy
+IDLE_COUNTERS = ("udp_bytes_sent", "peer_bytes_sent", "udp_datagrams_sent", "peer_messages_sent")
+# Ends with its parent, however that ends.
+BUSY_LOOP = """
+import os, sys
+os.sched_setaffinity(0, {int(sys.argv[1])})
+while os.getppid() == int(sys.argv[2]): pass
+"""
+
+Call = namedtuple("Call", "node command began ended complaint")
+
+
+class Clients:
+    """Each command has its own connection to each node, so that none waits behind another."""
+
+    def __init__(self, cluster):
+        self.ports, self.counted = cluster.ports, list(cluster.ports)
+        self.calls, self.is_running = [], True
+        # The last number that each client of SET has had acknowledged.
+        self.written = dict.fromkeys(self.ports, 0)
+        for node, port in self.ports.items():
+            keys = [f"SET{node}", f"EXPIRE{node}", *(f"DEL{node}:{n + 1}" for n in range(DELETABLE))]
+            ask(port, "MSET " + " ".join(f"{TAG}{key} 0" for key in keys))
+        self.threads = {
+            client: threading.Thread(target=self.loop, args=client, daemon=True)
+            for client in product(self.ports, COMMANDS)
+        }
+        for thread in self.threads.values():
+            thread.start()
+
+    def request(self, node, command, n, unanswered):
+        """The line of a client's call number `n`, and the test of its reply."""
+        key = f"{TAG}{command}{node}"
+        if command == "GET":
+            writer = random.choice(self.counted)
+            least = self.written[writer]
+            return f"GET {TAG}SET{writer}", lambda reply: reply is not None and int(reply) >= least
+        # A call that got an error may have counted.
+        counts = range(n - unanswered, n + 1)
+        line, right = {
+            "SET": (f"SET {key} {n}", ["OK"]),
+            "DEL": (f"DEL {key}:{n}", [int(n <= DELETABLE)]),
+            "EXPIRE": (f"EXPIRE {key} {3600 + n}", [1]),
+            "HSET": (f"HSET {key} {n} v", [1]),
+            "MSET": (f"MSET {key}:a {n} {key}:b {n}", ["OK"]),
+            "INCR": (f"INCR {key}", counts),
+            "script": (f"EVAL {SCRIPT} 2 {key} {key}:a", counts),
+        }[command]
+        return line, lambda reply: reply in right
+
+    def loop(self, node, command):
+        began = time.monotonic()
+        try:
+            with socket.create_connection(("127.0.0.1", self.ports[node]), WAIT) as connection:
+                replies, unanswered = connection.makefile("rb"), 0
+                for n in count(1):
+                    line, is_right = self.request(node, command, n, unanswered)
+                    began = time.monotonic()
+                    connection.sendall(f"{line}\r\n".encode())
+                    try:
+                        reply = read_reply(replies)
+                        complaint = None if is_right(reply) else f"wrong reply: {reply} to {line}"
+                    except Failure as error:
+                        complaint, unanswered = str(error), unanswered + 1
+                    self.calls.append(Call(node, command, began, time.monotonic(), complaint))
+                    if command == "SET" and not complaint:
+                        self.written[node] = n
+                    if not self.is_running:
+                        return
+                    time.sleep(CALL_PAUSE)
+        except OSError as error:
+            self.calls.append(Call(node, command, began, time.monotonic(), f"no reply: {error}"))
+
+    def finish(self):
+        """The calls of the nodes that count, once all have ended."""
+        self.is_running = False
+        for client in product(self.counted, COMMANDS):
+            self.threads[client].join()
+        return [call for call in self.calls if call.node in self.counted]
+
+
+def new_folder(cleanup):
+    return Path(cleanup.enter_context(tempfile.TemporaryDirectory(prefix="faults-")))
+
+
+def print_row(*cells):
+    print("|", " | ".join(map(str, cells)), "|", flush=True)
+
+
+def longest(calls):
+    seconds = [call.ended - call.began for call in calls]
+    return f"{max(seconds):.2f}" if seconds else "–"
+
+
+def print_calls(shape, what, calls, began, ended):
+    """Prints the row of a fault between two times. Returns its errors and wrong replies in words."""
+    during = [call for call in calls if call.ended >= began and call.began < ended]
+    failed = [call for call in calls if call.complaint]
+    cells = []
+    for command in COMMANDS:
+        errors = sum(call.command == command for call in failed)
+        cell = longest(call for call in during if call.command == command)
+        cells.append(f"{cell} ({errors} failed)" if errors else cell)
+    slow = Counter((call.node, call.command) for call in during if call.ended - call.began > SLOW_SECONDS)
+    afterwards = longest(call for call in calls if call.began >= ended)
+    figures = max(slow.values(), default=0), len(during), len(failed)
+    print_row(SHAPES[shape], what, *cells, afterwards, *figures)
+    kinds = {}
+    for call in failed:
+        kinds.setdefault((call.node, call.command, *call.complaint.split()[:4]), []).append(call)
+    return [
+        f"{SHAPES[shape]}, {what}: {len(some)} {some[0].command} on n{some[0].node}, the first sent "
+        f"at {some[0].began - began:+.2f} s: {some[0].complaint}"
+        for some in kinds.values()
+    ]
+
+
+def suffer(cluster, fault, victim, peer, seconds):
+    """Returns when the fault has lasted for so long."""
+    process, end = cluster.processes[victim], time.monotonic() + seconds
+    if fault == "stall":
+        # Twice as long, to show whether the others wait each time.
+        for _ in range(2 * seconds):
+            cluster.strike("pause", victim)
+            time.sleep(STALL_SECONDS)
+            cluster.mend("pause", victim)
+            time.sleep(1 - STALL_SECONDS)
+    elif fault == "stop":
+        process.terminate()
+        process.wait(WAIT)
+    elif fault == "link":
+        cluster.relay.cut(victim, peer)
+    else:
+        cluster.strike(fault, victim)
+    time.sleep(max(end - time.monotonic(), 0))
+
+
+def bench_fault(cleanup, shape, role, fault, seconds):
+    # A relay accepts connections for a dead node, so only the cuts have one.
+    cluster = Cluster(new_folder(cleanup), cleanup, shape == "sharded", fault in ("cut", "link"))
+    clients = Clients(cluster)
+    time.sleep(CALM_SECONDS)
+    primary = cluster.primary(0, TAG)
+    follower, peer = sorted(cluster.owners(0, TAG).keys() - {primary})
+    victim = primary if role == "primary" else follower
+    if fault != "link":
+        clients.counted = [node for node in cluster.ports if node != victim]
+    began = time.monotonic()
+    suffer(cluster, fault, victim, peer, seconds)
+    ended = time.monotonic()
+    if fault != "stall":
+        cluster.mend({"stop": "kill", "link": "cut"}.get(fault, fault), victim)
+    time.sleep(CALM_SECONDS)
+    return print_calls(shape, f"{role} {FAULTS[fault]}", clients.finish(), began, ended)
+
+
+def bench_starved(cleanup, shape, loops, seconds):
+    folder, core = new_folder(cleanup), min(os.sched_getaffinity(0))
+    cluster = Cluster(folder, cleanup, shape == "sharded")
+    clients = Clients(cluster)
+    time.sleep(CALM_SECONDS)
+    with ExitStack() as busy:
+        for _ in range(loops):
+            command = [sys.executable, "-S", "-c", BUSY_LOOP, str(core), str(os.getpid())]
+            busy.callback(Process(command, folder / "busy.log").end)
+        began = time.monotonic()
+        for pid in cluster.pids.values():
+            for thread in os.listdir(f"/proc/{pid}/task"):
+                # A thread that has just ended needs no core.
+                with suppress(ProcessLookupError):
+                    os.sched_setaffinity(int(thread), {core})
+        # Longer than the times after which a node is taken for failed, or gives up its majority.
+        time.sleep(3 * seconds)
+        ended = time.monotonic()
+    time.sleep(CALM_SECONDS)
+    return print_calls(shape, f"one core with {loops} busy loops", clients.finish(), began, ended)
+
+
+class IdleCluster(Cluster):
+    """Of any size and program. All nodes but the founder start at once, to save minutes."""
+
+    def __init__(self, cleanup, size, program):
+        self.path = program
+        super().__init__(new_folder(cleanup), cleanup, nodes=range(1, size + 1))
+
+    def program(self):
+        return self.path
+
+    def start(self, node):
+        self.launch(node)
+        if node == 1:
+            self.await_ready(node)
+
+    def await_whole(self):
+        for node in self.ports:
+            self.await_ready(node)
+        super().await_whole()
+
+    def sent(self):
+        """For each node, the time and its counters. NETDB STATUS needs no lease, and asks nobody."""
+        statuses = (fields(ask(port, "NETDB STATUS")) for port in self.ports.values())
+        return [(time.monotonic(), [status[name] for name in IDLE_COUNTERS]) for status in statuses]
+
+
+def measure_idle(cleanup, sizes, program):
+    """For each size, the mean rates of a node. The clusters idle side by side."""
+    clusters = [IdleCluster(cleanup, size, program) for size in sizes]
+    for cluster in clusters:
+        for node, port in cluster.ports.items():
+            ask(port, f"SET k{node} v", f"GET k{node}")
+    time.sleep(QUIET_SECONDS)
+    earlier = [cluster.sent() for cluster in clusters]
+    time.sleep(IDLE_SECONDS)
+    means = []
+    for cluster, first in zip(clusters, earlier):
+        rates = [
+            [(new - old) / (now - then) for old, new in zip(olds, news)]
+            for (then, olds), (now, news) in zip(first, cluster.sent())
+        ]
+        means.append([fmean(counter) for counter in zip(*rates)])
+    return means
+
+
+def bench_idle(cleanup, sizes, before):
+    programs = {"netdb": netdb()} | ({"before": before.resolve()} if before else {})
+    results = {}
+    for name, program in programs.items():
+        with cleanup.enter_context(ExitStack()) as own:
+            results[name] = measure_idle(own, sizes, program)
+    print("\n| idle nodes | program | bytes per second and node | netdb ÷ it | of them over TCP "
+          "| messages per second and node | netdb ÷ it | of them over TCP |\n|--:|---|" + "--:|" * 6)
+    for at, size in enumerate(sizes):
+        ours = None
+        for name, means in results.items():
+            udp_bytes, tcp_bytes, datagrams, tcp_messages = means[at]
+            sent, messages = udp_bytes + tcp_bytes, datagrams + tcp_messages
+            ours = ours or (sent, messages)
+            print_row(size, name, f"{sent:,.0f}", f"{ours[0] / sent:.2f}", f"{tcp_bytes:,.0f}",
+                      f"{messages:,.1f}", f"{ours[1] / messages:.2f}", f"{tcp_messages:,.1f}")
+    return []
+
+
+def parse_options():
+    raw = argparse.RawDescriptionHelpFormatter
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=raw)
+    for flag, choices in {"--part": PARTS, "--shape": SHAPES, "--role": ROLES, "--fault": FAULTS}.items():
+        parser.add_argument(flag, nargs="+", choices=list(choices), default=list(choices), help="only these")
+    parser.add_argument("--seconds", type=int, default=4,
+                        help="of a fault (4); stalling lasts twice as long, and starving three times")
+    parser.add_argument("--loops", type=int, default=30, help="busy loops that starve the nodes (30)")
+    parser.add_argument("--sizes", type=int, nargs="+", default=[3, 10, 60], metavar="NODES",
+                        help="of the idle clusters (3 10 60)")
+    parser.add_argument("--before", type=Path, metavar="PROGRAM",
+                        help="another build of netdb to compare the idle traffic with")
+    options = parser.parse_args()
+    if options.seconds < 1 or min(options.sizes) < 2:
+        parser.error("--seconds is at least 1, and each of --sizes at least 2")
+    return options
+
+
+def main():
+    options = parse_options()
+    # As an exception, a signal ends on its way out everything that was started.
+    for ending in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
+        signal.signal(ending, lambda number, _: sys.exit(128 + number))
+    runs, complaints, unmeasured = [], [], []
+    if "faults" in options.part:
+        cases = product(options.shape, options.role, options.fault)
+        runs += [(bench_fault, *case, options.seconds) for case in cases]
+    if "starved" in options.part:
+        runs += [(bench_starved, shape, options.loops, options.seconds) for shape in options.shape]
+    if runs:
+        print_row("cluster", "longest call, s", *COMMANDS, "afterwards", "slow", "calls", "failed")
+        print("|---|---|" + "--:|" * (len(COMMANDS) + 4))
+    if "idle" in options.part:
+        runs.append((bench_idle, options.sizes, options.before))
+    for bench, *arguments in runs:
+        try:
+            with ExitStack() as cleanup:
+                complaints += bench(cleanup, *arguments)
+        except (Failure, OSError, TimeoutExpired) as failure:
+            unmeasured.append(f"NOT MEASURED: {bench.__name__} {arguments}: {failure}")
+    for line in complaints + unmeasured:
+        print(line, file=sys.stderr)
+    return 1 if complaints else 2 if unmeasured else 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())
