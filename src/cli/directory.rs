@@ -9,7 +9,7 @@ use netdb_runtime::{keep_files_private, recorded_placement};
 use netdb_store::engine::EngineError;
 use rand::Rng;
 
-use super::failure::ExitError;
+use super::failure::{ExitError, Result};
 use super::progress::ProgressBar;
 use super::remote::say;
 
@@ -23,7 +23,7 @@ const LISTED_MAX: usize = 100;
 ///
 /// # Errors
 /// If `dir` is not a data directory, a node uses it, or it is damaged.
-pub fn verify(dir: &Path, partitions: Option<u16>) -> Result<u8, ExitError> {
+pub fn verify(dir: &Path, partitions: Option<u16>) -> Result<u8> {
     let store = store_of(dir)?;
     let scratch = std::env::temp_dir().join(format!("netdb-verify-{}", std::process::id()));
     let found = examine(&store, &scratch, keyspace(dir, partitions), &mut progress());
@@ -32,18 +32,16 @@ pub fn verify(dir: &Path, partitions: Option<u16>) -> Result<u8, ExitError> {
     say(&sums(&found))?;
     if !found.rebuilding.is_empty() {
         let waiting = count(&found.rebuilding);
-        say(&format!(
-            "{waiting} must still be fetched from other nodes after a repair."
-        ))?;
+        say!("{waiting} must still be fetched from other nodes after a repair.")?;
     }
     let dir = dir.display();
     if !found.is_whole() {
-        return Err(ExitError::broken(format!(
+        return Err(broken!(
             "{dir} is damaged; netdb repair {dir} keeps what is intact, and the node then fetches \
              the rest from other nodes"
-        )));
+        ));
     }
-    say(&format!("{dir} is whole."))?;
+    say!("{dir} is whole.")?;
     Ok(0)
 }
 
@@ -52,7 +50,7 @@ pub fn verify(dir: &Path, partitions: Option<u16>) -> Result<u8, ExitError> {
 /// # Errors
 /// If `dir` is not a data directory, a node uses it, only it has the damaged data and `accept_loss`
 /// was not given, or the disk fails. The directory is then unchanged.
-pub fn repair(dir: &Path, partitions: Option<u16>, accept_loss: bool) -> Result<u8, ExitError> {
+pub fn repair(dir: &Path, partitions: Option<u16>, accept_loss: bool) -> Result<u8> {
     let store = store_of(dir)?;
     let how = Repair {
         keyspace: keyspace(dir, partitions),
@@ -67,7 +65,7 @@ pub fn repair(dir: &Path, partitions: Option<u16>, accept_loss: bool) -> Result<
     say_bad(found)?;
     say(&sums(found))?;
     match &repaired.set_aside {
-        None => say(&format!("{} is whole; nothing was changed.", dir.display()))?,
+        None => say!("{} is whole; nothing was changed.", dir.display())?,
         Some(aside) => say_done(dir, aside)?,
     }
     Ok(0)
@@ -79,43 +77,43 @@ fn progress() -> impl FnMut(&str, u64, u64) {
     move |what, done, all| progress.tell(what, done, all, &format!("{done} of {all} partitions"))
 }
 
-fn say_done(dir: &Path, aside: &SetAside) -> Result<(), ExitError> {
-    say(&format!(
+fn say_done(dir: &Path, aside: &SetAside) -> Result {
+    say!(
         "Repaired {}. The old database is in {}.",
         dir.display(),
         aside.to.display()
-    ))?;
+    )?;
     if !aside.rebuilding.is_empty() {
-        say(&format!(
+        say!(
             "{} will be fetched from other nodes after the start; until then, reads of their \
              keys get the error NOTREADY.",
             count(&aside.rebuilding)
-        ))?;
+        )?;
     }
     if aside.salvaged.is_empty() {
         return Ok(());
     }
     let sum = |of: fn(&Salvaged) -> u64| aside.salvaged.iter().map(of).sum();
-    say(&format!(
+    say!(
         "Of {} that no other node has, {} could be kept; {} could not be read. Restore a backup \
          if there is one: the last write of each key wins.",
         counted(aside.salvaged.len() as u64, "partition"),
         counted(sum(|salvaged| salvaged.keys), "key"),
         counted(sum(|salvaged| salvaged.unreadable), "other piece")
-    ))
+    )
 }
 
 /// The storage engine's directory in `dir`; `dir` itself may be it.
-fn store_of(dir: &Path) -> Result<PathBuf, ExitError> {
+fn store_of(dir: &Path) -> Result<PathBuf> {
     let is_store = |dir: &Path| dir.join("FORMAT").exists() || dir.join("fjall").exists();
     let store = dir.join(STORE);
     match (is_store(&store), is_store(dir)) {
         (true, _) => Ok(store),
         (false, true) => Ok(dir.to_owned()),
-        (false, false) => Err(ExitError::usage(format!(
+        (false, false) => Err(usage!(
             "{} is not a data directory; give the directory that --data of a node names",
             dir.display()
-        ))),
+        )),
     }
 }
 
@@ -141,22 +139,22 @@ fn failed(error: &EngineError) -> ExitError {
 }
 
 /// Prints the errors, one per line.
-fn say_bad(found: &Examined) -> Result<(), ExitError> {
+fn say_bad(found: &Examined) -> Result {
     if let Some(problem) = &found.problem {
-        say(&format!("Damaged: {problem}."))?;
+        say!("Damaged: {problem}.")?;
     }
     if found.sums.partitions == 0 && found.problem.is_some() {
         return say("No partition can be read.");
     }
     if let Some(why) = &found.bad_log {
-        say(&format!("Log of decisions: {why}."))?;
+        say!("Log of decisions: {why}.")?;
     }
     for bad in found.bad.iter().take(LISTED_MAX) {
-        say(&format!("Partition {}: {}.", bad.partition, bad.why))?;
+        say!("Partition {}: {}.", bad.partition, bad.why)?;
     }
     let more = found.bad.len().saturating_sub(LISTED_MAX);
     if more > 0 {
-        say(&format!("And {} more.", counted(more as u64, "partition")))?;
+        say!("And {} more.", counted(more as u64, "partition"))?;
     }
     Ok(())
 }

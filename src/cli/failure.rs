@@ -7,6 +7,9 @@ use netdb_client::ClientError;
 /// Exit status of a failed command, or if a key is missing.
 pub const FAILED: u8 = 1;
 
+/// The result of a step of the program.
+pub type Result<T = (), E = ExitError> = std::result::Result<T, E>;
+
 /// An error that ends the program.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ExitError {

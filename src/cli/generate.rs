@@ -9,7 +9,7 @@ use std::path::Path;
 
 use clap_complete::{Shell, generate as completions};
 
-use super::failure::ExitError;
+use super::failure::Result;
 use super::remote::say;
 
 /// The places below a directory for shared data where shells look for completions of a program.
@@ -25,8 +25,8 @@ const PAGES: &str = "man/man1";
 /// Writes all files below `dir`, and says where they are.
 ///
 /// # Errors
-/// [`ExitError::broken`] if a file cannot be written.
-pub fn generate(mut definition: clap::Command, dir: &Path) -> Result<u8, ExitError> {
+/// A failure if a file cannot be written.
+pub fn generate(mut definition: clap::Command, dir: &Path) -> Result<u8> {
     for (shell, place, name) in COMPLETIONS {
         let place = dir.join(place);
         let written = fs::create_dir_all(&place)
@@ -41,9 +41,9 @@ pub fn generate(mut definition: clap::Command, dir: &Path) -> Result<u8, ExitErr
     Ok(0)
 }
 
-fn told(written: io::Result<()>, place: &Path) -> Result<(), ExitError> {
+fn told(written: io::Result<()>, place: &Path) -> Result {
     let place = place.display();
-    written.map_err(|error| ExitError::broken(format!("cannot write to {place}: {error}")))?;
+    written.map_err(|error| broken!("cannot write to {place}: {error}"))?;
     say(&place.to_string())
 }
 

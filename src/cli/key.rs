@@ -9,8 +9,7 @@ use argon2::{Algorithm, Argon2, Block, Params, Version};
 use netdb_config::KEY_BYTES_MIN;
 use rand::Rng;
 
-use super::failure::ExitError;
-use super::remote::say;
+use super::failure::{ExitError, Result};
 
 /// Bytes of a new key: nobody can search them all.
 const KEY_BYTES: usize = 32;
@@ -34,13 +33,13 @@ pub fn digits(key: [u8; KEY_BYTES]) -> String {
 /// The key for a passphrase. The cluster's name is the salt, since nodes have nothing else in common.
 ///
 /// # Errors
-/// [`ExitError::usage`] if the passphrase is short.
-pub fn stretched(passphrase: &[u8], cluster: &str) -> Result<[u8; KEY_BYTES], ExitError> {
+/// A usage error if the passphrase is short.
+pub fn stretched(passphrase: &[u8], cluster: &str) -> Result<[u8; KEY_BYTES]> {
     let passphrase = passphrase.trim_ascii();
     if passphrase.len() < KEY_BYTES_MIN {
-        return Err(ExitError::usage(format!(
+        return Err(usage!(
             "a passphrase needs {KEY_BYTES_MIN} bytes or more; without one, netdb key new FILE makes a random key"
-        )));
+        ));
     }
     let (kib, passes, lanes) = COSTS;
     let params = Params::new(kib, passes, lanes, None).map_err(ExitError::broken)?;
@@ -55,8 +54,8 @@ pub fn stretched(passphrase: &[u8], cluster: &str) -> Result<[u8; KEY_BYTES], Ex
 /// Writes a key to `file`, which only this user can read.
 ///
 /// # Errors
-/// [`ExitError::usage`] if the file exists: the key in it may be in use.
-pub fn create(file: &Path, key: [u8; KEY_BYTES]) -> Result<u8, ExitError> {
+/// A usage error if the file exists: the key in it may be in use.
+pub fn create(file: &Path, key: [u8; KEY_BYTES]) -> Result<u8> {
     let digits = digits(key);
     let mut options = OpenOptions::new();
     let opened = options.write(true).create_new(true).mode(0o600).open(file);
@@ -66,14 +65,12 @@ pub fn create(file: &Path, key: [u8; KEY_BYTES]) -> Result<u8, ExitError> {
     });
     let path = file.display();
     written.map_err(|error| match error.kind() {
-        io::ErrorKind::AlreadyExists => ExitError::usage(format!(
-            "{path} exists, and its key may be in use; give another name"
-        )),
-        _ => ExitError::broken(format!("cannot write to {path}: {error}")),
+        io::ErrorKind::AlreadyExists => {
+            usage!("{path} exists, and its key may be in use; give another name")
+        }
+        _ => broken!("cannot write to {path}: {error}"),
     })?;
-    say(&format!(
-        "Copy {path} to every node, and start each with --cluster-key-file {path}"
-    ))?;
+    say!("Copy {path} to every node, and start each with --cluster-key-file {path}")?;
     Ok(0)
 }
 

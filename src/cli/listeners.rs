@@ -12,7 +12,7 @@ use netdb_config::HostPort;
 use socket2::{Domain, Socket, Type};
 use tokio::net::TcpListener;
 
-use super::failure::ExitError;
+use super::failure::Result;
 use super::settings::StartSettings;
 
 /// Connections that may wait to be accepted. The system has a limit of its own.
@@ -26,10 +26,8 @@ pub struct FurtherListeners {
 }
 
 impl FurtherListeners {
-    pub fn open(plan: &StartSettings) -> Result<Self, ExitError> {
-        let refused = |place: String| {
-            move |error| ExitError::usage(format!("cannot listen on {place}: {error}"))
-        };
+    pub fn open(plan: &StartSettings) -> Result<Self> {
+        let refused = |place: String| move |error| usage!("cannot listen on {place}: {error}");
         let mut all = Self {
             clients: Vec::new(),
             sentinel: None,

@@ -4,6 +4,9 @@
 //! and what would be right. A failure while running gives exit status 1. The environment is passed
 //! in as a value, so that tests need not change the variables of the process.
 
+#[macro_use]
+mod messages;
+
 mod args;
 mod directory;
 mod failure;
@@ -37,7 +40,7 @@ use std::process::ExitCode;
 pub use settings::environment::Environment;
 
 use args::{CliCommand, KeyCommand, NodeArg, ParsedArgs};
-use failure::ExitError;
+use failure::Result;
 
 /// Runs the program and returns its exit status.
 pub fn run(args: impl IntoIterator<Item = OsString>, environment: Environment) -> ExitCode {
@@ -60,10 +63,7 @@ pub fn run(args: impl IntoIterator<Item = OsString>, environment: Environment) -
     ExitCode::from(status)
 }
 
-fn dispatch(
-    args: impl IntoIterator<Item = OsString>,
-    environment: &Environment,
-) -> Result<u8, ExitError> {
+fn dispatch(args: impl IntoIterator<Item = OsString>, environment: &Environment) -> Result<u8> {
     let command = match args::parse(args)? {
         ParsedArgs::Run(command) => command,
         ParsedArgs::Text(text) => {
@@ -134,7 +134,7 @@ fn dispatch(
     }
 }
 
-fn new_key(how: KeyCommand) -> Result<u8, ExitError> {
+fn new_key(how: KeyCommand) -> Result<u8> {
     let KeyCommand::New {
         passphrase_file,
         cluster,

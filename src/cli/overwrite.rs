@@ -6,7 +6,7 @@ use netdb_config::{Config, Endpoint};
 use netdb_repl::counted;
 
 use super::args::RestoreArgs;
-use super::failure::{ExitError, FAILED};
+use super::failure::{ExitError, FAILED, Result};
 use super::moving::{ImportDestination, KeyCopy, shown};
 use super::place::confirmed;
 use super::remote::{runtime, say};
@@ -18,7 +18,7 @@ use super::transfer::{CheckedBackup, origin};
 const NAMED_MAX: usize = 5;
 
 /// Shows what would change in the cluster of `node`, asks, and changes it.
-pub fn restore(node: &Endpoint, args: &RestoreArgs) -> Result<u8, ExitError> {
+pub fn restore(node: &Endpoint, args: &RestoreArgs) -> Result<u8> {
     let mut backup = CheckedBackup::open(args)?;
     let (header, mut config) = (&backup.outline().header, Config::local());
     (config.cluster.partitions, config.cluster.hash_seed) = (header.partitions, header.hash_seed);
@@ -41,7 +41,7 @@ async fn overwrite(
     scratch: &Endpoint,
     node: &Endpoint,
     args: &RestoreArgs,
-) -> Result<u8, ExitError> {
+) -> Result<u8> {
     backup.merge_into(scratch).await?;
     let pattern = args
         .pattern
@@ -66,19 +66,19 @@ async fn overwrite(
         },
     );
     if all == 0 {
-        return Err(ExitError::broken(format!(
+        return Err(broken!(
             "the backup of {origin} has no {which} that has not expired"
-        )));
+        ));
     }
-    say(&format!(
+    say!(
         "The backup of {origin} has {}; {differing} of them are missing or different here.",
         counted(all, which)
-    ))?;
+    )?;
     if differing > 0 {
-        say(&format!(
+        say!(
             "These get their old values, and lose what was written to them since, such as {}. Other keys stay.",
             named.join(", ")
-        ))?;
+        )?;
         let ask = || confirmed("Overwrite them?", "overwrite them");
         if !args.yes
             && !tokio::task::spawn_blocking(ask)
@@ -93,10 +93,7 @@ async fn overwrite(
             destination.overwrite(database, values).await?;
         }
         destination.check()?;
-        say(&format!(
-            "Brought back {}.",
-            counted(destination.mended(), "key")
-        ))?;
+        say!("Brought back {}.", counted(destination.mended(), "key"))?;
     }
     backup.restore_rest(node, args).await.map(|()| 0)
 }

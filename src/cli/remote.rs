@@ -18,7 +18,7 @@ use netdb_repl::{
 use tokio::runtime::Runtime;
 
 use super::args::LoginArg;
-use super::failure::{ExitError, FAILED};
+use super::failure::{ExitError, FAILED, Result};
 use super::settings;
 use super::settings::environment::{self, Environment};
 use super::settings::files;
@@ -28,12 +28,8 @@ use super::terminal::{self, ReplEnd};
 /// Runs the lines from the terminal or a pipe.
 ///
 /// # Errors
-/// [`ExitError::usage`] for a wrong address, [`ExitError::broken`] if the node cannot be reached.
-pub fn repl(
-    node: Option<&str>,
-    login: &LoginArg,
-    environment: &Environment,
-) -> Result<u8, ExitError> {
+/// A usage error for a wrong address, a failure if the node cannot be reached.
+pub fn repl(node: Option<&str>, login: &LoginArg, environment: &Environment) -> Result<u8> {
     let endpoint = endpoint("HOST:PORT", node, login, environment)?;
     let runtime = runtime()?;
     if !io::stdin().is_terminal() {
@@ -49,23 +45,23 @@ pub fn repl(
     result.map(|()| 0)
 }
 
-async fn type_to(node: RemoteNode, history: History) -> Result<(), ExitError> {
+async fn type_to(node: RemoteNode, history: History) -> Result {
     node.connect().await.map_err(ExitError::broken)?;
-    say(&format!(
+    say!(
         "Connected to {}. Type help for the commands, quit to leave.",
         node.endpoint
-    ))?;
+    )?;
     let mut signals = Signals::new().map_err(broken)?;
     match terminal::run(node, history, None, &mut signals)
         .await
         .map_err(broken)?
     {
         ReplEnd::Quit | ReplEnd::Signal(_) => Ok(()),
-        ReplEnd::Failed(error) => Err(ExitError::broken(format!("the terminal failed: {error}"))),
+        ReplEnd::Failed(error) => Err(broken!("the terminal failed: {error}")),
     }
 }
 
-fn pipe_to(mut session: ReplSession<RemoteNode>, runtime: &Runtime) -> Result<u8, ExitError> {
+fn pipe_to(mut session: ReplSession<RemoteNode>, runtime: &Runtime) -> Result<u8> {
     runtime
         .block_on(session.connect())
         .map_err(ExitError::broken)?;
@@ -86,7 +82,7 @@ fn pipe_to(mut session: ReplSession<RemoteNode>, runtime: &Runtime) -> Result<u8
 pub fn exec(
     endpoint: Endpoint,
     words: impl IntoIterator<Item = impl Into<OsString>>,
-) -> Result<u8, ExitError> {
+) -> Result<u8> {
     let words = words
         .into_iter()
         .map(|word| word.into().into_encoded_bytes());
@@ -126,14 +122,14 @@ fn session(endpoint: Endpoint) -> ReplSession<RemoteNode> {
 /// the node.
 ///
 /// # Errors
-/// [`ExitError::usage`]: the text is neither an address nor the URL of a node, there are two
+/// A usage error: the text is neither an address nor the URL of a node, there are two
 /// passwords, or the file has none.
 pub fn endpoint(
     argument: &str,
     given: Option<&str>,
     login: &LoginArg,
     environment: &Environment,
-) -> Result<Endpoint, ExitError> {
+) -> Result<Endpoint> {
     let variable = |name: &'static str| {
         let text = environment.text(name)?;
         let unquoted = |text: String| unquoted(&text).map_or(text.clone(), str::to_owned);
@@ -158,16 +154,15 @@ pub fn endpoint(
                 Ok(endpoint)
             });
             let shown = without_password(&text);
-            reachable
-                .map_err(|problem| ExitError::usage(format!("{named_by} {shown:?} {problem}")))?
+            reachable.map_err(|problem| usage!("{named_by} {shown:?} {problem}"))?
         }
     };
     match &login.password_file {
         Some(_) if given.is_some() && endpoint.password.is_some() => {
-            return Err(ExitError::usage(format!(
+            return Err(usage!(
                 "{argument} has a password, which cannot be combined with --password-file; give \
                  one of them"
-            )));
+            ));
         }
         Some(path) => endpoint.password = Some(password_in(path.clone(), environment)?),
         None if endpoint.password.is_none() => {
@@ -202,12 +197,12 @@ fn tls_files(login: &LoginArg, environment: &Environment) -> TlsFiles {
     }
 }
 
-fn password_in(mut path: PathBuf, environment: &Environment) -> Result<Secret, ExitError> {
+fn password_in(mut path: PathBuf, environment: &Environment) -> Result<Secret> {
     environment.find(&mut path);
     files::password(&path)
 }
 
-fn password_of_environment(environment: &Environment) -> Result<Option<Secret>, ExitError> {
+fn password_of_environment(environment: &Environment) -> Result<Option<Secret>> {
     if let Some(password) = environment.text(environment::PASSWORD)? {
         return Ok(Some(Secret(password.into_bytes())));
     }
@@ -219,26 +214,26 @@ fn password_of_environment(environment: &Environment) -> Result<Option<Secret>, 
 ///
 /// # Errors
 /// If the system cannot start more threads.
-pub fn runtime() -> Result<Runtime, ExitError> {
+pub fn runtime() -> Result<Runtime> {
     let mut builder = tokio::runtime::Builder::new_multi_thread();
     let built = builder.worker_threads(1).enable_all().build();
-    built.map_err(|error| ExitError::broken(format!("no threads: {error}")))
+    built.map_err(|error| broken!("no threads: {error}"))
 }
 
 fn broken(error: io::Error) -> ExitError {
-    ExitError::broken(format!("terminal or pipe: {error}"))
+    broken!("terminal or pipe: {error}")
 }
 
 /// Prints a line to standard output.
 ///
 /// # Errors
 /// If the line cannot be written. A closed pipe is not an error: its reader needs no more.
-pub fn say(text: &str) -> Result<(), ExitError> {
+pub fn say(text: &str) -> Result {
     print(format_args!("{text}\n")).map(drop)
 }
 
 /// The same for any text. Returns whether the output still has a reader.
-pub fn print(text: impl Display) -> Result<bool, ExitError> {
+pub fn print(text: impl Display) -> Result<bool> {
     if SAYS_ASIDE.load(Ordering::Relaxed) {
         return Ok(write!(io::stderr(), "{text}").is_ok());
     }

@@ -9,7 +9,7 @@ use netdb_config::{
 use netdb_runtime::Handle;
 use tempfile::TempDir;
 
-use super::failure::ExitError;
+use super::failure::{ExitError, Result};
 use super::key;
 
 /// It may run beside a node that has the memory of the machine.
@@ -20,13 +20,13 @@ const MEMORY_BUDGET: u64 = 128 << 20;
 pub async fn with_scratch_node<T>(
     mut config: Config,
     room: &Path,
-    work: impl AsyncFnOnce(&Endpoint) -> Result<T, ExitError>,
-) -> Result<T, ExitError> {
+    work: impl AsyncFnOnce(&Endpoint) -> Result<T>,
+) -> Result<T> {
     let folder = TempDir::with_prefix_in("netdb-", room).map_err(|error| {
-        ExitError::broken(format!(
+        broken!(
             "cannot write to {}: {error}; set TMPDIR to a directory with room for the data",
             room.display()
-        ))
+        )
     })?;
     config.storage = Storage::Directory(folder.path().join("data"));
     config.cluster_key = Some(Secret(key::digits(key::random()).into()));

@@ -14,7 +14,7 @@ use netdb_server::scripts::make_room_for_scripts;
 use netdb_server::{ServerLimits, sentinel};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-use super::failure::ExitError;
+use super::failure::{ExitError, Result};
 use super::listeners::FurtherListeners;
 use super::log;
 use super::log::Log;
@@ -37,9 +37,9 @@ const IDLE_THREAD_MAX: Duration = Duration::from_millis(500);
 /// Runs a node until it is told to end.
 ///
 /// # Errors
-/// [`ExitError::usage`] if the node cannot be started with these settings, [`ExitError::broken`] if it
+/// A usage error if the node cannot be started with these settings, a failure if it
 /// fails.
-pub fn start(plan: StartSettings) -> Result<u8, ExitError> {
+pub fn start(plan: StartSettings) -> Result<u8> {
     let settings = &plan.settings;
     let log_file = settings.log_file.as_deref();
     // The prompt is a client without TLS.
@@ -64,7 +64,7 @@ pub fn start(plan: StartSettings) -> Result<u8, ExitError> {
         .thread_keep_alive(IDLE_THREAD_MAX)
         .enable_all()
         .build();
-    let runtime = runtime.map_err(|error| ExitError::broken(format!("no threads: {error}")))?;
+    let runtime = runtime.map_err(|error| broken!("no threads: {error}"))?;
     let beside = shares_terminal && tty::has_one_output();
     let result = runtime.block_on(run(plan, process, repl, beside, &log));
     // A thread that still waits for a line must not keep the process running.
@@ -84,8 +84,8 @@ async fn run(
     repl: bool,
     beside: bool,
     log: &Log,
-) -> Result<(), ExitError> {
-    let no_signals = |error| ExitError::broken(format!("no signals: {error}"));
+) -> Result {
+    let no_signals = |error| broken!("no signals: {error}");
     let mut signals = Signals::new().map_err(no_signals)?;
     let hangup = signal(SignalKind::hangup()).map_err(no_signals)?;
     tokio::spawn(reopen(log.clone(), hangup));
@@ -167,11 +167,7 @@ async fn open(
 }
 
 /// What a node that has joined does before it says that it is ready.
-async fn prepare(
-    handle: &Handle,
-    process: &NodeProcess,
-    import: Option<VolumeImport>,
-) -> Result<(), ExitError> {
+async fn prepare(handle: &Handle, process: &NodeProcess, import: Option<VolumeImport>) -> Result {
     process.password_adopted().await;
     if let Some(import) = import {
         import.run(handle).await?;
@@ -208,7 +204,7 @@ async fn begin_again(handle: &Handle, repl: bool, log: &Log, is_misplaced: bool)
     } else {
         ""
     };
-    ExitError::broken(format!("cannot start again: {error}{remedy}"))
+    broken!("cannot start again: {error}{remedy}")
 }
 
 /// Waits until a node is ready, and then until it ends. With a `history`, the prompt runs meanwhile.
@@ -216,13 +212,10 @@ async fn serve(
     handle: &Handle,
     monitor: &Monitor,
     mut signals: Signals,
-    (ready, leaves): (
-        impl Future<Output = Result<(), ExitError>>,
-        Option<&ProgressBar>,
-    ),
+    (ready, leaves): (impl Future<Output = Result>, Option<&ProgressBar>),
     (history, log): (Option<History>, Option<&Log>),
     has_replicas: bool,
-) -> Result<(), ExitError> {
+) -> Result {
     let repl = history.is_some();
     tokio::select! {
         ready = ready => if let Err(error) = ready {
@@ -264,7 +257,7 @@ async fn serve(
             if handle.lifecycle().is_stopped_by_client() {
                 return Ok(());
             }
-            return Err(ExitError::broken("the node stopped by itself; its log says why"));
+            return Err(broken!("the node stopped by itself; its log says why"));
         }
     };
     end(handle, &mut signals, reason, leaves).await
@@ -312,7 +305,7 @@ async fn prompted(
     history: History,
     log: Option<&Log>,
     signals: &mut Signals,
-) -> Result<&'static str, ExitError> {
+) -> Result<&'static str> {
     let node = RemoteNode {
         endpoint,
         is_interruptible: true,
@@ -322,7 +315,7 @@ async fn prompted(
         let _ = writeln!(io::stdout(), "{greeting}");
     });
     let end = terminal::run(node, history, log, signals).await;
-    match end.map_err(|error| ExitError::broken(format!("no prompt: {error}")))? {
+    match end.map_err(|error| broken!("no prompt: {error}"))? {
         ReplEnd::Quit => Ok("quit"),
         ReplEnd::Signal(signal) => Ok(signal),
         ReplEnd::Failed(error) => {

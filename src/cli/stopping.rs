@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use netdb_runtime::Handle;
 
-use super::failure::ExitError;
+use super::failure::Result;
 use super::progress::ProgressBar;
 use super::supervisor;
 use super::terminal::signals::Signals;
@@ -23,7 +23,7 @@ pub async fn end(
     signals: &mut Signals,
     reason: &str,
     leaves: Option<&ProgressBar>,
-) -> Result<(), ExitError> {
+) -> Result {
     if let Some(bar) = leaves {
         bar.during(Some(handle), hand_off(handle, signals, reason))
             .await?;
@@ -33,7 +33,7 @@ pub async fn end(
 
 /// Hands off the node's data and leaves for good, however long it takes, unless a second signal
 /// ends it. A node that cannot leave only stops.
-async fn hand_off(handle: &Handle, signals: &mut Signals, reason: &str) -> Result<(), ExitError> {
+async fn hand_off(handle: &Handle, signals: &mut Signals, reason: &str) -> Result {
     if let Err(error) = handle.operator().leave(false) {
         tracing::warn!(%error, "not leaving for good; the node keeps its place");
         return Ok(());
@@ -50,9 +50,9 @@ async fn hand_off(handle: &Handle, signals: &mut Signals, reason: &str) -> Resul
             Ok(())
         }
         never = tell_hand_off(handle) => match never {},
-        signal = signals.insisted() => Err(ExitError::broken(format!(
+        signal = signals.insisted() => Err(broken!(
             "ended at once by a second signal ({signal}) before everything was handed off; the node keeps its place"
-        ))),
+        )),
     }
 }
 
@@ -71,17 +71,17 @@ async fn tell_hand_off(handle: &Handle) -> Infallible {
 }
 
 /// Tells the members and stops, within the maximum time and unless a second signal ends it.
-pub async fn stop(handle: &Handle, signals: &mut Signals, reason: &str) -> Result<(), ExitError> {
+pub async fn stop(handle: &Handle, signals: &mut Signals, reason: &str) -> Result {
     tracing::info!(reason, "stopping");
     supervisor::stopping(reason);
     tokio::select! {
         left = tokio::time::timeout(STOP_TIME_MAX, handle.lifecycle().shutdown()) => left.map_err(|_| {
-            ExitError::broken(format!(
+            broken!(
                 "could not stop within {STOP_TIME_MAX:?}; the others will see the node as failed"
-            ))
+            )
         }),
-        signal = signals.insisted() => Err(ExitError::broken(format!(
+        signal = signals.insisted() => Err(broken!(
             "ended at once by a second signal ({signal}); the others will see the node as failed"
-        ))),
+        )),
     }
 }

@@ -2,6 +2,7 @@ use std::path::{Path, PathBuf};
 
 use netdb_config::{KNOBS, Listen, Network, Shape, Storage};
 
+use super::failure::ExitError;
 use super::settings::StartSettings;
 use super::*;
 

@@ -6,11 +6,10 @@ use netdb_repl::counted;
 use netdb_resp::Value;
 use netdb_resp::rdb::words_in;
 
-use super::failure::ExitError;
-use super::remote::say;
+use super::failure::Result;
 
 /// The users of a server.
-pub async fn read(client: &mut Client) -> Result<Vec<Bytes>, ExitError> {
+pub async fn read(client: &mut Client) -> Result<Vec<Bytes>> {
     let why = match client.call(&["ACL", "LIST"]).await? {
         Value::Error(why) => why,
         reply => match words_in(&reply) {
@@ -18,9 +17,7 @@ pub async fn read(client: &mut Client) -> Result<Vec<Bytes>, ExitError> {
             Err(_) => "the reply has an unknown form".to_owned(),
         },
     };
-    Err(ExitError::broken(format!(
-        "the users cannot be read: {why}"
-    )))
+    Err(broken!("the users cannot be read: {why}"))
 }
 
 fn words(line: &[u8]) -> impl Iterator<Item = &[u8]> {
@@ -46,7 +43,7 @@ pub fn is_open_default(line: &[u8]) -> bool {
 }
 
 /// Gives a cluster these users, in place of those with their names. The user of the client comes last.
-pub async fn give(client: &mut Client, lines: &[Bytes]) -> Result<(), ExitError> {
+pub async fn give(client: &mut Client, lines: &[Bytes]) -> Result {
     let me = client.call(&["ACL", "WHOAMI"]).await?;
     let mut lines = Vec::from_iter(lines.iter().filter(|line| !is_open_default(line)));
     lines.sort_by_key(|line| words(line).next() == me.as_bytes());
@@ -56,15 +53,12 @@ pub async fn give(client: &mut Client, lines: &[Bytes]) -> Result<(), ExitError>
         // Valkey has this rule in every line, and here it holds anyway.
         command.retain(|word| *word != b"alldbs");
         if let Value::Error(why) = client.call(&command).await? {
-            return Err(ExitError::broken(format!(
-                "the user {} was refused: {why}",
-                name_in(line)
-            )));
+            return Err(broken!("the user {} was refused: {why}", name_in(line)));
         }
     }
     let names = Vec::from_iter(lines.iter().map(|line| name_in(line))).join(", ");
-    say(&format!(
+    say!(
         "{} copied, with their passwords: {names}",
         counted(lines.len() as u64, "user")
-    ))
+    )
 }

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use netdb_config::{Listen, Storage};
 use netdb_runtime::Handle;
 
-use super::failure::ExitError;
+use super::failure::{ExitError, Result};
 use super::moving::import_files;
 use super::remote::say_aside;
 use super::scratch::endpoint_of;
@@ -25,7 +25,7 @@ pub struct VolumeImport {
 
 impl VolumeImport {
     /// Call it before the node makes its directory.
-    pub fn of(plan: &StartSettings) -> Result<Option<Self>, ExitError> {
+    pub fn of(plan: &StartSettings) -> Result<Option<Self>> {
         let (folder, is_new) = match &plan.config.storage {
             Storage::Directory(data) => (
                 Some(data.with_extension("import")),
@@ -45,10 +45,10 @@ impl VolumeImport {
             return Ok(None);
         };
         if plan.config.client == Listen::Off {
-            return Err(ExitError::usage(format!(
+            return Err(usage!(
                 "{} can only be loaded with a plain port; start once with --port 6379 --bind 127.0.0.1",
                 source.display()
-            )));
+            ));
         }
         if let Some(folder) = &folder {
             fs::create_dir_all(folder)
@@ -62,7 +62,7 @@ impl VolumeImport {
     }
 
     /// Imports if the node, which is ready, has founded its cluster.
-    pub async fn run(self, node: &Handle) -> Result<(), ExitError> {
+    pub async fn run(self, node: &Handle) -> Result {
         if !self.has_seeds
             || node.operator().is_founder() && node.operator().status().seeds_missing.is_empty()
         {

@@ -4,7 +4,7 @@ use std::ffi::OsString;
 
 use netdb_repl::{is_command, nearest_command};
 
-use crate::cli::failure::ExitError;
+use crate::cli::failure::Result;
 
 /// The options about the node.
 const OPTIONS: [&str; 5] = [
@@ -79,16 +79,14 @@ fn owned(words: &[&str]) -> Vec<OsString> {
 }
 
 /// Answers what people try first. The names that are spelled like these do something else.
-pub fn refuse_guess(word: &str) -> Result<(), ExitError> {
+pub fn refuse_guess(word: &str) -> Result {
     let way = match word {
         "stop" | "restart" | "kill" => "a node stops on SIGTERM or Ctrl-C, and keeps its place",
         "server" | "serve" | "run" | "join" => "write netdb start, with --seed to join a cluster",
         "cli" | "shell" | "connect" => "write netdb repl",
         _ => return Ok(()),
     };
-    Err(ExitError::usage(format!(
-        "there is no subcommand '{word}'; {way}"
-    )))
+    Err(usage!("there is no subcommand '{word}'; {way}"))
 }
 
 /// The error about an unknown subcommand. If clap has no suggestion, adds a similar command for a

@@ -13,7 +13,7 @@ use clap::builder::StyledStr;
 use clap::error::ErrorKind;
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand, ValueEnum};
 
-use super::failure::ExitError;
+use super::failure::{ExitError, Result};
 pub use decisions::{DecisionsArgs, RegionsArgs};
 pub use moving::{BackupArgs, ExportArgs, ImportArgs, RestoreArgs};
 pub use start::{CONFIG, StartArgs};
@@ -331,8 +331,8 @@ pub fn definition() -> clap::Command {
 /// Parses the arguments; the first is the program's name.
 ///
 /// # Errors
-/// [`ExitError::usage`].
-pub fn parse(args: impl IntoIterator<Item = OsString>) -> Result<ParsedArgs, ExitError> {
+/// A usage error.
+pub fn parse(args: impl IntoIterator<Item = OsString>) -> Result<ParsedArgs> {
     let args: Vec<OsString> = args.into_iter().collect();
     match args.get(1).and_then(|word| word.to_str()) {
         Some("version") => return Ok(ParsedArgs::Text(Cli::command().render_version())),
@@ -346,8 +346,8 @@ pub fn parse(args: impl IntoIterator<Item = OsString>) -> Result<ParsedArgs, Exi
                 Ok(ParsedArgs::Text(error.render().to_string()))
             }
             ErrorKind::MissingSubcommand | ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand => {
-                Err(ExitError::usage(
-                    "no command; write netdb start, netdb repl or netdb exec, or see netdb --help",
+                Err(usage!(
+                    "no command; write netdb start, netdb repl or netdb exec, or see netdb --help"
                 ))
             }
             ErrorKind::InvalidSubcommand => Err(ExitError::usage(direct::with_command(

@@ -13,7 +13,7 @@ use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, Registry, fmt, reload};
 
-use super::failure::ExitError;
+use super::failure::Result;
 pub use output::LogOutput;
 pub use writer::Log;
 
@@ -38,18 +38,18 @@ pub fn filter_text(given: Option<&str>, beside_repl: bool) -> &str {
 /// Checks a filter before anything is started.
 ///
 /// # Errors
-/// [`ExitError::usage`].
-pub fn filter(given: Option<&str>, beside_repl: bool) -> Result<EnvFilter, ExitError> {
+/// A usage error.
+pub fn filter(given: Option<&str>, beside_repl: bool) -> Result<EnvFilter> {
     let text = filter_text(given, beside_repl);
     let text = text.strip_suffix(',').unwrap_or(text);
     let filter = EnvFilter::builder().parse(text).ok();
     filter
         .filter(|_| text.split(',').all(names_a_level))
         .ok_or_else(|| {
-            ExitError::usage(format!(
+            usage!(
                 "log filter {text:?} is not understood; write off, error, warn, info, debug or \
              trace, for all or by module: warn,netdb::runtime::gossip=debug"
-            ))
+            )
         })
 }
 
@@ -66,17 +66,17 @@ fn names_a_level(part: &str) -> bool {
 /// Starts to log to `file`, or to standard error. Only the first call has an effect.
 ///
 /// # Errors
-/// [`ExitError::usage`] if the file cannot be opened.
+/// A usage error if the file cannot be opened.
 pub fn begin(
     filter: EnvFilter,
     format: LogFormat,
     file: Option<&Path>,
-) -> Result<(Log, FilterHandle), ExitError> {
-    let broken = |error: io::Error| ExitError::broken(format!("no log: {error}"));
+) -> Result<(Log, FilterHandle)> {
+    let broken = |error: io::Error| broken!("no log: {error}");
     let output = match file {
         Some(path) => LogOutput::file(path).map_err(|error| {
             let path = path.display().to_string();
-            ExitError::usage(format!("log file {path:?} cannot be opened: {error}"))
+            usage!("log file {path:?} cannot be opened: {error}")
         })?,
         None => LogOutput::stderr().map_err(broken)?,
     };

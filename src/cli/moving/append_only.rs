@@ -14,7 +14,7 @@ use super::copy::KeyCopy;
 use super::destination::ImportDestination;
 use super::link::DataLink;
 use super::pass::FilePass;
-use crate::cli::failure::ExitError;
+use crate::cli::failure::{ExitError, Result};
 use crate::cli::remote::say;
 use crate::cli::scratch::with_scratch_node;
 
@@ -25,7 +25,7 @@ fn postponed(at_ms: u64) -> u64 {
     at_ms.saturating_add(SHIFT_MS).min(i64::MAX.unsigned_abs())
 }
 
-pub async fn replay(paths: &[PathBuf], node: &Endpoint, room: &Path) -> Result<(), ExitError> {
+pub async fn replay(paths: &[PathBuf], node: &Endpoint, room: &Path) -> Result {
     with_scratch_node(Config::local(), room, async |scratch| {
         play(paths, scratch)
             .await
@@ -35,7 +35,7 @@ pub async fn replay(paths: &[PathBuf], node: &Endpoint, room: &Path) -> Result<(
     .await
 }
 
-async fn play(paths: &[PathBuf], scratch: &Endpoint) -> Result<(), ExitError> {
+async fn play(paths: &[PathBuf], scratch: &Endpoint) -> Result {
     let (mut destination, mut count) = (ImportDestination::connect(scratch, false).await?, 0);
     for path in paths {
         let mut pass = FilePass::open(path, "playing")?;
@@ -81,7 +81,7 @@ async fn play(paths: &[PathBuf], scratch: &Endpoint) -> Result<(), ExitError> {
                 .after("let Redis SAVE, and import its dump.rdb"));
         }
     }
-    say(&format!("Played {}.", counted(count, "command")))
+    say!("Played {}.", counted(count, "command"))
 }
 
 /// Redis logs every expiry as a time of day.
@@ -115,7 +115,7 @@ fn postpone(mut command: CommandWords) -> CommandWords {
     command
 }
 
-async fn copy(scratch: &Endpoint, node: &Endpoint) -> Result<(), ExitError> {
+async fn copy(scratch: &Endpoint, node: &Endpoint) -> Result {
     let (mut destination, mut living) = (ImportDestination::connect(node, true).await?, 0);
     for source in DataLink::connect(scratch).await?.libraries().await? {
         destination.load(RdbRecord::Library(source)).await?;

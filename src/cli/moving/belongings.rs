@@ -6,8 +6,7 @@ use netdb_resp::parse_i64;
 use netdb_resp::rdb::{command, named};
 
 use super::link::DataLink;
-use crate::cli::failure::ExitError;
-use crate::cli::remote::say;
+use crate::cli::failure::Result;
 use crate::cli::users;
 
 /// Each with the value at which there is nothing to copy.
@@ -27,7 +26,7 @@ pub struct SourceBelongings {
 
 impl SourceBelongings {
     /// Those of a source, each of whose `shards` has a limit of its own.
-    pub async fn of(source: &Endpoint, shards: usize) -> Result<Self, ExitError> {
+    pub async fn of(source: &Endpoint, shards: usize) -> Result<Self> {
         let (mut link, mut all) = (DataLink::connect(source).await?, Self::default());
         match users::read(link.client()).await {
             Ok(lines) => all.users.extend(
@@ -59,7 +58,7 @@ impl SourceBelongings {
     }
 
     /// Names them, and says whether they come along.
-    pub fn tell(&self, are_wanted: bool) -> Result<(), ExitError> {
+    pub fn tell(&self, are_wanted: bool) -> Result {
         let users = self
             .users
             .iter()
@@ -78,18 +77,18 @@ impl SourceBelongings {
             } else {
                 "They stay behind without --with-settings"
             };
-            say(&format!("The source also has {all}. {fate}."))?;
+            say!("The source also has {all}. {fate}.")?;
         }
         if !self.hidden.is_empty() {
-            say(&format!(
+            say!(
                 "The source does not show its {}; set here what programs need of them.",
                 self.hidden.join(", ")
-            ))?;
+            )?;
         }
         Ok(())
     }
 
-    pub async fn give(&self, node: &Endpoint) -> Result<(), ExitError> {
+    pub async fn give(&self, node: &Endpoint) -> Result {
         let mut link = DataLink::connect(node).await?;
         for (name, value) in &self.settings {
             link.ask(command(
@@ -97,7 +96,7 @@ impl SourceBelongings {
                 [&(*name).into(), &value.clone().into()],
             ))
             .await?;
-            say(&format!("Set {name} {value}."))?;
+            say!("Set {name} {value}.")?;
         }
         if self.users.is_empty() {
             Ok(())

@@ -6,7 +6,7 @@ use netdb_resp::rdb::RdbValue;
 use netdb_server::glob;
 
 use super::link::{DataLink, KeyTour};
-use crate::cli::failure::ExitError;
+use crate::cli::failure::Result;
 use crate::cli::progress::ProgressBar;
 
 pub struct KeyCopy<'a> {
@@ -29,7 +29,7 @@ impl<'a> KeyCopy<'a> {
         purpose: &'static str,
         only_database: Option<u64>,
         pattern: Option<&'a [u8]>,
-    ) -> Result<Self, ExitError> {
+    ) -> Result<Self> {
         let mut link = DataLink::connect(node).await?;
         let tour = KeyTour::begin(&mut link).await?;
         Ok(Self {
@@ -45,7 +45,7 @@ impl<'a> KeyCopy<'a> {
     }
 
     /// The next keys, and their database.
-    pub async fn next(&mut self) -> Result<Option<(u64, Vec<(Bytes, RdbValue)>)>, ExitError> {
+    pub async fn next(&mut self) -> Result<Option<(u64, Vec<(Bytes, RdbValue)>)>> {
         loop {
             if let Some(mut values) = self
                 .link

@@ -13,8 +13,7 @@ use netdb_resp::rdb::{
 
 use super::changes::written_keys;
 use super::link::{DataLink, KEYS_AT_ONCE, KeyTour, select, shown};
-use crate::cli::failure::ExitError;
-use crate::cli::remote::say;
+use crate::cli::failure::{ExitError, Result};
 
 /// Commands and bytes of one pipeline: enough to hide the round trips, and far less than a node lets
 /// wait for replicas.
@@ -45,15 +44,15 @@ pub struct ImportDestination {
 }
 
 impl ImportDestination {
-    pub async fn connect(node: &Endpoint, merges: bool) -> Result<Self, ExitError> {
+    pub async fn connect(node: &Endpoint, merges: bool) -> Result<Self> {
         let mut link = DataLink::connect(node).await?;
         let keys = KeyTour::begin(&mut link).await?.total();
         if keys > 0 && !merges {
-            return Err(ExitError::usage(format!(
+            return Err(usage!(
                 "the cluster of {node} has {}; give --merge to keep those that the source lacks, \
                  or delete all with netdb flushall",
                 counted(keys, "key")
-            )));
+            ));
         }
         link.select(0).await?;
         Ok(Self {
@@ -71,7 +70,7 @@ impl ImportDestination {
     }
 
     /// Writes what a file or a snapshot says.
-    pub async fn load(&mut self, record: RdbRecord) -> Result<(), ExitError> {
+    pub async fn load(&mut self, record: RdbRecord) -> Result {
         let commands = match record {
             RdbRecord::Database(database) => return self.select(database).await,
             RdbRecord::End => return self.flushed().await.map(drop),
@@ -96,7 +95,7 @@ impl ImportDestination {
     }
 
     /// Chooses the database of the following writes.
-    pub async fn select(&mut self, database: u64) -> Result<(), ExitError> {
+    pub async fn select(&mut self, database: u64) -> Result {
         if self.databases.insert(database) {
             // After a refusal in a pipeline, writes would go to the wrong database.
             return self.flushed().await?.select(database).await;
@@ -108,10 +107,7 @@ impl ImportDestination {
     }
 
     /// Adds commands to the pipeline.
-    pub async fn write(
-        &mut self,
-        commands: impl IntoIterator<Item = CommandWords>,
-    ) -> Result<(), ExitError> {
+    pub async fn write(&mut self, commands: impl IntoIterator<Item = CommandWords>) -> Result {
         for command in commands {
             self.pipeline_bytes += command.iter().map(Bytes::len).sum::<usize>();
             self.pipeline.push(command);
@@ -123,7 +119,7 @@ impl ImportDestination {
     }
 
     /// The connection, when all writes have been answered.
-    pub async fn flushed(&mut self) -> Result<&mut DataLink, ExitError> {
+    pub async fn flushed(&mut self) -> Result<&mut DataLink> {
         let commands = take(&mut self.pipeline);
         self.pipeline_bytes = 0;
         let replies = self.link.client().call_all(&commands).await?;
@@ -158,7 +154,7 @@ impl ImportDestination {
         &mut self,
         database: u64,
         wanted: Vec<(Bytes, RdbValue)>,
-    ) -> Result<Vec<(Bytes, RdbValue)>, ExitError> {
+    ) -> Result<Vec<(Bytes, RdbValue)>> {
         let mut keys: Vec<_> = wanted.iter().map(|(key, _)| key.clone()).collect();
         let (mut wanted, mut differing) = (wanted.into_iter(), Vec::new());
         while !keys.is_empty() {
@@ -180,21 +176,13 @@ impl ImportDestination {
     }
 
     /// Copies the keys again that have another value here.
-    pub async fn mend(
-        &mut self,
-        database: u64,
-        wanted: Vec<(Bytes, RdbValue)>,
-    ) -> Result<(), ExitError> {
+    pub async fn mend(&mut self, database: u64, wanted: Vec<(Bytes, RdbValue)>) -> Result {
         let written = self.rewrite(database, wanted).await?;
         self.verify(database, written).await
     }
 
     /// The same beside programs that go on writing: only a key for which a write was refused is read again.
-    pub async fn overwrite(
-        &mut self,
-        database: u64,
-        wanted: Vec<(Bytes, RdbValue)>,
-    ) -> Result<(), ExitError> {
+    pub async fn overwrite(&mut self, database: u64, wanted: Vec<(Bytes, RdbValue)>) -> Result {
         let mut written = self.rewrite(database, wanted).await?;
         self.flushed().await?;
         written.retain(|(key, _)| {
@@ -215,7 +203,7 @@ impl ImportDestination {
         &mut self,
         database: u64,
         wanted: Vec<(Bytes, RdbValue)>,
-    ) -> Result<Vec<(Bytes, RdbValue)>, ExitError> {
+    ) -> Result<Vec<(Bytes, RdbValue)>> {
         let differing = self.differing(database, wanted).await?;
         self.refusals.clear();
         for (key, value) in &differing {
@@ -230,11 +218,7 @@ impl ImportDestination {
         Ok(differing)
     }
 
-    async fn verify(
-        &mut self,
-        database: u64,
-        written: Vec<(Bytes, RdbValue)>,
-    ) -> Result<(), ExitError> {
+    async fn verify(&mut self, database: u64, written: Vec<(Bytes, RdbValue)>) -> Result {
         for (key, _) in self.differing(database, written).await? {
             let why = self
                 .refusals
@@ -255,27 +239,24 @@ impl ImportDestination {
     }
 
     /// Names those keys, and fails if there are any.
-    pub fn check(&self) -> Result<(), ExitError> {
+    pub fn check(&self) -> Result {
         for ((database, key), why) in &self.failed {
-            ExitError::broken(format!("key {} of database {database}: {why}", shown(key))).tell();
+            broken!("key {} of database {database}: {why}", shown(key)).tell();
         }
         match self.failed.len() as u64 {
             0 => Ok(()),
-            count => Err(ExitError::broken(format!(
-                "{} could not be copied",
-                counted(count, "key")
-            ))),
+            count => Err(broken!("{} could not be copied", counted(count, "key"))),
         }
     }
 
     /// Says how the comparison with a source of so many keys has ended, in which some were `mended`.
-    pub async fn conclude(&mut self, keys: u64, mended: u64) -> Result<(), ExitError> {
+    pub async fn conclude(&mut self, keys: u64, mended: u64) -> Result {
         self.check()?;
         let here = KeyTour::begin(self.flushed().await?).await?.total();
-        say(&format!(
+        say!(
             "No differences: the source has {}, netdb has {here}; {mended} had to be copied again.",
             counted(keys, "key")
-        ))
+        )
     }
 
     /// Whether the cluster may have keys of its own.
@@ -299,9 +280,9 @@ pub fn unreadable(decoder: &RdbDecoder, error: &RdbError) -> ExitError {
     let key = decoder
         .key()
         .map(|key| format!(", in the key {}", shown(key)));
-    ExitError::broken(format!(
+    broken!(
         "{error} (at byte {}{})",
         decoder.position(),
         key.unwrap_or_default()
-    ))
+    )
 }

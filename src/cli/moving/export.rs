@@ -11,9 +11,9 @@ use xxhash_rust::xxh3::xxh3_128;
 use super::copy::KeyCopy;
 use super::link::{DataLink, keys_since, shown};
 use crate::cli::args::ExportArgs;
-use crate::cli::failure::ExitError;
+use crate::cli::failure::Result;
 
-use crate::cli::remote::{runtime, say};
+use crate::cli::remote::runtime;
 use crate::cli::terminal::signals::unless_ended;
 use crate::cli::transfer::target::Target;
 
@@ -25,14 +25,14 @@ const DISPUTED_LENGTHS: [usize; 2] = [16_378, 2_097_146];
 ///
 /// # Errors
 /// On an error, the file is unchanged.
-pub fn export(node: &Endpoint, args: &ExportArgs) -> Result<u8, ExitError> {
+pub fn export(node: &Endpoint, args: &ExportArgs) -> Result<u8> {
     let target = Target::create(&args.file, args.force)?;
     let left = format!("; {} was not written", args.file.display());
     runtime()?.block_on(unless_ended(write(node, target, args), &left))?;
     Ok(0)
 }
 
-async fn write(node: &Endpoint, mut target: Target, args: &ExportArgs) -> Result<(), ExitError> {
+async fn write(node: &Endpoint, mut target: Target, args: &ExportArgs) -> Result {
     let begun = Instant::now();
     let mut writer = RdbWriter::new(args.field_expiry);
     for source in DataLink::connect(node).await?.libraries().await? {
@@ -62,23 +62,23 @@ async fn write(node: &Endpoint, mut target: Target, args: &ExportArgs) -> Result
     target.write(&writer.finish())?;
     target.keep()?;
 
-    say(&format!(
+    say!(
         "Exported to {}: {}.",
         args.file.display(),
         keys_since(written, begun)
-    ))?;
+    )?;
     if let Some(key) = disputed {
-        say(&format!(
+        say!(
             "The stream {} has a value of a length that newer releases of Redis and Valkey store \
              differently: they may refuse the file, which Redis 7.0 loads.",
             shown(&key)
-        ))?;
+        )?;
     }
     if left_out > 0 {
-        say(&format!(
+        say!(
             "The expiry of {} is left out; --field-expiry keeps it, for Redis 7.4 and later.",
             counted(left_out, "hash field")
-        ))?;
+        )?;
     }
     Ok(())
 }

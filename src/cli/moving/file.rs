@@ -13,16 +13,10 @@ use super::destination::ImportDestination;
 use super::link::{KEYS_AT_ONCE, WEIGHT_AT_ONCE};
 use super::manifest::files_of;
 use super::pass::FilePass;
-use crate::cli::failure::ExitError;
-use crate::cli::remote::say;
+use crate::cli::failure::{ExitError, Result};
 
 /// Imports an RDB file, an append-only file, or those in a directory. A scratch node may need `room`.
-pub async fn import_files(
-    path: &Path,
-    node: &Endpoint,
-    merges: bool,
-    room: &Path,
-) -> Result<(), ExitError> {
+pub async fn import_files(path: &Path, node: &Endpoint, merges: bool, room: &Path) -> Result {
     let paths = files_of(path)?;
     let path = &paths[0];
     let mut pass = FilePass::open(path, "checking")?;
@@ -48,16 +42,13 @@ pub async fn import_files(
         destination.load(record).await?;
     }
     destination.flushed().await?;
-    say(&format!("Copied {}.", pass.summary()))?;
+    say!("Copied {}.", pass.summary())?;
     let living = compare(FilePass::open(path, "comparing")?, &mut destination).await?;
     destination.conclude(living, destination.mended()).await
 }
 
 /// Returns the number of keys that have not expired.
-async fn compare(
-    mut pass: FilePass<'_>,
-    destination: &mut ImportDestination,
-) -> Result<u64, ExitError> {
+async fn compare(mut pass: FilePass<'_>, destination: &mut ImportDestination) -> Result<u64> {
     let (mut database, mut wanted, mut weight, mut living) = (0, Vec::new(), 0, 0);
     let (mut key, mut value) = (Bytes::new(), RdbValue::default());
     while let Some(record) = pass.next()? {
@@ -82,6 +73,6 @@ async fn compare(
         }
     }
     destination.mend(database, wanted).await?;
-    say(&format!("Compared {}.", pass.summary()))?;
+    say!("Compared {}.", pass.summary())?;
     Ok(living)
 }

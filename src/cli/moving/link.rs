@@ -10,7 +10,7 @@ use netdb_repl::{counted, wall_ms};
 use netdb_resp::Value;
 use netdb_resp::rdb::{CommandWords, RdbValue, ValueQuery, command, library_sources, scan_page};
 
-use crate::cli::failure::ExitError;
+use crate::cli::failure::{ExitError, Result};
 use crate::cli::progress::ProgressBar;
 
 /// Keys that are read in one pipeline: enough to hide the round trips.
@@ -43,11 +43,11 @@ const SHOWN_KEY_BYTES: usize = 80;
 pub struct DataLink(Link);
 
 impl DataLink {
-    pub async fn connect(endpoint: &Endpoint) -> Result<Self, ExitError> {
+    pub async fn connect(endpoint: &Endpoint) -> Result<Self> {
         if endpoint.database != 0 {
-            return Err(ExitError::usage(format!(
+            return Err(usage!(
                 "the URL of {endpoint} names a database, but all databases are copied; leave it out"
-            )));
+            ));
         }
         let link = Link::open(endpoint, Greeting::ShortAuth, 0).await;
         link.map(Self).map_err(|error| broken(error, endpoint))
@@ -59,7 +59,7 @@ impl DataLink {
     }
 
     /// Runs a command that may be repeated; it must succeed.
-    pub async fn ask(&mut self, command: CommandWords) -> Result<Value, ExitError> {
+    pub async fn ask(&mut self, command: CommandWords) -> Result<Value> {
         match self.ask_all(&[command]).await?.pop() {
             Some(Value::Error(words)) => Err(self.failure(words)),
             reply => Ok(reply.unwrap_or(Value::Null)),
@@ -67,7 +67,7 @@ impl DataLink {
     }
 
     /// Runs commands that may be repeated, also on a new connection: servers close idle ones.
-    async fn ask_all(&mut self, commands: &[CommandWords]) -> Result<Vec<Value>, ExitError> {
+    async fn ask_all(&mut self, commands: &[CommandWords]) -> Result<Vec<Value>> {
         let passes = |reply: &Value| matches!(reply, Value::Error(words) if PASSING.iter().any(|code| words.starts_with(code)));
         let begun = Instant::now();
         loop {
@@ -84,7 +84,7 @@ impl DataLink {
         }
     }
 
-    pub async fn select(&mut self, database: u64) -> Result<(), ExitError> {
+    pub async fn select(&mut self, database: u64) -> Result {
         if self.0.database() != database {
             self.ask(select(database))
                 .await
@@ -95,13 +95,13 @@ impl DataLink {
     }
 
     /// The sources of the libraries of functions.
-    pub async fn libraries(&mut self) -> Result<Vec<Bytes>, ExitError> {
+    pub async fn libraries(&mut self) -> Result<Vec<Bytes>> {
         let reply = self.ask(command("FUNCTION LIST WITHCODE", [])).await?;
         library_sources(&reply).map_err(|error| self.failure(error))
     }
 
     /// The reply to a command as a text.
-    pub async fn text(&mut self, words: &'static str) -> Result<String, ExitError> {
+    pub async fn text(&mut self, words: &'static str) -> Result<String> {
         let reply = self.ask(command(words, [])).await?;
         Ok(String::from_utf8_lossy(reply.as_bytes().unwrap_or_default()).into_owned())
     }
@@ -112,7 +112,7 @@ impl DataLink {
         &mut self,
         database: u64,
         keys: &mut Vec<Bytes>,
-    ) -> Result<Option<Vec<(Bytes, RdbValue)>>, ExitError> {
+    ) -> Result<Option<Vec<(Bytes, RdbValue)>>> {
         self.select(database).await?;
         let mut queries: Vec<_> = keys.iter().cloned().map(ValueQuery::new).collect();
         loop {
@@ -166,8 +166,8 @@ fn broken(error: LinkError, endpoint: &Endpoint) -> ExitError {
 fn failure(words: impl Display, endpoint: &Endpoint) -> ExitError {
     let failure = ExitError::broken(&words);
     let failure = if failure.words.starts_with("NOAUTH") {
-        ExitError::broken(
-            "it needs a password; give it after a colon, as in redis://:PASSWORD@HOST, or see --help",
+        broken!(
+            "it needs a password; give it after a colon, as in redis://:PASSWORD@HOST, or see --help"
         )
     } else {
         failure
@@ -186,7 +186,7 @@ pub struct KeyTour {
 }
 
 impl KeyTour {
-    pub async fn begin(link: &mut DataLink) -> Result<Self, ExitError> {
+    pub async fn begin(link: &mut DataLink) -> Result<Self> {
         let (mut databases, mut total) = (Vec::new(), 0);
         for database in 0..DATABASES {
             match link.ask_all(&[select(database)]).await?.first() {
@@ -220,10 +220,7 @@ impl KeyTour {
     }
 
     /// The next keys, and their database.
-    pub async fn next(
-        &mut self,
-        link: &mut DataLink,
-    ) -> Result<Option<(u64, Vec<Bytes>)>, ExitError> {
+    pub async fn next(&mut self, link: &mut DataLink) -> Result<Option<(u64, Vec<Bytes>)>> {
         let Some(&database) = self.databases.last() else {
             return Ok(None);
         };

@@ -12,7 +12,7 @@ use super::destination::ImportDestination;
 use super::link::{DataLink, KeyTour, keys_since};
 use super::replica::RedisReplica;
 use super::stretch::ChangeStretch;
-use crate::cli::failure::ExitError;
+use crate::cli::failure::Result;
 use crate::cli::progress::ProgressBar;
 use crate::cli::remote::say;
 
@@ -44,16 +44,13 @@ pub struct LiveImport {
 
 impl LiveImport {
     /// Asks for the snapshot, which is spooled from now on.
-    pub async fn begin(
-        source: &Endpoint,
-        destination: ImportDestination,
-    ) -> Result<Self, ExitError> {
+    pub async fn begin(source: &Endpoint, destination: ImportDestination) -> Result<Self> {
         let mut link = DataLink::connect(source).await?;
         let total = KeyTour::begin(&mut link).await?.total();
-        say(&format!(
+        say!(
             "{source} has {}. Waiting for its snapshot.",
             counted(total, "key")
-        ))?;
+        )?;
         Ok(Self {
             replica: RedisReplica::begin(source).await?,
             source: link,
@@ -69,7 +66,7 @@ impl LiveImport {
         })
     }
 
-    pub async fn get_in_step(&mut self) -> Result<(), ExitError> {
+    pub async fn get_in_step(&mut self) -> Result {
         self.copy().await?;
         self.compare_all().await?;
         while self.catch_up().await? > IN_STEP_TIME {}
@@ -82,7 +79,7 @@ impl LiveImport {
     }
 
     /// Compares some changed keys, unless the source is to be left alone.
-    pub async fn compare_some(&mut self) -> Result<(), ExitError> {
+    pub async fn compare_some(&mut self) -> Result {
         let begun = Instant::now();
         if begun >= self.compare_at
             && let Some((database, mut keys)) = self.uncompared.take()
@@ -99,12 +96,12 @@ impl LiveImport {
     }
 
     /// The number of keys in the source.
-    pub async fn count_keys(&mut self) -> Result<u64, ExitError> {
+    pub async fn count_keys(&mut self) -> Result<u64> {
         self.progress.clear();
         Ok(KeyTour::begin(&mut self.source).await?.total())
     }
 
-    async fn copy(&mut self) -> Result<(), ExitError> {
+    async fn copy(&mut self) -> Result {
         let begun = Instant::now();
         self.keep_connected().await?;
         while let Some(record) = self.replica.record().await? {
@@ -124,7 +121,7 @@ impl LiveImport {
     }
 
     /// A node may close an idle connection, which only a read can make again.
-    async fn keep_connected(&mut self) -> Result<(), ExitError> {
+    async fn keep_connected(&mut self) -> Result {
         self.destination
             .flushed()
             .await?
@@ -134,7 +131,7 @@ impl LiveImport {
     }
 
     /// Compares what is left. Returns whether the source has stayed quiet.
-    pub async fn finish(&mut self) -> Result<bool, ExitError> {
+    pub async fn finish(&mut self) -> Result<bool> {
         let before = self.written;
         for (database, key) in self.destination.failed_keys() {
             self.uncompared.add(*database, key);
@@ -153,7 +150,7 @@ impl LiveImport {
         Ok(true)
     }
 
-    async fn mend_uncompared(&mut self) -> Result<(), ExitError> {
+    async fn mend_uncompared(&mut self) -> Result {
         while let Some((database, keys)) = self.uncompared.take() {
             self.mend(database, keys).await?;
             self.progress.wait(&format!(
@@ -165,7 +162,7 @@ impl LiveImport {
     }
 
     /// Compares the source's keys, except those that wait for a comparison anyway.
-    async fn compare_all(&mut self) -> Result<(), ExitError> {
+    async fn compare_all(&mut self) -> Result {
         let mut walk = KeyTour::begin(&mut self.source).await?;
         while let Some((database, mut keys)) = walk.next(&mut self.source).await? {
             self.catch_up().await?;
@@ -177,7 +174,7 @@ impl LiveImport {
     }
 
     /// Finds keys that the source no longer has.
-    async fn compare_own_keys(&mut self) -> Result<(), ExitError> {
+    async fn compare_own_keys(&mut self) -> Result {
         if self.destination.merges() {
             return Ok(());
         }
@@ -191,7 +188,7 @@ impl LiveImport {
 
     /// A copy may have changes that arrive later, and so get them twice. But then its key is
     /// compared again.
-    async fn mend(&mut self, database: u64, mut keys: Vec<Bytes>) -> Result<(), ExitError> {
+    async fn mend(&mut self, database: u64, mut keys: Vec<Bytes>) -> Result {
         while let Some(wanted) = self.source.take_values(database, &mut keys).await? {
             self.destination.mend(database, wanted).await?;
         }
@@ -199,7 +196,7 @@ impl LiveImport {
     }
 
     /// Applies all changes that the source has made by now. Returns how long that took.
-    pub async fn catch_up(&mut self) -> Result<Duration, ExitError> {
+    pub async fn catch_up(&mut self) -> Result<Duration> {
         let (begun, goal) = (Instant::now(), self.source_offset().await?);
         self.keep_connected().await?;
         while self.replica.offset() < goal {
@@ -218,7 +215,7 @@ impl LiveImport {
         Ok(begun.elapsed())
     }
 
-    async fn source_offset(&mut self) -> Result<u64, ExitError> {
+    async fn source_offset(&mut self) -> Result<u64> {
         let info = self.source.text("INFO replication").await?;
         let field = |name| info.lines().find_map(|line| line.strip_prefix(name));
         if field("master_link_status:") == Some("down") {
@@ -235,7 +232,7 @@ impl LiveImport {
             })
     }
 
-    async fn apply(&mut self, change: CommandWords) -> Result<(), ExitError> {
+    async fn apply(&mut self, change: CommandWords) -> Result {
         match change[0].to_ascii_lowercase().as_slice() {
             // Nobody reads here before the switch, so transactions need not be atomic.
             b"exec" | b"multi" | b"ping" | b"publish" | b"replconf" | b"spublish" => return Ok(()),
@@ -268,7 +265,7 @@ impl LiveImport {
         self.destination.write(self.stretch.add(change)).await
     }
 
-    fn say(&mut self, line: &str) -> Result<(), ExitError> {
+    fn say(&mut self, line: &str) -> Result {
         self.progress.clear();
         say(line)
     }

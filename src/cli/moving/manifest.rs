@@ -4,23 +4,23 @@ use std::path::{Path, PathBuf};
 
 use netdb_resp::split_args;
 
-use crate::cli::failure::ExitError;
+use crate::cli::failure::Result;
 use crate::cli::remote::say;
 use crate::cli::settings::files;
 
 /// The files that a path stands for, at least one, in the order in which Redis loads them. One of
 /// several append-only files stands for all of them.
-pub fn files_of(path: &Path) -> Result<Vec<PathBuf>, ExitError> {
+pub fn files_of(path: &Path) -> Result<Vec<PathBuf>> {
     if path.is_dir() {
         let manifests = manifests_in(path).chain(manifests_in(&path.join("appendonlydir")));
         let mut known = manifests.chain(["appendonly.aof", "dump.rdb"].map(|name| path.join(name)));
         let found = known.find(|file| file.is_file()).ok_or_else(|| {
-            ExitError::usage(format!(
+            usage!(
                 "{} has no dump.rdb and no append-only files; give a file",
                 path.display()
-            ))
+            )
         })?;
-        say(&format!("Reading {}.", found.display()))?;
+        say!("Reading {}.", found.display())?;
         return files_of(&found);
     }
     if is_manifest(path) {
@@ -32,11 +32,11 @@ pub fn files_of(path: &Path) -> Result<Vec<PathBuf>, ExitError> {
             .iter()
             .any(|file| file.file_name() == path.file_name())
         {
-            say(&format!(
+            say!(
                 "{} is one of {} append-only files; all are read.",
                 path.display(),
                 files.len()
-            ))?;
+            )?;
             return Ok(files);
         }
     }
@@ -63,13 +63,8 @@ fn manifests_in(directory: &Path) -> impl Iterator<Item = PathBuf> + use<> {
 }
 
 /// Each line is `file NAME seq N type KIND`: the base, an increment, or history that no longer counts.
-fn listed_in(manifest: &Path) -> Result<Vec<PathBuf>, ExitError> {
-    let malformed = || {
-        ExitError::broken(format!(
-            "{} is no manifest of append-only files",
-            manifest.display()
-        ))
-    };
+fn listed_in(manifest: &Path) -> Result<Vec<PathBuf>> {
+    let malformed = || broken!("{} is no manifest of append-only files", manifest.display());
     let (text, mut paths) = (files::redis_config(manifest)?, Vec::new());
     let lines = text.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii);
     for line in lines.filter(|line| line.first().is_some_and(|first| *first != b'#')) {

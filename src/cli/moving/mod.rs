@@ -27,7 +27,7 @@ use std::path::Path;
 use netdb_config::{AddressError, Endpoint};
 
 use super::args::{ImportArgs, LoginArg};
-use super::failure::ExitError;
+use super::failure::Result;
 use super::remote::{endpoint, runtime};
 
 use super::settings::environment::Environment;
@@ -45,12 +45,12 @@ const REDIS_PORT: u16 = 6379;
 ///
 /// # Errors
 /// If the cluster does not have all keys of the source in the end.
-pub fn import(node: &Endpoint, args: &ImportArgs) -> Result<u8, ExitError> {
+pub fn import(node: &Endpoint, args: &ImportArgs) -> Result<u8> {
     let runtime = runtime()?;
     let Some(url) = args.source.to_str().filter(|text| text.contains("://")) else {
         if args.with_settings {
-            return Err(ExitError::usage(
-                "a file has no users or settings; leave out --with-settings",
+            return Err(usage!(
+                "a file has no users or settings; leave out --with-settings"
             ));
         }
         let room = std::env::temp_dir();

@@ -15,7 +15,7 @@ use netdb_resp::rdb::{CommandWords, RdbDecoder, RdbError, RdbRecord};
 use super::destination::unreadable;
 use super::link::keys_since;
 use super::replica::words;
-use crate::cli::failure::ExitError;
+use crate::cli::failure::{ExitError, Result};
 use crate::cli::progress::ProgressBar;
 
 /// Bytes that are read at once; the progress is shown in between.
@@ -39,7 +39,7 @@ pub struct FilePass<'a> {
 }
 
 impl<'a> FilePass<'a> {
-    pub fn open(path: &'a Path, purpose: &'static str) -> Result<Self, ExitError> {
+    pub fn open(path: &'a Path, purpose: &'static str) -> Result<Self> {
         let opened = path.metadata().and_then(|found| {
             if found.is_file() {
                 File::open(path).and_then(|file| Ok((file.try_clone()?, file, found.len())))
@@ -48,10 +48,10 @@ impl<'a> FilePass<'a> {
             }
         });
         let (same, file, length) = opened.map_err(|error| {
-            ExitError::usage(format!(
+            usage!(
                 "{} cannot be read: {error}; give an RDB file, or redis://HOST:PORT",
                 without_password(&path.to_string_lossy())
-            ))
+            )
         })?;
         let mut first = [0; GZIP.len()];
         let content: Box<dyn Read> = if file.read_exact_at(&mut first, 0).is_ok() && first == GZIP {
@@ -75,7 +75,7 @@ impl<'a> FilePass<'a> {
     }
 
     /// The next record of the snapshot. None at its end, or if the file has only commands.
-    pub fn next(&mut self) -> Result<Option<RdbRecord>, ExitError> {
+    pub fn next(&mut self) -> Result<Option<RdbRecord>> {
         let is_log = self.path.extension().is_some_and(|end| end == "aof");
         if self.decoder.position() == 0
             && self.peek()?.map_or(is_log, |first| b"*#".contains(&first))
@@ -103,7 +103,7 @@ impl<'a> FilePass<'a> {
     }
 
     /// The next command after the snapshot.
-    pub fn command(&mut self) -> Result<Option<CommandWords>, ExitError> {
+    pub fn command(&mut self) -> Result<Option<CommandWords>> {
         // Redis notes times in comments, and hosted services fill a file up with zeros.
         let (mut is_comment, mut is_padded) = (false, false);
         loop {
@@ -131,17 +131,17 @@ impl<'a> FilePass<'a> {
     }
 
     /// Fails if the file has ended within a command.
-    pub fn check_end(&self) -> Result<(), ExitError> {
+    pub fn check_end(&self) -> Result {
         (!self.is_cut)
             .then_some(())
             .ok_or_else(|| self.no_command())
     }
 
     fn no_command(&self) -> ExitError {
-        ExitError::broken("it has more data after its end, or after its last whole command; redis-check-aof --fix mends a log").of(&self.path.to_string_lossy())
+        broken!("it has more data after its end, or after its last whole command; redis-check-aof --fix mends a log").of(&self.path.to_string_lossy())
     }
 
-    fn peek(&mut self) -> Result<Option<u8>, ExitError> {
+    fn peek(&mut self) -> Result<Option<u8>> {
         if self.buffer.is_empty() {
             self.read()?;
         }
@@ -149,7 +149,7 @@ impl<'a> FilePass<'a> {
     }
 
     /// Returns false at the end of the file.
-    fn read(&mut self) -> Result<bool, ExitError> {
+    fn read(&mut self) -> Result<bool> {
         let done = self.file.stream_position().unwrap_or(0);
         self.progress
             .tell(self.purpose, done, self.length, &self.summary());

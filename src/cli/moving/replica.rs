@@ -10,7 +10,7 @@ use netdb_resp::{ReplyDecoder, Value};
 use super::destination::unreadable;
 use super::link::DataLink;
 use super::spool::{Spool, send};
-use crate::cli::failure::ExitError;
+use crate::cli::failure::{ExitError, Result};
 
 /// Longest line before the snapshot: an id and a number, or an error.
 const LINE_BYTES_MAX: usize = 4_096;
@@ -32,7 +32,7 @@ pub struct RedisReplica {
 
 impl RedisReplica {
     /// Asks for a snapshot, and waits until it begins.
-    pub async fn begin(source: &Endpoint) -> Result<Self, ExitError> {
+    pub async fn begin(source: &Endpoint) -> Result<Self> {
         let mut replica = Self {
             source: source.clone(),
             spool: request(source, "?", "-1").await?,
@@ -65,7 +65,7 @@ impl RedisReplica {
     }
 
     /// The next record of the snapshot; none at its end.
-    pub async fn record(&mut self) -> Result<Option<RdbRecord>, ExitError> {
+    pub async fn record(&mut self) -> Result<Option<RdbRecord>> {
         loop {
             match self.snapshot.decode(&mut self.buffer) {
                 Ok(None) => self.read().await?,
@@ -89,7 +89,7 @@ impl RedisReplica {
     }
 
     /// The next command after the snapshot. A broken connection is made again.
-    pub async fn change(&mut self) -> Result<CommandWords, ExitError> {
+    pub async fn change(&mut self) -> Result<CommandWords> {
         let (mut decoder, mut length, mut resumptions) = (ReplyDecoder::default(), 0, 0);
         loop {
             let before = self.buffer.len();
@@ -119,7 +119,7 @@ impl RedisReplica {
     }
 
     /// Whether the source goes on after the last complete command.
-    async fn resume(&mut self) -> Result<bool, ExitError> {
+    async fn resume(&mut self) -> Result<bool> {
         self.spool = request(&self.source, &self.history, &(self.offset + 1).to_string()).await?;
         self.buffer.clear();
         let line = self.line().await?;
@@ -131,7 +131,7 @@ impl RedisReplica {
     }
 
     /// The source sends empty lines while it prepares the snapshot.
-    async fn line(&mut self) -> Result<String, ExitError> {
+    async fn line(&mut self) -> Result<String> {
         loop {
             match self
                 .buffer
@@ -152,13 +152,13 @@ impl RedisReplica {
         }
     }
 
-    async fn read(&mut self) -> Result<(), ExitError> {
+    async fn read(&mut self) -> Result {
         let read = self.spool.read(&mut self.buffer).await;
         read.map_err(|error| self.failure(error))
     }
 
     fn failure(&self, words: impl Display) -> ExitError {
-        ExitError::broken(format!("{}: {words}", self.source))
+        broken!("{}: {words}", self.source)
     }
 
     pub fn snapshot(&self) -> &RdbDecoder {
@@ -170,7 +170,7 @@ impl RedisReplica {
     }
 }
 
-async fn request(source: &Endpoint, history: &str, offset: &str) -> Result<Spool, ExitError> {
+async fn request(source: &Endpoint, history: &str, offset: &str) -> Result<Spool> {
     let mut client = DataLink::connect(source).await?.into_client();
     // With `eof` the source needs no disk. Valkey sends the expiries of fields only to a replica of
     // version 9. Older servers refuse these, and work without.
@@ -182,7 +182,7 @@ async fn request(source: &Endpoint, history: &str, offset: &str) -> Result<Spool
     let mut stream = client.into_stream();
     let sent = send(&mut stream, &["PSYNC", history, offset]).await;
     sent.and_then(|()| Spool::begin(stream))
-        .map_err(|error| ExitError::broken(format!("{source}: {error}")))
+        .map_err(|error| broken!("{source}: {error}"))
 }
 
 /// At least one word.

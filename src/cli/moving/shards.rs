@@ -3,10 +3,10 @@
 use netdb_config::{Endpoint, HostPort};
 
 use super::link::DataLink;
-use crate::cli::failure::ExitError;
+use crate::cli::failure::Result;
 
 /// Each primary with the slots that it has; none if the source is no cluster.
-pub async fn primaries_of(source: &Endpoint) -> Result<Vec<(Endpoint, String)>, ExitError> {
+pub async fn primaries_of(source: &Endpoint) -> Result<Vec<(Endpoint, String)>> {
     let mut link = DataLink::connect(source).await?;
     if !link
         .text("INFO cluster")

@@ -14,7 +14,7 @@ use super::destination::ImportDestination;
 use super::live::LiveImport;
 use super::shards::primaries_of;
 use crate::cli::args::ImportArgs;
-use crate::cli::failure::ExitError;
+use crate::cli::failure::{ExitError, Result};
 use crate::cli::progress::ProgressBar;
 use crate::cli::remote::say;
 use crate::cli::terminal::signals::Signals;
@@ -32,15 +32,9 @@ enum ImportPhase {
     Switching,
 }
 
-pub async fn import(
-    source: &Endpoint,
-    node: &Endpoint,
-    args: &ImportArgs,
-) -> Result<(), ExitError> {
+pub async fn import(source: &Endpoint, node: &Endpoint, args: &ImportArgs) -> Result {
     if source.address == node.address {
-        return Err(ExitError::usage(
-            "the source is the node itself; give --node",
-        ));
+        return Err(usage!("the source is the node itself; give --node"));
     }
     let mut signals = Signals::new().map_err(ExitError::broken)?;
     let phase = Cell::new(ImportPhase::Copying);
@@ -53,7 +47,7 @@ pub async fn import(
     };
     tokio::select! {
         done = copy_all(source, node, args, &phase) => done,
-        signal = interrupted => Err(incomplete(ExitError::broken(format!("ended by {signal}")))),
+        signal = interrupted => Err(incomplete(broken!("ended by {signal}"))),
     }
 }
 
@@ -66,7 +60,7 @@ async fn copy_all(
     node: &Endpoint,
     args: &ImportArgs,
     phase: &Cell<ImportPhase>,
-) -> Result<(), ExitError> {
+) -> Result {
     let mut whole = ImportDestination::connect(node, args.merge).await?;
     let shards = match primaries_of(source).await {
         Err(_) if args.merge => Vec::new(),
@@ -83,10 +77,10 @@ async fn copy_all(
         } else {
             "all are"
         };
-        say(&format!(
+        say!(
             "{source} belongs to a Redis Cluster of {} primaries; {which} copied.",
             shards.len()
-        ))?;
+        )?;
     }
     let belongings = SourceBelongings::of(source, sources.len()).await?;
     belongings.tell(args.with_settings)?;
@@ -99,8 +93,8 @@ async fn copy_all(
         .await
         .map_err(incomplete)?;
     if sources.len() > 1 && primaries_of(source).await? != shards {
-        return Err(incomplete(ExitError::broken(
-            "the slots or primaries of the cluster have changed meanwhile",
+        return Err(incomplete(broken!(
+            "the slots or primaries of the cluster have changed meanwhile"
         )));
     }
     let (mut keys, mut changes, mut mended) = (0, 0, 0);
@@ -110,7 +104,7 @@ async fn copy_all(
         changes += import.changes();
         mended += import.destination().mended();
     }
-    say(&format!("Followed {}.", counted(changes, "change")))?;
+    say!("Followed {}.", counted(changes, "change"))?;
     if !args.with_settings {
         belongings.tell(false)?;
     }
@@ -127,11 +121,7 @@ async fn copy_all(
 }
 
 /// Returns when all sources are quiet, and all keys were compared after their last change.
-async fn switch(
-    imports: &mut [LiveImport],
-    phase: &Cell<ImportPhase>,
-    when_quiet: bool,
-) -> Result<(), ExitError> {
+async fn switch(imports: &mut [LiveImport], phase: &Cell<ImportPhase>, when_quiet: bool) -> Result {
     for import in &mut *imports {
         import.get_in_step().await?;
     }
@@ -155,7 +145,7 @@ async fn switch(
 }
 
 /// Applies changes until the switch is wanted and the sources are quiet.
-async fn follow(imports: &mut [LiveImport], phase: &Cell<ImportPhase>) -> Result<(), ExitError> {
+async fn follow(imports: &mut [LiveImport], phase: &Cell<ImportPhase>) -> Result {
     let written = |imports: &[LiveImport]| {
         imports
             .iter()

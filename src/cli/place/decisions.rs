@@ -5,14 +5,14 @@ use netdb_repl::{RECOVERY_PROMPT, RECOVERY_WARNING};
 
 use super::confirmed;
 use crate::cli::args::{DecisionsArgs, RegionsArgs};
-use crate::cli::failure::{ExitError, FAILED};
+use crate::cli::failure::{FAILED, Result};
 use crate::cli::remote::{exec, say};
 
 /// Runs the command of the REPL that the arguments stand for.
 ///
 /// # Errors
 /// If a recovery is not confirmed and there is no terminal, or the result cannot be printed.
-pub fn decisions(node: Endpoint, args: &DecisionsArgs) -> Result<u8, ExitError> {
+pub fn decisions(node: Endpoint, args: &DecisionsArgs) -> Result<u8> {
     match (&args.key, &args.rule) {
         (Some(key), _) => exec(node, ["decisions", "--key", key.as_str()]),
         (_, Some(rule)) => exec(node, ["decisions", "--rule", rule.as_str()]),
@@ -22,7 +22,7 @@ pub fn decisions(node: Endpoint, args: &DecisionsArgs) -> Result<u8, ExitError> 
 }
 
 /// Shows the voters and what a recovery means, asks for confirmation, and recovers.
-fn recover(node: Endpoint, yes: bool) -> Result<u8, ExitError> {
+fn recover(node: Endpoint, yes: bool) -> Result<u8> {
     let shown = exec(node.clone(), ["decisions"])?;
     if shown != 0 {
         return Ok(shown);
@@ -39,7 +39,7 @@ fn recover(node: Endpoint, yes: bool) -> Result<u8, ExitError> {
 ///
 /// # Errors
 /// The node cannot be reached.
-pub fn regions(node: Endpoint, args: &RegionsArgs) -> Result<u8, ExitError> {
+pub fn regions(node: Endpoint, args: &RegionsArgs) -> Result<u8> {
     let options = [("--home", &args.home), ("--voters", &args.voters)];
     let given = options
         .into_iter()

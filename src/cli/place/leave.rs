@@ -9,7 +9,7 @@ use netdb_repl::{leave_question, wall_ms};
 
 use super::rebalance::look;
 use super::{LOOK_INTERVAL, is_answered_yes, tell_blockers, unless_interrupted};
-use crate::cli::failure::{ExitError, FAILED};
+use crate::cli::failure::{FAILED, Result};
 use crate::cli::progress::ProgressBar;
 use crate::cli::remote::{self, say};
 use crate::cli::transfer::steps::Steps;
@@ -19,7 +19,7 @@ use crate::cli::transfer::steps::Steps;
 ///
 /// # Errors
 /// If the node refuses or cannot be reached at the start.
-pub fn leave(node: &Endpoint, force: bool, yes: bool) -> Result<u8, ExitError> {
+pub fn leave(node: &Endpoint, force: bool, yes: bool) -> Result<u8> {
     let is_typed = io::stdin().is_terminal() && io::stderr().is_terminal();
     let question = format!(
         "{}\nShall {node} leave for good? (yes/no) ",
@@ -34,7 +34,7 @@ pub fn leave(node: &Endpoint, force: bool, yes: bool) -> Result<u8, ExitError> {
     remote::runtime()?.block_on(unless_interrupted(begin(node, force), &advice))
 }
 
-async fn begin(node: &Endpoint, force: bool) -> Result<u8, ExitError> {
+async fn begin(node: &Endpoint, force: bool) -> Result<u8> {
     let began = Instant::now();
     let mut steps = Steps::connect(node).await?;
     let words: &[&[u8]] = if force {
@@ -45,19 +45,19 @@ async fn begin(node: &Endpoint, force: bool) -> Result<u8, ExitError> {
     steps.call(words).await?;
     wait(&mut steps, force).await?;
     let took = began.elapsed().as_secs_f64();
-    say(&format!("{node} has left its cluster, in {took:.1} s."))?;
+    say!("{node} has left its cluster, in {took:.1} s.")?;
     Ok(0)
 }
 
 /// Waits until the node no longer answers: it ends when it has left.
-async fn wait(steps: &mut Steps, force: bool) -> Result<(), ExitError> {
+async fn wait(steps: &mut Steps, force: bool) -> Result {
     let mut progress = ProgressBar::new();
     let mut told = BTreeSet::new();
     while let Ok(seen) = look(steps).await {
         // A node that leaves with `--force` stays active until it ends.
         if seen.phase == "active" && !force {
-            return Err(ExitError::broken(
-                "the node stays: the leave was cancelled, or it is the last member that owns data",
+            return Err(broken!(
+                "the node stays: the leave was cancelled, or it is the last member that owns data"
             ));
         }
         tell_blockers(seen.blockers(wall_ms()), &mut told, &mut progress);

@@ -6,7 +6,7 @@ use netdb_config::Endpoint;
 use netdb_repl::utc;
 
 use super::{LOOK_INTERVAL, confirmed};
-use crate::cli::failure::{ExitError, FAILED};
+use crate::cli::failure::{ExitError, FAILED, Result};
 use crate::cli::remote::{self, say};
 use crate::cli::transfer::steps::{Named, Steps};
 
@@ -17,24 +17,24 @@ const WAIT_MAX: Duration = Duration::from_secs(20);
 ///
 /// # Errors
 /// If no other cluster answers at `at`, or the two cannot be merged.
-pub fn merge(node: &Endpoint, at: &str, yes: bool) -> Result<u8, ExitError> {
+pub fn merge(node: &Endpoint, at: &str, yes: bool) -> Result<u8> {
     remote::runtime()?.block_on(async {
         let mut steps = Steps::connect(node).await?;
         let seen = look(&mut steps, at, "asking").await?;
         if seen.text("state")? == "merged" {
-            say(&format!("{node} and {at} are already in the same cluster."))?;
+            say!("{node} and {at} are already in the same cluster.")?;
             return Ok(0);
         }
         let theirs = seen.text("theirs")?;
         let began = |name| Ok::<_, ExitError>(utc(seen.number(name)?));
-        say(&format!(
+        say!(
             "{node} is in cluster {}, which began {}.\n{at} is in cluster {theirs}, which began {}.\n\
              Merged clusters cannot be separated again: all members share all keys, and if both \
              clusters have a key, the last write wins.",
             seen.text("ours")?,
             began("ours_began_ms")?,
             began("theirs_began_ms")?,
-        ))?;
+        )?;
         if !yes && !confirmed("Merge them? (yes/no) ", "merge the two")? {
             say("Nothing was changed.")?;
             return Ok(FAILED);
@@ -49,19 +49,19 @@ pub fn merge(node: &Endpoint, at: &str, yes: bool) -> Result<u8, ExitError> {
 }
 
 /// Repeats the request until the state is no longer `passing`.
-async fn look(steps: &mut Steps, at: &str, passing: &str) -> Result<Named, ExitError> {
+async fn look(steps: &mut Steps, at: &str, passing: &str) -> Result<Named> {
     let began = Instant::now();
     loop {
         let seen = Named::of(steps.call(&[b"MERGE", at.as_bytes()]).await?)?;
         match seen.text("state")?.as_str() {
             "impossible" => {
-                return Err(ExitError::broken(format!("{at}: {}", seen.text("reason")?)));
+                return Err(broken!("{at}: {}", seen.text("reason")?));
             }
             state if state != passing && state != "asking" => return Ok(seen),
             _ if began.elapsed() > WAIT_MAX => {
-                return Err(ExitError::broken(format!(
+                return Err(broken!(
                     "no answer from {at}: give the cluster address of a member of the other cluster"
-                )));
+                ));
             }
             _ => tokio::time::sleep(LOOK_INTERVAL).await,
         }

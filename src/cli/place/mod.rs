@@ -17,7 +17,7 @@ pub use merge::merge;
 pub use rebalance::rebalance;
 pub use replicas::replicas;
 
-use super::failure::ExitError;
+use super::failure::Result;
 use crate::cli::progress::ProgressBar;
 
 /// Pause between two status requests while a command waits.
@@ -29,12 +29,12 @@ const INTERRUPTED: u8 = 130;
 /// The command of the REPL that shows which partitions a change of the members would move.
 ///
 /// # Errors
-/// [`ExitError::usage`]: no change was given, or one of `joins` is not
+/// A usage error: no change was given, or one of `joins` is not
 /// `NAME[,region=R][,zone=ZONE][,weight=N]`.
-pub fn plan(joins: &[String], leaves: Vec<String>) -> Result<Vec<String>, ExitError> {
+pub fn plan(joins: &[String], leaves: Vec<String>) -> Result<Vec<String>> {
     if joins.is_empty() && leaves.is_empty() {
-        return Err(ExitError::usage(
-            "no change to plan; name a new node with --join or a member with --leave",
+        return Err(usage!(
+            "no change to plan; name a new node with --join or a member with --leave"
         ));
     }
     let mut words = vec!["plan".to_owned()];
@@ -49,8 +49,8 @@ pub fn plan(joins: &[String], leaves: Vec<String>) -> Result<Vec<String>, ExitEr
     Ok(words)
 }
 
-fn join_words(text: &str) -> Result<Vec<String>, ExitError> {
-    let wrong = |problem: &str| ExitError::usage(format!("--join {text:?} {problem}"));
+fn join_words(text: &str) -> Result<Vec<String>> {
+    let wrong = |problem: &str| usage!("--join {text:?} {problem}");
     let mut parts = text.split(',');
     let name = parts.next().filter(|name| !name.is_empty());
     let name =
@@ -70,20 +70,15 @@ fn join_words(text: &str) -> Result<Vec<String>, ExitError> {
 
 /// Asks the question at a terminal and returns whether the answer is yes. Without a terminal, --yes
 /// is required to do what `deed` says.
-pub fn confirmed(question: &str, deed: &str) -> Result<bool, ExitError> {
+pub fn confirmed(question: &str, deed: &str) -> Result<bool> {
     if !io::stdin().is_terminal() {
-        return Err(ExitError::usage(format!(
-            "give --yes to {deed} without a terminal"
-        )));
+        return Err(usage!("give --yes to {deed} without a terminal"));
     }
     Ok(is_answered_yes(question))
 }
 
 /// Waits for a change. After Ctrl-C it goes on in the cluster, and `advice` says how to stop it.
-async fn unless_interrupted(
-    waiting: impl Future<Output = Result<u8, ExitError>>,
-    advice: &str,
-) -> Result<u8, ExitError> {
+async fn unless_interrupted(waiting: impl Future<Output = Result<u8>>, advice: &str) -> Result<u8> {
     tokio::select! {
         status = waiting => status,
         _ = tokio::signal::ctrl_c() => {
@@ -116,6 +111,7 @@ fn is_answered_yes(question: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::cli::failure::ExitError;
 
     #[test]
     fn a_node_that_would_join_is_one_word() {

@@ -8,7 +8,7 @@ use netdb_config::Endpoint;
 use netdb_repl::{Rebalancing, wall_ms};
 
 use crate::cli::args::Watching;
-use crate::cli::failure::ExitError;
+use crate::cli::failure::Result;
 use crate::cli::remote::{self, say};
 use crate::cli::transfer::steps::Steps;
 
@@ -22,7 +22,7 @@ const LOOKS: usize = 10;
 ///
 /// # Errors
 /// If the node cannot be reached, now or later.
-pub fn rebalance(node: &Endpoint, how: Watching) -> Result<u8, ExitError> {
+pub fn rebalance(node: &Endpoint, how: Watching) -> Result<u8> {
     remote::runtime()?.block_on(async {
         let mut steps = Steps::connect(node).await?;
         match how {
@@ -33,14 +33,14 @@ pub fn rebalance(node: &Endpoint, how: Watching) -> Result<u8, ExitError> {
 }
 
 /// Requests the progress from the node.
-pub async fn look(steps: &mut Steps) -> Result<Rebalancing, ExitError> {
+pub async fn look(steps: &mut Steps) -> Result<Rebalancing> {
     let reply = steps.call(&[b"REBALANCE"]).await?;
     Rebalancing::of(&reply).ok_or_else(|| {
-        ExitError::broken("the node's answer was not understood; is it a netdb of this version?")
+        broken!("the node's answer was not understood; is it a netdb of this version?")
     })
 }
 
-async fn watch(steps: &mut Steps) -> Result<u8, ExitError> {
+async fn watch(steps: &mut Steps) -> Result<u8> {
     let is_terminal = io::stdout().is_terminal();
     let mut speed = Speed::default();
     let mut lines = 0;

@@ -7,7 +7,7 @@ use netdb_core::placement::{SHARDING_COSTS, WHY_FULL_BY_DEFAULT, WHY_FULL_COPIES
 use netdb_repl::{bytes, counted};
 
 use super::{LOOK_INTERVAL, confirmed, tell_blockers, unless_interrupted};
-use crate::cli::failure::{ExitError, FAILED};
+use crate::cli::failure::{FAILED, Result};
 use crate::cli::progress::ProgressBar;
 use crate::cli::remote::{self, say};
 use crate::cli::transfer::steps::{Named, Steps};
@@ -22,14 +22,14 @@ pub fn replicas(
     count: Option<u8>,
     yes: bool,
     accept_sharding: bool,
-) -> Result<u8, ExitError> {
+) -> Result<u8> {
     remote::runtime()?.block_on(async {
         let mut steps = Steps::connect(node).await?;
         let before = ReplicasReport::look(&mut steps).await?;
         let is_lower = count.is_some_and(|count| u64::from(count) < before.count);
         let divides = is_lower && !before.is_changing() && before.full_copies;
         if divides && !before.full_copies_by_default && !accept_sharding {
-            say(&format!("{before}\nNothing was changed."))?;
+            say!("{before}\nNothing was changed.")?;
             return Ok(FAILED);
         }
         let is_new =
@@ -40,7 +40,7 @@ pub fn replicas(
         };
         say(&plan(&mut steps, &before, count).await?)?;
         if accept_sharding || divides {
-            say(&format!("{SHARDING_COSTS}."))?;
+            say!("{SHARDING_COSTS}.")?;
         }
         if !yes && !confirmed("Change it? (yes/no) ", "change it")? {
             say("Nothing was changed.")?;
@@ -71,7 +71,7 @@ struct ReplicasReport {
 }
 
 impl ReplicasReport {
-    async fn look(steps: &mut Steps) -> Result<Self, ExitError> {
+    async fn look(steps: &mut Steps) -> Result<Self> {
         let mut seen = Named::of(steps.call(&[b"REPLICAS"]).await?)?;
         let mut blockers = Vec::new();
         for wait in seen.items("waits_for") {
@@ -124,7 +124,7 @@ impl std::fmt::Display for ReplicasReport {
     }
 }
 
-async fn plan(steps: &mut Steps, before: &ReplicasReport, count: u64) -> Result<String, ExitError> {
+async fn plan(steps: &mut Steps, before: &ReplicasReport, count: u64) -> Result<String> {
     if before.is_changing() && count == before.count {
         return Ok(format!(
             "The change to {} is undone: {count} stay.",
@@ -143,7 +143,7 @@ async fn plan(steps: &mut Steps, before: &ReplicasReport, count: u64) -> Result<
     ))
 }
 
-async fn wait(steps: &mut Steps, count: u64) -> Result<u8, ExitError> {
+async fn wait(steps: &mut Steps, count: u64) -> Result<u8> {
     let mut told = BTreeSet::new();
     loop {
         let seen = ReplicasReport::look(steps).await?;

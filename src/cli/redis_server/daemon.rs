@@ -6,14 +6,14 @@ use std::io::{self, BufRead, BufReader};
 use std::os::unix::process::CommandExt;
 use std::process::{Command, Stdio};
 
-use crate::cli::failure::{ExitError, FAILED};
+use crate::cli::failure::{ExitError, FAILED, Result};
 use crate::cli::remote::say;
 
 /// Starts the node in the background, and shows what it says until it is ready or has failed.
-pub fn start(args: &[OsString]) -> Result<u8, ExitError> {
+pub fn start(args: &[OsString]) -> Result<u8> {
     if args.iter().any(|arg| arg == "-") {
-        return Err(ExitError::usage(
-            "daemonize needs the configuration in a file, not on standard input",
+        return Err(usage!(
+            "daemonize needs the configuration in a file, not on standard input"
         ));
     }
     let spawn = || {

@@ -8,7 +8,7 @@ use netdb_config::{Knob, Place, Shape};
 use netdb_resp::split_args;
 use netdb_server::glob;
 
-use crate::cli::failure::ExitError;
+use crate::cli::failure::{ExitError, Result};
 use crate::cli::settings::files;
 
 /// Most files that are read. A file that includes itself ends here.
@@ -25,10 +25,10 @@ pub struct Directive {
 impl Directive {
     /// It is refused. Its values are not shown: one may be a password.
     pub fn refused(&self, why: impl Display) -> ExitError {
-        ExitError::usage(format!("{}: {why}", self.place))
+        usage!("{}: {why}", self.place)
     }
 
-    pub fn only_value(&self) -> Result<&str, ExitError> {
+    pub fn only_value(&self) -> Result<&str> {
         match &self.values[..] {
             [only] => Ok(only),
             _ => Err(self.refused("it takes one value; put a value with spaces in quotes")),
@@ -50,9 +50,9 @@ pub struct Directives {
 
 impl Directives {
     /// Adds a file, if the first argument names one, and then the flags.
-    pub fn add_arguments(&mut self, args: &[OsString]) -> Result<(), ExitError> {
+    pub fn add_arguments(&mut self, args: &[OsString]) -> Result {
         let texts: Option<Vec<&str>> = args.iter().map(|arg| arg.to_str()).collect();
-        let mut words = texts.ok_or_else(|| ExitError::usage("an argument is not UTF-8"))?;
+        let mut words = texts.ok_or_else(|| usage!("an argument is not UTF-8"))?;
         let last = words.pop_if(|last| *last == "-");
         let mut words = words.into_iter().peekable();
         for file in words
@@ -64,8 +64,8 @@ impl Directives {
         }
         while let Some(flag) = words.next() {
             let Some(flag) = flag.strip_prefix("--") else {
-                return Err(ExitError::usage(
-                    "only the first argument can be a file; flags begin with --",
+                return Err(usage!(
+                    "only the first argument can be a file; flags begin with --"
                 ));
             };
             // Lists in compose files often have a flag and its values in one argument.
@@ -73,8 +73,7 @@ impl Directives {
             let place = Place::Variable(format!("--{name}"));
             let values = match rest.strip_prefix('=') {
                 Some(value) => vec![value.to_owned()],
-                None => words_of(rest.as_bytes())
-                    .map_err(|why| ExitError::usage(format!("{place}: {why}")))?,
+                None => words_of(rest.as_bytes()).map_err(|why| usage!("{place}: {why}"))?,
             };
             let mut directive = Directive {
                 name: name.to_ascii_lowercase(),
@@ -99,13 +98,13 @@ impl Directives {
         Ok(())
     }
 
-    fn add_file(&mut self, path: &Path) -> Result<(), ExitError> {
+    fn add_file(&mut self, path: &Path) -> Result {
         self.files += 1;
         if self.files > FILES_MAX {
-            return Err(ExitError::usage(format!(
+            return Err(usage!(
                 "{} is included in a circle, or among more than {FILES_MAX} files",
                 path.display()
-            )));
+            ));
         }
         let text = files::redis_config(path)?;
         for (number, line) in (1_usize..).zip(text.split(|byte| *byte == b'\n')) {
@@ -115,8 +114,7 @@ impl Directives {
                 .map(<[u8]>::trim_ascii)
                 .filter(|line| !line.starts_with(b"#"))
             {
-                let words = words_of(line)
-                    .map_err(|why| ExitError::usage(format!("{}: {why}", file.display())))?;
+                let words = words_of(line).map_err(|why| usage!("{}: {why}", file.display()))?;
                 if let Some((name, values)) = words.split_first() {
                     let (name, values) = (name.to_ascii_lowercase(), values.to_vec());
                     let place = Place::File {
@@ -134,7 +132,7 @@ impl Directives {
         Ok(())
     }
 
-    fn add(&mut self, directive: Directive) -> Result<(), ExitError> {
+    fn add(&mut self, directive: Directive) -> Result {
         if directive.name != "include" {
             self.all.push(directive);
             return Ok(());
@@ -169,7 +167,7 @@ impl Directives {
     }
 
     /// The same for one with one value. An empty value is none.
-    pub fn word(&mut self, name: &str) -> Result<Option<String>, ExitError> {
+    pub fn word(&mut self, name: &str) -> Result<Option<String>> {
         let word = self
             .take(name)
             .map(|one| one.only_value().map(str::to_owned));
@@ -177,7 +175,7 @@ impl Directives {
     }
 
     /// The same for `yes` or `no`.
-    pub fn is_on(&mut self, name: &str) -> Result<Option<bool>, ExitError> {
+    pub fn is_on(&mut self, name: &str) -> Result<Option<bool>> {
         let is_on = |one: Directive| match &*one.only_value()?.to_ascii_lowercase() {
             "yes" => Ok(true),
             "no" => Ok(false),

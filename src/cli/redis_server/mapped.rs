@@ -9,7 +9,7 @@ use netdb_config::{AuthClients, Knob, Settings, Shape, Storage};
 use super::directives::{Directive, Directives};
 use super::ports::RedisPorts;
 use super::unmapped;
-use crate::cli::failure::ExitError;
+use crate::cli::failure::{ExitError, Result};
 use crate::cli::settings::environment::Environment;
 use crate::cli::settings::live::AclFile;
 use crate::cli::settings::{self, StartSettings};
@@ -57,10 +57,7 @@ fn strict(replicas: &str) -> Result<String, String> {
 }
 
 /// The settings of a start. Like Redis, it changes to the directory `dir`, where relative paths begin.
-pub fn settings(
-    mut directives: Directives,
-    environment: &Environment,
-) -> Result<StartSettings, ExitError> {
+pub fn settings(mut directives: Directives, environment: &Environment) -> Result<StartSettings> {
     if let Some(dir) = directives.take("dir") {
         std::env::set_current_dir(dir.only_value()?).map_err(|error| dir.refused(error))?;
     }
@@ -93,8 +90,8 @@ pub fn settings(
         && settings.tls_ca.is_none()
         && settings.tls_auth_clients != Some(AuthClients::No)
     {
-        return Err(ExitError::usage(
-            "clients with TLS must show a certificate; give tls-ca-cert-file, or tls-auth-clients no",
+        return Err(usage!(
+            "clients with TLS must show a certificate; give tls-ca-cert-file, or tls-auth-clients no"
         ));
     }
     // A container without a volume may have no place to write to.
@@ -129,7 +126,7 @@ pub fn settings(
 }
 
 /// The setting that some directives of one name give; none if there is no such setting.
-fn layer_of(same: &[Directive]) -> Result<Option<Settings>, ExitError> {
+fn layer_of(same: &[Directive]) -> Result<Option<Settings>> {
     let mut layer = Settings::default();
     for directive in same {
         let renamed = RENAMED.iter().find(|(name, ..)| *name == directive.name);
@@ -167,10 +164,7 @@ fn layer_of(same: &[Directive]) -> Result<Option<Settings>, ExitError> {
 }
 
 /// The files of a Redis that are there, first the one that it would load.
-fn data_of_redis(
-    directives: &mut Directives,
-    is_append_only: bool,
-) -> Result<Vec<PathBuf>, ExitError> {
+fn data_of_redis(directives: &mut Directives, is_append_only: bool) -> Result<Vec<PathBuf>> {
     let mut named = |name, default: &str| {
         Ok::<_, ExitError>(directives.word(name)?.unwrap_or(default.to_owned()))
     };

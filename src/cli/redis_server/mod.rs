@@ -16,7 +16,7 @@ use std::path::Path;
 
 use netdb_resp::REDIS_VERSION;
 
-use super::failure::ExitError;
+use super::failure::Result;
 use super::remote::say;
 use super::settings::check::check;
 use super::settings::environment::Environment;
@@ -36,11 +36,11 @@ pub fn is_its_name(program: &OsStr) -> bool {
 }
 
 /// Runs a node until it is told to end.
-pub fn run(args: &[OsString], environment: &Environment) -> Result<u8, ExitError> {
+pub fn run(args: &[OsString], environment: &Environment) -> Result<u8> {
     match args.first().and_then(|first| first.to_str()) {
         Some("-v" | "--version") => {
             let own = env!("CARGO_PKG_VERSION");
-            return say(&format!("Redis server v={REDIS_VERSION} sha=00000000:0 malloc=mimalloc bits={} build=netdb-{own}", usize::BITS)).map(|()| 0);
+            return say!("Redis server v={REDIS_VERSION} sha=00000000:0 malloc=mimalloc bits={} build=netdb-{own}", usize::BITS).map(|()| 0);
         }
         Some("-h" | "--help") => return say(HELP).map(|()| 0),
         _ => {}

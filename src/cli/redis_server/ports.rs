@@ -6,7 +6,7 @@ use netdb_config::{CLUSTER_PORT_DEFAULT, HostPort, KeySource, Listen, Secret, Se
 use netdb_runtime::host_name;
 
 use super::directives::{Directive, Directives};
-use crate::cli::failure::ExitError;
+use crate::cli::failure::Result;
 use crate::cli::key;
 
 const REDIS_PORT: u16 = 6379;
@@ -22,7 +22,7 @@ pub struct RedisPorts {
 }
 
 impl RedisPorts {
-    pub fn take(directives: &mut Directives) -> Result<Self, ExitError> {
+    pub fn take(directives: &mut Directives) -> Result<Self> {
         let [bind, plain, tls] = ["bind", "port", "tls-port"].map(|name| directives.take(name));
         let port = |one: &Option<Directive>, default| match one {
             Some(one) => one

@@ -5,7 +5,7 @@ use netdb_core::object::DATABASES;
 use netdb_server::glob;
 
 use super::directives::Directive;
-use crate::cli::failure::ExitError;
+use crate::cli::failure::Result;
 
 /// Patterns of names, and why such directives have no effect. None of them keeps a client out.
 const WITHOUT_EFFECT: [(&str, &str); 5] = [
@@ -41,7 +41,7 @@ const WITHOUT_EFFECT: [(&str, &str); 5] = [
 ];
 
 /// The line for the log, unless the directive is refused.
-pub fn note(directive: &Directive) -> Result<String, ExitError> {
+pub fn note(directive: &Directive) -> Result<String> {
     let value = directive.values.join(" ").to_ascii_lowercase();
     let refuse = |way: &str| Err(directive.refused(way));
     let is_named = |patterns: &str| {

@@ -5,7 +5,7 @@ use std::ffi::OsString;
 use netdb_config::Place;
 
 use super::directives::{Directive, Directives, words_of};
-use crate::cli::failure::ExitError;
+use crate::cli::failure::{ExitError, Result};
 use crate::cli::settings::environment::{ALLOW_EMPTY_PASSWORD, Environment, REDIS_PREFIXES};
 
 /// What follows the prefix in the name of a variable, and the directive that gets its value.
@@ -50,7 +50,7 @@ const CHOICES: [(&str, &[&str], &str, &str); 4] = [
 
 const YES: &[&str] = &["yes", "true", "1"];
 
-pub fn directives(environment: &Environment) -> Result<Directives, ExitError> {
+pub fn directives(environment: &Environment) -> Result<Directives> {
     let mut directives = Directives::default();
     let of = |variable, name: &str, value| Directive {
         name: name.to_owned(),

@@ -3,22 +3,21 @@
 use netdb_config::{Config, KNOBS, Listen, Shape, Storage};
 
 use super::StartSettings;
-use crate::cli::failure::ExitError;
-use crate::cli::remote::say;
+use crate::cli::failure::Result;
 
 /// Prints the settings of the node, and does not start it.
 ///
 /// # Errors
 /// If the output cannot be written.
-pub fn check(plan: &StartSettings) -> Result<u8, ExitError> {
+pub fn check(plan: &StartSettings) -> Result<u8> {
     let sources = &plan.settings.sources;
     for knob in KNOBS {
         // A setting has no line if another setting has replaced it.
         if !sources.decide(knob.key) && knob.shape != Shape::Secret && !plan.is_redis {
-            say(&format!("{} = {}  (default)", knob.key, knob.default))?;
+            say!("{} = {}  (default)", knob.key, knob.default)?;
         }
         for given in sources.iter().filter(|given| given.key == knob.key) {
-            say(&format!("{} = {}  ({})", knob.key, given.text, given.place))?;
+            say!("{} = {}  ({})", knob.key, given.text, given.place)?;
         }
     }
     if plan.is_redis {
@@ -37,17 +36,17 @@ pub fn check(plan: &StartSettings) -> Result<u8, ExitError> {
             Storage::DefaultDirectory | Storage::Memory => "memory".to_owned(),
         };
         let is_protected = plan.config.client_access.protected_mode;
-        say(&format!(
+        say!(
             "as redis-server: client {}, listen {}, data {data}, protected_mode {is_protected}",
             at(client),
             at(listen)
-        ))?;
+        )?;
     }
     plan.notes
         .iter()
-        .try_for_each(|note| say(&format!("note: {note}")))?;
+        .try_for_each(|note| say!("note: {note}"))?;
     for warning in &plan.warnings {
-        say(&format!("warning: {warning}"))?;
+        say!("warning: {warning}")?;
     }
     Ok(0)
 }

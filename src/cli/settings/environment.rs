@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use netdb_config::{KNOBS, nearest, netdb_way, unquoted};
 
 use crate::cli::args::CONFIG;
-use crate::cli::failure::ExitError;
+use crate::cli::failure::Result;
 
 /// The prefix of all netdb variables.
 const PREFIX: &str = "NETDB_";
@@ -69,13 +69,13 @@ impl Environment {
     ///
     /// # Errors
     /// If the value is not UTF-8.
-    pub fn text(&self, name: &str) -> Result<Option<String>, ExitError> {
+    pub fn text(&self, name: &str) -> Result<Option<String>> {
         let Some(value) = self.0.get(name) else {
             return Ok(None);
         };
-        let text = value.to_str().ok_or_else(|| {
-            ExitError::usage(format!("{name} is not valid UTF-8; write it in UTF-8"))
-        })?;
+        let text = value
+            .to_str()
+            .ok_or_else(|| usage!("{name} is not valid UTF-8; write it in UTF-8"))?;
         Ok(Some(text.to_owned()))
     }
 

@@ -7,7 +7,7 @@ use std::path::Path;
 use netdb_config::{PASSWORD_BYTES_MAX, Secret, cluster_key, read_within};
 use netdb_runtime::is_open_to_others;
 
-use crate::cli::failure::ExitError;
+use crate::cli::failure::{ExitError, Result};
 
 /// Largest configuration file: a hundred times the longest sensible one. A wrong path may name any
 /// file.
@@ -22,14 +22,14 @@ const USERS_FILE_BYTES_MAX: u64 = 64 * 1024 * 1024;
 /// Reads the configuration file. `named_by` is the flag or variable that gave the path.
 ///
 /// # Errors
-/// [`ExitError::usage`]: the file cannot be read, is too large or is not text.
-pub fn config(named_by: &str, path: &Path) -> Result<String, ExitError> {
+/// A usage error: the file cannot be read, is too large or is not text.
+pub fn config(named_by: &str, path: &Path) -> Result<String> {
     text(read(named_by, path, CONFIG_BYTES_MAX)?)
         .ok_or_else(|| wrong(named_by, path, "is not UTF-8; write a TOML file"))
 }
 
 /// Reads a `redis.conf`, however it was saved. Its comments may have any bytes.
-pub fn redis_config(path: &Path) -> Result<Vec<u8>, ExitError> {
+pub fn redis_config(path: &Path) -> Result<Vec<u8>> {
     read_text("the configuration", path, CONFIG_BYTES_MAX)
 }
 
@@ -57,8 +57,8 @@ fn is_marked(bytes: &[u8]) -> bool {
 /// Reads the cluster key from a file, and adds a warning if other users can read it.
 ///
 /// # Errors
-/// [`ExitError::usage`]: the file cannot be read, or is not a valid key.
-pub fn key(path: &Path, warnings: &mut Vec<String>) -> Result<Secret, ExitError> {
+/// A usage error: the file cannot be read, or is not a valid key.
+pub fn key(path: &Path, warnings: &mut Vec<String>) -> Result<Secret> {
     const WHAT: &str = "cluster key file";
     let bytes = read(WHAT, path, KEY_FILE_BYTES_MAX)?;
     warnings.extend(readable_by_others(WHAT, path));
@@ -76,8 +76,8 @@ pub fn key(path: &Path, warnings: &mut Vec<String>) -> Result<Secret, ExitError>
 /// taken as its bytes.
 ///
 /// # Errors
-/// [`ExitError::usage`]: the file cannot be read, or has no password in its first line.
-pub fn password(path: &Path) -> Result<Secret, ExitError> {
+/// A usage error: the file cannot be read, or has no password in its first line.
+pub fn password(path: &Path) -> Result<Secret> {
     const WHAT: &str = "password file";
     let bytes = read_text(WHAT, path, KEY_FILE_BYTES_MAX)?;
     let line = bytes
@@ -106,8 +106,8 @@ pub fn password(path: &Path) -> Result<Secret, ExitError> {
 /// patterns of keys may have any.
 ///
 /// # Errors
-/// [`ExitError::usage`]: the file cannot be read, or is too large.
-pub fn users(path: &Path) -> Result<Vec<u8>, ExitError> {
+/// A usage error: the file cannot be read, or is too large.
+pub fn users(path: &Path) -> Result<Vec<u8>> {
     read_text("aclfile", path, USERS_FILE_BYTES_MAX)
 }
 
@@ -121,16 +121,16 @@ pub fn readable_by_others(what: &str, path: &Path) -> Option<String> {
 }
 
 fn wrong(what: &str, path: &Path, problem: impl Display) -> ExitError {
-    ExitError::usage(format!("{what} {:?} {problem}", path.display().to_string()))
+    usage!("{what} {:?} {problem}", path.display().to_string())
 }
 
 /// Reads a text as UTF-8, however it was saved. A file that is not text is taken as its bytes.
-fn read_text(what: &str, path: &Path, limit: u64) -> Result<Vec<u8>, ExitError> {
+fn read_text(what: &str, path: &Path, limit: u64) -> Result<Vec<u8>> {
     let bytes = read(what, path, limit)?;
     Ok(text(bytes.clone()).map_or(bytes, String::into_bytes))
 }
 
-fn read(what: &str, path: &Path, limit: u64) -> Result<Vec<u8>, ExitError> {
+fn read(what: &str, path: &Path, limit: u64) -> Result<Vec<u8>> {
     let bytes = read_within(path, limit).map_err(|problem| wrong(what, path, problem))?;
     bytes.ok_or_else(|| wrong(what, path, format!("is too large: at most {limit} bytes")))
 }

@@ -18,7 +18,7 @@ use tempfile::NamedTempFile;
 
 use super::last_password::PasswordRecord;
 use super::{StartSettings, files};
-use crate::cli::failure::ExitError;
+use crate::cli::failure::Result;
 use crate::cli::log::{self, FilterHandle};
 
 /// The process of `netdb start`.
@@ -136,11 +136,10 @@ impl AclFile {
     /// Reads the file for a start.
     ///
     /// # Errors
-    /// [`ExitError::usage`]: it cannot be read, or has a mistake.
-    pub fn open(path: &Path) -> Result<Self, ExitError> {
+    /// A usage error: it cannot be read, or has a mistake.
+    pub fn open(path: &Path) -> Result<Self> {
         let first_text = files::users(path)?;
-        check_users(&first_text)
-            .map_err(|why| ExitError::usage(format!("{}:{why}", path.display())))?;
+        check_users(&first_text).map_err(|why| usage!("{}:{why}", path.display()))?;
         Ok(Self {
             path: path.to_owned(),
             first_text,

@@ -16,7 +16,7 @@ use netdb_config::{
 use netdb_repl::History;
 
 use super::args::{CONFIG, StartArgs};
-use super::failure::ExitError;
+use super::failure::{ExitError, Result};
 use super::key::is_guessable;
 use environment::Environment;
 use live::AclFile;
@@ -52,9 +52,9 @@ pub struct StartSettings {
 /// Combines all sources.
 ///
 /// # Errors
-/// [`ExitError::usage`] for an error in any source, even if another source overrides the setting: a
+/// A usage error for an error in any source, even if another source overrides the setting: a
 /// hidden mistake is still a mistake.
-pub fn resolve(args: &StartArgs, environment: &Environment) -> Result<StartSettings, ExitError> {
+pub fn resolve(args: &StartArgs, environment: &Environment) -> Result<StartSettings> {
     let flags = args.settings().map_err(ExitError::usage)?;
     let (settings, file) = above_environment(flags, args.config(), environment)?;
     complete(settings, file, environment)
@@ -65,7 +65,7 @@ pub fn above_environment(
     flags: Settings,
     config: Option<&str>,
     environment: &Environment,
-) -> Result<(Settings, Option<PathBuf>), ExitError> {
+) -> Result<(Settings, Option<PathBuf>)> {
     let variables = from_environment(environment)?;
     let (file, of_file) = from_file(config, environment)?.unzip();
     Ok((
@@ -79,7 +79,7 @@ pub fn complete(
     mut settings: Settings,
     file: Option<PathBuf>,
     environment: &Environment,
-) -> Result<StartSettings, ExitError> {
+) -> Result<StartSettings> {
     find_paths(&mut settings, environment);
 
     let mut warnings = environment.doubts();
@@ -112,8 +112,8 @@ pub fn complete(
     }
     if config.client == Listen::Off && config.tls.client.is_none() && settings.unixsocket.is_none()
     {
-        return Err(ExitError::usage(
-            "client is off; give tls_client, or nobody can use the node",
+        return Err(usage!(
+            "client is off; give tls_client, or nobody can use the node"
         ));
     }
     Certificates::load(&config.tls).map_err(ExitError::usage)?;
@@ -183,7 +183,7 @@ pub fn history(environment: &Environment) -> History {
     History::choose(environment.path(environment::HISTORY), environment.home())
 }
 
-fn from_environment(environment: &Environment) -> Result<Settings, ExitError> {
+fn from_environment(environment: &Environment) -> Result<Settings> {
     for knob in KNOBS {
         environment.text(&knob.variable())?;
     }
@@ -194,7 +194,7 @@ fn from_environment(environment: &Environment) -> Result<Settings, ExitError> {
 fn from_file(
     config: Option<&str>,
     environment: &Environment,
-) -> Result<Option<(PathBuf, Settings)>, ExitError> {
+) -> Result<Option<(PathBuf, Settings)>> {
     let named = match config {
         Some(path) => Some(("--config", path.to_owned())),
         None => (environment.text(CONFIG)?).map(|path| (CONFIG, path)),

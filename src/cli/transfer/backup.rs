@@ -14,7 +14,7 @@ use super::steps::{Named, Steps, awaited, misunderstood, texts};
 use super::target::Target;
 use super::{listed, origin};
 use crate::cli::args::BackupArgs;
-use crate::cli::failure::ExitError;
+use crate::cli::failure::{ExitError, Result};
 use crate::cli::progress::ProgressBar;
 use crate::cli::remote::{runtime, say};
 use crate::cli::terminal::signals::unless_ended;
@@ -24,7 +24,7 @@ use crate::cli::users;
 ///
 /// # Errors
 /// On an error, the file is unchanged.
-pub fn backup(node: &Endpoint, args: &BackupArgs) -> Result<u8, ExitError> {
+pub fn backup(node: &Endpoint, args: &BackupArgs) -> Result<u8> {
     let target = Target::create(&args.file, args.force)?;
     let left = format!("; {} was not written", args.file.display());
     runtime()?.block_on(unless_ended(take(node, target, args.users), &left))?;
@@ -32,7 +32,7 @@ pub fn backup(node: &Endpoint, args: &BackupArgs) -> Result<u8, ExitError> {
 }
 
 /// Writes the backup, and says what it holds.
-async fn take(node: &Endpoint, mut target: Target, has_users: bool) -> Result<(), ExitError> {
+async fn take(node: &Endpoint, mut target: Target, has_users: bool) -> Result {
     let path = target.path().display().to_string();
     let begun = Instant::now();
     let mut progress = ProgressBar::new();
@@ -82,13 +82,13 @@ async fn take(node: &Endpoint, mut target: Target, has_users: bool) -> Result<()
     let (last, totals) = writer.finish().map_err(unusable)?;
     target.write(&last)?;
     target.keep()?;
-    say(&format!(
+    say!(
         "Backed up {}: {} to {path}, {} in {:.1} s.",
         origin(&header),
         counted(totals.versions, "value"),
         bytes(length + last.len() as u64),
         begun.elapsed().as_secs_f64()
-    ))?;
+    )?;
     let all = "It holds every write that was acknowledged before it began";
     // The newest writes of members that could not be reached may be missing.
     say(&match unheard.len() {
@@ -110,7 +110,7 @@ async fn piece(
     partition: u16,
     writer: &mut BackupWriter,
     progress: &mut ProgressBar,
-) -> Result<Option<Piece>, ExitError> {
+) -> Result<Option<Piece>> {
     let reply = nodes.call(partition, b"NEXT", None).await?;
     if let Some(members) = awaited(&reply) {
         progress.wait(&format!("fetching what {} had", listed(&members)));
@@ -132,7 +132,7 @@ async fn piece(
     Ok(Some((frame.map_err(unusable)?, end)))
 }
 
-fn header(named: Named) -> Result<Header, ExitError> {
+fn header(named: Named) -> Result<Header> {
     let partitions = u16::try_from(named.number("partitions")?).unwrap_or_default();
     Ok(Header {
         cluster: named.text("cluster")?,
@@ -148,5 +148,5 @@ fn header(named: Named) -> Result<Header, ExitError> {
 }
 
 fn unusable(damage: Damage) -> ExitError {
-    ExitError::broken(format!("the node sent what cannot be a backup: {damage}"))
+    broken!("the node sent what cannot be a backup: {damage}")
 }

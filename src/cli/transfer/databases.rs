@@ -5,14 +5,13 @@ use netdb_node::backup::DatabaseOrder;
 
 use super::listed;
 use super::steps::{Named, Steps};
-use crate::cli::failure::ExitError;
-use crate::cli::remote::say;
+use crate::cli::failure::Result;
 
 /// Offers the cluster the `order` of a backup, and says where keys go if it keeps its own.
 ///
 /// # Errors
 /// If the node refuses or is gone.
-pub async fn offer_order(node: &Endpoint, order: DatabaseOrder) -> Result<(), ExitError> {
+pub async fn offer_order(node: &Endpoint, order: DatabaseOrder) -> Result {
     let (mut steps, text) = (Steps::connect(node).await?, order.to_string());
     let offer = steps
         .call(&[b"RESTORE", b"DATABASES", text.as_bytes()])
@@ -23,9 +22,9 @@ pub async fn offer_order(node: &Endpoint, order: DatabaseOrder) -> Result<(), Ex
         .map(|(from, to)| format!("{from} is now {to}"));
     match &moves.collect::<Vec<_>>()[..] {
         [] => Ok(()),
-        moves => say(&format!(
+        moves => say!(
             "The keys follow the cluster's swaps: database {}.",
             listed(moves)
-        )),
+        ),
     }
 }

@@ -6,15 +6,15 @@ use netdb_resp::Value;
 use netdb_resp::rdb::{command, library_payload, library_sources};
 
 use super::steps::Steps;
-use crate::cli::failure::ExitError;
+use crate::cli::failure::Result;
 use crate::cli::remote::say;
 
 /// The texts of a cluster's libraries.
 ///
 /// # Errors
 /// If the node is gone or fails. A user who may only back up keys gets those, and is told so.
-pub async fn libraries_of(node: &Endpoint) -> Result<Vec<Bytes>, ExitError> {
-    let unusable = |why: &str| ExitError::broken(format!("cannot read the functions: {why}"));
+pub async fn libraries_of(node: &Endpoint) -> Result<Vec<Bytes>> {
+    let unusable = |why: &str| broken!("cannot read the functions: {why}");
     let mut steps = Steps::connect(node).await?;
     match steps
         .client()
@@ -36,7 +36,7 @@ pub async fn libraries_of(node: &Endpoint) -> Result<Vec<Bytes>, ExitError> {
 ///
 /// # Errors
 /// If the node is gone, or has refused one. The others are loaded all the same.
-pub async fn load_libraries(node: &Endpoint, texts: &[Bytes]) -> Result<(), ExitError> {
+pub async fn load_libraries(node: &Endpoint, texts: &[Bytes]) -> Result {
     if texts.is_empty() {
         return Ok(());
     }
@@ -64,11 +64,9 @@ pub async fn load_libraries(node: &Endpoint, texts: &[Bytes]) -> Result<(), Exit
             _ => loaded += 1,
         }
     }
-    say(&format!(
+    say!(
         "Libraries of functions: {loaded} of {} loaded, {present} there already.",
         texts.len()
-    ))?;
-    refusal.map_or(Ok(()), |why| {
-        Err(ExitError::broken(format!("a library was refused: {why}")))
-    })
+    )?;
+    refusal.map_or(Ok(()), |why| Err(broken!("a library was refused: {why}")))
 }

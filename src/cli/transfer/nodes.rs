@@ -15,7 +15,7 @@ use netdb_resp::Value;
 
 use super::listed;
 use super::steps::{Named, Steps, awaited};
-use crate::cli::failure::ExitError;
+use crate::cli::failure::{ExitError, Result};
 use crate::cli::progress::ProgressBar;
 
 /// Pause before the next request while a node fetches data from other members.
@@ -78,7 +78,7 @@ impl Nodes {
         endpoint: &Endpoint,
         command: &'static [u8],
         words: Vec<String>,
-    ) -> Result<(Self, Value), ExitError> {
+    ) -> Result<(Self, Value)> {
         let (steps, name, cluster) = connect(endpoint).await?;
         let mut nodes = Self {
             command,
@@ -96,7 +96,7 @@ impl Nodes {
     }
 
     /// Begins the backup or restore on a node, and returns its reply.
-    async fn add(&mut self, name: String, mut steps: Steps) -> Result<Value, ExitError> {
+    async fn add(&mut self, name: String, mut steps: Steps) -> Result<Value> {
         let mut words = vec![self.command, b"BEGIN"];
         words.extend(self.words.iter().map(String::as_bytes));
         let begun = steps.call(&words).await?;
@@ -115,11 +115,7 @@ impl Nodes {
     ///
     /// # Errors
     /// If no reachable node serves some of them. The error names them and the reason.
-    pub async fn cover(
-        &mut self,
-        wanted: Range<u16>,
-        progress: &mut ProgressBar,
-    ) -> Result<(), ExitError> {
+    pub async fn cover(&mut self, wanted: Range<u16>, progress: &mut ProgressBar) -> Result {
         loop {
             for name in self.taking.keys().cloned().collect::<Vec<_>>() {
                 if let Err(failure) = self.ask_layout(&name, progress).await {
@@ -160,7 +156,7 @@ impl Nodes {
         partition: u16,
         step: &[u8],
         payload: Option<&[u8]>,
-    ) -> Result<Value, ExitError> {
+    ) -> Result<Value> {
         self.keep_alive(partition).await;
         let name = self.server_of(partition).unwrap_or_default();
         let Some(taking) = self.taking.get_mut(&name) else {
@@ -191,7 +187,7 @@ impl Nodes {
         failure: ExitError,
         wanted: Range<u16>,
         progress: &mut ProgressBar,
-    ) -> Result<(), ExitError> {
+    ) -> Result {
         self.at = None;
         match self.failing {
             None => self.failing = Some(Instant::now()),
@@ -205,7 +201,7 @@ impl Nodes {
     ///
     /// # Errors
     /// If one of the nodes refuses or is gone.
-    pub async fn call_all(&mut self, words: &[&[u8]]) -> Result<Vec<(String, Value)>, ExitError> {
+    pub async fn call_all(&mut self, words: &[&[u8]]) -> Result<Vec<(String, Value)>> {
         let mut answers = Vec::new();
         for (name, taking) in &mut self.taking {
             let answer = taking.steps.call(words).await;
@@ -216,12 +212,12 @@ impl Nodes {
         Ok(answers)
     }
 
-    async fn join(&mut self, name: &str, progress: &mut ProgressBar) -> Result<(), ExitError> {
+    async fn join(&mut self, name: &str, progress: &mut ProgressBar) -> Result {
         let mut endpoint = self.first.1.clone();
         if self.first.0 != name {
             let owner = self.owners.get(name);
             let told = owner.and_then(|owner| owner.address.clone());
-            let unknown = || ExitError::broken("its client address is not known");
+            let unknown = || broken!("its client address is not known");
             endpoint.address = told.ok_or_else(unknown)?;
             // The nodes of a cluster have the same password, and certificates of the same authority.
             // Nodes tell addresses, and certificates are often for names.
@@ -239,11 +235,7 @@ impl Nodes {
     }
 
     /// Requests the layout from a node, after it has fetched the data of other members.
-    async fn ask_layout(
-        &mut self,
-        name: &str,
-        progress: &mut ProgressBar,
-    ) -> Result<(), ExitError> {
+    async fn ask_layout(&mut self, name: &str, progress: &mut ProgressBar) -> Result {
         while let Some(taking) = self.taking.get_mut(name) {
             taking.used = Instant::now();
             let reply = taking.steps.call(&[self.command, b"LAYOUT"]).await?;
@@ -335,14 +327,14 @@ impl Nodes {
 }
 
 /// Connects to a node. Also returns the names of the node and of its cluster.
-async fn connect(endpoint: &Endpoint) -> Result<(Steps, String, String), ExitError> {
+async fn connect(endpoint: &Endpoint) -> Result<(Steps, String, String)> {
     let mut steps = Steps::connect(endpoint).await?;
     let status = Named::of(steps.call(&[b"STATUS"]).await?)?;
     Ok((steps, status.text("name")?, status.text("cluster")?))
 }
 
 /// An owner in the reply to `LAYOUT`, with its name.
-fn owner(item: Value) -> Result<(String, Owner), ExitError> {
+fn owner(item: Value) -> Result<(String, Owner)> {
     let item = Named::of(item)?;
     let address = item.text("client").ok().and_then(|text| text.parse().ok());
     Ok((

@@ -11,7 +11,7 @@ use netdb_config::KeyPlacement;
 use netdb_node::backup::{BackupPart, Header, Regrouping};
 
 use super::source::BackupFile;
-use crate::cli::failure::ExitError;
+use crate::cli::failure::{ExitError, Result};
 use crate::cli::progress::ProgressBar;
 
 /// The pieces of the new partitions.
@@ -41,7 +41,7 @@ impl RegroupedBackup {
         header: &Header,
         placement: KeyPlacement,
         progress: &mut ProgressBar,
-    ) -> Result<Self, ExitError> {
+    ) -> Result<Self> {
         let mut regrouping = Regrouping::new(header, placement);
         let mut all = Self {
             file: tempfile::tempfile().map_err(unusable)?,
@@ -70,7 +70,7 @@ impl RegroupedBackup {
     ///
     /// # Errors
     /// If the temporary file cannot be read.
-    pub fn next(&mut self) -> Result<Option<BackupPart>, ExitError> {
+    pub fn next(&mut self) -> Result<Option<BackupPart>> {
         let Some(piece) = self.pieces.pop() else {
             return Ok(None);
         };
@@ -85,7 +85,7 @@ impl RegroupedBackup {
         }))
     }
 
-    fn put(&mut self, partition: u16, is_end: bool, payload: &[u8]) -> Result<(), ExitError> {
+    fn put(&mut self, partition: u16, is_end: bool, payload: &[u8]) -> Result {
         self.file.write_all(payload).map_err(unusable)?;
         self.pieces.push(SpooledPiece {
             partition,
@@ -99,8 +99,8 @@ impl RegroupedBackup {
 }
 
 fn unusable(error: io::Error) -> ExitError {
-    ExitError::broken(format!(
+    broken!(
         "cannot sort the backup in a temporary file: {error}; set TMPDIR to a directory with as \
          much room as the backup takes"
-    ))
+    )
 }

@@ -16,7 +16,7 @@ use super::steps::{Named, Steps};
 use super::verify::{BackupOutline, check};
 use super::{listed, origin};
 use crate::cli::args::RestoreArgs;
-use crate::cli::failure::ExitError;
+use crate::cli::failure::{ExitError, Result};
 use crate::cli::progress::ProgressBar;
 use crate::cli::remote::{runtime, say};
 use crate::cli::users;
@@ -34,7 +34,7 @@ const ASK_AGAIN: Duration = Duration::from_millis(200);
 ///
 /// # Errors
 /// Partitions that were merged before the error stay merged. The restore can safely be repeated.
-pub fn restore(node: &Endpoint, args: &RestoreArgs) -> Result<u8, ExitError> {
+pub fn restore(node: &Endpoint, args: &RestoreArgs) -> Result<u8> {
     let mut backup = CheckedBackup::open(args)?;
     runtime()?.block_on(async {
         let (mut nodes, lines) = backup.merge_into(node).await?;
@@ -52,12 +52,12 @@ pub struct CheckedBackup {
 }
 
 impl CheckedBackup {
-    pub fn open(args: &RestoreArgs) -> Result<Self, ExitError> {
+    pub fn open(args: &RestoreArgs) -> Result<Self> {
         let mut source = BackupFile::open(&args.file)?;
         let outline = check(&mut source)?;
         if args.users && outline.users.is_empty() {
-            return Err(ExitError::usage(
-                "the backup has no users; they are in one of netdb backup --users",
+            return Err(usage!(
+                "the backup has no users; they are in one of netdb backup --users"
             ));
         }
         source.rewind()?;
@@ -65,7 +65,7 @@ impl CheckedBackup {
     }
 
     /// Sends its keys. Returns the nodes that have got them, and what became of them.
-    pub async fn merge_into(&mut self, node: &Endpoint) -> Result<(Nodes, Vec<String>), ExitError> {
+    pub async fn merge_into(&mut self, node: &Endpoint) -> Result<(Nodes, Vec<String>)> {
         let (source, header, mut progress) =
             (&mut self.source, &self.outline.header, ProgressBar::new());
         let words = vec![header.partitions.to_string(), header.hash_seed.to_string()];
@@ -116,7 +116,7 @@ impl CheckedBackup {
     }
 
     /// Loads its functions unless only some keys are wanted, and its users if they are.
-    pub async fn restore_rest(&self, node: &Endpoint, args: &RestoreArgs) -> Result<(), ExitError> {
+    pub async fn restore_rest(&self, node: &Endpoint, args: &RestoreArgs) -> Result {
         let late = |failure: ExitError| failure.after("all keys are restored");
         if args.pattern.is_none() && args.database.is_none() {
             load_libraries(node, &self.outline.libraries)
@@ -137,7 +137,7 @@ impl CheckedBackup {
     }
 }
 
-async fn placement_at(node: &Endpoint) -> Result<KeyPlacement, ExitError> {
+async fn placement_at(node: &Endpoint) -> Result<KeyPlacement> {
     let status = Steps::connect(node).await?.call(&[b"STATUS"]).await?;
     Named::of(status)?.key_placement()
 }
@@ -203,7 +203,7 @@ async fn send(
     partition: u16,
     payload: &[u8],
     counts: Option<&mut Counts>,
-) -> Result<(), ExitError> {
+) -> Result {
     let Some(counts) = counts else {
         return nodes
             .call(partition, b"ROWS", Some(payload))
@@ -231,7 +231,7 @@ fn left_behind(ended: u64, partitions: u16) -> String {
 
 /// Waits until the nodes have the data on their disks and all replicas have it, within the limits.
 /// Returns a summary.
-async fn settle(nodes: &mut Nodes) -> Result<String, ExitError> {
+async fn settle(nodes: &mut Nodes) -> Result<String> {
     let (begun, mut progress) = (Instant::now(), ProgressBar::new());
     loop {
         let [mut not_on_disk, mut behind, mut away] = [const { BTreeSet::new() }; 3];
@@ -259,7 +259,7 @@ async fn settle(nodes: &mut Nodes) -> Result<String, ExitError> {
 }
 
 /// Where the nodes that received the data keep it.
-async fn kept(nodes: &mut Nodes, not_on_disk: &BTreeSet<String>) -> Result<String, ExitError> {
+async fn kept(nodes: &mut Nodes, not_on_disk: &BTreeSet<String>) -> Result<String> {
     let mut kept: BTreeMap<&str, Vec<String>> = BTreeMap::new();
     for (name, status) in nodes.call_all(&[b"STATUS"]).await? {
         let place = match Named::of(status)?.text("data")?.as_str() {

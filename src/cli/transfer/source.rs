@@ -9,7 +9,7 @@ use netdb_config::unreadable;
 use netdb_node::backup::{BackupPart, BackupReader, BackupSize, Damage, Flaw};
 use netdb_repl::bytes;
 
-use crate::cli::failure::ExitError;
+use crate::cli::failure::{ExitError, Result};
 use crate::cli::progress::ProgressBar;
 
 /// Bytes per read. Memory grows with the bytes read, not with the length that the file declares.
@@ -30,9 +30,9 @@ impl BackupFile {
     /// Opens the file.
     ///
     /// # Errors
-    /// [`ExitError::usage`]: the file cannot be read.
-    pub fn open(path: &Path) -> Result<Self, ExitError> {
-        let refuse = |words: &str| ExitError::usage(format!("{} {words}", path.display()));
+    /// A usage error: the file cannot be read.
+    pub fn open(path: &Path) -> Result<Self> {
+        let refuse = |words: &str| usage!("{} {words}", path.display());
         let is_input = path == "-" || path == "/dev/stdin";
         let file = if is_input {
             spooled_input()
@@ -58,7 +58,7 @@ impl BackupFile {
     ///
     /// # Errors
     /// The error and its position.
-    pub fn next(&mut self) -> Result<Option<BackupPart>, ExitError> {
+    pub fn next(&mut self) -> Result<Option<BackupPart>> {
         loop {
             let part = self.reader.next(&mut self.buffer);
             if let Some(part) = part.map_err(|damage| self.damaged(&damage))? {
@@ -81,7 +81,7 @@ impl BackupFile {
     ///
     /// # Errors
     /// If the file cannot be read twice.
-    pub fn rewind(&mut self) -> Result<(), ExitError> {
+    pub fn rewind(&mut self) -> Result {
         let back = self.file.rewind();
         back.map_err(|error| self.unread(&error))?;
         self.reader = BackupReader::default();
@@ -101,7 +101,7 @@ impl BackupFile {
     }
 
     fn unread(&self, error: &io::Error) -> ExitError {
-        ExitError::broken(format!("{} cannot be read: {error}", self.path.display()))
+        broken!("{} cannot be read: {error}", self.path.display())
     }
 
     fn damaged(&self, damage: &Damage) -> ExitError {

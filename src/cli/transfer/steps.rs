@@ -8,7 +8,7 @@ use netdb_node::backup::{DatabaseOrder, Ranges};
 use netdb_repl::PASSWORD_NEEDED;
 use netdb_resp::Value;
 
-use crate::cli::failure::ExitError;
+use crate::cli::failure::{ExitError, Result};
 
 /// A connection to the node. The backup or restore on the node ends with it.
 pub struct Steps {
@@ -20,7 +20,7 @@ impl Steps {
     ///
     /// # Errors
     /// If the node cannot be reached, or refuses the login.
-    pub async fn connect(endpoint: &Endpoint) -> Result<Self, ExitError> {
+    pub async fn connect(endpoint: &Endpoint) -> Result<Self> {
         let link = Link::open(endpoint, Greeting::Auth, 0).await;
         let link = link.map_err(|error| match error {
             LinkError::Client(
@@ -39,7 +39,7 @@ impl Steps {
     ///
     /// # Errors
     /// If the node refuses, with its text, or is gone.
-    pub async fn call(&mut self, words: &[&[u8]]) -> Result<Value, ExitError> {
+    pub async fn call(&mut self, words: &[&[u8]]) -> Result<Value> {
         let command = [&[b"NETDB".as_slice()], words].concat();
         match self.client.call(&command).await? {
             Value::Error(words) => Err(ExitError::broken(refusal(&words))),
@@ -69,7 +69,7 @@ impl Named {
     ///
     /// # Errors
     /// If the reply has another form.
-    pub fn of(reply: Value) -> Result<Self, ExitError> {
+    pub fn of(reply: Value) -> Result<Self> {
         let pairs = reply.into_pairs().ok_or_else(|| misunderstood("a reply"))?;
         let named = pairs.into_iter().filter_map(|(name, value)| {
             let name = name.as_bytes()?;
@@ -82,7 +82,7 @@ impl Named {
     ///
     /// # Errors
     /// If it is missing.
-    pub fn text(&self, name: &str) -> Result<String, ExitError> {
+    pub fn text(&self, name: &str) -> Result<String> {
         let value = self.0.get(name).and_then(Value::as_bytes);
         let value = value.ok_or_else(|| misunderstood(name))?;
         Ok(String::from_utf8_lossy(value).into_owned())
@@ -92,7 +92,7 @@ impl Named {
     ///
     /// # Errors
     /// If it is missing.
-    pub fn number(&self, name: &str) -> Result<u64, ExitError> {
+    pub fn number(&self, name: &str) -> Result<u64> {
         match self.0.get(name) {
             Some(Value::Integer(number)) => u64::try_from(*number).ok(),
             _ => self.text(name)?.parse().ok(),
@@ -104,7 +104,7 @@ impl Named {
     ///
     /// # Errors
     /// If this release does not know it.
-    pub fn key_placement(&self) -> Result<KeyPlacement, ExitError> {
+    pub fn key_placement(&self) -> Result<KeyPlacement> {
         match self.text("key_placement") {
             Ok(word) => KeyPlacement::from_word(&word).ok_or_else(|| misunderstood(&word)),
             Err(_) => Ok(KeyPlacement::Hash),
@@ -115,7 +115,7 @@ impl Named {
     ///
     /// # Errors
     /// If it is missing.
-    pub(super) fn partitions(&self, name: &str) -> Result<Ranges, ExitError> {
+    pub(super) fn partitions(&self, name: &str) -> Result<Ranges> {
         Ranges::parse(&self.text(name)?).ok_or_else(|| misunderstood(name))
     }
 
@@ -123,7 +123,7 @@ impl Named {
     ///
     /// # Errors
     /// If it is not an order.
-    pub fn databases(&self) -> Result<DatabaseOrder, ExitError> {
+    pub fn databases(&self) -> Result<DatabaseOrder> {
         let Ok(text) = self.text("databases") else {
             return Ok(DatabaseOrder::default());
         };
@@ -169,7 +169,5 @@ pub(super) fn texts(items: &[Value]) -> Vec<String> {
 }
 
 pub(super) fn misunderstood(what: &str) -> ExitError {
-    ExitError::broken(format!(
-        "the node's answer was not understood ({what}); is it a netdb of this version?"
-    ))
+    broken!("the node's answer was not understood ({what}); is it a netdb of this version?")
 }

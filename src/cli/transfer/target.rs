@@ -5,7 +5,7 @@ use std::io::{self, IsTerminal, Seek, SeekFrom, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
-use crate::cli::failure::ExitError;
+use crate::cli::failure::{ExitError, Result};
 use crate::cli::remote::say_aside;
 
 /// An incomplete file. It is removed if it is dropped before it is [kept](Self::keep).
@@ -23,9 +23,9 @@ impl Target {
     /// Begins the file that will be at `path`. An existing file is replaced only if `replaces`.
     ///
     /// # Errors
-    /// [`ExitError::usage`]: a file exists, or the path cannot be written.
-    pub fn create(path: &Path, replaces: bool) -> Result<Self, ExitError> {
-        let refuse = |words: &str| ExitError::usage(format!("{} {words}", path.display()));
+    /// A usage error: a file exists, or the path cannot be written.
+    pub fn create(path: &Path, replaces: bool) -> Result<Self> {
+        let refuse = |words: &str| usage!("{} {words}", path.display());
         if path == "-" || path == "/dev/stdout" {
             return Self::of_output();
         }
@@ -73,10 +73,10 @@ impl Target {
     }
 
     /// A partition may have to be taken back, so all of the output waits in a file without a name.
-    fn of_output() -> Result<Self, ExitError> {
+    fn of_output() -> Result<Self> {
         if io::stdout().is_terminal() {
-            return Err(ExitError::usage(
-                "standard output is a terminal; give a file, or a pipe",
+            return Err(usage!(
+                "standard output is a terminal; give a file, or a pipe"
             ));
         }
         say_aside();
@@ -97,7 +97,7 @@ impl Target {
     ///
     /// # Errors
     /// If the disk is full or fails.
-    pub fn write(&mut self, bytes: &[u8]) -> Result<(), ExitError> {
+    pub fn write(&mut self, bytes: &[u8]) -> Result {
         let written = self.file.write_all(bytes);
         written.map_err(|error| broken(&self.temporary, &error))
     }
@@ -106,7 +106,7 @@ impl Target {
     ///
     /// # Errors
     /// If the disk fails.
-    pub fn cut(&mut self, length: u64) -> Result<(), ExitError> {
+    pub fn cut(&mut self, length: u64) -> Result {
         let cut = self.file.set_len(length);
         let cut = cut.and_then(|()| self.file.seek(SeekFrom::Start(length)));
         cut.map(drop)
@@ -117,7 +117,7 @@ impl Target {
     ///
     /// # Errors
     /// If the disk fails, or a file with that name has appeared meanwhile.
-    pub fn keep(mut self) -> Result<(), ExitError> {
+    pub fn keep(mut self) -> Result {
         if self.is_output {
             let copied = self
                 .file
@@ -130,10 +130,7 @@ impl Target {
         let synced = self.file.sync_all();
         synced.map_err(|error| broken(&self.temporary, &error))?;
         if !self.replaces && self.path.exists() {
-            return Err(ExitError::broken(format!(
-                "{} {EXISTS}",
-                self.path.display()
-            )));
+            return Err(broken!("{} {EXISTS}", self.path.display()));
         }
         fs::rename(&self.temporary, &self.path).map_err(|error| broken(&self.path, &error))?;
         self.kept = true;
@@ -161,5 +158,5 @@ impl Drop for Target {
 }
 
 fn broken(path: &Path, error: &io::Error) -> ExitError {
-    ExitError::broken(format!("{} cannot be written: {error}", path.display()))
+    broken!("{} cannot be written: {error}", path.display())
 }

@@ -8,15 +8,14 @@ use netdb_repl::{bytes, counted};
 
 use super::origin;
 use super::source::BackupFile;
-use crate::cli::failure::ExitError;
+use crate::cli::failure::Result;
 use crate::cli::progress::ProgressBar;
-use crate::cli::remote::say;
 
 /// Checks the backup at `path` and prints a summary.
 ///
 /// # Errors
 /// If the file cannot be read or is damaged.
-pub fn verify(path: &Path) -> Result<u8, ExitError> {
+pub fn verify(path: &Path) -> Result<u8> {
     let mut source = BackupFile::open(path)?;
     let BackupOutline {
         header,
@@ -24,25 +23,25 @@ pub fn verify(path: &Path) -> Result<u8, ExitError> {
         users,
     } = check(&mut source)?;
     let totals = source.totals();
-    say(&format!(
+    say!(
         "{} is whole: {} in {}, {}.",
         path.display(),
         counted(totals.versions, "value"),
         counted(totals.partitions, "partition"),
         bytes(source.position())
-    ))?;
-    say(&format!(
+    )?;
+    say!(
         "Backup of {}, by netdb {}; key placement {}, hash seed {}.",
         origin(&header),
         header.program,
         header.key_placement.word(),
         header.hash_seed
-    ))?;
+    )?;
     if !libraries.is_empty() {
-        say(&format!("Libraries of functions: {}.", libraries.len()))?;
+        say!("Libraries of functions: {}.", libraries.len())?;
     }
     if !users.is_empty() {
-        say(&format!("Users: {}.", users.len()))?;
+        say!("Users: {}.", users.len())?;
     }
     Ok(0)
 }
@@ -59,7 +58,7 @@ pub struct BackupOutline {
 ///
 /// # Errors
 /// If the file cannot be read or is damaged.
-pub fn check(source: &mut BackupFile) -> Result<BackupOutline, ExitError> {
+pub fn check(source: &mut BackupFile) -> Result<BackupOutline> {
     let (mut outline, mut progress) = (BackupOutline::default(), ProgressBar::new());
     while let Some(part) = source.next()? {
         match part {
