@@ -26,10 +26,9 @@ const LISTED_MAX: usize = 100;
 pub fn verify(dir: &Path, partitions: Option<u16>) -> Result<u8> {
     let store = store_of(dir)?;
     let scratch = std::env::temp_dir().join(format!("netdb-verify-{}", std::process::id()));
-    let found = examine(&store, &scratch, keyspace(dir, partitions), &mut progress());
-    let found = found.map_err(|error| failed(&error))?;
-    say_bad(&found)?;
-    say(&sums(&found))?;
+    let found =
+        examine(&store, &scratch, keyspace(dir, partitions), &mut progress()).map_err(failed)?;
+    say_found(&found)?;
     if !found.rebuilding.is_empty() {
         let waiting = count(&found.rebuilding);
         say!("{waiting} must still be fetched from other nodes after a repair.")?;
@@ -59,11 +58,8 @@ pub fn repair(dir: &Path, partitions: Option<u16>, accept_loss: bool) -> Result<
         incarnation: rand::rng().next_u64(),
     };
     keep_files_private();
-    let repaired =
-        netdb_disk::repair(&store, &how, &mut progress()).map_err(|error| failed(&error))?;
-    let found = &repaired.examined;
-    say_bad(found)?;
-    say(&sums(found))?;
+    let repaired = netdb_disk::repair(&store, &how, &mut progress()).map_err(failed)?;
+    say_found(&repaired.examined)?;
     match &repaired.set_aside {
         None => say!("{} is whole; nothing was changed.", dir.display())?,
         Some(aside) => say_done(dir, aside)?,
@@ -105,16 +101,16 @@ fn say_done(dir: &Path, aside: &SetAside) -> Result {
 
 /// The storage engine's directory in `dir`; `dir` itself may be it.
 fn store_of(dir: &Path) -> Result<PathBuf> {
-    let is_store = |dir: &Path| dir.join("FORMAT").exists() || dir.join("fjall").exists();
-    let store = dir.join(STORE);
-    match (is_store(&store), is_store(dir)) {
-        (true, _) => Ok(store),
-        (false, true) => Ok(dir.to_owned()),
-        (false, false) => Err(usage!(
-            "{} is not a data directory; give the directory that --data of a node names",
-            dir.display()
-        )),
-    }
+    let is_store = |dir: &PathBuf| dir.join("FORMAT").exists() || dir.join("fjall").exists();
+    [dir.join(STORE), dir.to_owned()]
+        .into_iter()
+        .find(is_store)
+        .ok_or_else(|| {
+            usage!(
+                "{} is not a data directory; give the directory that --data of a node names",
+                dir.display()
+            )
+        })
 }
 
 /// The keyspace with the number from `--partitions`. All clusters have the same hash seed.
@@ -126,7 +122,7 @@ fn keyspace(dir: &Path, partitions: Option<u16>) -> Option<Keyspace> {
     })
 }
 
-fn failed(error: &EngineError) -> ExitError {
+fn failed(error: EngineError) -> ExitError {
     match error {
         EngineError::Locked { .. }
         | EngineError::Format { .. }
@@ -159,8 +155,9 @@ fn say_bad(found: &Examined) -> Result {
     Ok(())
 }
 
-/// A summary of the intact data.
-fn sums(found: &Examined) -> String {
+/// Prints the errors, and a summary of the intact data.
+fn say_found(found: &Examined) -> Result {
+    say_bad(found)?;
     let sums = &found.sums;
     let synced = match found.synced {
         Some(number) => number.to_string(),
@@ -171,7 +168,7 @@ fn sums(found: &Examined) -> String {
     } else {
         ""
     };
-    format!(
+    say!(
         "{} intact: {}, {}, {}. Last batch {}, synced {synced}.{torn}",
         counted(sums.partitions, "partition"),
         counted(sums.keys, "key"),

@@ -1,6 +1,6 @@
 //! Errors of the program, with their exit status.
 
-use std::io::Write;
+use std::io::{self, Write};
 
 use netdb_client::ClientError;
 
@@ -22,14 +22,18 @@ pub struct ExitError {
 impl ExitError {
     /// An invalid request of the operator.
     pub fn usage(words: impl ToString) -> Self {
-        let words = one_line(&words.to_string());
-        Self { words, status: 2 }
+        Self {
+            status: 2,
+            ..Self::broken(words)
+        }
     }
 
     /// A failure while running.
     pub fn broken(words: impl ToString) -> Self {
-        let (words, status) = (one_line(&words.to_string()), FAILED);
-        Self { words, status }
+        Self {
+            words: one_line(&words.to_string()),
+            status: FAILED,
+        }
     }
 
     /// The same error, followed by its consequences.
@@ -47,13 +51,35 @@ impl ExitError {
     /// Prints the error to standard error.
     pub fn tell(&self) {
         // If this fails, there is no other place to report it.
-        let _ = writeln!(std::io::stderr(), "netdb: {}", self.words);
+        let _ = writeln!(io::stderr(), "netdb: {}", self.words);
     }
 }
 
 impl From<ClientError> for ExitError {
     fn from(error: ClientError) -> Self {
         Self::broken(error)
+    }
+}
+
+impl From<io::Error> for ExitError {
+    fn from(error: io::Error) -> Self {
+        Self::broken(error)
+    }
+}
+
+/// [`ExitError::after`] and [`ExitError::of`] for the error of a result.
+pub trait ExitContext<T> {
+    fn after(self, left: &str) -> Result<T>;
+    fn of(self, who: &str) -> Result<T>;
+}
+
+impl<T, E: Into<ExitError>> ExitContext<T> for Result<T, E> {
+    fn after(self, left: &str) -> Result<T> {
+        self.map_err(|error| error.into().after(left))
+    }
+
+    fn of(self, who: &str) -> Result<T> {
+        self.map_err(|error| error.into().of(who))
     }
 }
 

@@ -10,7 +10,6 @@ use std::path::Path;
 use clap_complete::{Shell, generate as completions};
 
 use super::failure::Result;
-use super::remote::say;
 
 /// The places below a directory for shared data where shells look for completions of a program.
 const COMPLETIONS: [(Shell, &str, &str); 3] = [
@@ -28,23 +27,28 @@ const PAGES: &str = "man/man1";
 /// A failure if a file cannot be written.
 pub fn generate(mut definition: clap::Command, dir: &Path) -> Result<u8> {
     for (shell, place, name) in COMPLETIONS {
-        let place = dir.join(place);
-        let written = fs::create_dir_all(&place)
-            .and_then(|()| File::create(place.join(name)))
-            .map(|mut file| completions(shell, &mut definition, "netdb", &mut file));
-        told(written, &place)?;
+        write_in(&dir.join(place), |place| {
+            completions(
+                shell,
+                &mut definition,
+                "netdb",
+                &mut File::create(place.join(name))?,
+            );
+            Ok(())
+        })?;
     }
-    let pages = dir.join(PAGES);
-    let written =
-        fs::create_dir_all(&pages).and_then(|()| clap_mangen::generate_to(definition, &pages));
-    told(written, &pages)?;
+    write_in(&dir.join(PAGES), |place| {
+        clap_mangen::generate_to(definition, place)
+    })?;
     Ok(0)
 }
 
-fn told(written: io::Result<()>, place: &Path) -> Result {
+/// Makes a directory, lets `write` fill it, and prints its path.
+fn write_in(place: &Path, write: impl FnOnce(&Path) -> io::Result<()>) -> Result {
+    let written = fs::create_dir_all(place).and_then(|()| write(place));
     let place = place.display();
     written.map_err(|error| broken!("cannot write to {place}: {error}"))?;
-    say(&place.to_string())
+    say!("{place}")
 }
 
 #[cfg(test)]

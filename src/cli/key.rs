@@ -6,7 +6,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
 use argon2::{Algorithm, Argon2, Block, Params, Version};
-use netdb_config::KEY_BYTES_MIN;
+use netdb_config::{KEY_BYTES_MIN, Secret};
 use rand::Rng;
 
 use super::failure::{ExitError, Result};
@@ -25,8 +25,13 @@ pub fn random() -> [u8; KEY_BYTES] {
     key
 }
 
+/// A cluster key that no other node has.
+pub fn private() -> Secret {
+    Secret(digits(random()).into())
+}
+
 /// A key as its file has it.
-pub fn digits(key: [u8; KEY_BYTES]) -> String {
+fn digits(key: [u8; KEY_BYTES]) -> String {
     key.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
@@ -56,11 +61,13 @@ pub fn stretched(passphrase: &[u8], cluster: &str) -> Result<[u8; KEY_BYTES]> {
 /// # Errors
 /// A usage error if the file exists: the key in it may be in use.
 pub fn create(file: &Path, key: [u8; KEY_BYTES]) -> Result<u8> {
-    let digits = digits(key);
-    let mut options = OpenOptions::new();
-    let opened = options.write(true).create_new(true).mode(0o600).open(file);
+    let opened = OpenOptions::new()
+        .write(true)
+        .create_new(true)
+        .mode(0o600)
+        .open(file);
     let written = opened.and_then(|mut opened| {
-        opened.write_all(format!("{digits}\n").as_bytes())?;
+        writeln!(opened, "{}", digits(key))?;
         opened.sync_all()
     });
     let path = file.display();

@@ -1,5 +1,6 @@
 //! The sockets of a node beside its own: a unix socket, further addresses, and that for Sentinel's clients.
 
+use std::fmt::Display;
 use std::fs::{self, Permissions};
 use std::io;
 use std::net::ToSocketAddrs;
@@ -12,7 +13,7 @@ use netdb_config::HostPort;
 use socket2::{Domain, Socket, Type};
 use tokio::net::TcpListener;
 
-use super::failure::Result;
+use super::failure::{ExitError, Result};
 use super::settings::StartSettings;
 
 /// Connections that may wait to be accepted. The system has a limit of its own.
@@ -27,7 +28,6 @@ pub struct FurtherListeners {
 
 impl FurtherListeners {
     pub fn open(plan: &StartSettings) -> Result<Self> {
-        let refused = |place: String| move |error| usage!("cannot listen on {place}: {error}");
         let mut all = Self {
             clients: Vec::new(),
             sentinel: None,
@@ -35,19 +35,16 @@ impl FurtherListeners {
         };
         for address in &plan.further_clients {
             all.clients
-                .push(tcp(address).map_err(refused(address.to_string()))?.into());
+                .push(tcp(address).map_err(refused(address))?.into());
         }
         if let Some(address) = &plan.settings.sentinel {
             let listener = tcp(address).and_then(|socket| TcpListener::from_std(socket.into()));
-            all.sentinel = Some(listener.map_err(refused(address.to_string()))?);
+            all.sentinel = Some(listener.map_err(refused(address))?);
         }
         if let Some(path) = &plan.settings.unixsocket {
             let listener = unix(path, plan.settings.unixsocketperm.unwrap_or(0o700));
-            all.clients.push(
-                listener
-                    .map_err(refused(path.display().to_string()))?
-                    .into(),
-            );
+            all.clients
+                .push(listener.map_err(refused(path.display()))?.into());
             all.file = Some(path.clone());
         }
         Ok(all)
@@ -75,6 +72,10 @@ impl Drop for FurtherListeners {
         // The next start removes a file that stays.
         let _ = self.file.as_ref().map(fs::remove_file);
     }
+}
+
+fn refused(place: impl Display) -> impl Fn(io::Error) -> ExitError {
+    move |error| usage!("cannot listen on {place}: {error}")
 }
 
 fn tcp(address: &HostPort) -> io::Result<Socket> {

@@ -53,17 +53,13 @@ pub fn run(args: impl IntoIterator<Item = OsString>, environment: Environment) -
         Some(at) => redis_server::run(&args[at + 1..], &environment),
         None => dispatch(args, &environment),
     };
-    let status = match ended {
-        Ok(status) => status,
-        Err(failure) => {
-            failure.tell();
-            failure.status
-        }
-    };
-    ExitCode::from(status)
+    ExitCode::from(ended.unwrap_or_else(|failure| {
+        failure.tell();
+        failure.status
+    }))
 }
 
-fn dispatch(args: impl IntoIterator<Item = OsString>, environment: &Environment) -> Result<u8> {
+fn dispatch(args: Vec<OsString>, environment: &Environment) -> Result<u8> {
     let command = match args::parse(args)? {
         ParsedArgs::Run(command) => command,
         ParsedArgs::Text(text) => {
@@ -116,9 +112,8 @@ fn dispatch(args: impl IntoIterator<Item = OsString>, environment: &Environment)
             accept_loss,
             name,
         } => {
-            let flag = accept_loss.then(|| "--accept-loss".to_owned());
-            let words = ["remove".to_owned(), name].into_iter().chain(flag);
-            remote::exec(at(node)?, words)
+            let flag = accept_loss.then_some("--accept-loss");
+            remote::exec(at(node)?, ["remove", &name].into_iter().chain(flag))
         }
         CliCommand::Verify { partitions, path } if path.is_dir() => {
             directory::verify(&path, partitions)

@@ -6,10 +6,10 @@ use netdb_config::{Config, Endpoint};
 use netdb_repl::counted;
 
 use super::args::RestoreArgs;
-use super::failure::{ExitError, FAILED, Result};
+use super::failure::{ExitError, Result};
 use super::moving::{ImportDestination, KeyCopy, shown};
-use super::place::confirmed;
-use super::remote::{runtime, say};
+use super::place::{confirmed, unchanged};
+use super::remote::runtime;
 use super::scratch::with_scratch_node;
 use super::terminal::signals::unless_ended;
 use super::transfer::{CheckedBackup, origin};
@@ -57,14 +57,12 @@ async fn overwrite(
             named.extend((named.len() < NAMED_MAX).then(|| shown(&key)));
         }
     }
-    let (origin, which) = (
-        origin(&backup.outline().header),
-        if pattern.is_some() || args.database.is_some() {
-            "such key"
-        } else {
-            "key"
-        },
-    );
+    let origin = origin(&backup.outline().header);
+    let which = if pattern.is_some() || args.database.is_some() {
+        "such key"
+    } else {
+        "key"
+    };
     if all == 0 {
         return Err(broken!(
             "the backup of {origin} has no {which} that has not expired"
@@ -85,7 +83,7 @@ async fn overwrite(
                 .await
                 .map_err(ExitError::broken)??
         {
-            return say("Nothing was changed.").map(|()| FAILED);
+            return unchanged();
         }
         let mut destination = ImportDestination::connect(node, true).await?;
         let mut keys = KeyCopy::of(scratch, "restoring", args.database, pattern).await?;

@@ -1,32 +1,19 @@
 //! The line with which `netdb start` says that its node is ready.
 
-use std::io::{self, Write};
-
-use netdb_config::KeyPlacement;
+use netdb_config::{Config, KeyPlacement, REPLICAS_UNSET};
 use netdb_runtime::{Handle, Status};
 
 use super::supervisor;
 use super::terminal::say;
 
 /// Prints the one line on standard output, for people and for scripts that wait for ` is ready: `,
-/// and tells the supervisor. `has_replicas` is whether the settings name a number of replicas.
-pub fn say_ready(handle: &Handle, status: &Status, has_replicas: bool) {
+/// and tells the supervisor.
+pub fn say_ready(handle: &Handle, status: &Status, config: &Config) {
     let mut line = ready_line(status);
     // The supervisor shows its line for as long as the node runs, and the note may not hold so long.
     supervisor::ready(&line);
-    line.extend(sharding_note(handle, has_replicas).map(|note| format!("; {note}")));
-    // A node keeps running even if the output has no reader.
-    say::briefly(move || {
-        let _ = writeln!(io::stdout(), "{line}");
-        let _ = io::stdout().flush();
-    });
-}
-
-/// Prints the words of Redis for which test containers and scripts wait.
-pub fn say_accepting() {
-    say::briefly(|| {
-        let _ = writeln!(io::stdout(), "Ready to accept connections tcp");
-    });
+    line.extend(sharding_note(handle, config).map(|note| format!("; {note}")));
+    say::line(line);
 }
 
 fn ready_line(status: &Status) -> String {
@@ -45,9 +32,10 @@ fn ready_line(status: &Status) -> String {
     }
 }
 
-/// What sharding means for scripts, if the node `has_replicas` among its settings or has joined a
+/// What sharding means for scripts, if `config` names a number of replicas or the node has joined a
 /// cluster that is sharded.
-fn sharding_note(handle: &Handle, has_replicas: bool) -> Option<String> {
+fn sharding_note(handle: &Handle, config: &Config) -> Option<String> {
+    let has_replicas = config.cluster.replicas != REPLICAS_UNSET;
     if handle.operator().copy_rule().keeps_full_copies() {
         let note = "every member keeps all data, whatever --replicas says (netdb replicas)";
         return has_replicas.then(|| note.to_owned());

@@ -18,12 +18,15 @@ use netdb_repl::{
 use tokio::runtime::Runtime;
 
 use super::args::LoginArg;
-use super::failure::{ExitError, FAILED, Result};
+use super::failure::{ExitContext, ExitError, FAILED, Result};
 use super::settings;
 use super::settings::environment::{self, Environment};
 use super::settings::files;
+use super::terminal;
 use super::terminal::signals::Signals;
-use super::terminal::{self, ReplEnd};
+
+/// What has failed if the input or the output does.
+const STREAMS: &str = "terminal or pipe";
 
 /// Runs the lines from the terminal or a pipe.
 ///
@@ -51,14 +54,12 @@ async fn type_to(node: RemoteNode, history: History) -> Result {
         "Connected to {}. Type help for the commands, quit to leave.",
         node.endpoint
     )?;
-    let mut signals = Signals::new().map_err(broken)?;
-    match terminal::run(node, history, None, &mut signals)
+    let mut signals = Signals::new().of(STREAMS)?;
+    let end = terminal::run(node, history, None, &mut signals)
         .await
-        .map_err(broken)?
-    {
-        ReplEnd::Quit | ReplEnd::Signal(_) => Ok(()),
-        ReplEnd::Failed(error) => Err(broken!("the terminal failed: {error}")),
-    }
+        .of(STREAMS)?;
+    end.map(drop)
+        .map_err(|error| broken!("the terminal failed: {error}"))
 }
 
 fn pipe_to(mut session: ReplSession<RemoteNode>, runtime: &Runtime) -> Result<u8> {
@@ -71,7 +72,7 @@ fn pipe_to(mut session: ReplSession<RemoteNode>, runtime: &Runtime) -> Result<u8
         Ok(_) => Ok(0),
         // The reader has closed the pipe and needs no more.
         Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(0),
-        Err(error) => Err(broken(error)),
+        Err(error) => Err(error).of(STREAMS),
     }
 }
 
@@ -83,10 +84,11 @@ pub fn exec(
     endpoint: Endpoint,
     words: impl IntoIterator<Item = impl Into<OsString>>,
 ) -> Result<u8> {
-    let words = words
-        .into_iter()
-        .map(|word| word.into().into_encoded_bytes());
-    let words: Vec<_> = words.collect();
+    let words = Vec::from_iter(
+        words
+            .into_iter()
+            .map(|word| word.into().into_encoded_bytes()),
+    );
     let mut session = session(endpoint);
     let outcome = runtime()?.block_on(run_words(&mut session, &words));
     if outcome.kind().is_error() {
@@ -130,18 +132,14 @@ pub fn endpoint(
     login: &LoginArg,
     environment: &Environment,
 ) -> Result<Endpoint> {
-    let variable = |name: &'static str| {
-        let text = environment.text(name)?;
-        let unquoted = |text: String| unquoted(&text).map_or(text.clone(), str::to_owned);
-        Ok::<_, ExitError>(text.map(|text| (name, unquoted(text))))
-    };
-    let named = match given {
-        Some(text) => Some((argument, text.to_owned())),
-        None => match variable(environment::NODE)? {
-            None => variable(environment::URL)?,
-            named => named,
-        },
-    };
+    let mut named = given.map(|text| (argument, text.to_owned()));
+    for name in [environment::NODE, environment::URL] {
+        if named.is_none()
+            && let Some(text) = environment.text(name)?
+        {
+            named = Some((name, unquoted(&text).unwrap_or(&text).to_owned()));
+        }
+    }
     let mut endpoint = match named {
         None => Endpoint::from(HostPort {
             host: HOST_DEFAULT.to_owned(),
@@ -149,10 +147,8 @@ pub fn endpoint(
         }),
         Some((named_by, text)) => {
             let endpoint = text.parse::<Endpoint>();
-            let reachable = endpoint.and_then(|endpoint| {
-                endpoint.address.clone().reachable()?;
-                Ok(endpoint)
-            });
+            let reachable = endpoint
+                .and_then(|endpoint| endpoint.address.clone().reachable().and(Ok(endpoint)));
             let shown = without_password(&text);
             reachable.map_err(|problem| usage!("{named_by} {shown:?} {problem}"))?
         }
@@ -172,9 +168,10 @@ pub fn endpoint(
     }
     let is_asked = login.tls_ca.is_some() || login.tls_cert.is_some();
     if is_asked || endpoint.tls.is_some() {
-        let any_name = false;
-        let files = tls_files(login, environment);
-        endpoint.tls = Some(TlsClient { files, any_name });
+        endpoint.tls = Some(TlsClient {
+            files: tls_files(login, environment),
+            any_name: false,
+        });
     }
     Ok(endpoint)
 }
@@ -215,13 +212,11 @@ fn password_of_environment(environment: &Environment) -> Result<Option<Secret>> 
 /// # Errors
 /// If the system cannot start more threads.
 pub fn runtime() -> Result<Runtime> {
-    let mut builder = tokio::runtime::Builder::new_multi_thread();
-    let built = builder.worker_threads(1).enable_all().build();
-    built.map_err(|error| broken!("no threads: {error}"))
-}
-
-fn broken(error: io::Error) -> ExitError {
-    broken!("terminal or pipe: {error}")
+    tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(1)
+        .enable_all()
+        .build()
+        .of("no threads")
 }
 
 /// Prints a line to standard output.
@@ -239,7 +234,7 @@ pub fn print(text: impl Display) -> Result<bool> {
     }
     let mut stdout = io::stdout();
     match write!(stdout, "{text}").and_then(|()| stdout.flush()) {
-        Err(error) if error.kind() != io::ErrorKind::BrokenPipe => Err(broken(error)),
+        Err(error) if error.kind() != io::ErrorKind::BrokenPipe => Err(error).of(STREAMS),
         written => Ok(written.is_ok()),
     }
 }

@@ -4,7 +4,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::Path;
 
 use netdb_config::{
-    ARGUMENT_BYTES_CEILING, Config, Durability, Endpoint, HostPort, Password, Secret, Storage,
+    ARGUMENT_BYTES_CEILING, Config, Durability, Endpoint, HostPort, Password, Storage,
 };
 use netdb_runtime::Handle;
 use tempfile::TempDir;
@@ -29,7 +29,7 @@ pub async fn with_scratch_node<T>(
         )
     })?;
     config.storage = Storage::Directory(folder.path().join("data"));
-    config.cluster_key = Some(Secret(key::digits(key::random()).into()));
+    config.cluster_key = Some(key::private());
     config.client_access.password = Some(Password::hashed(&key::random()));
     (config.memory_budget, config.argument_max) = (Some(MEMORY_BUDGET), ARGUMENT_BYTES_CEILING);
     (config.name, config.durability) = (Some("scratch".to_owned()), Durability::Os);
@@ -56,8 +56,8 @@ pub fn endpoint_of(node: &Handle) -> Endpoint {
 /// The address at which this machine itself reaches a listener on `address`.
 fn reachable(address: SocketAddr) -> HostPort {
     let ip = match address.ip() {
-        IpAddr::V4(ip) if ip.is_unspecified() => IpAddr::V4(Ipv4Addr::LOCALHOST),
-        IpAddr::V6(ip) if ip.is_unspecified() => IpAddr::V6(Ipv6Addr::LOCALHOST),
+        IpAddr::V4(ip) if ip.is_unspecified() => Ipv4Addr::LOCALHOST.into(),
+        IpAddr::V6(ip) if ip.is_unspecified() => Ipv6Addr::LOCALHOST.into(),
         ip => ip,
     };
     HostPort {

@@ -1,25 +1,23 @@
 //! `netdb start`: runs a node from its start to its end.
 
-use std::io::{self, Write};
 use std::os::unix::process::CommandExt;
 use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 
-use netdb_config::{Config, Endpoint, KeyPlacement, Listen, REPLICAS_UNSET, Storage};
+use netdb_config::{Config, KeyPlacement, Listen, Storage};
 use netdb_http::Monitor;
 use netdb_repl::{History, Node, RemoteNode};
-use netdb_runtime::{self as runtime, Handle, StartError, Starting, Status};
+use netdb_runtime::{self as runtime, Handle, StartError, Starting};
 use netdb_server::scripts::make_room_for_scripts;
 use netdb_server::{ServerLimits, sentinel};
-use tokio::signal::unix::{Signal, SignalKind, signal};
+use tokio::signal::unix::{SignalKind, signal};
 
-use super::failure::{ExitError, Result};
+use super::failure::{ExitContext, ExitError, Result};
 use super::listeners::FurtherListeners;
-use super::log;
-use super::log::Log;
+use super::log::{self, FilterHandle, Log};
 use super::progress::ProgressBar;
-use super::ready::{say_accepting, say_ready};
+use super::ready::say_ready;
 use super::scratch::endpoint_of;
 use super::settings::StartSettings;
 use super::settings::last_password::PasswordRecord;
@@ -27,7 +25,7 @@ use super::settings::live::NodeProcess;
 use super::stopping::{STOP_TIME_MAX, end, stop};
 use super::supervisor;
 use super::terminal::signals::Signals;
-use super::terminal::{self, ReplEnd, say, tty};
+use super::terminal::{self, say, tty};
 use super::volume::VolumeImport;
 
 /// How long a thread for blocking work waits for more. Idle threads are woken in order, so a task now
@@ -37,8 +35,7 @@ const IDLE_THREAD_MAX: Duration = Duration::from_millis(500);
 /// Runs a node until it is told to end.
 ///
 /// # Errors
-/// A usage error if the node cannot be started with these settings, a failure if it
-/// fails.
+/// A usage error if the node cannot be started with these settings, a failure if it fails later.
 pub fn start(plan: StartSettings) -> Result<u8> {
     let settings = &plan.settings;
     let log_file = settings.log_file.as_deref();
@@ -49,7 +46,6 @@ pub fn start(plan: StartSettings) -> Result<u8> {
     let filter = log::filter(settings.log.as_deref(), shares_terminal)?;
     let (log, filter) = log::begin(filter, settings.log_format.unwrap_or_default(), log_file)?;
     let filter_text = log::filter_text(settings.log.as_deref(), shares_terminal);
-    let process = NodeProcess::new(&plan, filter, filter_text);
     log::take_panics(log.clone());
     runtime::raise_open_files_limit();
     runtime::keep_files_private();
@@ -63,10 +59,10 @@ pub fn start(plan: StartSettings) -> Result<u8> {
     let runtime = make_room_for_scripts(&mut tokio::runtime::Builder::new_multi_thread())
         .thread_keep_alive(IDLE_THREAD_MAX)
         .enable_all()
-        .build();
-    let runtime = runtime.map_err(|error| broken!("no threads: {error}"))?;
+        .build()
+        .of("no threads")?;
     let beside = shares_terminal && tty::has_one_output();
-    let result = runtime.block_on(run(plan, process, repl, beside, &log));
+    let result = runtime.block_on(run(&plan, filter, filter_text, repl, beside, &log));
     // A thread that still waits for a line must not keep the process running.
     runtime.shutdown_background();
     log.flush(say::READER_WAIT);
@@ -79,39 +75,40 @@ pub fn start(plan: StartSettings) -> Result<u8> {
 }
 
 async fn run(
-    plan: StartSettings,
-    mut process: NodeProcess,
+    plan: &StartSettings,
+    filter: FilterHandle,
+    filter_text: &str,
     repl: bool,
     beside: bool,
     log: &Log,
 ) -> Result {
-    let no_signals = |error| broken!("no signals: {error}");
-    let mut signals = Signals::new().map_err(no_signals)?;
-    let hangup = signal(SignalKind::hangup()).map_err(no_signals)?;
-    tokio::spawn(reopen(log.clone(), hangup));
-    let (keyed, insecure) = (plan.config.cluster_key.is_some(), plan.config.insecure);
-    let limits = ServerLimits::of(&plan.config);
+    let mut signals = Signals::new().of("no signals")?;
+    // A node keeps running when its terminal closes, unless its REPL runs there.
+    let reopened = log.clone();
+    at_each_hangup(move || reopened.reopen())?;
+    let config = &plan.config;
+    let limits = ServerLimits::of(config);
     let bar = ProgressBar::beside(plan.settings.log_file.is_none().then_some(log));
-    let leaves = plan.config.leave.then_some(&bar);
-    let has_replicas = plan.config.cluster.replicas != REPLICAS_UNSET;
-    let follows_seeds = plan.config.key_placement.is_none();
-    let (mut listeners, import) = (FurtherListeners::open(&plan)?, VolumeImport::of(&plan)?);
-    let (password, has_disk) = (
-        plan.config.client_access.password,
-        plan.config.storage != Storage::Memory,
-    );
-    let monitor = Monitor::start(&plan.config).await.map_err(refused)?;
+    let (mut listeners, import) = (FurtherListeners::open(plan)?, VolumeImport::of(plan)?);
+    let monitor = Monitor::start(config).await.map_err(refused)?;
     let handle = tokio::select! {
-        started = open(plan.config, &monitor, &listeners, &bar) => started.map_err(refused)?,
+        started = open(config.clone(), &monitor, &listeners, &bar) => started.map_err(refused)?,
         // No member knows the node yet, so it need not say that it leaves.
         _ = signals.next() => return Ok(()),
     };
     // Not earlier: a start that is refused prints only one line.
-    tell_of_key(keyed, insecure);
+    tell_of_key(config);
+    let password = config.client_access.password;
     let changed = || PasswordRecord::if_changed(handle.operator().status().data.into(), password);
-    let new_password = has_disk.then(changed).flatten();
-    process.begin(listeners.take_clients(), import.is_some(), new_password);
-    let process = Arc::new(process);
+    let new_password = (config.storage != Storage::Memory).then(changed).flatten();
+    let process = Arc::new(NodeProcess::new(
+        plan,
+        filter,
+        filter_text,
+        listeners.take_clients(),
+        import.is_some(),
+        new_password,
+    ));
     handle.settings().runs_in(process.clone());
     if let Some(listener) = listeners.take_sentinel() {
         tokio::spawn(sentinel::serve_port(
@@ -121,31 +118,35 @@ async fn run(
         ));
     }
     monitor.watch(&handle);
-    let hangup = signal(SignalKind::hangup()).map_err(no_signals)?;
-    tokio::spawn(renew(handle.clone(), hangup));
+    let node = handle.clone();
+    at_each_hangup(move || node.ports().reload_certificates())?;
     let serving = netdb_commands::serve_all(handle.ports().take(), handle.clone(), limits);
     tokio::spawn(serving);
     let ready = async {
         bar.during(Some(&handle), handle.lifecycle().ready())
             .await
             .map_err(ExitError::usage)?;
-        prepare(&handle, &process, import).await?;
-        if plan.is_redis {
-            say_accepting();
+        process.password_adopted().await;
+        if let Some(import) = import {
+            import.run(&handle).await?;
         }
+        process.end_import();
+        if plan.is_redis {
+            // Test containers and scripts wait for these words of Redis.
+            say::line("Ready to accept connections tcp".to_owned());
+        }
+        monitor.ready();
         Ok(())
     };
-    let history = repl.then_some(plan.history);
-    let prompt = (history, beside.then_some(log));
     tokio::select! {
         // Before the refusal can end the node.
         biased;
-        () = handle.operator().misplaced(), if follows_seeds => {
+        () = handle.operator().misplaced(), if config.key_placement.is_none() => {
             tracing::warn!("the seeds place keys by hash; this node has no keys, and starts again to join");
             Err(begin_again(&handle, repl, log, true).await)
         }
         () = handle.operator().met_older_member() => Err(begin_again(&handle, repl, log, false).await),
-        ended = serve(&handle, &monitor, signals, (ready, leaves), prompt, has_replicas) => ended,
+        ended = serve(&handle, plan, signals, ready, &bar, repl, beside.then_some(log)) => ended,
     }
 }
 
@@ -164,16 +165,6 @@ async fn open(
         monitor.set_waiting(false);
     }
     bar.during(None, starting.open()).await
-}
-
-/// What a node that has joined does before it says that it is ready.
-async fn prepare(handle: &Handle, process: &NodeProcess, import: Option<VolumeImport>) -> Result {
-    process.password_adopted().await;
-    if let Some(import) = import {
-        import.run(handle).await?;
-    }
-    process.end_import();
-    Ok(())
 }
 
 /// Replaces this process by one with the same arguments. If it `is_misplaced`, that one gets the key
@@ -207,16 +198,18 @@ async fn begin_again(handle: &Handle, repl: bool, log: &Log, is_misplaced: bool)
     broken!("cannot start again: {error}{remedy}")
 }
 
-/// Waits until a node is ready, and then until it ends. With a `history`, the prompt runs meanwhile.
+/// Waits until a node is ready, and then until it ends. With `repl`, the prompt runs meanwhile,
+/// and `log` is a log that shares its terminal.
 async fn serve(
     handle: &Handle,
-    monitor: &Monitor,
+    plan: &StartSettings,
     mut signals: Signals,
-    (ready, leaves): (impl Future<Output = Result>, Option<&ProgressBar>),
-    (history, log): (Option<History>, Option<&Log>),
-    has_replicas: bool,
+    ready: impl Future<Output = Result>,
+    bar: &ProgressBar,
+    repl: bool,
+    log: Option<&Log>,
 ) -> Result {
-    let repl = history.is_some();
+    let leaves = plan.config.leave.then_some(bar);
     tokio::select! {
         ready = ready => if let Err(error) = ready {
             handle.lifecycle().shutdown().await;
@@ -224,19 +217,17 @@ async fn serve(
         },
         signal = signals.next() => return end(handle, &mut signals, signal, leaves).await,
     }
-    monitor.ready();
     let status = handle.operator().status();
     tracing::info!(
         name = %status.name, cluster = %status.cluster, data = %status.data,
         members = status.members_alive, "ready"
     );
-    say_ready(handle, &status, has_replicas);
+    say_ready(handle, &status, &plan.config);
     let prompt = async {
-        match history {
-            Some(history) => {
-                prompted(&status, endpoint_of(handle), history, log, &mut signals).await
-            }
-            None => Ok(signals.next().await),
+        if repl {
+            prompted(handle, &status.data, &plan.history, log, &mut signals).await
+        } else {
+            Ok(signals.next().await)
         }
     };
     let stopping = handle.lifecycle().stopping();
@@ -263,8 +254,9 @@ async fn serve(
     end(handle, &mut signals, reason, leaves).await
 }
 
-fn tell_of_key(keyed: bool, insecure: bool) {
-    if insecure && !keyed {
+fn tell_of_key(config: &Config) {
+    let keyed = config.cluster_key.is_some();
+    if config.insecure && !keyed {
         tracing::warn!(
             "no cluster key, and --insecure: whoever reaches the cluster port can change everything"
         );
@@ -282,55 +274,44 @@ fn refused(error: StartError) -> ExitError {
     }
 }
 
-/// Reopens the log at every SIGHUP. A node keeps running when its terminal closes, unless its REPL runs
-/// there.
-async fn reopen(log: Log, mut hangup: Signal) {
-    while hangup.recv().await.is_some() {
-        log.reopen();
-    }
-}
-
-/// Reads the certificates again at every SIGHUP.
-async fn renew(node: Handle, mut hangup: Signal) {
-    while hangup.recv().await.is_some() {
-        node.ports().reload_certificates();
-    }
+/// Calls `react` at every SIGHUP.
+fn at_each_hangup(react: impl Fn() + Send + 'static) -> Result {
+    let mut hangup = signal(SignalKind::hangup()).of("no signals")?;
+    tokio::spawn(async move {
+        while hangup.recv().await.is_some() {
+            react();
+        }
+    });
+    Ok(())
 }
 
 /// Runs the REPL as a client of the node's own client port. Returns why the node must end. If only
 /// the terminal fails, the node keeps running.
 async fn prompted(
-    status: &Status,
-    endpoint: Endpoint,
-    history: History,
+    handle: &Handle,
+    data: &str,
+    history: &History,
     log: Option<&Log>,
     signals: &mut Signals,
 ) -> Result<&'static str> {
     let node = RemoteNode {
-        endpoint,
+        endpoint: endpoint_of(handle),
         is_interruptible: true,
     };
-    let greeting = greeting(&status.data, &node);
-    say::briefly(move || {
-        let _ = writeln!(io::stdout(), "{greeting}");
-    });
-    let end = terminal::run(node, history, log, signals).await;
-    match end.map_err(|error| broken!("no prompt: {error}"))? {
-        ReplEnd::Quit => Ok("quit"),
-        ReplEnd::Signal(signal) => Ok(signal),
-        ReplEnd::Failed(error) => {
+    say::line(format!(
+        "Data: {}. Redis clients: redis-cli {}\n\
+         Type help for the commands, quit to stop this node.",
+        data.replace(char::is_control, "?"),
+        node.options().trim_end()
+    ));
+    match terminal::run(node, history.clone(), log, signals)
+        .await
+        .of("no prompt")?
+    {
+        Ok(reason) => Ok(reason),
+        Err(error) => {
             tracing::error!(%error, "the terminal failed; the node runs on without it");
             Ok(signals.next().await)
         }
     }
-}
-
-/// Information for the user of the prompt, below the ready line.
-fn greeting(data: &str, node: &RemoteNode) -> String {
-    let (data, options) = (data.replace(char::is_control, "?"), node.options());
-    format!(
-        "Data: {data}. Redis clients: redis-cli {}\n\
-         Type help for the commands, quit to stop this node.",
-        options.trim_end()
-    )
 }

@@ -10,14 +10,11 @@ use super::failure::Result;
 
 /// The users of a server.
 pub async fn read(client: &mut Client) -> Result<Vec<Bytes>> {
-    let why = match client.call(&["ACL", "LIST"]).await? {
-        Value::Error(why) => why,
-        reply => match words_in(&reply) {
-            Ok(lines) => return Ok(lines),
-            Err(_) => "the reply has an unknown form".to_owned(),
-        },
-    };
-    Err(broken!("the users cannot be read: {why}"))
+    match client.call(&["ACL", "LIST"]).await? {
+        Value::Error(why) => Err(broken!("the users cannot be read: {why}")),
+        reply => words_in(&reply)
+            .map_err(|_| broken!("the users cannot be read: the reply has an unknown form")),
+    }
 }
 
 fn words(line: &[u8]) -> impl Iterator<Item = &[u8]> {

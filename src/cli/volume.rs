@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use netdb_config::{Listen, Storage};
 use netdb_runtime::Handle;
 
-use super::failure::{ExitError, Result};
+use super::failure::{ExitContext, ExitError, Result};
 use super::moving::import_files;
 use super::remote::say_aside;
 use super::scratch::endpoint_of;
@@ -70,25 +70,21 @@ impl VolumeImport {
             say_aside();
             let room = self.folder.clone().unwrap_or_else(std::env::temp_dir);
             let imported = import_files(&self.source, &endpoint_of(node), true, &room).await;
-            imported.map_err(|error| {
-                error.after(&format!(
-                    "to start without it, move {} away",
-                    self.source.display()
-                ))
-            })?;
+            imported.after(&format!(
+                "to start without it, move {} away",
+                self.source.display()
+            ))?;
             if self.folder.is_some() {
                 node.store().save().await.map_err(ExitError::broken)?;
             }
         } else {
             tell_of(&self.source, true);
         }
-        let remove = |folder: PathBuf| {
+        if let Some(folder) = self.folder {
             fs::remove_dir_all(&folder)?;
-            fs::File::open(folder.with_file_name("."))?.sync_all()
-        };
-        self.folder
-            .map_or(Ok(()), remove)
-            .map_err(ExitError::broken)
+            fs::File::open(folder.with_file_name("."))?.sync_all()?;
+        }
+        Ok(())
     }
 }
 

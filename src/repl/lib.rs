@@ -32,6 +32,7 @@ pub use beside::LinePrinter;
 pub use input::history::History;
 pub use input::piped::{LINE_BYTES_MAX, run_piped};
 pub use input::terminal::run_terminal;
+pub use output::fields::Fields;
 pub use output::health::{Finding, Health};
 pub use output::rebalancing::Rebalancing;
 pub use output::screen::columns;

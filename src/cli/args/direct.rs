@@ -31,9 +31,7 @@ pub fn meant(args: &[OsString], is_subcommand: impl Fn(&str) -> bool) -> Option<
         return None;
     }
     let (mut options, mut own) = (before.to_vec(), Vec::new());
-    let has_options = name
-        .to_str()
-        .is_some_and(|name| WITH_OPTIONS.contains(&name));
+    let has_options = WITH_OPTIONS.iter().any(|known| name == known);
     while has_options || options.is_empty() {
         let (found, after) = node(rest);
         options.extend_from_slice(found);

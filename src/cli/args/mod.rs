@@ -9,9 +9,8 @@ mod start;
 use std::ffi::OsString;
 use std::path::PathBuf;
 
-use clap::builder::StyledStr;
 use clap::error::ErrorKind;
-use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand, ValueEnum};
+use clap::{Args, CommandFactory, Parser, Subcommand, ValueEnum};
 
 use super::failure::{ExitError, Result};
 pub use decisions::{DecisionsArgs, RegionsArgs};
@@ -22,13 +21,6 @@ pub use start::{CONFIG, StartArgs};
 /// Redis protocol.
 #[derive(Debug, Parser)]
 #[command(name = "netdb", version, after_help = examples::EXAMPLES, disable_help_subcommand = true)]
-struct Cli {
-    #[command(subcommand)]
-    command: CliCommand,
-}
-
-/// What the program can be asked to do.
-#[derive(Debug, Subcommand)]
 pub enum CliCommand {
     /// Start a node, and on a terminal also the REPL.
     ///
@@ -325,7 +317,7 @@ pub enum ParsedArgs {
 
 /// The definition of the whole command line.
 pub fn definition() -> clap::Command {
-    Cli::command()
+    CliCommand::command()
 }
 
 /// Parses the arguments; the first is the program's name.
@@ -335,58 +327,42 @@ pub fn definition() -> clap::Command {
 pub fn parse(args: impl IntoIterator<Item = OsString>) -> Result<ParsedArgs> {
     let args: Vec<OsString> = args.into_iter().collect();
     match args.get(1).and_then(|word| word.to_str()) {
-        Some("version") => return Ok(ParsedArgs::Text(Cli::command().render_version())),
+        Some("version") => return Ok(ParsedArgs::Text(CliCommand::command().render_version())),
         Some(word) => direct::refuse_guess(word)?,
         None => {}
     }
-    match understood(&args) {
-        Ok(command) => Ok(ParsedArgs::Run(command)),
-        Err(error) => match error.kind() {
-            ErrorKind::DisplayHelp | ErrorKind::DisplayVersion => {
-                Ok(ParsedArgs::Text(error.render().to_string()))
-            }
-            ErrorKind::MissingSubcommand | ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand => {
-                Err(usage!(
-                    "no command; write netdb start, netdb repl or netdb exec, or see netdb --help"
-                ))
-            }
-            ErrorKind::InvalidSubcommand => Err(ExitError::usage(direct::with_command(
-                shortened(&error.render()),
-                args.get(1),
-            ))),
-            _ => Err(ExitError::usage(
-                start::as_for_redis(&args).unwrap_or_else(|| shortened(&error.render())),
-            )),
-        },
-    }
+    let error = match understood(&args) {
+        Ok(command) => return Ok(ParsedArgs::Run(command)),
+        Err(error) => error,
+    };
+    let text = error.render().to_string();
+    Err(ExitError::usage(match error.kind() {
+        ErrorKind::DisplayHelp | ErrorKind::DisplayVersion => return Ok(ParsedArgs::Text(text)),
+        ErrorKind::MissingSubcommand | ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand => {
+            "no command; write netdb start, netdb repl or netdb exec, or see netdb --help"
+                .to_owned()
+        }
+        ErrorKind::InvalidSubcommand => direct::with_command(shortened(&text), args.get(1)),
+        _ => start::as_for_redis(&args).unwrap_or_else(|| shortened(&text)),
+    }))
 }
 
 fn understood(args: &[OsString]) -> Result<CliCommand, clap::Error> {
-    let found = |args: &[OsString]| {
-        let found = Cli::command().try_get_matches_from(args)?;
-        Cli::from_arg_matches(&found).map(|cli| cli.command)
-    };
     // Subcommands come first. Other names may be commands for a node.
-    found(args).or_else(|error| match error.kind() {
-        ErrorKind::InvalidSubcommand | ErrorKind::UnknownArgument => {
-            match direct::meant(args, |name| Cli::command().find_subcommand(name).is_some()) {
-                Some(meant) => found(&meant),
-                None => Err(error),
-            }
-        }
+    CliCommand::try_parse_from(args).or_else(|error| match error.kind() {
+        ErrorKind::InvalidSubcommand | ErrorKind::UnknownArgument => CliCommand::try_parse_from(
+            direct::meant(args, CliCommand::has_subcommand).ok_or(error)?,
+        ),
         _ => Err(error),
     })
 }
 
 /// clap's error without its usage block: the error and its tips, joined.
-fn shortened(rendered: &StyledStr) -> String {
-    let text = rendered.to_string();
-    let before_usage = text.split("\n\nUsage:").next().unwrap_or(&text);
-    let before_more = before_usage
-        .split("\n\nFor more information")
-        .next()
-        .unwrap_or(before_usage);
-    let text = before_more.trim_start_matches("error: ").trim();
+fn shortened(mut text: &str) -> String {
+    for block in ["\n\nUsage:", "\n\nFor more information"] {
+        text = text.split(block).next().unwrap_or(text);
+    }
+    let text = text.trim_start_matches("error: ").trim();
     let mut line = text.replace("\n\n  tip: ", "; ").replace("\n\n", "; ");
     if !line.contains("; ") {
         line.push_str("; see netdb --help");

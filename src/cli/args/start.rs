@@ -101,7 +101,7 @@ impl FromArgMatches for StartArgs {
     }
 
     fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
-        *self = Self::from_arg_matches(matches)?;
+        self.0 = matches.clone();
         Ok(())
     }
 }
@@ -109,22 +109,12 @@ impl FromArgMatches for StartArgs {
 /// The error for the first argument of `netdb start` that is written as for a Redis, if any.
 pub fn as_for_redis(args: &[OsString]) -> Option<String> {
     const AS_REDIS: &str = "netdb redis-server takes the flags and the file of a Redis as they are";
-    let [_, command, rest @ ..] = args else {
-        return None;
+    let rest = args.get(2..).filter(|_| args[1] == "start")?;
+    let words = Vec::from_iter(rest.iter().map(|word| word.to_string_lossy()));
+    let takes_value = |name: &str| {
+        name == CONFIG_FLAG || flags().any(|knob| knob.shape != Shape::Switch && knob.flag == name)
     };
-    let words = Vec::from_iter(
-        rest.iter()
-            .filter(|_| command == "start")
-            .map(|word| word.to_string_lossy()),
-    );
-    let is_value = |at: usize| {
-        at > 0
-            && (words[at - 1] == "--config"
-                || flags().any(|knob| {
-                    knob.shape != Shape::Switch
-                        && words[at - 1].strip_prefix("--") == Some(knob.flag)
-                }))
-    };
+    let is_value = |at: usize| at > 0 && words[at - 1].strip_prefix("--").is_some_and(takes_value);
     if (words.iter().enumerate())
         .any(|(at, word)| word.ends_with(".conf") && !word.starts_with('-') && !is_value(at))
     {

@@ -13,7 +13,7 @@ use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, Registry, fmt, reload};
 
-use super::failure::Result;
+use super::failure::{ExitContext, Result};
 pub use output::LogOutput;
 pub use writer::Log;
 
@@ -72,17 +72,16 @@ pub fn begin(
     format: LogFormat,
     file: Option<&Path>,
 ) -> Result<(Log, FilterHandle)> {
-    let broken = |error: io::Error| broken!("no log: {error}");
     let output = match file {
         Some(path) => LogOutput::file(path).map_err(|error| {
             let path = path.display().to_string();
             usage!("log file {path:?} cannot be opened: {error}")
         })?,
-        None => LogOutput::stderr().map_err(broken)?,
+        None => LogOutput::stderr().of("no log")?,
     };
     let colours =
         file.is_none() && io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none();
-    let log = Log::start(output).map_err(broken)?;
+    let log = Log::start(output).of("no log")?;
     let writer = log.clone();
     let (filter, handle) = reload::Layer::new(filter);
     let filtered = Registry::default().with(filter);

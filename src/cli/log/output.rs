@@ -35,24 +35,21 @@ impl LogOutput {
         })
     }
 
-    /// Opens the file. A new one gets the permissions of the previous one.
-    fn open(&self, path: &Path) -> io::Result<File> {
-        let is_new = !path.exists();
-        let file = appended(path)?;
-        if is_new {
-            file.set_permissions(self.file.metadata()?.permissions())?;
-        }
-        Ok(file)
-    }
-
     /// Opens the path again and continues in that file. Standard error stays as it is. On an error,
-    /// the old file stays in use.
+    /// the old file stays in use. A new file gets the permissions of the previous one.
     pub fn reopen(&mut self) {
         let Some(path) = &self.path else {
             return;
         };
         let name = path.display();
-        match self.open(path) {
+        let is_new = !path.exists();
+        let opened = appended(path).and_then(|file| {
+            if is_new {
+                file.set_permissions(self.file.metadata()?.permissions())?;
+            }
+            Ok(file)
+        });
+        match opened {
             Ok(file) => {
                 self.file = file;
                 tracing::info!(path = %name, "reopened the log file");

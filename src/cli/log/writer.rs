@@ -33,13 +33,8 @@ const ERASE_LINE: &[u8] = b"\r\x1b[K";
 /// The log of this process. Clones are handles to the same one.
 #[derive(Clone, Default)]
 pub struct Log {
-    shared: Arc<Shared>,
-}
-
-#[derive(Default)]
-struct Shared {
-    state: Mutex<LogState>,
-    changed: Condvar,
+    state: Arc<Mutex<LogState>>,
+    changed: Arc<Condvar>,
 }
 
 #[derive(Default)]
@@ -86,7 +81,7 @@ impl Log {
 
     /// Adds a message, or drops it if the buffer is full. Never blocks.
     pub fn append(&self, message: &[u8]) {
-        let mut state = self.shared.state.lock();
+        let mut state = self.state.lock();
         // After one message was dropped, all later ones are too, until the thread has taken the
         // buffer. So there is one gap, and the count stands in it.
         if state.dropped > 0 || state.waiting.len() + message.len() > WAITING_BYTES_MAX {
@@ -98,28 +93,28 @@ impl Log {
         }
         state.waiting.extend_from_slice(message);
         drop(state);
-        self.shared.changed.notify_all();
+        self.changed.notify_all();
     }
 
     /// Shows a progress bar below the messages, unless the terminal is behind. Never blocks.
     pub fn draw(&self, bar: &str) {
-        let mut state = self.shared.state.lock();
+        let mut state = self.state.lock();
         if state.waiting.is_empty() {
             state.waiting.extend([ERASE_LINE, bar.as_bytes()].concat());
             state.has_bar = true;
-            self.shared.changed.notify_all();
+            self.changed.notify_all();
         }
     }
 
     /// Requests that the output is reopened if it is a file. Does not wait for it.
     pub fn reopen(&self) {
-        self.shared.state.lock().reopen = true;
-        self.shared.changed.notify_all();
+        self.state.lock().reopen = true;
+        self.changed.notify_all();
     }
 
     /// Prints messages beside a prompt; with `None`, writes them directly again. Does not wait.
     pub fn print_beside(&self, printer: Option<LinePrinter>) {
-        let mut state = self.shared.state.lock();
+        let mut state = self.state.lock();
         state.has_prompt = printer.is_some();
         state.printer = printer;
     }
@@ -127,14 +122,13 @@ impl Log {
     /// Waits until everything is written, at most for `longest`. If the output fails, waits only
     /// until the next failed write.
     pub fn flush(&self, longest: Duration) {
-        let mut state = self.shared.state.lock();
+        let mut state = self.state.lock();
         (state.retry_now, state.is_failing) = (true, false);
-        self.shared.changed.notify_all();
+        self.changed.notify_all();
         let is_open = |state: &mut LogState| {
             !state.is_failing && (state.is_writing || !state.waiting.is_empty())
         };
-        let changed = &self.shared.changed;
-        let _ = changed.wait_while_for(&mut state, is_open, longest);
+        let _ = self.changed.wait_while_for(&mut state, is_open, longest);
     }
 }
 
@@ -169,17 +163,14 @@ impl LogThread {
                 self.take();
             }
             self.reopen_if_due();
-            if self.rest().is_empty() {
-                continue;
-            }
-            if self.print_beside() {
+            if self.rest().is_empty() || self.print_beside() {
                 continue;
             }
             match self.output.write(self.rest()) {
                 Ok(0) => self.pause(&io::ErrorKind::WriteZero.into()),
                 Ok(bytes) => {
                     self.written += bytes;
-                    self.log.shared.state.lock().is_failing = false;
+                    self.log.state.lock().is_failing = false;
                 }
                 Err(error) => self.pause(&error),
             }
@@ -189,8 +180,7 @@ impl LogThread {
     /// Prints the rest through the prompt, if there is one. This may wait for the terminal, but
     /// blocks only this thread.
     fn print_beside(&mut self) -> bool {
-        let printer = self.log.shared.state.lock().printer.take();
-        let Some(mut printer) = printer else {
+        let Some(mut printer) = self.log.state.lock().printer.take() else {
             return false;
         };
         let lines = String::from_utf8_lossy(self.rest()).into_owned();
@@ -198,7 +188,7 @@ impl LogThread {
             return false;
         }
         self.written = self.batch.len();
-        let mut state = self.log.shared.state.lock();
+        let mut state = self.log.state.lock();
         if state.has_prompt && state.printer.is_none() {
             state.printer = Some(printer);
         }
@@ -213,7 +203,7 @@ impl LogThread {
     fn take(&mut self) {
         self.batch.clear();
         self.written = 0;
-        let Shared { state, changed } = &*self.log.shared;
+        let Log { state, changed } = &self.log;
         let mut state = state.lock();
         state.is_writing = false;
         changed.notify_all();
@@ -232,7 +222,7 @@ impl LogThread {
     }
 
     fn reopen_if_due(&mut self) {
-        if !std::mem::take(&mut self.log.shared.state.lock().reopen) {
+        if !std::mem::take(&mut self.log.state.lock().reopen) {
             return;
         }
         self.output.reopen();
@@ -244,7 +234,7 @@ impl LogThread {
 
     /// Waits before the next attempt after `error`.
     fn pause(&mut self, error: &io::Error) {
-        let Shared { state, changed } = &*self.log.shared;
+        let Log { state, changed } = &self.log;
         let mut state = state.lock();
         let pause = match error.kind() {
             io::ErrorKind::Interrupted => return,

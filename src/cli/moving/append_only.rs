@@ -9,14 +9,17 @@ use netdb_config::{Config, Endpoint};
 use netdb_repl::{counted, wall_ms};
 use netdb_resp::rdb::{CommandWords, RdbRecord, RdbValue};
 
-use super::changes::number_in;
+use super::changes::number_at;
 use super::copy::KeyCopy;
 use super::destination::ImportDestination;
 use super::link::DataLink;
 use super::pass::FilePass;
-use crate::cli::failure::{ExitError, Result};
+use crate::cli::failure::{ExitContext, ExitError, Result};
 use crate::cli::remote::say;
 use crate::cli::scratch::with_scratch_node;
+
+/// What an error leaves behind before the first write to the cluster.
+pub const UNWRITTEN: &str = "nothing was imported";
 
 /// About 317 years.
 const SHIFT_MS: u64 = 10_000_000_000_000;
@@ -27,9 +30,7 @@ fn postponed(at_ms: u64) -> u64 {
 
 pub async fn replay(paths: &[PathBuf], node: &Endpoint, room: &Path) -> Result {
     with_scratch_node(Config::local(), room, async |scratch| {
-        play(paths, scratch)
-            .await
-            .map_err(|error| error.after("nothing was imported"))?;
+        play(paths, scratch).await.after(UNWRITTEN)?;
         copy(scratch, node).await
     })
     .await
@@ -59,13 +60,12 @@ async fn play(paths: &[PathBuf], scratch: &Endpoint) -> Result {
             }
             for command in held.drain(..if is_open { 0 } else { held.len() }) {
                 count += 1;
-                match command
-                    .get(1)
-                    .filter(|_| command[0] == "select")
-                    .and_then(|word| number_in(word))
+                if command[0] == "select"
+                    && let Some(database) = number_at(&command, 1)
                 {
-                    Some(database) => destination.select(database).await?,
-                    None => destination.write([command]).await?,
+                    destination.select(database).await?;
+                } else {
+                    destination.write([command]).await?;
                 }
             }
         }
@@ -87,30 +87,23 @@ async fn play(paths: &[PathBuf], scratch: &Endpoint) -> Result {
 /// Redis logs every expiry as a time of day.
 fn postpone(mut command: CommandWords) -> CommandWords {
     let behind = |first: usize, word: &str| {
-        Some(
-            first
-                + 1
-                + command
-                    .iter()
-                    .skip(first)
-                    .position(|one| one.eq_ignore_ascii_case(word.as_bytes()))?,
-        )
+        (first + 1..=command.len()).find(|at| command[at - 1].eq_ignore_ascii_case(word.as_bytes()))
     };
     let at = match &command[0][..] {
         b"pexpireat" | b"hpexpireat" => Some(2),
         b"set" => behind(3, "pxat"),
         b"msetex" => {
-            let pairs = command.get(1).and_then(|word| number_in(word)).unwrap_or(0) as usize;
+            let pairs = number_at(&command, 1).unwrap_or(0) as usize;
             behind(pairs.min(command.len()) * 2 + 2, "pxat")
         }
         b"hsetex" => behind(2, "pxat").filter(|at| Some(*at) < behind(2, "fields")),
         b"restore" => behind(4, "absttl").filter(|_| command[2] != "0").map(|_| 2),
         _ => None,
     };
-    if let Some(word) = at.and_then(|at| command.get_mut(at))
-        && let Some(at_ms) = number_in(word)
+    if let Some(at) = at
+        && let Some(at_ms) = number_at(&command, at)
     {
-        *word = postponed(at_ms).to_string().into();
+        command[at] = postponed(at_ms).to_string().into();
     }
     command
 }

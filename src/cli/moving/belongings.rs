@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use netdb_config::Endpoint;
-use netdb_resp::parse_i64;
 use netdb_resp::rdb::{command, named};
+use netdb_resp::{Value, parse_i64};
 
 use super::link::DataLink;
 use crate::cli::failure::Result;
@@ -37,11 +37,11 @@ impl SourceBelongings {
             Err(_) => all.hidden.push("users"),
         }
         for (name, usual) in SETTINGS {
-            let reply = link.ask(command("CONFIG GET", [&name.into()])).await.ok();
-            match reply
-                .as_ref()
-                .and_then(|reply| named(reply, name).as_bytes())
-            {
+            let reply = link
+                .ask(command("CONFIG GET", [&name.into()]))
+                .await
+                .unwrap_or(Value::Null);
+            match named(&reply, name).as_bytes() {
                 None => all.hidden.push(name),
                 Some(value) if value == usual.as_bytes() => {}
                 Some(value) => {

@@ -14,18 +14,15 @@ const CHANGED_BYTES_MAX: usize = 256 << 20;
 /// What a key takes there besides its bytes.
 const KEY_OVERHEAD_BYTES: usize = 64;
 
-pub fn number_in(word: &[u8]) -> Option<u64> {
-    parse_i64(word)?.try_into().ok()
+pub fn number_at(words: &[Bytes], at: usize) -> Option<u64> {
+    parse_i64(words.get(at)?)?.try_into().ok()
 }
 
 /// The keys that a command in `database` may write, with their databases; none if it may write any.
 pub fn written_keys(command: &[Bytes], database: u64) -> Option<Vec<(u64, &Bytes)>> {
     let (name, args) = command.split_first()?;
     let after = |option: &'static str| {
-        let pairs = args.windows(2).skip(1);
-        pairs
-            .filter(move |pair| pair[0].eq_ignore_ascii_case(option.as_bytes()))
-            .map(|pair| &pair[1])
+        (2..args.len()).filter(move |at| args[at - 1].eq_ignore_ascii_case(option.as_bytes()))
     };
     let keys: Vec<&Bytes> = match name.to_ascii_lowercase().as_slice() {
         b"eval" | b"evalsha" | b"swapdb" => return None,
@@ -33,23 +30,24 @@ pub fn written_keys(command: &[Bytes], database: u64) -> Option<Vec<(u64, &Bytes
         b"del" | b"unlink" => args.iter().collect(),
         b"mset" | b"msetnx" => args.iter().step_by(2).collect(),
         b"msetex" => {
-            let count = parse_i64(args.first()?)?.try_into().ok()?;
+            let count = number_at(args, 0)? as usize;
             args.iter().skip(1).step_by(2).take(count).collect()
         }
         b"lmove" | b"rename" | b"renamenx" | b"rpoplpush" | b"smove" => {
             args.iter().take(2).collect()
         }
         b"bitop" | b"xgroup" => vec![args.get(1)?],
-        b"georadius" | b"georadiusbymember" | b"sort" => {
-            after("store").chain(after("storedist")).collect()
-        }
+        b"georadius" | b"georadiusbymember" | b"sort" => after("store")
+            .chain(after("storedist"))
+            .map(|at| &args[at])
+            .collect(),
         b"copy" => {
-            let to = after("db").filter_map(|word| number_in(word)).next_back();
+            let to = after("db").filter_map(|at| number_at(args, at)).next_back();
             return Some(vec![(to.unwrap_or(database), args.get(1)?)]);
         }
         b"move" => {
             let key = args.first()?;
-            return Some(vec![(database, key), (number_in(args.get(1)?)?, key)]);
+            return Some(vec![(database, key), (number_at(args, 1)?, key)]);
         }
         _ => vec![args.first()?],
     };

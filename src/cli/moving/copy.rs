@@ -2,10 +2,9 @@
 
 use bytes::Bytes;
 use netdb_config::Endpoint;
-use netdb_resp::rdb::RdbValue;
 use netdb_server::glob;
 
-use super::link::{DataLink, KeyTour};
+use super::link::{DataLink, KeyTour, KeyValues};
 use crate::cli::failure::Result;
 use crate::cli::progress::ProgressBar;
 
@@ -45,7 +44,7 @@ impl<'a> KeyCopy<'a> {
     }
 
     /// The next keys, and their database.
-    pub async fn next(&mut self) -> Result<Option<(u64, Vec<(Bytes, RdbValue)>)>> {
+    pub async fn next(&mut self) -> Result<Option<(u64, KeyValues)>> {
         loop {
             if let Some(mut values) = self
                 .link

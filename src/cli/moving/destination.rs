@@ -7,12 +7,10 @@ use bytes::Bytes;
 use netdb_config::Endpoint;
 use netdb_repl::{counted, wall_ms};
 use netdb_resp::Value;
-use netdb_resp::rdb::{
-    CommandWords, RdbDecoder, RdbError, RdbRecord, RdbValue, ValueCommands, command,
-};
+use netdb_resp::rdb::{CommandWords, RdbDecoder, RdbError, RdbRecord, ValueCommands, command};
 
 use super::changes::written_keys;
-use super::link::{DataLink, KEYS_AT_ONCE, KeyTour, select, shown};
+use super::link::{DataLink, KEYS_AT_ONCE, KeyValues, select, shown};
 use crate::cli::failure::{ExitError, Result};
 
 /// Commands and bytes of one pipeline: enough to hide the round trips, and far less than a node lets
@@ -46,7 +44,7 @@ pub struct ImportDestination {
 impl ImportDestination {
     pub async fn connect(node: &Endpoint, merges: bool) -> Result<Self> {
         let mut link = DataLink::connect(node).await?;
-        let keys = KeyTour::begin(&mut link).await?.total();
+        let keys = link.count_keys().await?;
         if keys > 0 && !merges {
             return Err(usage!(
                 "the cluster of {node} has {}; give --merge to keep those that the source lacks, \
@@ -150,11 +148,7 @@ impl ImportDestination {
     }
 
     /// Those of the keys that have another value here.
-    pub async fn differing(
-        &mut self,
-        database: u64,
-        wanted: Vec<(Bytes, RdbValue)>,
-    ) -> Result<Vec<(Bytes, RdbValue)>> {
+    pub async fn differing(&mut self, database: u64, wanted: KeyValues) -> Result<KeyValues> {
         let mut keys: Vec<_> = wanted.iter().map(|(key, _)| key.clone()).collect();
         let (mut wanted, mut differing) = (wanted.into_iter(), Vec::new());
         while !keys.is_empty() {
@@ -176,13 +170,13 @@ impl ImportDestination {
     }
 
     /// Copies the keys again that have another value here.
-    pub async fn mend(&mut self, database: u64, wanted: Vec<(Bytes, RdbValue)>) -> Result {
+    pub async fn mend(&mut self, database: u64, wanted: KeyValues) -> Result {
         let written = self.rewrite(database, wanted).await?;
         self.verify(database, written).await
     }
 
     /// The same beside programs that go on writing: only a key for which a write was refused is read again.
-    pub async fn overwrite(&mut self, database: u64, wanted: Vec<(Bytes, RdbValue)>) -> Result {
+    pub async fn overwrite(&mut self, database: u64, wanted: KeyValues) -> Result {
         let mut written = self.rewrite(database, wanted).await?;
         self.flushed().await?;
         written.retain(|(key, _)| {
@@ -193,17 +187,12 @@ impl ImportDestination {
 
     /// The first error that a write of any key has got.
     pub fn refusal(&self) -> Option<String> {
-        self.refusals
-            .first_key_value()
-            .map(|(key, why)| format!("key {}: {why}", shown(key)))
+        let (key, why) = self.refusals.first_key_value()?;
+        Some(format!("key {}: {why}", shown(key)))
     }
 
     /// Writes the keys that have another value here, and returns them.
-    async fn rewrite(
-        &mut self,
-        database: u64,
-        wanted: Vec<(Bytes, RdbValue)>,
-    ) -> Result<Vec<(Bytes, RdbValue)>> {
+    async fn rewrite(&mut self, database: u64, wanted: KeyValues) -> Result<KeyValues> {
         let differing = self.differing(database, wanted).await?;
         self.refusals.clear();
         for (key, value) in &differing {
@@ -218,7 +207,7 @@ impl ImportDestination {
         Ok(differing)
     }
 
-    async fn verify(&mut self, database: u64, written: Vec<(Bytes, RdbValue)>) -> Result {
+    async fn verify(&mut self, database: u64, written: KeyValues) -> Result {
         for (key, _) in self.differing(database, written).await? {
             let why = self
                 .refusals
@@ -252,7 +241,7 @@ impl ImportDestination {
     /// Says how the comparison with a source of so many keys has ended, in which some were `mended`.
     pub async fn conclude(&mut self, keys: u64, mended: u64) -> Result {
         self.check()?;
-        let here = KeyTour::begin(self.flushed().await?).await?.total();
+        let here = self.flushed().await?.count_keys().await?;
         say!(
             "No differences: the source has {}, netdb has {here}; {mended} had to be copied again.",
             counted(keys, "key")

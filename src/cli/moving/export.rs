@@ -12,9 +12,6 @@ use super::copy::KeyCopy;
 use super::link::{DataLink, keys_since, shown};
 use crate::cli::args::ExportArgs;
 use crate::cli::failure::Result;
-
-use crate::cli::remote::runtime;
-use crate::cli::terminal::signals::unless_ended;
 use crate::cli::transfer::target::Target;
 
 /// Lengths of words in a stream that releases of Redis store differently, and cannot read from each
@@ -26,10 +23,7 @@ const DISPUTED_LENGTHS: [usize; 2] = [16_378, 2_097_146];
 /// # Errors
 /// On an error, the file is unchanged.
 pub fn export(node: &Endpoint, args: &ExportArgs) -> Result<u8> {
-    let target = Target::create(&args.file, args.force)?;
-    let left = format!("; {} was not written", args.file.display());
-    runtime()?.block_on(unless_ended(write(node, target, args), &left))?;
-    Ok(0)
+    Target::fill(&args.file, args.force, |target| write(node, target, args))
 }
 
 async fn write(node: &Endpoint, mut target: Target, args: &ExportArgs) -> Result {
@@ -84,10 +78,6 @@ async fn write(node: &Endpoint, mut target: Target, args: &ExportArgs) -> Result
 }
 
 fn is_disputed(part: &RdbPart) -> bool {
-    let RdbPart::Entry(_, words) = part else {
-        return false;
-    };
-    words
-        .iter()
-        .any(|word| DISPUTED_LENGTHS.contains(&word.len()))
+    matches!(part, RdbPart::Entry(_, words)
+        if words.iter().any(|word| DISPUTED_LENGTHS.contains(&word.len())))
 }

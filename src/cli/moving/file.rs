@@ -8,12 +8,12 @@ use netdb_config::Endpoint;
 use netdb_repl::wall_ms;
 use netdb_resp::rdb::{RdbRecord, RdbValue};
 
-use super::append_only::replay;
+use super::append_only::{UNWRITTEN, replay};
 use super::destination::ImportDestination;
 use super::link::{KEYS_AT_ONCE, WEIGHT_AT_ONCE};
 use super::manifest::files_of;
 use super::pass::FilePass;
-use crate::cli::failure::{ExitError, Result};
+use crate::cli::failure::{ExitContext, Result};
 
 /// Imports an RDB file, an append-only file, or those in a directory. A scratch node may need `room`.
 pub async fn import_files(path: &Path, node: &Endpoint, merges: bool, room: &Path) -> Result {
@@ -21,21 +21,20 @@ pub async fn import_files(path: &Path, node: &Endpoint, merges: bool, room: &Pat
     let path = &paths[0];
     let mut pass = FilePass::open(path, "checking")?;
     let mut destination = ImportDestination::connect(node, merges).await?;
-    let unwritten = |error: ExitError| error.after("nothing was imported");
-    while let Some(record) = pass.next().map_err(unwritten)? {
+    while let Some(record) = pass.next().after(UNWRITTEN)? {
         if let RdbRecord::Database(database) = record {
             destination
                 .flushed()
                 .await?
                 .select(database)
                 .await
-                .map_err(unwritten)?;
+                .after(UNWRITTEN)?;
         }
     }
-    if pass.command().map_err(unwritten)?.is_some() || paths.len() > 1 {
+    if pass.command().after(UNWRITTEN)?.is_some() || paths.len() > 1 {
         return replay(&paths, node, room).await;
     }
-    pass.check_end().map_err(unwritten)?;
+    pass.check_end().after(UNWRITTEN)?;
     destination.select(0).await?;
     pass = FilePass::open(path, "copying")?;
     while let Some(record) = pass.next()? {

@@ -10,7 +10,7 @@ use netdb_repl::{counted, wall_ms};
 use netdb_resp::Value;
 use netdb_resp::rdb::{CommandWords, RdbValue, ValueQuery, command, library_sources, scan_page};
 
-use crate::cli::failure::{ExitError, Result};
+use crate::cli::failure::{ExitContext, ExitError, Result};
 use crate::cli::progress::ProgressBar;
 
 /// Keys that are read in one pipeline: enough to hide the round trips.
@@ -38,6 +38,9 @@ const REPEAT_PAUSE: Duration = Duration::from_millis(250);
 
 /// Bytes of a key that a message shows.
 const SHOWN_KEY_BYTES: usize = 80;
+
+/// Keys of one database, each with its value.
+pub type KeyValues = Vec<(Bytes, RdbValue)>;
 
 /// A connection that has logged in.
 pub struct DataLink(Link);
@@ -68,7 +71,10 @@ impl DataLink {
 
     /// Runs commands that may be repeated, also on a new connection: servers close idle ones.
     async fn ask_all(&mut self, commands: &[CommandWords]) -> Result<Vec<Value>> {
-        let passes = |reply: &Value| matches!(reply, Value::Error(words) if PASSING.iter().any(|code| words.starts_with(code)));
+        let passes = |reply: &Value| match reply {
+            Value::Error(words) => PASSING.iter().any(|code| words.starts_with(code)),
+            _ => false,
+        };
         let begun = Instant::now();
         loop {
             match self.0.client().call_all(commands).await {
@@ -76,8 +82,10 @@ impl DataLink {
                 last if begun.elapsed() >= REPEAT_TIME => return Ok(last?),
                 Ok(_) => {}
                 Err(_) => {
-                    let renewed = self.0.reconnect().await;
-                    renewed.map_err(|error| broken(error, self.0.endpoint()))?;
+                    self.0
+                        .reconnect()
+                        .await
+                        .map_err(|error| broken(error, self.0.endpoint()))?;
                 }
             }
             tokio::time::sleep(REPEAT_PAUSE).await;
@@ -88,10 +96,15 @@ impl DataLink {
         if self.0.database() != database {
             self.ask(select(database))
                 .await
-                .map_err(|error| error.of(&format!("database {database}")))?;
+                .of(&format!("database {database}"))?;
             self.0.note_database(database);
         }
         Ok(())
+    }
+
+    /// The number of keys in all databases.
+    pub async fn count_keys(&mut self) -> Result<u64> {
+        Ok(KeyTour::begin(self).await?.total)
     }
 
     /// The sources of the libraries of functions.
@@ -112,7 +125,7 @@ impl DataLink {
         &mut self,
         database: u64,
         keys: &mut Vec<Bytes>,
-    ) -> Result<Option<Vec<(Bytes, RdbValue)>>> {
+    ) -> Result<Option<KeyValues>> {
         self.select(database).await?;
         let mut queries: Vec<_> = keys.iter().cloned().map(ValueQuery::new).collect();
         loop {
@@ -156,7 +169,7 @@ impl DataLink {
 
 fn broken(error: LinkError, endpoint: &Endpoint) -> ExitError {
     match error {
-        LinkError::Client(error) => ExitError::broken(error),
+        LinkError::Client(error) => error.into(),
         LinkError::Login(words) | LinkError::Database(words) | LinkError::Dismissed(words) => {
             failure(words, endpoint)
         }
@@ -164,14 +177,12 @@ fn broken(error: LinkError, endpoint: &Endpoint) -> ExitError {
 }
 
 fn failure(words: impl Display, endpoint: &Endpoint) -> ExitError {
-    let failure = ExitError::broken(&words);
-    let failure = if failure.words.starts_with("NOAUTH") {
-        broken!(
+    let mut failure = ExitError::broken(words);
+    if failure.words.starts_with("NOAUTH") {
+        failure = broken!(
             "it needs a password; give it after a colon, as in redis://:PASSWORD@HOST, or see --help"
-        )
-    } else {
-        failure
-    };
+        );
+    }
     failure.of(&endpoint.to_string())
 }
 
@@ -237,11 +248,6 @@ impl KeyTour {
         self.cursor = cursor;
         self.done += keys.len() as u64;
         Ok(Some((database, keys)))
-    }
-
-    /// The number of keys at the beginning.
-    pub fn total(&self) -> u64 {
-        self.total
     }
 }
 

@@ -7,14 +7,13 @@ use netdb_config::Endpoint;
 use netdb_repl::{bytes, counted};
 use netdb_resp::rdb::{CommandWords, RdbRecord, command};
 
-use super::changes::{UncomparedKeys, number_in, written_keys};
+use super::changes::{UncomparedKeys, number_at, written_keys};
 use super::destination::ImportDestination;
 use super::link::{DataLink, KeyTour, keys_since};
 use super::replica::RedisReplica;
 use super::stretch::ChangeStretch;
 use crate::cli::failure::Result;
 use crate::cli::progress::ProgressBar;
-use crate::cli::remote::say;
 
 /// The import is in step if it applies all changes that wait within this time.
 const IN_STEP_TIME: Duration = Duration::from_secs(1);
@@ -46,7 +45,7 @@ impl LiveImport {
     /// Asks for the snapshot, which is spooled from now on.
     pub async fn begin(source: &Endpoint, destination: ImportDestination) -> Result<Self> {
         let mut link = DataLink::connect(source).await?;
-        let total = KeyTour::begin(&mut link).await?.total();
+        let total = link.count_keys().await?;
         say!(
             "{source} has {}. Waiting for its snapshot.",
             counted(total, "key")
@@ -98,7 +97,7 @@ impl LiveImport {
     /// The number of keys in the source.
     pub async fn count_keys(&mut self) -> Result<u64> {
         self.progress.clear();
-        Ok(KeyTour::begin(&mut self.source).await?.total())
+        self.source.count_keys().await
     }
 
     async fn copy(&mut self) -> Result {
@@ -114,10 +113,8 @@ impl LiveImport {
         }
         self.destination.flushed().await?;
         self.database = self.replica.snapshot().database_of_changes();
-        self.say(&format!(
-            "Copied {}.",
-            keys_since(self.destination.loaded(), begun)
-        ))
+        self.progress.clear();
+        say!("Copied {}.", keys_since(self.destination.loaded(), begun))
     }
 
     /// A node may close an idle connection, which only a read can make again.
@@ -153,10 +150,8 @@ impl LiveImport {
     async fn mend_uncompared(&mut self) -> Result {
         while let Some((database, keys)) = self.uncompared.take() {
             self.mend(database, keys).await?;
-            self.progress.wait(&format!(
-                "{} to compare",
-                counted(self.uncompared.count(), "key")
-            ));
+            self.progress
+                .wait(&format!("{} to compare", counted(self.uncompared(), "key")));
         }
         Ok(())
     }
@@ -170,7 +165,8 @@ impl LiveImport {
             self.mend(database, keys).await?;
             walk.tell(&mut self.progress, "comparing");
         }
-        self.say(&format!("Compared {}.", walk.summary()))
+        self.progress.clear();
+        say!("Compared {}.", walk.summary())
     }
 
     /// Finds keys that the source no longer has.
@@ -238,7 +234,7 @@ impl LiveImport {
             b"exec" | b"multi" | b"ping" | b"publish" | b"replconf" | b"spublish" => return Ok(()),
             b"select" => {
                 self.destination.write(self.stretch.end()).await?;
-                let database = change.get(1).and_then(|word| number_in(word));
+                let database = number_at(&change, 1);
                 self.database =
                     database.ok_or_else(|| self.source.failure("it selects no database"))?;
                 return Ok(());
@@ -255,19 +251,16 @@ impl LiveImport {
             _ => self.written = Instant::now(),
         }
         match written_keys(&change, self.database) {
-            Some(keys) => keys
-                .into_iter()
-                .for_each(|(database, key)| self.uncompared.add(database, key)),
+            Some(keys) => {
+                for (database, key) in keys {
+                    self.uncompared.add(database, key);
+                }
+            }
             None => self.uncompared.add_all(),
         }
         self.changes += 1;
         self.destination.select(self.database).await?;
         self.destination.write(self.stretch.add(change)).await
-    }
-
-    fn say(&mut self, line: &str) -> Result {
-        self.progress.clear();
-        say(line)
     }
 
     pub fn destination(&self) -> &ImportDestination {
@@ -283,7 +276,8 @@ impl LiveImport {
         self.written
     }
 
-    pub fn uncompared(&self) -> &UncomparedKeys {
-        &self.uncompared
+    /// The number of keys that wait for their comparison.
+    pub fn uncompared(&self) -> u64 {
+        self.uncompared.count()
     }
 }

@@ -82,7 +82,9 @@ fn listed_in(manifest: &Path) -> Result<Vec<PathBuf>> {
             _ => return Err(malformed()),
         }
     }
-    Some(paths)
-        .filter(|paths| !paths.is_empty())
-        .ok_or_else(malformed)
+    if paths.is_empty() {
+        Err(malformed())
+    } else {
+        Ok(paths)
+    }
 }

@@ -73,14 +73,15 @@ pub fn import(node: &Endpoint, args: &ImportArgs) -> Result<u8> {
         &login,
         &Environment::default(),
     )?;
-    let imported = runtime.block_on(switch::import(&source, node, args));
-    imported.map_err(|mut error| {
-        // The advice of a client names the options for a node.
-        if !error.words.contains(&node.address.to_string()) {
-            error.words = error.words.replace(" --tls-", " --source-tls-");
-        }
-        error
-    })?;
+    runtime
+        .block_on(switch::import(&source, node, args))
+        .map_err(|mut error| {
+            // The advice of a client names the options for a node.
+            if !error.words.contains(&node.address.to_string()) {
+                error.words = error.words.replace(" --tls-", " --source-tls-");
+            }
+            error
+        })?;
     Ok(0)
 }
 

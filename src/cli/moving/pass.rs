@@ -15,7 +15,7 @@ use netdb_resp::rdb::{CommandWords, RdbDecoder, RdbError, RdbRecord};
 use super::destination::unreadable;
 use super::link::keys_since;
 use super::replica::words;
-use crate::cli::failure::{ExitError, Result};
+use crate::cli::failure::{ExitContext, ExitError, Result};
 use crate::cli::progress::ProgressBar;
 
 /// Bytes that are read at once; the progress is shown in between.
@@ -40,14 +40,15 @@ pub struct FilePass<'a> {
 
 impl<'a> FilePass<'a> {
     pub fn open(path: &'a Path, purpose: &'static str) -> Result<Self> {
-        let opened = path.metadata().and_then(|found| {
-            if found.is_file() {
-                File::open(path).and_then(|file| Ok((file.try_clone()?, file, found.len())))
-            } else {
-                Err(io::Error::other("it is no regular file"))
+        let open = || {
+            let found = path.metadata()?;
+            if !found.is_file() {
+                return Err(io::Error::other("it is no regular file"));
             }
-        });
-        let (same, file, length) = opened.map_err(|error| {
+            let file = File::open(path)?;
+            Ok((file.try_clone()?, file, found.len()))
+        };
+        let (same, file, length) = open().map_err(|error| {
             usage!(
                 "{} cannot be read: {error}; give an RDB file, or redis://HOST:PORT",
                 without_password(&path.to_string_lossy())
@@ -132,9 +133,11 @@ impl<'a> FilePass<'a> {
 
     /// Fails if the file has ended within a command.
     pub fn check_end(&self) -> Result {
-        (!self.is_cut)
-            .then_some(())
-            .ok_or_else(|| self.no_command())
+        if self.is_cut {
+            Err(self.no_command())
+        } else {
+            Ok(())
+        }
     }
 
     fn no_command(&self) -> ExitError {
@@ -156,7 +159,7 @@ impl<'a> FilePass<'a> {
         // Doubling, because the decoder begins an incomplete record anew.
         let mut next = (&mut self.content).take(READ_BYTES.max(self.buffer.len() as u64));
         let read = io::copy(&mut next, &mut (&mut self.buffer).writer());
-        Ok(read.map_err(|error| ExitError::broken(error).of(&self.path.to_string_lossy()))? > 0)
+        Ok(read.of(&self.path.to_string_lossy())? > 0)
     }
 
     pub fn failure(&self, error: &RdbError) -> ExitError {

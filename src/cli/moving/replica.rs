@@ -43,14 +43,14 @@ impl RedisReplica {
             offset: 0,
         };
         let line = replica.line().await?;
-        let accepted = line.strip_prefix("+FULLRESYNC ").and_then(|rest| {
-            let (history, offset) = rest.split_once(' ')?;
+        let accepted = || {
+            let (history, offset) = line.strip_prefix("+FULLRESYNC ")?.split_once(' ')?;
             Some((
                 history.to_owned(),
                 offset.parse::<i64>().ok()?.try_into().ok()?,
             ))
-        });
-        (replica.history, replica.offset) = accepted.ok_or_else(|| {
+        };
+        (replica.history, replica.offset) = accepted().ok_or_else(|| {
             let why = line.trim_start_matches('-');
             replica.failure(format!(
                 "it takes no replica: {why}; allow PSYNC and REPLCONF, or import an RDB file"
@@ -83,9 +83,11 @@ impl RedisReplica {
                 self.buffer.split_to(mark.len()) == mark
             }
         };
-        is_whole
-            .then_some(None)
-            .ok_or_else(|| self.failure("its snapshot does not end where it said"))
+        if is_whole {
+            Ok(None)
+        } else {
+            Err(self.failure("its snapshot does not end where it said"))
+        }
     }
 
     /// The next command after the snapshot. A broken connection is made again.

@@ -40,25 +40,19 @@ fn primaries_in(nodes: &str, source: &Endpoint) -> Result<Vec<(Endpoint, String)
         let (ip, port, name) =
             address_in(words[1]).ok_or_else(|| format!("it names a primary at {:?}", words[1]))?;
         // A certificate has the name by which the user knows the machine.
-        let host = name
-            .unwrap_or(if Some(ip) == own_ip {
-                &source.address.host
-            } else {
-                ip
-            })
-            .to_owned();
-        let address = if Some(words) == own {
-            source.address.clone()
+        let host = name.unwrap_or(if Some(ip) == own_ip {
+            &source.address.host
         } else {
-            HostPort { host, port }
-        };
-        primaries.push((
-            Endpoint {
-                address,
-                ..source.clone()
-            },
-            slots,
-        ));
+            ip
+        });
+        let mut primary = source.clone();
+        if Some(words) != own {
+            primary.address = HostPort {
+                host: host.to_owned(),
+                port,
+            };
+        }
+        primaries.push((primary, slots));
     }
     primaries.sort_by(|one, other| one.1.cmp(&other.1));
     Ok(primaries)

@@ -6,7 +6,6 @@ use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::BytesMut;
@@ -34,11 +33,9 @@ struct SpoolFile {
     /// The bytes of the file that have not been used.
     unread: Mutex<std::ops::Range<u64>>,
     arrived: Notify,
-    /// The offset for the acknowledgements; [`NO_OFFSET`] before the source has accepted a replica.
-    offset: AtomicU64,
+    /// The offset for the acknowledgements; none before the source has accepted a replica.
+    offset: Mutex<Option<u64>>,
 }
-
-const NO_OFFSET: u64 = u64::MAX;
 
 pub struct Spool {
     shared: Arc<SpoolFile>,
@@ -53,7 +50,7 @@ impl Spool {
             file: tempfile::tempfile().map_err(of_file)?,
             unread: Mutex::default(),
             arrived: Notify::new(),
-            offset: AtomicU64::new(NO_OFFSET),
+            offset: Mutex::default(),
         });
         let task = AbortOnDropHandle::new(tokio::spawn(receive(stream, Arc::clone(&shared))));
         Ok(Self {
@@ -65,7 +62,7 @@ impl Spool {
 
     /// From now on, tells the source that its changes up to `offset` are applied.
     pub fn acknowledge(&self, offset: u64) {
-        self.shared.offset.store(offset, Ordering::Relaxed);
+        *self.shared.offset.lock() = Some(offset);
     }
 
     /// Appends the next bytes. The end of the connection is an error, after all that came before it.
@@ -131,8 +128,8 @@ async fn receive(
                 }
             },
             _ = acks.tick() => {
-                let offset = shared.offset.load(Ordering::Relaxed);
-                if offset != NO_OFFSET {
+                let offset = *shared.offset.lock();
+                if let Some(offset) = offset {
                     send(&mut stream, &["REPLCONF", "ACK", &offset.to_string()]).await?;
                 }
             }

@@ -14,7 +14,7 @@ use super::destination::ImportDestination;
 use super::live::LiveImport;
 use super::shards::primaries_of;
 use crate::cli::args::ImportArgs;
-use crate::cli::failure::{ExitError, Result};
+use crate::cli::failure::{ExitContext, Result};
 use crate::cli::progress::ProgressBar;
 use crate::cli::remote::say;
 use crate::cli::terminal::signals::Signals;
@@ -24,6 +24,8 @@ const POLL_PAUSE: Duration = Duration::from_millis(20);
 
 /// How long a source must get no writes until its programs count as stopped.
 const QUIET_TIME: Duration = Duration::from_secs(1);
+
+const INCOMPLETE: &str = "the import is incomplete";
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum ImportPhase {
@@ -36,7 +38,7 @@ pub async fn import(source: &Endpoint, node: &Endpoint, args: &ImportArgs) -> Re
     if source.address == node.address {
         return Err(usage!("the source is the node itself; give --node"));
     }
-    let mut signals = Signals::new().map_err(ExitError::broken)?;
+    let mut signals = Signals::new()?;
     let phase = Cell::new(ImportPhase::Copying);
     let interrupted = async {
         let signal = signals.next().await;
@@ -47,12 +49,8 @@ pub async fn import(source: &Endpoint, node: &Endpoint, args: &ImportArgs) -> Re
     };
     tokio::select! {
         done = copy_all(source, node, args, &phase) => done,
-        signal = interrupted => Err(incomplete(broken!("ended by {signal}"))),
+        signal = interrupted => Err(broken!("ended by {signal}; {INCOMPLETE}")),
     }
-}
-
-fn incomplete(error: ExitError) -> ExitError {
-    error.after("the import is incomplete")
 }
 
 async fn copy_all(
@@ -91,16 +89,16 @@ async fn copy_all(
     }
     switch(&mut imports, phase, args.when_quiet)
         .await
-        .map_err(incomplete)?;
+        .after(INCOMPLETE)?;
     if sources.len() > 1 && primaries_of(source).await? != shards {
-        return Err(incomplete(broken!(
-            "the slots or primaries of the cluster have changed meanwhile"
-        )));
+        return Err(broken!(
+            "the slots or primaries of the cluster have changed meanwhile; {INCOMPLETE}"
+        ));
     }
     let (mut keys, mut changes, mut mended) = (0, 0, 0);
     for import in &mut imports {
         keys += import.count_keys().await?;
-        import.destination().check().map_err(incomplete)?;
+        import.destination().check().after(INCOMPLETE)?;
         changes += import.changes();
         mended += import.destination().mended();
     }
@@ -111,7 +109,7 @@ async fn copy_all(
     whole.conclude(keys, mended).await?;
     if args.with_settings {
         let given = belongings.give(node).await;
-        given.map_err(|error| error.after("all keys are copied"))?;
+        given.after("all keys are copied")?;
     }
     if sources.len() < shards.len() {
         say("Switch when the other primaries are imported too.")
@@ -160,10 +158,8 @@ async fn follow(imports: &mut [LiveImport], phase: &Cell<ImportPhase>) -> Result
         for import in &mut *imports {
             import.catch_up().await?;
             import.compare_some().await?;
-            (changes, uncompared) = (
-                changes + import.changes(),
-                uncompared + import.uncompared().count(),
-            );
+            changes += import.changes();
+            uncompared += import.uncompared();
         }
         let state = match phase.get() {
             ImportPhase::Switching if quiet >= QUIET_TIME && written(imports) == before => {

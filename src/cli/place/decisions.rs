@@ -3,9 +3,9 @@
 use netdb_config::Endpoint;
 use netdb_repl::{RECOVERY_PROMPT, RECOVERY_WARNING};
 
-use super::confirmed;
+use super::{confirmed, unchanged};
 use crate::cli::args::{DecisionsArgs, RegionsArgs};
-use crate::cli::failure::{FAILED, Result};
+use crate::cli::failure::Result;
 use crate::cli::remote::{exec, say};
 
 /// Runs the command of the REPL that the arguments stand for.
@@ -14,8 +14,8 @@ use crate::cli::remote::{exec, say};
 /// If a recovery is not confirmed and there is no terminal, or the result cannot be printed.
 pub fn decisions(node: Endpoint, args: &DecisionsArgs) -> Result<u8> {
     match (&args.key, &args.rule) {
-        (Some(key), _) => exec(node, ["decisions", "--key", key.as_str()]),
-        (_, Some(rule)) => exec(node, ["decisions", "--rule", rule.as_str()]),
+        (Some(key), _) => exec(node, ["decisions", "--key", key]),
+        (_, Some(rule)) => exec(node, ["decisions", "--rule", rule]),
         _ if args.recover => recover(node, args.yes),
         _ => exec(node, ["decisions"]),
     }
@@ -29,8 +29,7 @@ fn recover(node: Endpoint, yes: bool) -> Result<u8> {
     }
     say(RECOVERY_WARNING)?;
     if !yes && !confirmed(RECOVERY_PROMPT, "recover")? {
-        say("Nothing was changed.")?;
-        return Ok(FAILED);
+        return unchanged();
     }
     exec(node, ["decisions", "--recover", "--yes"])
 }

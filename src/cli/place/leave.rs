@@ -8,10 +8,10 @@ use netdb_config::Endpoint;
 use netdb_repl::{leave_question, wall_ms};
 
 use super::rebalance::look;
-use super::{LOOK_INTERVAL, is_answered_yes, tell_blockers, unless_interrupted};
-use crate::cli::failure::{FAILED, Result};
+use super::{LOOK_INTERVAL, is_answered_yes, tell_blockers, unchanged, unless_interrupted};
+use crate::cli::failure::Result;
 use crate::cli::progress::ProgressBar;
-use crate::cli::remote::{self, say};
+use crate::cli::remote;
 use crate::cli::transfer::steps::Steps;
 
 /// Makes the node leave and waits until it has left. Asks for confirmation if a person can answer
@@ -26,8 +26,7 @@ pub fn leave(node: &Endpoint, force: bool, yes: bool) -> Result<u8> {
         leave_question(force)
     );
     if is_typed && !yes && !is_answered_yes(&question) {
-        say("Nothing was changed.")?;
-        return Ok(FAILED);
+        return unchanged();
     }
     let advice =
         format!("{node} goes on leaving; to stop that: netdb leave --cancel --node {node}");
@@ -37,12 +36,13 @@ pub fn leave(node: &Endpoint, force: bool, yes: bool) -> Result<u8> {
 async fn begin(node: &Endpoint, force: bool) -> Result<u8> {
     let began = Instant::now();
     let mut steps = Steps::connect(node).await?;
-    let words: &[&[u8]] = if force {
-        &[b"LEAVE", b"FORCE"]
-    } else {
-        &[b"LEAVE"]
-    };
-    steps.call(words).await?;
+    steps
+        .call(if force {
+            &["LEAVE", "FORCE"]
+        } else {
+            &["LEAVE"]
+        })
+        .await?;
     wait(&mut steps, force).await?;
     let took = began.elapsed().as_secs_f64();
     say!("{node} has left its cluster, in {took:.1} s.")?;

@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 use netdb_config::Endpoint;
 use netdb_repl::utc;
 
-use super::{LOOK_INTERVAL, confirmed};
-use crate::cli::failure::{ExitError, FAILED, Result};
+use super::{LOOK_INTERVAL, confirmed, unchanged};
+use crate::cli::failure::Result;
 use crate::cli::remote::{self, say};
 use crate::cli::transfer::steps::{Named, Steps};
 
@@ -26,7 +26,7 @@ pub fn merge(node: &Endpoint, at: &str, yes: bool) -> Result<u8> {
             return Ok(0);
         }
         let theirs = seen.text("theirs")?;
-        let began = |name| Ok::<_, ExitError>(utc(seen.number(name)?));
+        let began = |name| seen.number(name).map(utc);
         say!(
             "{node} is in cluster {}, which began {}.\n{at} is in cluster {theirs}, which began {}.\n\
              Merged clusters cannot be separated again: all members share all keys, and if both \
@@ -36,11 +36,10 @@ pub fn merge(node: &Endpoint, at: &str, yes: bool) -> Result<u8> {
             began("theirs_began_ms")?,
         )?;
         if !yes && !confirmed("Merge them? (yes/no) ", "merge the two")? {
-            say("Nothing was changed.")?;
-            return Ok(FAILED);
+            return unchanged();
         }
         steps
-            .call(&[b"MERGE", at.as_bytes(), theirs.as_bytes()])
+            .call(&["MERGE", at, &theirs])
             .await?;
         look(&mut steps, at, "other").await?;
         say("They are one cluster now; netdb rebalance watch shows what moves.")?;
@@ -52,7 +51,7 @@ pub fn merge(node: &Endpoint, at: &str, yes: bool) -> Result<u8> {
 async fn look(steps: &mut Steps, at: &str, passing: &str) -> Result<Named> {
     let began = Instant::now();
     loop {
-        let seen = Named::of(steps.call(&[b"MERGE", at.as_bytes()]).await?)?;
+        let seen = steps.named(&["MERGE", at]).await?;
         match seen.text("state")?.as_str() {
             "impossible" => {
                 return Err(broken!("{at}: {}", seen.text("reason")?));

@@ -17,7 +17,7 @@ pub use merge::merge;
 pub use rebalance::rebalance;
 pub use replicas::replicas;
 
-use super::failure::Result;
+use super::failure::{FAILED, Result};
 use crate::cli::progress::ProgressBar;
 
 /// Pause between two status requests while a command waits.
@@ -37,19 +37,15 @@ pub fn plan(joins: &[String], leaves: Vec<String>) -> Result<Vec<String>> {
             "no change to plan; name a new node with --join or a member with --leave"
         ));
     }
-    let mut words = vec!["plan".to_owned()];
+    let mut words = vec!["plan"];
     for join in joins {
         words.extend(join_words(join)?);
     }
-    words.extend(
-        leaves
-            .into_iter()
-            .flat_map(|name| ["leave".to_owned(), name]),
-    );
-    Ok(words)
+    words.extend(leaves.iter().flat_map(|name| ["leave", name]));
+    Ok(words.into_iter().map(str::to_owned).collect())
 }
 
-fn join_words(text: &str) -> Result<Vec<String>> {
+fn join_words(text: &str) -> Result<Vec<&str>> {
     let wrong = |problem: &str| usage!("--join {text:?} {problem}");
     let mut parts = text.split(',');
     let name = parts.next().filter(|name| !name.is_empty());
@@ -65,7 +61,7 @@ fn join_words(text: &str) -> Result<Vec<String>> {
             _ => return Err(wrong("is not NAME[,region=R][,zone=ZONE][,weight=N]")),
         }
     }
-    Ok(words.into_iter().map(str::to_owned).collect())
+    Ok(words)
 }
 
 /// Asks the question at a terminal and returns whether the answer is yes. Without a terminal, --yes
@@ -75,6 +71,11 @@ pub fn confirmed(question: &str, deed: &str) -> Result<bool> {
         return Err(usage!("give --yes to {deed} without a terminal"));
     }
     Ok(is_answered_yes(question))
+}
+
+/// The end of a command that the operator has not confirmed.
+pub fn unchanged() -> Result<u8> {
+    say!("Nothing was changed.").map(|()| FAILED)
 }
 
 /// Waits for a change. After Ctrl-C it goes on in the cluster, and `advice` says how to stop it.

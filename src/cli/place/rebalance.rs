@@ -34,7 +34,7 @@ pub fn rebalance(node: &Endpoint, how: Watching) -> Result<u8> {
 
 /// Requests the progress from the node.
 pub async fn look(steps: &mut Steps) -> Result<Rebalancing> {
-    let reply = steps.call(&[b"REBALANCE"]).await?;
+    let reply = steps.call(&["REBALANCE"]).await?;
     Rebalancing::of(&reply).ok_or_else(|| {
         broken!("the node's answer was not understood; is it a netdb of this version?")
     })

@@ -6,11 +6,11 @@ use netdb_config::Endpoint;
 use netdb_core::placement::{SHARDING_COSTS, WHY_FULL_BY_DEFAULT, WHY_FULL_COPIES};
 use netdb_repl::{bytes, counted};
 
-use super::{LOOK_INTERVAL, confirmed, tell_blockers, unless_interrupted};
+use super::{LOOK_INTERVAL, confirmed, tell_blockers, unchanged, unless_interrupted};
 use crate::cli::failure::{FAILED, Result};
 use crate::cli::progress::ProgressBar;
 use crate::cli::remote::{self, say};
-use crate::cli::transfer::steps::{Named, Steps};
+use crate::cli::transfer::steps::Steps;
 
 /// Shows the replica count. With a new count, shows what the change moves, asks for confirmation,
 /// makes the change and waits until it is complete.
@@ -35,7 +35,7 @@ pub fn replicas(
         let is_new =
             |count: &u64| *count != before.count || before.is_changing() || accept_sharding;
         let Some(count) = count.map(u64::from).filter(is_new) else {
-            say(&before.to_string())?;
+            say!("{before}")?;
             return Ok(0);
         };
         say(&plan(&mut steps, &before, count).await?)?;
@@ -43,14 +43,11 @@ pub fn replicas(
             say!("{SHARDING_COSTS}.")?;
         }
         if !yes && !confirmed("Change it? (yes/no) ", "change it")? {
-            say("Nothing was changed.")?;
-            return Ok(FAILED);
+            return unchanged();
         }
         let number = count.to_string();
-        let mut words: Vec<&[u8]> = vec![b"REPLICAS", number.as_bytes()];
-        if accept_sharding {
-            words.push(b"ACCEPTSHARDING");
-        }
+        let mut words = vec!["REPLICAS", &number];
+        words.extend(accept_sharding.then_some("ACCEPTSHARDING"));
         steps.call(&words).await?;
         let advice = format!(
             "the cluster continues the change; to undo it: netdb replicas {} --node {node}",
@@ -72,10 +69,9 @@ struct ReplicasReport {
 
 impl ReplicasReport {
     async fn look(steps: &mut Steps) -> Result<Self> {
-        let mut seen = Named::of(steps.call(&[b"REPLICAS"]).await?)?;
+        let seen = steps.named(&["REPLICAS"]).await?;
         let mut blockers = Vec::new();
-        for wait in seen.items("waits_for") {
-            let wait = Named::of(wait)?;
+        for wait in seen.maps("waits_for")? {
             let (name, state) = (wait.text("name")?, wait.text("state")?);
             if !matches!(state.as_str(), "alive" | "suspect") {
                 let line = format!(
@@ -119,8 +115,9 @@ impl std::fmt::Display for ReplicasReport {
                  {SHARDING_COSTS}. To accept that: netdb replicas --accept-sharding N"
             )?;
         }
-        let mut lines = self.blockers.iter().map(|(_, line)| line);
-        lines.try_for_each(|line| write!(f, "\n{line}"))
+        self.blockers
+            .iter()
+            .try_for_each(|(_, line)| write!(f, "\n{line}"))
     }
 }
 
@@ -131,9 +128,9 @@ async fn plan(steps: &mut Steps, before: &ReplicasReport, count: u64) -> Result<
             counted(before.next, "replica")
         ));
     }
-    let number = count.to_string();
-    let words: &[&[u8]] = &[b"PLAN", b"REPLICAS", number.as_bytes()];
-    let seen = Named::of(steps.call(words).await?)?;
+    let seen = steps
+        .named(&["PLAN", "REPLICAS", &count.to_string()])
+        .await?;
     let copies = seen.number("copies")?;
     let size = bytes(seen.number("bytes")?);
     Ok(format!(
@@ -148,7 +145,7 @@ async fn wait(steps: &mut Steps, count: u64) -> Result<u8> {
     loop {
         let seen = ReplicasReport::look(steps).await?;
         if !seen.is_changing() {
-            say(&seen.to_string())?;
+            say!("{seen}")?;
             return Ok(if seen.count == count { 0 } else { FAILED });
         }
         tell_blockers(seen.blockers, &mut told, &mut ProgressBar::new());

@@ -6,7 +6,7 @@ use std::io::{self, BufRead, BufReader};
 use std::os::unix::process::CommandExt;
 use std::process::{Command, Stdio};
 
-use crate::cli::failure::{ExitError, FAILED, Result};
+use crate::cli::failure::{ExitContext, FAILED, Result};
 use crate::cli::remote::say;
 
 /// Starts the node in the background, and shows what it says until it is ready or has failed.
@@ -18,19 +18,18 @@ pub fn start(args: &[OsString]) -> Result<u8> {
     }
     let spawn = || {
         let (output, writer) = io::pipe()?;
-        let mut command = Command::new(std::env::current_exe()?);
-        command
+        let node = Command::new(std::env::current_exe()?)
             .arg0("redis-server")
             .args(args)
             .args(["--daemonize", "no"])
-            .process_group(0);
-        command
+            .process_group(0)
             .stdin(Stdio::null())
             .stdout(writer.try_clone()?)
-            .stderr(writer);
-        io::Result::Ok((command.spawn()?, output))
+            .stderr(writer)
+            .spawn()?;
+        io::Result::Ok((node, output))
     };
-    let (mut node, output) = spawn().map_err(|error| ExitError::broken(error).of("daemonize"))?;
+    let (mut node, output) = spawn().of("daemonize")?;
     for line in BufReader::new(output).lines().map_while(Result::ok) {
         say(&line)?;
         if line.contains(" is ready: ") {
@@ -50,10 +49,10 @@ pub struct PidFile(String);
 impl PidFile {
     /// As in Redis, a failure is only a warning: the usual file names a place that only root can write to.
     pub fn write(path: String, warnings: &mut Vec<String>) -> Option<Self> {
-        let written = fs::write(&path, format!("{}\n", std::process::id()));
-        written
-            .map_err(|error| warnings.push(format!("pidfile {path:?} cannot be written: {error}")))
-            .ok()?;
+        if let Err(error) = fs::write(&path, format!("{}\n", std::process::id())) {
+            warnings.push(format!("pidfile {path:?} cannot be written: {error}"));
+            return None;
+        }
         Some(Self(path))
     }
 }

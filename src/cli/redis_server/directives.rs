@@ -188,8 +188,13 @@ impl Directives {
         &self.all
     }
 
-    pub fn extend(&mut self, more: impl IntoIterator<Item = Directive>) {
-        self.all.extend(more);
+    /// Adds the directive that a variable stands for.
+    pub fn add_variable(&mut self, variable: &str, name: &str, value: &str) {
+        self.all.push(Directive {
+            name: name.to_owned(),
+            values: vec![value.to_owned()],
+            place: Place::Variable(variable.to_owned()),
+        });
     }
 }
 

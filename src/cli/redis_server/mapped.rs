@@ -97,7 +97,7 @@ pub fn settings(mut directives: Directives, environment: &Environment) -> Result
     // A container without a volume may have no place to write to.
     let is_in_memory =
         wants_no_disk && !Path::new(DATA).exists() && tempfile::tempfile_in(".").is_err();
-    let directory = std::path::absolute(DATA).map_err(ExitError::broken)?;
+    let directory = std::path::absolute(DATA)?;
     settings.storage.get_or_insert(if is_in_memory {
         Storage::Memory
     } else {

@@ -2,7 +2,7 @@
 
 use std::net::TcpListener;
 
-use netdb_config::{CLUSTER_PORT_DEFAULT, HostPort, KeySource, Listen, Secret, Settings};
+use netdb_config::{CLUSTER_PORT_DEFAULT, HostPort, KeySource, Listen, Settings};
 use netdb_runtime::host_name;
 
 use super::directives::{Directive, Directives};
@@ -39,7 +39,9 @@ impl RedisPorts {
         if hosts.iter().any(|host| host == "0.0.0.0") {
             hosts.retain(|host| host == "0.0.0.0" || host.contains(':'));
         }
-        if let Some(bind) = bind.as_ref().filter(|_| hosts.is_empty()) {
+        if let Some(bind) = &bind
+            && hosts.is_empty()
+        {
             return Err(bind.refused("it names no address of this machine; for none, write port 0"));
         }
         Ok(Self {
@@ -86,8 +88,7 @@ impl RedisPorts {
             settings.listen = Some(at("127.0.0.1", 0));
             // Like a Redis, it then joins nobody, and nobody gets past its password by joining it.
             if settings.seeds.is_none() {
-                settings.cluster_key =
-                    Some(KeySource::Inline(Secret(key::digits(key::random()).into())));
+                settings.cluster_key = Some(KeySource::Inline(key::private()));
             }
         }
         further

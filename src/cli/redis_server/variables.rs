@@ -2,9 +2,7 @@
 
 use std::ffi::OsString;
 
-use netdb_config::Place;
-
-use super::directives::{Directive, Directives, words_of};
+use super::directives::{Directives, words_of};
 use crate::cli::failure::{ExitError, Result};
 use crate::cli::settings::environment::{ALLOW_EMPTY_PASSWORD, Environment, REDIS_PREFIXES};
 
@@ -52,11 +50,6 @@ const YES: &[&str] = &["yes", "true", "1"];
 
 pub fn directives(environment: &Environment) -> Result<Directives> {
     let mut directives = Directives::default();
-    let of = |variable, name: &str, value| Directive {
-        name: name.to_owned(),
-        values: vec![value],
-        place: Place::Variable(variable),
-    };
     let is_among = |variable: &str, values: &[&str]| {
         let value = environment.text(variable)?.unwrap_or_default();
         Ok::<_, ExitError>(
@@ -66,17 +59,13 @@ pub fn directives(environment: &Environment) -> Result<Directives> {
         )
     };
     if is_among(ALLOW_EMPTY_PASSWORD, YES)? {
-        directives.extend([of(
-            ALLOW_EMPTY_PASSWORD.to_owned(),
-            "protected-mode",
-            "no".to_owned(),
-        )]);
+        directives.add_variable(ALLOW_EMPTY_PASSWORD, "protected-mode", "no");
     }
     for prefix in REDIS_PREFIXES {
         let named = |rest| format!("{prefix}{rest}");
         for (rest, values, name, value) in CHOICES {
             if is_among(&named(rest), values)? {
-                directives.extend([of(named(rest), name, value.to_owned())]);
+                directives.add_variable(&named(rest), name, value);
             }
         }
         let has_tls = is_among(&named("TLS_ENABLED"), YES)?;
@@ -84,11 +73,9 @@ pub fn directives(environment: &Environment) -> Result<Directives> {
             .into_iter()
             .chain(WITH_TLS.into_iter().filter(|_| has_tls))
         {
-            directives.extend(
-                environment
-                    .text(&named(rest))?
-                    .map(|value| of(named(rest), name, value)),
-            );
+            if let Some(value) = environment.text(&named(rest))? {
+                directives.add_variable(&named(rest), name, &value);
+            }
         }
         for variable in ["ARGS", "EXTRA_FLAGS"].map(named) {
             let words = words_of(environment.text(&variable)?.unwrap_or_default().as_bytes());

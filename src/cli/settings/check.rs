@@ -1,6 +1,6 @@
 //! `netdb start --check`: the settings that would apply, and the source of each.
 
-use netdb_config::{Config, KNOBS, Listen, Shape, Storage};
+use netdb_config::{KNOBS, Listen, Shape, Storage};
 
 use super::StartSettings;
 use crate::cli::failure::Result;
@@ -21,30 +21,25 @@ pub fn check(plan: &StartSettings) -> Result<u8> {
         }
     }
     if plan.is_redis {
-        let Config {
-            client,
-            listen,
-            storage,
-            ..
-        } = &plan.config;
+        let config = &plan.config;
         let at = |listen: &Listen| match listen {
             Listen::At(address) => address.to_string(),
             Listen::Auto | Listen::Off => "off".to_owned(),
         };
-        let data = match storage {
+        let data = match &config.storage {
             Storage::Directory(path) => path.display().to_string(),
             Storage::DefaultDirectory | Storage::Memory => "memory".to_owned(),
         };
-        let is_protected = plan.config.client_access.protected_mode;
+        let is_protected = config.client_access.protected_mode;
         say!(
             "as redis-server: client {}, listen {}, data {data}, protected_mode {is_protected}",
-            at(client),
-            at(listen)
+            at(&config.client),
+            at(&config.listen)
         )?;
     }
-    plan.notes
-        .iter()
-        .try_for_each(|note| say!("note: {note}"))?;
+    for note in &plan.notes {
+        say!("note: {note}")?;
+    }
     for warning in &plan.warnings {
         say!("warning: {warning}")?;
     }

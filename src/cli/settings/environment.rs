@@ -35,7 +35,7 @@ pub const TLS_KEY: &str = "NETDB_TLS_KEY";
 pub const HISTORY: &str = "NETDB_HISTORY";
 
 /// The user's home directory.
-const HOME: &str = "HOME";
+pub const HOME: &str = "HOME";
 
 /// How the variables begin that images of Redis read. They count under the name `redis-server`.
 pub const REDIS_PREFIXES: [&str; 2] = ["REDIS_", "VALKEY_"];
@@ -70,23 +70,14 @@ impl Environment {
     /// # Errors
     /// If the value is not UTF-8.
     pub fn text(&self, name: &str) -> Result<Option<String>> {
-        let Some(value) = self.0.get(name) else {
-            return Ok(None);
-        };
-        let text = value
-            .to_str()
-            .ok_or_else(|| usage!("{name} is not valid UTF-8; write it in UTF-8"))?;
-        Ok(Some(text.to_owned()))
+        let text = self.0.get(name).cloned().map(OsString::into_string);
+        text.transpose()
+            .map_err(|_| usage!("{name} is not valid UTF-8; write it in UTF-8"))
     }
 
     /// A variable's path, if it is set.
     pub fn path(&self, name: &str) -> Option<PathBuf> {
         self.0.get(name).map(PathBuf::from)
-    }
-
-    /// The user's home directory.
-    pub fn home(&self) -> Option<PathBuf> {
-        self.path(HOME)
     }
 
     /// Corrects a path that does not exist as written: removes the quotes and the carriage return
@@ -99,7 +90,7 @@ impl Environment {
         let text = unquoted(text).unwrap_or(text);
         let below_home = text.strip_prefix('~').and_then(|rest| {
             let is_home = rest.is_empty() || rest.starts_with('/');
-            let home = self.home().filter(|_| is_home)?;
+            let home = self.path(HOME).filter(|_| is_home)?;
             Some(home.join(rest.trim_start_matches('/')))
         });
         *path = below_home.unwrap_or_else(|| PathBuf::from(text));
@@ -115,12 +106,10 @@ impl Environment {
         ours.filter(|word| !words().any(|known| known == *word))
             .filter_map(|word| {
                 // Kubernetes sets this one for a service with our name.
-                let way = netdb_way(word)
-                    .filter(|_| word != "PORT")
-                    .map(str::to_owned);
-                let hint = way.or_else(|| {
-                    Some(format!("did you mean {PREFIX}{}?", nearest(word, words())?))
-                })?;
+                let hint = match netdb_way(word) {
+                    Some(way) if word != "PORT" => way,
+                    _ => &format!("did you mean {PREFIX}{}?", nearest(word, words())?),
+                };
                 Some(format!("variable {PREFIX}{word} is unknown; {hint}"))
             })
             .collect()

@@ -1,11 +1,14 @@
-//! Reads the files that an operator names, with size limits.
+//! Reads the files that an operator names, with size limits, and replaces files in one step.
 
 use std::fmt::Display;
-
+use std::fs::{File, Metadata};
+use std::io::{self, Write};
+use std::os::unix::fs::{MetadataExt, fchown};
 use std::path::Path;
 
 use netdb_config::{PASSWORD_BYTES_MAX, Secret, cluster_key, read_within};
 use netdb_runtime::is_open_to_others;
+use tempfile::NamedTempFile;
 
 use crate::cli::failure::{ExitError, Result};
 
@@ -50,8 +53,10 @@ fn text(mut bytes: Vec<u8>) -> Option<String> {
 
 /// Whether the bytes begin with a byte order mark, which some editors add.
 fn is_marked(bytes: &[u8]) -> bool {
-    let marks: [&[u8]; 3] = [&[0xef, 0xbb, 0xbf], &[0xff, 0xfe], &[0xfe, 0xff]];
-    marks.iter().any(|mark| bytes.starts_with(mark))
+    matches!(
+        bytes,
+        [0xef, 0xbb, 0xbf, ..] | [0xff, 0xfe, ..] | [0xfe, 0xff, ..]
+    )
 }
 
 /// Reads the cluster key from a file, and adds a warning if other users can read it.
@@ -109,6 +114,22 @@ pub fn password(path: &Path) -> Result<Secret> {
 /// A usage error: the file cannot be read, or is too large.
 pub fn users(path: &Path) -> Result<Vec<u8>> {
     read_text("aclfile", path, USERS_FILE_BYTES_MAX)
+}
+
+/// Gives `file` a new text in one step, which outlasts a crash. With the metadata of an `old` file, the
+/// new one gets its mode and owner.
+pub fn replace(file: &Path, text: &[u8], old: Option<Metadata>) -> io::Result<()> {
+    let directory = file.parent().unwrap_or(file);
+    let mut new = NamedTempFile::new_in(directory)?;
+    new.write_all(text)?;
+    if let Some(old) = old {
+        // Only root may give a file away.
+        let _ = fchown(&new, Some(old.uid()), Some(old.gid()));
+        new.as_file().set_permissions(old.permissions())?;
+    }
+    new.as_file().sync_all()?;
+    new.persist(file)?;
+    File::open(directory)?.sync_all()
 }
 
 /// The warning about a file with a secret that other users can read.

@@ -4,14 +4,14 @@
 //! that differs from the node's last is news, though: the operator has changed the secret.
 
 use std::fs;
-use std::io::Write;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use netdb_config::Password;
 use netdb_core::formats::PASSWORD;
-use tempfile::NamedTempFile;
 use tokio::sync::Notify;
+
+use super::files;
 
 /// Its one line has the number of the format, and the hash of the password or `none`.
 const FILE: &str = "last-password";
@@ -21,7 +21,7 @@ const ADOPTION_WAIT: Duration = Duration::from_secs(5);
 
 /// The record of a password that is not written yet.
 pub struct PasswordRecord {
-    directory: PathBuf,
+    file: PathBuf,
     line: String,
     written: Notify,
 }
@@ -29,38 +29,25 @@ pub struct PasswordRecord {
 impl PasswordRecord {
     /// The record to write once the cluster has this password; none if the cluster's own is to stay.
     pub fn if_changed(directory: PathBuf, password: Option<Password>) -> Option<Self> {
-        let (format, last) = (
-            format!("{} ", PASSWORD.written),
-            fs::read_to_string(directory.join(FILE)),
-        );
+        let (format, file) = (format!("{} ", PASSWORD.written), directory.join(FILE));
         let line = format!(
             "{format}{}\n",
             password.map_or("none".to_owned(), |password| password.hex())
         );
         let record = Self {
-            directory,
+            file,
             line,
             written: Notify::new(),
         };
-        match last {
-            Ok(last) => Some(record)
-                .filter(|new| password.is_some() && last.starts_with(&format) && last != new.line),
-            Err(_) => {
-                record.write();
-                None
-            }
-        }
+        let Ok(last) = fs::read_to_string(&record.file) else {
+            record.write();
+            return None;
+        };
+        (password.is_some() && last.starts_with(&format) && last != record.line).then_some(record)
     }
 
     pub fn write(&self) {
-        let write = || {
-            let mut new = NamedTempFile::new_in(&self.directory)?;
-            new.write_all(self.line.as_bytes())?;
-            new.as_file().sync_all()?;
-            new.persist(self.directory.join(FILE))?;
-            fs::File::open(&self.directory)?.sync_all()
-        };
-        if let Err(error) = write() {
+        if let Err(error) = files::replace(&self.file, self.line.as_bytes(), None) {
             tracing::warn!(%error, "cannot record the password of this start");
         }
         self.written.notify_one();

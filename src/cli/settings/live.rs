@@ -1,20 +1,15 @@
 //! What clients change beside the node: the filter of the log, the configuration file, and the file
 //! of users.
 
-use std::fmt;
-use std::fs;
-use std::io::{self, Write};
 use std::os::fd::OwnedFd;
-use std::os::unix::fs::{MetadataExt, fchown};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use netdb_commands::check_users;
-use netdb_config::{Knob, Place, Settings, Sources};
+use netdb_config::{Knob, Place, Secret, Settings, Sources};
 use netdb_runtime::{Program, UsersFile};
 use parking_lot::Mutex;
-use tempfile::NamedTempFile;
 
 use super::last_password::PasswordRecord;
 use super::{StartSettings, files};
@@ -38,29 +33,24 @@ pub struct NodeProcess {
 }
 
 impl NodeProcess {
-    pub fn new(plan: &StartSettings, filter: FilterHandle, filter_text: &str) -> Self {
+    pub fn new(
+        plan: &StartSettings,
+        filter: FilterHandle,
+        filter_text: &str,
+        listeners: Vec<OwnedFd>,
+        is_importing: bool,
+        new_password: Option<PasswordRecord>,
+    ) -> Self {
         Self {
             file: plan.file.clone(),
             aclfile: plan.aclfile.clone(),
             sources: plan.settings.sources.clone(),
             filter,
             filter_text: filter_text.to_owned().into(),
-            listeners: Mutex::default(),
-            is_importing: AtomicBool::new(false),
-            new_password: None,
+            listeners: listeners.into(),
+            is_importing: is_importing.into(),
+            new_password,
         }
-    }
-
-    /// Adds what is known only once the node has started.
-    pub fn begin(
-        &mut self,
-        listeners: Vec<OwnedFd>,
-        is_importing: bool,
-        new_password: Option<PasswordRecord>,
-    ) {
-        self.listeners = listeners.into();
-        self.is_importing = is_importing.into();
-        self.new_password = new_password;
     }
 
     /// Waits until the cluster has the password of this start, if that has changed.
@@ -105,8 +95,7 @@ impl Program for NodeProcess {
     }
 
     fn users_file(&self) -> Option<Arc<dyn UsersFile>> {
-        let file: Arc<dyn UsersFile> = self.aclfile.clone()?;
-        Some(file)
+        Some(self.aclfile.clone()?)
     }
 
     fn take_listeners(&self) -> Vec<OwnedFd> {
@@ -127,9 +116,11 @@ impl Program for NodeProcess {
 }
 
 /// The file of `--aclfile`.
+#[derive(Debug)]
 pub struct AclFile {
     path: PathBuf,
-    first_text: Vec<u8>,
+    /// The text may have passwords.
+    first_text: Secret,
 }
 
 impl AclFile {
@@ -142,7 +133,7 @@ impl AclFile {
         check_users(&first_text).map_err(|why| usage!("{}:{why}", path.display()))?;
         Ok(Self {
             path: path.to_owned(),
-            first_text,
+            first_text: Secret(first_text),
         })
     }
 
@@ -151,15 +142,8 @@ impl AclFile {
         check_users(lines.as_bytes())?;
         Ok(Self {
             path: PathBuf::new(),
-            first_text: lines.into(),
+            first_text: Secret(lines.into()),
         })
-    }
-}
-
-/// The text may have passwords.
-impl fmt::Debug for AclFile {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("AclFile").field(&self.path).finish()
     }
 }
 
@@ -169,7 +153,7 @@ impl UsersFile for AclFile {
     }
 
     fn first_text(&self) -> &[u8] {
-        &self.first_text
+        &self.first_text.0
     }
 
     fn read(&self) -> Result<Vec<u8>, String> {
@@ -179,23 +163,26 @@ impl UsersFile for AclFile {
 
     fn replace(&self, text: &[u8]) -> Result<(), String> {
         regular(&self.path)?;
-        replace(&self.path, text).map_err(|error| not_replaced(&self.path, &error))
+        replace(&self.path, text)
     }
 }
 
 /// A pipe that gave its text at the start would now give none, or never answer.
 fn regular(file: &Path) -> Result<(), String> {
-    match file.is_file() {
-        true => Ok(()),
-        false if file.as_os_str().is_empty() => {
-            Err("the users are in the configuration, not in an aclfile".to_owned())
-        }
-        false => Err(format!("{} is no regular file now", file.display())),
+    if file.is_file() {
+        Ok(())
+    } else if file == "" {
+        Err("the users are in the configuration, not in an aclfile".to_owned())
+    } else {
+        Err(format!("{} is no regular file now", file.display()))
     }
 }
 
-fn not_replaced(file: &Path, error: &io::Error) -> String {
-    format!("cannot replace {}: {}", file.display(), error.kind())
+/// Links to the file, its mode and its owner stay.
+fn replace(file: &Path, text: &[u8]) -> Result<(), String> {
+    file.canonicalize()
+        .and_then(|real| files::replace(&real, text, Some(real.metadata()?)))
+        .map_err(|error| format!("cannot replace {}: {}", file.display(), error.kind()))
 }
 
 /// Reads the file again, because the operator may have edited it since the start.
@@ -209,20 +196,5 @@ fn rewrite(file: &Path, values: &[(&Knob, String)]) -> Result<(), String> {
     if text == before {
         return Ok(());
     }
-    replace(file, text.as_bytes()).map_err(|error| not_replaced(file, &error))
-}
-
-/// Leaves the old text or the new one, also after a crash or on a full disk. Links to the file, its
-/// mode and its owner stay.
-fn replace(file: &Path, text: &[u8]) -> io::Result<()> {
-    let file = file.canonicalize()?;
-    let (old, directory) = (file.metadata()?, file.parent().unwrap_or(&file));
-    let mut new = NamedTempFile::new_in(directory)?;
-    new.write_all(text)?;
-    // Only root may give a file away.
-    let _ = fchown(&new, Some(old.uid()), Some(old.gid()));
-    new.as_file().set_permissions(old.permissions())?;
-    new.as_file().sync_all()?;
-    new.persist(&file)?;
-    fs::File::open(directory)?.sync_all()
+    replace(file, text.as_bytes())
 }

@@ -16,7 +16,7 @@ use netdb_config::{
 use netdb_repl::History;
 
 use super::args::{CONFIG, StartArgs};
-use super::failure::{ExitError, Result};
+use super::failure::{ExitContext, ExitError, Result};
 use super::key::is_guessable;
 use environment::Environment;
 use live::AclFile;
@@ -66,12 +66,21 @@ pub fn above_environment(
     config: Option<&str>,
     environment: &Environment,
 ) -> Result<(Settings, Option<PathBuf>)> {
-    let variables = from_environment(environment)?;
-    let (file, of_file) = from_file(config, environment)?.unzip();
-    Ok((
-        flags.over(variables).over(of_file.unwrap_or_default()),
-        file,
-    ))
+    let given = flags.over(from_environment(environment)?);
+    let (named_by, path) = match config {
+        Some(path) => ("--config", Some(path.to_owned())),
+        None => (CONFIG, environment.text(CONFIG)?),
+    };
+    let Some(mut path) = path.map(PathBuf::from) else {
+        return Ok((given, None));
+    };
+    environment.find(&mut path);
+    let mut of_file =
+        Settings::from_file(&path, &files::config(named_by, &path)?).map_err(ExitError::usage);
+    if path.extension().is_some_and(|end| end == "conf") {
+        of_file = of_file.after("for the file of a Redis, write netdb redis-server FILE");
+    }
+    Ok((given.over(of_file?), Some(path)))
 }
 
 /// Reads the files that settings name, and checks all together.
@@ -118,11 +127,8 @@ pub fn complete(
     }
     Certificates::load(&config.tls).map_err(ExitError::usage)?;
     let files = &config.tls.files;
-    let key = files
-        .key
-        .iter()
-        .chain(files.cert.iter().filter(|_| files.key.is_none()));
-    warnings.extend(key.filter_map(|path| files::readable_by_others("TLS key file", path)));
+    let key = files.key.as_ref().or(files.cert.as_ref());
+    warnings.extend(key.and_then(|path| files::readable_by_others("TLS key file", path)));
     let unknown = config
         .server
         .disabled_commands
@@ -180,7 +186,10 @@ fn find_paths(settings: &mut Settings, environment: &Environment) {
 
 /// The place of the REPL's history.
 pub fn history(environment: &Environment) -> History {
-    History::choose(environment.path(environment::HISTORY), environment.home())
+    History::choose(
+        environment.path(environment::HISTORY),
+        environment.path(environment::HOME),
+    )
 }
 
 fn from_environment(environment: &Environment) -> Result<Settings> {
@@ -189,30 +198,6 @@ fn from_environment(environment: &Environment) -> Result<Settings> {
     }
     let variable = |name: &str| environment.text(name).unwrap_or_default();
     Settings::from_variables(variable).map_err(ExitError::usage)
-}
-
-fn from_file(
-    config: Option<&str>,
-    environment: &Environment,
-) -> Result<Option<(PathBuf, Settings)>> {
-    let named = match config {
-        Some(path) => Some(("--config", path.to_owned())),
-        None => (environment.text(CONFIG)?).map(|path| (CONFIG, path)),
-    };
-    let Some((named_by, path)) = named else {
-        return Ok(None);
-    };
-    let mut path = PathBuf::from(path);
-    environment.find(&mut path);
-    let text = files::config(named_by, &path)?;
-    let settings = Settings::from_file(&path, &text).map_err(|error| {
-        if path.extension().is_some_and(|end| end == "conf") {
-            ExitError::usage(error).after("for the file of a Redis, write netdb redis-server FILE")
-        } else {
-            ExitError::usage(error)
-        }
-    })?;
-    Ok(Some((path, settings)))
 }
 
 fn data_of_redis(storage: &Storage) -> Vec<PathBuf> {

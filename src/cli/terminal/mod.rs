@@ -16,16 +16,9 @@ use signals::Signals;
 /// The signal sent when a terminal closes.
 const HANGUP: &str = "SIGHUP";
 
-/// Why the REPL ended.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum ReplEnd {
-    /// The user typed `quit` or Ctrl-D.
-    Quit,
-    /// The process received this signal. SIGINT only cancels a line or a command.
-    Signal(&'static str),
-    /// The terminal failed.
-    Failed(String),
-}
+/// Why the REPL ended: `quit`, also for Ctrl-D, or the name of a signal; or how the terminal failed.
+/// SIGINT only cancels a line or a command.
+pub type ReplEnd = Result<&'static str, String>;
 
 /// Runs the REPL until it ends; `log` is a log that shares the terminal. Reading the terminal
 /// blocks, so it has its own thread. If a signal or the caller ends the wait, [`tty::restore`] must
@@ -55,16 +48,16 @@ pub async fn run(
     let reason = tokio::select! {
         result = end => match result {
             // The prompt may notice the closed terminal before the signal arrives.
-            _ if tty::is_gone() => ReplEnd::Signal(HANGUP),
-            Ok(Ok(())) => ReplEnd::Quit,
-            Ok(Err(error)) => ReplEnd::Failed(error.to_string()),
-            Err(_) => ReplEnd::Failed("its thread died".to_owned()),
+            _ if tty::is_gone() => Ok(HANGUP),
+            Ok(Ok(())) => Ok("quit"),
+            Ok(Err(error)) => Err(error.to_string()),
+            Err(_) => Err("its thread died".to_owned()),
         },
         signal = signals.terminated() => {
             tty::restore();
-            ReplEnd::Signal(signal)
+            Ok(signal)
         }
-        () = hung_up(&mut hangup) => ReplEnd::Signal(HANGUP),
+        () = hung_up(&mut hangup) => Ok(HANGUP),
     };
     if let Some(log) = log {
         // The thread may still wait for a line, and no other code waits for the thread.

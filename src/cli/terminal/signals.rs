@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-use crate::cli::failure::{ExitError, Result};
+use crate::cli::failure::Result;
 
 /// A signal this soon after the first one only repeats it. One Ctrl-C reaches a process from the
 /// terminal and again from the wrapper that started it (npm, GNU timeout), within milliseconds. A
@@ -80,7 +80,7 @@ impl Signals {
 
 /// Does work that a signal drops, so that its temporary files are removed. `left` ends the error.
 pub async fn unless_ended<T>(work: impl Future<Output = Result<T>>, left: &str) -> Result<T> {
-    let mut signals = Signals::new().map_err(ExitError::broken)?;
+    let mut signals = Signals::new()?;
     tokio::select! {
         done = work => done,
         signal = signals.next() => Err(broken!("ended by {signal}{left}")),

@@ -46,11 +46,11 @@ pub fn fitted(line: &str) -> &str {
 pub fn restore() {
     // A terminal stopped with Ctrl-S accepts no output, but the process must end.
     say::briefly(|| {
-        let mut stty = Command::new("stty");
-        stty.arg("sane")
+        let _ = Command::new("stty")
+            .arg("sane")
             .stdin(Stdio::inherit())
-            .stderr(Stdio::null());
-        let _ = stty.status();
+            .stderr(Stdio::null())
+            .status();
         /// Ends bracketed paste, which the prompt has enabled.
         const BRACKETED_PASTE_OFF: &str = "\x1b[?2004l";
         let _ = writeln!(io::stdout(), "{BRACKETED_PASTE_OFF}");

@@ -16,8 +16,6 @@ use super::{listed, origin};
 use crate::cli::args::BackupArgs;
 use crate::cli::failure::{ExitError, Result};
 use crate::cli::progress::ProgressBar;
-use crate::cli::remote::{runtime, say};
-use crate::cli::terminal::signals::unless_ended;
 use crate::cli::users;
 
 /// Backs up the cluster of `node`.
@@ -25,10 +23,9 @@ use crate::cli::users;
 /// # Errors
 /// On an error, the file is unchanged.
 pub fn backup(node: &Endpoint, args: &BackupArgs) -> Result<u8> {
-    let target = Target::create(&args.file, args.force)?;
-    let left = format!("; {} was not written", args.file.display());
-    runtime()?.block_on(unless_ended(take(node, target, args.users), &left))?;
-    Ok(0)
+    Target::fill(&args.file, args.force, |target| {
+        take(node, target, args.users)
+    })
 }
 
 /// Writes the backup, and says what it holds.
@@ -36,8 +33,8 @@ async fn take(node: &Endpoint, mut target: Target, has_users: bool) -> Result {
     let path = target.path().display().to_string();
     let begun = Instant::now();
     let mut progress = ProgressBar::new();
-    let (mut nodes, reply) = Nodes::begin(node, b"BACKUP", Vec::new()).await?;
-    let header = header(Named::of(reply)?)?;
+    let (mut nodes, reply) = Nodes::begin(node, "BACKUP", Vec::new()).await?;
+    let header = header(Named::of(&reply)?)?;
     let libraries = libraries_of(node).await?;
     let users = if has_users {
         users::read(Steps::connect(node).await?.client()).await?
@@ -91,14 +88,14 @@ async fn take(node: &Endpoint, mut target: Target, has_users: bool) -> Result {
     )?;
     let all = "It holds every write that was acknowledged before it began";
     // The newest writes of members that could not be reached may be missing.
-    say(&match unheard.len() {
-        0 => format!("{all}."),
-        count => format!(
-            "{all}, except what only {} may have: {} could not be reached.",
-            listed(&unheard),
-            if count == 1 { "it" } else { "they" }
-        ),
-    })
+    if unheard.is_empty() {
+        return say!("{all}.");
+    }
+    say!(
+        "{all}, except what only {} may have: {} could not be reached.",
+        listed(&unheard),
+        if unheard.len() == 1 { "it" } else { "they" }
+    )
 }
 
 /// A frame. The last one of a partition comes with the members that could not be reached.
@@ -111,7 +108,7 @@ async fn piece(
     writer: &mut BackupWriter,
     progress: &mut ProgressBar,
 ) -> Result<Option<Piece>> {
-    let reply = nodes.call(partition, b"NEXT", None).await?;
+    let reply = nodes.call(partition, "NEXT", None).await?;
     if let Some(members) = awaited(&reply) {
         progress.wait(&format!("fetching what {} had", listed(&members)));
         return Ok(None);

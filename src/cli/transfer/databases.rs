@@ -4,7 +4,7 @@ use netdb_config::Endpoint;
 use netdb_node::backup::DatabaseOrder;
 
 use super::listed;
-use super::steps::{Named, Steps};
+use super::steps::Steps;
 use crate::cli::failure::Result;
 
 /// Offers the cluster the `order` of a backup, and says where keys go if it keeps its own.
@@ -12,11 +12,11 @@ use crate::cli::failure::Result;
 /// # Errors
 /// If the node refuses or is gone.
 pub async fn offer_order(node: &Endpoint, order: DatabaseOrder) -> Result {
-    let (mut steps, text) = (Steps::connect(node).await?, order.to_string());
-    let offer = steps
-        .call(&[b"RESTORE", b"DATABASES", text.as_bytes()])
-        .await?;
-    let kept = Named::of(offer)?.databases()?;
+    let mut steps = Steps::connect(node).await?;
+    let kept = steps
+        .named(&["RESTORE", "DATABASES", &order.to_string()])
+        .await?
+        .databases()?;
     let moves = order
         .moves_to(kept)
         .map(|(from, to)| format!("{from} is now {to}"));

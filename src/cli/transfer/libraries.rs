@@ -14,9 +14,8 @@ use crate::cli::remote::say;
 /// # Errors
 /// If the node is gone or fails. A user who may only back up keys gets those, and is told so.
 pub async fn libraries_of(node: &Endpoint) -> Result<Vec<Bytes>> {
-    let unusable = |why: &str| broken!("cannot read the functions: {why}");
-    let mut steps = Steps::connect(node).await?;
-    match steps
+    match Steps::connect(node)
+        .await?
         .client()
         .call(&["FUNCTION", "LIST", "WITHCODE"])
         .await?
@@ -27,8 +26,9 @@ pub async fn libraries_of(node: &Endpoint) -> Result<Vec<Bytes>> {
             say("Functions are left out: the user may not run FUNCTION LIST.")?;
             Ok(Vec::new())
         }
-        Value::Error(why) => Err(unusable(&why)),
-        reply => library_sources(&reply).map_err(|_| unusable("the reply has an unknown form")),
+        Value::Error(why) => Err(broken!("cannot read the functions: {why}")),
+        reply => library_sources(&reply)
+            .map_err(|_| broken!("cannot read the functions: the reply has an unknown form")),
     }
 }
 

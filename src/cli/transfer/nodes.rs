@@ -15,7 +15,7 @@ use netdb_resp::Value;
 
 use super::listed;
 use super::steps::{Named, Steps, awaited};
-use crate::cli::failure::{ExitError, Result};
+use crate::cli::failure::{ExitContext, ExitError, Result};
 use crate::cli::progress::ProgressBar;
 
 /// Pause before the next request while a node fetches data from other members.
@@ -50,7 +50,7 @@ struct Taking {
 /// The connected nodes, and other members that could be used.
 pub struct Nodes {
     /// `BACKUP` or `RESTORE`.
-    command: &'static [u8],
+    command: &'static str,
     /// The words after its `BEGIN`.
     words: Vec<String>,
     /// The name and the address of the node that the operator named. It may be reachable at another
@@ -76,7 +76,7 @@ impl Nodes {
     /// If the node cannot be reached or refuses.
     pub async fn begin(
         endpoint: &Endpoint,
-        command: &'static [u8],
+        command: &'static str,
         words: Vec<String>,
     ) -> Result<(Self, Value)> {
         let (steps, name, cluster) = connect(endpoint).await?;
@@ -97,8 +97,8 @@ impl Nodes {
 
     /// Begins the backup or restore on a node, and returns its reply.
     async fn add(&mut self, name: String, mut steps: Steps) -> Result<Value> {
-        let mut words = vec![self.command, b"BEGIN"];
-        words.extend(self.words.iter().map(String::as_bytes));
+        let mut words = vec![self.command, "BEGIN"];
+        words.extend(self.words.iter().map(String::as_str));
         let begun = steps.call(&words).await?;
         self.taking.insert(
             name,
@@ -154,20 +154,18 @@ impl Nodes {
     pub async fn call(
         &mut self,
         partition: u16,
-        step: &[u8],
+        step: &str,
         payload: Option<&[u8]>,
     ) -> Result<Value> {
-        self.keep_alive(partition).await;
         let name = self.server_of(partition).unwrap_or_default();
+        self.keep_alive(&name).await;
         let Some(taking) = self.taking.get_mut(&name) else {
             return Err(self.nobody_serves(&Ranges::from_iter([partition])));
         };
         self.at = Some((partition, name.clone()));
         taking.used = Instant::now();
-        let number = partition.to_string();
-        let mut words = vec![self.command, step, number.as_bytes()];
-        words.extend(payload);
-        let done = taking.steps.call(&words).await;
+        let words = [self.command, step, &partition.to_string()];
+        let done = taking.steps.call_with(&words, payload).await;
         done.map_err(|failure| self.note_failure(&name, failure))
     }
 
@@ -201,12 +199,11 @@ impl Nodes {
     ///
     /// # Errors
     /// If one of the nodes refuses or is gone.
-    pub async fn call_all(&mut self, words: &[&[u8]]) -> Result<Vec<(String, Value)>> {
+    pub async fn call_all(&mut self, words: &[&str]) -> Result<Vec<(String, Named)>> {
         let mut answers = Vec::new();
         for (name, taking) in &mut self.taking {
-            let answer = taking.steps.call(words).await;
-            let answer = answer.map_err(|failure| failure.of(name))?;
-            answers.push((name.clone(), answer));
+            let answer = taking.steps.call(words).await.of(name)?;
+            answers.push((name.clone(), Named::of(&answer)?));
             taking.used = Instant::now();
         }
         Ok(answers)
@@ -215,10 +212,11 @@ impl Nodes {
     async fn join(&mut self, name: &str, progress: &mut ProgressBar) -> Result {
         let mut endpoint = self.first.1.clone();
         if self.first.0 != name {
-            let owner = self.owners.get(name);
-            let told = owner.and_then(|owner| owner.address.clone());
-            let unknown = || broken!("its client address is not known");
-            endpoint.address = told.ok_or_else(unknown)?;
+            let told = self
+                .owners
+                .get(name)
+                .and_then(|owner| owner.address.clone());
+            endpoint.address = told.ok_or_else(|| broken!("its client address is not known"))?;
             // The nodes of a cluster have the same password, and certificates of the same authority.
             // Nodes tell addresses, and certificates are often for names.
             if let Some(tls) = &mut endpoint.tls {
@@ -227,8 +225,7 @@ impl Nodes {
         }
         let (steps, its_name, cluster) = connect(&endpoint).await?;
         if its_name != name || cluster != self.cluster {
-            let words = format!("another node has taken its place at {endpoint}");
-            return Err(ExitError::broken(words));
+            return Err(broken!("another node has taken its place at {endpoint}"));
         }
         self.add(its_name, steps).await?;
         self.ask_layout(name, progress).await
@@ -238,12 +235,12 @@ impl Nodes {
     async fn ask_layout(&mut self, name: &str, progress: &mut ProgressBar) -> Result {
         while let Some(taking) = self.taking.get_mut(name) {
             taking.used = Instant::now();
-            let reply = taking.steps.call(&[self.command, b"LAYOUT"]).await?;
+            let reply = taking.steps.call(&[self.command, "LAYOUT"]).await?;
             let Some(members) = awaited(&reply) else {
-                let mut layout = Named::of(reply)?;
+                let layout = Named::of(&reply)?;
                 taking.here = layout.partitions("here")?;
                 self.owners = layout
-                    .items("owned")
+                    .maps("owned")?
                     .into_iter()
                     .map(owner)
                     .collect::<Result<_, _>>()?;
@@ -264,17 +261,21 @@ impl Nodes {
     /// The node to connect to next: with the fewest failures, then with most of `missing`.
     fn next_to_join(&self, missing: &Ranges, tried: &BTreeSet<String>) -> Option<String> {
         let use_of = |name: &String| {
-            let owner = self.owners.get(name);
-            owner.map_or(0, |owner| owner.owns.0.intersection(&missing.0).count())
+            self.owners
+                .get(name)
+                .map_or(0, |owner| owner.owns.0.intersection(&missing.0).count())
         };
         let could = |name: &&String| !self.taking.contains_key(*name) && !tried.contains(*name);
-        let failures = |name: &String| self.failed.get(name).map_or(0, |(count, _)| *count);
         // If no node is connected, the first node can tell again which members own what.
         let forlorn = self.taking.is_empty().then_some(&self.first.0);
         let useful = self.owners.keys().filter(|name| use_of(name) > 0);
         let next = useful.chain(forlorn).filter(could);
-        next.min_by_key(|name| (failures(name), usize::MAX - use_of(name)))
+        next.min_by_key(|name| (self.failures(name), usize::MAX - use_of(name)))
             .cloned()
+    }
+
+    fn failures(&self, name: &str) -> u32 {
+        self.failed.get(name).map_or(0, |(count, _)| *count)
     }
 
     /// The node to use for `partition`.
@@ -292,13 +293,11 @@ impl Nodes {
 
     /// Sends a request to idle nodes so that they do not forget the operation. A node that is gone
     /// is detected when it is used next.
-    async fn keep_alive(&mut self, partition: u16) {
-        let busy = self.server_of(partition);
-
+    async fn keep_alive(&mut self, busy: &str) {
         for (name, taking) in &mut self.taking {
-            if busy.as_ref() != Some(name) && taking.used.elapsed() >= KEEP_ALIVE {
+            if name != busy && taking.used.elapsed() >= KEEP_ALIVE {
                 taking.used = Instant::now();
-                let _ = taking.steps.call(&[self.command, b"LAYOUT"]).await;
+                let _ = taking.steps.call(&[self.command, "LAYOUT"]).await;
             }
         }
     }
@@ -311,9 +310,9 @@ impl Nodes {
         } else {
             failure.of(name)
         };
-        let (count, last) = (self.failed.entry(name.to_owned())).or_insert((0, failure.clone()));
-        *count = count.saturating_add(1);
-        last.clone_from(&failure);
+        let count = self.failures(name).saturating_add(1);
+        self.failed
+            .insert(name.to_owned(), (count, failure.clone()));
         failure
     }
 
@@ -329,13 +328,12 @@ impl Nodes {
 /// Connects to a node. Also returns the names of the node and of its cluster.
 async fn connect(endpoint: &Endpoint) -> Result<(Steps, String, String)> {
     let mut steps = Steps::connect(endpoint).await?;
-    let status = Named::of(steps.call(&[b"STATUS"]).await?)?;
+    let status = steps.named(&["STATUS"]).await?;
     Ok((steps, status.text("name")?, status.text("cluster")?))
 }
 
 /// An owner in the reply to `LAYOUT`, with its name.
-fn owner(item: Value) -> Result<(String, Owner)> {
-    let item = Named::of(item)?;
+fn owner(item: Named) -> Result<(String, Owner)> {
     let address = item.text("client").ok().and_then(|text| text.parse().ok());
     Ok((
         item.text("name")?,

@@ -16,7 +16,7 @@ use super::steps::{Named, Steps};
 use super::verify::{BackupOutline, check};
 use super::{listed, origin};
 use crate::cli::args::RestoreArgs;
-use crate::cli::failure::{ExitError, Result};
+use crate::cli::failure::{ExitContext, Result};
 use crate::cli::progress::ProgressBar;
 use crate::cli::remote::{runtime, say};
 use crate::cli::users;
@@ -69,18 +69,16 @@ impl CheckedBackup {
         let (source, header, mut progress) =
             (&mut self.source, &self.outline.header, ProgressBar::new());
         let words = vec![header.partitions.to_string(), header.hash_seed.to_string()];
-        let nothing = |failure: ExitError| failure.after(&left_behind(0, header.partitions));
+        let nothing = &left_behind(0, header.partitions);
         // Before the restore begins: a node forgets a client that is silent for long.
-        let placement = placement_at(node).await.map_err(nothing)?;
+        let placement = placement_at(node).await.after(nothing)?;
         let regrouped = (placement != header.key_placement)
             .then(|| RegroupedBackup::of(source, header, placement, &mut progress));
-        let mut regrouped = regrouped.transpose().map_err(nothing)?;
-        let (mut nodes, _) = Nodes::begin(node, b"RESTORE", words)
-            .await
-            .map_err(nothing)?;
+        let mut regrouped = regrouped.transpose().after(nothing)?;
+        let (mut nodes, _) = Nodes::begin(node, "RESTORE", words).await.after(nothing)?;
         let covered = nodes.cover(0..header.partitions, &mut progress).await;
-        covered.map_err(nothing)?;
-        offer_order(node, header.databases).await.map_err(nothing)?;
+        covered.after(nothing)?;
+        offer_order(node, header.databases).await.after(nothing)?;
         let (mut counts, mut ended, mut done) = (Counts::default(), 0, 0);
         while let Some(part) = match &mut regrouped {
             Some(regrouped) => regrouped.next()?,
@@ -93,14 +91,15 @@ impl CheckedBackup {
                 continue;
             };
             let is_end = matches!(part, BackupPart::End { .. });
-            let sent = send(
-                &mut nodes,
-                *partition,
-                payload,
-                is_end.then_some(&mut counts),
-            )
-            .await;
-            sent.map_err(|failure| failure.after(&left_behind(ended, header.partitions)))?;
+            let sent = if is_end {
+                end(&mut nodes, *partition, payload, &mut counts).await
+            } else {
+                nodes
+                    .call(*partition, "ROWS", Some(payload))
+                    .await
+                    .map(drop)
+            };
+            sent.after(&left_behind(ended, header.partitions))?;
             ended += u64::from(is_end);
             done = source.length().min(done + payload.len() as u64);
             progress.tell("restoring", done, source.length(), &bytes(done));
@@ -117,19 +116,20 @@ impl CheckedBackup {
 
     /// Loads its functions unless only some keys are wanted, and its users if they are.
     pub async fn restore_rest(&self, node: &Endpoint, args: &RestoreArgs) -> Result {
-        let late = |failure: ExitError| failure.after("all keys are restored");
+        let late = "all keys are restored";
         if args.pattern.is_none() && args.database.is_none() {
             load_libraries(node, &self.outline.libraries)
                 .await
-                .map_err(late)?;
+                .after(late)?;
         }
-        match args.users {
-            true => users::give(Steps::connect(node).await?.client(), &self.outline.users)
+        if args.users {
+            users::give(Steps::connect(node).await?.client(), &self.outline.users)
                 .await
-                .map_err(late),
-            false if self.outline.users.is_empty() => Ok(()),
-            false => say("The backup has users too; --users restores them."),
+                .after(late)?;
+        } else if !self.outline.users.is_empty() {
+            say!("The backup has users too; --users restores them.")?;
         }
+        Ok(())
     }
 
     pub fn outline(&self) -> &BackupOutline {
@@ -138,8 +138,11 @@ impl CheckedBackup {
 }
 
 async fn placement_at(node: &Endpoint) -> Result<KeyPlacement> {
-    let status = Steps::connect(node).await?.call(&[b"STATUS"]).await?;
-    Named::of(status)?.key_placement()
+    Steps::connect(node)
+        .await?
+        .named(&["STATUS"])
+        .await?
+        .key_placement()
 }
 
 /// What a node reports of the values of a partition.
@@ -197,20 +200,9 @@ fn lines(counts: Counts, header: &Header) -> Vec<String> {
     lines
 }
 
-/// Sends rows of a partition; with `counts`, its end, whose outcomes are added there.
-async fn send(
-    nodes: &mut Nodes,
-    partition: u16,
-    payload: &[u8],
-    counts: Option<&mut Counts>,
-) -> Result {
-    let Some(counts) = counts else {
-        return nodes
-            .call(partition, b"ROWS", Some(payload))
-            .await
-            .map(drop);
-    };
-    let named = Named::of(nodes.call(partition, b"END", Some(payload)).await?)?;
+/// Sends the end of a partition, and adds its outcomes to `counts`.
+async fn end(nodes: &mut Nodes, partition: u16, payload: &[u8], counts: &mut Counts) -> Result {
+    let named = Named::of(&nodes.call(partition, "END", Some(payload)).await?)?;
     for (sum, name) in counts.iter_mut().zip(OUTCOMES) {
         *sum = sum.saturating_add(named.number(name)?);
     }
@@ -235,8 +227,7 @@ async fn settle(nodes: &mut Nodes) -> Result<String> {
     let (begun, mut progress) = (Instant::now(), ProgressBar::new());
     loop {
         let [mut not_on_disk, mut behind, mut away] = [const { BTreeSet::new() }; 3];
-        for (name, status) in nodes.call_all(&[b"RESTORE", b"STATUS"]).await? {
-            let mut status = Named::of(status)?;
+        for (name, status) in nodes.call_all(&["RESTORE", "STATUS"]).await? {
             if !status.is("on_disk") {
                 not_on_disk.insert(name);
             }
@@ -261,8 +252,8 @@ async fn settle(nodes: &mut Nodes) -> Result<String> {
 /// Where the nodes that received the data keep it.
 async fn kept(nodes: &mut Nodes, not_on_disk: &BTreeSet<String>) -> Result<String> {
     let mut kept: BTreeMap<&str, Vec<String>> = BTreeMap::new();
-    for (name, status) in nodes.call_all(&[b"STATUS"]).await? {
-        let place = match Named::of(status)?.text("data")?.as_str() {
+    for (name, status) in nodes.call_all(&["STATUS"]).await? {
+        let place = match status.text("data")?.as_str() {
             "memory" => "in the memory",
             _ if not_on_disk.contains(&name) => "not yet on the disk",
             _ => "on the disk",
@@ -276,17 +267,21 @@ async fn kept(nodes: &mut Nodes, not_on_disk: &BTreeSet<String>) -> Result<Strin
 }
 
 fn spread(kept: &str, behind: &BTreeSet<String>, away: &BTreeSet<String>) -> String {
-    let some = listed(behind);
-    let mut words = match behind.is_empty() {
-        true if away.is_empty() => format!("{kept}, and every replica has it."),
-        true => format!("{kept}."),
-        false => format!("{kept}. In the background it is still going to {some}."),
+    let mut words = if !behind.is_empty() {
+        format!(
+            "{kept}. In the background it is still going to {}.",
+            listed(behind)
+        )
+    } else if away.is_empty() {
+        format!("{kept}, and every replica has it.")
+    } else {
+        format!("{kept}.")
     };
     if !away.is_empty() {
-        let away = listed(away);
-        words.push_str(&format!(
-            " Out of reach, and served when that ends: {away}."
-        ));
+        words += &format!(
+            " Out of reach, and served when that ends: {}.",
+            listed(away)
+        );
     }
     words
 }

@@ -39,8 +39,9 @@ impl BackupFile {
         } else {
             File::open(path)
         };
-        let opened = file.and_then(|file| Ok((file.metadata()?, file)));
-        let (found, file) = opened.map_err(|error| refuse(&unreadable(&error)))?;
+        let (found, file) = file
+            .and_then(|file| Ok((file.metadata()?, file)))
+            .map_err(|error| refuse(&unreadable(&error)))?;
         if found.is_dir() {
             return Err(refuse("is a directory; give the file of a backup"));
         }
@@ -61,18 +62,18 @@ impl BackupFile {
     pub fn next(&mut self) -> Result<Option<BackupPart>> {
         loop {
             let part = self.reader.next(&mut self.buffer);
-            if let Some(part) = part.map_err(|damage| self.damaged(&damage))? {
+            if let Some(part) = part.map_err(|damage| self.damaged(damage))? {
                 return Ok(Some(part));
             }
             let read = io::copy(
                 &mut (&self.file).take(READ_BYTES),
                 &mut (&mut self.buffer).writer(),
             );
-            let read = read.map_err(|error| self.unread(&error))?;
+            let read = read.map_err(|error| self.unread(error))?;
             self.read += read;
             if read == 0 {
                 let end = self.reader.finish(&self.buffer);
-                return end.map(|()| None).map_err(|damage| self.damaged(&damage));
+                return end.map(|()| None).map_err(|damage| self.damaged(damage));
             }
         }
     }
@@ -83,7 +84,7 @@ impl BackupFile {
     /// If the file cannot be read twice.
     pub fn rewind(&mut self) -> Result {
         let back = self.file.rewind();
-        back.map_err(|error| self.unread(&error))?;
+        back.map_err(|error| self.unread(error))?;
         self.reader = BackupReader::default();
         self.buffer.clear();
         self.read = 0;
@@ -100,11 +101,11 @@ impl BackupFile {
         progress.tell(what, self.read, self.length, &bytes(self.read));
     }
 
-    fn unread(&self, error: &io::Error) -> ExitError {
+    fn unread(&self, error: io::Error) -> ExitError {
         broken!("{} cannot be read: {error}", self.path.display())
     }
 
-    fn damaged(&self, damage: &Damage) -> ExitError {
+    fn damaged(&self, damage: Damage) -> ExitError {
         let path = self.path.display();
         ExitError::broken(match &damage.flaw {
             flaw @ Flaw::Format(_) => format!("{path} cannot be read: {flaw}"),

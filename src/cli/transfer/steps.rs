@@ -1,19 +1,15 @@
 //! Requests to a node for a backup or restore, and its replies.
 
-use std::collections::BTreeMap;
-
 use netdb_client::{Client, ClientError, Greeting, Link, LinkError};
 use netdb_config::{Endpoint, KeyPlacement};
 use netdb_node::backup::{DatabaseOrder, Ranges};
-use netdb_repl::PASSWORD_NEEDED;
+use netdb_repl::{Fields, PASSWORD_NEEDED};
 use netdb_resp::Value;
 
 use crate::cli::failure::{ExitError, Result};
 
 /// A connection to the node. The backup or restore on the node ends with it.
-pub struct Steps {
-    client: Client,
-}
+pub struct Steps(Client);
 
 impl Steps {
     /// Connects, and logs in if there is a password.
@@ -21,34 +17,46 @@ impl Steps {
     /// # Errors
     /// If the node cannot be reached, or refuses the login.
     pub async fn connect(endpoint: &Endpoint) -> Result<Self> {
-        let link = Link::open(endpoint, Greeting::Auth, 0).await;
-        let link = link.map_err(|error| match error {
-            LinkError::Client(
-                error @ (ClientError::Connect { .. } | ClientError::ConnectTimeout { .. }),
-            ) => format!("{error}; is a node running there?"),
-            LinkError::Client(error) => error.to_string(),
-            LinkError::Login(words) | LinkError::Database(words) | LinkError::Dismissed(words) => {
-                format!("{endpoint}: {}", refusal(&words))
-            }
-        });
-        let client = link.map_err(ExitError::broken)?.into_parts().0;
-        Ok(Self { client })
+        let link = Link::open(endpoint, Greeting::Auth, 0)
+            .await
+            .map_err(|error| match error {
+                LinkError::Client(
+                    error @ (ClientError::Connect { .. } | ClientError::ConnectTimeout { .. }),
+                ) => format!("{error}; is a node running there?"),
+                LinkError::Client(error) => error.to_string(),
+                LinkError::Login(words)
+                | LinkError::Database(words)
+                | LinkError::Dismissed(words) => {
+                    format!("{endpoint}: {}", refusal(&words))
+                }
+            });
+        Ok(Self(link.map_err(ExitError::broken)?.into_parts().0))
     }
 
     /// Sends the command `NETDB` with these words.
     ///
     /// # Errors
     /// If the node refuses, with its text, or is gone.
-    pub async fn call(&mut self, words: &[&[u8]]) -> Result<Value> {
-        let command = [&[b"NETDB".as_slice()], words].concat();
-        match self.client.call(&command).await? {
+    pub async fn call(&mut self, words: &[&str]) -> Result<Value> {
+        self.call_with(words, None).await
+    }
+
+    /// The same for a reply of names and values.
+    pub async fn named(&mut self, words: &[&str]) -> Result<Named> {
+        Named::of(&self.call(words).await?)
+    }
+
+    /// The same as [`call`](Self::call), with bytes after the words.
+    pub async fn call_with(&mut self, words: &[&str], payload: Option<&[u8]>) -> Result<Value> {
+        let words = ["NETDB"].iter().chain(words).map(|word| word.as_bytes());
+        match self.0.call(&Vec::from_iter(words.chain(payload))).await? {
             Value::Error(words) => Err(ExitError::broken(refusal(&words))),
             reply => Ok(reply),
         }
     }
 
     pub fn client(&mut self) -> &mut Client {
-        &mut self.client
+        &mut self.0
     }
 }
 
@@ -62,20 +70,17 @@ fn refusal(words: &str) -> String {
 }
 
 /// The named values of a reply.
-pub struct Named(BTreeMap<String, Value>);
+pub struct Named(Fields);
 
 impl Named {
     /// Reads a reply of names and values.
     ///
     /// # Errors
     /// If the reply has another form.
-    pub fn of(reply: Value) -> Result<Self> {
-        let pairs = reply.into_pairs().ok_or_else(|| misunderstood("a reply"))?;
-        let named = pairs.into_iter().filter_map(|(name, value)| {
-            let name = name.as_bytes()?;
-            Some((String::from_utf8_lossy(name).into_owned(), value))
-        });
-        Ok(Self(named.collect()))
+    pub fn of(reply: &Value) -> Result<Self> {
+        Fields::of(reply)
+            .map(Self)
+            .ok_or_else(|| misunderstood("a reply"))
     }
 
     /// A text.
@@ -83,9 +88,7 @@ impl Named {
     /// # Errors
     /// If it is missing.
     pub fn text(&self, name: &str) -> Result<String> {
-        let value = self.0.get(name).and_then(Value::as_bytes);
-        let value = value.ok_or_else(|| misunderstood(name))?;
-        Ok(String::from_utf8_lossy(value).into_owned())
+        self.0.text(name).ok_or_else(|| misunderstood(name))
     }
 
     /// An integer.
@@ -93,11 +96,7 @@ impl Named {
     /// # Errors
     /// If it is missing.
     pub fn number(&self, name: &str) -> Result<u64> {
-        match self.0.get(name) {
-            Some(Value::Integer(number)) => u64::try_from(*number).ok(),
-            _ => self.text(name)?.parse().ok(),
-        }
-        .ok_or_else(|| misunderstood(name))
+        self.0.number(name).ok_or_else(|| misunderstood(name))
     }
 
     /// The key placement of the node. Release 0.1, which is backed up before an upgrade, names none.
@@ -130,25 +129,26 @@ impl Named {
         DatabaseOrder::parse(text.as_bytes()).ok_or_else(|| misunderstood("databases"))
     }
 
-    /// Removes and returns a list.
-    pub fn items(&mut self, name: &str) -> Vec<Value> {
-        match self.0.remove(name) {
+    fn items(&self, name: &str) -> &[Value] {
+        match self.0.get(name) {
             Some(Value::Array(items)) => items,
-            _ => Vec::new(),
+            _ => &[],
         }
+    }
+
+    /// A list of maps; empty if it is missing.
+    pub fn maps(&self, name: &str) -> Result<Vec<Self>> {
+        self.items(name).iter().map(Self::of).collect()
     }
 
     /// A boolean, in either version of the protocol.
     pub fn is(&self, name: &str) -> bool {
-        matches!(
-            self.0.get(name),
-            Some(Value::Boolean(true) | Value::Integer(1))
-        )
+        self.0.is(name)
     }
 
-    /// Removes and returns a list of texts.
-    pub fn list(&mut self, name: &str) -> Vec<String> {
-        texts(&self.items(name))
+    /// A list of texts.
+    pub fn list(&self, name: &str) -> Vec<String> {
+        texts(self.items(name))
     }
 }
 

@@ -5,8 +5,9 @@ use std::io::{self, IsTerminal, Seek, SeekFrom, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
-use crate::cli::failure::{ExitError, Result};
-use crate::cli::remote::say_aside;
+use crate::cli::failure::{ExitContext, ExitError, Result};
+use crate::cli::remote::{runtime, say_aside};
+use crate::cli::terminal::signals::unless_ended;
 
 /// An incomplete file. It is removed if it is dropped before it is [kept](Self::keep).
 pub struct Target {
@@ -20,6 +21,18 @@ pub struct Target {
 }
 
 impl Target {
+    /// Runs `write` with the file that will be at `path`, unless a signal ends that.
+    pub fn fill(
+        path: &Path,
+        replaces: bool,
+        write: impl AsyncFnOnce(Self) -> Result,
+    ) -> Result<u8> {
+        let writing = write(Self::create(path, replaces)?);
+        let left = format!("; {} was not written", path.display());
+        runtime()?.block_on(unless_ended(writing, &left))?;
+        Ok(0)
+    }
+
     /// Begins the file that will be at `path`. An existing file is replaced only if `replaces`.
     ///
     /// # Errors
@@ -51,17 +64,15 @@ impl Target {
         hidden.push(name);
         hidden.push(format!(".{}.partial", std::process::id()));
         // A bare name has no parent whose directory could be flushed.
-        let temporary = match path.parent() {
-            Some(parent) if parent != "" => parent.join(hidden),
-            _ => Path::new(".").join(hidden),
-        };
+        let parent = path.parent().filter(|parent| *parent != "");
+        let temporary = parent.unwrap_or(Path::new(".")).join(hidden);
         // A backup contains all data of the cluster, so no other user may read it.
         let file = OpenOptions::new()
             .write(true)
             .create_new(true)
             .mode(0o600)
             .open(&temporary);
-        let file = file.map_err(|error| ExitError::usage(broken(&temporary, &error).words))?;
+        let file = file.map_err(|error| ExitError::usage(unwritable(&temporary)(error).words))?;
         Ok(Self {
             path: path.to_owned(),
             temporary,
@@ -81,8 +92,9 @@ impl Target {
         }
         say_aside();
         let temporary = std::env::temp_dir();
-        let file =
-            tempfile::tempfile().map_err(|error| broken(&temporary, &error).after("set TMPDIR"))?;
+        let file = tempfile::tempfile()
+            .map_err(unwritable(&temporary))
+            .after("set TMPDIR")?;
         Ok(Self {
             path: "standard output".into(),
             temporary,
@@ -99,7 +111,7 @@ impl Target {
     /// If the disk is full or fails.
     pub fn write(&mut self, bytes: &[u8]) -> Result {
         let written = self.file.write_all(bytes);
-        written.map_err(|error| broken(&self.temporary, &error))
+        written.map_err(unwritable(&self.temporary))
     }
 
     /// Truncates the file to its first `length` bytes.
@@ -109,8 +121,7 @@ impl Target {
     pub fn cut(&mut self, length: u64) -> Result {
         let cut = self.file.set_len(length);
         let cut = cut.and_then(|()| self.file.seek(SeekFrom::Start(length)));
-        cut.map(drop)
-            .map_err(|error| broken(&self.temporary, &error))
+        cut.map(drop).map_err(unwritable(&self.temporary))
     }
 
     /// Completes the file: flushes it to the disk and gives it its final name.
@@ -125,19 +136,18 @@ impl Target {
                 .and_then(|()| io::copy(&mut self.file, &mut io::stdout()));
             return copied
                 .and_then(|_| io::stdout().flush())
-                .map_err(|error| broken(&self.path, &error));
+                .map_err(unwritable(&self.path));
         }
-        let synced = self.file.sync_all();
-        synced.map_err(|error| broken(&self.temporary, &error))?;
+        self.file.sync_all().map_err(unwritable(&self.temporary))?;
         if !self.replaces && self.path.exists() {
             return Err(broken!("{} {EXISTS}", self.path.display()));
         }
-        fs::rename(&self.temporary, &self.path).map_err(|error| broken(&self.path, &error))?;
+        fs::rename(&self.temporary, &self.path).map_err(unwritable(&self.path))?;
         self.kept = true;
         // Makes the name survive a power failure too.
         let directory = self.temporary.parent().unwrap_or(&self.temporary);
         let synced = File::open(directory).and_then(|directory| directory.sync_all());
-        synced.map_err(|error| broken(directory, &error))
+        synced.map_err(unwritable(directory))
     }
 
     /// Where it will be.
@@ -157,6 +167,6 @@ impl Drop for Target {
     }
 }
 
-fn broken(path: &Path, error: &io::Error) -> ExitError {
-    broken!("{} cannot be written: {error}", path.display())
+fn unwritable(path: &Path) -> impl Fn(io::Error) -> ExitError {
+    move |error| broken!("{} cannot be written: {error}", path.display())
 }
