@@ -91,12 +91,12 @@ pub fn exec(
     );
     let mut session = session(endpoint);
     let outcome = runtime()?.block_on(run_words(&mut session, &words));
-    if outcome.kind().is_error() {
-        let _ = writeln!(io::stderr(), "{}", outcome.text());
+    if outcome.kind.is_error() {
+        let _ = writeln!(io::stderr(), "{}", outcome.text);
     } else {
-        say(outcome.text())?;
+        say(&outcome.text)?;
     }
-    Ok(match outcome.kind() {
+    Ok(match outcome.kind {
         OutcomeKind::Done | OutcomeKind::Quit => 0,
         OutcomeKind::Missing | OutcomeKind::Failed | OutcomeKind::Unreachable => FAILED,
         OutcomeKind::Usage => 2,

@@ -140,20 +140,16 @@ impl Client {
     }
 
     async fn connect_by(addr: &str, tls: Option<Tls>) -> Result<Self, ClientError> {
-        let opening = open(addr, tls.as_ref());
-        let stream =
-            timeout(CONNECT_TIMEOUT, opening)
-                .await
-                .map_err(|_| ClientError::ConnectTimeout {
-                    addr: addr.to_owned(),
-                })?;
-        let (stream, peer) = stream.map_err(|source| ClientError::Connect {
-            addr: addr.to_owned(),
-            source,
-        })?;
+        let opened = timeout(CONNECT_TIMEOUT, open(addr, tls.as_ref())).await;
+        let addr = addr.to_owned();
+        let (stream, addr) = match opened {
+            Ok(Ok(opened)) => opened,
+            Ok(Err(source)) => return Err(ClientError::Connect { addr, source }),
+            Err(_) => return Err(ClientError::ConnectTimeout { addr }),
+        };
         Ok(Self {
             stream,
-            addr: peer,
+            addr,
             tls,
             decoder: ReplyDecoder::default(),
             input: BytesMut::new(),
@@ -224,9 +220,9 @@ impl Client {
 
     async fn exchange(&mut self, count: usize) -> Result<Vec<Value>, ClientError> {
         let addr = self.addr;
-        let broke = |source| {
-            let source = explained(source);
-            ClientError::Io { addr, source }
+        let broke = |source| ClientError::Io {
+            addr,
+            source: explained(source),
         };
         let (mut reader, mut writer) = tokio::io::split(&mut self.stream);
         let send = async {

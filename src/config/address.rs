@@ -123,9 +123,6 @@ fn split_bracketed(rest: &str) -> Result<(String, &str), AddressError> {
 }
 
 fn split_plain(text: &str) -> Result<(String, &str), AddressError> {
-    if text.parse::<Ipv6Addr>().is_ok() {
-        return Err(AddressError::NeedsBrackets);
-    }
     let (host, port) = text.rsplit_once(':').ok_or(AddressError::NoPort)?;
     if host.contains(':') {
         return Err(AddressError::NeedsBrackets);

@@ -90,23 +90,22 @@ impl FromStr for Endpoint {
             && scheme.eq_ignore_ascii_case(TLS_SCHEME)
         {
             let plain = format!("redis://{rest}").parse::<Self>()?;
-            let tls = Some(TlsClient::default());
-            return Ok(Self { tls, ..plain });
+            return Ok(Self {
+                tls: Some(TlsClient::default()),
+                ..plain
+            });
         }
         let Some((before, login, after)) = divided(text) else {
             return without_login(text);
         };
         let endpoint = without_login(&format!("{before}{after}"))?;
-        let (user, password) = match login.split_once(':') {
-            Some((user, password)) => (user, Some(password)),
-            None => (login, None),
-        };
-        let decoded = |text: &str| percent_decode_str(text).collect::<Vec<u8>>();
-        let user = String::from_utf8(decoded(user)).map_err(|_| AddressError::BadUser)?;
-        let password = password.filter(|password| !password.is_empty());
+        let (user, password) = login.split_once(':').unwrap_or((login, ""));
+        let decoded =
+            |text: &str| (!text.is_empty()).then(|| Vec::from_iter(percent_decode_str(text)));
+        let user = decoded(user).map(String::from_utf8).transpose();
         Ok(Self {
-            user: Some(user).filter(|user| !user.is_empty()),
-            password: password.map(|password| Secret(decoded(password))),
+            user: user.map_err(|_| AddressError::BadUser)?,
+            password: decoded(password).map(Secret),
             ..endpoint
         })
     }
@@ -131,21 +130,19 @@ fn without_login(text: &str) -> Result<Endpoint, AddressError> {
 /// The parts of a URL before the login, the login, and what follows its `@`. A password may contain
 /// an `@` that is not encoded.
 fn divided(text: &str) -> Option<(&str, &str, &str)> {
-    let start = text.find("://")?.saturating_add(3);
-    let (before, rest) = text.split_at_checked(start)?;
+    let (before, rest) = text.split_at(text.find("://")? + "://".len());
     let (login, after) = rest.rsplit_once('@')?;
     Some((before, login, after))
 }
 
 /// The text with the password hidden that a URL in it may have, for messages.
 pub fn without_password(text: &str) -> String {
-    match divided(text) {
-        Some((before, login, after)) if login.contains(':') => {
-            let user = login.split(':').next().unwrap_or_default();
-            format!("{before}{user}:(hidden)@{after}")
-        }
-        _ => text.to_owned(),
+    if let Some((before, login, after)) = divided(text)
+        && let Some((user, _)) = login.split_once(':')
+    {
+        return format!("{before}{user}:(hidden)@{after}");
     }
+    text.to_owned()
 }
 
 #[cfg(test)]

@@ -81,10 +81,9 @@ impl Sources {
     }
 
     /// Combines two lists: values of `lower` are kept if this one does not decide their setting.
-    pub(super) fn over(mut self, lower: Self) -> Self {
-        let open = |given: &Given| !self.decide(given.key);
-        let lower: Vec<Given> = lower.0.into_iter().filter(open).collect();
-        self.0.extend(lower);
+    pub(super) fn over(mut self, mut lower: Self) -> Self {
+        lower.0.retain(|given| !self.decide(given.key));
+        self.0.extend(lower.0);
         self
     }
 

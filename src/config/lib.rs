@@ -42,7 +42,7 @@ pub use nearest::nearest;
 pub use netdb_core::consistency::{ConsistencyLevel, Durability};
 pub use netdb_core::eviction::{DataLimits, DatabaseLimits, EvictionPolicy, VictimOrder};
 pub use netdb_core::placement::KeyPlacement;
-use netdb_core::placement::WEIGHT_MAX;
+use netdb_core::placement::{LABEL_BYTES_MAX, WEIGHT_MAX};
 pub use parsers::{LogFormat, SEEDS_MAX};
 pub use password::{ClientAccess, Password, PasswordSource};
 pub use reading::{read_within, unreadable};
@@ -327,14 +327,23 @@ impl Config {
         let memory_budget = self.memory_budget.unwrap_or(u64::MAX);
         within(memory_budget, MEMORY_BUDGET_MIN, u64::MAX).map_err(at("memory_budget"))?;
         for (field, name) in [("name", &self.name), ("replace", &self.replace)] {
-            name.iter()
-                .try_for_each(|name| value::name(name).map(drop).map_err(at(field)))?;
+            if let Some(name) = name {
+                value::name(name).map_err(at(field))?;
+            }
         }
         if self.replace.is_some() && self.replace == self.name {
             return Err(at("replace")(ValueError::Myself));
         }
-        value::location(&self.server.region, &self.zone)
-            .map_err(|(field, problem)| at(field)(problem))?;
+        if !self.zone.is_empty() {
+            value::zone(&self.zone).map_err(at("zone"))?;
+        }
+        // A region and a zone share one label of the roster.
+        let region = &self.server.region;
+        if !region.is_empty()
+            && (region.len() + self.zone.len() >= LABEL_BYTES_MAX || value::region(region).is_err())
+        {
+            return Err(at("region")(ValueError::Region));
+        }
         if self.seeds.len() > SEEDS_MAX {
             return Err(at("seeds")(ValueError::TooMany(SEEDS_MAX)));
         }
@@ -375,8 +384,8 @@ impl Config {
 }
 
 fn within<T: Into<u64>>(number: T, min: T, max: T) -> Result<(), ValueError> {
-    let (number, min, max) = (number.into(), min.into(), max.into());
-    if (min..=max).contains(&number) {
+    let (min, max) = (min.into(), max.into());
+    if (min..=max).contains(&number.into()) {
         Ok(())
     } else {
         Err(ValueError::Number { min, max })

@@ -10,8 +10,7 @@ use super::{ConsistencyLevel, Durability, HostPort, KeyPlacement, Listen, Networ
 pub const SEEDS_MAX: usize = 64;
 
 pub(super) fn count<T: TryFrom<u64>>(text: &str, min: u64, max: u64) -> Result<T, ValueError> {
-    let number = number(text, min, max)?;
-    T::try_from(number).map_err(|_| ValueError::Number { min, max })
+    T::try_from(number(text, min, max)?).map_err(|_| ValueError::Number { min, max })
 }
 
 pub(super) fn address(text: &str) -> Result<HostPort, ValueError> {
@@ -53,12 +52,11 @@ pub(super) fn file_mode(text: &str) -> Result<u32, ValueError> {
 }
 
 pub(super) fn add_seeds(to: &mut Option<Vec<HostPort>>, text: &str) -> Result<(), ValueError> {
-    let mut parts = listed(text).peekable();
-    if parts.peek().is_none() {
+    if listed(text).next().is_none() {
         return Err(AddressError::Empty.into());
     }
     let seeds = to.get_or_insert_default();
-    for part in parts {
+    for part in listed(text) {
         if seeds.len() >= SEEDS_MAX {
             return Err(ValueError::TooMany(SEEDS_MAX));
         }
@@ -76,8 +74,9 @@ pub(super) fn set_memory(to: &mut Option<Storage>, text: &str) -> Result<(), Val
 }
 
 pub(super) fn directory(text: &str) -> Result<Storage, ValueError> {
-    let directory = filled(text, "write a directory, for example ./netdb-data/node-1")?;
-    Ok(Storage::Directory(PathBuf::from(directory)))
+    Ok(Storage::Directory(
+        filled(text, "write a directory, for example ./netdb-data/node-1")?.into(),
+    ))
 }
 
 pub(super) fn path(text: &str) -> Result<PathBuf, ValueError> {
@@ -110,13 +109,23 @@ pub(super) fn key_placement(text: &str) -> Result<KeyPlacement, ValueError> {
     KeyPlacement::from_word(text.trim()).ok_or(ValueError::Choice("slots, hash"))
 }
 
+/// The one of `values` that `text` names. `words` are their names, in the same order.
+pub(super) fn choice<T>(
+    text: &str,
+    words: &'static str,
+    values: impl IntoIterator<Item = T>,
+) -> Result<T, ValueError> {
+    let mut named = listed(words).zip(values);
+    let found = named.find(|(word, _)| word.eq_ignore_ascii_case(text.trim()));
+    Ok(found.ok_or(ValueError::Choice(words))?.1)
+}
+
 pub(super) fn network(text: &str) -> Result<Network, ValueError> {
-    match text.trim().to_ascii_lowercase().as_str() {
-        "local" => Ok(Network::Local),
-        "lan" => Ok(Network::Lan),
-        "wan" => Ok(Network::Wan),
-        _ => Err(ValueError::Choice("local, lan, wan")),
-    }
+    choice(
+        text,
+        "local, lan, wan",
+        [Network::Local, Network::Lan, Network::Wan],
+    )
 }
 
 /// The format of log lines.
@@ -130,9 +139,5 @@ pub enum LogFormat {
 }
 
 pub(super) fn log_format(text: &str) -> Result<LogFormat, ValueError> {
-    match text.trim().to_ascii_lowercase().as_str() {
-        "human" => Ok(LogFormat::Human),
-        "json" => Ok(LogFormat::Json),
-        _ => Err(ValueError::Choice("human, json")),
-    }
+    choice(text, "human, json", [LogFormat::Human, LogFormat::Json])
 }

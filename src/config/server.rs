@@ -3,7 +3,7 @@
 use netdb_core::eviction::{DataLimits, DatabaseLimits, EvictionPolicy};
 
 use super::value::{ValueError, number};
-use crate::parsers::listed;
+use crate::parsers::{choice, listed};
 use crate::value::bytes;
 
 /// Most commands that the slow log may keep. A command takes about 4 KB at most, so they take 40 MB.
@@ -30,9 +30,7 @@ pub enum CounterMode {
 impl CounterMode {
     /// The mode that a word names.
     pub fn parse(word: &str) -> Result<Self, ValueError> {
-        let mut all = [Self::Primary, Self::Local].into_iter();
-        all.find(|mode| mode.word().eq_ignore_ascii_case(word.trim()))
-            .ok_or(ValueError::Choice("primary, local"))
+        choice(word, "primary, local", [Self::Primary, Self::Local])
     }
 
     /// The word that names the mode.

@@ -3,6 +3,7 @@
 
 use std::path::PathBuf;
 
+use super::parsers::choice;
 use super::value::ValueError;
 use super::{ConfigError, HostPort};
 
@@ -52,11 +53,11 @@ impl AuthClients {
 }
 
 pub(super) fn auth_clients(text: &str) -> Result<AuthClients, ValueError> {
-    let word = text.trim().to_ascii_lowercase();
-    [AuthClients::Yes, AuthClients::Optional, AuthClients::No]
-        .into_iter()
-        .find(|choice| choice.word() == word)
-        .ok_or(ValueError::Choice("yes, optional, no"))
+    choice(
+        text,
+        "yes, optional, no",
+        [AuthClients::Yes, AuthClients::Optional, AuthClients::No],
+    )
 }
 
 /// How a node speaks TLS with clients.

@@ -127,21 +127,18 @@ pub(super) fn name(text: &str) -> Result<String, ValueError> {
     if text.is_empty() {
         return Err(ValueError::Empty("write a name, for example node-1"));
     }
-    if text.len() > NAME_BYTES_MAX {
-        return Err(ValueError::Name("it is longer than 64 bytes"));
-    }
-    if text.chars().any(char::is_control) {
-        return Err(ValueError::Name("it has control characters"));
-    }
-    if text.trim() != text {
-        return Err(ValueError::Name("it begins or ends with a space"));
-    }
-    if text.contains(['/', '\\']) || text.chars().all(|c| c == '.') {
-        return Err(ValueError::Name(
-            "it must be fit for a directory name: no '/', '\\', '.' or '..'",
-        ));
-    }
-    Ok(text.to_owned())
+    let problem = if text.len() > NAME_BYTES_MAX {
+        "it is longer than 64 bytes"
+    } else if text.contains(char::is_control) {
+        "it has control characters"
+    } else if text.trim() != text {
+        "it begins or ends with a space"
+    } else if text.contains(['/', '\\']) || text.chars().all(|c| c == '.') {
+        "it must be fit for a directory name: no '/', '\\', '.' or '..'"
+    } else {
+        return Ok(text.to_owned());
+    };
+    Err(ValueError::Name(problem))
 }
 
 /// Parses a zone. Commas are not allowed: they separate the attributes of a node in `plan`.
@@ -164,19 +161,6 @@ pub(super) fn region(text: &str) -> Result<String, ValueError> {
     is_valid
         .then(|| text.to_ascii_lowercase())
         .ok_or(ValueError::Region)
-}
-
-/// Checks a region and a zone, each of which may be empty. They share one label of the roster.
-pub(super) fn location(in_region: &str, in_zone: &str) -> Result<(), (&'static str, ValueError)> {
-    if !in_zone.is_empty() {
-        zone(in_zone).map_err(|problem| ("zone", problem))?;
-    }
-    let fits = in_region.len() + in_zone.len() < LABEL_BYTES_MAX;
-    if in_region.is_empty() || fits && region(in_region).is_ok() {
-        Ok(())
-    } else {
-        Err(("region", ValueError::Region))
-    }
 }
 
 /// Parses a whole number from `min` to `max`. Underscores may group digits.
@@ -258,13 +242,16 @@ impl Units {
     /// Parses a number with one of the units, in upper or lower case, or a whole number without.
     fn read(&self, text: &str) -> Option<u64> {
         let text = text.trim();
-        let at = text.find(|c: char| c.is_alphabetic()).unwrap_or(text.len());
-        let (digits, unit) = text.split_at_checked(at)?;
-        let unit = unit.to_ascii_lowercase();
-        let scale = if unit.is_empty() {
-            1
-        } else {
-            self.units.iter().find(|(name, _)| *name == unit)?.1
+        let at = text.find(char::is_alphabetic).unwrap_or(text.len());
+        let (digits, unit) = text.split_at(at);
+        let scale = match unit {
+            "" => 1,
+            unit => {
+                self.units
+                    .iter()
+                    .find(|(name, _)| name.eq_ignore_ascii_case(unit))?
+                    .1
+            }
         };
         let digits = digits.trim_end();
         let Some((whole, part)) = digits.split_once('.') else {
@@ -274,7 +261,7 @@ impl Units {
             return None;
         }
         let whole = number(whole, 0, u64::MAX).ok()?.checked_mul(scale)?;
-        let tens = 10_u128.pow(u32::try_from(part.len()).ok()?);
+        let tens = 10_u128.pow(part.len() as u32);
         let part = u128::from(number(part, 0, u64::MAX).ok()?) * u128::from(scale);
         whole.checked_add(u64::try_from(part / tens).ok()?)
     }

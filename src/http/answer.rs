@@ -5,10 +5,8 @@ use std::time::SystemTime;
 
 use httpdate::fmt_http_date;
 
-use super::page::files::File;
-
 /// Prometheus' name for its text format.
-const METRICS_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
+pub const METRICS_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
 const TEXT_TYPE: &str = "text/plain; charset=utf-8";
 
@@ -102,29 +100,20 @@ impl Response {
         }
     }
 
-    fn content(content_type: &'static str, body: Cow<'static, str>) -> Self {
+    pub fn content(content_type: &'static str, body: impl Into<Cow<'static, str>>) -> Self {
         Self {
             status: "200 OK",
             content_type,
-            body,
+            body: body.into(),
         }
     }
 
-    pub fn ok(body: &'static str) -> Self {
-        Self::content(TEXT_TYPE, body.into())
-    }
-
-    pub fn metrics(body: String) -> Self {
-        Self::content(METRICS_TYPE, body.into())
-    }
-
-    /// A part of the page for people.
-    pub fn file(file: &File) -> Self {
-        Self::content(file.content_type, file.text.into())
+    pub const fn ok(body: &'static str) -> Self {
+        Self::text("200 OK", body)
     }
 
     pub fn json(value: &serde_json::Value) -> Self {
-        Self::content(JSON_TYPE, value.to_string().into())
+        Self::content(JSON_TYPE, value.to_string())
     }
 
     pub const fn bad_query(what: &'static str) -> Self {
@@ -134,7 +123,7 @@ impl Response {
     pub fn unavailable(reason: impl Into<Cow<'static, str>>) -> Self {
         Self {
             status: "503 Service Unavailable",
-            ..Self::content(TEXT_TYPE, reason.into())
+            ..Self::content(TEXT_TYPE, reason)
         }
     }
 

@@ -36,7 +36,7 @@ use tokio::net::TcpListener;
 use tokio::time::{sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
-use answer::Response;
+use answer::{METRICS_TYPE, Response};
 use page::Caller;
 use request::{BODY_BYTES_MAX, HEAD_BYTES_MAX, HttpRequest, HttpRoute};
 
@@ -73,7 +73,7 @@ pub struct Monitor {
 }
 
 /// What all connections share.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct HttpState {
     /// The node, once it has started.
     node: OnceLock<Handle>,
@@ -97,12 +97,10 @@ impl Monitor {
     /// The configured address is taken or cannot be used.
     pub async fn start(config: &Config) -> Result<Self, StartError> {
         let state = Arc::new(HttpState {
-            node: OnceLock::new(),
-            is_waiting: AtomicBool::new(false),
-            was_ready: AtomicBool::new(false),
             names: own_names(config),
             may_write: config.http_write,
             has_console: config.server.http_console,
+            ..HttpState::default()
         });
         let listener = http_listener(config).await?;
         let addr = listener.as_ref().map(TcpListener::local_addr).transpose();
@@ -111,8 +109,9 @@ impl Monitor {
             error,
         })?;
         let certificates = certificates(config, addr)?;
-        let watching = certificates.clone();
-        let watching = watching.map(|certificates| tokio::spawn(certificates.watch()));
+        let watching = certificates
+            .clone()
+            .map(|certificates| tokio::spawn(certificates.watch()));
         let serving = listener
             .map(|listener| tokio::spawn(serve(listener, Arc::clone(&state), certificates)));
         Ok(Self {
@@ -187,9 +186,9 @@ fn own_names(config: &Config) -> Vec<String> {
 
 impl HttpState {
     async fn answer(&self, asked: &HttpRequest, client: SocketAddr) -> Response {
-        let page = match &asked.page {
-            Err(refusal) => return refusal.clone(),
-            Ok(page) => *page,
+        let page = match asked.page.clone() {
+            Ok(page) => page,
+            Err(refusal) => return refusal,
         };
         if let HttpRoute::Metrics | HttpRoute::Healthz | HttpRoute::Readyz = page {
             return self.for_monitors(page, &asked.query);
@@ -215,9 +214,10 @@ impl HttpState {
                 "this node waits for older members: {ReleaseTooOld}\n"
             )),
             (_, None) => Response::unavailable("this node is starting\n"),
-            (HttpRoute::Metrics, Some(node)) => {
-                Response::metrics(metrics::text(node, self.why_not_ready(node).is_none()))
-            }
+            (HttpRoute::Metrics, Some(node)) => Response::content(
+                METRICS_TYPE,
+                metrics::text(node, self.why_not_ready(node).is_none()),
+            ),
             (_, Some(node)) => match self.why_not_ready(node) {
                 Some(reason) => Response::unavailable(reason),
                 None if wants_majority && node.operator().lacks_majority() => {

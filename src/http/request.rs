@@ -124,7 +124,7 @@ pub fn parse(input: &[u8], names: &[String]) -> Option<HttpRequest> {
 }
 
 fn page(request: &Request<'_, '_>, names: &[String]) -> Result<HttpRoute, Response> {
-    let header = |name| only(request, name).map_err(|Repeated| Response::NO_HOST);
+    let header = |name| only(request, name);
     let (authority, path) = target(request);
     let host = authority.or(header("host")?);
     match host {
@@ -136,10 +136,9 @@ fn page(request: &Request<'_, '_>, names: &[String]) -> Result<HttpRoute, Respon
     }
     // Browsers add the site whose page sends the request, unless it is this one.
     if let Some(origin) = header("origin")? {
-        let authority = origin.split_once("://").map(|(_, authority)| authority);
-        if authority
-            .is_none_or(|authority| !host.unwrap_or_default().eq_ignore_ascii_case(authority))
-        {
+        let is_same =
+            |(_, authority): (_, &str)| authority.eq_ignore_ascii_case(host.unwrap_or_default());
+        if !origin.split_once("://").is_some_and(is_same) {
             return Err(Response::FOREIGN_ORIGIN);
         }
     }
@@ -180,18 +179,15 @@ fn body_length(request: &Request<'_, '_>) -> Option<usize> {
     (is_json && length <= BODY_BYTES_MAX).then_some(length)
 }
 
-/// A header is there more than once.
-struct Repeated;
-
 /// The value of a header that may be there once; empty if it is no text.
-fn only<'a>(request: &Request<'_, 'a>, name: &str) -> Result<Option<&'a str>, Repeated> {
+fn only<'a>(request: &Request<'_, 'a>, name: &str) -> Result<Option<&'a str>, Response> {
     let named = request.headers.iter();
     let mut named = named.filter(|header| header.name.eq_ignore_ascii_case(name));
-    match (named.next(), named.next()) {
-        (Some(header), None) => Ok(Some(str::from_utf8(header.value).unwrap_or_default())),
-        (None, _) => Ok(None),
-        (Some(_), Some(_)) => Err(Repeated),
+    let first = named.next();
+    if named.next().is_some() {
+        return Err(Response::NO_HOST);
     }
+    Ok(first.map(|header| str::from_utf8(header.value).unwrap_or_default()))
 }
 
 /// The login of HTTP Basic. Without a user it is that of `default`, as with `AUTH password`.
@@ -202,14 +198,15 @@ fn login(request: &Request<'_, '_>) -> Option<Login> {
         return None;
     }
     let text = BASE64.decode(code.trim()).ok()?;
-    let colon = text.iter().position(|byte| *byte == b':')?;
-    let (user, password) = text.split_at(colon);
-    let user = match user {
-        [] => USER_DEFAULT.to_owned(),
-        user => String::from_utf8(user.to_vec()).ok()?,
+    let mut parts = text.splitn(2, |byte| *byte == b':');
+    let user = match str::from_utf8(parts.next()?).ok()? {
+        "" => USER_DEFAULT,
+        user => user,
     };
-    let password = Secret(password.get(1..)?.to_vec());
-    Some(Login { user, password })
+    Some(Login {
+        user: user.to_owned(),
+        password: Secret(parts.next()?.to_vec()),
+    })
 }
 
 /// See [`HttpRequest::is_direct`].
@@ -221,17 +218,15 @@ fn is_direct(request: &Request<'_, '_>) -> bool {
         "x-forwarded-host",
         "x-real-ip",
     ];
-    let is_of_proxy = |name: &str| {
-        let mut known = OF_PROXIES.iter();
-        known.any(|known| known.eq_ignore_ascii_case(name))
-    };
     let host = only(request, "host").ok().flatten();
     let host = host.and_then(|authority| Some(split(authority)?.0));
     // No browser speaks HTTP/1.0 or names the host in the target. A plain nginx does the first.
     request.version == Some(1)
         && target(request).0.is_none()
         && host.is_some_and(is_this_machine)
-        && !request.headers.iter().any(|it| is_of_proxy(it.name))
+        && !OF_PROXIES
+            .iter()
+            .any(|name| only(request, name) != Ok(None))
 }
 
 fn is_this_machine(host: &str) -> bool {

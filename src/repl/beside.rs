@@ -41,8 +41,10 @@ pub struct Beside<'a> {
 impl<'a> Beside<'a> {
     /// `share` receives the printer; `None` if no log shares the terminal.
     pub fn new(share: Option<&'a dyn Fn(Option<LinePrinter>)>) -> Self {
-        let leftover = None;
-        Self { share, leftover }
+        Self {
+            share,
+            leftover: None,
+        }
     }
 
     /// Call this before each line: shares a printer if possible, or takes it back.

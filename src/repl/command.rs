@@ -3,7 +3,7 @@
 use super::output::answer::{AnswerStyle, KEYS_SHOWN_MAX};
 use super::output::text;
 use super::parsed::Command;
-use super::redis;
+use super::redis::{self, Word};
 
 /// An entry of the command table.
 #[derive(Debug)]
@@ -17,7 +17,7 @@ pub struct ReplEntry {
     /// Further details; may be empty.
     pub(super) details: &'static str,
     /// Parses the words after the name; `None` if their number or form is wrong.
-    pub(super) parse: fn(&[Vec<u8>]) -> Option<Command>,
+    pub(super) parse: fn(&[Word]) -> Option<Command>,
 }
 
 impl ReplEntry {
@@ -47,11 +47,10 @@ impl ReplEntry {
         if let [_, others @ ..] = self.names
             && !others.is_empty()
         {
-            page.push_str(&format!(" Also: {}.", others.join(", ")));
+            page += &format!(" Also: {}.", others.join(", "));
         }
         if !self.details.is_empty() {
-            page.push('\n');
-            page.push_str(self.details);
+            page += &format!("\n{}", self.details);
         }
         page
     }
@@ -146,7 +145,9 @@ pub static COMMANDS: &[ReplEntry] = &[
                   its partitions). OWNS counts the partitions of now, WILL OWN those after the \
                   change.",
         parse: |words| {
-            (words.is_empty()).then(|| send("NETDB PLACEMENT", &[], AnswerStyle::Placement))
+            words
+                .is_empty()
+                .then(|| send("NETDB PLACEMENT", &[], AnswerStyle::Placement))
         },
     },
     ReplEntry {
@@ -164,7 +165,9 @@ pub static COMMANDS: &[ReplEntry] = &[
         summary: "show the progress of the last change of members",
         details: "",
         parse: |words| {
-            (words.is_empty()).then(|| send("NETDB REBALANCE", &[], AnswerStyle::Rebalance))
+            words
+                .is_empty()
+                .then(|| send("NETDB REBALANCE", &[], AnswerStyle::Rebalance))
         },
     },
     ReplEntry {
@@ -265,17 +268,17 @@ const BY_EACH_SIDE: AnswerStyle = AnswerStyle::Text(
 );
 
 /// A command that sends `request` and then `words`.
-fn send(request: &str, words: &[Vec<u8>], answer: AnswerStyle) -> Command {
+fn send(request: &str, words: &[Word], answer: AnswerStyle) -> Command {
     Command::Send([&words_of(request), words].concat(), answer)
 }
 
 /// The words of a request that has no argument of the user.
-pub(super) fn words_of(request: &str) -> Vec<Vec<u8>> {
+pub(super) fn words_of(request: &str) -> Vec<Word> {
     request.split(' ').map(Vec::from).collect()
 }
 
 /// Whether the words are `[join NAME [region R] [zone ZONE] [weight N]]... [leave NAME]...`, but not empty.
-fn is_plan(words: &[Vec<u8>]) -> bool {
+fn is_plan(words: &[Word]) -> bool {
     let (pairs, rest) = words.as_chunks::<2>();
     let (mut joins, mut leaves) = (false, false);
     let are_valid = pairs.iter().all(|[word, value]| {
@@ -292,7 +295,7 @@ fn is_plan(words: &[Vec<u8>]) -> bool {
 }
 
 /// Parses `[force] [--yes] | cancel`.
-fn leave(words: &[Vec<u8>]) -> Option<Command> {
+fn leave(words: &[Word]) -> Option<Command> {
     let (mut force, mut is_confirmed) = (false, false);
     for word in words {
         match word.to_ascii_lowercase().as_slice() {
@@ -312,7 +315,7 @@ fn leave(words: &[Vec<u8>]) -> Option<Command> {
 }
 
 /// Parses `[--key KEY | --rule majority|each-side | --recover [--yes]]`.
-fn decisions(words: &[Vec<u8>]) -> Option<Command> {
+fn decisions(words: &[Word]) -> Option<Command> {
     if let [flag, key @ ..] = words
         && flag.eq_ignore_ascii_case(b"--key")
     {
@@ -332,7 +335,7 @@ fn decisions(words: &[Vec<u8>]) -> Option<Command> {
 }
 
 /// Parses `[--home REGION] [--voters home|spread]`. The node judges the values.
-fn regions(words: &[Vec<u8>]) -> Option<Command> {
+fn regions(words: &[Word]) -> Option<Command> {
     let mut sent = Vec::new();
     for pair in words.chunks(2) {
         let option = pair
@@ -346,17 +349,13 @@ fn regions(words: &[Vec<u8>]) -> Option<Command> {
 
 /// `keys` with a word: a prefix, or a pattern if it has wildcards of Redis.
 fn keys(word: &[u8]) -> Command {
-    let is_pattern = |word: &[u8]| {
-        let bracket = word.iter().position(|byte| *byte == b'[');
-        let closed = bracket.and_then(|at| word.get(at..)).unwrap_or_default();
-        word.contains(&b'*') || word.contains(&b'?') || closed.contains(&b']')
-    };
     // The node finds keys by prefix without a scan of all keys.
     let prefix = match word.strip_suffix(b"*") {
         Some(prefix) if !prefix.contains(&b'\\') => prefix,
         _ => word,
     };
-    if is_pattern(prefix) {
+    let mut bracketed = prefix.iter().skip_while(|byte| **byte != b'[');
+    if prefix.contains(&b'*') || prefix.contains(&b'?') || bracketed.any(|byte| *byte == b']') {
         return Command::KeysLike(word.to_vec());
     }
     // One more than is shown, to know whether there are more.
@@ -366,10 +365,9 @@ fn keys(word: &[u8]) -> Command {
 }
 
 /// `help` with a command of Redis, and optionally its subcommand.
-fn explain(words: &[Vec<u8>]) -> Option<Command> {
-    let is_theirs = |name: &&Vec<u8>| ReplEntry::named(name).is_none() && redis::is_known(name);
-    words.first().filter(is_theirs)?;
-    let name = words.join(&b'|').to_ascii_lowercase();
-    let name = text::line(&String::from_utf8_lossy(&name));
-    (words.len() <= 2).then_some(Command::Explain(name))
+fn explain(words: &[Word]) -> Option<Command> {
+    let first = words.first()?;
+    let is_theirs = ReplEntry::named(first).is_none() && redis::is_known(first);
+    let name = String::from_utf8_lossy(&words.join(&b'|')).to_ascii_lowercase();
+    (is_theirs && words.len() <= 2).then(|| Command::Explain(text::line(&name)))
 }

@@ -46,10 +46,12 @@ pub use session::{CallError, Node, ReplConnection, ReplSession};
 /// The result of one command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReplOutcome {
-    kind: OutcomeKind,
-    text: String,
+    /// The kind of result.
+    pub kind: OutcomeKind,
+    /// The text for the user, without a line feed at the end.
+    pub text: String,
     /// The parts of the text, if it can be laid out for a narrower terminal.
-    parts: Vec<OutputPart>,
+    pub parts: Vec<OutputPart>,
 }
 
 /// The kinds of results.
@@ -95,8 +97,10 @@ impl ReplOutcome {
     /// A successful result with tables or sentences.
     fn page(parts: Vec<OutputPart>) -> Self {
         let text = output::layout::lay(&parts, usize::MAX);
-        let kind = OutcomeKind::Done;
-        Self { kind, text, parts }
+        Self {
+            parts,
+            ..Self::done(text)
+        }
     }
 
     /// The same result for a terminal with this many columns.
@@ -105,16 +109,6 @@ impl ReplOutcome {
             self.text = output::layout::lay(&self.parts, columns);
         }
         self
-    }
-
-    /// The kind of result.
-    pub fn kind(&self) -> OutcomeKind {
-        self.kind
-    }
-
-    /// The text for the user, without a line feed at the end.
-    pub fn text(&self) -> &str {
-        &self.text
     }
 }
 

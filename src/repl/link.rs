@@ -12,7 +12,7 @@ use netdb_resp::Value;
 use thiserror::Error;
 
 use super::output::text;
-use super::redis::is_repeatable;
+use super::redis::{Word, is_repeatable, word};
 
 /// After this idle time the connection may have been closed unnoticed, by a node that restarted or
 /// that disconnects idle clients. So it is tested before a command that must not be repeated.
@@ -35,7 +35,7 @@ pub enum CallError {
 /// A connection to a node's client port.
 pub trait ReplConnection: Send {
     /// Sends one command and waits for its reply. An error of the node is a reply.
-    fn call(&mut self, args: &[Vec<u8>]) -> impl Future<Output = Result<Value, CallError>> + Send;
+    fn call(&mut self, args: &[Word]) -> impl Future<Output = Result<Value, CallError>> + Send;
 }
 
 /// A node that can be connected to.
@@ -60,9 +60,9 @@ pub struct SessionLink<N: Node> {
     standing: Standing,
     /// The database that the user has selected. A new connection selects it again, or it would write
     /// to another one.
-    database: Option<Vec<u8>>,
+    database: Option<Word>,
     /// The same for a `select` that waits for `exec`.
-    queued_database: Option<Vec<u8>>,
+    queued_database: Option<Word>,
     /// A message for the user to show before the result of the last command.
     note: Option<String>,
 }
@@ -109,17 +109,17 @@ impl<N: Node> SessionLink<N> {
                 Ok(Value::Error(refusal)) => Err(not_selected(database.escape_ascii(), &refusal)),
                 reply => reply,
             };
-            let is_refused = matches!(selected, Err(CallError::Failed(_)));
-            self.database = (!is_refused).then_some(database);
+            if !matches!(selected, Err(CallError::Failed(_))) {
+                self.database = Some(database);
+            }
             selected?;
         }
         Ok(connection)
     }
 
     /// Records which database a command has selected.
-    fn follow_database(&mut self, args: &[Vec<u8>], reply: &Value) {
-        let name = args.first().map(|name| name.to_ascii_lowercase());
-        match (name.unwrap_or_default().as_slice(), reply) {
+    fn follow_database(&mut self, args: &[Word], reply: &Value) {
+        match (word(args, 0).as_slice(), reply) {
             (_, Value::Error(_)) => {}
             (b"select", _) if self.is_in_transaction() => {
                 self.queued_database = args.get(1).cloned()
@@ -138,7 +138,7 @@ impl<N: Node> SessionLink<N> {
     }
 
     /// Sends one command and waits for its reply.
-    pub async fn call(&mut self, args: &[Vec<u8>]) -> Result<Value, CallError> {
+    pub async fn call(&mut self, args: &[Word]) -> Result<Value, CallError> {
         let is_repeatable = is_repeatable(args);
         if !is_repeatable {
             self.make_sure().await?;
@@ -148,7 +148,7 @@ impl<N: Node> SessionLink<N> {
             Some(connection) => (connection, true),
             None => (self.open().await?, false),
         };
-        let result = match self.attempt(connection, args).await {
+        let reply = match self.attempt(connection, args).await {
             Err(CallError::Lost(reason)) if was_connected => {
                 if let Some(lost) = standing.lost_by(args) {
                     return Err(CallError::Lost(format!("{reason}; {lost}")));
@@ -171,16 +171,14 @@ impl<N: Node> SessionLink<N> {
                 Err(CallError::Interrupted)
             }
             result => result,
-        };
-        if let Ok(reply) = &result {
-            self.follow_database(args, reply);
-            self.standing.follow(args, reply);
-        }
-        result
+        }?;
+        self.follow_database(args, &reply);
+        self.standing.follow(args, &reply);
+        Ok(reply)
     }
 
     /// Sends a command on a separate connection, which does not affect a transaction.
-    pub async fn ask_aside(&self, args: &[Vec<u8>]) -> Result<Value, CallError> {
+    pub async fn ask_aside(&self, args: &[Word]) -> Result<Value, CallError> {
         self.node.connect().await?.call(args).await
     }
 
@@ -223,7 +221,7 @@ impl<N: Node> SessionLink<N> {
     async fn attempt(
         &mut self,
         mut connection: N::Connection,
-        args: &[Vec<u8>],
+        args: &[Word],
     ) -> Result<Value, CallError> {
         // The state of a connection ends with it.
         let standing = std::mem::take(&mut self.standing);
@@ -251,11 +249,10 @@ pub(super) fn not_selected(database: impl Display, refusal: &str) -> CallError {
 }
 
 /// The error of a command that may have run and must not be repeated.
-fn unsure(args: &[Vec<u8>], reason: &str) -> CallError {
+fn unsure(args: &[Word], reason: &str) -> CallError {
     /// Maximum bytes of the command's name in the message.
     const NAME_BYTES_MAX: usize = 40;
-    let name = args.first().map_or(&b""[..], Vec::as_slice);
-    let name = text::data(&name.to_ascii_lowercase(), NAME_BYTES_MAX);
+    let name = text::data(&word(args, 0), NAME_BYTES_MAX);
     CallError::Failed(format!(
         "{reason}; {name} may or may not have been done, and was not repeated"
     ))
@@ -264,11 +261,8 @@ fn unsure(args: &[Vec<u8>], reason: &str) -> CallError {
 impl Standing {
     /// The state that is lost with the connection if a command has no reply. The result of `exec`
     /// is unknown, as for other commands that write.
-    fn lost_by(self, args: &[Vec<u8>]) -> Option<&'static str> {
-        let is_exec = args
-            .first()
-            .is_some_and(|name| name.eq_ignore_ascii_case(b"exec"));
-        if is_exec {
+    fn lost_by(self, args: &[Word]) -> Option<&'static str> {
+        if word(args, 0) == b"exec" {
             None
         } else if self.is_in_transaction {
             Some(
@@ -281,13 +275,9 @@ impl Standing {
     }
 
     /// Records how a command changed the state.
-    fn follow(&mut self, args: &[Vec<u8>], reply: &Value) {
-        let word = |at: usize| {
-            args.get(at)
-                .map_or_else(Vec::new, |w| w.to_ascii_lowercase())
-        };
+    fn follow(&mut self, args: &[Word], reply: &Value) {
         let is_error = matches!(reply, Value::Error(_));
-        match word(0).as_slice() {
+        match word(args, 0).as_slice() {
             b"exec" | b"discard" => (self.is_in_transaction, self.is_watching) = (false, false),
             b"reset" if !is_error => *self = Self::default(),
             _ if is_error || self.is_in_transaction => {}
@@ -295,8 +285,8 @@ impl Standing {
             b"watch" => self.is_watching = true,
             b"unwatch" => self.is_watching = false,
             b"auth" | b"hello" => self.is_set_up = true,
-            b"client" if word(1).starts_with(b"set") => self.is_set_up = true,
-            b"netdb" if word(1) == b"consistency" && args.len() > 2 => self.is_set_up = true,
+            b"client" if word(args, 1).starts_with(b"set") => self.is_set_up = true,
+            b"netdb" if word(args, 1) == b"consistency" && args.len() > 2 => self.is_set_up = true,
             _ => {}
         }
     }

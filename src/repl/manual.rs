@@ -147,8 +147,7 @@ fn arguments(fields: &Fields) -> Vec<Argument> {
 /// An argument in the notation of manuals: `[EX seconds | KEEPTTL]`, `key [key ...]`.
 fn argument(fields: &Fields) -> Argument {
     let flags = fields.get("flags").and_then(items).unwrap_or_default();
-    let flags: Vec<String> = flags.iter().filter_map(scalar).collect();
-    let is = |flag: &str| flags.iter().any(|known| known == flag);
+    let is = |flag: &str| flags.iter().filter_map(scalar).any(|known| known == flag);
     let parts = arguments(fields).into_iter().map(|part| part.text);
     let parts: Vec<String> = parts.collect();
     let value = match fields.text("type").unwrap_or_default().as_str() {

@@ -8,7 +8,7 @@ use super::output::answer::AnswerStyle;
 use super::output::layout::OutputPart;
 use super::output::{text, words};
 use super::parsed::Command;
-use super::redis;
+use super::redis::{self, Word};
 
 /// The most similar command to a mistyped name. The REPL's own commands win a tie.
 pub fn nearest_command(name: &[u8]) -> Option<&'static str> {
@@ -43,7 +43,7 @@ pub fn parse_line(line: &[u8]) -> Result<Option<Command>, String> {
 ///
 /// # Errors
 /// The message for the user: the error, and the usage.
-pub fn parse(words: &[Vec<u8>]) -> Result<Command, String> {
+pub fn parse(words: &[Word]) -> Result<Command, String> {
     let Some((name, arguments)) = words.split_first() else {
         return Err(format!("No command. {}", known()));
     };
@@ -78,9 +78,8 @@ pub fn parse(words: &[Vec<u8>]) -> Result<Command, String> {
 fn unknown(name: &[u8]) -> String {
     /// Maximum bytes of an unknown command that the message repeats.
     const NAME_SHOWN_BYTES_MAX: usize = 40;
-    let near = nearest_command(name);
     let shown = text::data(name, NAME_SHOWN_BYTES_MAX);
-    let Some(near) = near else {
+    let Some(near) = nearest_command(name) else {
         return format!("Unknown command: {shown}. {}", known());
     };
     let usage = ReplEntry::named(near.as_bytes()).map(|entry| format!(" Usage: {}", entry.usage()));

@@ -1,5 +1,8 @@
 //! Names and properties of Redis's commands, known without a node.
 
+/// The name or an argument of a command. It need not be text.
+pub type Word = Vec<u8>;
+
 /// The names of Redis's and netdb's own commands, in order.
 static NAMES: &str = "\
     acl append asking auth bgrewriteaof bgsave bitcount bitfield bitfield_ro bitop bitpos blmove blmpop \
@@ -56,26 +59,31 @@ pub fn names() -> impl Iterator<Item = &'static str> {
 /// Whether a command has that name, in upper or lower case. netdb's own commands may be newer than
 /// this table.
 pub fn is_known(name: &[u8]) -> bool {
-    let own = name.split_at_checked(6).map(|(start, _)| start);
-    own.is_some_and(|start| start.eq_ignore_ascii_case(b"netdb.")) || is_one_of(NAMES, name)
+    name.to_ascii_lowercase().starts_with(b"netdb.") || is_one_of(NAMES, name)
 }
 
 /// Whether a second run of a command has the same effect.
-pub fn is_repeatable(words: &[Vec<u8>]) -> bool {
-    let name = words.first().map_or(&b""[..], Vec::as_slice);
-    is_one_of(REPEATABLE, name)
+pub fn is_repeatable(words: &[Word]) -> bool {
+    let name = word(words, 0);
+    is_one_of(REPEATABLE, &name)
         || is_one_of(REPEATABLE_PAIRS, &pair(words))
-        || (name.eq_ignore_ascii_case(b"set") && words.len() == 3)
+        || (name == b"set" && words.len() == 3)
 }
 
 /// Whether a command takes over the connection, or switches the node's replies off.
-pub fn is_endless(words: &[Vec<u8>]) -> bool {
-    let is_endless = |name: &Vec<u8>| is_one_of(ENDLESS, name);
-    words.first().is_some_and(is_endless) || pair(words).eq_ignore_ascii_case(b"client|reply")
+pub fn is_endless(words: &[Word]) -> bool {
+    is_one_of(ENDLESS, &word(words, 0)) || pair(words).eq_ignore_ascii_case(b"client|reply")
+}
+
+/// One word of a command in lower case; empty if the command is shorter.
+pub fn word(words: &[Word], at: usize) -> Word {
+    words
+        .get(at)
+        .map_or_else(Vec::new, |word| word.to_ascii_lowercase())
 }
 
 /// A command and its subcommand, with a bar between them.
-fn pair(words: &[Vec<u8>]) -> Vec<u8> {
+fn pair(words: &[Word]) -> Word {
     words.get(..2).unwrap_or_default().join(&b'|')
 }
 
@@ -91,10 +99,10 @@ fn is_one_of(names: &str, name: &[u8]) -> bool {
 }
 
 /// Whether these words, after the value, are options of `SET`.
-pub fn are_set_options(words: &[Vec<u8>]) -> bool {
+pub fn are_set_options(words: &[Word]) -> bool {
     let mut words = words.iter();
     while let Some(word) = words.next() {
-        let is_number = |word: &Vec<u8>| !word.is_empty() && word.iter().all(u8::is_ascii_digit);
+        let is_number = |word: &Word| !word.is_empty() && word.iter().all(u8::is_ascii_digit);
         let is_option = match word.to_ascii_uppercase().as_slice() {
             b"NX" | b"XX" | b"KEEPTTL" | b"GET" => true,
             b"EX" | b"PX" | b"EXAT" | b"PXAT" => words.next().is_some_and(is_number),

@@ -38,11 +38,15 @@ impl Node for RemoteNode {
     async fn connect(&self) -> Result<Remote, CallError> {
         let (endpoint, is_interruptible) = (&self.endpoint, self.is_interruptible);
         let opening = Link::open(endpoint, Greeting::Hello, endpoint.database.into());
-        let link = unless_interrupted(is_interruptible, opening).await?;
+        let hint = "is that the port for clients (--client), and not for nodes (--listen) or TLS?";
+        let link = unless_interrupted(is_interruptible, opening)
+            .await?
+            .map_err(|error| match call_error(error, endpoint) {
+                CallError::Lost(words) => CallError::Lost(format!("{words}; {hint}")),
+                other => other,
+            })?;
         Ok(Remote {
-            link: link.map_err(|error| match call_error(error, endpoint) {
-CallError::Lost(words) => CallError::Lost(format!("{words}; is that the port for clients (--client), and not for nodes (--listen) or TLS?")),
-other => other })?,
+            link,
             is_interruptible,
         })
     }
@@ -105,26 +109,22 @@ async fn unless_interrupted<T>(
 
 fn call_error(error: LinkError, endpoint: &Endpoint) -> CallError {
     match error {
-        LinkError::Client(error) => error.into(),
+        LinkError::Client(error) => client_error(error),
         LinkError::Login(words) => CallError::Failed(format!("{endpoint}: {words}")),
         LinkError::Database(words) => not_selected(endpoint.database, &with_advice(words)),
         LinkError::Dismissed(words) => CallError::Failed(with_advice(words)),
     }
 }
 
-impl From<ClientError> for CallError {
-    fn from(error: ClientError) -> Self {
-        let words = error.to_string();
-        match error {
-            ClientError::Io { .. } | ClientError::Closed(_) => Self::Lost(words),
-            // Somebody listens there, but does not speak TLS or is not trusted.
-            ClientError::Connect { source, .. } if source.kind() == ErrorKind::InvalidData => {
-                Self::Failed(words)
-            }
-            ClientError::Connect { .. } | ClientError::ConnectTimeout { .. } => {
-                Self::Failed(format!("{words}; is a node running there?"))
-            }
-            _ => Self::Failed(words),
+fn client_error(error: ClientError) -> CallError {
+    let words = error.to_string();
+    CallError::Failed(match error {
+        ClientError::Io { .. } | ClientError::Closed(_) => return CallError::Lost(words),
+        // Somebody listens there, but does not speak TLS or is not trusted.
+        ClientError::Connect { source, .. } if source.kind() == ErrorKind::InvalidData => words,
+        ClientError::Connect { .. } | ClientError::ConnectTimeout { .. } => {
+            format!("{words}; is a node running there?")
         }
-    }
+        _ => words,
+    })
 }

@@ -5,6 +5,7 @@
 use std::collections::BTreeSet;
 
 use netdb_resp::Value;
+use netdb_resp::rdb::{scan_page, words_in};
 
 use super::command::{self, words_of};
 use super::link::SessionLink;
@@ -17,6 +18,7 @@ use super::output::rebalancing::Rebalancing;
 use super::output::reply::{self, OutputLimits};
 use super::output::{decisions, health, placement, text};
 use super::parsed::{Command, RECOVERY_WARNING};
+use super::redis::Word;
 use super::{Health, OutcomeKind, ReplOutcome, parser, redis, wall_ms};
 use crate::output::regions;
 
@@ -117,7 +119,7 @@ impl<N: Node> ReplSession<N> {
             AnswerStyle::Value => answer::get(reply, self.room.value_bytes),
             AnswerStyle::Deleted => answer::deleted(reply, true),
             AnswerStyle::AllDeleted => answer::deleted(reply, false),
-            AnswerStyle::Keys => answer::all_bytes(reply).map(|keys| answer::keys(&keys)),
+            AnswerStyle::Keys => words_in(reply).ok().map(|keys| answer::keys(&keys)),
             AnswerStyle::Members(prefix) => answer::members(reply, prefix, now_ms),
             AnswerStyle::Status => answer::status(reply),
             AnswerStyle::Json => answer::json(reply),
@@ -138,16 +140,8 @@ impl<N: Node> ReplSession<N> {
         if self.room.lines == usize::MAX && !is_check {
             return answer::status(&reply).ok_or_else(|| unexpected(&reply));
         }
-        let members = self
-            .link
-            .call(&words_of("NETDB MEMBERS"))
-            .await
-            .unwrap_or(Value::Null);
-        let change = self
-            .link
-            .call(&words_of("NETDB REBALANCE"))
-            .await
-            .unwrap_or(Value::Null);
+        let members = self.ask("NETDB MEMBERS").await;
+        let change = self.ask("NETDB REBALANCE").await;
         let health = Health::of(&reply, &members, &change, now_ms).zip(Fields::of(&reply));
         let (health, status) = health.ok_or_else(|| unexpected(&reply))?;
         let is_well = health.problems.is_empty() && matches!(members, Value::Array(_));
@@ -178,8 +172,7 @@ impl<N: Node> ReplSession<N> {
                        progress, leave cancel stops it.";
         let mut lines = vec![OutputPart::Text(leaving.to_owned())];
         // The node may have ended already.
-        let reply = self.link.call(&words_of("NETDB REBALANCE")).await;
-        if let Some(seen) = reply.ok().and_then(|reply| Rebalancing::of(&reply)) {
+        if let Some(seen) = Rebalancing::of(&self.ask("NETDB REBALANCE").await) {
             let blockers = seen.blockers(now_ms).into_iter();
             lines.extend(blockers.map(|(_, line)| OutputPart::Text(line)));
         }
@@ -212,14 +205,12 @@ impl<N: Node> ReplSession<N> {
         loop {
             let args = [b"SCAN", &cursor[..], b"MATCH", pattern, b"COUNT", PAGE];
             let reply = self.call(&args.map(<[u8]>::to_vec)).await?;
-            let Some((next, found)) = answer::scanned(&reply) else {
-                return Ok(unexpected(&reply));
-            };
+            let (next, found) = scan_page(&reply).map_err(|_| unexpected(&reply))?;
             keys.extend(found);
-            if next == b"0" || keys.len() > KEYS_SHOWN_MAX {
-                return Ok(answer::keys(&keys.into_iter().collect::<Vec<_>>()));
+            match next {
+                Some(next) if keys.len() <= KEYS_SHOWN_MAX => cursor = next.into(),
+                _ => return Ok(answer::keys(&Vec::from_iter(keys))),
             }
-            cursor = next;
         }
     }
 
@@ -227,15 +218,15 @@ impl<N: Node> ReplSession<N> {
     async fn explain(&mut self, name: String) -> ReplOutcome {
         let container = name.split('|').next().unwrap_or_default();
         let words = ["COMMAND", "DOCS", container].map(Vec::from);
-        let reply = self.link.ask_aside(&words).await.ok();
-        match reply.and_then(|reply| Manual::of(&reply).page(&name)) {
+        let reply = self.link.ask_aside(&words).await.unwrap_or(Value::Null);
+        match Manual::of(&reply).page(&name) {
             Some(page) => ReplOutcome::page(page),
             None => ReplOutcome::done(redis::unexplained(&name)),
         }
     }
 
     /// Suggests `redis-cli` for a command that would take over the connection.
-    fn elsewhere(&self, words: &[Vec<u8>]) -> String {
+    fn elsewhere(&self, words: &[Word]) -> String {
         /// Maximum bytes of a word that the message repeats.
         const WORD_BYTES_MAX: usize = 100;
         let words = words.iter().take(10);
@@ -248,9 +239,17 @@ impl<N: Node> ReplSession<N> {
         )
     }
 
+    /// The reply to a request that only adds details; null if there is none.
+    async fn ask(&mut self, request: &str) -> Value {
+        self.link
+            .call(&words_of(request))
+            .await
+            .unwrap_or(Value::Null)
+    }
+
     /// Sends a command. Without a reply of its own, it has this outcome: it failed, or waits for
     /// `exec`.
-    async fn call(&mut self, args: &[Vec<u8>]) -> Result<Value, ReplOutcome> {
+    async fn call(&mut self, args: &[Word]) -> Result<Value, ReplOutcome> {
         let error = match self.link.call(args).await {
             Ok(Value::Simple(word)) if word == "QUEUED" && self.link.is_in_transaction() => {
                 return Err(ReplOutcome::done("Queued."));

@@ -18,7 +18,7 @@ use tokio::time::{MissedTickBehavior, interval};
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 
-use super::files::{TlsError, authorities, own};
+use super::files::{CA, CERT, TlsError, authorities, own};
 use super::provider;
 
 /// How often the files are compared with what was read: a new certificate is used within a second.
@@ -55,11 +55,13 @@ impl Certificates {
     pub fn load(settings: &TlsConfig) -> Result<Option<Arc<Self>>, TlsError> {
         let known = stamps(&settings.files);
         Ok(read(settings)?.map(|current| {
-            let doubtful = None;
             Arc::new(Self {
                 settings: settings.clone(),
                 current: RwLock::new(current),
-                looked: Mutex::new(FileStamps { known, doubtful }),
+                looked: Mutex::new(FileStamps {
+                    known,
+                    doubtful: None,
+                }),
                 asked: Notify::new(),
             })
         }))
@@ -143,18 +145,24 @@ fn read(settings: &TlsConfig) -> Result<Option<Arc<ServerConfig>>, TlsError> {
         None => WebPkiClientVerifier::no_client_auth(),
         Some(path) => {
             let roots = Arc::new(authorities(path)?);
-            let builder = WebPkiClientVerifier::builder_with_provider(roots, provider());
-            let builder = match settings.auth_clients {
-                AuthClients::Optional => builder.allow_unauthenticated(),
-                AuthClients::Yes | AuthClients::No => builder,
-            };
-            let built = builder.build();
-            built.map_err(|error| TlsError::authority(path, &error))?
+            let mut builder = WebPkiClientVerifier::builder_with_provider(roots, provider());
+            if settings.auth_clients == AuthClients::Optional {
+                builder = builder.allow_unauthenticated();
+            }
+            builder
+                .build()
+                .map_err(|error| TlsError::unusable(CA, path, error))?
         }
     };
     let config = ServerConfig::builder_with_provider(provider())
         .with_safe_default_protocol_versions()
-        .map_err(|error| TlsError::own(&settings.files, &error))?
+        .map_err(|error| {
+            TlsError::unusable(
+                CERT,
+                &settings.files.cert.clone().unwrap_or_default(),
+                error,
+            )
+        })?
         .with_client_cert_verifier(verifier)
         .with_cert_resolver(Arc::new(SingleCertAndKey::from(own)));
     Ok(Some(Arc::new(config)))

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use netdb_config::TlsClient;
 use rustls::client::WebPkiServerVerifier;
+use rustls::client::danger::ServerCertVerifier;
 use rustls::pki_types::ServerName;
 use rustls::sign::SingleCertAndKey;
 use rustls::{
@@ -26,47 +27,41 @@ pub type TlsStream = tokio_rustls::client::TlsStream<TcpStream>;
 /// # Errors
 /// A file cannot be used, or the two sides do not trust each other.
 pub async fn connect(host: &str, tls: &TlsClient, socket: TcpStream) -> io::Result<TlsStream> {
-    let config = config(tls)?;
+    let config = config(tls).map_err(io::Error::other)?;
     let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
     let connecting = TlsConnector::from(Arc::new(config)).connect(name, socket);
     connecting.await.map_err(explained)
 }
 
-fn config(tls: &TlsClient) -> io::Result<ClientConfig> {
-    let files = &tls.files;
-    let own = own(files).map_err(io::Error::other)?;
-    let roots = match &files.ca {
-        Some(path) => authorities(path).map_err(io::Error::other)?,
-        None => authorities_of_system()?,
-    };
-    let verifier = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider());
-    let verifier = verifier.build().map_err(io::Error::other)?;
-    let builder = ClientConfig::builder_with_provider(provider());
-    let builder = builder.with_safe_default_protocol_versions();
-    let builder = builder.map_err(io::Error::other)?.dangerous();
-    // Public authorities sign certificates for everybody.
-    let builder = builder.with_custom_certificate_verifier(match &files.ca {
+fn config(tls: &TlsClient) -> Result<ClientConfig, Box<dyn std::error::Error + Send + Sync>> {
+    let own = own(&tls.files)?;
+    let usual =
+        |roots| WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider()).build();
+    let verifier: Arc<dyn ServerCertVerifier> = match &tls.files.ca {
         Some(path) => Arc::new(NamedTrust {
-            usual: verifier,
-            named: certificates(CA, path).map_err(io::Error::other)?,
+            usual: usual(authorities(path)?)?,
+            named: certificates(CA, path)?,
             any_name: tls.any_name,
         }),
-        None => verifier,
-    });
+        // Public authorities sign certificates for everybody, so only the usual rules apply.
+        None => usual(authorities_of_system()?)?,
+    };
+    let builder = ClientConfig::builder_with_provider(provider())
+        .with_safe_default_protocol_versions()?
+        .dangerous()
+        .with_custom_certificate_verifier(verifier);
     Ok(match own {
         None => builder.with_no_client_auth(),
         Some(own) => builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(own))),
     })
 }
 
-fn authorities_of_system() -> io::Result<RootCertStore> {
+fn authorities_of_system() -> Result<RootCertStore, &'static str> {
     let found = rustls_native_certs::load_native_certs();
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(found.certs);
     if roots.is_empty() {
-        Err(io::Error::other(
-            "this system has no certificates of authorities; give them with --tls-ca",
-        ))
+        Err("this system has no certificates of authorities; give them with --tls-ca")
     } else {
         Ok(roots)
     }
@@ -106,12 +101,9 @@ pub fn explained(error: io::Error) -> io::Error {
         }
         Error::InvalidCertificate(
             CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
-        ) => {
-            let words = format!(
-                "its certificate is for another name ({cause}); use that name in the address, or give that very certificate with --tls-ca"
-            );
-            return io::Error::new(error.kind(), words);
-        }
+        ) => &format!(
+            "its certificate is for another name ({cause}); use that name in the address, or give that very certificate with --tls-ca"
+        ),
         Error::InvalidCertificate(
             CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. },
         ) => "its certificate is not valid yet; check the clocks of both machines",

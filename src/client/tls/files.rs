@@ -20,7 +20,7 @@ const FILE_BYTES_MAX: u64 = 4 * 1024 * 1024;
 /// The first byte of certificates and keys in DER, the binary form.
 const DER_FIRST: u8 = 0x30;
 
-const CERT: &str = "TLS certificate";
+pub(super) const CERT: &str = "TLS certificate";
 const KEY: &str = "TLS key";
 pub(super) const CA: &str = "TLS authority";
 
@@ -43,22 +43,15 @@ impl TlsError {
         }
     }
 
-    /// The certificate to show cannot be used.
-    pub(super) fn own(files: &TlsFiles, error: &impl Display) -> Self {
-        let path = files.cert.as_deref().unwrap_or(Path::new(""));
-        Self::new(CERT, path, format!("cannot be used: {error}"))
-    }
-
-    /// The authorities in `path` cannot be used.
-    pub(super) fn authority(path: &Path, error: &impl Display) -> Self {
-        Self::new(CA, path, format!("cannot be used: {error}"))
+    /// The library of TLS has refused what a file has.
+    pub(super) fn unusable(what: &'static str, path: &Path, error: impl Display) -> Self {
+        Self::new(what, path, format!("cannot be used: {error}"))
     }
 }
 
 /// The certificate to show, with its key; none if no file is given.
 pub(super) fn own(files: &TlsFiles) -> Result<Option<Arc<CertifiedKey>>, TlsError> {
-    let key_file = files.key.as_ref().or(files.cert.as_ref());
-    let Some((cert_file, key_file)) = files.cert.as_ref().zip(key_file) else {
+    let Some(cert_file) = &files.cert else {
         return match &files.key {
             Some(key) => Err(TlsError::new(
                 KEY,
@@ -68,6 +61,7 @@ pub(super) fn own(files: &TlsFiles) -> Result<Option<Arc<CertifiedKey>>, TlsErro
             None => Ok(None),
         };
     };
+    let key_file = files.key.as_ref().unwrap_or(cert_file);
     let chain = certificates(CERT, cert_file)?;
     let wrong = |problem: &str| TlsError::new(KEY, key_file, problem);
     let text = read(KEY, key_file)?;
@@ -120,15 +114,14 @@ pub(super) fn certificates(
     let text = read(what, path)?;
     let certs: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&text).collect();
     let certs = certs.map_err(|error| wrong(&format!("is damaged: {error}")))?;
-    match certs.is_empty() {
-        false => Ok(certs),
-        true if text.first() == Some(&DER_FIRST) => Err(wrong(
-            "is not PEM; convert it with openssl x509 -inform der -in FILE -out FILE.pem",
-        )),
-        true => Err(wrong(
-            "has no certificate; it needs a line -----BEGIN CERTIFICATE-----",
-        )),
+    if !certs.is_empty() {
+        return Ok(certs);
     }
+    Err(wrong(if text.first() == Some(&DER_FIRST) {
+        "is not PEM; convert it with openssl x509 -inform der -in FILE -out FILE.pem"
+    } else {
+        "has no certificate; it needs a line -----BEGIN CERTIFICATE-----"
+    }))
 }
 
 /// Why there is no key in a file.

@@ -78,17 +78,17 @@ impl NamedTrust {
         let common = parts.filter(|part| part.oid == COMMON_NAME);
         let presented =
             Vec::from_iter(common.map(|part| part.value.value().escape_ascii().to_string()));
-        match presented
+        if presented
             .iter()
             .any(|one| one.eq_ignore_ascii_case(&name.to_str()))
         {
-            true => Ok(()),
-            false => Err(CertificateError::NotValidForNameContext {
-                expected: name.to_owned(),
-                presented,
-            }
-            .into()),
+            return Ok(());
         }
+        Err(CertificateError::NotValidForNameContext {
+            expected: name.to_owned(),
+            presented,
+        }
+        .into())
     }
 }
 

@@ -115,11 +115,10 @@ fn expected(shape: Shape) -> &'static str {
 fn syntax(file: &Path, text: &str, error: &toml::de::Error) -> SettingError {
     let start = error.span().map_or(0, |span| span.start);
     let before = text.get(..start).unwrap_or(text);
-    let line_start = before.rfind('\n').map_or(0, |at| at + 1);
     SettingError::Syntax {
         file: file.to_owned(),
-        line: before.matches('\n').count() + 1,
-        column: before.get(line_start..).unwrap_or("").chars().count() + 1,
+        line: before.split('\n').count(),
+        column: before.chars().rev().take_while(|c| *c != '\n').count() + 1,
         problem: shown(
             &error
                 .message()

@@ -1,7 +1,6 @@
 //! The process as the system sees it, under the names that all Prometheus clients use.
 
-use std::time::{SystemTime, UNIX_EPOCH};
-
+use netdb_repl::wall_ms;
 use rustix::time::{ClockId, clock_gettime};
 
 use super::metric::MetricSources;
@@ -14,7 +13,5 @@ pub fn cpu_seconds(_: &MetricSources) -> f64 {
 
 /// By the clock of the system, as for other processes.
 pub fn start_time_seconds(facts: &MetricSources) -> Option<u64> {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).ok()?;
-    let uptime_s = facts.status.uptime_ms / 1_000;
-    Some(now.as_secs().saturating_sub(uptime_s))
+    Some((wall_ms() / 1_000).saturating_sub(facts.status.uptime_ms / 1_000))
 }

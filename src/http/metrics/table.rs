@@ -10,10 +10,9 @@ use Read::{
 };
 
 const fn gauge(name: &'static str, read: Read, help: &'static str) -> Metric {
-    let kind = MetricType::Gauge;
     Metric {
         name,
-        kind,
+        kind: MetricType::Gauge,
         help,
         read,
     }

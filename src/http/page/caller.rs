@@ -7,6 +7,7 @@ use netdb_config::{Login, USER_DEFAULT};
 use netdb_resp::Value;
 use netdb_runtime::{Handle, LocalCommands};
 
+use super::keys::field;
 use crate::answer::Response;
 
 /// The person in front of a browser.
@@ -26,6 +27,14 @@ pub struct Caller {
     pub database: Option<Vec<u8>>,
 }
 
+/// A request for data: who asks which node for what.
+pub struct PageVisit {
+    pub node: Handle,
+    pub caller: Caller,
+    /// What follows the question mark.
+    pub query: String,
+}
+
 /// A command and its arguments.
 pub type Command = Vec<Bytes>;
 
@@ -40,54 +49,51 @@ pub fn fixed<const N: usize>(replies: Vec<Value>) -> [Value; N] {
     std::array::from_fn(|_| replies.next().unwrap_or(Value::Null))
 }
 
-impl Caller {
-    /// Runs commands as this person, and returns the reply to each.
+impl PageVisit {
+    /// A field of the query as bytes.
+    pub fn field(&self, name: &str) -> Option<Vec<u8>> {
+        field(&self.query, name)
+    }
+
+    /// Runs commands as the caller, and returns the reply to each.
     ///
     /// # Errors
     /// The person must log in, or may not see the data; or the node runs no commands.
     pub async fn ask<const N: usize>(
         &self,
-        node: &Handle,
         commands: [Command; N],
     ) -> Result<[Value; N], Response> {
-        Ok(fixed(self.ask_all(node, commands.into()).await?))
+        Ok(fixed(self.ask_all(commands.into()).await?))
     }
 
     /// The same for any number of commands.
-    pub async fn ask_all(
-        &self,
-        node: &Handle,
-        commands: Vec<Command>,
-    ) -> Result<Vec<Value>, Response> {
-        match self.replies(node, commands).await? {
-            (_, true) if !self.is_local => Err(Response::CLOSED),
+    pub async fn ask_all(&self, commands: Vec<Command>) -> Result<Vec<Value>, Response> {
+        match self.replies(commands).await? {
+            (_, true) if !self.caller.is_local => Err(Response::CLOSED),
             (replies, _) => Ok(replies),
         }
     }
 
     /// The same, also if everybody may do that without a password. Then the second result is true.
-    pub async fn replies(
-        &self,
-        node: &Handle,
-        commands: Vec<Command>,
-    ) -> Result<(Vec<Value>, bool), Response> {
+    pub async fn replies(&self, commands: Vec<Command>) -> Result<(Vec<Value>, bool), Response> {
+        let Caller {
+            client,
+            login,
+            database,
+            ..
+        } = &self.caller;
         // The reply to the first command says whether clients must log in.
         let mut all = vec![command([b"PING"])];
-        if let Some(Login { user, password }) = &self.login {
+        if let Some(Login { user, password }) = login {
             all.push(command([b"AUTH", user.as_bytes(), &password.0]));
         }
-        all.extend(
-            self.database
-                .iter()
-                .map(|number| command([b"SELECT", number])),
-        );
+        all.extend(database.iter().map(|number| command([b"SELECT", number])));
         all.extend(commands);
-        let client = self.client;
         let asked = LocalCommands {
-            client,
+            client: *client,
             commands: all,
         };
-        let replies = node
+        let replies = self.node
             .hooks()
             .run_commands(asked)
             .await
@@ -95,14 +101,14 @@ impl Caller {
         let mut replies = replies.into_iter();
         let mut next = || replies.next().unwrap_or(Ok(Value::Null));
         let is_open = !next().is_err_and(|failure| failure.needs_login);
-        let is_known = match self.login {
+        let is_known = match login {
             Some(_) => next().is_ok(),
             None => is_open,
         };
         if !is_known {
             return Err(Response::LOG_IN);
         }
-        if self.database.is_some() && next().is_err() {
+        if database.is_some() && next().is_err() {
             return Err(Response::bad_query(
                 "there is no such database, or this user may not select it\n",
             ));
@@ -111,8 +117,9 @@ impl Caller {
             .map(|reply| reply.unwrap_or_else(|failure| Value::Error(failure.line)))
             .collect();
         // If `default` needs no password, any will do.
-        let login = self.login.as_ref();
-        let is_named = login.is_some_and(|login| login.user != USER_DEFAULT);
+        let is_named = login
+            .as_ref()
+            .is_some_and(|login| login.user != USER_DEFAULT);
         Ok((replies, is_open && !is_named))
     }
 }

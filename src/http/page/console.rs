@@ -2,12 +2,11 @@
 
 use netdb_repl::{CallError, Node, ReplConnection, ReplSession, SHOWN_BYTES_MAX, run_line};
 use netdb_resp::Value;
-use netdb_runtime::Handle;
 use serde::Deserialize;
 use serde_json::{Value as Json, json};
 
 use super::super::answer::Response;
-use super::caller::Caller;
+use super::caller::PageVisit;
 
 /// Each line has a session of its own. After `MULTI`, a person would take later lines for queued.
 const OF_CONNECTIONS: [&str; 6] = ["auth", "hello", "multi", "select", "sync", "watch"];
@@ -17,10 +16,7 @@ struct TypedLine {
     line: String,
 }
 
-#[derive(Clone, Copy)]
-struct ConsoleNode<'a>(&'a Handle, &'a Caller);
-
-impl Node for ConsoleNode<'_> {
+impl Node for &PageVisit {
     type Connection = Self;
 
     async fn connect(&self) -> Result<Self, CallError> {
@@ -28,7 +24,7 @@ impl Node for ConsoleNode<'_> {
     }
 }
 
-impl ReplConnection for ConsoleNode<'_> {
+impl ReplConnection for &PageVisit {
     async fn call(&mut self, args: &[Vec<u8>]) -> Result<Value, CallError> {
         let name = args.first().map_or(&[][..], Vec::as_slice);
         if OF_CONNECTIONS
@@ -38,7 +34,7 @@ impl ReplConnection for ConsoleNode<'_> {
             return Ok(Value::Error("ERR each line runs by itself here: choose the database beside it, or use netdb repl".to_owned()));
         }
         let command = args.iter().cloned().map(Into::into).collect();
-        match self.1.ask(self.0, [command]).await {
+        match self.ask([command]).await {
             Ok([reply]) => Ok(reply),
             Err(refusal) => Err(CallError::Failed(refusal.body.into_owned())),
         }
@@ -46,18 +42,14 @@ impl ReplConnection for ConsoleNode<'_> {
 }
 
 /// `POST` with a [`TypedLine`]: the text that the REPL prints.
-pub async fn run(node: &Handle, caller: &Caller, body: &[u8]) -> Result<Json, Response> {
-    if !caller.has_console {
+pub async fn run(visit: &PageVisit, body: &[u8]) -> Result<Json, Response> {
+    if !visit.caller.has_console {
         return Err(Response::NO_CONSOLE);
     }
     let TypedLine { line } = serde_json::from_slice(body)
         .map_err(|_| Response::bad_query("a command looks like {\"line\": \"get key\"}\n"))?;
     // A refusal is known only after the commands have run, so the first call has none.
-    caller.ask(node, []).await?;
-    let outcome = run_line(
-        &mut ReplSession::new(ConsoleNode(node, caller), SHOWN_BYTES_MAX),
-        &line,
-    )
-    .await;
-    Ok(json!({ "text": outcome.text(), "is_error": outcome.kind().is_error() }))
+    visit.ask([]).await?;
+    let outcome = run_line(&mut ReplSession::new(visit, SHOWN_BYTES_MAX), &line).await;
+    Ok(json!({ "text": outcome.text, "is_error": outcome.kind.is_error() }))
 }

@@ -3,13 +3,12 @@
 use bytes::Bytes;
 use netdb_repl::{SHOWN_BYTES_MAX, data};
 use netdb_resp::{Value, double_text};
-use netdb_runtime::Handle;
 use percent_encoding::percent_decode_str;
 use serde_json::{Value as Json, json};
 use tokio::sync::Semaphore;
 
 use super::super::answer::Response;
-use super::caller::{Caller, command};
+use super::caller::{PageVisit, command};
 use super::json::{items, json_of, text_of};
 
 /// The elements of one page.
@@ -32,37 +31,35 @@ pub(super) fn field(query: &str, name: &str) -> Option<Vec<u8>> {
 /// `?name=KEY&from=PLACE&reverse=1`: the type, the expiry, a page of the value, and what each owner has of it.
 ///
 /// # Errors
-/// As of [`Caller::ask`], or no name.
-pub async fn show(node: &Handle, caller: &Caller, query: &str) -> Result<Json, Response> {
-    let name = field(query, "name").ok_or(Response::bad_query("a key needs name=KEY\n"))?;
+/// As of [`PageVisit::ask`], or no name.
+pub async fn show(visit: &PageVisit) -> Result<Json, Response> {
+    let name = visit
+        .field("name")
+        .ok_or(Response::bad_query("a key needs name=KEY\n"))?;
     let _permit = REQUESTS.acquire().await;
     let asked = [
         command([b"TYPE", &name]),
         command([b"PTTL", &name]),
         command([b"NETDB.EXPLAIN", &name]),
     ];
-    let [kind, expires, explained] = caller.ask(node, asked).await?;
-    let content = content(node, caller, &name, &text_of(&kind), query).await?;
+    let [kind, expires, explained] = visit.ask(asked).await?;
+    let content = content(visit, &name, &text_of(&kind)).await?;
     Ok(json!({
         "name": data(&name, SHOWN_BYTES_MAX),
         "type": json_of(&kind),
         "expires_in_ms": json_of(&expires),
         "content": content,
-        "may_write": caller.may_write,
+        "may_write": visit.caller.may_write,
         "explained": json_of(&explained),
     }))
 }
 
 /// The size and a page of what a key of that type holds, and where the next one begins.
-async fn content(
-    node: &Handle,
-    caller: &Caller,
-    name: &[u8],
-    kind: &str,
-    query: &str,
-) -> Result<Json, Response> {
-    let from = field(query, "from").and_then(|from| String::from_utf8(from).ok());
-    let is_reversed = field(query, "reverse").is_some();
+async fn content(visit: &PageVisit, name: &[u8], kind: &str) -> Result<Json, Response> {
+    let from = visit
+        .field("from")
+        .and_then(|from| String::from_utf8(from).ok());
+    let is_reversed = visit.field("reverse").is_some();
     let first: u64 = from
         .as_ref()
         .and_then(|from| from.parse().ok())
@@ -102,17 +99,13 @@ async fn content(
     };
     let mut read = command([read.as_bytes(), name]);
     read.extend(range.split(' ').map(|word| Bytes::from(word.to_owned())));
-    let [size, mut read] = caller
-        .ask(node, [command([size.as_bytes(), name]), read])
-        .await?;
+    let [size, mut read] = visit.ask([command([size.as_bytes(), name]), read]).await?;
     if let ("list", true, Value::Array(items)) = (kind, is_reversed, &mut read) {
         items.reverse();
     }
     let mut content = page(kind, &read, &size, first);
     if kind == "stream" {
-        let [groups] = caller
-            .ask(node, [command([b"XINFO", b"GROUPS", name])])
-            .await?;
+        let [groups] = visit.ask([command([b"XINFO", b"GROUPS", name])]).await?;
         content["groups"] = json_of(&groups);
     }
     Ok(content)

@@ -22,6 +22,7 @@ use super::answer::Response;
 use super::request::{HttpRequest, HttpRoute};
 
 pub use caller::Caller;
+use caller::PageVisit;
 
 /// Answers a request for a part of the page. Without a node there are only the files; the page then
 /// says that the node is starting.
@@ -32,33 +33,37 @@ pub async fn answer(
     node: Option<&Handle>,
 ) -> Response {
     let database = keys::field(&asked.query, "db").filter(|number| number != b"0");
-    let caller = &Caller {
-        database,
-        ..caller.clone()
-    };
-    let node = match (page, node) {
+    let visit = node.map(|node| PageVisit {
+        node: node.clone(),
+        caller: Caller {
+            database,
+            ..caller.clone()
+        },
+        query: asked.query.clone(),
+    });
+    let visit = match (page, &visit) {
         // If `default` needs no password, other users have to ask for a login.
         (HttpRoute::File(file), _) if file.path == "/login" && caller.login.is_none() => {
             return Response::LOG_IN;
         }
         // Browsers ask for the password when they open the page.
-        (HttpRoute::File(file), Some(node))
-            if file.is_page() && caller.ask(node, []).await == Err(Response::LOG_IN) =>
+        (HttpRoute::File(file), Some(visit))
+            if file.is_page() && visit.ask([]).await == Err(Response::LOG_IN) =>
         {
             return Response::LOG_IN;
         }
-        (HttpRoute::File(file), _) => return Response::file(file),
+        (HttpRoute::File(file), _) => return Response::content(file.content_type, file.text),
         (_, None) => return Response::unavailable("this node is starting\n"),
-        (_, Some(node)) => node,
+        (_, Some(visit)) => visit,
     };
     let data = match page {
-        HttpRoute::Keys => search::find(node, caller, &asked.query).await,
-        HttpRoute::Largest => search::largest(node, caller, &asked.query).await,
-        HttpRoute::Hottest => search::hottest(node, caller).await,
-        HttpRoute::Console => console::run(node, caller, &asked.body).await,
-        HttpRoute::Key => keys::show(node, caller, &asked.query).await,
-        HttpRoute::Edit => edit::apply(node, caller, asked).await,
-        _ => state::answer(node, caller, &asked.query).await,
+        HttpRoute::Keys => search::find(visit).await,
+        HttpRoute::Largest => search::largest(visit).await,
+        HttpRoute::Hottest => search::hottest(visit).await,
+        HttpRoute::Console => console::run(visit, &asked.body).await,
+        HttpRoute::Key => keys::show(visit).await,
+        HttpRoute::Edit => edit::apply(visit, &asked.body).await,
+        _ => state::answer(visit).await,
     };
     data.map_or_else(|refusal| refusal, |data| Response::json(&data))
 }

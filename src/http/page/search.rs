@@ -2,16 +2,17 @@
 
 use std::cmp::Reverse;
 
+use bytes::Bytes;
 use netdb_repl::data;
 use netdb_resp::Value;
-use netdb_runtime::Handle;
+use netdb_resp::rdb::scan_page;
 use percent_encoding::{NON_ALPHANUMERIC, percent_encode};
 use serde_json::{Value as Json, json};
 
 use super::super::answer::Response;
-use super::caller::{Caller, command};
+use super::caller::{PageVisit, command};
 use super::json::{items, json_of};
-use super::keys::{REQUESTS, field};
+use super::keys::REQUESTS;
 
 /// Most keys that the node looks at for one step of a search.
 const STEP_MAX: usize = 1_000;
@@ -32,28 +33,21 @@ const NAME_BYTES_MAX: usize = 200;
 /// times as many bytes, and must fit into the head of a request.
 const OPENED_BYTES_MAX: usize = 2_000;
 
-/// Keys that match, and where the search goes on.
-struct FoundKeys {
-    names: Vec<Vec<u8>>,
-    cursor: Vec<u8>,
-}
-
 /// `?match=PATTERN&cursor=N`: the next keys that match, and where to go on.
-pub async fn find(node: &Handle, caller: &Caller, query: &str) -> Result<Json, Response> {
+pub async fn find(visit: &PageVisit) -> Result<Json, Response> {
     let _permit = REQUESTS.acquire().await;
-    let found = scan(node, caller, query, FOUND_ENOUGH).await?;
-    let keys = described(node, caller, &found.names).await?;
-    Ok(json!({ "cursor": String::from_utf8_lossy(&found.cursor), "keys": keys }))
+    let (names, cursor) = scan(visit, FOUND_ENOUGH).await?;
+    Ok(json!({ "cursor": cursor, "keys": described(visit, &names).await? }))
 }
 
 /// The same with only the largest of many more keys.
-pub async fn largest(node: &Handle, caller: &Caller, query: &str) -> Result<Json, Response> {
+pub async fn largest(visit: &PageVisit) -> Result<Json, Response> {
     let _permit = REQUESTS.acquire().await;
-    let FoundKeys { names, cursor } = scan(node, caller, query, STEP_MAX).await?;
+    let (names, cursor) = scan(visit, STEP_MAX).await?;
     let asked = names
         .iter()
         .map(|name| command([b"MEMORY", b"USAGE", name]));
-    let sizes = caller.ask_all(node, asked.collect()).await?;
+    let sizes = visit.ask_all(asked.collect()).await?;
     let mut all = Vec::from_iter(
         sizes
             .iter()
@@ -62,13 +56,13 @@ pub async fn largest(node: &Handle, caller: &Caller, query: &str) -> Result<Json
     );
     all.sort_unstable();
     let names = Vec::from_iter(all.into_iter().take(LARGEST_MAX).map(|(_, name)| name));
-    let keys = described(node, caller, &names).await?;
-    Ok(json!({ "cursor": String::from_utf8_lossy(&cursor), "keys": keys, "seen": sizes.len() }))
+    let keys = described(visit, &names).await?;
+    Ok(json!({ "cursor": cursor, "keys": keys, "seen": sizes.len() }))
 }
 
 /// The keys of all databases that clients use most.
-pub async fn hottest(node: &Handle, caller: &Caller) -> Result<Json, Response> {
-    let [reply] = caller.ask(node, [command([b"NETDB", b"HOTKEYS"])]).await?;
+pub async fn hottest(visit: &PageVisit) -> Result<Json, Response> {
+    let [reply] = visit.ask([command([b"NETDB", b"HOTKEYS"])]).await?;
     let Value::Array(rows) = &reply else {
         return Ok(json_of(&reply));
     };
@@ -83,18 +77,15 @@ pub async fn hottest(node: &Handle, caller: &Caller) -> Result<Json, Response> {
     Ok(json!({ "keys": Vec::from_iter(keys) }))
 }
 
-/// About `enough` keys, or the error of `SCAN`. The steps grow while few keys match.
-async fn scan(
-    node: &Handle,
-    caller: &Caller,
-    query: &str,
-    enough: usize,
-) -> Result<FoundKeys, Response> {
-    let pattern =
-        field(query, "match").ok_or(Response::bad_query("a search needs match=PATTERN\n"))?;
+/// About `enough` keys and where the search goes on, or the error of `SCAN`. The steps grow while
+/// few keys match.
+async fn scan(visit: &PageVisit, enough: usize) -> Result<(Vec<Bytes>, String), Response> {
+    let pattern = visit
+        .field("match")
+        .ok_or(Response::bad_query("a search needs match=PATTERN\n"))?;
     let (mut names, mut cursor) = (
         Vec::new(),
-        field(query, "cursor").unwrap_or_else(|| b"0".to_vec()),
+        visit.field("cursor").unwrap_or_else(|| b"0".to_vec()),
     );
     for step in 0..STEPS_MAX {
         let count = STEP_MAX.min(enough << step).to_string();
@@ -106,26 +97,20 @@ async fn scan(
             b"COUNT",
             count.as_bytes(),
         ]);
-        let [reply] = caller.ask(node, [scan]).await?;
+        let [reply] = visit.ask([scan]).await?;
 
-        let [next, Value::Array(keys)] = items(&reply) else {
-            return Err(Response::json(&json_of(&reply)));
-        };
-        names.extend(keys.iter().filter_map(Value::as_bytes).map(Vec::from));
-        cursor = next.as_bytes().unwrap_or(b"0").to_vec();
+        let (next, keys) = scan_page(&reply).map_err(|_| Response::json(&json_of(&reply)))?;
+        names.extend(keys);
+        cursor = next.unwrap_or("0".into()).into();
         if cursor == b"0" || names.len() >= enough {
             break;
         }
     }
-    Ok(FoundKeys { names, cursor })
+    Ok((names, String::from_utf8_lossy(&cursor).into_owned()))
 }
 
 /// Keys with their types, sizes and expiry times.
-async fn described(
-    node: &Handle,
-    caller: &Caller,
-    names: &[Vec<u8>],
-) -> Result<Vec<Json>, Response> {
+async fn described(visit: &PageVisit, names: &[Bytes]) -> Result<Vec<Json>, Response> {
     let asked = names.iter().flat_map(|name| {
         [
             command([b"TYPE", name]),
@@ -133,7 +118,7 @@ async fn described(
             command([b"PTTL", name]),
         ]
     });
-    let replies = caller.ask_all(node, asked.collect()).await?;
+    let replies = visit.ask_all(asked.collect()).await?;
     let keys = names
         .iter()
         .zip(replies.as_chunks::<3>().0)

@@ -6,9 +6,8 @@ use netdb_runtime::Handle;
 use serde_json::{Value as Json, json};
 
 use super::super::answer::Response;
-use super::caller::{Caller, Command, command, fixed};
+use super::caller::{Command, PageVisit, command, fixed};
 use super::json::{fields_of_info, items, json_of};
-use super::keys::field;
 
 /// Most clients that are listed. A list of thousands every second would cost more than they do.
 const CLIENTS_SHOWN_MAX: u64 = 100;
@@ -22,25 +21,25 @@ const ARGUMENT_BYTES_MAX: usize = 128;
 /// `?after=SECOND`: all that the page shows, with the history after that time, or for strangers whether all is well.
 ///
 /// # Errors
-/// As of [`Caller::replies`].
-pub async fn answer(node: &Handle, caller: &Caller, query: &str) -> Result<Json, Response> {
+/// As of [`PageVisit::replies`].
+pub async fn answer(visit: &PageVisit) -> Result<Json, Response> {
     let mut load = command([b"NETDB", b"LOAD"]);
-    load.extend(field(query, "after").map(Into::into));
+    load.extend(visit.field("after").map(Into::into));
     let asked = vec![
         command([b"NETDB", b"STATUS"]),
         command([b"NETDB", b"MEMBERS"]),
         command([b"NETDB", b"REBALANCE"]),
         command([b"INFO", b"ALL"]),
         command([b"SLOWLOG", b"GET", SLOW_SHOWN_MAX]),
-        clients(node),
+        clients(&visit.node),
         load,
     ];
-    let (replies, is_open) = caller.replies(node, asked).await?;
+    let (replies, is_open) = visit.replies(asked).await?;
     let [status, members, change, info, slow, clients, load] = fixed(replies);
-    let now_ms = node.wall_ms();
+    let now_ms = visit.node.wall_ms();
 
     let health = Health::of(&status, &members, &change, now_ms);
-    if is_open && !caller.is_local {
+    if is_open && !visit.caller.is_local {
         let is_well = health.map(|health| health.problems.is_empty());
         return Ok(json!({ "is_well": is_well }));
     }
@@ -54,17 +53,17 @@ pub async fn answer(node: &Handle, caller: &Caller, query: &str) -> Result<Json,
         "slow": slow_commands(&slow),
         "clients": clients_of(&clients),
         "load": json_of(&load),
-        "has_console": caller.has_console,
+        "has_console": visit.caller.has_console,
     }))
 }
 
 /// The command that lists the clients of this node, if they are few enough.
 fn clients(node: &Handle) -> Command {
-    let counters = node.hooks().client_counters().into_iter();
-    let mut counts = counters.filter(|(name, _)| *name == "connected_clients");
-    match counts.next() {
-        Some((_, count)) if count > CLIENTS_SHOWN_MAX => command([b"PING"]),
-        _ => command([b"CLIENT", b"LIST", b"NODE", node.profile().name.as_bytes()]),
+    let is_many = |(name, count)| name == "connected_clients" && count > CLIENTS_SHOWN_MAX;
+    if node.hooks().client_counters().into_iter().any(is_many) {
+        command([b"PING"])
+    } else {
+        command([b"CLIENT", b"LIST", b"NODE", node.profile().name.as_bytes()])
     }
 }
 

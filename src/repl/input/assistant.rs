@@ -10,6 +10,7 @@ use rustyline::completion::{Completer, Pair};
 use rustyline::highlight::Highlighter;
 use rustyline::hint::{Hint, Hinter};
 use rustyline::{Context, Helper, Validator};
+use tokio::time::sleep;
 
 use super::completion::complete;
 use super::hint::hint;
@@ -37,28 +38,22 @@ pub type Shared = Arc<Mutex<NodeHints>>;
 /// Requests the names regularly, and the commands once. It uses its own connection, so that it
 /// never delays a command.
 pub async fn keep_asking<N: Node>(node: N, heard: Shared) {
-    let mut connection = None;
     let mut has_asked = false;
     loop {
-        if connection.is_none() {
-            connection = node.connect().await.ok();
-        }
-        if let Some(mut open) = connection.take()
-            && let Ok(reply) = open.call(&words_of("NETDB MEMBERS")).await
-        {
-            let members = answer::member_names(&reply);
-            heard.lock().members = members;
-            connection = Some(open);
-        }
-        if !has_asked && let Some(mut open) = connection.take() {
-            has_asked = true;
-            if let Ok(reply) = open.call(&words_of("COMMAND DOCS")).await {
-                let manual = Manual::of(&reply);
-                heard.lock().manual = manual;
-                connection = Some(open);
+        if let Ok(mut open) = node.connect().await {
+            while let Ok(reply) = open.call(&words_of("NETDB MEMBERS")).await {
+                heard.lock().members = answer::member_names(&reply);
+                if !has_asked {
+                    has_asked = true;
+                    let Ok(reply) = open.call(&words_of("COMMAND DOCS")).await else {
+                        break;
+                    };
+                    heard.lock().manual = Manual::of(&reply);
+                }
+                sleep(NAMES_INTERVAL).await;
             }
         }
-        tokio::time::sleep(NAMES_INTERVAL).await;
+        sleep(NAMES_INTERVAL).await;
     }
 }
 
@@ -74,11 +69,10 @@ pub struct Assistant {
 impl Assistant {
     /// An assistant that uses the data in `heard`.
     pub fn new(heard: Shared) -> Self {
-        let (prompt, is_blank) = (0, Cell::new(true));
         Self {
             heard,
-            prompt,
-            is_blank,
+            prompt: 0,
+            is_blank: Cell::new(true),
         }
     }
 
@@ -141,8 +135,7 @@ impl Hinter for Assistant {
 
 impl Highlighter for Assistant {
     fn highlight_hint<'h>(&self, hint: &'h str) -> Cow<'h, str> {
-        /// Codes for faint text and for normal text: ECMA-48, SGR 2 and 22.
-        const FAINT: (&str, &str) = ("\x1b[2m", "\x1b[22m");
-        Cow::Owned(format!("{}{hint}{}", FAINT.0, FAINT.1))
+        // Faint text, then normal text: ECMA-48, SGR 2 and 22.
+        format!("\x1b[2m{hint}\x1b[22m").into()
     }
 }

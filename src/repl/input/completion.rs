@@ -21,12 +21,10 @@ pub fn complete(before: &str, members: &[String], manual: &Manual) -> (usize, Ve
         (_, []) | (Some("help"), [_]) => commands(word, manual),
         (Some("members" | "remove"), [_]) => names(word, members),
         (Some("plan"), [.., last]) if last.eq_ignore_ascii_case("leave") => names(word, members),
-        (Some("plan"), _) => beginning(PLAN_WORDS.into_iter(), word),
-        (Some("regions"), [_]) => beginning(["--home", "--voters"].into_iter(), word),
-        (Some("decisions"), [_]) => beginning(["--key", "--rule", "--recover"].into_iter(), word),
-        (Some("decisions"), [_, "--rule"]) => {
-            beginning(["majority", "each-side"].into_iter(), word)
-        }
+        (Some("plan"), _) => beginning(PLAN_WORDS, word),
+        (Some("regions"), [_]) => beginning(["--home", "--voters"], word),
+        (Some("decisions"), [_]) => beginning(["--key", "--rule", "--recover"], word),
+        (Some("decisions"), [_, "--rule"]) => beginning(["majority", "each-side"], word),
         (None, [command]) => beginning(manual.subcommands(command), word),
         _ => Vec::new(),
     };
@@ -49,9 +47,9 @@ fn commands(word: &str, manual: &Manual) -> Vec<String> {
     found
 }
 
-fn beginning<'a>(names: impl Iterator<Item = &'a str>, word: &str) -> Vec<String> {
+fn beginning<'a>(names: impl IntoIterator<Item = &'a str>, word: &str) -> Vec<String> {
     let word = word.to_ascii_lowercase();
-    let names = names.filter(|name| name.starts_with(&word));
+    let names = names.into_iter().filter(|name| name.starts_with(&word));
     names.map(|name| format!("{name} ")).collect()
 }
 

@@ -1,6 +1,6 @@
 //! The history of typed lines, in a file of the user.
 
-use std::fs::{self, OpenOptions};
+use std::fs::OpenOptions;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
@@ -30,14 +30,15 @@ impl History {
     /// umask of the whole process for it, which would also affect the node.
     pub(super) fn file(&self) -> Option<&Path> {
         let path = self.0.as_deref()?;
-        let mut options = OpenOptions::new();
-        options.append(true).create(true).mode(0o600);
         if !path.exists() {
-            options.open(path).ok()?;
+            OpenOptions::new()
+                .append(true)
+                .create(true)
+                .mode(0o600)
+                .open(path)
+                .ok()?;
         }
-        fs::metadata(path)
-            .is_ok_and(|found| found.is_file())
-            .then_some(path)
+        path.is_file().then_some(path)
     }
 }
 
@@ -58,6 +59,8 @@ pub(super) fn has_password(line: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
 
     #[test]

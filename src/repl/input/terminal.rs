@@ -60,11 +60,10 @@ pub fn run_terminal<N: Node + Clone + 'static>(
     });
     beside.end();
     asking.abort();
-    match result {
-        Ok(()) => Ok(()),
-        Err(ReadlineError::Io(error)) => Err(error),
-        Err(other) => Err(io::Error::other(other)),
-    }
+    result.map_err(|error| match error {
+        ReadlineError::Io(error) => error,
+        other => io::Error::other(other),
+    })
 }
 
 type NetdbEditor = Editor<Assistant, DefaultHistory>;
@@ -158,14 +157,13 @@ impl<N: Node> Prompt<'_, N> {
             }
             match self.run_one(command)? {
                 AfterCommand::GoOn => {}
-                AfterCommand::Ask => {
+                after => {
                     let left = commands.len() - at - 1;
-                    if left > 0 {
+                    if after == AfterCommand::Ask && left > 0 {
                         say(&format!("Not run, of what was pasted: {left} more."))?;
                     }
-                    return Ok(AfterCommand::Ask);
+                    return Ok(after);
                 }
-                AfterCommand::Quit => return Ok(AfterCommand::Quit),
             }
         }
         Ok(AfterCommand::GoOn)
@@ -227,8 +225,6 @@ impl<N: Node> Prompt<'_, N> {
 }
 
 fn say(text: &str) -> rustyline::Result<()> {
-    let mut stdout = io::stdout().lock();
-    writeln!(stdout, "{text}")?;
-    stdout.flush()?;
-    Ok(())
+    // Standard output is flushed at the end of each line.
+    Ok(writeln!(io::stdout(), "{text}")?)
 }

@@ -56,49 +56,35 @@ pub enum AnswerStyle {
 
 /// The value of a key, cut after `limit` bytes.
 pub fn get(reply: &Value, limit: usize) -> Option<ReplOutcome> {
-    match reply {
-        Value::Null => Some(ReplOutcome::missing("Key not found.")),
-        Value::Bulk(value) => Some(ReplOutcome::done(format!(
-            "Value: {}",
-            text::data(value, limit)
-        ))),
-        Value::Simple(value) => Some(ReplOutcome::done(format!("Value: {}", text::line(value)))),
-        _ => None,
-    }
+    let value = match reply {
+        Value::Null => return Some(ReplOutcome::missing("Key not found.")),
+        Value::Bulk(value) => text::data(value, limit),
+        Value::Simple(value) => text::line(value),
+        _ => return None,
+    };
+    Some(ReplOutcome::done(format!("Value: {value}")))
 }
 
 /// The number of deleted keys; `one` if only one was named.
 pub fn deleted(reply: &Value, one: bool) -> Option<ReplOutcome> {
-    match reply {
-        Value::Integer(0) if one => Some(ReplOutcome::missing("Key not found.")),
-        Value::Integer(0) => Some(ReplOutcome::missing("No key found.")),
-        Value::Integer(_) if one => Some(ReplOutcome::done("Key deleted.")),
-        Value::Integer(1) => Some(ReplOutcome::done("1 key deleted.")),
-        Value::Integer(count) => Some(ReplOutcome::done(format!("{count} keys deleted."))),
-        _ => None,
-    }
-}
-
-/// The cursor and the keys in the reply to `SCAN`.
-pub fn scanned(reply: &Value) -> Option<(Vec<u8>, Vec<Vec<u8>>)> {
-    match items(reply)? {
-        [cursor, keys] => Some((cursor.as_bytes()?.to_vec(), all_bytes(keys)?)),
-        _ => None,
-    }
-}
-
-/// The texts in a list.
-pub fn all_bytes(list: &Value) -> Option<Vec<Vec<u8>>> {
-    let texts = items(list)?.iter().map(Value::as_bytes);
-    texts.map(|text| text.map(<[u8]>::to_vec)).collect()
+    let Value::Integer(count) = reply else {
+        return None;
+    };
+    Some(match count {
+        0 if one => ReplOutcome::missing("Key not found."),
+        0 => ReplOutcome::missing("No key found."),
+        _ if one => ReplOutcome::done("Key deleted."),
+        1 => ReplOutcome::done("1 key deleted."),
+        _ => ReplOutcome::done(format!("{count} keys deleted.")),
+    })
 }
 
 /// Keys, at most one more than [`KEYS_SHOWN_MAX`].
-pub fn keys(keys: &[Vec<u8>]) -> ReplOutcome {
+pub fn keys(keys: &[impl AsRef<[u8]>]) -> ReplOutcome {
     /// Maximum bytes of one key: each key has one line.
     const KEY_SHOWN_BYTES_MAX: usize = 200;
     let shown = keys.iter().take(KEYS_SHOWN_MAX);
-    let shown = shown.map(|key| text::data(key, KEY_SHOWN_BYTES_MAX));
+    let shown = shown.map(|key| text::data(key.as_ref(), KEY_SHOWN_BYTES_MAX));
     let total = match keys.len() {
         0 => "No keys.".to_owned(),
         count @ ..=KEYS_SHOWN_MAX => text::counted(count as u64, "key") + ".",
@@ -186,10 +172,8 @@ fn shared_names(members: &[Fields]) -> BTreeSet<String> {
 
 /// A line about a member whose name is one of `shared`: commands need its id.
 fn shared_name(fields: &Fields, shared: &BTreeSet<String>) -> Option<String> {
-    let name = Some(fields.cell("name")).filter(|name| shared.contains(name))?;
-    let (cluster, id) = (fields.cell("cluster"), fields.cell("id"));
-    let is_member = fields.cell("state") != "left";
-    is_member.then(|| {
+    let [name, cluster, id, state] = ["name", "cluster", "id", "state"].map(|it| fields.cell(it));
+    (shared.contains(&name) && state != "left").then(|| {
         format!("Several members are called {name}: the id of the one at {cluster} is {id}.")
     })
 }
@@ -229,8 +213,7 @@ pub fn status(reply: &Value) -> Option<ReplOutcome> {
 
 /// All fields of the reply as one JSON object.
 pub fn json(reply: &Value) -> Option<ReplOutcome> {
-    let fields = Fields::of(reply)?.0.into_iter();
-    let fields = fields.map(|(name, value)| {
+    let fields = Fields::of(reply)?.0.into_iter().map(|(name, value)| {
         let value = match value {
             Value::Integer(number) => number.into(),
             Value::Boolean(yes) => yes.into(),

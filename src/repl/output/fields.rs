@@ -46,8 +46,7 @@ impl Fields {
 
     /// Whether a field is true, in either version of the protocol.
     pub fn is(&self, name: &str) -> bool {
-        self.text(name)
-            .is_some_and(|yes| yes == "1" || yes == "true")
+        matches!(self.text(name).as_deref(), Some("1" | "true"))
     }
 
     /// The maps in a list field; `None` if an item is not a map.

@@ -140,39 +140,38 @@ fn served(status: &Fields) -> Finding {
 
 /// Whether anything is behind.
 fn behind(status: &Fields, members: &[Fields], change: &Rebalancing) -> Finding {
-    let phase = change.phase.as_str();
     let parts = [
         ("to restore here", status.number("quarantined_partitions")),
         ("with newer writes to fetch", status.number("sync_backlog")),
         ("to move between members (rebalance)", Some(change.to_move)),
     ];
-    let parts = parts.into_iter().filter_map(|(what, count)| {
-        let count = count.filter(|count| *count > 0)?;
-        Some(format!("{} {what}", text::counted(count, "partition")))
-    });
-    let mut parts: Vec<_> = parts.collect();
+    let mut parts = Vec::from_iter(
+        parts
+            .into_iter()
+            .filter_map(|(what, count)| Some(format!("{} {what}", some(count, "partition")?))),
+    );
     let lagging = Vec::from_iter(members.iter().filter_map(lag));
     // Under load some writes are always on their way.
     let is_usual = parts.is_empty() && lagging.iter().all(|(_, is_alive)| *is_alive);
     let more = lagging.len().saturating_sub(LAGGING_MAX);
     parts.extend(lagging.into_iter().take(LAGGING_MAX).map(|(text, _)| text));
     parts.extend((more > 0).then(|| format!("and {more} more")));
-    match (parts.is_empty(), phase) {
-        (true, "joining" | "leaving") => Finding::new(false, format!("This node is {phase}.")),
-        (true, _) => Finding::new(true, "Nothing is behind."),
-        (false, _) => Finding::new(is_usual, format!("Behind: {}.", parts.join(", "))),
+    match change.phase.as_str() {
+        _ if !parts.is_empty() => Finding::new(is_usual, format!("Behind: {}.", parts.join(", "))),
+        phase @ ("joining" | "leaving") => Finding::new(false, format!("This node is {phase}.")),
+        _ => Finding::new(true, "Nothing is behind."),
     }
+}
+
+/// `2 writes`; `None` for none.
+fn some(count: Option<u64>, noun: &str) -> Option<String> {
+    Some(text::counted(count.filter(|count| *count > 0)?, noun))
 }
 
 /// How far a member is behind, if it is, and whether it is alive.
 fn lag(member: &Fields) -> Option<(String, bool)> {
-    let count = |field, noun| {
-        Some(text::counted(
-            member.number(field).filter(|count| *count > 0)?,
-            noun,
-        ))
-    };
-    let by = count("lag_writes", "write").or_else(|| count("behind_entries", "decision"))?;
+    let by = some(member.number("lag_writes"), "write")
+        .or_else(|| some(member.number("behind_entries"), "decision"))?;
     Some((
         format!("{} by {by}", member.cell("name")),
         member.cell("state") == "alive",
@@ -200,15 +199,10 @@ fn problems(status: &Fields, members: &[Fields], now_ms: u64) -> Vec<String> {
     if status.number("isolated") > Some(0) {
         all.push("It hears no majority, so its answers may lack acknowledged writes.".into());
     }
-    let mode = status.cell("decisions_mode");
-    let (vacant, primary) = (
+    all.extend(decisions::trouble(
+        &status.cell("decisions_mode"),
         status.text("decisions_without_primary"),
         status.text("decisions_primary"),
-    );
-    all.extend(decisions::trouble(
-        &mode,
-        vacant,
-        primary,
         PARTITIONS_SHOWN_MAX,
     ));
     let seeds = status.cell("seeds_missing");
@@ -242,12 +236,10 @@ fn disk(status: &Fields) -> Option<String> {
         "full" => "Its disk is full and takes no writes. Delete keys or free space.",
         "slow" => "Its disk does not keep up and takes no writes for now. Write less at once.",
         "no-descriptors" => "It may open no more files. Raise the limit (ulimit -n).",
-        "failed" => {
-            let cause = status.cell("disk_cause");
-            return Some(format!(
-                "Its disk has failed: {cause}. Mend it; writes then resume."
-            ));
-        }
+        "failed" => &format!(
+            "Its disk has failed: {}. Mend it; writes then resume.",
+            status.cell("disk_cause")
+        ),
         _ => return None,
     };
     Some(line.to_owned())

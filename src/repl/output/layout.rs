@@ -28,14 +28,12 @@ pub fn lay(parts: &[OutputPart], width: usize) -> String {
             let lines = text.split('\n').flat_map(|line| broken(line, width, false));
             lines.collect::<Vec<_>>().join("\n")
         }
-        OutputPart::Either(rows, narrow) if !fits(rows, width) => lay(narrow, width),
+        OutputPart::Either(rows, narrow) if total(&widths(rows, length)) > width => {
+            lay(narrow, width)
+        }
         OutputPart::Table(rows) | OutputPart::Either(rows, _) => table(rows, width),
     });
     laid.collect::<Vec<_>>().join("\n")
-}
-
-fn fits(rows: &Rows, width: usize) -> bool {
-    total(&widths(rows, length)) <= width
 }
 
 fn total(widths: &[usize]) -> usize {
@@ -62,14 +60,13 @@ fn table(rows: &Rows, width: usize) -> String {
     let narrowed = narrowed(rows, width);
     let mut lines: Rows = Vec::new();
     for row in rows {
-        let cells = row.iter().zip(&narrowed).enumerate();
-        let cells = cells.map(|(at, (cell, width))| {
-            // A word that is too long for the last column is not split: nothing is beside it, and it
-            // can be copied as a whole.
-            let is_last = at + 1 == narrowed.len();
-            broken(cell, *width, !is_last)
-        });
-        let cells: Vec<Vec<String>> = cells.collect();
+        // A word that is too long for the last column is not split: nothing is beside it, and it can
+        // be copied as a whole.
+        let cells = Vec::from_iter(
+            row.iter()
+                .enumerate()
+                .map(|(at, cell)| broken(cell, narrowed[at], at + 1 < narrowed.len())),
+        );
         let height = cells.iter().map(Vec::len).max().unwrap_or_default();
         lines.extend((0..height).map(|line| {
             let piece = |cell: &Vec<String>| cell.get(line).cloned().unwrap_or_default();

@@ -55,7 +55,7 @@ struct Listing {
 
 impl Listing {
     /// Adds a value. Its first line begins with `before`; the other lines are indented to match.
-    fn add(&mut self, value: &Value, before: String) {
+    fn add(&mut self, value: &Value, mut before: String) {
         if self.lines.len() >= self.room.lines {
             self.is_cut = true;
             return;
@@ -74,54 +74,51 @@ impl Listing {
                 self.add_all(names.zip(pairs.iter().map(|(_, value)| value)), before);
             }
             Value::Verbatim { text, .. } => {
-                let mut start = before;
                 for line in String::from_utf8_lossy(text).trim_end().lines() {
-                    let after = indent(&start);
-                    self.add(&Value::Simple(line.to_owned()), start);
-                    start = after;
+                    self.add(&Value::Simple(line.to_owned()), take_start(&mut before));
                 }
             }
             single => self.lines.push(before + &self.one(single)),
         }
     }
 
-    fn add_all<'a>(&mut self, items: impl Iterator<Item = (String, &'a Value)>, before: String) {
-        let mut start = before;
+    fn add_all<'a>(
+        &mut self,
+        items: impl Iterator<Item = (String, &'a Value)>,
+        mut before: String,
+    ) {
         let mut is_empty = true;
         for (label, item) in items {
-            let after = indent(&start);
-            self.add(item, start + &label);
+            self.add(item, take_start(&mut before) + &label);
             if self.is_cut {
                 return;
             }
-            (start, is_empty) = (after, false);
+            is_empty = false;
         }
         if is_empty {
-            self.lines.push(start + "(empty)");
+            self.lines.push(before + "(empty)");
         }
     }
 
     /// The text of a value without items, or a placeholder for a nested one.
     fn one(&self, value: &Value) -> String {
         match value {
-            Value::Bulk(bytes) => text::data(bytes, self.room.value_bytes.min(self.limit())),
+            Value::Bulk(bytes) => match self.room.lines {
+                usize::MAX => text::data(bytes, self.room.value_bytes),
+                _ => text::data(bytes, self.room.value_bytes.min(LISTED_BYTES_MAX)),
+            },
             Value::Null => NIL.to_owned(),
             Value::Error(error) => format!("Error: {}", text::line(error)),
             Value::BigNumber(digits) => text::line(digits),
             other => scalar(other).map_or_else(|| "(…)".to_owned(), |shown| text::line(&shown)),
         }
     }
-
-    fn limit(&self) -> usize {
-        match self.room.lines {
-            usize::MAX => usize::MAX,
-            _ => LISTED_BYTES_MAX,
-        }
-    }
 }
 
-fn indent(before: &str) -> String {
-    " ".repeat(before.chars().count())
+/// The start of a line. The next line gets as many spaces.
+fn take_start(before: &mut String) -> String {
+    let indent = " ".repeat(before.chars().count());
+    std::mem::replace(before, indent)
 }
 
 #[cfg(test)]

@@ -1,7 +1,5 @@
 //! Data as text for a terminal: it cannot control the terminal, and its length is limited.
 
-use std::fmt::Write as _;
-
 use super::words::{is_unsafe, quote};
 
 /// Maximum bytes of a value on a terminal: about one screen.
@@ -16,13 +14,7 @@ pub fn data(bytes: &[u8], limit: usize) -> String {
         _ => quote(shown),
     };
     if shown.len() < bytes.len() {
-        // Writing to a string cannot fail.
-        let _ = write!(
-            text,
-            "… (the first {} of {} bytes)",
-            shown.len(),
-            bytes.len()
-        );
+        text += &format!("… (the first {} of {} bytes)", shown.len(), bytes.len());
     }
     text
 }

@@ -28,27 +28,24 @@ pub fn utc(ms: u64) -> String {
     format!("{year:04}-{month:02}-{day:02} {hour:02}:{minute:02}:{second:02}Z")
 }
 
-/// Year, month and day from the number of days since 1970-01-01, after Howard Hinnant's
-/// `civil_from_days` (chrono-compatible low-level date algorithms). Years begin in March, so that
-/// the leap day is the last day and the months follow one linear rule.
+/// Year, month and day from the number of days since 1970-01-01.
 fn date(days: u64) -> (u64, u64, u64) {
-    /// Days from 0000-03-01 to 1970-01-01.
-    const EPOCH: u64 = 719_468;
-    /// Days of the 400 years after which the calendar repeats.
+    /// Days of the 400 years after which the calendar repeats. Skipping those bounds the loop.
     const ERA: u64 = 146_097;
-    let shifted = days.saturating_add(EPOCH);
-    let (era, day_of_era) = (shifted / ERA, shifted % ERA);
-    let year_of_era =
-        (day_of_era - day_of_era / 1_460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
-    let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
-    let shifted_month = (5 * day_of_year + 2) / 153;
-    let day = day_of_year - (153 * shifted_month + 2) / 5 + 1;
-    let month = if shifted_month < 10 {
-        shifted_month + 3
-    } else {
-        shifted_month - 9
-    };
-    (era * 400 + year_of_era + u64::from(month <= 2), month, day)
+    let (mut year, mut day) = (1970 + days / ERA * 400, days % ERA);
+    loop {
+        let is_leap =
+            year.is_multiple_of(400) || year.is_multiple_of(4) && !year.is_multiple_of(100);
+        let february = 28 + u64::from(is_leap);
+        let lengths = [31, february, 31, 30, 31, 30, 31, 31, 30, 31, 30, 31];
+        for (month, length) in (1..).zip(lengths) {
+            if day < length {
+                return (year, month, day + 1);
+            }
+            day -= length;
+        }
+        year += 1;
+    }
 }
 
 #[cfg(test)]

@@ -39,13 +39,14 @@ pub fn split(line: &[u8]) -> Result<Vec<Vec<u8>>, WordsError> {
                 bytes.next();
                 words.push(quoted(&mut bytes, quote)?);
             }
-            Some(_) => words.push(bare(&mut bytes)),
+            Some(_) => words.push(
+                bytes
+                    .by_ref()
+                    .take_while(|byte| !byte.is_ascii_whitespace())
+                    .collect(),
+            ),
         }
     }
-}
-
-fn bare(bytes: &mut Peekable<impl Iterator<Item = u8>>) -> Vec<u8> {
-    std::iter::from_fn(|| bytes.next_if(|byte| !byte.is_ascii_whitespace())).collect()
 }
 
 fn quoted(
@@ -59,7 +60,7 @@ fn quoted(
             .ok_or(WordsError::Unclosed(char::from(quote)))?
         {
             byte if byte == quote => break,
-            b'\\' if quote == b'"' => word.push(escape(bytes)?),
+            b'\\' if quote == b'"' => word.push(escape(bytes).ok_or(WordsError::Escape)?),
             b'\\' => {
                 let escaped = bytes.next_if(|next| matches!(next, b'\'' | b'\\'));
                 word.push(escaped.unwrap_or(b'\\'));
@@ -73,28 +74,22 @@ fn quoted(
     }
 }
 
-fn escape(bytes: &mut impl Iterator<Item = u8>) -> Result<u8, WordsError> {
-    let digit = |bytes: &mut dyn Iterator<Item = u8>| {
-        let digit = bytes.next().and_then(|byte| char::from(byte).to_digit(16));
-        digit
-            .and_then(|digit| u8::try_from(digit).ok())
-            .ok_or(WordsError::Escape)
-    };
-    match bytes.next() {
-        Some(b'n') => Ok(b'\n'),
-        Some(b'r') => Ok(b'\r'),
-        Some(b't') => Ok(b'\t'),
-        Some(b'0') => Ok(0),
-        Some(byte @ (b'\\' | b'"' | b'\'')) => Ok(byte),
-        Some(b'x') => Ok(digit(bytes)? << 4 | digit(bytes)?),
-        _ => Err(WordsError::Escape),
-    }
+fn escape(bytes: &mut impl Iterator<Item = u8>) -> Option<u8> {
+    let digit = |byte: Option<u8>| Some(char::from(byte?).to_digit(16)? as u8);
+    Some(match bytes.next()? {
+        b'n' => b'\n',
+        b'r' => b'\r',
+        b't' => b'\t',
+        b'0' => 0,
+        byte @ (b'\\' | b'"' | b'\'') => byte,
+        b'x' => digit(bytes.next())? << 4 | digit(bytes.next())?,
+        _ => return None,
+    })
 }
 
 /// `bytes` in double quotes: printable text that [`split`] turns back into the same bytes.
 pub fn quote(bytes: &[u8]) -> String {
-    let mut quoted = String::with_capacity(bytes.len() + 2);
-    quoted.push('"');
+    let mut quoted = String::from('"');
     for chunk in bytes.utf8_chunks() {
         for c in chunk.valid().chars() {
             match c {
