@@ -52,8 +52,9 @@ impl FurtherListeners {
 
     /// The descriptors of all listeners.
     pub fn descriptors(&self) -> Vec<BorrowedFd<'_>> {
-        let clients = self.clients.iter().map(AsFd::as_fd);
-        clients
+        self.clients
+            .iter()
+            .map(AsFd::as_fd)
             .chain(self.sentinel.iter().map(AsFd::as_fd))
             .collect()
     }

@@ -55,10 +55,10 @@ async fn type_to(node: RemoteNode, history: History) -> Result {
         node.endpoint
     )?;
     let mut signals = Signals::new().of(STREAMS)?;
-    let end = terminal::run(node, history, None, &mut signals)
+    terminal::run(node, history, None, &mut signals)
         .await
-        .of(STREAMS)?;
-    end.map(drop)
+        .of(STREAMS)?
+        .map(drop)
         .map_err(|error| broken!("the terminal failed: {error}"))
 }
 
@@ -146,8 +146,8 @@ pub fn endpoint(
             port: CLIENT_PORT_DEFAULT,
         }),
         Some((named_by, text)) => {
-            let endpoint = text.parse::<Endpoint>();
-            let reachable = endpoint
+            let reachable = text
+                .parse::<Endpoint>()
                 .and_then(|endpoint| endpoint.address.clone().reachable().and(Ok(endpoint)));
             let shown = without_password(&text);
             reachable.map_err(|problem| usage!("{named_by} {shown:?} {problem}"))?
@@ -203,8 +203,10 @@ fn password_of_environment(environment: &Environment) -> Result<Option<Secret>> 
     if let Some(password) = environment.text(environment::PASSWORD)? {
         return Ok(Some(Secret(password.into_bytes())));
     }
-    let path = environment.path(environment::PASSWORD_FILE);
-    path.map(|path| password_in(path, environment)).transpose()
+    environment
+        .path(environment::PASSWORD_FILE)
+        .map(|path| password_in(path, environment))
+        .transpose()
 }
 
 /// The async runtime for a command that talks to a node.

@@ -61,9 +61,12 @@ async fn tell_hand_off(handle: &Handle) -> Infallible {
     loop {
         tokio::time::sleep(TELL_INTERVAL).await;
         let seen = handle.operator().rebalance();
-        let waits_for = seen.waits_for.iter();
-        let waits_for = waits_for.map(|wait| format!("{} ({})", wait.name, wait.state));
-        let waits_for = waits_for.collect::<Vec<String>>().join(", ");
+        let waits_for = seen
+            .waits_for
+            .iter()
+            .map(|wait| format!("{} ({})", wait.name, wait.state))
+            .collect::<Vec<String>>()
+            .join(", ");
         let (handed_off, left) = (seen.own.given_up, seen.own.to_give_up);
         tracing::info!(handed_off, left, waits_for, "handing off");
         supervisor::handing_off(&format!("handing off: {handed_off} done, {left} left"));

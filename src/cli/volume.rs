@@ -69,11 +69,12 @@ impl VolumeImport {
             tracing::info!(file = %self.source.display(), "loading the data of a Redis");
             say_aside();
             let room = self.folder.clone().unwrap_or_else(std::env::temp_dir);
-            let imported = import_files(&self.source, &endpoint_of(node), true, &room).await;
-            imported.after(&format!(
-                "to start without it, move {} away",
-                self.source.display()
-            ))?;
+            import_files(&self.source, &endpoint_of(node), true, &room)
+                .await
+                .after(&format!(
+                    "to start without it, move {} away",
+                    self.source.display()
+                ))?;
             if self.folder.is_some() {
                 node.store().save().await.map_err(ExitError::broken)?;
             }

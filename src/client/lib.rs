@@ -134,8 +134,10 @@ impl Client {
     /// # Errors
     /// As of [`connect`](Self::connect), also if the two sides do not trust each other.
     pub async fn connect_to(endpoint: &Endpoint) -> Result<Self, ClientError> {
-        let tls = endpoint.tls.clone();
-        let tls = tls.map(|tls| (endpoint.address.host.clone(), tls));
+        let tls = endpoint
+            .tls
+            .clone()
+            .map(|tls| (endpoint.address.host.clone(), tls));
         Self::connect_by(&endpoint.address.to_string(), tls).await
     }
 

@@ -147,8 +147,10 @@ fn parse_port(text: &str) -> Result<u16, AddressError> {
 
 fn check_host(host: &str) -> Result<(), AddressError> {
     if host.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'.')) {
-        let ip = host.parse::<Ipv4Addr>();
-        return ip.map(drop).map_err(|_| AddressError::BadIpv4);
+        return host
+            .parse::<Ipv4Addr>()
+            .map(drop)
+            .map_err(|_| AddressError::BadIpv4);
     }
     let name = host.strip_suffix('.').unwrap_or(host);
     if name.len() <= HOST_BYTES_MAX && name.split('.').all(is_label) {

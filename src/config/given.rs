@@ -95,8 +95,10 @@ impl Sources {
     /// The setting with a value here that excludes the setting `key`.
     pub(super) fn rival(&self, key: &str) -> Option<&'static str> {
         let group = ONE_OF.iter().find(|group| group.contains(&key))?;
-        let mut given = self.0.iter().map(|given| given.key);
-        given.find(|other| *other != key && group.contains(other))
+        self.0
+            .iter()
+            .map(|given| given.key)
+            .find(|other| *other != key && group.contains(other))
     }
 
     /// All values, in the order of their sources.

@@ -350,8 +350,10 @@ impl Config {
         let seeds = self.seeds.iter().map(|seed| ("seeds", seed));
         let advertise = self.advertise.iter().map(|address| ("advertise", address));
         for (field, address) in seeds.chain(advertise) {
-            let reachable = address.clone().reachable();
-            reachable.map_err(|error| at(field)(error.into()))?;
+            address
+                .clone()
+                .reachable()
+                .map_err(|error| at(field)(error.into()))?;
         }
         if matches!(&self.listen, Listen::At(peers) if peers.port != 0)
             && self.listen == self.client

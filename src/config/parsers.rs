@@ -45,10 +45,10 @@ pub(super) fn add_words(to: &mut Option<Vec<String>>, text: &str) -> Result<(), 
 
 /// The permissions of a file, in octal digits.
 pub(super) fn file_mode(text: &str) -> Result<u32, ValueError> {
-    let mode = u32::from_str_radix(text.trim(), 8)
+    u32::from_str_radix(text.trim(), 8)
         .ok()
-        .filter(|mode| *mode <= 0o777);
-    mode.ok_or(ValueError::Needs("three octal digits, such as 770"))
+        .filter(|mode| *mode <= 0o777)
+        .ok_or(ValueError::Needs("three octal digits, such as 770"))
 }
 
 pub(super) fn add_seeds(to: &mut Option<Vec<HostPort>>, text: &str) -> Result<(), ValueError> {
@@ -115,8 +115,9 @@ pub(super) fn choice<T>(
     words: &'static str,
     values: impl IntoIterator<Item = T>,
 ) -> Result<T, ValueError> {
-    let mut named = listed(words).zip(values);
-    let found = named.find(|(word, _)| word.eq_ignore_ascii_case(text.trim()));
+    let found = listed(words)
+        .zip(values)
+        .find(|(word, _)| word.eq_ignore_ascii_case(text.trim()));
     Ok(found.ok_or(ValueError::Choice(words))?.1)
 }
 

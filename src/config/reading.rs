@@ -10,8 +10,9 @@ use std::path::Path;
 /// The words of [`unreadable`].
 pub fn read_within(path: &Path, limit: u64) -> Result<Option<Vec<u8>>, String> {
     let mut bytes = Vec::new();
-    let read = File::open(path).and_then(|file| file.take(limit + 1).read_to_end(&mut bytes));
-    let length = read.map_err(|error| unreadable(&error))?;
+    let length = File::open(path)
+        .and_then(|file| file.take(limit + 1).read_to_end(&mut bytes))
+        .map_err(|error| unreadable(&error))?;
     Ok((length as u64 <= limit).then_some(bytes))
 }
 

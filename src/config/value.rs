@@ -286,8 +286,8 @@ impl Units {
     /// Up to three examples that are valid from `min` to `max`.
     fn examples(&self, min: u64, max: u64) -> String {
         let fits = |text: &&&str| {
-            let read = self.read(text);
-            read.is_some_and(|amount| (min..=max).contains(&amount))
+            self.read(text)
+                .is_some_and(|amount| (min..=max).contains(&amount))
         };
         let examples: Vec<&str> = self.examples.iter().filter(fits).take(3).copied().collect();
         match examples.as_slice() {

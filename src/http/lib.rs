@@ -103,11 +103,14 @@ impl Monitor {
             ..HttpState::default()
         });
         let listener = http_listener(config).await?;
-        let addr = listener.as_ref().map(TcpListener::local_addr).transpose();
-        let addr = addr.map_err(|error| StartError::System {
-            what: "asking for an address",
-            error,
-        })?;
+        let addr = listener
+            .as_ref()
+            .map(TcpListener::local_addr)
+            .transpose()
+            .map_err(|error| StartError::System {
+                what: "asking for an address",
+                error,
+            })?;
         let certificates = certificates(config, addr)?;
         let watching = certificates
             .clone()
@@ -166,11 +169,12 @@ fn certificates(
 
 /// The host names that the machine and the settings give to this node.
 fn own_names(config: &Config) -> Vec<String> {
-    let listens = [&config.http, &config.listen, &config.client];
-    let listens = listens.into_iter().filter_map(|listen| match listen {
-        Listen::At(at) => Some(&at.host),
-        Listen::Auto | Listen::Off => None,
-    });
+    let listens = [&config.http, &config.listen, &config.client]
+        .into_iter()
+        .filter_map(|listen| match listen {
+            Listen::At(at) => Some(&at.host),
+            Listen::Auto | Listen::Off => None,
+        });
     let advertised = config.advertise.iter().map(|at| &at.host);
     let machine = [full_host_name(), host_name()];
     let names = listens
@@ -202,8 +206,9 @@ impl HttpState {
             database: None,
         };
         let answer = page::answer(page, asked, &caller, self.node.get());
-        let answer = timeout(DATA_TIME_MAX, answer).await;
-        answer.unwrap_or(Response::TOO_SLOW)
+        timeout(DATA_TIME_MAX, answer)
+            .await
+            .unwrap_or(Response::TOO_SLOW)
     }
 
     fn for_monitors(&self, page: HttpRoute, query: &str) -> Response {

@@ -111,8 +111,11 @@ pub fn parse(input: &[u8], names: &[String]) -> Option<HttpRequest> {
         (Ok(HttpRoute::Edit | HttpRoute::Console), None) => return refused(Response::BAD_BODY),
         _ => 0,
     };
-    let target = request.path.unwrap_or_default();
-    let query = target.split_once('?').map_or("", |(_, query)| query);
+    let query = request
+        .path
+        .unwrap_or_default()
+        .split_once('?')
+        .map_or("", |(_, query)| query);
     Some(HttpRequest {
         page,
         body: input.get(head..head + length)?.to_vec(),
@@ -181,8 +184,10 @@ fn body_length(request: &Request<'_, '_>) -> Option<usize> {
 
 /// The value of a header that may be there once; empty if it is no text.
 fn only<'a>(request: &Request<'_, 'a>, name: &str) -> Result<Option<&'a str>, Response> {
-    let named = request.headers.iter();
-    let mut named = named.filter(|header| header.name.eq_ignore_ascii_case(name));
+    let mut named = request
+        .headers
+        .iter()
+        .filter(|header| header.name.eq_ignore_ascii_case(name));
     let first = named.next();
     if named.next().is_some() {
         return Err(Response::NO_HOST);
@@ -218,8 +223,10 @@ fn is_direct(request: &Request<'_, '_>) -> bool {
         "x-forwarded-host",
         "x-real-ip",
     ];
-    let host = only(request, "host").ok().flatten();
-    let host = host.and_then(|authority| Some(split(authority)?.0));
+    let host = only(request, "host")
+        .ok()
+        .flatten()
+        .and_then(|authority| Some(split(authority)?.0));
     // No browser speaks HTTP/1.0 or names the host in the target. A plain nginx does the first.
     request.version == Some(1)
         && target(request).0.is_none()

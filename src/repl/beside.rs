@@ -90,8 +90,7 @@ impl<'a> Beside<'a> {
 fn has_low_descriptors() -> bool {
     /// Leaves some numbers for clients that connect in the next moment.
     const NUMBER_MAX: i32 = 800;
-    let opened = File::open("/dev/null");
-    opened.is_ok_and(|file| file.as_raw_fd() < NUMBER_MAX)
+    File::open("/dev/null").is_ok_and(|file| file.as_raw_fd() < NUMBER_MAX)
 }
 
 /// The last text given to the printer, and when.

@@ -86,8 +86,10 @@ impl Manual {
     /// The subcommands of a command.
     pub fn subcommands(&self, name: &str) -> impl Iterator<Item = &str> {
         let start = format!("{}|", name.to_ascii_lowercase());
-        let names = self.0.keys().map(String::as_str);
-        names.filter_map(move |name| name.strip_prefix(&start))
+        self.0
+            .keys()
+            .map(String::as_str)
+            .filter_map(move |name| name.strip_prefix(&start))
     }
 
     /// The arguments that can follow `words`; `None` if the command is unknown.
@@ -104,8 +106,12 @@ impl Manual {
         if words.len() == 1 && self.subcommands(&name).next().is_some() {
             return Some(vec!["subcommand …".to_owned()]);
         }
-        let plain = about.arguments.iter().take(given.len());
-        let done = plain.take_while(|argument| argument.is_plain).count();
+        let done = about
+            .arguments
+            .iter()
+            .take(given.len())
+            .take_while(|argument| argument.is_plain)
+            .count();
         let rest = about.arguments.iter().skip(done);
         Some(rest.map(|argument| argument.text.clone()).collect())
     }
@@ -127,11 +133,13 @@ impl Manual {
         let mut parts = vec![OutputPart::Text(format!(
             "{usage}: {summary}. Since {since}."
         ))];
-        let rows = self.subcommands(&name).filter_map(|second| {
-            let about = self.0.get(&format!("{name}|{second}"))?;
-            Some(vec![format!("  {name} {second}"), about.summary.clone()])
-        });
-        let rows: Vec<_> = rows.collect();
+        let rows: Vec<_> = self
+            .subcommands(&name)
+            .filter_map(|second| {
+                let about = self.0.get(&format!("{name}|{second}"))?;
+                Some(vec![format!("  {name} {second}"), about.summary.clone()])
+            })
+            .collect();
         if !rows.is_empty() {
             parts.push(OutputPart::Table(rows));
         }
@@ -140,25 +148,32 @@ impl Manual {
 }
 
 fn arguments(fields: &Fields) -> Vec<Argument> {
-    let listed = fields.maps("arguments").unwrap_or_default();
-    listed.iter().take(ARGUMENTS_MAX).map(argument).collect()
+    fields
+        .maps("arguments")
+        .unwrap_or_default()
+        .iter()
+        .take(ARGUMENTS_MAX)
+        .map(argument)
+        .collect()
 }
 
 /// An argument in the notation of manuals: `[EX seconds | KEEPTTL]`, `key [key ...]`.
 fn argument(fields: &Fields) -> Argument {
     let flags = fields.get("flags").and_then(items).unwrap_or_default();
     let is = |flag: &str| flags.iter().filter_map(scalar).any(|known| known == flag);
-    let parts = arguments(fields).into_iter().map(|part| part.text);
-    let parts: Vec<String> = parts.collect();
+    let parts: Vec<String> = arguments(fields)
+        .into_iter()
+        .map(|part| part.text)
+        .collect();
     let value = match fields.text("type").unwrap_or_default().as_str() {
         "pure-token" => String::new(),
         "oneof" if is("optional") => parts.join(" | "),
         "oneof" => format!("<{}>", parts.join(" | ")),
         "block" => parts.join(" "),
-        _ => {
-            let shown = fields.text("display_text").or_else(|| fields.text("name"));
-            shown.unwrap_or_default()
-        }
+        _ => fields
+            .text("display_text")
+            .or_else(|| fields.text("name"))
+            .unwrap_or_default(),
     };
     let token = fields.text("token");
     let mut text = match &token {

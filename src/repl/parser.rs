@@ -53,8 +53,9 @@ pub fn parse(words: &[Word]) -> Result<Command, String> {
         } else {
             AnswerStyle::Any
         };
-        let command = redis::is_known(name).then(|| Command::Send(words.to_vec(), answer));
-        return command.ok_or_else(|| unknown(name));
+        return redis::is_known(name)
+            .then(|| Command::Send(words.to_vec(), answer))
+            .ok_or_else(|| unknown(name));
     };
     if let [_, _, options @ ..] = arguments
         && name.eq_ignore_ascii_case(b"set")
@@ -82,8 +83,9 @@ fn unknown(name: &[u8]) -> String {
     let Some(near) = nearest_command(name) else {
         return format!("Unknown command: {shown}. {}", known());
     };
-    let usage = ReplEntry::named(near.as_bytes()).map(|entry| format!(" Usage: {}", entry.usage()));
-    let usage = usage.unwrap_or_default();
+    let usage = ReplEntry::named(near.as_bytes())
+        .map(|entry| format!(" Usage: {}", entry.usage()))
+        .unwrap_or_default();
     format!("Unknown command: {shown}. Did you mean {near}?{usage}")
 }
 
@@ -103,10 +105,10 @@ pub fn help(topic: Option<&str>) -> Vec<OutputPart> {
         return vec![OutputPart::Text(entry.explained())];
     }
     let rows = |usage: fn(&ReplEntry) -> String| {
-        let rows = COMMANDS
+        COMMANDS
             .iter()
-            .map(|entry| vec![usage(entry), entry.summary.to_owned()]);
-        rows.collect()
+            .map(|entry| vec![usage(entry), entry.summary.to_owned()])
+            .collect()
     };
     let narrow = rows(|entry| match entry.usage() {
         usage if usage.len() > USAGE_MAX => format!("{} ...", entry.name()),

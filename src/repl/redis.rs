@@ -94,8 +94,9 @@ pub fn unexplained(name: &str) -> String {
 }
 
 fn is_one_of(names: &str, name: &[u8]) -> bool {
-    let mut names = names.split(' ');
-    names.any(|known| known.as_bytes().eq_ignore_ascii_case(name))
+    names
+        .split(' ')
+        .any(|known| known.as_bytes().eq_ignore_ascii_case(name))
 }
 
 /// Whether these words, after the value, are options of `SET`.

@@ -89,8 +89,8 @@ impl<N: Node> ReplSession<N> {
             }
             Command::Send(words, answer) => {
                 let reply = self.call(&words).await?;
-                let shown = self.shown(&answer, &reply, now_ms);
-                shown.unwrap_or_else(|| unexpected(&reply))
+                self.shown(&answer, &reply, now_ms)
+                    .unwrap_or_else(|| unexpected(&reply))
             }
             Command::Status => self.status(false, now_ms).await?,
             Command::Check => self.status(true, now_ms).await?,
@@ -229,8 +229,10 @@ impl<N: Node> ReplSession<N> {
     fn elsewhere(&self, words: &[Word]) -> String {
         /// Maximum bytes of a word that the message repeats.
         const WORD_BYTES_MAX: usize = 100;
-        let words = words.iter().take(10);
-        let words = words.map(|word| text::data(word, WORD_BYTES_MAX));
+        let words = words
+            .iter()
+            .take(10)
+            .map(|word| text::data(word, WORD_BYTES_MAX));
         format!(
             "Not here: after this no command would have its answer. In another terminal:\n  \
              redis-cli {}{}",

@@ -362,8 +362,11 @@ fn shortened(mut text: &str) -> String {
     for block in ["\n\nUsage:", "\n\nFor more information"] {
         text = text.split(block).next().unwrap_or(text);
     }
-    let text = text.trim_start_matches("error: ").trim();
-    let mut line = text.replace("\n\n  tip: ", "; ").replace("\n\n", "; ");
+    let mut line = text
+        .trim_start_matches("error: ")
+        .trim()
+        .replace("\n\n  tip: ", "; ")
+        .replace("\n\n", "; ");
     if !line.contains("; ") {
         line.push_str("; see netdb --help");
     }

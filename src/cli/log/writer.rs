@@ -227,8 +227,12 @@ impl LogThread {
         }
         self.output.reopen();
         // The new file must begin with a complete line.
-        let written = self.batch.get(..self.written).unwrap_or_default();
-        let end_of_line = written.iter().rposition(|byte| *byte == b'\n');
+        let end_of_line = self
+            .batch
+            .get(..self.written)
+            .unwrap_or_default()
+            .iter()
+            .rposition(|byte| *byte == b'\n');
         self.written = end_of_line.map_or(0, |end| end + 1);
     }
 

@@ -91,10 +91,11 @@ impl UncomparedKeys {
             .keys
             .range((after.map_or(Unbounded, Excluded), Unbounded));
         let database = next.clone().next()?.0;
-        let next = next
+        let keys: Vec<_> = next
             .take(KEYS_AT_ONCE)
-            .take_while(|(of, _)| *of == database);
-        let keys: Vec<_> = next.map(|(_, key)| key.clone()).collect();
+            .take_while(|(of, _)| *of == database)
+            .map(|(_, key)| key.clone())
+            .collect();
         for key in &keys {
             self.taken = self.keys.take(&(database, key.clone()));
             self.bytes -= KEY_OVERHEAD_BYTES + key.len();

@@ -152,8 +152,11 @@ impl ImportDestination {
         let mut keys: Vec<_> = wanted.iter().map(|(key, _)| key.clone()).collect();
         let (mut wanted, mut differing) = (wanted.into_iter(), Vec::new());
         while !keys.is_empty() {
-            let link = self.flushed().await?;
-            let found = link.take_values(database, &mut keys).await?;
+            let found = self
+                .flushed()
+                .await?
+                .take_values(database, &mut keys)
+                .await?;
             for ((_, found), (key, value)) in found.iter().flatten().zip(&mut wanted) {
                 if value.is_like(found, wall_ms()) {
                     for command in value.recounts(&key, found) {

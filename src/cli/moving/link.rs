@@ -52,8 +52,10 @@ impl DataLink {
                 "the URL of {endpoint} names a database, but all databases are copied; leave it out"
             ));
         }
-        let link = Link::open(endpoint, Greeting::ShortAuth, 0).await;
-        link.map(Self).map_err(|error| broken(error, endpoint))
+        Link::open(endpoint, Greeting::ShortAuth, 0)
+            .await
+            .map(Self)
+            .map_err(|error| broken(error, endpoint))
     }
 
     /// An error of this server.
@@ -140,8 +142,7 @@ impl DataLink {
             }
             let (replies, now_ms) = (self.ask_all(&commands).await?, wall_ms());
             for (query, reply) in open.into_iter().zip(replies) {
-                let answered = query.answer(&reply, now_ms);
-                answered.map_err(|error| {
+                query.answer(&reply, now_ms).map_err(|error| {
                     self.failure(format!("key {}: {error}", shown(query.key())))
                 })?;
             }

@@ -219,8 +219,8 @@ impl LiveImport {
                 .source
                 .failure("it is a replica that has lost its primary"));
         }
-        let offset = field("master_repl_offset:").and_then(|offset| offset.parse().ok());
-        offset
+        field("master_repl_offset:")
+            .and_then(|offset| offset.parse().ok())
             .filter(|offset| *offset >= self.replica.offset())
             .ok_or_else(|| {
                 self.source

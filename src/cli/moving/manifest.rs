@@ -12,14 +12,16 @@ use crate::cli::settings::files;
 /// several append-only files stands for all of them.
 pub fn files_of(path: &Path) -> Result<Vec<PathBuf>> {
     if path.is_dir() {
-        let manifests = manifests_in(path).chain(manifests_in(&path.join("appendonlydir")));
-        let mut known = manifests.chain(["appendonly.aof", "dump.rdb"].map(|name| path.join(name)));
-        let found = known.find(|file| file.is_file()).ok_or_else(|| {
-            usage!(
-                "{} has no dump.rdb and no append-only files; give a file",
-                path.display()
-            )
-        })?;
+        let found = manifests_in(path)
+            .chain(manifests_in(&path.join("appendonlydir")))
+            .chain(["appendonly.aof", "dump.rdb"].map(|name| path.join(name)))
+            .find(|file| file.is_file())
+            .ok_or_else(|| {
+                usage!(
+                    "{} has no dump.rdb and no append-only files; give a file",
+                    path.display()
+                )
+            })?;
         say!("Reading {}.", found.display())?;
         return files_of(&found);
     }
@@ -56,8 +58,11 @@ fn is_manifest(path: &Path) -> bool {
 }
 
 fn manifests_in(directory: &Path) -> impl Iterator<Item = PathBuf> + use<> {
-    let entries = directory.read_dir().into_iter().flatten().flatten();
-    entries
+    directory
+        .read_dir()
+        .into_iter()
+        .flatten()
+        .flatten()
         .map(|entry| entry.path())
         .filter(|path| is_manifest(path))
 }

@@ -155,8 +155,10 @@ impl RedisReplica {
     }
 
     async fn read(&mut self) -> Result {
-        let read = self.spool.read(&mut self.buffer).await;
-        read.map_err(|error| self.failure(error))
+        self.spool
+            .read(&mut self.buffer)
+            .await
+            .map_err(|error| self.failure(error))
     }
 
     fn failure(&self, words: impl Display) -> ExitError {
@@ -182,8 +184,9 @@ async fn request(source: &Endpoint, history: &str, offset: &str) -> Result<Spool
     ];
     client.call_all(&abilities).await?;
     let mut stream = client.into_stream();
-    let sent = send(&mut stream, &["PSYNC", history, offset]).await;
-    sent.and_then(|()| Spool::begin(stream))
+    send(&mut stream, &["PSYNC", history, offset])
+        .await
+        .and_then(|()| Spool::begin(stream))
         .map_err(|error| broken!("{source}: {error}"))
 }
 

@@ -108,8 +108,7 @@ async fn copy_all(
     }
     whole.conclude(keys, mended).await?;
     if args.with_settings {
-        let given = belongings.give(node).await;
-        given.after("all keys are copied")?;
+        belongings.give(node).await.after("all keys are copied")?;
     }
     if sources.len() < shards.len() {
         say("Switch when the other primaries are imported too.")

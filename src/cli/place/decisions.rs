@@ -39,8 +39,7 @@ fn recover(node: Endpoint, yes: bool) -> Result<u8> {
 /// # Errors
 /// The node cannot be reached.
 pub fn regions(node: Endpoint, args: &RegionsArgs) -> Result<u8> {
-    let options = [("--home", &args.home), ("--voters", &args.voters)];
-    let given = options
+    let given = [("--home", &args.home), ("--voters", &args.voters)]
         .into_iter()
         .filter_map(|(flag, value)| Some([flag, value.as_deref()?]));
     exec(node, ["regions"].into_iter().chain(given.flatten()))

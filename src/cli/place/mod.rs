@@ -48,9 +48,10 @@ pub fn plan(joins: &[String], leaves: Vec<String>) -> Result<Vec<String>> {
 fn join_words(text: &str) -> Result<Vec<&str>> {
     let wrong = |problem: &str| usage!("--join {text:?} {problem}");
     let mut parts = text.split(',');
-    let name = parts.next().filter(|name| !name.is_empty());
-    let name =
-        name.ok_or_else(|| wrong("has no name; write NAME[,region=R][,zone=ZONE][,weight=N]"))?;
+    let name = parts
+        .next()
+        .filter(|name| !name.is_empty())
+        .ok_or_else(|| wrong("has no name; write NAME[,region=R][,zone=ZONE][,weight=N]"))?;
     let mut words = vec!["join", name];
     for part in parts {
         match part.split_once('=') {

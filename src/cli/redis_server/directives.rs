@@ -145,11 +145,10 @@ impl Directives {
         if !pattern.iter().any(|byte| b"*?[".contains(byte)) {
             return self.add_file(&path);
         }
-        let entries = path
+        let matching = path
             .with_file_name("")
             .read_dir()
-            .map_err(|error| directive.refused(error))?;
-        let matching = entries
+            .map_err(|error| directive.refused(error))?
             .flatten()
             .filter(|entry| glob::matches(pattern, entry.file_name().as_encoded_bytes()));
         let mut paths = Vec::from_iter(matching.map(|entry| entry.path()));
@@ -200,8 +199,8 @@ impl Directives {
 
 /// The words of a line, with Redis's quotes.
 pub fn words_of(line: &[u8]) -> Result<Vec<String>, &'static str> {
-    let words = split_args(line).map_err(|_| "its quotes are not balanced")?;
-    words
+    split_args(line)
+        .map_err(|_| "its quotes are not balanced")?
         .into_iter()
         .map(|word| String::from_utf8(word.into()).map_err(|_| "it is not UTF-8"))
         .collect()

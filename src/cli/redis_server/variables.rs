@@ -78,8 +78,8 @@ pub fn directives(environment: &Environment) -> Result<Directives> {
             }
         }
         for variable in ["ARGS", "EXTRA_FLAGS"].map(named) {
-            let words = words_of(environment.text(&variable)?.unwrap_or_default().as_bytes());
-            let words = words.map_err(|why| ExitError::usage(why).of(&variable))?;
+            let words = words_of(environment.text(&variable)?.unwrap_or_default().as_bytes())
+                .map_err(|why| ExitError::usage(why).of(&variable))?;
             directives.add_arguments(&Vec::from_iter(words.into_iter().map(OsString::from)))?;
         }
     }

@@ -70,8 +70,11 @@ impl Environment {
     /// # Errors
     /// If the value is not UTF-8.
     pub fn text(&self, name: &str) -> Result<Option<String>> {
-        let text = self.0.get(name).cloned().map(OsString::into_string);
-        text.transpose()
+        self.0
+            .get(name)
+            .cloned()
+            .map(OsString::into_string)
+            .transpose()
             .map_err(|_| usage!("{name} is not valid UTF-8; write it in UTF-8"))
     }
 

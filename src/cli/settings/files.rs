@@ -152,6 +152,7 @@ fn read_text(what: &str, path: &Path, limit: u64) -> Result<Vec<u8>> {
 }
 
 fn read(what: &str, path: &Path, limit: u64) -> Result<Vec<u8>> {
-    let bytes = read_within(path, limit).map_err(|problem| wrong(what, path, problem))?;
-    bytes.ok_or_else(|| wrong(what, path, format!("is too large: at most {limit} bytes")))
+    read_within(path, limit)
+        .map_err(|problem| wrong(what, path, problem))?
+        .ok_or_else(|| wrong(what, path, format!("is too large: at most {limit} bytes")))
 }

@@ -205,6 +205,9 @@ fn data_of_redis(storage: &Storage) -> Vec<PathBuf> {
         Storage::Directory(directory) => directory,
         Storage::DefaultDirectory | Storage::Memory => Path::new("."),
     };
-    let usual = ["appendonlydir", "appendonly.aof", "dump.rdb"].map(|name| directory.join(name));
-    usual.into_iter().filter(|path| path.exists()).collect()
+    ["appendonlydir", "appendonly.aof", "dump.rdb"]
+        .map(|name| directory.join(name))
+        .into_iter()
+        .filter(|path| path.exists())
+        .collect()
 }

@@ -17,11 +17,12 @@ pub fn line(text: String) {
 /// Runs `write` on its own thread, and stops waiting for it after [`READER_WAIT`].
 pub fn briefly(write: impl FnOnce() + Send + 'static) {
     let (writing, written) = mpsc::sync_channel::<()>(0);
-    let thread = thread::Builder::new().name("say".to_owned());
-    let thread = thread.spawn(move || {
-        write();
-        drop(writing);
-    });
+    let thread = thread::Builder::new()
+        .name("say".to_owned())
+        .spawn(move || {
+            write();
+            drop(writing);
+        });
     if thread.is_ok() {
         // Nothing is ever sent: the wait ends with the thread or after the timeout.
         let _ = written.recv_timeout(READER_WAIT);

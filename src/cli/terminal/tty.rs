@@ -29,8 +29,7 @@ pub fn has_one_output() -> bool {
 
 /// Whether the terminal controls this process while another process group is in its foreground.
 pub fn is_background() -> bool {
-    let foreground = rustix::termios::tcgetpgrp(io::stdin());
-    foreground.is_ok_and(|group| group != rustix::process::getpgrp())
+    rustix::termios::tcgetpgrp(io::stdin()).is_ok_and(|group| group != rustix::process::getpgrp())
 }
 
 /// As much of a progress bar as fits into one line of standard error: a wrapped one cannot be erased.

@@ -12,8 +12,8 @@ use crate::cli::failure::Result;
 /// # Errors
 /// If the node refuses or is gone.
 pub async fn offer_order(node: &Endpoint, order: DatabaseOrder) -> Result {
-    let mut steps = Steps::connect(node).await?;
-    let kept = steps
+    let kept = Steps::connect(node)
+        .await?
         .named(&["RESTORE", "DATABASES", &order.to_string()])
         .await?
         .databases()?;

@@ -165,8 +165,11 @@ impl Nodes {
         self.at = Some((partition, name.clone()));
         taking.used = Instant::now();
         let words = [self.command, step, &partition.to_string()];
-        let done = taking.steps.call_with(&words, payload).await;
-        done.map_err(|failure| self.note_failure(&name, failure))
+        taking
+            .steps
+            .call_with(&words, payload)
+            .await
+            .map_err(|failure| self.note_failure(&name, failure))
     }
 
     /// Records a completed partition: nodes that failed before may work now.
@@ -268,9 +271,12 @@ impl Nodes {
         let could = |name: &&String| !self.taking.contains_key(*name) && !tried.contains(*name);
         // If no node is connected, the first node can tell again which members own what.
         let forlorn = self.taking.is_empty().then_some(&self.first.0);
-        let useful = self.owners.keys().filter(|name| use_of(name) > 0);
-        let next = useful.chain(forlorn).filter(could);
-        next.min_by_key(|name| (self.failures(name), usize::MAX - use_of(name)))
+        self.owners
+            .keys()
+            .filter(|name| use_of(name) > 0)
+            .chain(forlorn)
+            .filter(could)
+            .min_by_key(|name| (self.failures(name), usize::MAX - use_of(name)))
             .cloned()
     }
 
@@ -285,10 +291,11 @@ impl Nodes {
         {
             return Some(name.clone());
         }
-        let serve = self.taking.iter();
-        let serve = serve.filter(|(_, taking)| taking.here.0.contains(&partition));
-        let rested = serve.min_by_key(|(_, taking)| taking.used);
-        rested.map(|(name, _)| name.clone())
+        self.taking
+            .iter()
+            .filter(|(_, taking)| taking.here.0.contains(&partition))
+            .min_by_key(|(_, taking)| taking.used)
+            .map(|(name, _)| name.clone())
     }
 
     /// Sends a request to idle nodes so that they do not forget the operation. A node that is gone

@@ -75,8 +75,9 @@ impl RegroupedBackup {
             return Ok(None);
         };
         let mut payload = vec![0; piece.length];
-        let read = self.file.read_exact_at(&mut payload, piece.at);
-        read.map_err(unusable)?;
+        self.file
+            .read_exact_at(&mut payload, piece.at)
+            .map_err(unusable)?;
         let (partition, payload) = (piece.partition, payload.into());
         Ok(Some(if piece.is_end {
             BackupPart::End { partition, payload }

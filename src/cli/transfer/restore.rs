@@ -72,12 +72,15 @@ impl CheckedBackup {
         let nothing = &left_behind(0, header.partitions);
         // Before the restore begins: a node forgets a client that is silent for long.
         let placement = placement_at(node).await.after(nothing)?;
-        let regrouped = (placement != header.key_placement)
-            .then(|| RegroupedBackup::of(source, header, placement, &mut progress));
-        let mut regrouped = regrouped.transpose().after(nothing)?;
+        let mut regrouped = (placement != header.key_placement)
+            .then(|| RegroupedBackup::of(source, header, placement, &mut progress))
+            .transpose()
+            .after(nothing)?;
         let (mut nodes, _) = Nodes::begin(node, "RESTORE", words).await.after(nothing)?;
-        let covered = nodes.cover(0..header.partitions, &mut progress).await;
-        covered.after(nothing)?;
+        nodes
+            .cover(0..header.partitions, &mut progress)
+            .await
+            .after(nothing)?;
         offer_order(node, header.databases).await.after(nothing)?;
         let (mut counts, mut ended, mut done) = (Counts::default(), 0, 0);
         while let Some(part) = match &mut regrouped {

@@ -68,12 +68,15 @@ impl BackupFile {
             let read = io::copy(
                 &mut (&self.file).take(READ_BYTES),
                 &mut (&mut self.buffer).writer(),
-            );
-            let read = read.map_err(|error| self.unread(error))?;
+            )
+            .map_err(|error| self.unread(error))?;
             self.read += read;
             if read == 0 {
-                let end = self.reader.finish(&self.buffer);
-                return end.map(|()| None).map_err(|damage| self.damaged(damage));
+                return self
+                    .reader
+                    .finish(&self.buffer)
+                    .map(|()| None)
+                    .map_err(|damage| self.damaged(damage));
             }
         }
     }
@@ -83,8 +86,7 @@ impl BackupFile {
     /// # Errors
     /// If the file cannot be read twice.
     pub fn rewind(&mut self) -> Result {
-        let back = self.file.rewind();
-        back.map_err(|error| self.unread(error))?;
+        self.file.rewind().map_err(|error| self.unread(error))?;
         self.reader = BackupReader::default();
         self.buffer.clear();
         self.read = 0;

@@ -162,8 +162,9 @@ pub(super) fn awaited(reply: &Value) -> Option<Vec<String>> {
 }
 
 pub(super) fn texts(items: &[Value]) -> Vec<String> {
-    let texts = items.iter().filter_map(Value::as_bytes);
-    texts
+    items
+        .iter()
+        .filter_map(Value::as_bytes)
         .map(|text| String::from_utf8_lossy(text).into_owned())
         .collect()
 }

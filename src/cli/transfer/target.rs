@@ -57,22 +57,26 @@ impl Target {
             }
             _ => {}
         }
-        let name = path.file_name();
-        let name = name.ok_or_else(|| refuse("is no name of a file"))?;
+        let name = path
+            .file_name()
+            .ok_or_else(|| refuse("is no name of a file"))?;
 
         let mut hidden = std::ffi::OsString::from(".");
         hidden.push(name);
         hidden.push(format!(".{}.partial", std::process::id()));
         // A bare name has no parent whose directory could be flushed.
-        let parent = path.parent().filter(|parent| *parent != "");
-        let temporary = parent.unwrap_or(Path::new(".")).join(hidden);
+        let temporary = path
+            .parent()
+            .filter(|parent| *parent != "")
+            .unwrap_or(Path::new("."))
+            .join(hidden);
         // A backup contains all data of the cluster, so no other user may read it.
         let file = OpenOptions::new()
             .write(true)
             .create_new(true)
             .mode(0o600)
-            .open(&temporary);
-        let file = file.map_err(|error| ExitError::usage(unwritable(&temporary)(error).words))?;
+            .open(&temporary)
+            .map_err(|error| ExitError::usage(unwritable(&temporary)(error).words))?;
         Ok(Self {
             path: path.to_owned(),
             temporary,
@@ -110,8 +114,9 @@ impl Target {
     /// # Errors
     /// If the disk is full or fails.
     pub fn write(&mut self, bytes: &[u8]) -> Result {
-        let written = self.file.write_all(bytes);
-        written.map_err(unwritable(&self.temporary))
+        self.file
+            .write_all(bytes)
+            .map_err(unwritable(&self.temporary))
     }
 
     /// Truncates the file to its first `length` bytes.
@@ -119,9 +124,11 @@ impl Target {
     /// # Errors
     /// If the disk fails.
     pub fn cut(&mut self, length: u64) -> Result {
-        let cut = self.file.set_len(length);
-        let cut = cut.and_then(|()| self.file.seek(SeekFrom::Start(length)));
-        cut.map(drop).map_err(unwritable(&self.temporary))
+        self.file
+            .set_len(length)
+            .and_then(|()| self.file.seek(SeekFrom::Start(length)))
+            .map(drop)
+            .map_err(unwritable(&self.temporary))
     }
 
     /// Completes the file: flushes it to the disk and gives it its final name.
@@ -130,11 +137,10 @@ impl Target {
     /// If the disk fails, or a file with that name has appeared meanwhile.
     pub fn keep(mut self) -> Result {
         if self.is_output {
-            let copied = self
+            return self
                 .file
                 .rewind()
-                .and_then(|()| io::copy(&mut self.file, &mut io::stdout()));
-            return copied
+                .and_then(|()| io::copy(&mut self.file, &mut io::stdout()))
                 .and_then(|_| io::stdout().flush())
                 .map_err(unwritable(&self.path));
         }
@@ -146,8 +152,9 @@ impl Target {
         self.kept = true;
         // Makes the name survive a power failure too.
         let directory = self.temporary.parent().unwrap_or(&self.temporary);
-        let synced = File::open(directory).and_then(|directory| directory.sync_all());
-        synced.map_err(unwritable(directory))
+        File::open(directory)
+            .and_then(|directory| directory.sync_all())
+            .map_err(unwritable(directory))
     }
 
     /// Where it will be.

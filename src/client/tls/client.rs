@@ -29,8 +29,10 @@ pub type TlsStream = tokio_rustls::client::TlsStream<TcpStream>;
 pub async fn connect(host: &str, tls: &TlsClient, socket: TcpStream) -> io::Result<TlsStream> {
     let config = config(tls).map_err(io::Error::other)?;
     let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
-    let connecting = TlsConnector::from(Arc::new(config)).connect(name, socket);
-    connecting.await.map_err(explained)
+    TlsConnector::from(Arc::new(config))
+        .connect(name, socket)
+        .await
+        .map_err(explained)
 }
 
 fn config(tls: &TlsClient) -> Result<ClientConfig, Box<dyn std::error::Error + Send + Sync>> {

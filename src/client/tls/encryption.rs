@@ -88,9 +88,10 @@ impl Encryption {
         let length = records.len();
         while !records.is_empty() && !self.has_ended {
             self.state.read_tls(&mut records)?;
-            let processed = self.state.process_new_packets();
-            let processed =
-                processed.map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
+            let processed = self
+                .state
+                .process_new_packets()
+                .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
             self.take_input(input);
             self.has_ended = processed.peer_has_closed();
         }

@@ -73,8 +73,9 @@ pub(super) fn own(files: &TlsFiles) -> Result<Option<Arc<CertifiedKey>>, TlsErro
     // rustls itself would not accept from others, such as those of version 1.
     let public = key.public_key();
     let is_of = |cert: &CertificateDer<'_>| {
-        let public = public.as_ref();
-        public.is_none_or(|key| cert.windows(key.len()).any(|part| part == key.as_ref()))
+        public
+            .as_ref()
+            .is_none_or(|key| cert.windows(key.len()).any(|part| part == key.as_ref()))
     };
     match chain.iter().position(is_of) {
         Some(0) => Ok(Some(Arc::new(CertifiedKey::new(chain, key)))),
@@ -94,8 +95,7 @@ pub(super) fn own(files: &TlsFiles) -> Result<Option<Arc<CertifiedKey>>, TlsErro
 pub(super) fn authorities(path: &Path) -> Result<RootCertStore, TlsError> {
     let mut roots = RootCertStore::empty();
     for cert in certificates(CA, path)? {
-        let added = roots.add(cert);
-        added.map_err(|error| {
+        roots.add(cert).map_err(|error| {
             TlsError::new(
                 CA,
                 path,
@@ -141,10 +141,9 @@ fn no_key(text: &[u8]) -> &'static str {
 /// Reads a file without the marks that editors put before a text, and without the zeros of UTF-16:
 /// PEM is ASCII.
 fn read(what: &'static str, path: &Path) -> Result<Vec<u8>, TlsError> {
-    let bytes =
-        read_within(path, FILE_BYTES_MAX).map_err(|problem| TlsError::new(what, path, problem))?;
-    let mut bytes =
-        bytes.ok_or_else(|| TlsError::new(what, path, "is too large; give a PEM file"))?;
+    let mut bytes = read_within(path, FILE_BYTES_MAX)
+        .map_err(|problem| TlsError::new(what, path, problem))?
+        .ok_or_else(|| TlsError::new(what, path, "is too large; give a PEM file"))?;
     if let [0xff, 0xfe, ..] | [0xfe, 0xff, ..] = *bytes {
         bytes.drain(..2);
         bytes.retain(|byte| *byte != 0);

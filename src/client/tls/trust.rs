@@ -69,13 +69,13 @@ impl NamedTrust {
         {
             return verify_server_name(&ParsedCertificate::try_from(der)?, name);
         }
-        let parts = cert
+        let common = cert
             .tbs_certificate
             .subject
             .0
             .iter()
-            .flat_map(|part| part.0.iter());
-        let common = parts.filter(|part| part.oid == COMMON_NAME);
+            .flat_map(|part| part.0.iter())
+            .filter(|part| part.oid == COMMON_NAME);
         let presented =
             Vec::from_iter(common.map(|part| part.value.value().escape_ascii().to_string()));
         if presented
@@ -133,8 +133,9 @@ impl ServerCertVerifier for NamedTrust {
         cert: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        let usual = self.usual.verify_tls12_signature(message, cert, signed);
-        usual.or_else(|refusal| by_first_version(message, cert, signed).ok_or(refusal))
+        self.usual
+            .verify_tls12_signature(message, cert, signed)
+            .or_else(|refusal| by_first_version(message, cert, signed).ok_or(refusal))
     }
 
     fn verify_tls13_signature(
@@ -190,11 +191,11 @@ fn verifies(
 ) -> bool {
     let key = &signer.tbs_certificate.subject_public_key_info;
     let kind = key.algorithm.to_der().unwrap_or_default();
-    let mut fitting = algorithms
+    algorithms
         .iter()
-        .filter(|one| kind.get(2..) == Some(one.public_key_alg_id().as_ref()));
-    fitting.any(|one| {
-        one.verify_signature(key.subject_public_key.raw_bytes(), message, signature)
-            .is_ok()
-    })
+        .filter(|one| kind.get(2..) == Some(one.public_key_alg_id().as_ref()))
+        .any(|one| {
+            one.verify_signature(key.subject_public_key.raw_bytes(), message, signature)
+                .is_ok()
+        })
 }

@@ -88,8 +88,8 @@ impl Settings {
                 continue;
             };
             let means_something = |text: &str| (knob.set)(&mut Self::default(), text).is_ok();
-            let inner = unquoted(&text);
-            let inner = inner.filter(|inner| !means_something(&text) && means_something(inner));
+            let inner =
+                unquoted(&text).filter(|inner| !means_something(&text) && means_something(inner));
             settings.read(knob, Place::Variable(name), inner.unwrap_or(&text))?;
         }
         Ok(settings)

@@ -93,8 +93,10 @@ impl Read {
                 return all.iter().map(sample).collect();
             }
             Self::ByRegion(value) => {
-                let far = facts.regions.iter().filter(|region| !region.is_own);
-                return far
+                return facts
+                    .regions
+                    .iter()
+                    .filter(|region| !region.is_own)
                     .filter_map(|it| Some(labelled(&[("region", &it.name)], value(it)?)))
                     .collect();
             }
@@ -103,8 +105,9 @@ impl Read {
                 return reasons.into_iter().filter_map(sample).collect();
             }
             Self::ByShare(count) => {
-                let members = groups.members().into_iter();
-                return members
+                return groups
+                    .members()
+                    .into_iter()
                     .filter_map(|it| {
                         Some(of_member(&groups.name(it.id), it.id, count(groups, &it)?))
                     })
@@ -130,6 +133,7 @@ pub(super) fn of_member(name: &str, id: NodeId, value: u64) -> Sample {
 
 /// A text as the value of a label.
 pub(super) fn escaped(text: &str) -> String {
-    let text = text.replace('\\', "\\\\").replace('"', "\\\"");
-    text.replace('\n', "\\n")
+    text.replace('\\', "\\\\")
+        .replace('"', "\\\"")
+        .replace('\n', "\\n")
 }

@@ -183,22 +183,27 @@ fn members(facts: &MetricSources) -> Vec<Sample> {
 }
 
 fn to_move(facts: &MetricSources) -> Vec<Sample> {
-    let members = facts.change.members.iter();
-    members
+    facts
+        .change
+        .members
+        .iter()
         .filter_map(|member| Some(of_member(&member.name, member.id, member.progress?.to_move)))
         .collect()
 }
 
 fn waits(facts: &MetricSources) -> Vec<Sample> {
-    let waits = facts.change.waits_for.iter();
-    waits
+    facts
+        .change
+        .waits_for
+        .iter()
         .map(|wait| of_member(&wait.name, wait.id, wait.partitions))
         .collect()
 }
 
 fn lags(facts: &MetricSources) -> Vec<Sample> {
-    let members = facts.members.iter();
-    members
+    facts
+        .members
+        .iter()
         .filter_map(|member| {
             let lag = *facts.lags.get(&member.id)?;
             Some(of_member(&member.name, member.id, lag))
@@ -246,9 +251,10 @@ fn events(facts: &MetricSources) -> Vec<Sample> {
             _ => false,
         })
     };
-    let numbers = facts.numbers.iter();
-    let others = numbers.filter(|(name, _)| !has_metric(**name) && !NO_EVENTS.contains(name));
-    others
+    facts
+        .numbers
+        .iter()
+        .filter(|(name, _)| !has_metric(**name) && !NO_EVENTS.contains(name))
         .map(|(name, count)| labelled(&[("event", name)], count))
         .collect()
 }

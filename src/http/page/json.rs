@@ -52,8 +52,8 @@ pub fn fields_of_info(info: &Value) -> Json {
     if let Value::Error(_) = info {
         return json_of(info);
     }
-    let text = String::from_utf8_lossy(info.as_bytes().unwrap_or_default());
-    text.lines()
+    String::from_utf8_lossy(info.as_bytes().unwrap_or_default())
+        .lines()
         .filter_map(|line| line.split_once(':'))
         .collect()
 }

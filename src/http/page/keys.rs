@@ -169,11 +169,13 @@ fn elements(reply: &Value, columns: usize) -> Json {
     let [_, Value::Array(texts)] = items(reply) else {
         return json_of(reply);
     };
-    let rows = texts.chunks(columns).map(|row| {
-        let texts = row.iter().filter_map(Value::as_bytes);
-        Json::from_iter(texts.map(|text| data(text, ELEMENT_BYTES_MAX)))
-    });
-    rows.collect()
+    texts
+        .chunks(columns)
+        .map(|row| {
+            let texts = row.iter().filter_map(Value::as_bytes);
+            Json::from_iter(texts.map(|text| data(text, ELEMENT_BYTES_MAX)))
+        })
+        .collect()
 }
 
 /// The elements in the reply to `LRANGE`, `ZRANGE` or `XREVRANGE`. Scores are texts, because JSON has
@@ -190,11 +192,13 @@ fn ordered(reply: &Value) -> Json {
         }
         other => data(other.as_bytes().unwrap_or_default(), ELEMENT_BYTES_MAX),
     };
-    let rows = elements.iter().map(|element| match element {
-        Value::Array(pair) => pair.iter().map(text).collect(),
-        item => vec![text(item)],
-    });
-    rows.collect()
+    elements
+        .iter()
+        .map(|element| match element {
+            Value::Array(pair) => pair.iter().map(text).collect(),
+            item => vec![text(item)],
+        })
+        .collect()
 }
 
 #[cfg(test)]

@@ -76,8 +76,10 @@ fn slow_commands(reply: &Value) -> Json {
         let [id, at_s, took_us, Value::Array(words), client, ..] = items(entry) else {
             return None;
         };
-        let words = words.iter().filter_map(Value::as_bytes);
-        let words = words.map(|word| data(word, ARGUMENT_BYTES_MAX));
+        let words = words
+            .iter()
+            .filter_map(Value::as_bytes)
+            .map(|word| data(word, ARGUMENT_BYTES_MAX));
         Some(json!({
             "id": json_of(id),
             "at_s": json_of(at_s),

@@ -128,8 +128,10 @@ impl Hinter for Assistant {
         self.is_blank.set(line.is_empty());
         let columns = screen::columns().saturating_sub(self.prompt + 1);
         let heard = self.heard.lock();
-        let hint = (pos == line.len()).then(|| hint(line, &heard.manual, columns));
-        hint.flatten().map(HintText)
+        (pos == line.len())
+            .then(|| hint(line, &heard.manual, columns))
+            .flatten()
+            .map(HintText)
     }
 }
 

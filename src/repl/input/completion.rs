@@ -49,8 +49,11 @@ fn commands(word: &str, manual: &Manual) -> Vec<String> {
 
 fn beginning<'a>(names: impl IntoIterator<Item = &'a str>, word: &str) -> Vec<String> {
     let word = word.to_ascii_lowercase();
-    let names = names.into_iter().filter(|name| name.starts_with(&word));
-    names.map(|name| format!("{name} ")).collect()
+    names
+        .into_iter()
+        .filter(|name| name.starts_with(&word))
+        .map(|name| format!("{name} "))
+        .collect()
 }
 
 fn names(word: &str, members: &[String]) -> Vec<String> {

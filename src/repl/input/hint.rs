@@ -29,8 +29,11 @@ pub fn hint(line: &str, manual: &Manual, columns: usize) -> Option<String> {
 fn own(arguments: &str, given: usize) -> String {
     let is_plain = |word: &str| word.chars().all(|c| c.is_ascii_uppercase());
     let words: Vec<&str> = arguments.split(' ').collect();
-    let done = words.iter().take(given).take_while(|word| is_plain(word));
-    let done = done.count();
+    let done = words
+        .iter()
+        .take(given)
+        .take_while(|word| is_plain(word))
+        .count();
     // The only argument is already given.
     if words.len() == 1 && given > 0 && !arguments.ends_with("...") {
         return String::new();

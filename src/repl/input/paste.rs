@@ -58,8 +58,10 @@ fn closed(bytes: &[u8], from: usize, quote: u8) -> Option<usize> {
             _ => at += 1,
         }
     }
-    let next = bytes.get(at + 1);
-    next.is_none_or(u8::is_ascii_whitespace).then_some(at + 1)
+    bytes
+        .get(at + 1)
+        .is_none_or(u8::is_ascii_whitespace)
+        .then_some(at + 1)
 }
 
 #[cfg(test)]

@@ -83,8 +83,10 @@ pub fn deleted(reply: &Value, one: bool) -> Option<ReplOutcome> {
 pub fn keys(keys: &[impl AsRef<[u8]>]) -> ReplOutcome {
     /// Maximum bytes of one key: each key has one line.
     const KEY_SHOWN_BYTES_MAX: usize = 200;
-    let shown = keys.iter().take(KEYS_SHOWN_MAX);
-    let shown = shown.map(|key| text::data(key.as_ref(), KEY_SHOWN_BYTES_MAX));
+    let shown = keys
+        .iter()
+        .take(KEYS_SHOWN_MAX)
+        .map(|key| text::data(key.as_ref(), KEY_SHOWN_BYTES_MAX));
     let total = match keys.len() {
         0 => "No keys.".to_owned(),
         count @ ..=KEYS_SHOWN_MAX => text::counted(count as u64, "key") + ".",
@@ -96,8 +98,8 @@ pub fn keys(keys: &[impl AsRef<[u8]>]) -> ReplOutcome {
 
 /// The names of all members, for completion.
 pub fn member_names(reply: &Value) -> Vec<String> {
-    let members = items(reply).unwrap_or_default();
-    members
+    items(reply)
+        .unwrap_or_default()
         .iter()
         .filter_map(|member| Fields::of(member)?.text("name"))
         .collect()
@@ -126,12 +128,13 @@ pub fn members(reply: &Value, prefix: &str, now_ms: u64) -> Option<ReplOutcome> 
         }
     }
     let remarks = members.iter().flat_map(|member| {
-        let remarks = [
+        [
             wrong_clock(member),
             bad_disk(member),
             shared_name(member, &shared),
-        ];
-        remarks.into_iter().flatten()
+        ]
+        .into_iter()
+        .flatten()
     });
     let mut parts = vec![OutputPart::Either(rows, vec![OutputPart::Table(narrow)])];
     // Scripts take the last line for the totals.
@@ -166,8 +169,10 @@ fn shared_names(members: &[Fields]) -> BTreeSet<String> {
         .iter()
         .filter(|member| member.cell("state") != "left");
     let mut seen = BTreeSet::new();
-    let names = members.map(|member| member.cell("name"));
-    names.filter(|name| !seen.insert(name.clone())).collect()
+    members
+        .map(|member| member.cell("name"))
+        .filter(|name| !seen.insert(name.clone()))
+        .collect()
 }
 
 /// A line about a member whose name is one of `shared`: commands need its id.
@@ -187,10 +192,10 @@ fn totals(members: &[Fields]) -> String {
             None => states.push((state, 1)),
         }
     }
-    let each = states
+    let each: Vec<_> = states
         .iter()
-        .map(|(state, count)| format!("{count} {state}"));
-    let each: Vec<_> = each.collect();
+        .map(|(state, count)| format!("{count} {state}"))
+        .collect();
     format!(
         "{}: {}.",
         text::counted(members.len() as u64, "member"),

@@ -27,8 +27,10 @@ pub fn page(reply: &Value) -> Option<ReplOutcome> {
         parts.push(OutputPart::Table(table(&members, columns)));
     }
     let trouble = trouble(&mode, vacant, fields.text("primary"), usize::MAX);
-    let lines = figures(&fields).into_iter().chain(trouble);
-    let lines = lines.chain(rule(&mode).map(str::to_owned));
+    let lines = figures(&fields)
+        .into_iter()
+        .chain(trouble)
+        .chain(rule(&mode).map(str::to_owned));
     parts.extend(lines.map(OutputPart::Text));
     Some(ReplOutcome::page(parts))
 }
@@ -43,8 +45,9 @@ fn figures(fields: &Fields) -> Option<String> {
             fields.cell("displaced"),
         ));
     }
-    let partition = fields.number("partition");
-    let partition = partition.map(|id| format!(" of partition {id}"));
+    let partition = fields
+        .number("partition")
+        .map(|id| format!(" of partition {id}"));
     Some(format!(
         "Term {} of group {}{}. Entries committed: {}, applied here: {}. {waiting}",
         fields.text("term")?,
@@ -148,8 +151,10 @@ fn one_group(members: &[Fields], shown_max: usize) -> Option<String> {
         Some(it) => format!("Primary: {}, term {}.", it.cell("name"), it.cell("term")),
         None => "No primary.".to_owned(),
     };
-    let voters = members().filter(|member| member.cell("role") != "learner");
-    let voters: Vec<_> = voters.map(|member| member.cell("name")).collect();
+    let voters: Vec<_> = members()
+        .filter(|member| member.cell("role") != "learner")
+        .map(|member| member.cell("name"))
+        .collect();
     let behind = listed(members().filter_map(behind).collect(), shown_max);
     let voters = voters.join(", ");
     Some(format!(
@@ -159,8 +164,8 @@ fn one_group(members: &[Fields], shown_max: usize) -> Option<String> {
 
 fn groups_of_partitions(members: &[Fields], shown_max: usize) -> Option<String> {
     let vacant = members.iter().find_map(|it| it.text("without_primary"))?;
-    let vacant = partitions(&vacant, PARTITIONS_SHOWN_MAX);
-    let vacant = vacant.map(|vacant| format!(" No primary: {vacant}."));
+    let vacant =
+        partitions(&vacant, PARTITIONS_SHOWN_MAX).map(|vacant| format!(" No primary: {vacant}."));
     let members = || members.iter().filter(|it| it.text("voter_of").is_some());
     let shares = members().map(|member| {
         let [name, led, voted] = ["name", "primary_of", "voter_of"].map(|it| member.cell(it));

@@ -12,9 +12,13 @@ pub struct Fields(pub Vec<(String, Value)>);
 impl Fields {
     /// Reads a map; `None` if the value is not a map.
     pub fn of(value: &Value) -> Option<Self> {
-        let pairs = value.clone().into_pairs()?.into_iter();
-        let fields = pairs.map(|(name, value)| Some((scalar(&name)?, value)));
-        fields.collect::<Option<_>>().map(Self)
+        value
+            .clone()
+            .into_pairs()?
+            .into_iter()
+            .map(|(name, value)| Some((scalar(&name)?, value)))
+            .collect::<Option<_>>()
+            .map(Self)
     }
 
     /// Reads a list of maps; `None` if an item is not a map.
@@ -35,8 +39,9 @@ impl Fields {
 
     /// A field as a cell of a table.
     pub fn cell(&self, name: &str) -> String {
-        let text = self.text(name).filter(|text| !text.is_empty());
-        text.map_or("-".to_owned(), |text| text::line(&text))
+        self.text(name)
+            .filter(|text| !text.is_empty())
+            .map_or("-".to_owned(), |text| text::line(&text))
     }
 
     /// A field as an integer.

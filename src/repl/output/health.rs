@@ -95,8 +95,11 @@ pub fn page(health: Health, status: &Fields) -> ReplOutcome {
     let shown = PROBLEMS_MAX - health.decisions.iter().chain(&health.regions).count();
     let more = health.problems.len().saturating_sub(shown);
     let more = (more > 0).then(|| format!("- and {more} more: members, status --all"));
-    let problems = health.problems.iter().take(shown);
-    let problems = problems.map(|line| format!("- {line}"));
+    let problems = health
+        .problems
+        .iter()
+        .take(shown)
+        .map(|line| format!("- {line}"));
     let open = health.open.map(|open| format!(", {open}"));
     let about = format!(
         "Clients: {}{}. HTTP: {}. All fields: status --all",

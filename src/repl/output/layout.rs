@@ -24,10 +24,11 @@ const BROKEN_MIN: usize = 8;
 /// The parts below each other, in `width` columns.
 pub fn lay(parts: &[OutputPart], width: usize) -> String {
     let laid = parts.iter().map(|part| match part {
-        OutputPart::Text(text) => {
-            let lines = text.split('\n').flat_map(|line| broken(line, width, false));
-            lines.collect::<Vec<_>>().join("\n")
-        }
+        OutputPart::Text(text) => text
+            .split('\n')
+            .flat_map(|line| broken(line, width, false))
+            .collect::<Vec<_>>()
+            .join("\n"),
         OutputPart::Either(rows, narrow) if total(&widths(rows, length)) > width => {
             lay(narrow, width)
         }
@@ -45,8 +46,11 @@ fn total(widths: &[usize]) -> usize {
 fn widths(rows: &Rows, measure: impl Fn(&str) -> usize) -> Vec<usize> {
     let columns = rows.iter().map(Vec::len).max().unwrap_or_default();
     let of_column = |at: usize| {
-        let cells = rows.iter().filter_map(|row| row.get(at));
-        cells.map(|cell| measure(cell)).max().unwrap_or_default()
+        rows.iter()
+            .filter_map(|row| row.get(at))
+            .map(|cell| measure(cell))
+            .max()
+            .unwrap_or_default()
     };
     (0..columns).map(of_column).collect()
 }
@@ -75,13 +79,18 @@ fn table(rows: &Rows, width: usize) -> String {
     }
     // A column narrower than its heading is as wide as its widest piece.
     let widths = widths(&lines, length);
-    let lines = lines.iter().map(|line| {
-        let cells = line.iter().zip(&widths);
-        let cells = cells.map(|(cell, &width)| format!("{cell:<width$}"));
-        let gap = " ".repeat(GAP);
-        cells.collect::<Vec<_>>().join(&gap).trim_end().to_owned()
-    });
-    lines.collect::<Vec<_>>().join("\n")
+    lines
+        .iter()
+        .map(|line| {
+            let cells = line
+                .iter()
+                .zip(&widths)
+                .map(|(cell, &width)| format!("{cell:<width$}"));
+            let gap = " ".repeat(GAP);
+            cells.collect::<Vec<_>>().join(&gap).trim_end().to_owned()
+        })
+        .collect::<Vec<_>>()
+        .join("\n")
 }
 
 /// The width of each column so that all fit into `width`. The widest columns shrink first, and
@@ -89,13 +98,14 @@ fn table(rows: &Rows, width: usize) -> String {
 fn narrowed(rows: &Rows, width: usize) -> Vec<usize> {
     let mut wide = widths(rows, length);
     let words = widths(rows, |cell| {
-        let words = cell.split(' ').map(length);
-        words.max().unwrap_or_default()
+        cell.split(' ').map(length).max().unwrap_or_default()
     });
     for least in [words.clone(), vec![BROKEN_MIN; words.len()]] {
         while total(&wide) > width {
-            let widest = wide.iter_mut().zip(&least);
-            let widest = widest.filter(|(now, least)| **now > **least);
+            let widest = wide
+                .iter_mut()
+                .zip(&least)
+                .filter(|(now, least)| **now > **least);
             let Some((widest, _)) = widest.max_by_key(|(now, _)| **now) else {
                 break;
             };

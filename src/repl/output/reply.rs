@@ -68,8 +68,12 @@ impl Listing {
             }
             Value::Map(pairs) => {
                 let names: Vec<String> = pairs.iter().map(|(name, _)| self.one(name)).collect();
-                let lengths = names.iter().map(|name| name.chars().count());
-                let width = lengths.max().unwrap_or_default().min(NAME_COLUMNS_MAX);
+                let width = names
+                    .iter()
+                    .map(|name| name.chars().count())
+                    .max()
+                    .unwrap_or_default()
+                    .min(NAME_COLUMNS_MAX);
                 let names = names.iter().map(|name| format!("{name:width$}  "));
                 self.add_all(names.zip(pairs.iter().map(|(_, value)| value)), before);
             }
