@@ -113,7 +113,7 @@ impl Durability {
 }
 
 /// The choice that `word` names, in upper or lower case.
-fn named<T: Copy>(words: &[(&str, T)], word: &str) -> Option<T> {
+pub(crate) fn named<T: Copy>(words: &[(&str, T)], word: &str) -> Option<T> {
     let is_it = |(name, _): &&(&str, T)| name.eq_ignore_ascii_case(word);
     words.iter().find(is_it).map(|(_, choice)| *choice)
 }

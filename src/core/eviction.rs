@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use crate::consistency::named;
 use crate::object::DATABASES;
 
 /// Which of the keys that may be evicted go first.
@@ -51,10 +52,7 @@ impl EvictionPolicy {
 
     /// The policy of that name, in any case.
     pub fn from_word(word: &str) -> Option<Self> {
-        let found = Self::WORDS
-            .into_iter()
-            .find(|(its, _)| its.eq_ignore_ascii_case(word));
-        found.map(|(_, policy)| policy)
+        named(&Self::WORDS, word)
     }
 
     /// Its name. Only keys with an expiry time can go in the order of that time.

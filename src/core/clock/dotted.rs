@@ -59,10 +59,15 @@ impl Clock {
     pub fn join(&mut self, other: &Self) {
         let unlike: Vec<_> = other.entries_unlike(self).collect();
         for (actor, entry) in unlike {
-            let mut own = self.entry(actor).unwrap_or_default();
-            own.join(&entry);
-            self.set(actor, own);
+            self.join_entry(actor, &entry);
         }
+    }
+
+    /// Adds the dots of one actor.
+    pub fn join_entry(&mut self, actor: ActorId, entry: &Entry) {
+        let mut own = self.entry(actor).unwrap_or_default();
+        own.join(entry);
+        self.set(actor, own);
     }
 
     /// Replaces the entry of `actor`.
@@ -298,8 +303,7 @@ impl Clock {
 
     /// Adds a list of settled entries to a clock without one.
     fn over(mut self, settled: Settled) -> Result<Self, ClockError> {
-        let is_both = |(actor, _): (&ActorId, &Entry)| settled.base(*actor) > 0;
-        if self.entries.iter().any(is_both) {
+        if self.entries.keys().any(|actor| settled.base(*actor) > 0) {
             return Err(ClockError::Order);
         }
         self.hash = self.hash.wrapping_add(settled.hash());

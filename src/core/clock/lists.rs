@@ -106,7 +106,7 @@ impl Lists {
             }
             WrittenList::Whole(place, all) => (place, Settled::try_from(&all)?),
         };
-        let at = usize::try_from(place).unwrap_or(usize::MAX);
+        let at = place as usize;
         if at == self.by_place.len() && at < LISTS_MAX {
             self.by_place.push(Settled::new());
         }
@@ -116,7 +116,7 @@ impl Lists {
     }
 
     fn at(&self, place: u32) -> Option<&Settled> {
-        self.by_place.get(usize::try_from(place).ok()?)
+        self.by_place.get(place as usize)
     }
 
     /// Gives `list` an index, and remembers the list that had it before.
@@ -131,9 +131,9 @@ impl Lists {
             self.places.remove(&before.hash());
         }
         self.places.insert(list.hash(), place);
-        match usize::try_from(place).map(|at| self.by_place.get_mut(at)) {
-            Ok(Some(known)) => *known = list,
-            _ => self.by_place.push(list),
+        match self.by_place.get_mut(place as usize) {
+            Some(known) => *known = list,
+            None => self.by_place.push(list),
         }
     }
 }

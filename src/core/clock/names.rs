@@ -173,7 +173,7 @@ impl Serialize for ActorId {
 
 impl<'de> Deserialize<'de> for ActorId {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        if lent(|_| ()).is_some() {
+        if ActorNames::have_lists() {
             return deserializer.deserialize_tuple(3, NamedActor);
         }
         let (node, incarnation) = Deserialize::deserialize(deserializer)?;
@@ -195,8 +195,7 @@ impl<'de> Visitor<'de> for NamedActor {
         let cut = || de::Error::custom("an actor is cut short");
         let place: u32 = parts.next_element()?.ok_or_else(cut)?;
         if let Some(place) = place.checked_sub(IN_FULL + 1) {
-            let at = usize::try_from(place).unwrap_or(usize::MAX);
-            let known = lent(|names| names.actors.get(at).copied()).flatten();
+            let known = lent(|names| names.actors.get(place as usize).copied()).flatten();
             let unknown = || de::Error::custom(format_args!("no actor has place {place}"));
             return known.ok_or_else(unknown);
         }

@@ -195,6 +195,15 @@ impl Settled {
         unlike.map(|(actor, n)| (actor, unpacked(n)))
     }
 
+    /// The bases of the entries that are [unlike](Self::unlike) those of `other`.
+    pub(super) fn bases_unlike(
+        &self,
+        other: &Self,
+    ) -> impl Iterator<Item = (ActorId, u64)> + use<> {
+        self.unlike(other)
+            .map(|(actor, entry)| (actor, entry.base()))
+    }
+
     pub(super) fn len(&self) -> usize {
         self.list().len()
     }

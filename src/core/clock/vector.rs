@@ -80,8 +80,7 @@ impl VersionVector {
         if self.settled.is_empty() && !other.settled.is_empty() {
             *self = std::mem::take(self).over(other.settled.clone());
         }
-        let unlike = other.settled.unlike(&self.settled);
-        self.join_entries(unlike.map(|(actor, entry)| (actor, entry.base())));
+        self.join_entries(other.settled.bases_unlike(&self.settled));
         self.join_entries(other.entries.iter().copied());
     }
 
@@ -103,8 +102,7 @@ impl VersionVector {
 
     /// Whether this vector includes everything that `other` includes.
     pub fn dominates(&self, other: &Self) -> bool {
-        let settled = other.settled.unlike(&self.settled);
-        let settled = settled.map(|(actor, entry)| (actor, entry.base()));
+        let settled = other.settled.bases_unlike(&self.settled);
         let mut others = settled.chain(other.entries.iter().copied());
         others.all(|(actor, n)| self.get(actor) >= n)
     }
@@ -182,8 +180,7 @@ impl VersionVector {
         settled: &'a Settled,
         base: impl Fn(ActorId) -> u64 + 'a,
     ) -> impl Iterator<Item = (ActorId, u64)> + 'a {
-        let unlike = self.settled.unlike(settled);
-        let unlike = unlike.map(|(actor, entry)| (actor, entry.base()));
+        let unlike = self.settled.bases_unlike(settled);
         // If this vector has raised an entry since, the new value is among its other entries.
         let unlike = unlike.filter(move |&(actor, n)| n > base(actor) && n == self.get(actor));
         unlike.chain(self.entries.iter().copied())

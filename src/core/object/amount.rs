@@ -35,14 +35,10 @@ impl Decimal {
             return None;
         }
         let (negative, rest) = split_sign(text);
-        let (mantissa, exponent) = match rest.iter().position(|byte| matches!(byte, b'e' | b'E')) {
-            None => (rest, 0),
-            Some(at) => (rest.get(..at)?, exponent(rest.get(at + 1..)?)?),
-        };
-        let (whole, places) = match mantissa.iter().position(|byte| *byte == b'.') {
-            None => (mantissa, &[][..]),
-            Some(at) => (mantissa.get(..at)?, mantissa.get(at + 1..)?),
-        };
+        let mut parts = rest.splitn(2, |byte| matches!(byte, b'e' | b'E'));
+        let (mantissa, exponent) = (parts.next()?, parts.next().map_or(Some(0), exponent)?);
+        let mut parts = mantissa.splitn(2, |byte| *byte == b'.');
+        let (whole, places) = (parts.next()?, parts.next().unwrap_or_default());
         if whole.is_empty() && places.is_empty() {
             return None;
         }

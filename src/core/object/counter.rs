@@ -224,12 +224,8 @@ impl Versions {
     /// counter does not disappear by itself as a value does, because its parts would disappear at
     /// different times.
     pub fn ended_counter(&self, wall_ms: u64) -> bool {
-        let is_of_counter = |part: &VersionKind| match part {
-            VersionKind::Base { .. } | VersionKind::Sum { .. } => true,
-            VersionKind::End { .. } | VersionKind::Increase { .. } | VersionKind::Claim { .. } => {
-                false
-            }
-        };
+        let is_of_counter =
+            |part: &VersionKind| matches!(part, VersionKind::Base { .. } | VersionKind::Sum { .. });
         self.kinds().any(is_of_counter) && self.current_at(wall_ms).is_none()
     }
 

@@ -2,7 +2,6 @@
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use thiserror::Error;
 
 use super::{Decimal, Score};
 use crate::clock::{Dot, Hlc, NodeId};
@@ -233,16 +232,13 @@ impl FromIterator<(Dot, Version)> for Versions {
     }
 }
 
-/// The versions of a row were not in ascending order of dots, or a dot was repeated.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
-#[error("versions are not in ascending order of dots")]
-pub struct Unordered;
-
 impl TryFrom<Vec<(Dot, Version)>> for Versions {
-    type Error = Unordered;
+    type Error = &'static str;
 
-    fn try_from(versions: Vec<(Dot, Version)>) -> Result<Self, Unordered> {
+    fn try_from(versions: Vec<(Dot, Version)>) -> Result<Self, Self::Error> {
         let ascending = versions.is_sorted_by(|(left, _), (right, _)| left < right);
-        ascending.then_some(Self(versions)).ok_or(Unordered)
+        ascending
+            .then_some(Self(versions))
+            .ok_or("versions are not in ascending order of dots")
     }
 }

@@ -75,7 +75,7 @@ impl CopyRule {
 
     /// The rule in the roster's record of [`ID`](Self::ID); none if the record is not valid.
     pub(super) fn of(record: &Record) -> Option<Self> {
-        let fact = record.departure.filter(|_| record.claim.is_none())?;
+        let fact = record.fact()?;
         match (fact.incarnation, fact.version) {
             (1, DEFAULT_VERSION) => Some(Self::FullByDefault),
             (1, _) => Some(Self::FullCopies),

@@ -211,6 +211,11 @@ impl Record {
         changed
     }
 
+    /// A setting of the cluster is stored as a departure without a claim.
+    pub(super) fn fact(&self) -> Option<Departure> {
+        self.departure.filter(|_| self.claim.is_none())
+    }
+
     /// The greatest version of all facts; zero without any.
     pub fn version(&self) -> u64 {
         let claim = self.claim.as_ref().map_or(0, |claim| claim.version);

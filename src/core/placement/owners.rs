@@ -286,11 +286,14 @@ fn owners<'a>(
     let caps: Vec<usize> = (field.competitors.iter().zip(shares))
         .map(|(one, share)| cap(share, keyspace.partitions, slack_percent, one.seat))
         .collect();
-    let placed = place(&field, keyspace, replicas, &caps).into_iter();
-    let placed = placed.map(|chosen| {
-        let chosen = chosen.iter();
-        chosen.map(|&index| field.competitors[index].id).collect()
-    });
+    let placed = place(&field, keyspace, replicas, &caps)
+        .into_iter()
+        .map(|chosen| {
+            chosen
+                .iter()
+                .map(|&index| field.competitors[index].id)
+                .collect()
+        });
     let everyone = field.competitors.iter().map(|one| one.id).collect();
     placed.chain([everyone]).collect()
 }

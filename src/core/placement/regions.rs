@@ -78,10 +78,7 @@ impl RegionRule {
 
     /// The rule in the roster's record of [`ID`](Self::ID); none if the record is not valid.
     pub(super) fn of(record: &Record) -> Option<Self> {
-        let fact = record
-            .departure
-            .filter(|_| record.claim.is_none())?
-            .incarnation;
+        let fact = record.fact()?.incarnation;
         Some(Self {
             home: fact % (1 << HOME_BITS),
             voters: match fact >> HOME_BITS & 2 {

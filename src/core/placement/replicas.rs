@@ -73,12 +73,6 @@ impl Replicas {
         })
     }
 
-    /// Takes another number at once, without a change in which data moves. None as for
-    /// [`towards`](Self::towards).
-    fn at_once(self, count: u8) -> Option<Self> {
-        self.towards(count)?.changed()
-    }
-
     /// Ends the change under way.
     pub fn changed(self) -> Option<Self> {
         let former = self.former | bit(self.count);
@@ -93,23 +87,26 @@ impl Replicas {
     /// Leaves full copies on so many `owners`, and begins a change to `next`. They go on serving
     /// until the remaining ones are ready, as far as a partition can have so many replicas.
     pub fn leaving_full_copies(self, owners: u8, next: u8) -> Option<Self> {
-        self.at_once(owners.min(REPLICAS_MAX))?.towards(next)
+        self.towards(owners.min(REPLICAS_MAX))?
+            .changed()?
+            .towards(next)
     }
 
     /// The number as a fact of the roster.
     pub(super) fn departure(self, version: u64) -> Departure {
-        let shifted = |number: u64, bits: u32, low: u64| number << bits | low;
-        let counts = shifted(self.count.into(), COUNT_BITS, self.next.into());
-        let former = shifted(self.former.into(), 2 * COUNT_BITS, counts);
+        let incarnation = u64::from(self.step) << (FORMER_BITS + 2 * COUNT_BITS)
+            | u64::from(self.former) << (2 * COUNT_BITS)
+            | u64::from(self.count) << COUNT_BITS
+            | u64::from(self.next);
         Departure {
-            incarnation: shifted(self.step.into(), FORMER_BITS + 2 * COUNT_BITS, former),
+            incarnation,
             version,
         }
     }
 
     /// The number in the roster's record of [`ID`](Self::ID); none if the record is not valid.
     pub(super) fn of(record: &Record) -> Option<Self> {
-        let fact = record.departure.filter(|_| record.claim.is_none())?;
+        let fact = record.fact()?;
         let low = |bits: u32, from: u32| fact.incarnation >> from & ((1 << bits) - 1);
         let replicas = Self {
             next: u8::try_from(low(COUNT_BITS, 0)).ok()?,

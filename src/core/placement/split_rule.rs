@@ -43,7 +43,7 @@ impl SplitRule {
 
     /// The rule in the roster's record of [`ID`](Self::ID); none if the record is not valid.
     pub(super) fn of(record: &Record) -> Option<Self> {
-        let fact = record.departure.filter(|_| record.claim.is_none())?;
+        let fact = record.fact()?;
         Some(match fact.incarnation % 2 {
             0 => Self::EachSide,
             _ => Self::Majority,

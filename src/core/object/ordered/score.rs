@@ -4,7 +4,6 @@ use std::fmt;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use thiserror::Error;
 
 const SIGN: u64 = 1 << 63;
 
@@ -72,16 +71,11 @@ impl fmt::Debug for Score {
     }
 }
 
-/// A score was NaN.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
-#[error("score is not a number")]
-pub struct NotAScore;
-
 impl TryFrom<f64> for Score {
-    type Error = NotAScore;
+    type Error = &'static str;
 
-    fn try_from(number: f64) -> Result<Self, NotAScore> {
-        Self::new(number).ok_or(NotAScore)
+    fn try_from(number: f64) -> Result<Self, Self::Error> {
+        Self::new(number).ok_or("score is not a number")
     }
 }
 
