@@ -1,7 +1,6 @@
 //! Notifies listeners of the keys that change on this node, whatever the source of the write.
 
 use std::cell::Cell;
-use std::fmt;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use bytes::Bytes;
@@ -64,13 +63,6 @@ pub struct Changes {
     history: KeyHistory,
 }
 
-impl fmt::Debug for Changes {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let is_wanted = self.is_wanted.load(Ordering::Relaxed);
-        f.debug_tuple("Changes").field(&is_wanted).finish()
-    }
-}
-
 impl Changes {
     /// Sets the listener, in place of any earlier one. It is called only while changes are wanted.
     pub fn listen(&self, listener: ChangeListener) {
@@ -122,7 +114,7 @@ impl Changes {
 
     /// Reports rows that are about to change. Rows of one key in a row are one change.
     pub(super) fn rows<'a>(&self, rows: impl Iterator<Item = &'a [u8]>) {
-        if !self.is_wanted.load(Ordering::SeqCst) {
+        if !self.is_wanted() {
             return;
         }
         let listeners = self.listeners.read();
@@ -158,7 +150,7 @@ impl Changes {
 
     /// Reports that any key may have changed or left this node, without naming the keys.
     pub fn all(&self) {
-        if self.is_wanted.load(Ordering::SeqCst) {
+        if self.is_wanted() {
             for listener in self.listeners.read().iter() {
                 listener(None);
             }

@@ -29,7 +29,7 @@ const ROWS_MAX: usize = RUNS_MAX;
 
 /// Why bytes are not a valid message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
-enum Malformed {
+pub(super) enum Malformed {
     #[error("actors are not in ascending order")]
     Actors,
     #[error("more than {ACTORS_MAX} actors")]
@@ -90,7 +90,7 @@ struct WireDelta<B, V, R> {
 
 /// The encoding of [`FullRows`].
 #[derive(Serialize, Deserialize)]
-struct WireFullRows<B, V, R> {
+pub(super) struct WireFullRows<B, V, R> {
     partition: PartitionId,
     actors: Vec<ActorId>,
     to: Index,
@@ -185,13 +185,6 @@ impl Serialize for FullRows {
     }
 }
 
-impl<'de> Deserialize<'de> for FullRows {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let wire = WireFullRows::<Bytes, Version, RunSet>::deserialize(deserializer)?;
-        Self::try_from(wire).map_err(de::Error::custom)
-    }
-}
-
 impl TryFrom<WireFullRows<Bytes, Version, RunSet>> for FullRows {
     type Error = Malformed;
 
@@ -263,15 +256,10 @@ impl ActorTable {
     }
 
     fn actor(&self, index: Index) -> Result<ActorId, Malformed> {
-        let at = usize::try_from(index).ok();
-        at.and_then(|at| self.actors.get(at))
+        self.actors
+            .get(index as usize)
             .copied()
             .ok_or(Malformed::NoActor(index))
-    }
-
-    fn vector(&self, vector: &VersionVector) -> Vec<(Index, u64)> {
-        let entries = vector.iter();
-        entries.map(|(actor, n)| (self.index(actor), n)).collect()
     }
 
     fn dots<'a>(&self, dots: &'a DotSet) -> WireDots<&'a RunSet> {
@@ -303,7 +291,8 @@ impl ActorTable {
         }
         let versions = row.versions.iter();
         let versions = versions.map(|(dot, version)| (self.index(dot.actor), dot.n, version));
-        WireRow::Any(key, versions.collect(), self.vector(&row.residual))
+        let residual = row.residual.iter().map(|(actor, n)| (self.index(actor), n));
+        WireRow::Any(key, versions.collect(), residual.collect())
     }
 
     fn read_rows(

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 
 use super::Counts;
-use crate::fingerprint::dot_hash;
+use crate::fingerprint::dots_hash;
 use crate::order::OrderRecord;
 use crate::weights::NamespaceGrowth;
 
@@ -157,7 +157,7 @@ pub struct Summary {
 impl Totals {
     /// Adds a row. `hash` is the hash of its key.
     pub(super) fn add(&mut self, hash: u64, key: &[u8], row: &Row) {
-        self.count(key, row, |sum, more| sum.saturating_add(more));
+        self.count(key, row, u64::saturating_add);
         self.fingerprint = self.fingerprint.wrapping_add(fingerprint(hash, row));
     }
 
@@ -234,10 +234,11 @@ impl Totals {
         let bytes = (key.len() + row.versions.value_bytes()) as u64;
         let oversized = is_oversized(key, row);
         let name = Name::of(key);
-        let (is_value, is_element) = (name == Name::Value, matches!(name, Name::Element { .. }));
+        let keys = u64::from(name == Name::Value && versions > 0);
+        let is_element = matches!(name, Name::Element { .. });
         for (sum, part) in [
             (&mut self.rows, 1),
-            (&mut self.keys, u64::from(is_value && versions > 0)),
+            (&mut self.keys, keys),
             (&mut self.elements, u64::from(is_element && versions > 0)),
             (&mut self.residual_rows, u64::from(!row.residual.is_empty())),
             (&mut self.dots_live, versions),
@@ -247,7 +248,7 @@ impl Totals {
         ] {
             *sum = change(*sum, part);
         }
-        let keys = u64::from(is_value && versions > 0);
+
         self.count_share(key, KeyCounts { keys, ending }, &change);
         if versions > 1 {
             self.siblings.change(versions, |rows| change(rows, 1));
@@ -351,9 +352,9 @@ fn ends(row: &Row) -> impl Iterator<Item = u64> + '_ {
 
 /// A hash of the versions without an expiry time, for the key with this hash.
 fn fingerprint(hash: u64, row: &Row) -> u64 {
-    row.versions
+    let lasting = row
+        .versions
         .iter()
-        .filter(|(_, version)| version.expire_at_ms.is_none())
-        .map(|(dot, _)| dot_hash(hash, dot))
-        .fold(0, u64::wrapping_add)
+        .filter(|(_, version)| version.expire_at_ms.is_none());
+    dots_hash(hash, lasting.map(|(dot, _)| dot))
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::Bytes;
 use netdb_core::invariant;
 use netdb_core::object::{CollectionKind, Name, Row};
 use netdb_core::placement::{Keyspace, PartitionId};
@@ -13,7 +13,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::derived::{Index, IndexChange, Totals};
 use super::engine::{EngineError, Reader};
-use crate::fingerprint::dot_hash;
+use crate::fingerprint::dots_hash;
 
 /// Statistics of the elements of one collection.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -33,10 +33,10 @@ impl CollectionStats {
         let Some(row) = row.filter(|row| !row.versions.is_empty()) else {
             return Self::default();
         };
-        let dots = row.versions.dots().map(|dot| dot_hash(hash, dot));
+
         Self {
             rows: 1,
-            fingerprint: dots.fold(0, u64::wrapping_add),
+            fingerprint: dots_hash(hash, row.versions.dots()),
         }
     }
 
@@ -60,12 +60,8 @@ impl CollectionStats {
 
     /// The index entry of a collection: its name, then these statistics.
     fn entry(self, collection: &[u8]) -> Bytes {
-        let length = collection.len().saturating_add(Self::ENTRY_BYTES);
-        let mut entry = BytesMut::with_capacity(length);
-        entry.put_slice(collection);
-        entry.put_u64(self.rows);
-        entry.put_u64(self.fingerprint);
-        entry.freeze()
+        let numbers = [self.rows, self.fingerprint].map(u64::to_be_bytes);
+        [collection, numbers.as_flattened()].concat().into()
     }
 
     /// The collection and the statistics in an index entry.

@@ -7,10 +7,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use netdb_core::clock::{ActorId, Clock, Dot, DotSet, Entry, VersionVector};
-use netdb_core::object::{Row, Versions};
+use netdb_core::clock::{ActorId, Clock, Dot, DotSet, Entry, RunSet, VersionVector};
+use netdb_core::object::{Row, Version, Versions};
 use netdb_core::placement::PartitionId;
 use serde::{Deserialize, Serialize};
+
+use crate::compact::WireFullRows;
 
 /// One write that is sent to the other replicas: the whole row with its whole context, from the
 /// snapshot of the write (PROTOCOL 3.3, R3).
@@ -110,7 +112,8 @@ pub struct FullRequest {
 }
 
 /// One piece of a full sync. It takes effect only with the [`FullEnd`] (N33).
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[serde(try_from = "WireFullRows<Bytes, Version, RunSet>")]
 pub struct FullRows {
     /// The partition.
     pub partition: PartitionId,

@@ -10,7 +10,6 @@
 //! partitions of a keyspace meets them: they are in no total, sync or backup, and a repair leaves
 //! all of them behind.
 
-use std::fmt;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -33,12 +32,6 @@ pub struct LogStore {
     engine: Arc<dyn Engine>,
     /// What all their names begin with.
     prefix: Vec<u8>,
-}
-
-impl fmt::Debug for LogStore {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("LogStore").finish_non_exhaustive()
-    }
 }
 
 impl LogStore {
@@ -125,7 +118,7 @@ impl LogStore {
 
     fn number_in(&self, name: &[u8]) -> Result<u64, EngineError> {
         let number = name.strip_prefix(&self.prefix[..]);
-        let number = number.and_then(|number| <[u8; 8]>::try_from(number).ok());
+        let number = number.and_then(|number| number.try_into().ok());
         let number = number.ok_or(EngineError::Damaged("a record without a number"))?;
         Ok(u64::from_be_bytes(number))
     }

@@ -12,6 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use netdb_core::clock::{ActorId, Clock, NodeId};
 use netdb_core::placement::{PartitionId, SYSTEM};
 use netdb_replication::{Call, Note, PeerMessage, View};
+use netdb_store::InjectedFault;
 
 use super::Cluster;
 use crate::shard::quorum::Confirmation;
@@ -147,7 +148,7 @@ impl Cluster {
         };
         let clock = partition.clock();
         let is_held = (self.handoff_queries.lock()).is_held(id, clock, &group.replicas);
-        if !is_held && !partition.drops_on_hope() {
+        if !is_held && !partition.breaks(InjectedFault::DropUnconfirmedCopy) {
             return;
         }
         let actor = self.copies.new_actor();

@@ -25,7 +25,7 @@ pub fn fill_a_read(lengths: impl Iterator<Item = usize>) -> bool {
 }
 
 /// The first of `names`, up to the one that fills the budget of a read.
-pub(super) fn until_filled<N: AsRef<[u8]>>(
+pub(crate) fn until_filled<N: AsRef<[u8]>>(
     names: impl Iterator<Item = N>,
 ) -> impl Iterator<Item = N> {
     let mut bytes = 0;

@@ -1,7 +1,7 @@
 //! One partition of an engine in memory.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::{Bound, RangeBounds, RangeInclusive};
+use std::ops::{Bound, RangeBounds};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -9,8 +9,8 @@ use netdb_core::clock::{ActorId, Clock, Entry, NodeId};
 use netdb_core::object::Row;
 use netdb_core::placement::PartitionId;
 
+use super::first_bound;
 use super::long_names::{long_bytes, until_filled};
-use super::search::row_by_row;
 use super::{Batch, EngineError, Loaded, Piece, Reader, Unfinished};
 use crate::derived::{Index, IndexChange, Summary};
 use crate::maps::{KeyOrder, NameMap, PackedRow, RowMap, RowPlace, RowSample, detached};
@@ -236,11 +236,8 @@ impl MemoryPartition {
         prefix: &'a [u8],
         after: Option<&'a [u8]>,
     ) -> impl Iterator<Item = &'a [u8]> {
-        let names = self.keys(match after {
-            Some(after) if after >= prefix => Bound::Excluded(after),
-            _ => Bound::Included(prefix),
-        });
-        names.take_while(move |key| key.starts_with(prefix))
+        self.keys(first_bound(prefix, after))
+            .take_while(move |key| key.starts_with(prefix))
     }
 
     pub(super) fn hash_of(&self, key: &[u8]) -> u32 {
@@ -359,16 +356,6 @@ impl<D: KeepsDisks> Reader for D {
             let names = until_filled(disk.keys_with(prefix, after).take(count));
             Ok(names.map(Bytes::copy_from_slice).collect())
         })
-    }
-
-    fn may_hold(
-        &self,
-        partition: PartitionId,
-        names: &RangeInclusive<Bytes>,
-        value: &[u8],
-        bytes_max: usize,
-    ) -> Result<bool, EngineError> {
-        row_by_row(self, partition, names, value, bytes_max)
     }
 
     fn order_record(

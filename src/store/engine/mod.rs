@@ -28,7 +28,7 @@ mod overlay;
 #[cfg(any(test, feature = "testing"))]
 #[path = "tests/samples.rs"]
 pub mod samples;
-mod search;
+
 #[cfg(any(test, feature = "testing"))]
 #[path = "tests/simulated.rs"]
 mod simulated;
@@ -41,10 +41,11 @@ use bytes::Bytes;
 
 pub use self::batch::{Batch, Unfinished};
 pub use self::error::{EngineError, NOTE_BYTES_MAX, check_note};
+pub(crate) use self::long_names::until_filled;
 pub use self::long_names::{LONG_NAMES_BYTES_MAX, fill_a_read, long_bytes};
 pub use self::memory::Memory;
 pub(crate) use self::overlay::Overlay;
-pub use self::search::has_value;
+
 #[cfg(any(test, feature = "testing"))]
 pub use self::simulated::Simulated;
 use super::budget::{MemoryRoom, RowBudget};
@@ -56,6 +57,7 @@ use netdb_core::placement::PartitionId;
 use super::derived::Summary;
 use crate::maps::RowSample;
 use crate::order::OrderRecord;
+use crate::row_bytes;
 
 /// Most rows that are [warmed](Engine::warm) at once. A core waits for about as many reads at a time,
 /// and writers wait for the last one.
@@ -63,6 +65,9 @@ pub const WARMED_MAX: usize = 16;
 
 /// For fewer rows, looking them up twice costs more than the overlap saves.
 pub const WARMED_MIN: usize = 4;
+
+/// Rows that [`Reader::may_hold`] reads at a time. The last read goes beyond the range by as many.
+const SEARCHED_AT_ONCE: usize = 64;
 
 /// What an engine stores for one partition, besides its rows.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -140,7 +145,7 @@ pub trait Reader: Send + Sync {
         count: usize,
     ) -> Result<Vec<Bytes>, EngineError> {
         let names = self.names(partition, prefix, after, count)?;
-        Ok(long_names::until_filled(names.into_iter()).collect())
+        Ok(until_filled(names.into_iter()).collect())
     }
 
     /// False if it is certain that no row among `names` has a version with this value. Reads the rows
@@ -151,7 +156,28 @@ pub trait Reader: Send + Sync {
         names: &RangeInclusive<Bytes>,
         value: &[u8],
         bytes_max: usize,
-    ) -> Result<bool, EngineError>;
+    ) -> Result<bool, EngineError> {
+        let first = self.row(partition, names.start())?;
+        let mut rows = Vec::from_iter(first.map(|row| (names.start().clone(), row)));
+        let (mut after, mut bytes) = (names.start().clone(), 0);
+        loop {
+            for (name, row) in rows {
+                bytes += row_bytes(&name, &row);
+                if name > *names.end() || bytes > bytes_max || has_value(&row, value) {
+                    return Ok(name <= *names.end());
+                }
+                after = name;
+            }
+            let piece = Piece {
+                rows: SEARCHED_AT_ONCE,
+                bytes: bytes_max,
+            };
+            rows = self.rows(partition, Some(&after), piece)?;
+            if rows.is_empty() {
+                return Ok(false);
+            }
+        }
+    }
 
     /// Up to `count` rows with versions, in any order, if the engine has them in memory.
     fn sample(&self, _: PartitionId, _from: u64, _count: usize) -> Option<RowSample> {
@@ -174,6 +200,19 @@ pub trait Reader: Send + Sync {
         last: Index,
         count: usize,
     ) -> Result<Vec<(Index, Bytes)>, EngineError>;
+}
+
+/// Whether a version of the row has this value.
+pub fn has_value(row: &Row, value: &[u8]) -> bool {
+    (row.versions.iter()).any(|(_, version)| version.value == value)
+}
+
+/// Where the names begin that have `prefix` and come after `after`.
+pub(crate) fn first_bound<'a>(prefix: &'a [u8], after: Option<&'a [u8]>) -> Bound<&'a [u8]> {
+    match after {
+        Some(after) if after >= prefix => Bound::Excluded(after),
+        _ => Bound::Included(prefix),
+    }
 }
 
 /// All rows of a partition, in pieces. After an error the same read follows, so stop there.

@@ -20,7 +20,7 @@ pub(crate) fn row_of(value: Bytes) -> Row {
         n: 1,
     };
     Row {
-        versions: Versions::from_iter([(dot, version)]),
+        versions: Versions::one(dot, version),
         ..Row::default()
     }
 }

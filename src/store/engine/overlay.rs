@@ -12,7 +12,7 @@ use netdb_core::object::{CollectionKind, Row};
 use netdb_core::placement::PartitionId;
 use parking_lot::{Mutex, MutexGuard};
 
-use super::long_names::until_filled;
+use super::first_bound;
 use super::masks::Masks;
 use super::{
     Batch, Engine, EngineError, Index, Loaded, Piece, Reader, Reopened, Unfinished, has_value,
@@ -145,28 +145,15 @@ impl Overlay {
         layer.stats.get(collection).copied().map_or_else(below, Ok)
     }
 
-    /// As [`Reader::some_names`]. The engine below is asked for names that are not `known`.
-    pub(crate) fn some_names_or(
-        &self,
-        of: (PartitionId, &[u8]),
-        after: Option<&[u8]>,
-        count: usize,
-        known: impl Fn(Option<&[u8]>, usize) -> Option<Vec<Bytes>>,
-    ) -> Result<Vec<Bytes>, EngineError> {
-        Ok(until_filled(self.names_or(of, after, count, known)?.into_iter()).collect())
-    }
-
-    fn names_or(
+    /// As [`Reader::names`]. The engine below is asked for names that are not `known`.
+    pub(crate) fn names_or(
         &self,
         (partition, prefix): (PartitionId, &[u8]),
         after: Option<&[u8]>,
         count: usize,
         known: impl Fn(Option<&[u8]>, usize) -> Option<Vec<Bytes>>,
     ) -> Result<Vec<Bytes>, EngineError> {
-        let from = match after {
-            Some(after) if after >= prefix => Bound::Excluded(Bytes::copy_from_slice(after)),
-            _ => Bound::Included(Bytes::copy_from_slice(prefix)),
-        };
+        let from = first_bound(prefix, after).map(Bytes::copy_from_slice);
         let range = (from, |name: &Bytes| name.starts_with(prefix));
         self.layer.lock().names.list(range, count, |from, count| {
             let after = match from {
@@ -273,7 +260,7 @@ impl Reader for Overlay {
         if layer.is_spoiled || !layer.holders(names, value).is_empty() {
             Ok(true)
         } else {
-            (self.base.reader()).may_hold(partition, names, value, bytes_max)
+            self.below().may_hold(partition, names, value, bytes_max)
         }
     }
 
@@ -325,7 +312,7 @@ impl Reader for Overlay {
         let indexes = &mut self.layer.lock().indexes;
         indexes.list(range, count, |from, count| {
             let from = from.map(|(index, key)| (*index, &key[..]));
-            self.base.reader().indexed(partition, from, last, count)
+            self.below().indexed(partition, from, last, count)
         })
     }
 }

@@ -86,7 +86,6 @@ impl KeyOrder {
         }
     }
 
-    #[cfg(any(test, feature = "testing"))]
     #[cfg(test)]
     pub(crate) fn len(&self) -> usize {
         self.runs.values().map(Vec::len).sum()

@@ -14,7 +14,7 @@ use smallvec::SmallVec;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::block::OrderBlock;
-use crate::fingerprint::dot_hash;
+use crate::fingerprint::dots_hash;
 
 const BLOCK: u8 = 1;
 pub(crate) const TALLY: &[u8] = &[2];
@@ -212,12 +212,11 @@ impl Contribution {
             };
             Some((key, version.hlc.wall_ms()))
         });
-        let seed = xxh3_64(name);
-        let hashes = row.versions.unclaimed().map(|(dot, _)| dot_hash(seed, dot));
+        let unclaimed = row.versions.unclaimed().map(|(dot, _)| dot);
         Some(Self {
             shown,
             claims: row.versions.claims().count() as u64,
-            fingerprint: hashes.fold(0, u64::wrapping_add),
+            fingerprint: dots_hash(xxh3_64(name), unclaimed),
             ordinal: hash,
         })
     }

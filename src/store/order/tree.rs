@@ -70,17 +70,8 @@ impl<'a> OrderTree<'a> {
         }
     }
 
-    /// At most `count` sort keys after the first `skip`, from the lowest or from the highest on.
-    pub(crate) fn keys(
-        &self,
-        is_reversed: bool,
-        skip: u64,
-        count: usize,
-    ) -> Result<Vec<Bytes>, EngineError> {
-        self.some_keys(is_reversed, skip, count, usize::MAX)
-    }
-
-    /// The same, but none after the one that brings them to `bytes_max` bytes.
+    /// At most `count` sort keys after the first `skip`, from the lowest or from the highest on, and
+    /// none after the one that brings them to `bytes_max` bytes.
     pub(crate) fn some_keys(
         &self,
         is_reversed: bool,

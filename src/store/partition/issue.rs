@@ -125,7 +125,7 @@ impl Partition {
                 self.log.note(dot, &push.key, |_| true);
             }
         }
-        if self.options.breaks(InjectedFault::PushWithoutSiblings) {
+        if self.breaks(InjectedFault::PushWithoutSiblings) {
             push.versions.retain(|live, _| live == dot);
         }
         push

@@ -112,7 +112,7 @@ use self::sync::arrival::Arrival;
 use self::sync::shelf::Shelves;
 use self::sync::stage::Stage;
 use self::table::RowTable;
-use super::engine::{Engine, Loaded, Overlay, Unfinished};
+use super::engine::{Engine, Overlay, Unfinished};
 use super::exchange::Push;
 use super::{Changes, Refusal, StoreError};
 
@@ -216,23 +216,12 @@ impl Partition {
         #[cfg(any(test, feature = "testing"))]
         let actor = injected_faults::reused(actor, &options, &loaded.clock);
         loaded.clock.settle(&[actor]);
-        Self::of(id, actor, engine, options, loaded)
-    }
 
-    /// The partition that `engine` stores.
-    fn of(
-        id: PartitionId,
-        actor: ActorId,
-        engine: Arc<dyn Engine>,
-        options: Options,
-        loaded: Loaded,
-    ) -> Result<Self, StoreError> {
-        let damaged = |what| StoreError::Damaged {
-            partition: id,
-            what,
-        };
         if loaded.clock.hash() != loaded.summary.clock {
-            return Err(damaged("a clock that is not of the last batch"));
+            return Err(StoreError::Damaged {
+                partition: id,
+                what: "a clock that is not of the last batch",
+            });
         }
         let (totals, seed) = (loaded.summary.totals, actor.incarnation);
         // The last incarnation may have ended between two steps of stripping.

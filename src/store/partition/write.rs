@@ -192,7 +192,7 @@ impl Partition {
         if op == Write::Delete && self.nothing_to_delete(&key, &local, context, wall_ms) {
             return Ok(None);
         }
-        if op == Write::Delete && self.options.breaks(InjectedFault::DeleteWithoutDot) {
+        if op == Write::Delete && self.breaks(InjectedFault::DeleteWithoutDot) {
             let none = Advance::new(&self.clock);
             let batch = self.step(vec![(key, None)], &[&local], none)?;
             return self.commit(batch).map(|()| None);
@@ -276,7 +276,7 @@ impl Partition {
                 let amended = alive.adding(wall_ms, |actor| self.takes_over(actor), amount);
                 let mut amended = amended.ok_or(StoreError::NoNumber)?;
                 self.note_sums_left(&amended.kept);
-                if self.options.breaks(InjectedFault::AdditionReplacesBase) {
+                if self.breaks(InjectedFault::AdditionReplacesBase) {
                     amended.kept.retain(|dot, _| dot.actor != self.actor);
                 }
                 amended

@@ -78,12 +78,11 @@ impl Partition {
 
     /// The reply to a peer that has sent something about dead actors.
     pub fn closing_answer(&self) -> Closing {
-        let made = self.closings.promised();
         Closing {
             partition: self.id,
             from: self.actor,
             view: self.closings.view(self.actor),
-            frozen: made.collect(),
+            frozen: self.closings.promised().collect(),
             wanted: self.wanted().collect(),
         }
     }
@@ -141,16 +140,16 @@ impl Partition {
             return 0;
         }
         let view = match self.closings.view(self.actor) {
-            0 => hash_of(std::iter::once(self.actor)),
+            0 => hash_of([self.actor]),
             view => view,
         };
         let promised = self.closings.promised().map(|(actor, entry)| {
             let mut clock = Clock::new();
             clock.set(actor, entry);
-            clock.hash() ^ hash_of(std::iter::once(actor))
+            clock.hash() ^ hash_of([actor])
         });
         promised
-            .fold(hash_of(interest.into_iter()) ^ view, u64::wrapping_add)
+            .fold(hash_of(interest) ^ view, u64::wrapping_add)
             .max(1)
     }
 

@@ -30,14 +30,14 @@ impl Partition {
         if actor == self.actor || actor.node == self.actor.node && self.is_ahead() {
             return true;
         }
-        if self.options.breaks(InjectedFault::TakeOverSumsOfOthers) {
+        if self.breaks(InjectedFault::TakeOverSumsOfOthers) {
             return self.earlier.is_over && self.clock.is_closed(actor);
         }
 
         actor.node == self.actor.node
             && (self.earlier.is_over && self.clock.is_closed(actor)
                 || self.is_only_copy()
-                || self.options.breaks(InjectedFault::TakeOverSumsTooEarly))
+                || self.breaks(InjectedFault::TakeOverSumsTooEarly))
     }
 
     /// Whether there never was another replica.

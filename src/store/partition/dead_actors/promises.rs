@@ -90,7 +90,7 @@ impl Closings {
             }
         }
         openings.sort_unstable();
-        hash_of(openings.into_iter()).max(1)
+        hash_of(openings).max(1)
     }
 
     /// Whether all nodes that hold a copy are reachable. Their incarnations may still be unknown.
@@ -255,8 +255,10 @@ impl Closings {
     }
 }
 
-pub(super) fn hash_of(actors: impl Iterator<Item = ActorId>) -> u64 {
-    let words = actors.flat_map(|actor| [actor.node.0, actor.incarnation]);
+pub(super) fn hash_of(actors: impl IntoIterator<Item = ActorId>) -> u64 {
+    let words = actors
+        .into_iter()
+        .flat_map(|actor| [actor.node.0, actor.incarnation]);
     let bytes: Vec<u8> = words.flat_map(u64::to_le_bytes).collect();
     xxh3_64(&bytes)
 }

@@ -32,7 +32,7 @@ impl Partition {
             return Ok(false);
         }
         self.closings.note_members(replicas, others, settled);
-        if self.options.breaks(InjectedFault::IgnoreFormerReplicas) {
+        if self.breaks(InjectedFault::IgnoreFormerReplicas) {
             self.closings.presume_others_empty();
         }
         self.settle();

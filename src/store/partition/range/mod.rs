@@ -100,7 +100,7 @@ impl Partition {
             return Ok(RangeApplied::Refused(Refusal::Frozen));
         }
         let has_all = self.clock.dominates(&deletion.clock)
-            || self.options.breaks(InjectedFault::DeleteRangeTooEarly);
+            || self.breaks(InjectedFault::DeleteRangeTooEarly);
         if !has_all || self.is_arriving() || self.is_rebuilding() {
             return Ok(RangeApplied::TooEarly);
         }
@@ -119,12 +119,12 @@ impl Partition {
             return Err(Refusal::WrongPartition);
         }
         let range = &deletion.range;
-        let ends = range.until.iter().chain([&range.after]);
-        if ends.into_iter().any(|name| name.len() > ROW_NAME_BYTES_MAX) {
+        let mut ends = range.until.iter().chain([&range.after]);
+        if ends.any(|name| name.len() > ROW_NAME_BYTES_MAX) {
             return Err(Refusal::TooLong);
         }
-        self.check().dot(deletion.dot)?;
-        self.check().clock(&deletion.clock)
+        self.check_dot(deletion.dot)?;
+        self.check_clock(&deletion.clock)
     }
 
     /// From now on no lookup shows the deleted versions.
@@ -138,8 +138,7 @@ impl Partition {
         shelf.record(RANGE, &deleted)?;
         self.removing = Some(Removing::begin(shelf, deleted));
         // R45: any other write of this replica may be in the range.
-        if deletion.clock.dominates(&self.clock)
-            || self.options.breaks(InjectedFault::HideConcurrentWrites)
+        if deletion.clock.dominates(&self.clock) || self.breaks(InjectedFault::HideConcurrentWrites)
         {
             self.find_survivors(true);
         }

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use netdb_core::object::{CollectionKind, Name, Row, behind_elements};
 
 use crate::StoreError;
-use crate::engine::{LONG_NAMES_BYTES_MAX, Piece, long_bytes};
+use crate::engine::{Piece, until_filled};
 use crate::partition::Partition;
 
 /// The most rows of such a collection. An opening amid the removal reads the rest, for some seconds.
@@ -29,18 +29,8 @@ impl Survivors {
     /// As [`Partition::row_names`].
     pub(crate) fn names(&self, after: Option<&[u8]>, count: usize) -> Vec<Bytes> {
         let from = after.map_or(Bound::Unbounded, Bound::Excluded);
-        let mut bytes = 0;
-        let fits = |name: &&Bytes| {
-            let has_room = bytes < LONG_NAMES_BYTES_MAX;
-            bytes += long_bytes(name.len());
-            has_room
-        };
-        self.rows
-            .range::<[u8], _>((from, Bound::Unbounded))
-            .take(count)
-            .take_while(fits)
-            .cloned()
-            .collect()
+        let names = self.rows.range::<[u8], _>((from, Bound::Unbounded));
+        until_filled(names.take(count)).cloned().collect()
     }
 
     /// Notes the new state of a row.

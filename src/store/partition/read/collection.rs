@@ -47,8 +47,7 @@ impl Partition {
     /// # Errors
     /// [`StoreError::Unreadable`].
     pub fn shown(&self, key: &Bytes, wall_ms: u64) -> Result<Option<VisibleKey>, StoreError> {
-        let has_value = self.value_of(key, wall_ms)?.is_some();
-        if has_value {
+        if self.value_of(key, wall_ms)?.is_some() {
             return Ok(Some(VisibleKey::Value));
         }
         let kind = self.shown_kind(key, wall_ms)?;

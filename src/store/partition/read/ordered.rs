@@ -47,8 +47,7 @@ impl OrderedView<'_> {
         skip: u64,
         count: usize,
     ) -> Result<Vec<Bytes>, StoreError> {
-        let keys = self.tree.keys(is_reversed, skip, count);
-        self.partition.table.told(keys)
+        self.some_keys(is_reversed, skip, count, usize::MAX)
     }
 
     /// The same, but none after the one that brings them to `bytes_max` bytes.

@@ -19,7 +19,6 @@ use netdb_core::clock::{ActorId, Clock, Entry};
 use crate::StoreError;
 use crate::engine::{Batch, Engine, Unfinished};
 use crate::exchange::Cover;
-use crate::injected_fault::InjectedFault;
 use crate::partition::Partition;
 
 /// About how many bytes of memory it takes to remove a row and its index entries.
@@ -97,9 +96,7 @@ impl Partition {
         let mut theirs = Clock::new();
         for cover in covers.iter().filter(|cover| cover.key.is_some()) {
             for (actor, runs) in cover.dots.actors().filter(|(a, _)| self.is_earlier(*a)) {
-                let mut entry = theirs.entry(actor).unwrap_or_default();
-                entry.join(&Entry::of_runs(runs));
-                theirs.set(actor, entry);
+                theirs.join_entry(actor, &Entry::of_runs(runs));
             }
         }
         self.note_lost(&theirs)
@@ -108,11 +105,6 @@ impl Partition {
     /// Whether the partition ever had another replica, as far as is known.
     pub fn has_had_peers(&self) -> bool {
         self.closings.has_peers()
-    }
-
-    /// N15: drops a copy as soon as others were asked about it.
-    pub fn drops_on_hope(&self) -> bool {
-        self.options.breaks(InjectedFault::DropUnconfirmedCopy)
     }
 
     /// How many writes this replica had once and later lacked while others had them.

@@ -225,7 +225,7 @@ impl Partition {
         advance: &Advance<'_>,
     ) -> Option<Row> {
         let is_residual = |&(actor, n): &(ActorId, u64)| {
-            let is_implied = if self.options.breaks(InjectedFault::StripUpToMaximum) {
+            let is_implied = if self.breaks(InjectedFault::StripUpToMaximum) {
                 n <= advance.top(actor)
             } else {
                 advance.implies(actor, n)

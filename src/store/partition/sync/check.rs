@@ -13,26 +13,9 @@ use netdb_core::placement::PartitionId;
 use crate::Refusal;
 use crate::exchange::{Delta, Push};
 use crate::injected_fault::InjectedFault;
-use crate::partition::{ApplyError, Options, Partition};
-
-/// What a message is checked against. It cannot reach the rows.
-pub(crate) struct MessageCheck<'a> {
-    id: PartitionId,
-    actor: ActorId,
-    clock: &'a Clock,
-    options: &'a Options,
-}
+use crate::partition::{ApplyError, Partition};
 
 impl Partition {
-    pub(crate) fn check(&self) -> MessageCheck<'_> {
-        MessageCheck {
-            id: self.id,
-            actor: self.actor,
-            clock: &self.clock,
-            options: &self.options,
-        }
-    }
-
     /// Checks a delta and returns which key each of its dots wrote.
     ///
     /// A row needs covers and covers need their row, each once. A row without its covers is N34;
@@ -43,7 +26,7 @@ impl Partition {
         &self,
         delta: &Delta,
     ) -> Result<BTreeMap<Dot, Option<Bytes>>, ApplyError> {
-        self.check().address(
+        self.check_address(
             delta.partition,
             delta.to,
             &[
@@ -51,10 +34,10 @@ impl Partition {
                 InjectedFault::AcceptStaleDelta,
             ],
         )?;
-        self.check().context(&delta.base)?;
+        self.check_context(&delta.base)?;
         let mut rows = BTreeMap::new();
         for (key, row) in &delta.rows {
-            self.check().row(key, row)?;
+            self.check_row(key, row)?;
             if rows.insert(key, row).is_some() {
                 return Err(Refusal::CoversMismatch.into());
             }
@@ -80,7 +63,7 @@ impl Partition {
                 self.check_absent(key, &cover.dots)?;
             }
             for dot in cover.dots.dots() {
-                self.check().dot(dot)?;
+                self.check_dot(dot)?;
                 claim(&mut covered, dot, key)?;
             }
         }
@@ -97,11 +80,109 @@ impl Partition {
 
     /// Checks that the row of `key` may be absent from a delta that covers `dots`.
     fn check_absent(&self, key: &Bytes, dots: &DotSet) -> Result<(), ApplyError> {
-        self.check().key(key)?;
+        self.check_key(key)?;
         for dot in dots.dots() {
             if !self.clock.contains(dot) && !self.row_includes(key, dot)? {
                 return Err(Refusal::CoversMismatch.into());
             }
+        }
+        Ok(())
+    }
+
+    /// Checks that a reply is for this incarnation (R16, R17): a reply to an earlier one assumes a
+    /// clock that this one may not have. `breaking` are the faults that skip this check.
+    pub(super) fn check_address(
+        &self,
+        partition: PartitionId,
+        to: ActorId,
+        breaking: &[InjectedFault],
+    ) -> Result<(), Refusal> {
+        if partition != self.id {
+            return Err(Refusal::WrongPartition);
+        }
+        let looks = !breaking.iter().any(|&rule| self.breaks(rule));
+        if looks && to != self.actor {
+            return Err(Refusal::Stale);
+        }
+        Ok(())
+    }
+
+    pub(crate) fn check_push(&self, push: &Push) -> Result<(), Refusal> {
+        if push.partition != self.id {
+            return Err(Refusal::WrongPartition);
+        }
+        self.check_key(&push.key)?;
+        self.check_versions(&push.key, &push.versions)?;
+        self.check_dot(push.dot)?;
+        self.check_context(&push.context)?;
+        let mut dots = push.versions.dots().chain([push.dot]);
+        match dots.find(|&dot| !push.context.contains(dot)) {
+            Some(dot) => Err(Refusal::ContextMissesDot(dot)),
+            None => Ok(()),
+        }
+    }
+
+    pub(super) fn check_row(&self, key: &Bytes, row: &Row) -> Result<(), Refusal> {
+        self.check_key(key)?;
+        self.check_versions(key, &row.versions)?;
+        self.check_context(&row.residual)
+    }
+
+    /// Checks that `clock` has no dots of this actor that were never issued.
+    pub(crate) fn check_clock(&self, clock: &Clock) -> Result<(), Refusal> {
+        self.check_issued(clock.top(self.actor))
+    }
+
+    fn check_key(&self, key: &Bytes) -> Result<(), Refusal> {
+        if key.len() > ROW_NAME_BYTES_MAX {
+            return Err(Refusal::TooLong);
+        }
+        if self.options.keyspace.partition_of_row(key) != self.id {
+            return Err(Refusal::ForeignKey);
+        }
+        Ok(())
+    }
+
+    fn check_versions(&self, key: &[u8], versions: &Versions) -> Result<(), Refusal> {
+        if versions.len() > SIBLINGS_MERGED_MAX {
+            return Err(Refusal::TooManySiblings);
+        }
+        for (dot, version) in versions.iter() {
+            self.check_dot(dot)?;
+            if !fits(key, version) {
+                return Err(Refusal::MisplacedVersion);
+            }
+            if version.value.len() > VALUE_BYTES_CEILING {
+                return Err(Refusal::TooLong);
+            }
+        }
+        Ok(())
+    }
+
+    pub(crate) fn check_dot(&self, dot: Dot) -> Result<(), Refusal> {
+        if !(1..=COUNTER_MAX).contains(&dot.n) {
+            return Err(Refusal::BadCounter);
+        }
+        if dot.actor == self.actor && dot.n > self.clock.base(self.actor) {
+            return Err(Refusal::ForgedDot);
+        }
+        Ok(())
+    }
+
+    fn check_context(&self, context: &VersionVector) -> Result<(), Refusal> {
+        self.check_issued(context.get(self.actor))
+    }
+
+    /// Checks the live dots of a piece of a full sync.
+    pub(super) fn check_live(&self, live: &DotSet) -> Result<(), Refusal> {
+        let mut own = live.actors().filter(|(actor, _)| *actor == self.actor);
+        own.try_for_each(|(_, runs)| self.check_issued(runs.last().unwrap_or(0)))
+    }
+
+    /// Checks that this actor has issued its dots up to `n`.
+    fn check_issued(&self, n: u64) -> Result<(), Refusal> {
+        if n > self.clock.base(self.actor) {
+            return Err(Refusal::ForgedDot);
         }
         Ok(())
     }
@@ -134,107 +215,4 @@ fn claim(
         return Err(Refusal::DotOfTwoKeys(dot));
     }
     Ok(())
-}
-
-impl MessageCheck<'_> {
-    /// Checks that a reply is for this incarnation (R16, R17): a reply to an earlier one assumes a
-    /// clock that this one may not have. `breaking` are the faults that skip this check.
-    pub(super) fn address(
-        &self,
-        partition: PartitionId,
-        to: ActorId,
-        breaking: &[InjectedFault],
-    ) -> Result<(), Refusal> {
-        if partition != self.id {
-            return Err(Refusal::WrongPartition);
-        }
-        let looks = !breaking.iter().any(|&rule| self.options.breaks(rule));
-        if looks && to != self.actor {
-            return Err(Refusal::Stale);
-        }
-        Ok(())
-    }
-
-    pub(crate) fn push(&self, push: &Push) -> Result<(), Refusal> {
-        if push.partition != self.id {
-            return Err(Refusal::WrongPartition);
-        }
-        self.key(&push.key)?;
-        self.versions(&push.key, &push.versions)?;
-        self.dot(push.dot)?;
-        self.context(&push.context)?;
-        let mut dots = push.versions.dots().chain([push.dot]);
-        match dots.find(|&dot| !push.context.contains(dot)) {
-            Some(dot) => Err(Refusal::ContextMissesDot(dot)),
-            None => Ok(()),
-        }
-    }
-
-    pub(super) fn row(&self, key: &Bytes, row: &Row) -> Result<(), Refusal> {
-        self.key(key)?;
-        self.versions(key, &row.versions)?;
-        self.context(&row.residual)
-    }
-
-    /// Checks that `clock` has no dots of this actor that were never issued.
-    pub(crate) fn clock(&self, clock: &Clock) -> Result<(), Refusal> {
-        if clock.top(self.actor) > self.clock.base(self.actor) {
-            return Err(Refusal::ForgedDot);
-        }
-        Ok(())
-    }
-
-    fn key(&self, key: &Bytes) -> Result<(), Refusal> {
-        if key.len() > ROW_NAME_BYTES_MAX {
-            return Err(Refusal::TooLong);
-        }
-        if self.options.keyspace.partition_of_row(key) != self.id {
-            return Err(Refusal::ForeignKey);
-        }
-        Ok(())
-    }
-
-    fn versions(&self, key: &[u8], versions: &Versions) -> Result<(), Refusal> {
-        if versions.len() > SIBLINGS_MERGED_MAX {
-            return Err(Refusal::TooManySiblings);
-        }
-        for (dot, version) in versions.iter() {
-            self.dot(dot)?;
-            if !fits(key, version) {
-                return Err(Refusal::MisplacedVersion);
-            }
-            if version.value.len() > VALUE_BYTES_CEILING {
-                return Err(Refusal::TooLong);
-            }
-        }
-        Ok(())
-    }
-
-    pub(crate) fn dot(&self, dot: Dot) -> Result<(), Refusal> {
-        if !(1..=COUNTER_MAX).contains(&dot.n) {
-            return Err(Refusal::BadCounter);
-        }
-        if dot.actor == self.actor && dot.n > self.clock.base(self.actor) {
-            return Err(Refusal::ForgedDot);
-        }
-        Ok(())
-    }
-
-    fn context(&self, context: &VersionVector) -> Result<(), Refusal> {
-        if context.get(self.actor) > self.clock.base(self.actor) {
-            return Err(Refusal::ForgedDot);
-        }
-        Ok(())
-    }
-
-    /// Checks the live dots of a piece of a full sync.
-    pub(super) fn live(&self, live: &DotSet) -> Result<(), Refusal> {
-        let own = self.clock.base(self.actor);
-        let mut tops = live.actors().filter(|(actor, _)| *actor == self.actor);
-        if tops.any(|(_, runs)| runs.last() > Some(own)) {
-            Err(Refusal::ForgedDot)
-        } else {
-            Ok(())
-        }
-    }
 }

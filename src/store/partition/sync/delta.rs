@@ -59,7 +59,7 @@ impl Partition {
         }
         if !self.log.reaches(&missing) {
             #[cfg(any(test, feature = "testing"))]
-            if self.options.breaks(InjectedFault::ForgottenDotsAreVoid) {
+            if self.breaks(InjectedFault::ForgottenDotsAreVoid) {
                 return self.all_void(digest, missing);
             }
             return DeltaAnswer::Full;
@@ -123,7 +123,7 @@ impl Partition {
         chunk.bytes += bytes;
         let dots = self.log.dots_of(key);
         let lacking = dots.filter(|&dot| !digest.clock.contains(dot));
-        let dots = if self.options.breaks(InjectedFault::DeltaSplitsKey) {
+        let dots = if self.breaks(InjectedFault::DeltaSplitsKey) {
             lacking.take(1).collect()
         } else {
             lacking.collect()
@@ -147,7 +147,7 @@ impl Partition {
     fn close(&self, mut chunk: Chunk<'_>, digest: &Digest) -> DeltaAnswer {
         // A void sent early could destroy a version whose successor has not arrived yet (R18).
         let last = !chunk.more && !chunk.left_out;
-        let now = last || self.options.breaks(InjectedFault::VoidDotsFirst);
+        let now = last || self.breaks(InjectedFault::VoidDotsFirst);
         if now && !chunk.voids.is_empty() {
             chunk.covers.push(Cover {
                 key: None,

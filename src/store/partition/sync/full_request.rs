@@ -40,7 +40,7 @@ impl Partition {
     /// Stages a piece of a full sync, and returns which piece to ask for next. The first piece of
     /// another sync replaces a running one. A piece that was staged before is ignored.
     pub fn stage(&mut self, piece: FullRows) -> Result<FullNext, Refusal> {
-        self.check().address(
+        self.check_address(
             piece.partition,
             piece.to,
             &[InjectedFault::AcceptStaleFullSync],
@@ -49,9 +49,9 @@ impl Partition {
             return Err(Refusal::Arriving);
         }
         for (key, row) in &piece.rows {
-            self.check().row(key, row)?;
+            self.check_row(key, row)?;
         }
-        self.check().live(&piece.live)?;
+        self.check_live(&piece.live)?;
         #[cfg(any(test, feature = "testing"))]
         self.apply_before_end(&piece.rows);
         let running = self.stage.as_ref();
@@ -93,7 +93,7 @@ impl Partition {
         }
         let mut stage = match self.stage.take() {
             Some(stage) => stage,
-            None if self.options.breaks(InjectedFault::FullSyncWithoutRows) => Stage::default(),
+            None if self.breaks(InjectedFault::FullSyncWithoutRows) => Stage::default(),
             None => return Ok(Applied::Refused(Refusal::UnknownSession)),
         };
         let missing = end.clock.minus(&self.clock);
@@ -159,17 +159,16 @@ impl Partition {
 
     /// Checks that the sync is complete and does not contradict itself.
     fn check_end(&mut self, end: &FullEnd) -> Result<(), Refusal> {
-        self.check()
-            .address(end.partition, end.to, &[InjectedFault::AcceptStaleFullSync])?;
-        self.check().clock(&end.clock)?;
-        if self.options.breaks(InjectedFault::FullSyncWithoutRows) {
+        self.check_address(end.partition, end.to, &[InjectedFault::AcceptStaleFullSync])?;
+        self.check_clock(&end.clock)?;
+        if self.breaks(InjectedFault::FullSyncWithoutRows) {
             return Ok(());
         }
         let stage = self.stage.as_ref().ok_or(Refusal::UnknownSession)?;
         if stage.session() != end.session {
             return Err(Refusal::UnknownSession);
         }
-        let limited = self.options.breaks(InjectedFault::LiveSetOfDigestOnly);
+        let limited = self.breaks(InjectedFault::LiveSetOfDigestOnly);
         if !limited && !stage.is_whole((end.rows_total, end.live_total), &end.clock) {
             self.stage = None;
             return Err(Refusal::Incomplete);

@@ -93,7 +93,7 @@ impl FullSource {
     /// # Errors
     /// [`StoreError::Unreadable`]: this replica cannot serve the partition to any peer.
     pub fn chunk(&mut self, sequence: u32) -> Result<Option<FullChunk>, StoreError> {
-        let at = usize::try_from(sequence).unwrap_or(usize::MAX);
+        let at = sequence as usize;
         if at == self.pieces && self.is_read {
             return Ok(Some(FullChunk::End(self.end.clone())));
         }
@@ -211,7 +211,7 @@ impl Partition {
             rows,
             asked: request.clock.clone(),
             piece_bytes: self.options.delta_bytes,
-            limited: self.options.breaks(InjectedFault::LiveSetOfDigestOnly),
+            limited: self.breaks(InjectedFault::LiveSetOfDigestOnly),
             pieces: 1,
             begins: BTreeMap::from([(0, None)]),
             is_read: false,

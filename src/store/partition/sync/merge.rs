@@ -66,8 +66,10 @@ impl Partition {
             return Ok(Applied::Refused(refusal));
         }
         let stripped = |object: Object| self.strip(object.versions, &object.context, &advance);
-        let rows = merged.into_iter();
-        let rows = rows.map(|(key, object)| (key, stripped(object))).collect();
+        let rows = merged
+            .into_iter()
+            .map(|(key, object)| (key, stripped(object)))
+            .collect();
         let batch = self.step(rows, &[], advance)?;
         self.commit(batch)?;
         self.log_dots(logged);
@@ -107,9 +109,9 @@ impl Partition {
     /// A stored row with the part of its context (PROTOCOL 1.1, fill) that decides about `against`:
     /// the bases (R14, not the maxima: N20) of the actors named there. The rest is at or below a
     /// base, and would be stripped again.
-    pub(super) fn fill_for(&self, row: &Row, against: &Versions) -> Object {
+    fn fill_for(&self, row: &Row, against: &Versions) -> Object {
         row.filled(against, |actor| {
-            if self.options.breaks(InjectedFault::FillUpToMaximum) {
+            if self.breaks(InjectedFault::FillUpToMaximum) {
                 self.clock.top(actor)
             } else {
                 self.base_of(actor)

@@ -237,7 +237,7 @@ impl Partition {
     /// The result of a push that is refused, or brings nothing new.
     fn turn_away(&self, push: &Push, advance: &Advance<'_>) -> Option<Applied> {
         let mut dots = push.versions.dots().chain([push.dot]);
-        if let Err(refusal) = self.check().push(push) {
+        if let Err(refusal) = self.check_push(push) {
             Some(Applied::Refused(refusal))
         } else if self.is_clearing {
             Some(Applied::Refused(Refusal::Arriving))

@@ -127,7 +127,7 @@ impl Partition {
         rows: Vec<(Bytes, Row)>,
     ) -> Result<(), Refusal> {
         for (key, row) in &rows {
-            self.check().row(key, row)?;
+            self.check_row(key, row)?;
         }
         let live = live_dots(rows.iter().map(|(_, row)| row));
         restore.stage.add(rows, &live, self.aside())
@@ -148,7 +148,7 @@ impl Partition {
             return Err(Refusal::Arriving.into());
         }
         let mut stage = restore.stage;
-        self.check().clock(&end.clock)?;
+        self.check_clock(&end.clock)?;
         if !stage.is_whole((end.rows, end.versions), &end.clock) {
             return Err(Refusal::Incomplete.into());
         }
@@ -159,7 +159,9 @@ impl Partition {
                 _ => Ok(None),
             };
         }
-        names.rename(&mut stage);
+        if !names.moved.is_empty() {
+            stage.change_rows(|row| names.rename_row(row));
+        }
         match self.take_whole(&stage, &names, &clock, wall_ms)? {
             (Applied::Refused(refusal), _) => Err(refusal.into()),
             (_, restored) => Ok(Some(restored)),
@@ -184,9 +186,7 @@ impl Partition {
                 let refused = self.refused_of(name, &rest);
                 let kept = Entry::of_runs(&rest.minus(&Entry::of_runs(&refused)));
                 if !kept.is_empty() {
-                    let mut taken = clock.entry(name).unwrap_or_default();
-                    taken.join(&kept);
-                    clock.set(name, taken);
+                    clock.join_entry(name, &kept);
                 }
                 if refused.is_empty() {
                     break;
@@ -199,7 +199,7 @@ impl Partition {
             }
         }
         // A new name may also be in the backup, and may even be the actor of this incarnation.
-        self.check().clock(&clock)?;
+        self.check_clock(&clock)?;
         Ok((clock, names))
     }
 
@@ -244,14 +244,6 @@ impl RenamedActors {
             actor = *next;
         }
         Dot { actor, n: dot.n }
-    }
-
-    /// Renames the rows and dots of the stage.
-    fn rename(&self, stage: &mut Stage) {
-        if self.moved.is_empty() {
-            return;
-        }
-        stage.change_rows(|row| self.rename_row(row));
     }
 
     /// Renames the dots of a row.

@@ -147,7 +147,7 @@ impl Partition {
             let changed = after.clone().unwrap_or_default();
             arrival.count(&aside, &before, &changed, wall_ms);
             if changed != before {
-                rows.push((key.clone(), after));
+                rows.push((key, after));
             }
             Ok::<_, StoreError>(())
         });
@@ -163,14 +163,12 @@ impl Partition {
     /// The row of `key`, joined with its staged row; none if both are empty.
     pub(crate) fn joined(&self, key: &[u8]) -> Result<Option<Row>, StoreError> {
         let row = self.table.row(&self.clock, key)?;
-        let row = match &self.arrival {
-            Some(arrival) if !self.options.breaks(InjectedFault::WriteMissesArrivingRows) => {
-                let aside = arrival.row(key)?;
-                self.join_row(arrival, &row, &aside)
+        Ok(match &self.arrival {
+            Some(arrival) if !self.breaks(InjectedFault::WriteMissesArrivingRows) => {
+                self.join_row(arrival, &row, &arrival.row(key)?)
             }
             _ => self.left_of(key, row),
-        };
-        Ok(row)
+        })
     }
 
     /// The join of a stored row and a staged row. It keeps the context that the clock does not

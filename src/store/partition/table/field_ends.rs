@@ -29,8 +29,9 @@ impl RowTable {
     }
 
     pub(crate) fn look_for_field_ends(&self) -> Result<bool, StoreError> {
-        let last = Index::FieldEnd(u64::MAX, u64::MAX);
-        let is_used = !self.between(Index::FieldEnd(0, 0), last, 1)?.is_empty();
+        let is_used = !self
+            .between(Index::FieldEnd(0, 0), Index::LAST, 1)?
+            .is_empty();
         self.field_ends.note_use(is_used);
         Ok(is_used)
     }

@@ -11,6 +11,7 @@ use super::RowTable;
 use crate::StoreError;
 use crate::derived::Index;
 use crate::elements::CollectionStats;
+use crate::engine::{first_bound, until_filled};
 
 impl RowTable {
     /// The next `count` collections after `after` whose names begin with `prefix`.
@@ -21,10 +22,7 @@ impl RowTable {
         count: usize,
     ) -> Result<Vec<Bytes>, StoreError> {
         if CollectionKind::ordered_of(prefix).is_some() {
-            let from = match after {
-                Some(after) if after >= prefix => Bound::Excluded((Index::Order, after)),
-                _ => Bound::Included((Index::Order, prefix)),
-            };
+            let from = first_bound(prefix, after).map(|name| (Index::Order, name));
             let names = self
                 .indexed(from, Index::Order, count)?
                 .into_iter()
@@ -90,7 +88,9 @@ impl RowTable {
                 .some_names(self.id, prefix, after, count)
         };
         self.told(match &self.overlay {
-            Some(overlay) => overlay.some_names_or((self.id, prefix), after, count, known),
+            Some(overlay) => overlay
+                .names_or((self.id, prefix), after, count, known)
+                .map(|names| until_filled(names.into_iter()).collect()),
             None => known(after, count).map_or_else(stored, Ok),
         })
     }

@@ -35,6 +35,7 @@ use crate::derived::{Index, IndexChange, Totals};
 pub(super) use crate::derived::{ROW_MERGED_BYTES_MAX, is_oversized, row_bytes};
 use crate::elements::{CollectionStats, StatsUpdate, Unseen};
 use crate::engine::{Batch, Engine, EngineError, Overlay, Piece, row_pieces};
+use crate::order::OrderIndex;
 use crate::order::{OrderTally, OrderUpdate, TALLY};
 
 /// The rows and the sums derived from them.
@@ -166,7 +167,11 @@ impl RowTable {
             return Ok(CollectionStats::default());
         }
         if CollectionKind::ordered_of(collection).is_some() {
-            return self.ordered_elements(collection);
+            let head = self.told(self.head(collection))?;
+            return Ok(CollectionStats {
+                rows: head.rows,
+                fingerprint: head.fingerprint,
+            });
         }
         let stored = || self.stored_stats(collection);
         self.told(match &self.overlay {

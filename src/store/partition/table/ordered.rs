@@ -4,7 +4,6 @@ use netdb_core::object::CollectionKind;
 
 use super::RowTable;
 use crate::StoreError;
-use crate::elements::CollectionStats;
 use crate::engine::EngineError;
 use crate::order::{OrderIndex, OrderRecord, OrderTally, TALLY};
 
@@ -26,18 +25,6 @@ impl RowTable {
             CollectionKind::Hash | CollectionKind::Set => {
                 self.totals.collections > tally.lists + tally.sorted
             }
-        })
-    }
-
-    /// Count and fingerprint of the elements of a list or a sorted set.
-    pub(super) fn ordered_elements(
-        &self,
-        collection: &[u8],
-    ) -> Result<CollectionStats, StoreError> {
-        let head = self.told(self.head(collection))?;
-        Ok(CollectionStats {
-            rows: head.rows,
-            fingerprint: head.fingerprint,
         })
     }
 }
