@@ -23,10 +23,10 @@ pub fn is_out_of_descriptors(error: &EngineError) -> bool {
 
 /// The same for an error of the system.
 pub fn is_shortage(error: &io::Error) -> bool {
-    let code = error.raw_os_error();
-    [Errno::MFILE, Errno::NFILE]
-        .iter()
-        .any(|errno| code == Some(errno.raw_os_error()))
+    matches!(
+        Errno::from_io_error(error),
+        Some(Errno::MFILE | Errno::NFILE)
+    )
 }
 
 /// An error of the database as an error of the engine.

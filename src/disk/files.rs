@@ -51,9 +51,8 @@ pub(super) fn lock(dir: &Path) -> Result<DirectoryLock, EngineError> {
 /// As [`lock`], but writes nothing. `None` if no process has ever locked the directory.
 pub(super) fn lock_to_read(dir: &Path) -> Result<Option<DirectoryLock>, EngineError> {
     let path = dir.join("LOCK");
-    let file = match File::open(&path) {
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
-        file => file.map_err(io("cannot open", &path))?,
+    let Some(file) = if_found(File::open(&path)).map_err(io("cannot open", &path))? else {
+        return Ok(None);
     };
     take(dir, &path, &file)?;
     Ok(Some(DirectoryLock(file)))
@@ -283,14 +282,21 @@ pub(super) fn fsync_dir(dir: &Path) -> std::io::Result<()> {
 }
 
 fn read_if_any(path: &Path, bytes_max: u64) -> Result<Option<Vec<u8>>, EngineError> {
-    let file = match File::open(path) {
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
-        file => file.map_err(io("cannot open", path))?,
+    let Some(file) = if_found(File::open(path)).map_err(io("cannot open", path))? else {
+        return Ok(None);
     };
     let mut bytes = Vec::new();
     let read = file.take(bytes_max).read_to_end(&mut bytes);
     read.map_err(io("cannot read", path))?;
     Ok(Some(bytes))
+}
+
+/// `None` if the file or folder does not exist.
+pub(super) fn if_found<T>(done: std::io::Result<T>) -> std::io::Result<Option<T>> {
+    match done {
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
+        done => done.map(Some),
+    }
 }
 
 pub(super) fn open_small(path: &PathBuf) -> Result<File, EngineError> {

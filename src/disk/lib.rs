@@ -229,12 +229,11 @@ impl Engine for Fjall {
     }
 
     fn commit_all(&self, batches: &[Batch]) -> Result<(), EngineError> {
-        let done = self.queue.held().with(|view| self.write(view, batches));
-        done.map_err(|error| self.explain(error))
+        self.explained(self.queue.held().with(|view| self.write(view, batches)))
     }
 
     fn flush(&self) -> Result<(), EngineError> {
-        self.queue.flush().map_err(|error| self.explain(error))
+        self.explained(self.queue.flush())
     }
 
     fn fsync(&self) -> Result<(), EngineError> {
@@ -242,8 +241,7 @@ impl Engine for Fjall {
         let number = self.queue.number();
         let kept = self.queue.written_until(number);
         let kept = kept.and_then(|()| self.queue.held().with(|_| self.queue.force()));
-        kept.and_then(|()| self.note_synced(&mut synced, number))
-            .map_err(|error| self.explain(error))
+        self.explained(kept.and_then(|()| self.note_synced(&mut synced, number)))
     }
 
     fn is_behind(&self) -> bool {
@@ -263,8 +261,7 @@ impl Engine for Fjall {
     }
 
     fn give_back(&self, is_urgent: bool) -> Result<(), EngineError> {
-        self.merge_leftovers(is_urgent)
-            .map_err(|error| self.explain(error))
+        self.explained(self.merge_leftovers(is_urgent))
     }
 
     fn settle(&self) -> Result<(), EngineError> {
@@ -273,7 +270,7 @@ impl Engine for Fjall {
             self.queue.look_failed()?;
             synced.settle()
         });
-        settled.map_err(|error| self.explain(error))
+        self.explained(settled)
     }
 
     fn row_budget(&self) -> &RowBudget {
@@ -315,8 +312,7 @@ impl Engine for Fjall {
                 view.check().inspect_err(|_| self.queue.fail())
             }
         };
-        let checked = self.queue.held().with(check);
-        checked.map_err(|error| self.explain(error))
+        self.explained(self.queue.held().with(check))
     }
 
     fn reopen(&self) -> Result<Reopened, EngineError> {

@@ -19,6 +19,7 @@ use super::repair::journal;
 use super::repair::journal::Mended;
 use super::view::{DatabaseView, Keyspaces};
 use crate::failure::engine_error;
+use crate::files::if_found;
 use crate::patches::ReplayedBlocks;
 use crate::writes::items::{DiskRecord, JournalItems};
 use crate::writes::journal_file::JournalFile;
@@ -154,11 +155,8 @@ fn index_tables(memory: MemoryBudget) -> KeyspaceCreateOptions {
 /// leftovers and remove them.
 fn check_tables(path: &Path) -> Result<(), EngineError> {
     let keyspaces = path.join("keyspaces");
-    let entries = match fs::read_dir(&keyspaces) {
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(()),
-        entries => entries.map_err(io("cannot read", &keyspaces))?,
-    };
-    for entry in entries {
+    let entries = if_found(fs::read_dir(&keyspaces)).map_err(io("cannot read", &keyspaces))?;
+    for entry in entries.into_iter().flatten() {
         let path = entry.map_err(io("cannot read", &keyspaces))?.path();
         let tables = fs::read_dir(path.join("tables"));
         let has_tables = tables.is_ok_and(|mut tables| tables.next().is_some());

@@ -168,10 +168,7 @@ pub(super) fn all_after(partition: PartitionId, name: &[u8]) -> Option<Vec<u8>> 
 
 /// The first possible place after `place`.
 pub(super) fn behind(place: &[u8]) -> Vec<u8> {
-    let mut next = Vec::with_capacity(place.len() + 1);
-    next.extend_from_slice(place);
-    next.push(0);
-    next
+    [place, &[0]].concat()
 }
 
 /// The first place after all that begin with `prefix`, if there is one.

@@ -25,11 +25,14 @@ use super::places::{
 use super::records::{open_record, open_sums};
 use super::slow_reads::SlowReads;
 use super::twins::{NamedRecord, first_by_name};
-use super::view::{DatabaseView, StoredClock};
+use super::view::DatabaseView;
 
 /// The most clock entries with a record of their own before they should be packed: the entries that
 /// change, and one start of each node per week for some months.
 const APART_MAX: usize = 64;
+
+/// The whole name, if it is too long for the place, and the row.
+type RowRecord = (Option<Bytes>, Row);
 
 /// A view that can be closed.
 pub(super) struct OpenView {
@@ -88,7 +91,7 @@ impl OpenView {
             };
             let open = |place: &[u8], record: &[u8]| {
                 let whole = if place.len().saturating_sub(PARTITION_BYTES) > PLAIN_NAME_MAX {
-                    open_record::<(Option<Bytes>, Row)>(place, record)?.0
+                    open_record::<RowRecord>(place, record)?.0
                 } else {
                     None
                 };
@@ -140,7 +143,7 @@ fn counted(count: usize) -> Piece {
 impl Reader for OpenView {
     fn load(&self, partition: PartitionId) -> Result<Loaded, EngineError> {
         self.read(|view| {
-            let StoredClock { clock, apart } = view.read_clock(partition)?;
+            let (clock, apart) = view.read_clock(partition)?;
             let mut loaded = Loaded {
                 clock,
                 is_scattered: apart.len() > APART_MAX,
@@ -170,7 +173,7 @@ impl Reader for OpenView {
             let Some(record) = view.get(&view.keyspaces.rows, &place)? else {
                 return Ok(None);
             };
-            let (whole, row) = open_record::<(Option<Bytes>, Row)>(&place, &record)?;
+            let (whole, row) = open_record::<RowRecord>(&place, &record)?;
             let expected = (key.len() > PLAIN_NAME_MAX).then_some(key);
             if whole.as_deref() == expected {
                 Ok(Some(row))
@@ -193,7 +196,7 @@ impl Reader for OpenView {
                 None => first.clone(),
             };
             let open = |place: &[u8], record: &[u8]| {
-                let (whole, row) = open_record::<(Option<Bytes>, Row)>(place, record)?;
+                let (whole, row) = open_record::<RowRecord>(place, record)?;
                 let name = key_of(place, PARTITION_BYTES, whole)?;
                 Ok(is_after(&name, after).then_some(NamedRecord {
                     name,
@@ -253,7 +256,7 @@ impl Reader for OpenView {
                 let (place, record) = item?;
                 bytes += place.len() + record.len();
                 // A record has its values as they are, so few need decoding.
-                let open = || open_record::<(Option<Bytes>, Row)>(&place, &record);
+                let open = || open_record::<RowRecord>(&place, &record);
                 if bytes > bytes_max
                     || finder.find(&record).is_some() && has_value(&open()?.1, value)
                 {

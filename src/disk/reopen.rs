@@ -60,8 +60,8 @@ impl Fjall {
 
     /// Adds the directory to a write error. If the error only says that an earlier write failed,
     /// tests the disk and returns its current error.
-    pub(super) fn explain(&self, error: EngineError) -> EngineError {
-        match error {
+    pub(super) fn explained(&self, done: Result<(), EngineError>) -> Result<(), EngineError> {
+        done.map_err(|error| match error {
             EngineError::Io { source, .. } => io("cannot write", &self.dir)(source),
             EngineError::Failed => match self.probe() {
                 Err(now) => now,
@@ -71,7 +71,7 @@ impl Fjall {
                 )),
             },
             other => other,
-        }
+        })
     }
 
     /// The space on the file system; `None` if the system does not report it.

@@ -50,14 +50,6 @@ pub(super) struct DatabaseView {
     pub(super) dir: Option<Arc<Path>>,
 }
 
-/// A clock as the database stores it.
-#[derive(Default)]
-pub(super) struct StoredClock {
-    pub(super) clock: Clock,
-    /// The entries with a record of their own. They replace the same entries in the packed record.
-    pub(super) apart: Vec<(ActorId, Entry)>,
-}
-
 impl DatabaseView {
     /// The current state of a database.
     pub(super) fn new(database: Database, keyspaces: Keyspaces) -> Self {
@@ -126,13 +118,14 @@ impl DatabaseView {
         from: Vec<u8>,
         end: Option<Vec<u8>>,
     ) -> Walk<'a> {
-        let source = ScanSource {
-            keyspace,
-            snapshot: self.snapshot.as_ref(),
-            changes: &self.changes,
-            gaps: &self.gaps,
-        };
-        Walk::new(source, from, end)
+        Walk::new(
+            ScanSource {
+                view: self,
+                keyspace,
+            },
+            from,
+            end,
+        )
     }
 
     /// Whether another replica of the partition is known or waited for.
@@ -151,21 +144,25 @@ impl DatabaseView {
         self.range(keyspace, first.clone(), end_of(first))
     }
 
-    /// The clock of a partition: the packed entries come first, then those with their own records.
-    pub(super) fn read_clock(&self, partition: PartitionId) -> Result<StoredClock, EngineError> {
-        let mut stored = StoredClock::default();
+    /// The clock of a partition, and its entries with a record of their own. These replace the same
+    /// entries in the packed record, which comes first.
+    pub(super) fn read_clock(
+        &self,
+        partition: PartitionId,
+    ) -> Result<(Clock, Vec<(ActorId, Entry)>), EngineError> {
+        let (mut clock, mut apart) = (Clock::new(), Vec::new());
         for item in self.of(&self.keyspaces.clock, partition) {
             let (place, record) = item?;
             if place.len() == PARTITION_BYTES {
                 let packed = open_record::<PackedEntries>(&place, &record)?;
-                let clock = Clock::unpack(&packed);
-                stored.clock = clock.map_err(|_| EngineError::Damaged("packed entries"))?;
+                clock =
+                    Clock::unpack(&packed).map_err(|_| EngineError::Damaged("packed entries"))?;
                 continue;
             }
             let (actor, entry) = (actor_of(&place)?, open_record::<Entry>(&place, &record)?);
-            stored.clock.set(actor, entry.clone());
-            stored.apart.push((actor, entry));
+            clock.set(actor, entry.clone());
+            apart.push((actor, entry));
         }
-        Ok(stored)
+        Ok((clock, apart))
     }
 }

@@ -6,10 +6,10 @@ use std::iter::Map;
 use std::ops::Bound;
 use std::time::{Duration, Instant};
 
-use fjall::{Guard, Iter, Keyspace, Readable, Snapshot};
+use fjall::{Guard, Iter, Keyspace, Readable};
 
-use super::gaps::Gaps;
-use super::writes::changes::{LayeredScan, RecentChanges, ScannedRecord};
+use super::view::DatabaseView;
+use super::writes::changes::{LayeredScan, ScannedRecord};
 use crate::failure::engine_error;
 
 /// A step between two records that takes longer crosses many tombstones, so its stretch is worth
@@ -27,11 +27,8 @@ type Records = LayeredScan<LayeredScan<Map<Iter, fn(Guard) -> ScannedRecord>>>;
 /// What a scan reads.
 #[derive(Clone, Copy)]
 pub(super) struct ScanSource<'a> {
+    pub(super) view: &'a DatabaseView,
     pub(super) keyspace: &'a Keyspace,
-    /// `None` for the current state.
-    pub(super) snapshot: Option<&'a Snapshot>,
-    pub(super) changes: &'a RecentChanges,
-    pub(super) gaps: &'a Gaps,
 }
 
 /// The records of a range, in order.
@@ -51,7 +48,7 @@ pub(super) struct Walk<'a> {
 impl<'a> Walk<'a> {
     pub(super) fn new(source: ScanSource<'a>, from: Vec<u8>, end: Option<Vec<u8>>) -> Self {
         let since = (from.clone(), Instant::now());
-        let changes = source.gaps.changes(&from);
+        let changes = source.view.gaps.changes(&from);
         let (records, gap) = source.open(from, end.as_ref());
         Self {
             source,
@@ -68,8 +65,9 @@ impl<'a> Walk<'a> {
         let now = Instant::now();
         let (from, since) = &mut self.since;
         if now - *since >= LONG_STEP {
-            let ScanSource { keyspace, gaps, .. } = self.source;
-            gaps.found(keyspace.id(), from.clone(), place.to_vec(), self.changes);
+            let ScanSource { view, keyspace } = self.source;
+            view.gaps
+                .found(keyspace.id(), from.clone(), place.to_vec(), self.changes);
         }
         from.clear();
         from.extend_from_slice(place);
@@ -81,22 +79,25 @@ impl<'a> Walk<'a> {
 impl ScanSource<'_> {
     /// The records from `from` to the next known empty stretch, and the start of that stretch.
     fn open(&self, from: Vec<u8>, end: Option<&Vec<u8>>) -> (Records, Option<Vec<u8>>) {
-        let (mut from, to) = self.gaps.ahead(self.keyspace.id(), from, end);
+        let (mut from, to) = self.view.gaps.ahead(self.keyspace.id(), from, end);
         let until = to.as_ref().or(end);
         if let Some(until) = until {
             // The stretch with `from` in it may go on after the range.
             from = min(from, until.clone());
         }
         let (from, until) = (&from[..], until.map(Vec::as_slice));
-        let records = self.changes.over(self.keyspace.id(), (from, until), || {
-            let until = until.map_or(Bound::Unbounded, Bound::Excluded);
-            let places = (Bound::Included(from), until);
-            let stored = match self.snapshot {
-                Some(snapshot) => snapshot.range::<&[u8], _>(self.keyspace, places),
-                None => self.keyspace.range::<&[u8], _>(places),
-            };
-            stored.map((|item| item.into_inner().map_err(engine_error)) as fn(Guard) -> _)
-        });
+        let records = self
+            .view
+            .changes
+            .over(self.keyspace.id(), (from, until), || {
+                let until = until.map_or(Bound::Unbounded, Bound::Excluded);
+                let places = (Bound::Included(from), until);
+                let stored = match &self.view.snapshot {
+                    Some(snapshot) => snapshot.range::<&[u8], _>(self.keyspace, places),
+                    None => self.keyspace.range::<&[u8], _>(places),
+                };
+                stored.map((|item| item.into_inner().map_err(engine_error)) as fn(Guard) -> _)
+            });
         (records, to)
     }
 }

@@ -183,10 +183,10 @@ impl ExaminedCopy {
                 Some(scratch_copy) => check(scratch_copy, partition, self.examined.keyspace)?,
                 None => Err("the database cannot be opened".to_owned()),
             };
-            let loaded = self.scratch_copy.as_ref().and_then(|scratch_copy| {
-                let loaded = guarded(|| scratch_copy.view().load(partition));
-                loaded.ok()
-            });
+            let loaded = self
+                .scratch_copy
+                .as_ref()
+                .and_then(|scratch_copy| guarded(|| scratch_copy.view().load(partition)).ok());
             let has_another = |loaded: &Loaded| !loaded.peers.is_empty() || loaded.rebuilding;
             // Any other member has the system partition, also if nothing was ever written there.
             let has_members =

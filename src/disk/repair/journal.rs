@@ -19,6 +19,7 @@ use std::path::{Path, PathBuf};
 use xxhash_rust::xxh3::Xxh3;
 
 use crate::files::fsync_dir;
+use crate::files::if_found;
 use crate::patches::{BlockPlace, ReplayedBlocks};
 
 pub(crate) const TAG_START: u8 = 1;
@@ -153,11 +154,7 @@ pub(crate) fn journal(dir: &Path, number: u64) -> PathBuf {
 /// The journals by number. Younger journals have higher numbers.
 pub(crate) fn journals(dir: &Path) -> io::Result<BTreeMap<u64, PathBuf>> {
     let mut journals = BTreeMap::new();
-    let entries = match fs::read_dir(dir) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(journals),
-        entries => entries?,
-    };
-    for entry in entries {
+    for entry in if_found(fs::read_dir(dir))?.into_iter().flatten() {
         let path = entry?.path();
         let number = path.file_name().and_then(|name| name.to_str());
         let number = number.and_then(|name| name.strip_suffix(".jnl")?.parse().ok());

@@ -181,12 +181,13 @@ fn rebuild(
     how: &Repair,
     tell: OnProgress<'_>,
 ) -> Result<SetAside, EngineError> {
+    let keyspace = looked.examined.keyspace;
     let building = dir.join(BUILDING);
     let cannot = || files::io("cannot make a new database in", &building);
     remove(&building).map_err(cannot())?;
     let name = free_name(&dir.join(QUARANTINE), how.now_s);
     let engine = Fjall::open(&building, MemoryBudget::new(0))?;
-    engine.place_by(looked.examined.keyspace)?;
+    engine.place_by(keyspace)?;
     let mut builder = Builder {
         looked,
         how,
@@ -197,13 +198,18 @@ fn rebuild(
             salvaged: Vec::new(),
         },
     };
-    for partition in reported(looked.examined.keyspace, "copying", tell) {
+    for partition in reported(keyspace, "copying", tell) {
         builder.carry_over(partition)?;
     }
     let done = builder.done;
     engine.fsync()?;
     engine.settle()?;
-    check(&engine, looked.examined.keyspace, tell)?;
+    // The new database must be read completely and found intact before it replaces the old one.
+    for partition in reported(keyspace, "checking the copy", tell) {
+        if verify(engine.reader(), partition, keyspace).is_err() {
+            return Err(EngineError::Damaged("the new database cannot be read back"));
+        }
+    }
     drop(engine);
     write_name(&building, &name)
         .and_then(|()| fs::rename(&building, dir.join(BUILT)))
@@ -211,16 +217,6 @@ fn rebuild(
         .map_err(cannot())?;
     finish(dir)?;
     Ok(done)
-}
-
-/// The new database must be read completely and found intact before it replaces the old one.
-fn check(engine: &Fjall, keyspace: Keyspace, tell: OnProgress<'_>) -> Result<(), EngineError> {
-    for partition in reported(keyspace, "checking the copy", tell) {
-        if verify(engine.reader(), partition, keyspace).is_err() {
-            return Err(EngineError::Damaged("the new database cannot be read back"));
-        }
-    }
-    Ok(())
 }
 
 /// Fills the new database.
@@ -299,12 +295,10 @@ impl Builder<'_> {
                 ..Batch::default()
             })?;
         }
-        let entries = loaded.clock.entries();
+
         self.engine.commit(&Batch {
             partition: id,
-            entries: entries
-                .map(|(actor, entry)| (actor, entry.clone()))
-                .collect(),
+            entries: loaded.clock.entries().collect(),
             frozen: loaded.frozen.iter().map(|actor| (*actor, true)).collect(),
             peers: loaded.peers.into_iter().collect(),
             rebuilding: rebuilding.then_some(true),

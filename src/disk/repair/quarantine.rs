@@ -56,10 +56,7 @@ fn install(dir: &Path, built: &Path) -> io::Result<()> {
 }
 
 pub(super) fn remove(dir: &Path) -> io::Result<()> {
-    match fs::remove_dir_all(dir) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        done => done,
-    }
+    files::if_found(fs::remove_dir_all(dir)).map(drop)
 }
 
 /// The folder with the files of the last repair, if there was one.

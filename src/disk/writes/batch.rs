@@ -214,10 +214,10 @@ impl<'a> BatchBuilder<'a> {
     /// Replaces the separate records of clock entries by one record, if it can hold them.
     fn pack_clock(&mut self, view: &DatabaseView, batch: &Batch) -> Result<(), EngineError> {
         let partition = batch.partition;
-        let stored = view.read_clock(partition)?;
+        let (clock, apart) = view.read_clock(partition)?;
         let place = partition_place(partition);
-        self.seal(&self.keyspaces.clock, place, Some(stored.clock.pack()))?;
-        for (actor, entry) in &stored.apart {
+        self.seal(&self.keyspaces.clock, place, Some(clock.pack()))?;
+        for (actor, entry) in &apart {
             if entry.is_empty() || PackedEntries::takes(entry) {
                 self.remove(&self.keyspaces.clock, &clock_place(partition, *actor))?;
             }

@@ -16,6 +16,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::items::JournalItems;
 use crate::files::fsync_dir;
+use crate::files::if_found;
 use crate::repair::journal::{TAG_END, TAG_START, TRAILER, journal, journals, youngest};
 
 /// The length of a new journal, which takes no space yet. An fsync is quicker if it stays the same.
@@ -110,11 +111,10 @@ impl JournalFile {
 pub(super) fn discard_journals(dir: &Path, first_own: u64, kept: u64) -> io::Result<()> {
     for (number, path) in journals(dir)?.range(..kept) {
         // The database keeps the first of our own open, so its removal alone would free no space.
-        if *number <= first_own {
-            match File::options().write(true).open(path) {
-                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-                opened => opened.and_then(|file| file.set_len(0).and(file.sync_all()))?,
-            }
+        if *number <= first_own
+            && let Some(file) = if_found(File::options().write(true).open(path))?
+        {
+            file.set_len(0).and(file.sync_all())?;
         }
         if *number >= first_own {
             fs::remove_file(path)?;
