@@ -270,8 +270,7 @@ fn replace(dir: &Path, name: &str, bytes: &[u8]) -> Result<(), EngineError> {
 
 /// The free and the total bytes of the file system that `dir` is on.
 pub(super) fn room_of(dir: &Path) -> Result<(u64, u64), EngineError> {
-    let stat = rustix::fs::statvfs(dir);
-    let stat = stat.map_err(|error| io("cannot look at", dir)(error.into()))?;
+    let stat = rustix::fs::statvfs(dir).map_err(|error| io("cannot look at", dir)(error.into()))?;
     let bytes = |blocks: u64| blocks.saturating_mul(stat.f_frsize);
     Ok((bytes(stat.f_bavail), bytes(stat.f_blocks)))
 }

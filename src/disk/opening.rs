@@ -12,14 +12,13 @@ use netdb_core::placement::PartitionId;
 use netdb_store::MemoryBudget;
 use netdb_store::engine::EngineError;
 
-use super::files::{io, room_of};
+use super::files::{if_found, io, room_of};
 use super::places::mark_of;
 use super::records::{open_record, open_sums};
 use super::repair::journal;
 use super::repair::journal::Mended;
 use super::view::{DatabaseView, Keyspaces};
 use crate::failure::engine_error;
-use crate::files::if_found;
 use crate::patches::ReplayedBlocks;
 use crate::writes::items::{DiskRecord, JournalItems};
 use crate::writes::journal_file::JournalFile;

@@ -321,8 +321,7 @@ impl Reader for OpenView {
             };
             let name_at = |place: &[u8]| index_of(place).map_or(0, |(_, at)| at);
             let walk = view.range(&view.keyspaces.indexes, first, end);
-            let found = first_by_name(walk, counted(count), name_at, open)?;
-            Ok(found
+            Ok(first_by_name(walk, counted(count), name_at, open)?
                 .into_iter()
                 .map(|one| (one.content, one.name))
                 .collect())

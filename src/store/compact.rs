@@ -201,7 +201,7 @@ impl TryFrom<WireFullRows<Bytes, Version, RunSet>> for FullRows {
     }
 }
 
-fn row_actors(rows: &[(Bytes, Row)]) -> impl Iterator<Item = ActorId> + '_ {
+fn row_actors(rows: &[(Bytes, Row)]) -> impl Iterator<Item = ActorId> {
     rows.iter().flat_map(|(_, row)| {
         let live = row.versions.dots().map(|dot| dot.actor);
         live.chain(row.residual.iter().map(|(actor, _)| actor))
@@ -263,8 +263,7 @@ impl ActorTable {
     }
 
     fn dots<'a>(&self, dots: &'a DotSet) -> WireDots<&'a RunSet> {
-        let actors = dots.actors();
-        actors
+        dots.actors()
             .map(|(actor, runs)| (self.index(actor), runs))
             .collect()
     }
@@ -274,8 +273,7 @@ impl ActorTable {
     }
 
     fn rows<'a>(&self, rows: &'a [(Bytes, Row)]) -> Vec<WireRow<&'a Bytes, &'a Version>> {
-        let rows = rows.iter();
-        rows.map(|(key, row)| self.row(key, row)).collect()
+        rows.iter().map(|(key, row)| self.row(key, row)).collect()
     }
 
     fn row<'a>(&self, key: &'a Bytes, row: &'a Row) -> WireRow<&'a Bytes, &'a Version> {
@@ -380,8 +378,7 @@ impl ActorTable {
         if !wire.is_sorted_by(|(left, _), (right, _)| left < right) {
             return Err(Malformed::Order);
         }
-        let entries = wire.into_iter();
-        entries
+        wire.into_iter()
             .map(|(index, value)| Ok((self.actor(index)?, value)))
             .collect()
     }

@@ -29,7 +29,7 @@ impl<T: Ord + Copy, C: Copy + Default + PartialEq> Counts<T, C> {
     }
 
     /// The counts, in the order of what they count.
-    pub fn iter(&self) -> impl ExactSizeIterator<Item = (T, C)> + DoubleEndedIterator + '_ {
+    pub fn iter(&self) -> impl ExactSizeIterator<Item = (T, C)> + DoubleEndedIterator {
         self.0.iter().copied()
     }
 

@@ -248,7 +248,6 @@ impl Totals {
         ] {
             *sum = change(*sum, part);
         }
-
         self.count_share(key, KeyCounts { keys, ending }, &change);
         if versions > 1 {
             self.siblings.change(versions, |rows| change(rows, 1));
@@ -344,7 +343,7 @@ pub(super) fn is_oversized(key: &[u8], row: &Row) -> bool {
     row.versions.len() > 1 && usual_bytes() > ROW_BYTES_MAX
 }
 
-fn ends(row: &Row) -> impl Iterator<Item = u64> + '_ {
+fn ends(row: &Row) -> impl Iterator<Item = u64> {
     row.versions
         .iter()
         .filter_map(|(_, version)| version.ends_at_ms())

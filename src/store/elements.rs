@@ -33,7 +33,6 @@ impl CollectionStats {
         let Some(row) = row.filter(|row| !row.versions.is_empty()) else {
             return Self::default();
         };
-
         Self {
             rows: 1,
             fingerprint: dots_hash(hash, row.versions.dots()),

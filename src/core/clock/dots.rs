@@ -67,19 +67,19 @@ impl DotSet {
     }
 
     /// The actors, each with its counters; no set of counters is empty.
-    pub fn actors(&self) -> impl ExactSizeIterator<Item = (ActorId, &RunSet)> + '_ {
+    pub fn actors(&self) -> impl ExactSizeIterator<Item = (ActorId, &RunSet)> {
         self.0.iter().map(|(&actor, runs)| (actor, runs))
     }
 
     /// The runs as (actor, first, last), ascending.
-    pub fn runs(&self) -> impl Iterator<Item = (ActorId, u64, u64)> + '_ {
+    pub fn runs(&self) -> impl Iterator<Item = (ActorId, u64, u64)> {
         self.actors()
             .flat_map(|(actor, runs)| runs.iter().map(move |(start, last)| (actor, start, last)))
     }
 
     /// The dots one by one, ascending. Only for sets with a small [`count`](Self::count): a few
     /// bytes can encode 2^60 dots.
-    pub fn dots(&self) -> impl Iterator<Item = Dot> + '_ {
+    pub fn dots(&self) -> impl Iterator<Item = Dot> {
         self.runs()
             .flat_map(|(actor, start, last)| (start..=last).map(move |n| Dot { actor, n }))
     }

@@ -121,7 +121,7 @@ impl Entry {
     }
 
     /// All held counters as ascending runs (first, last).
-    pub fn runs(&self) -> impl Iterator<Item = (u64, u64)> + '_ {
+    pub fn runs(&self) -> impl Iterator<Item = (u64, u64)> {
         let base = (self.base > 0).then_some((1, self.base));
         base.into_iter().chain(self.above.iter())
     }

@@ -150,8 +150,7 @@ pub(super) fn list(written: Option<WrittenList>) -> Result<Settled, ClockError> 
     let Some(written) = written else {
         return Ok(Settled::new());
     };
-    let read = lent(|names| names.lists.read(written));
-    read.unwrap_or(Err(ClockError::NoList(0)))
+    lent(|names| names.lists.read(written)).unwrap_or(Err(ClockError::NoList(0)))
 }
 
 /// Written in place of an index: the actor follows in full.

@@ -75,7 +75,7 @@ impl RunSet {
     }
 
     /// The runs as (first, last), ascending.
-    pub fn iter(&self) -> impl ExactSizeIterator<Item = (u64, u64)> + '_ {
+    pub fn iter(&self) -> impl ExactSizeIterator<Item = (u64, u64)> {
         self.runs.iter().map(|(&start, &last)| (start, last))
     }
 

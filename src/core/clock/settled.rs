@@ -174,9 +174,8 @@ impl Settled {
     }
 
     /// All entries in the order of actors.
-    pub(super) fn entries(&self) -> impl ExactSizeIterator<Item = (ActorId, Entry)> + '_ {
-        let entries = self.list().iter();
-        entries.map(|&(actor, n)| (actor, unpacked(n)))
+    pub(super) fn entries(&self) -> impl ExactSizeIterator<Item = (ActorId, Entry)> {
+        self.list().iter().map(|&(actor, n)| (actor, unpacked(n)))
     }
 
     /// The entries that differ from those in `other`. Costs nothing if both lists are the same.
@@ -191,8 +190,7 @@ impl Settled {
                 }
             }
         }
-        let unlike = unlike.into_iter();
-        unlike.map(|(actor, n)| (actor, unpacked(n)))
+        unlike.into_iter().map(|(actor, n)| (actor, unpacked(n)))
     }
 
     /// The bases of the entries that are [unlike](Self::unlike) those of `other`.

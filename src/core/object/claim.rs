@@ -20,7 +20,7 @@ impl Version {
 
 impl Versions {
     /// The versions that are neither claims nor hidden by one.
-    pub fn unclaimed(&self) -> impl Iterator<Item = (Dot, &Version)> + '_ {
+    pub fn unclaimed(&self) -> impl Iterator<Item = (Dot, &Version)> {
         let claims = self.iter().filter_map(|(_, version)| version.claim());
         let mut hidden: SmallVec<[Dot; 2]> = claims.flat_map(|(_, of)| of).copied().collect();
         hidden.sort_unstable();
@@ -30,7 +30,7 @@ impl Versions {
     }
 
     /// The claims, each with the time of its write in milliseconds since the Unix epoch.
-    pub fn claims(&self) -> impl Iterator<Item = (Ticket, u64)> + '_ {
+    pub fn claims(&self) -> impl Iterator<Item = (Ticket, u64)> {
         self.iter()
             .filter_map(|(_, version)| Some((version.claim()?.0, version.hlc.wall_ms())))
     }

@@ -158,12 +158,12 @@ impl Versions {
     }
 
     /// The versions in the order of their dots.
-    pub fn iter(&self) -> impl ExactSizeIterator<Item = (Dot, &Version)> + '_ {
+    pub fn iter(&self) -> impl ExactSizeIterator<Item = (Dot, &Version)> {
         self.0.iter().map(|(dot, version)| (*dot, version))
     }
 
     /// Their dots, ascending.
-    pub fn dots(&self) -> impl ExactSizeIterator<Item = Dot> + '_ {
+    pub fn dots(&self) -> impl ExactSizeIterator<Item = Dot> {
         self.0.iter().map(|(dot, _)| *dot)
     }
 

@@ -18,8 +18,7 @@ use std::path::{Path, PathBuf};
 
 use xxhash_rust::xxh3::Xxh3;
 
-use crate::files::fsync_dir;
-use crate::files::if_found;
+use crate::files::{fsync_dir, if_found};
 use crate::patches::{BlockPlace, ReplayedBlocks};
 
 pub(crate) const TAG_START: u8 = 1;

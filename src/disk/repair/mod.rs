@@ -295,7 +295,6 @@ impl Builder<'_> {
                 ..Batch::default()
             })?;
         }
-
         self.engine.commit(&Batch {
             partition: id,
             entries: loaded.clock.entries().collect(),

@@ -233,9 +233,9 @@ impl<'a> BatchBuilder<'a> {
         value: Option<impl Serialize>,
     ) -> Result<(), EngineError> {
         match value {
-            Some(value) => {
-                (self.items).seal((keyspace.id(), &place), |out| encode_record(&value, out))
-            }
+            Some(value) => self
+                .items
+                .seal((keyspace.id(), &place), |out| encode_record(&value, out)),
             None => self.remove(keyspace, &place),
         }
     }

@@ -15,8 +15,7 @@ use fjall::SeqNo;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::items::JournalItems;
-use crate::files::fsync_dir;
-use crate::files::if_found;
+use crate::files::{fsync_dir, if_found};
 use crate::repair::journal::{TAG_END, TAG_START, TRAILER, journal, journals, youngest};
 
 /// The length of a new journal, which takes no space yet. An fsync is quicker if it stays the same.

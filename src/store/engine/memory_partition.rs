@@ -9,9 +9,8 @@ use netdb_core::clock::{ActorId, Clock, Entry, NodeId};
 use netdb_core::object::Row;
 use netdb_core::placement::PartitionId;
 
-use super::first_bound;
 use super::long_names::{long_bytes, until_filled};
-use super::{Batch, EngineError, Loaded, Piece, Reader, Unfinished};
+use super::{Batch, EngineError, Loaded, Piece, Reader, Unfinished, first_bound};
 use crate::derived::{Index, IndexChange, Summary};
 use crate::maps::{KeyOrder, NameMap, PackedRow, RowMap, RowPlace, RowSample, detached};
 use crate::order::OrderRecord;

@@ -28,7 +28,6 @@ mod overlay;
 #[cfg(any(test, feature = "testing"))]
 #[path = "tests/samples.rs"]
 pub mod samples;
-
 #[cfg(any(test, feature = "testing"))]
 #[path = "tests/simulated.rs"]
 mod simulated;
@@ -45,7 +44,6 @@ pub(crate) use self::long_names::until_filled;
 pub use self::long_names::{LONG_NAMES_BYTES_MAX, fill_a_read, long_bytes};
 pub use self::memory::Memory;
 pub(crate) use self::overlay::Overlay;
-
 #[cfg(any(test, feature = "testing"))]
 pub use self::simulated::Simulated;
 use super::budget::{MemoryRoom, RowBudget};

@@ -12,10 +12,10 @@ use netdb_core::object::{CollectionKind, Row};
 use netdb_core::placement::PartitionId;
 use parking_lot::{Mutex, MutexGuard};
 
-use super::first_bound;
 use super::masks::Masks;
 use super::{
-    Batch, Engine, EngineError, Index, Loaded, Piece, Reader, Reopened, Unfinished, has_value,
+    Batch, Engine, EngineError, Index, Loaded, Piece, Reader, Reopened, Unfinished, first_bound,
+    has_value,
 };
 use crate::elements::CollectionStats;
 use crate::maps::NameMap;

@@ -27,7 +27,7 @@
 //! | R14 | strip and fill by the base | `step::strip`, `merge::fill_for` | `n19_strip_forgets_nothing_above_a_gap`, `n20_fill_claims_nothing_above_a_gap`, `n41_deleting_many_takes_along_only_what_was_seen` |
 //! | R15 | merge keeps losers | `merge::merge` | `n08_losers_of_last_write_wins_stay` |
 //! | R16 | a full sync is staged, whole, echoed, with all live dots | `full_request::apply_full`, `stage::is_whole` | `n22_a_full_sync_without_its_rows_has_no_effect`, `n23_a_full_sync_spares_what_came_meanwhile`, `n27_a_full_sync_for_an_earlier_opening_is_refused`, `n33_rows_of_a_full_sync_take_no_effect_before_its_end` |
-//! | R17 | a delta echoes the asker's actor | `check::address` | `n28_a_whole_clock_for_an_earlier_opening_is_refused`, `n29_a_delta_for_an_earlier_opening_is_refused` |
+//! | R17 | a delta echoes the asker's actor | `check::check_address` | `n28_a_whole_clock_for_an_earlier_opening_is_refused`, `n29_a_delta_for_an_earlier_opening_is_refused` |
 //! | R18 | voids come last | `delta::close` | `n24_voids_come_last` |
 //! | R19 | holes are filled when all have frozen | `seal::freeze_dead`, `seal::seal_agreed`, `agree::refuses` | `n17_nothing_is_sealed_before_all_have_frozen_it` |
 //! | R21 | a write gets its dot once, where it is accepted | `issue::issue` | `three_replicas_with_all_faults` |

@@ -155,7 +155,7 @@ impl Partition {
 
     /// Dead actors that left residual contexts or holes here. Those of living actors disappear when
     /// the missing dots arrive.
-    pub(super) fn wanted(&self) -> impl Iterator<Item = ActorId> + '_ {
+    pub(super) fn wanted(&self) -> impl Iterator<Item = ActorId> {
         let lives = |actor: ActorId| self.closings.opening_of(actor.node) == Some(actor);
         self.table
             .residual_actors()

@@ -104,7 +104,7 @@ impl Closings {
     }
 
     /// The last messages of the present incarnations of the other replicas.
-    pub(super) fn voices(&self) -> impl Iterator<Item = &Closing> + '_ {
+    pub(super) fn voices(&self) -> impl Iterator<Item = &Closing> {
         self.replicas.iter().filter_map(|peer| {
             let closing = self.heard.get(peer)?;
             (self.openings.get(peer) == Some(&closing.from)).then_some(closing)

@@ -142,8 +142,7 @@ impl Partition {
         if self.closings.is_retired(actor) {
             return true;
         }
-        let mut voices = self.closings.voices();
-        voices.any(|voice| {
+        self.closings.voices().any(|voice| {
             let of_its_earlier = voice.from.node == actor.node && voice.from != actor;
             of_its_earlier && voice.frozen.contains_key(&actor)
         })

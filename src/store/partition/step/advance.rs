@@ -26,8 +26,8 @@ impl<'a> Advance<'a> {
 
     /// Whether the clock has `dot` after the step.
     pub(crate) fn contains(&self, dot: Dot) -> bool {
-        let changed = self.changed(dot.actor);
-        changed.map_or_else(|| self.clock.contains(dot), |entry| entry.has(dot.n))
+        self.changed(dot.actor)
+            .map_or_else(|| self.clock.contains(dot), |entry| entry.has(dot.n))
     }
 
     /// Adds all dots of `other`, and closes the actors that it has closed.
@@ -50,14 +50,14 @@ impl<'a> Advance<'a> {
 
     /// The base of `actor` after the step.
     pub(crate) fn base(&self, actor: ActorId) -> u64 {
-        let changed = self.changed(actor);
-        changed.map_or_else(|| self.clock.base(actor), Entry::base)
+        self.changed(actor)
+            .map_or_else(|| self.clock.base(actor), Entry::base)
     }
 
     /// The largest counter of `actor` after the step.
     pub(crate) fn top(&self, actor: ActorId) -> u64 {
-        let changed = self.changed(actor);
-        changed.map_or_else(|| self.clock.top(actor), Entry::top)
+        self.changed(actor)
+            .map_or_else(|| self.clock.top(actor), Entry::top)
     }
 
     /// Whether the next clock covers the entry `n` of `actor` in a context: `n` is at or below the
@@ -76,13 +76,13 @@ impl<'a> Advance<'a> {
     }
 
     /// The changed entries with their new values.
-    pub(crate) fn entries(&self) -> impl Iterator<Item = (ActorId, &Entry)> + '_ {
+    pub(crate) fn entries(&self) -> impl Iterator<Item = (ActorId, &Entry)> {
         self.entries.iter().map(|(actor, entry)| (*actor, entry))
     }
 
     /// The changed entries whose base moves, with the new base. A closed actor has the maximum: all
     /// its dots are known.
-    pub(crate) fn new_bases(&self) -> impl Iterator<Item = (ActorId, u64)> + '_ {
+    pub(crate) fn new_bases(&self) -> impl Iterator<Item = (ActorId, u64)> {
         self.entries()
             .map(|(actor, entry)| {
                 if entry.is_closed() {

@@ -104,10 +104,9 @@ impl Partition {
             Some((shelf, live)) => {
                 self.begin_arrival(shelf, live, end.clock, RenamedActors::default())
             }
-            None => {
-                let taken = self.take_whole(&stage, &RenamedActors::default(), &end.clock, wall_ms);
-                taken.map(|(applied, _)| applied)
-            }
+            None => self
+                .take_whole(&stage, &RenamedActors::default(), &end.clock, wall_ms)
+                .map(|(applied, _)| applied),
         }
     }
 

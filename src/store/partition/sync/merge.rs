@@ -205,8 +205,8 @@ pub(super) fn conflicts(here: &Versions, there: &Versions) -> u64 {
     let differ = |ours: &Version, theirs: &Version| {
         ours != theirs && ours.without_addition() != theirs.without_addition()
     };
-    let there = there.iter();
-    let broken =
-        there.filter(|(dot, theirs)| here.get(*dot).is_some_and(|ours| differ(ours, theirs)));
+    let broken = there
+        .iter()
+        .filter(|(dot, theirs)| here.get(*dot).is_some_and(|ours| differ(ours, theirs)));
     broken.count() as u64
 }

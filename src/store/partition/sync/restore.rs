@@ -251,8 +251,7 @@ impl RenamedActors {
         if self.moved.is_empty() {
             return;
         }
-        let versions = row.versions.iter();
-        let named = versions.map(|(dot, version)| {
+        let named = row.versions.iter().map(|(dot, version)| {
             let (name, mut version) = (self.of(dot), version.clone());
             // What a renamed version says about its siblings follows them.
             match version.part.as_deref_mut().filter(|_| name != dot) {

@@ -112,8 +112,7 @@ impl Shelf {
 
     fn name(&self, kind: u8, rest: &[u8]) -> Bytes {
         // The zero makes the name of an empty key longer than the prefix of all names.
-        let parts = [&before(kind, self.number)[..], &[0], rest];
-        parts.concat().into()
+        [&before(kind, self.number)[..], &[0], rest].concat().into()
     }
 }
 

@@ -35,8 +35,7 @@ use crate::derived::{Index, IndexChange, Totals};
 pub(super) use crate::derived::{ROW_MERGED_BYTES_MAX, is_oversized, row_bytes};
 use crate::elements::{CollectionStats, StatsUpdate, Unseen};
 use crate::engine::{Batch, Engine, EngineError, Overlay, Piece, row_pieces};
-use crate::order::OrderIndex;
-use crate::order::{OrderTally, OrderUpdate, TALLY};
+use crate::order::{OrderIndex, OrderTally, OrderUpdate, TALLY};
 
 /// The rows and the sums derived from them.
 pub(super) struct RowTable {
@@ -200,7 +199,7 @@ impl RowTable {
     }
 
     /// The actors that residual contexts name.
-    pub(super) fn residual_actors(&self) -> impl ExactSizeIterator<Item = ActorId> + '_ {
+    pub(super) fn residual_actors(&self) -> impl ExactSizeIterator<Item = ActorId> {
         self.totals.residuals.iter().map(|(actor, _)| actor)
     }
 
