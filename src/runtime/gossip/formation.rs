@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use netdb_config::log::info;
 use netdb_gossip::membership::SEEDS_MAX;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
@@ -29,9 +30,11 @@ impl Formation {
         self.is_formed.load(Ordering::Relaxed)
     }
 
-    /// Notes that the cluster has formed. Returns whether that is news.
-    pub(crate) fn form(&self) -> bool {
-        !self.is_formed.swap(true, Ordering::Relaxed)
+    /// Notes that the cluster has formed, and logs it if that is news.
+    pub(crate) fn form(&self) {
+        if !self.is_formed.swap(true, Ordering::Relaxed) {
+            log_formed();
+        }
     }
 
     /// Notes a datagram of an older member. The datagram may have waited in the socket since before
@@ -56,4 +59,9 @@ impl Formation {
     pub(crate) async fn interrupted(&self) {
         self.interrupted.cancelled().await;
     }
+}
+
+/// A node logs this once: when others tell it at its start, or when it sees the cluster form.
+pub(crate) fn log_formed() {
+    info!("the cluster has formed: members of releases before 0.3 are refused");
 }

@@ -15,7 +15,7 @@ use netdb_gossip::wire::{ClusterKey, KeyRing};
 use crate::StartError;
 use crate::directory::{Home, names};
 use crate::disk::storage;
-use crate::gossip::advertise;
+use crate::gossip::{advertise, formation};
 use crate::handle::Handle;
 use crate::profile::NodeProfile;
 use crate::transport::ports::{self, ClientPorts, Sockets};
@@ -152,6 +152,7 @@ impl Starting {
         let told = search.map(|search| search.told()).unwrap_or_default();
         if told.is_formed {
             home.note_formed();
+            formation::log_formed();
         }
         if home.is_new() {
             if let Some(id) = told.id {

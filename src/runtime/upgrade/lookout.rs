@@ -6,7 +6,7 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
 
-use netdb_config::log::{error, info};
+use netdb_config::log::error;
 use netdb_core::clock::NodeId;
 use netdb_core::protocol::ReleaseTooOld;
 use netdb_gossip::membership::ClusterCard;
@@ -102,7 +102,7 @@ impl Lookout {
                         .as_ref()
                         .is_some_and(|card| card.is_same(&own)) =>
                 {
-                    self.form();
+                    self.members.formation().form();
                     ControlFlow::Break(())
                 }
                 Some(_) => ControlFlow::Continue(()),
@@ -126,16 +126,10 @@ impl Lookout {
             if founding.is_some_and(|one| !one.is_provisional())
                 && 2 * here.count() > owners().count()
             {
-                self.form();
+                self.members.formation().form();
             }
         }
         self.members.formation().is_formed()
-    }
-
-    fn form(&self) {
-        if self.members.formation().form() {
-            info!("the cluster has formed: members of releases before 0.3 are refused");
-        }
     }
 
     fn card(&self) -> ClusterCard {

@@ -136,9 +136,6 @@ impl MemberSearch {
             () = asking => info!("this node waits for no older member any more, and opens its data"),
             never = self.answer_all(listener) => match never {},
         }
-        if self.told().is_formed {
-            info!("the cluster has formed: members of releases before 0.3 are refused");
-        }
     }
 
     fn now(&self) -> Instant {
