@@ -6,6 +6,8 @@ use super::number::double_text;
 use super::value::{Protocol, Value};
 
 const LINE_END: &[u8] = b"\r\n";
+/// The null of RESP3. RESP2 has one for strings and another for arrays.
+const NULL: &[u8] = b"_\r\n";
 
 /// Appends `value` to `out` in the given dialect. Types that RESP2 lacks are written as the nearest
 /// RESP2 type, as listed in [`Value`].
@@ -17,24 +19,41 @@ pub fn encode(value: &Value, protocol: Protocol, out: &mut BytesMut) {
     match value {
         Value::Simple(text) => encode_simple(text, out),
         Value::Error(text) => encode_error(text, out),
-        Value::Integer(value) => encode_integer(*value, out),
+        Value::Integer(value) => number_line(b':', *value, out),
         Value::Bulk(bytes) => encode_bulk(bytes, out),
-        Value::Null => encode_null(protocol, out),
+        Value::Null => out.extend_from_slice(if resp3 { NULL } else { b"$-1\r\n" }),
         Value::Boolean(value) if resp3 => {
             out.extend_from_slice(if *value { b"#t\r\n" } else { b"#f\r\n" });
         }
-        Value::Boolean(value) => encode_integer(i64::from(*value), out),
+        Value::Boolean(value) => number_line(b':', u8::from(*value), out),
         Value::Double(value) if resp3 => line(b',', &double_text(*value), out),
         Value::Double(value) => encode_bulk(double_text(*value).as_bytes(), out),
         Value::BigNumber(digits) if resp3 => line(b'(', digits, out),
         Value::BigNumber(digits) => encode_bulk(digits.as_bytes(), out),
-        Value::Verbatim { format, text } if resp3 => encode_verbatim(*format, text, out),
+        Value::Verbatim { format, text } if resp3 => {
+            number_line(b'=', text.len().saturating_add(4), out);
+            for part in [format.as_slice(), b":", text, LINE_END] {
+                out.extend_from_slice(part);
+            }
+        }
         Value::Verbatim { text, .. } => encode_bulk(text, out),
         Value::Array(items) => sequence(b'*', items, protocol, out),
         Value::Set(items) => sequence(if resp3 { b'~' } else { b'*' }, items, protocol, out),
-        Value::Push(_) if value.is_null() => encode_null_array(protocol, out),
+        Value::Push(_) if value.is_null() => {
+            out.extend_from_slice(if resp3 { NULL } else { b"*-1\r\n" })
+        }
         Value::Push(items) => sequence(if resp3 { b'>' } else { b'*' }, items, protocol, out),
-        Value::Map(pairs) => encode_map(pairs, protocol, out),
+        Value::Map(pairs) => {
+            if resp3 {
+                number_line(b'%', pairs.len(), out);
+            } else {
+                number_line(b'*', pairs.len().saturating_mul(2), out);
+            }
+            for (key, value) in pairs {
+                encode(key, protocol, out);
+                encode(value, protocol, out);
+            }
+        }
     }
 }
 
@@ -49,32 +68,11 @@ pub fn encode_error(text: &str, out: &mut BytesMut) {
     line(b'-', text, out);
 }
 
-/// Appends an integer.
-pub fn encode_integer(value: i64, out: &mut BytesMut) {
-    number_line(b':', value, out);
-}
-
 /// Appends a bulk string.
 pub fn encode_bulk(bytes: &[u8], out: &mut BytesMut) {
     number_line(b'$', bytes.len(), out);
     out.extend_from_slice(bytes);
     out.extend_from_slice(LINE_END);
-}
-
-/// Appends a null.
-pub fn encode_null(protocol: Protocol, out: &mut BytesMut) {
-    out.extend_from_slice(match protocol {
-        Protocol::Resp2 => b"$-1\r\n",
-        Protocol::Resp3 => b"_\r\n",
-    });
-}
-
-/// Appends a null array. RESP2 has a separate encoding for it.
-pub fn encode_null_array(protocol: Protocol, out: &mut BytesMut) {
-    out.extend_from_slice(match protocol {
-        Protocol::Resp2 => b"*-1\r\n",
-        Protocol::Resp3 => b"_\r\n",
-    });
 }
 
 /// Appends the header of an array; `len` values must follow. For replies that are written in steps.
@@ -87,25 +85,6 @@ pub fn encode_request<A: AsRef<[u8]>>(args: &[A], out: &mut BytesMut) {
     number_line(b'*', args.len(), out);
     for arg in args {
         encode_bulk(arg.as_ref(), out);
-    }
-}
-
-fn encode_verbatim(format: [u8; 3], text: &[u8], out: &mut BytesMut) {
-    number_line(b'=', text.len().saturating_add(4), out);
-    out.extend_from_slice(&format);
-    out.extend_from_slice(b":");
-    out.extend_from_slice(text);
-    out.extend_from_slice(LINE_END);
-}
-
-fn encode_map(pairs: &[(Value, Value)], protocol: Protocol, out: &mut BytesMut) {
-    match protocol {
-        Protocol::Resp2 => number_line(b'*', pairs.len().saturating_mul(2), out),
-        Protocol::Resp3 => number_line(b'%', pairs.len(), out),
-    }
-    for (key, value) in pairs {
-        encode(key, protocol, out);
-        encode(value, protocol, out);
     }
 }
 
@@ -125,10 +104,7 @@ fn number_line(kind: u8, number: impl itoa::Integer, out: &mut BytesMut) {
 fn line(kind: u8, text: &str, out: &mut BytesMut) {
     out.extend_from_slice(&[kind]);
     if text.bytes().any(|byte| byte == b'\r' || byte == b'\n') {
-        out.extend(text.bytes().map(|byte| match byte {
-            b'\r' | b'\n' => b' ',
-            other => other,
-        }));
+        out.extend_from_slice(text.replace(['\r', '\n'], " ").as_bytes());
     } else {
         out.extend_from_slice(text.as_bytes());
     }

@@ -50,8 +50,7 @@ fn one_arg(mut rest: &[u8]) -> Result<(Vec<u8>, &[u8]), UnbalancedQuotes> {
     let mut arg = Vec::new();
     loop {
         match rest {
-            [] => return Ok((arg, rest)),
-            [b' ' | b'\t' | b'\n' | b'\r', ..] => return Ok((arg, rest)),
+            [] | [b' ' | b'\t' | b'\n' | b'\r', ..] => return Ok((arg, rest)),
             [quote @ (b'"' | b'\''), after @ ..] => {
                 let after = quoted(*quote, after, &mut arg)?;
                 return Ok((arg, after));

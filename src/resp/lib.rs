@@ -15,6 +15,7 @@ pub mod arbitrary;
 mod encode;
 mod inline;
 mod limits;
+mod line;
 mod number;
 mod peek;
 pub mod rdb;
@@ -27,8 +28,7 @@ mod version;
 mod tests;
 
 pub use encode::{
-    encode, encode_array_header, encode_bulk, encode_error, encode_integer, encode_null,
-    encode_null_array, encode_request, encode_simple,
+    encode, encode_array_header, encode_bulk, encode_error, encode_request, encode_simple,
 };
 pub use inline::{UnbalancedQuotes, split_args};
 pub use limits::{

@@ -3,30 +3,17 @@
 /// Parses an integer the way Redis does: one spelling per number, so no `+`, no leading zeros, no
 /// `-0`, no blanks. `None` for any other text and outside `i64`.
 pub fn parse_i64(bytes: &[u8]) -> Option<i64> {
-    let (negative, digits) = match bytes {
-        [b'-', rest @ ..] => (true, rest),
-        all => (false, all),
+    let (sign, digits) = match bytes {
+        [b'0'] => return Some(0),
+        [b'1'..=b'9', ..] => (1, bytes),
+        [b'-', b'1'..=b'9', ..] => (-1, &bytes[1..]),
+        _ => return None,
     };
-    match digits {
-        [] => return None,
-        [b'0'] => return (!negative).then_some(0),
-        [b'0', ..] => return None,
-        _ => {}
-    }
-    let mut value = 0_i64;
-    for digit in digits {
-        let digit = match digit {
-            b'0'..=b'9' => i64::from(digit - b'0'),
-            _ => return None,
-        };
-        value = value.checked_mul(10)?;
-        value = if negative {
-            value.checked_sub(digit)?
-        } else {
-            value.checked_add(digit)?
-        };
-    }
-    Some(value)
+    // The sign goes with each digit, because the least number has no positive counterpart.
+    digits.iter().try_fold(0_i64, |value, digit| {
+        let digit = i64::from(char::from(*digit).to_digit(10)?);
+        value.checked_mul(10)?.checked_add(sign * digit)
+    })
 }
 
 /// The number in a line of up to nine digits, and what follows the line. Every argument of a command
@@ -76,7 +63,11 @@ mod tests {
 
     fn written(value: i64) -> Vec<u8> {
         let mut out = bytes::BytesMut::new();
-        crate::encode_integer(value, &mut out);
+        crate::encode(
+            &crate::Value::Integer(value),
+            crate::Protocol::Resp2,
+            &mut out,
+        );
         out[1..out.len() - 2].to_vec()
     }
 

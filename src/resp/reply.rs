@@ -4,6 +4,7 @@ use bytes::{Buf, Bytes, BytesMut};
 use thiserror::Error;
 
 use super::limits::{BULK_BYTES_CEILING, BULK_BYTES_MAX_DEFAULT, HEADER_BYTES_MAX};
+use super::line::LineScanner;
 use super::number::parse_i64;
 use super::value::{Value, pairs};
 
@@ -90,8 +91,7 @@ pub struct ReplyDecoder {
     items: usize,
     /// String bytes declared so far by the current reply.
     bytes: usize,
-    /// Bytes at the start of the buffer that are known to contain no line end.
-    scanned: usize,
+    lines: LineScanner,
 }
 
 #[derive(Debug)]
@@ -176,63 +176,35 @@ impl ReplyDecoder {
             b'|' => return Err(ReplyError::Unsupported("attributes")),
             other => return Err(ReplyError::UnknownType(other)),
         };
-        let Some(line) = self.read_line(buffer, line_max)? else {
+        let too_long = ReplyError::LineTooLong(line_max);
+        let Some(line) = self.lines.take(buffer, line_max, too_long)? else {
             return Ok(DecoderStep::More);
         };
-        let malformed = |what| Err(ReplyError::Malformed(what));
-        let value = match (kind, line.as_ref()) {
-            (b'+', line) => Value::Simple(text(line)),
-            (b'-', line) => Value::Error(text(line)),
-            (b':', line) => match parse_i64(line) {
-                Some(value) => Value::Integer(value),
-                None => return malformed("an integer"),
-            },
-            (b'_', b"") => Value::Null,
-            (b'_', _) => return malformed("a null"),
-            (b'#', b"t") => Value::Boolean(true),
-            (b'#', b"f") => Value::Boolean(false),
-            (b'#', _) => return malformed("a boolean"),
-            (b',', line) => double(line)?,
-            (b'(', line) => big_number(line)?,
-            (b'$' | b'!' | b'=', line) => return self.begin_bulk(kind, line),
-            (_, line) => return self.begin(kind, line),
+        let [_, line @ .., b'\r'] = &line[..] else {
+            return Err(ReplyError::BadLine);
+        };
+        let malformed = ReplyError::Malformed;
+        let value = match (kind, line) {
+            (b'+', _) => Value::Simple(text(line)),
+            (b'-', _) => Value::Error(text(line)),
+            (b':', _) => Value::Integer(parse_i64(line).ok_or(malformed("an integer"))?),
+            (b'_', b"") | (b'$' | b'*', b"-1") => Value::Null,
+            (b'_', _) => return Err(malformed("a null")),
+            (b'#', b"t" | b"f") => Value::Boolean(line == b"t"),
+            (b'#', _) => return Err(malformed("a boolean")),
+            (b',', _) => Value::Double(
+                String::from_utf8_lossy(line)
+                    .parse()
+                    .map_err(|_| malformed("a double"))?,
+            ),
+            (b'(', _) => big_number(line)?,
+            (b'$' | b'!' | b'=', _) => return self.begin_bulk(kind, size(line, "a length")?),
+            _ => return self.begin(kind, size(line, "a count")?),
         };
         Ok(DecoderStep::Value(value))
     }
 
-    /// Removes a line from the buffer and returns it without its type and its end.
-    fn read_line(
-        &mut self,
-        buffer: &mut BytesMut,
-        max: usize,
-    ) -> Result<Option<BytesMut>, ReplyError> {
-        let fresh = buffer.get(self.scanned..).unwrap_or_default();
-        let end = fresh.iter().position(|byte| *byte == b'\n');
-        let length = end.map_or(buffer.len(), |end| self.scanned.saturating_add(end));
-        if length > max {
-            return Err(ReplyError::LineTooLong(max));
-        }
-        if end.is_none() {
-            self.scanned = buffer.len();
-            return Ok(None);
-        }
-        self.scanned = 0;
-        let mut line = buffer.split_to(length);
-        buffer.advance(1);
-        line.advance(1);
-        match line.last() {
-            Some(b'\r') => line.truncate(line.len().saturating_sub(1)),
-            _ => return Err(ReplyError::BadLine),
-        }
-        Ok(Some(line))
-    }
-
-    fn begin_bulk(&mut self, kind: u8, line: &[u8]) -> Result<DecoderStep, ReplyError> {
-        let length = parse_i64(line).ok_or(ReplyError::Malformed("a length"))?;
-        if length == -1 && kind == b'$' {
-            return Ok(DecoderStep::Value(Value::Null));
-        }
-        let length = usize::try_from(length).map_err(|_| ReplyError::Malformed("a length"))?;
+    fn begin_bulk(&mut self, kind: u8, length: usize) -> Result<DecoderStep, ReplyError> {
         let limit = self.limits.bulk_bytes_max;
         if length > limit {
             return Err(ReplyError::BulkTooLong { length, limit });
@@ -266,12 +238,7 @@ impl ReplyDecoder {
         Ok(DecoderStep::Value(value))
     }
 
-    fn begin(&mut self, kind: u8, line: &[u8]) -> Result<DecoderStep, ReplyError> {
-        let count = parse_i64(line).ok_or(ReplyError::Malformed("a count"))?;
-        if count == -1 && kind == b'*' {
-            return Ok(DecoderStep::Value(Value::Null));
-        }
-        let count = usize::try_from(count).map_err(|_| ReplyError::Malformed("a count"))?;
+    fn begin(&mut self, kind: u8, count: usize) -> Result<DecoderStep, ReplyError> {
         let missing = match kind {
             b'%' => count.saturating_mul(2),
             _ => count,
@@ -309,12 +276,10 @@ fn text(line: &[u8]) -> String {
     String::from_utf8_lossy(line).into_owned()
 }
 
-fn double(line: &[u8]) -> Result<Value, ReplyError> {
-    std::str::from_utf8(line)
-        .ok()
-        .and_then(|text| text.parse().ok())
-        .map(Value::Double)
-        .ok_or(ReplyError::Malformed("a double"))
+/// The length of a string, or the count of a container.
+fn size(line: &[u8], what: &'static str) -> Result<usize, ReplyError> {
+    let size = parse_i64(line).and_then(|size| size.try_into().ok());
+    size.ok_or(ReplyError::Malformed(what))
 }
 
 fn big_number(line: &[u8]) -> Result<Value, ReplyError> {

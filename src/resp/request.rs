@@ -5,6 +5,7 @@ use thiserror::Error;
 
 use super::inline::split_args;
 use super::limits::{HEADER_BYTES_MAX, RequestLimits};
+use super::line::LineScanner;
 use super::number::{parse_i64, split_length};
 
 /// Longest inline command, typed by a person or sent by a health check. Same limit as Redis.
@@ -116,8 +117,7 @@ pub struct RequestDecoder {
     bytes: usize,
     /// Why the current command was refused: the rest of it is dropped as it arrives.
     excess: Option<Excess>,
-    /// Bytes at the start of the buffer that are known to contain no line end.
-    scanned: usize,
+    lines: LineScanner,
 }
 
 impl RequestDecoder {
@@ -266,7 +266,6 @@ impl RequestDecoder {
         let missing = length.saturating_sub(come);
         self.bulk_length = Some(missing);
         match buffer.get(..2) {
-            _ if missing > 0 => Ok(false),
             None => Ok(false),
             Some(b"\r\n") => {
                 buffer.advance(2);
@@ -330,21 +329,10 @@ impl RequestDecoder {
 
     /// Reads an inline command; `None` if the line is incomplete.
     fn read_inline(&mut self, buffer: &mut BytesMut) -> Result<Option<Vec<Bytes>>, ProtocolError> {
-        let fresh = buffer.get(self.scanned..).unwrap_or_default();
-        let Some(offset) = fresh.iter().position(|byte| *byte == b'\n') else {
-            self.scanned = buffer.len();
-            if self.scanned > INLINE_BYTES_MAX {
-                return Err(ProtocolError::InlineTooLong);
-            }
+        let too_long = ProtocolError::InlineTooLong;
+        let Some(line) = self.lines.take(buffer, INLINE_BYTES_MAX, too_long)? else {
             return Ok(None);
         };
-        let end = self.scanned.saturating_add(offset);
-        self.scanned = 0;
-        if end > INLINE_BYTES_MAX {
-            return Err(ProtocolError::InlineTooLong);
-        }
-        let line = buffer.split_to(end);
-        buffer.advance(1);
         let line = line.strip_suffix(b"\r").unwrap_or(&line);
         split_args(line)
             .map(Some)

@@ -11,19 +11,14 @@ const WORDS_MAX: usize = 1 << 20;
 
 pub(super) const BAD_BLOCK: RdbError = RdbError::Malformed("a block of elements");
 
-/// The words between a block's header and its end mark. `word` gets the number of earlier words.
-fn words(
-    block: &[u8],
-    header_bytes: usize,
-    word: impl Fn(&mut RdbInput<'_>, usize) -> Result<Bytes, RdbError>,
-) -> Result<Vec<Bytes>, RdbError> {
-    let body = block
-        .strip_suffix(&[END])
-        .and_then(|body| body.get(header_bytes..));
-    all(body.ok_or(BAD_BLOCK)?, word)
+/// The bytes between a block's header and its end mark.
+fn body(block: &[u8], header_bytes: usize) -> Result<&[u8], RdbError> {
+    let unmarked = block.strip_suffix(&[END]).ok_or(BAD_BLOCK)?;
+    unmarked.get(header_bytes..).ok_or(BAD_BLOCK)
 }
 
-fn all(
+/// The words in the body of a block. `word` gets the number of earlier words.
+fn words(
     body: &[u8],
     word: impl Fn(&mut RdbInput<'_>, usize) -> Result<Bytes, RdbError>,
 ) -> Result<Vec<Bytes>, RdbError> {
@@ -47,7 +42,7 @@ fn short_length(input: &mut RdbInput<'_>) -> Result<usize, RdbError> {
 }
 
 pub(super) fn zipmap(block: &[u8]) -> Result<Vec<Bytes>, RdbError> {
-    words(block, 1, |input, before| {
+    words(body(block, 1)?, |input, before| {
         let length = short_length(input)?;
         let unused = if before % 2 == 1 { input.byte()? } else { 0 };
         let word = input.copy(length)?;
@@ -60,14 +55,14 @@ pub(super) fn intset(block: &[u8]) -> Result<Vec<Bytes>, RdbError> {
     let mut input = RdbInput(block);
     match (input.size(), input.size()) {
         (Ok(width @ (2 | 4 | 8)), Ok(count)) if count == input.0.len() / width => {
-            all(input.0, |input, _| input.signed(width).map(decimal))
+            words(input.0, |input, _| input.signed(width).map(decimal))
         }
         _ => Err(BAD_BLOCK),
     }
 }
 
 pub(super) fn ziplist(block: &[u8]) -> Result<Vec<Bytes>, RdbError> {
-    words(block, 10, |input, _| {
+    words(body(block, 10)?, |input, _| {
         short_length(input)?;
         if input.0.first().is_some_and(|first| *first <= 0x80) {
             let length = input.length()?;
@@ -86,7 +81,7 @@ pub(super) fn ziplist(block: &[u8]) -> Result<Vec<Bytes>, RdbError> {
 }
 
 pub(super) fn listpack(block: &[u8]) -> Result<Vec<Bytes>, RdbError> {
-    words(block, 6, |input, _| {
+    words(body(block, 6)?, |input, _| {
         let before = input.0.len();
         let word = match input.byte()? {
             small @ ..0x80 => decimal(small),

@@ -342,13 +342,14 @@ impl ValueQuery {
 }
 
 fn first_question(type_name: &[u8]) -> Result<ValueQuestion, RdbError> {
+    let scan = |name| ValueQuestion::Scan(name, decimal(0));
     Ok(match type_name {
         b"none" => ValueQuestion::Nothing,
         b"string" => ValueQuestion::Text,
         b"list" => ValueQuestion::Items,
-        b"set" => ValueQuestion::Scan("SSCAN", decimal(0)),
-        b"zset" => ValueQuestion::Scan("ZSCAN", decimal(0)),
-        b"hash" => ValueQuestion::Scan("HSCAN", decimal(0)),
+        b"set" => scan("SSCAN"),
+        b"zset" => scan("ZSCAN"),
+        b"hash" => scan("HSCAN"),
         b"stream" => ValueQuestion::Entries((0, 0)),
         other => {
             return Err(RdbError::Unsupported(format!(
