@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use mlua::{Error, IntoLua, Lua, MultiValue, Result, Table, Value};
+use mlua::{Error, IntoLuaMulti, Lua, MultiValue, Result, Table, Value};
 use parking_lot::Mutex;
 
 use crate::host::{append, go_on};
@@ -244,55 +244,52 @@ impl JsonSettings {
 }
 
 /// Changes the settings as a call says, and returns what the call returns.
-type Setter = fn(&NativeCall<'_>, &mut JsonSettings) -> Result<Vec<Value>>;
+type Setter = fn(&NativeCall<'_>, &mut JsonSettings) -> Result<MultiValue>;
 
 const ANY_DEPTH: i64 = i32::MAX as i64;
 
-const SETTERS: [(&str, Setter); 8] = [
-    ("encode_max_depth", |call, all| {
-        count(call, &mut all.encode_depth, ANY_DEPTH)
-    }),
-    ("decode_max_depth", |call, all| {
-        count(call, &mut all.decode_depth, ANY_DEPTH)
-    }),
-    ("encode_number_precision", |call, all| {
-        count(call, &mut all.digits, DIGITS_MAX)
-    }),
-    ("encode_keep_buffer", |call, all| {
-        switch(call, &mut all.keeps_buffer)
-    }),
-    ("decode_invalid_numbers", |call, all| {
-        switch(call, &mut all.decodes_invalid)
-    }),
-    ("decode_array_with_array_mt", |call, all| {
-        switch(call, &mut all.marks_arrays)
-    }),
-    ("encode_invalid_numbers", encode_invalid_numbers),
-    ("encode_sparse_array", encode_sparse_array),
-];
-
 fn install_setters(lua: &Lua, cjson: &Table, shared: &SharedSettings) -> Result<()> {
-    SETTERS.into_iter().try_for_each(|(name, set)| {
+    let setter = |name, set: Setter| {
         let shared = shared.clone();
         define(lua, cjson, name, move |call| {
-            let mut settings = *shared.lock();
+            let mut settings = current(&shared);
             let in_force = set(call, &mut settings)?;
             *shared.lock() = settings;
-            Ok(MultiValue::from_vec(in_force))
+            Ok(in_force)
         })
-    })
+    };
+    setter("encode_max_depth", |call, all| {
+        count(call, &mut all.encode_depth, ANY_DEPTH)
+    })?;
+    setter("decode_max_depth", |call, all| {
+        count(call, &mut all.decode_depth, ANY_DEPTH)
+    })?;
+    setter("encode_number_precision", |call, all| {
+        count(call, &mut all.digits, DIGITS_MAX)
+    })?;
+    setter("encode_keep_buffer", |call, all| {
+        switch(call, &mut all.keeps_buffer)
+    })?;
+    setter("decode_invalid_numbers", |call, all| {
+        switch(call, &mut all.decodes_invalid)
+    })?;
+    setter("decode_array_with_array_mt", |call, all| {
+        switch(call, &mut all.marks_arrays)
+    })?;
+    setter("encode_invalid_numbers", encode_invalid_numbers)?;
+    setter("encode_sparse_array", encode_sparse_array)
 }
 
-fn count(call: &NativeCall<'_>, setting: &mut i64, most: i64) -> Result<Vec<Value>> {
+fn count(call: &NativeCall<'_>, setting: &mut i64, most: i64) -> Result<MultiValue> {
     *setting = call.integer_or(0, *setting)?;
     if (1..=most).contains(setting) {
-        Ok(vec![setting.into_lua(call.lua)?])
+        setting.into_lua_multi(call.lua)
     } else {
         Err(call.bad(0, format!("expected integer between 1 and {most}")))
     }
 }
 
-fn switch(call: &NativeCall<'_>, setting: &mut bool) -> Result<Vec<Value>> {
+fn switch(call: &NativeCall<'_>, setting: &mut bool) -> Result<MultiValue> {
     *setting = match call.value(0) {
         Value::Nil => *setting,
         Value::Boolean(is_on) => is_on,
@@ -305,10 +302,10 @@ fn switch(call: &NativeCall<'_>, setting: &mut bool) -> Result<Vec<Value>> {
             }
         },
     };
-    Ok(vec![Value::Boolean(*setting)])
+    setting.into_lua_multi(call.lua)
 }
 
-fn encode_invalid_numbers(call: &NativeCall<'_>, all: &mut JsonSettings) -> Result<Vec<Value>> {
+fn encode_invalid_numbers(call: &NativeCall<'_>, all: &mut JsonSettings) -> Result<MultiValue> {
     all.encodes_invalid = match call.value(0) {
         Value::Nil => all.encodes_invalid,
         Value::String(word) if word == "null" => InvalidNumbers::AsNull,
@@ -322,14 +319,14 @@ fn encode_invalid_numbers(call: &NativeCall<'_>, all: &mut JsonSettings) -> Resu
             }
         }
     };
-    Ok(vec![match all.encodes_invalid {
-        InvalidNumbers::Refused => Value::Boolean(false),
-        InvalidNumbers::Written => Value::Boolean(true),
-        InvalidNumbers::AsNull => call.string(b"null")?,
-    }])
+    match all.encodes_invalid {
+        InvalidNumbers::Refused => false.into_lua_multi(call.lua),
+        InvalidNumbers::Written => true.into_lua_multi(call.lua),
+        InvalidNumbers::AsNull => "null".into_lua_multi(call.lua),
+    }
 }
 
-fn encode_sparse_array(call: &NativeCall<'_>, all: &mut JsonSettings) -> Result<Vec<Value>> {
+fn encode_sparse_array(call: &NativeCall<'_>, all: &mut JsonSettings) -> Result<MultiValue> {
     all.converts_sparse = match call.value(0) {
         Value::Nil => all.converts_sparse,
         Value::String(word) => word == "on",
@@ -337,11 +334,7 @@ fn encode_sparse_array(call: &NativeCall<'_>, all: &mut JsonSettings) -> Result<
     };
     all.sparse_ratio = call.integer_or(1, all.sparse_ratio)?;
     all.sparse_safe = call.integer_or(2, all.sparse_safe)?;
-    Ok(vec![
-        Value::Boolean(all.converts_sparse),
-        all.sparse_ratio.into_lua(call.lua)?,
-        all.sparse_safe.into_lua(call.lua)?,
-    ])
+    (all.converts_sparse, all.sparse_ratio, all.sparse_safe).into_lua_multi(call.lua)
 }
 
 /// The value of a whole text.

@@ -118,14 +118,8 @@ impl<'a> PatternMatcher<'a> {
                 }
                 [b'%', digit @ b'0'..=b'9', rest @ ..] => (self.again(*digit, at)?, rest),
                 _ => match self.class(pattern)? {
-                    (class, [b'?', rest @ ..]) => {
-                        return self.longest(class, (0, 1), rest, at, depth);
-                    }
-                    (class, [b'*', rest @ ..]) => {
-                        return self.longest(class, (0, usize::MAX), rest, at, depth);
-                    }
-                    (class, [b'+', rest @ ..]) => {
-                        return self.longest(class, (1, usize::MAX), rest, at, depth);
+                    (class, [mark @ (b'?' | b'*' | b'+'), rest @ ..]) => {
+                        return self.longest(class, *mark, rest, at, depth);
                     }
                     (class, [b'-', rest @ ..]) => return self.shortest(class, rest, at, depth),
                     (class, rest) => (self.has(class, at)?.then_some(at + 1), rest),
@@ -166,14 +160,17 @@ impl<'a> PatternMatcher<'a> {
         Ok(self.text.get(at).is_some_and(|byte| is_in(class, *byte)))
     }
 
+    /// `?`, `*` or `+`, as `mark` says.
     fn longest(
         &mut self,
         class: &[u8],
-        (least, most): (usize, usize),
+        mark: u8,
         rest: &[u8],
         at: usize,
         depth: usize,
     ) -> Result<Option<usize>> {
+        let least = usize::from(mark == b'+');
+        let most = if mark == b'?' { 1 } else { usize::MAX };
         let mut count = 0;
         while count < most && self.has(class, at + count)? {
             count += 1;

@@ -42,9 +42,7 @@ fn find(call: &NativeCall<'_>) -> Result<MultiValue> {
     } else {
         matcher.search(&pattern, from)?
     };
-    found.map_or_else(no_match, |found| {
-        ends(&found).chain(matcher.captures()).collect()
-    })
+    ends_and_captures(found, &matcher)
 }
 
 fn first_match(call: &NativeCall<'_>) -> Result<MultiValue> {
@@ -61,15 +59,18 @@ fn search(call: &NativeCall<'_>) -> Result<MultiValue> {
     let (text, pattern) = (call.bytes(0)?, call.bytes(1)?);
     let mut matcher = PatternMatcher::new(call, &text);
     let found = matcher.capture(&pattern, start(call, text.len())?)?;
-    found.map_or_else(no_match, |found| {
-        ends(&found).chain(matcher.captures()).collect()
-    })
+    ends_and_captures(found, &matcher)
 }
 
-fn ends(found: &Range<usize>) -> impl Iterator<Item = Result<Value>> {
-    [found.start + 1, found.end]
-        .into_iter()
-        .map(|at| Ok(Value::Number(at as f64)))
+fn ends_and_captures(
+    found: Option<Range<usize>>,
+    matcher: &PatternMatcher<'_>,
+) -> Result<MultiValue> {
+    let Some(found) = found else {
+        return no_match();
+    };
+    let ends = [found.start + 1, found.end].map(|at| Ok(Value::Number(at as f64)));
+    ends.into_iter().chain(matcher.captures()).collect()
 }
 
 /// `gsub` with a string as the replacement.
