@@ -74,6 +74,7 @@
 //! - No part holds a handle, and no part holds one below it in the table. So the data directory is
 //!   released when the tasks have ended and the last handle is dropped.
 
+mod base;
 mod counters;
 mod directory;
 mod disk;

@@ -14,6 +14,7 @@ use tokio::sync::OnceCell;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tokio_util::sync::CancellationToken;
 
+use crate::base::BaseParts;
 use crate::disk::store::Store;
 use crate::error::StartError;
 use crate::gossip::members::Members;
@@ -88,17 +89,19 @@ pub struct Lifecycle {
 }
 
 impl Lifecycle {
-    pub(crate) fn new(
-        plane: Arc<DataPlane>,
-        members: Arc<Members>,
-        seeds: Arc<Seeds>,
-        settings: Arc<LiveSettings>,
-        store: Arc<Store>,
-        links: Arc<Links>,
-        tasks: Tasks,
-    ) -> Self {
+    pub(crate) fn new(base: &BaseParts, plane: Arc<DataPlane>) -> Self {
+        let BaseParts {
+            node,
+            members,
+            seeds,
+            settings,
+            store,
+            links,
+            tasks,
+            ..
+        } = base.clone();
         Self {
-            node: plane.node().clone(),
+            node,
             plane,
             members,
             seeds,
@@ -154,7 +157,7 @@ impl Lifecycle {
             if let Some((addr, reason)) = now.refused.clone() {
                 return Err(StartError::Refused { addr, reason });
             }
-            if now.active_others().next().is_some() {
+            if !now.is_alone() {
                 return Ok(true);
             }
             let wait = if now.heard {

@@ -25,6 +25,7 @@ use smallvec::SmallVec;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout};
 
+use crate::base::BaseParts;
 use crate::counters::Counters;
 use crate::gossip::members::Members;
 use crate::settings::LiveSettings;
@@ -149,13 +150,15 @@ struct OpenSurvey {
 }
 
 impl Surveys {
-    pub(crate) fn new(
-        node: Arc<Node>,
-        members: Arc<Members>,
-        links: Arc<Links>,
-        settings: Arc<LiveSettings>,
-        counters: Arc<Counters>,
-    ) -> Self {
+    pub(crate) fn new(base: &BaseParts) -> Self {
+        let BaseParts {
+            node,
+            members,
+            links,
+            settings,
+            counters,
+            ..
+        } = base.clone();
         // The first id is random, so that late answers to an earlier start match no survey.
         let table = Mutex::new(SurveyTable {
             open: BTreeMap::new(),

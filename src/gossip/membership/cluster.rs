@@ -119,24 +119,28 @@ impl Fingerprint {
 
     /// The first setting in which `theirs` differs, if any.
     pub fn mismatch(&self, theirs: &Self) -> Option<Mismatch> {
-        fn differ<T: PartialEq + std::fmt::Debug>(
-            setting: &'static str,
-            ours: &T,
-            theirs: &T,
-        ) -> Option<Mismatch> {
-            (ours != theirs).then(|| Mismatch {
-                setting,
-                ours: format!("{ours:?}"),
-                theirs: format!("{theirs:?}"),
-            })
-        }
-        let [here, there] = [self, theirs].map(|one| one.key_placement().word());
-        differ("cluster name", &self.cluster, &theirs.cluster)
-            .or_else(|| differ("partitions", &self.partitions, &theirs.partitions))
-            .or_else(|| differ("replicas", &self.replicas, &theirs.replicas))
-            .or_else(|| differ("hash seed", &self.hash_seed, &theirs.hash_seed))
-            .or_else(|| differ(Mismatch::KEY_PLACEMENT, &here, &there))
-            .or_else(|| differ("protocol version", &self.protocol, &theirs.protocol))
+        let mut pairs = self.settings().into_iter().zip(theirs.settings());
+        let ((setting, ours), (_, theirs)) = pairs.find(|(ours, theirs)| ours != theirs)?;
+        Some(Mismatch {
+            setting,
+            ours,
+            theirs,
+        })
+    }
+
+    /// The name of each setting, and its value as text.
+    fn settings(&self) -> [(&'static str, String); 6] {
+        [
+            ("cluster name", format!("{:?}", self.cluster)),
+            ("partitions", self.partitions.to_string()),
+            ("replicas", self.replicas.to_string()),
+            ("hash seed", self.hash_seed.to_string()),
+            (
+                Mismatch::KEY_PLACEMENT,
+                format!("{:?}", self.key_placement().word()),
+            ),
+            ("protocol version", self.protocol.to_string()),
+        ]
     }
 }
 

@@ -32,7 +32,7 @@ impl Membership {
             (Lifecycle::Leaving(_) | Lifecycle::Gone, _) => {}
             (_, Packet::Hello(hello, card)) => self.on_hello(now, from, sender, &hello, &card),
             (_, Packet::Welcome(welcome, card)) => {
-                self.on_welcome(now, (from, sender), &welcome, &card);
+                self.on_welcome(now, from, sender, &welcome, &card);
             }
             (
                 _,
@@ -41,7 +41,7 @@ impl Membership {
                     refusal,
                     card,
                 },
-            ) => self.on_refused(now, from, (nonce, refusal), &card),
+            ) => self.on_refused(now, from, nonce, refusal, &card),
             (Lifecycle::Conflicted, _) => {}
             (_, packet) if !is_known => self.on_stranger(now, from, &packet),
             (_, Packet::Suspect(target, incarnation)) => {
@@ -61,8 +61,7 @@ impl Membership {
         self.stats.rejected_stranger += 1;
         if let Packet::Left(_) = packet {
             // The sender is leaving and waits for a confirmation.
-            let by = self.me().id;
-            self.send(from, Packet::LeftAck { by });
+            self.send(from, Packet::LeftAck { by: self.me().id });
         } else if self.params.retries_joins && self.strangers_asked.is_due(now.mono, from) {
             self.hello(now, from, Why::Member);
         }
@@ -307,8 +306,7 @@ impl Membership {
                 self.settle(now);
                 self.view.note_left(identity);
             }
-            let by = self.me().id;
-            self.send(from, Packet::LeftAck { by });
+            self.send(from, Packet::LeftAck { by: self.me().id });
         }
     }
 
@@ -330,7 +328,7 @@ impl Membership {
                 news.push(foca::Member::alive(identity));
             }
         }
-        self.stats.heard_applied += u64::try_from(news.len()).unwrap_or(u64::MAX);
+        self.stats.heard_applied += news.len() as u64;
         self.swim.apply(news, false);
     }
 }

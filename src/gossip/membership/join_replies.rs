@@ -17,7 +17,8 @@ impl Membership {
     pub(crate) fn on_welcome(
         &mut self,
         now: Now,
-        (from, sender): (SocketAddr, Sender),
+        from: SocketAddr,
+        sender: Sender,
         welcome: &Welcome,
         card: &ClusterCard,
     ) {
@@ -32,7 +33,7 @@ impl Membership {
         self.stats.welcomes_in += 1;
         let seed = why.seed();
         if let Some(mismatch) = self.mismatch(&welcome.fingerprint, card) {
-            return self.turned_away(now, from, seed, (mismatch.into(), false));
+            return self.turned_away(now, from, seed, mismatch.into(), false);
         }
         if !self.card.may_meet(card) {
             return self.keep_apart(now, from, seed, card);
@@ -82,7 +83,8 @@ impl Membership {
         &mut self,
         now: Now,
         from: SocketAddr,
-        (nonce, refusal): (u64, Option<JoinRefusal>),
+        nonce: u64,
+        refusal: Option<JoinRefusal>,
         card: &ClusterCard,
     ) {
         let Some(why) = self.questions.answer(now.mono, nonce) else {
@@ -105,14 +107,14 @@ impl Membership {
             Some(JoinRefusal::Fingerprint(theirs)) => {
                 if let Some(mismatch) = self.mismatch(&theirs, card) {
                     let is_final = is_own && theirs.cluster == self.fingerprint.cluster;
-                    self.turned_away(now, from, seed, (mismatch.into(), is_final));
+                    self.turned_away(now, from, seed, mismatch.into(), is_final);
                 }
             }
             Some(JoinRefusal::NameTaken { holder, answering }) => {
                 self.on_name_taken(now, from, why, holder, answering);
             }
             Some(JoinRefusal::Full { members_max }) => {
-                self.turned_away(now, from, seed, (RefusedReason::Full(members_max), false));
+                self.turned_away(now, from, seed, RefusedReason::Full(members_max), false);
             }
         }
     }
@@ -123,7 +125,8 @@ impl Membership {
         now: Now,
         from: SocketAddr,
         seed: Option<SocketAddr>,
-        (reason, is_final): (RefusedReason, bool),
+        reason: RefusedReason,
+        is_final: bool,
     ) {
         if let Some(addr) = seed {
             self.join_retry.refused(addr, &reason);
@@ -141,7 +144,7 @@ impl Membership {
     ) {
         if let (Some(ours), Some(theirs)) = (self.card.founding, card.founding) {
             let reason = RefusedReason::OtherCluster { ours, theirs };
-            self.turned_away(now, from, seed, (reason, false));
+            self.turned_away(now, from, seed, reason, false);
         }
     }
 

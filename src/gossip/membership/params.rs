@@ -121,7 +121,7 @@ impl Params {
         }
     }
 
-    /// For one data centre. The default.
+    /// For one data centre.
     pub fn lan() -> Self {
         Self {
             probe_period: Duration::from_millis(500),
@@ -190,12 +190,6 @@ impl Params {
             *period = (*period).max(PERIOD_MIN);
         }
         self
-    }
-}
-
-impl Default for Params {
-    fn default() -> Self {
-        Self::lan()
     }
 }
 

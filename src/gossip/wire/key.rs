@@ -15,7 +15,7 @@
 
 use std::fmt;
 
-use blake2::digest::{KeyInit, Mac};
+use blake2::digest::Mac;
 use blake2::{Blake2s256, Blake2sMac256, Digest};
 
 /// Minimum bytes of a secret: 128 bits, which brute force cannot search.
@@ -150,9 +150,16 @@ fn root(domain: &[u8], material: &[u8]) -> [u8; KEY_BYTES] {
 
 /// BLAKE2s, keyed with the root, of the name of the use (RFC 7693, keyed mode).
 fn derive(root: &[u8; KEY_BYTES], context: &[u8]) -> [u8; KEY_BYTES] {
-    let mut mac = <Blake2sMac256 as KeyInit>::new(root.into());
-    Mac::update(&mut mac, context);
-    mac.finalize().into_bytes().into()
+    keyed(root)
+        .chain_update(context)
+        .finalize()
+        .into_bytes()
+        .into()
+}
+
+/// BLAKE2s in its keyed mode.
+pub(super) fn keyed(key: &[u8; KEY_BYTES]) -> Blake2sMac256 {
+    Mac::new(key.into())
 }
 
 #[cfg(test)]

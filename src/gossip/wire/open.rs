@@ -12,7 +12,8 @@ use netdb_core::machine::Instant;
 
 use super::key::KeyRing;
 use super::replay::ReplayGuard;
-use super::seal::{DatagramError, Parts};
+use super::seal::{DatagramError, unseal};
+use crate::counters::counters;
 
 /// The contents of an opened datagram.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -49,7 +50,7 @@ impl DatagramOpener {
     /// Counters of datagrams by outcome.
     pub fn stats(&self) -> DatagramStats {
         DatagramStats {
-            senders_evicted: self.guard.evicted(),
+            datagram_senders_evicted: self.guard.evicted(),
             ..self.stats
         }
     }
@@ -60,26 +61,15 @@ impl DatagramOpener {
     /// The reason why the datagram must not be used. It has already been counted.
     pub fn open(&mut self, now: Instant, datagram: &[u8]) -> Result<Opened, DatagramError> {
         let outcome = self.admit(now, datagram);
-        self.stats.count(&outcome);
-        let is_conflict = matches!(&outcome, Ok(opened) if opened.sender == self.me);
-        self.stats.name_conflict += u64::from(is_conflict);
-        outcome
-    }
-
-    fn authenticate(&self, datagram: &[u8]) -> Result<(Opened, u64), DatagramError> {
-        let parts = Parts::split(datagram)?;
-        let mut candidates = self.keys.candidates(parts.key_id()).peekable();
-        if candidates.peek().is_none() {
-            return Err(DatagramError::UnknownKey { id: parts.key_id() });
-        }
-        let plain = candidates
-            .find_map(|key| parts.decrypt(key))
-            .ok_or(DatagramError::Forged)?;
-        read_stamp(&plain).ok_or(DatagramError::Forged)
+        let opened = outcome.inspect_err(|error| self.stats.count_dropped(error))?;
+        self.stats.datagrams_opened += 1;
+        self.stats.datagrams_namesake += u64::from(opened.sender == self.me);
+        Ok(opened)
     }
 
     fn admit(&mut self, now: Instant, datagram: &[u8]) -> Result<Opened, DatagramError> {
-        let (opened, counter) = self.authenticate(datagram)?;
+        let plain = unseal(&self.keys, datagram)?;
+        let (opened, counter) = read_stamp(&plain).ok_or(DatagramError::Forged)?;
         let session = opened.session;
         if (opened.sender, session) == (self.me, self.session) {
             return Err(DatagramError::Reflected(opened.payload));
@@ -89,53 +79,53 @@ impl DatagramOpener {
     }
 }
 
-/// Counters of datagrams by outcome.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct DatagramStats {
-    /// Datagrams that were opened.
-    pub opened: u64,
-    /// See [`DatagramError::TooShort`].
-    pub too_short: u64,
-    /// See [`DatagramError::TooLong`].
-    pub too_long: u64,
-    /// See [`DatagramError::OldVersion`].
-    pub old_version: u64,
-    /// See [`DatagramError::NewVersion`].
-    pub new_version: u64,
-    /// See [`DatagramError::UnknownKey`].
-    pub unknown_key: u64,
-    /// See [`DatagramError::Forged`].
-    pub forged: u64,
-    /// See [`DatagramError::Reflected`].
-    pub reflected: u64,
-    /// Among the opened, those from another process with this node's name.
-    pub name_conflict: u64,
-    /// See [`DatagramError::StaleSession`].
-    pub stale_session: u64,
-    /// See [`DatagramError::Replayed`].
-    pub replayed: u64,
-    /// See [`DatagramError::TooOld`].
-    pub too_old: u64,
-    /// Senders forgotten to make room for new ones.
-    pub senders_evicted: u64,
+counters! {
+    /// Counters of datagrams by outcome.
+    pub struct DatagramStats {
+        /// Datagrams that were opened.
+        datagrams_opened,
+        /// See [`DatagramError::TooShort`].
+        datagrams_dropped_too_short,
+        /// See [`DatagramError::TooLong`].
+        datagrams_dropped_too_long,
+        /// See [`DatagramError::OldVersion`].
+        datagrams_dropped_old_version,
+        /// See [`DatagramError::NewVersion`].
+        datagrams_dropped_new_version,
+        /// See [`DatagramError::UnknownKey`].
+        datagrams_dropped_unknown_key,
+        /// See [`DatagramError::Forged`].
+        datagrams_dropped_forged,
+        /// See [`DatagramError::Reflected`].
+        datagrams_dropped_reflected,
+        /// See [`DatagramError::StaleSession`].
+        datagrams_dropped_stale_session,
+        /// See [`DatagramError::Replayed`].
+        datagrams_dropped_replayed,
+        /// See [`DatagramError::TooOld`].
+        datagrams_dropped_too_old,
+        /// Among the opened, those from another process with this node's name.
+        datagrams_namesake,
+        /// Senders forgotten to make room for new ones.
+        datagram_senders_evicted,
+    }
 }
 
 impl DatagramStats {
-    fn count(&mut self, outcome: &Result<Opened, DatagramError>) {
-        let counter = match outcome {
-            Ok(_) => &mut self.opened,
-            Err(DatagramError::PayloadTooLong { .. } | DatagramError::TooLong { .. }) => {
-                &mut self.too_long
+    fn count_dropped(&mut self, error: &DatagramError) {
+        let counter = match error {
+            DatagramError::PayloadTooLong { .. } | DatagramError::TooLong { .. } => {
+                &mut self.datagrams_dropped_too_long
             }
-            Err(DatagramError::TooShort { .. }) => &mut self.too_short,
-            Err(DatagramError::OldVersion { .. }) => &mut self.old_version,
-            Err(DatagramError::NewVersion { .. }) => &mut self.new_version,
-            Err(DatagramError::UnknownKey { .. }) => &mut self.unknown_key,
-            Err(DatagramError::Forged) => &mut self.forged,
-            Err(DatagramError::Reflected(_)) => &mut self.reflected,
-            Err(DatagramError::StaleSession { .. }) => &mut self.stale_session,
-            Err(DatagramError::Replayed) => &mut self.replayed,
-            Err(DatagramError::TooOld) => &mut self.too_old,
+            DatagramError::TooShort { .. } => &mut self.datagrams_dropped_too_short,
+            DatagramError::OldVersion { .. } => &mut self.datagrams_dropped_old_version,
+            DatagramError::NewVersion { .. } => &mut self.datagrams_dropped_new_version,
+            DatagramError::UnknownKey { .. } => &mut self.datagrams_dropped_unknown_key,
+            DatagramError::Forged => &mut self.datagrams_dropped_forged,
+            DatagramError::Reflected(_) => &mut self.datagrams_dropped_reflected,
+            DatagramError::StaleSession { .. } => &mut self.datagrams_dropped_stale_session,
+            DatagramError::Replayed => &mut self.datagrams_dropped_replayed,
+            DatagramError::TooOld => &mut self.datagrams_dropped_too_old,
         };
         *counter += 1;
     }

@@ -337,17 +337,6 @@ impl FrameDecoder {
     }
 }
 
-impl fmt::Debug for FrameDecoder {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("FrameDecoder")
-            .field("records", &self.nonce)
-            .field("waiting", &self.input.len())
-            .field("missing", &self.missing)
-            .field("failed", &self.failed)
-            .finish_non_exhaustive()
-    }
-}
-
 fn check_frame_len(len: usize) -> Result<u32, FrameError> {
     match u32::try_from(len) {
         Ok(0) => Err(FrameError::Empty),

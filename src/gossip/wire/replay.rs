@@ -57,15 +57,13 @@ impl ReplayGuard {
         session: u64,
         counter: u64,
     ) -> Result<(), DatagramError> {
-        if let Some(known) = self.senders.get_mut(&sender) {
-            return known.admit(now, session, counter);
-        }
-        if self.senders.len() >= SENDERS_MAX {
+        if self.senders.len() >= SENDERS_MAX && !self.senders.contains_key(&sender) {
             self.evict();
         }
-        let windows = vec![Window::new(now, session, counter)];
-        self.senders.insert(sender, SenderState { windows });
-        Ok(())
+        self.senders
+            .entry(sender)
+            .or_default()
+            .admit(now, session, counter)
     }
 
     /// Number of senders forgotten to make room. Their old datagrams could be replayed.
@@ -85,7 +83,7 @@ impl ReplayGuard {
     }
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct SenderState {
     windows: Vec<Window>,
 }

@@ -9,11 +9,11 @@
 //! a copied data directory or a clock set back repeats them, and a repeated nonce reveals the key
 //! stream. 24 random bytes never repeat.
 
-use chacha20poly1305::aead::AeadInPlace;
+use chacha20poly1305::aead::{Aead, AeadInPlace, Payload};
 use chacha20poly1305::{KeyInit, XChaCha20Poly1305, XNonce};
 use netdb_core::clock::NodeId;
 
-use super::key::{ClusterKey, KeyId, KeyRing};
+use super::key::{KeyId, KeyRing};
 
 /// Longest datagram. With IP and UDP headers (IPv6: 48 bytes) and tunnels it stays below the 1,500
 /// bytes of an Ethernet frame, so IP never fragments it.
@@ -140,9 +140,9 @@ impl DatagramSealer {
         out.push(DATAGRAM_VERSION);
         out.extend_from_slice(&self.key_id.0);
         out.extend_from_slice(&nonce);
-        out.extend_from_slice(&self.sender.0.to_be_bytes());
-        out.extend_from_slice(&self.session.to_be_bytes());
-        out.extend_from_slice(&self.counter.to_be_bytes());
+        for number in [self.sender.0, self.session, self.counter] {
+            out.extend_from_slice(&number.to_be_bytes());
+        }
         out.extend_from_slice(payload);
         let (header, plain) = out.split_at_mut(HEADER_BYTES);
         let tag = self
@@ -154,57 +154,31 @@ impl DatagramSealer {
     }
 }
 
-/// A datagram's fields, not yet authenticated.
-pub(super) struct Parts<'a> {
-    header: &'a [u8; HEADER_BYTES],
-    key_id: KeyId,
-    nonce: &'a [u8; NONCE_BYTES],
-    sealed: &'a [u8],
-    tag: &'a [u8; TAG_BYTES],
-}
-
-impl<'a> Parts<'a> {
-    pub(super) fn split(datagram: &'a [u8]) -> Result<Self, DatagramError> {
-        let len = datagram.len();
-        if len > DATAGRAM_BYTES_MAX {
-            return Err(DatagramError::TooLong { len });
-        }
-        if len < DATAGRAM_BYTES_MIN {
-            return Err(DatagramError::TooShort { len });
-        }
-        Self::fields(datagram)
-            .ok_or(DatagramError::TooShort { len })
-            .and_then(|(version, parts)| match version {
-                DATAGRAM_VERSION => Ok(parts),
-                got if got < DATAGRAM_VERSION => Err(DatagramError::OldVersion { got }),
-                got => Err(DatagramError::NewVersion { got }),
-            })
+/// Authenticates a datagram with one of `keys`, and returns its stamp and payload.
+pub(super) fn unseal(keys: &KeyRing, datagram: &[u8]) -> Result<Vec<u8>, DatagramError> {
+    let len = datagram.len();
+    let (header, sealed) = match datagram.split_first_chunk::<HEADER_BYTES>() {
+        _ if len > DATAGRAM_BYTES_MAX => return Err(DatagramError::TooLong { len }),
+        Some(parts) if len >= DATAGRAM_BYTES_MIN => parts,
+        _ => return Err(DatagramError::TooShort { len }),
+    };
+    let [got, a, b, c, d, nonce @ ..] = *header;
+    match got {
+        DATAGRAM_VERSION => {}
+        ..DATAGRAM_VERSION => return Err(DatagramError::OldVersion { got }),
+        _ => return Err(DatagramError::NewVersion { got }),
     }
-
-    fn fields(datagram: &'a [u8]) -> Option<(u8, Self)> {
-        let (header, rest) = datagram.split_first_chunk::<HEADER_BYTES>()?;
-        let (sealed, tag) = rest.split_last_chunk::<TAG_BYTES>()?;
-        let (version, fields) = header.split_first()?;
-        let (key_id, fields) = fields.split_first_chunk::<{ KeyId::BYTES }>()?;
-        let parts = Self {
-            header,
-            key_id: KeyId(*key_id),
-            nonce: fields.first_chunk::<NONCE_BYTES>()?,
-            sealed,
-            tag,
+    let id = KeyId([a, b, c, d]);
+    let mut error = DatagramError::UnknownKey { id };
+    for key in keys.candidates(id) {
+        let payload = Payload {
+            msg: sealed,
+            aad: header,
         };
-        Some((*version, parts))
+        match XChaCha20Poly1305::new(key.datagram().into()).decrypt(&nonce.into(), payload) {
+            Ok(plain) => return Ok(plain),
+            Err(_) => error = DatagramError::Forged,
+        }
     }
-
-    pub(super) fn decrypt(&self, key: &ClusterKey) -> Option<Vec<u8>> {
-        let mut plain = self.sealed.to_vec();
-        XChaCha20Poly1305::new(key.datagram().into())
-            .decrypt_in_place_detached(self.nonce.into(), self.header, &mut plain, self.tag.into())
-            .ok()?;
-        Some(plain)
-    }
-
-    pub(super) fn key_id(&self) -> KeyId {
-        self.key_id
-    }
+    Err(error)
 }

@@ -17,7 +17,6 @@
 //! The ephemeral key is an argument, so that the module stays pure: 32 bytes from the operating
 //! system's generator, fresh for every handshake and never reused.
 
-use std::fmt;
 use std::sync::Arc;
 
 use bytes::{Buf, BytesMut};
@@ -108,7 +107,6 @@ enum HandshakeSide {
 }
 
 /// The result of a handshake.
-#[derive(Debug)]
 pub struct Established {
     /// Write this before anything that `encoder` seals. Empty on the initiator's side.
     pub reply: Vec<u8>,
@@ -133,8 +131,7 @@ impl Handshake {
         entropy: [u8; ENTROPY_BYTES],
     ) -> Result<(Self, Vec<u8>), HandshakeError> {
         let key = &keys.current;
-        let prologue = prologue(key, purpose);
-        let mut noise = noise(key, &prologue, entropy)?.build_initiator()?;
+        let mut noise = noise(key, purpose, entropy, true)?;
         let message = write_message(&mut noise, key.id())?;
         let side = HandshakeSide::Initiator {
             noise: Box::new(noise),
@@ -209,19 +206,6 @@ impl Handshake {
     }
 }
 
-impl fmt::Debug for Handshake {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let side = match self.side {
-            HandshakeSide::Initiator { .. } => "initiator",
-            HandshakeSide::Responder { .. } => "responder",
-            HandshakeSide::Over => "over",
-        };
-        f.debug_struct("Handshake")
-            .field("side", &side)
-            .finish_non_exhaustive()
-    }
-}
-
 /// Does the responder's side after the first message. Returns its state and its reply.
 fn respond(
     keys: &KeyRing,
@@ -232,8 +216,7 @@ fn respond(
     let id = message.key_id;
     let mut outcome = Err(HandshakeError::UnknownKey { id });
     for key in keys.candidates(id) {
-        let prologue = prologue(key, purpose);
-        let mut noise = noise(key, &prologue, entropy)?.build_responder()?;
+        let mut noise = noise(key, purpose, entropy, false)?;
         outcome = read_message(&mut noise, message).map(|()| noise);
         if outcome.is_ok() {
             break;
@@ -278,12 +261,8 @@ fn parse(input: &[u8]) -> Result<Option<HandshakeFields>, HandshakeError> {
 fn write_message(noise: &mut HandshakeState, key_id: KeyId) -> Result<Vec<u8>, HandshakeError> {
     let mut message = [0; NOISE_BYTES];
     noise.write_message(&[], &mut message)?;
-    let mut out = Vec::with_capacity(MESSAGE_BYTES);
-    out.push(STREAM_VERSION);
-    out.extend_from_slice(&key_id.0);
-    out.extend_from_slice(&(NOISE_BYTES as u16).to_be_bytes());
-    out.extend_from_slice(&message);
-    Ok(out)
+    let length = (NOISE_BYTES as u16).to_be_bytes();
+    Ok([&[STREAM_VERSION][..], &key_id.0, &length, &message].concat())
 }
 
 fn read_message(
@@ -297,24 +276,29 @@ fn read_message(
         .map_err(|_| HandshakeError::Forged)
 }
 
-/// The values that both sides must agree on. Changing one in transit breaks the handshake.
-fn prologue(key: &ClusterKey, purpose: &[u8]) -> Vec<u8> {
-    let mut prologue = b"netdb stream\0".to_vec();
-    prologue.push(STREAM_VERSION);
-    prologue.extend_from_slice(&key.id().0);
-    prologue.extend_from_slice(purpose);
-    prologue
-}
-
-/// The Noise library, prepared for a handshake.
-fn noise<'a>(
-    key: &'a ClusterKey,
-    prologue: &'a [u8],
+/// One side of a handshake in the Noise library.
+fn noise(
+    key: &ClusterKey,
+    purpose: &[u8],
     entropy: [u8; ENTROPY_BYTES],
-) -> Result<Builder<'a>, snow::Error> {
-    Builder::with_resolver(PATTERN.parse()?, Box::new(GivenEntropy(entropy)))
+    is_initiator: bool,
+) -> Result<HandshakeState, snow::Error> {
+    // Both sides must agree on these values. Changing one in transit breaks the handshake.
+    let prologue = [
+        &b"netdb stream\0"[..],
+        &[STREAM_VERSION],
+        &key.id().0,
+        purpose,
+    ]
+    .concat();
+    let builder = Builder::with_resolver(PATTERN.parse()?, Box::new(GivenEntropy(entropy)))
         .psk(0, key.stream())?
-        .prologue(prologue)
+        .prologue(&prologue)?;
+    if is_initiator {
+        builder.build_initiator()
+    } else {
+        builder.build_responder()
+    }
 }
 
 /// The library's primitives, with the caller's entropy instead of the operating system's.

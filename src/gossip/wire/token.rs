@@ -4,9 +4,9 @@
 //! issued it. It is not secret, and is valid until its key has been rotated out.
 
 use blake2::Blake2sMac256;
-use blake2::digest::{KeyInit, Mac};
+use blake2::digest::Mac;
 
-use super::key::{ClusterKey, KeyId, KeyRing};
+use super::key::{ClusterKey, KeyId, KeyRing, keyed};
 
 const VERSION: u8 = 1;
 
@@ -28,12 +28,8 @@ pub enum TokenSubject<'a> {
 /// The token with `content` about the subject `about`.
 pub fn seal_token(keys: &KeyRing, about: TokenSubject<'_>, content: &[u8]) -> Vec<u8> {
     let key = &keys.current;
-    let mut token = vec![VERSION];
-    token.extend_from_slice(&key.id().0);
-    token.extend_from_slice(content);
     let tag = mac(key, about, content).finalize().into_bytes();
-    token.extend(tag.iter().take(TAG_BYTES));
-    token
+    [&[VERSION][..], &key.id().0, content, &tag[..TAG_BYTES]].concat()
 }
 
 /// The content of a token about `about`; `None` if no member issued the token.
@@ -53,15 +49,14 @@ pub fn open_token<'a>(
 }
 
 fn mac(key: &ClusterKey, about: TokenSubject<'_>, content: &[u8]) -> Blake2sMac256 {
-    let mut mac = <Blake2sMac256 as KeyInit>::new(&key.token().into());
     let (length, about) = match about {
         TokenSubject::Key(key) => (key.len() as u64, key),
         TokenSubject::Session => (NO_KEY, &[][..]),
     };
-    Mac::update(&mut mac, &length.to_le_bytes());
-    Mac::update(&mut mac, about);
-    Mac::update(&mut mac, content);
-    mac
+    keyed(&key.token())
+        .chain_update(length.to_le_bytes())
+        .chain_update(about)
+        .chain_update(content)
 }
 
 #[cfg(test)]

@@ -98,10 +98,6 @@ impl Home {
         self.directory.as_deref()
     }
 
-    pub(crate) fn is_new(&self) -> bool {
-        self.is_new
-    }
-
     pub(crate) fn strays(&self) -> &[NodeId] {
         &self.strays
     }
@@ -115,16 +111,19 @@ impl Home {
         self.identity.is_formed = true;
     }
 
-    /// Gives a new node the key placement of its cluster.
-    pub(crate) fn place_keys_by(&mut self, placement: KeyPlacement) {
-        self.identity.key_placement = placement;
-    }
-
-    /// Gives a new node the id that the members of its cluster have chosen for it.
-    pub(crate) fn take_id(&mut self, id: NodeId) {
-        let own = self.identity.members.remove(&self.identity.id);
-        self.identity.members.extend(own.map(|own| (id, own)));
-        self.identity.id = id;
+    /// Gives a new node the id that the members of its cluster have chosen for it, and their key
+    /// placement, as far as these are known. Any other node keeps its own.
+    pub(crate) fn adopt(&mut self, id: Option<NodeId>, placement: Option<KeyPlacement>) {
+        if !self.is_new {
+            return;
+        }
+        let identity = &mut self.identity;
+        identity.key_placement = placement.unwrap_or(identity.key_placement);
+        if let Some(id) = id {
+            let own = identity.members.remove(&identity.id);
+            identity.members.extend(own.map(|own| (id, own)));
+            identity.id = id;
+        }
     }
 
     /// Tells the data plane what the directory knows: this node's machine and its former clusters.
@@ -242,9 +241,9 @@ impl Found {
         {
             let mut identity = identity.clone();
             // The file may have been written before the last change of the number of replicas.
-            identity.cluster = identity.cluster.clone().following(&before.roster);
+            identity.cluster = identity.cluster.following(&before.roster);
             identity.cluster.check(cluster)?;
-            if !before.was_mistaken(identity.id, (&cluster.name, name)) {
+            if !before.was_mistaken(identity.id, &cluster.name, name) {
                 return Ok(Self {
                     identity: Some(identity),
                     said,
@@ -305,7 +304,7 @@ impl Before {
     /// Whether the identity `last` comes from a mistaken start: it never owned a partition, and the
     /// name of this start belongs to an owner. The preview gave a directory such an identity
     /// if its node had been started under another name before.
-    fn was_mistaken(&self, last: NodeId, (cluster, name): (&str, &str)) -> bool {
+    fn was_mistaken(&self, last: NodeId, cluster: &str, name: &str) -> bool {
         let member = |id| self.roster.member(id);
         member(node_id(cluster, name, 0))
             .is_some_and(|claim| claim.phase.is_current() && claim.profile.name == name)
@@ -324,7 +323,7 @@ impl Before {
         if let Some(keyspace) = self.keyspace {
             settings.partitions = keyspace.partitions;
             settings.hash_seed = keyspace.hash_seed;
-            settings = settings.clone().following(&self.roster);
+            settings = settings.following(&self.roster);
             settings.check(cluster)?;
         }
         if !self.is_member() {

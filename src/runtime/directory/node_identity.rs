@@ -106,35 +106,34 @@ impl ClusterSettings {
     /// Whether a start with the settings `asked` fits this cluster. A former number of replicas is
     /// accepted: the cluster's present number is used.
     pub(crate) fn check(&self, asked: &ClusterConfig) -> Result<(), String> {
-        fn same<T: PartialEq + Display>(
-            (setting, flag): (&str, &str),
-            kept: &T,
-            asked: &T,
-        ) -> Result<(), String> {
-            if kept == asked {
-                Ok(())
-            } else {
-                Err(format!(
-                    "its cluster's {setting} is {kept}, not {asked}; start it with {flag} {kept}, or a new node with an empty directory"
-                ))
+        let same = |setting, flag, kept: &dyn Display, asked: &dyn Display| {
+            if kept.to_string() == asked.to_string() {
+                return Ok(());
             }
-        }
-        let replicas = if self.former_replicas.contains(&asked.replicas) {
-            &asked.replicas
-        } else {
-            &self.replicas
+            Err(format!(
+                "its cluster's {setting} is {kept}, not {asked}; start it with {flag} {kept}, or a new node with an empty directory"
+            ))
         };
-        let partitions = ("number of partitions", "--partitions");
-        same(("name", "--cluster"), &self.name, &asked.name)?;
-        same(partitions, &self.partitions, &asked.partitions)?;
+        same("name", "--cluster", &self.name, &asked.name)?;
         same(
-            ("hash seed", "--hash-seed"),
+            "number of partitions",
+            "--partitions",
+            &self.partitions,
+            &asked.partitions,
+        )?;
+        same(
+            "hash seed",
+            "--hash-seed",
             &self.hash_seed,
             &asked.hash_seed,
         )?;
+        if self.former_replicas.contains(&asked.replicas) {
+            return Ok(());
+        }
         same(
-            ("number of replicas", "--replicas"),
-            replicas,
+            "number of replicas",
+            "--replicas",
+            &self.replicas,
             &asked.replicas,
         )
     }

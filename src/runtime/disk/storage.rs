@@ -44,8 +44,7 @@ pub(crate) fn open(
         let memory = Memory::within(budget).hashing_with(rand::rng().next_u64());
         return Ok(Arc::new(memory));
     };
-    directory::make(directory)
-        .map_err(|error| StartError::directory(directory, error.to_string()))?;
+    directory::make(directory).map_err(|error| StartError::directory(directory, error))?;
     let path = engine_directory(directory);
     let how = Repair {
         keyspace: Some(keyspace),

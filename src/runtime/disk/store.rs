@@ -200,8 +200,7 @@ impl Store {
         let opened = Arc::new(FailStopEngine::new(again.engine, self.health.clone()));
         self.engine.store(opened.clone());
         let shared: Arc<dyn Engine> = opened.clone();
-        let rng = rand::make_rng();
-        node.reopen(&shared, rng).map_err(|error| {
+        node.reopen(&shared, rand::make_rng()).map_err(|error| {
             opened.stop();
             error.to_string()
         })

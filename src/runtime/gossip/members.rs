@@ -21,7 +21,7 @@ use netdb_core::clock::NodeId;
 use netdb_core::machine::Instant;
 use netdb_core::placement::{Phase, Placement, Plan, Roster, Tally};
 use netdb_gossip::membership::{
-    Fingerprint, Identity, Input, Member, Membership, RefusedReason, SeedState, State,
+    ClusterCard, Fingerprint, Identity, Input, Member, Membership, RefusedReason, SeedState, State,
 };
 use netdb_gossip::timekeeping::Agreement;
 use netdb_node::Node;
@@ -195,6 +195,16 @@ impl Members {
         }
     }
 
+    /// Which cluster this node is in, as far as that tells clusters apart.
+    pub(crate) fn card(&self) -> ClusterCard {
+        let (founding, former) = self.node.cluster().founding();
+        ClusterCard {
+            founding,
+            former,
+            ..ClusterCard::default()
+        }
+    }
+
     /// The error for a node whose identity another live node uses, at `addr`.
     pub(crate) fn identity_taken(&self, addr: SocketAddr) -> StartError {
         match &self.opening.identity {
@@ -278,6 +288,11 @@ impl MemberSnapshot {
         self.members
             .values()
             .filter(|member| member.state.is_active() && member.identity.id != self.me.id)
+    }
+
+    /// Whether no other member is active.
+    pub(crate) fn is_alone(&self) -> bool {
+        self.active_others().next().is_none()
     }
 
     /// Whether the process of this member runs, as far as membership knows.
@@ -399,22 +414,20 @@ impl MemberSources<'_> {
         let generation = process.map_or(0, |member| member.identity.generation);
         // A restart may change a node's client address, so older facts only give its name.
         let current = facts.filter(|facts| facts.generation >= generation);
-        let me = id == self.members.profile.id;
+        let own = &self.members.profile;
+        let me = id == own.id;
+        let (client_addr, tls_addr) = if me {
+            (own.client_addr, own.tls_addr)
+        } else {
+            current.map_or((None, None), |facts| (facts.client_addr, facts.tls_addr))
+        };
         let known_addr = || facts.map_or(NOWHERE, |facts| facts.cluster_addr);
         MemberView {
             name: self.name(id),
             id,
             cluster_addr: process.map_or_else(known_addr, |member| member.identity.addr),
-            client_addr: if me {
-                self.members.profile.client_addr
-            } else {
-                current.and_then(|facts| facts.client_addr)
-            },
-            tls_addr: if me {
-                self.members.profile.tls_addr
-            } else {
-                current.and_then(|facts| facts.tls_addr)
-            },
+            client_addr,
+            tls_addr,
             state: self.state(id),
             incarnation: process.map_or(0, |member| member.incarnation.into()),
             generation,

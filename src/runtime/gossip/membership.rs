@@ -26,12 +26,12 @@ use super::members::{FactsTable, MemberSnapshot, Members};
 use super::node_facts::Arrival;
 use super::timekeeping::Timekeeping;
 use super::udp_sender::Outbox;
+use crate::base::BaseParts;
 use crate::counters::Counters;
 use crate::system::background::own_thread;
 use crate::system::clock::TimeSource;
 use crate::system::limiter::{Limiter, log_limited};
 use crate::system::tasks::Tasks;
-use crate::transport::links::Links;
 
 /// Datagrams read from the socket before the timers are served. More than a round ever finds on
 /// a healthy network, and few enough that a flood cannot delay the timers.
@@ -49,12 +49,6 @@ const PUBLISH_INTERVAL: Duration = Duration::from_secs(1);
 /// Pause after a socket error that does not concern a single datagram, so that a lasting error does
 /// not keep a processor busy.
 const ERROR_PAUSE: Duration = Duration::from_millis(10);
-
-/// The ends of the channels between the membership task and other tasks.
-pub(crate) struct MembershipChannels {
-    pub commands: mpsc::Receiver<Input>,
-    pub facts: mpsc::Sender<Arrival>,
-}
 
 /// The state of the membership task.
 pub(crate) struct MembershipTask {
@@ -106,28 +100,33 @@ fn run_here(task: MembershipTask) -> std::io::Result<()> {
 impl MembershipTask {
     /// A task that reads the socket of `outbox`.
     pub(crate) fn new(
-        members: Arc<Members>,
-        node: Arc<Node>,
-        links: Arc<Links>,
-        tasks: Tasks,
+        base: &BaseParts,
         outbox: Arc<Outbox>,
         membership: Membership,
-        channels: MembershipChannels,
+        commands: mpsc::Receiver<Input>,
+        inbox: mpsc::Sender<Arrival>,
     ) -> Self {
+        let BaseParts {
+            members,
+            node,
+            counters,
+            tasks,
+            ..
+        } = base.clone();
         let (profile, session) = (members.profile(), members.opening().generation);
         Self {
             opener: DatagramOpener::new(profile.keys.clone(), profile.id, session),
-            time: Timekeeping::new(members.clone(), node.clone(), links, outbox.clone()),
+            time: Timekeeping::new(base, outbox.clone()),
             clock: members.clock().clone(),
-            counters: outbox.counters().clone(),
+            counters,
             limiter: Limiter::default(),
             members,
             node,
             tasks,
             outbox,
             membership,
-            inbox: channels.facts,
-            commands: channels.commands,
+            inbox,
+            commands,
             name_conflict: None,
             refused: None,
             has_heard: false,
@@ -242,9 +241,7 @@ impl MembershipTask {
         );
         if self.members.formation().is_formed() {
             let refusal = Datagram::<()>::OlderControl(self.membership.refusal_of_older(&hello));
-            if let Ok(payload) = refusal.encode() {
-                self.outbox.send(from, &payload);
-            }
+            self.outbox.send(from, &refusal);
         } else if self.node.cluster().is_member(hello.identity.id) {
             self.members.formation().note_caller(hello.identity.addr);
         }
@@ -314,10 +311,7 @@ impl MembershipTask {
         let mut changed = self.published.elapsed() >= PUBLISH_INTERVAL;
         while let Some(output) = self.membership.poll_output() {
             match output {
-                Output::Send { to, packet } => match Datagram::Control(packet).encode() {
-                    Ok(payload) => self.outbox.send(to, &payload),
-                    Err(_) => self.counters.udp_send_failed.one(),
-                },
+                Output::Send { to, packet } => self.outbox.send(to, &Datagram::Control(packet)),
                 Output::Event(event) => {
                     changed = true;
                     self.happened(event);
@@ -357,28 +351,13 @@ impl MembershipTask {
 
     fn publish(&mut self) {
         self.published = Instant::now();
-        let opened = self.opener.stats();
         let mut roster = MemberSnapshot {
             heard: self.has_heard,
             name_conflict: self.name_conflict,
             refused: self.refused.clone(),
             ..MemberSnapshot::of(&self.membership)
         };
-        roster.counters.extend([
-            ("datagrams_opened", opened.opened),
-            ("datagrams_dropped_too_short", opened.too_short),
-            ("datagrams_dropped_too_long", opened.too_long),
-            ("datagrams_dropped_old_version", opened.old_version),
-            ("datagrams_dropped_new_version", opened.new_version),
-            ("datagrams_dropped_unknown_key", opened.unknown_key),
-            ("datagrams_dropped_forged", opened.forged),
-            ("datagrams_dropped_reflected", opened.reflected),
-            ("datagrams_dropped_stale_session", opened.stale_session),
-            ("datagrams_dropped_replayed", opened.replayed),
-            ("datagrams_dropped_too_old", opened.too_old),
-            ("datagrams_namesake", opened.name_conflict),
-            ("datagram_senders_evicted", opened.senders_evicted),
-        ]);
+        roster.counters.extend(self.opener.stats().iter());
         self.members.publish(roster);
     }
 

@@ -22,6 +22,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval};
 use super::members::{FactsTable, Members, NodeFacts};
 use super::scuttlebutt::{FactsPeer, ROUND, Scuttlebutt};
 use super::udp_sender::Outbox;
+use crate::base::BaseParts;
 use crate::disk::store::Store;
 use crate::system::limiter::{Limiter, log_limited};
 use crate::views::SeatProgress;
@@ -68,7 +69,8 @@ pub(crate) struct FactsTask {
 }
 
 impl FactsTask {
-    pub(crate) fn new(members: Arc<Members>, store: Arc<Store>, outbox: Arc<Outbox>) -> Self {
+    pub(crate) fn new(base: &BaseParts, outbox: Arc<Outbox>) -> Self {
+        let BaseParts { members, store, .. } = base.clone();
         let limiter = Limiter::default();
         Self {
             members,
@@ -121,7 +123,7 @@ impl FactsTask {
                 {
                     Ok(payloads) => payloads
                         .iter()
-                        .for_each(|payload| self.outbox.send(to, payload)),
+                        .for_each(|payload| self.outbox.send_payload(to, payload)),
                     Err(_) => self.outbox.counters().udp_send_failed.one(),
                 }
             }

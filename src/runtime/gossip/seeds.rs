@@ -128,7 +128,7 @@ impl Seeds {
             }
             let is_complete = named.iter().all(|(_, found)| found.is_ok());
             // A name for the whole cluster may have had only the address of this node.
-            let is_alone = self.members.snapshot().active_others().next().is_none()
+            let is_alone = self.members.snapshot().is_alone()
                 && self
                     .node
                     .cluster()
@@ -152,7 +152,7 @@ impl Seeds {
             self.node.cluster().note_seeds(MissingSeeds::Silent);
         }
         sleep(LOOK_WAIT).await;
-        while !stopping.is_cancelled() && self.members.snapshot().active_others().next().is_none() {
+        while !stopping.is_cancelled() && self.members.snapshot().is_alone() {
             let (mut worst, warns) = (MissingSeeds::None, warning_due <= Instant::now());
             for (seed, addrs, mut reason) in self.missing() {
                 let mut missing = MissingSeeds::Absent;
@@ -274,7 +274,7 @@ impl Seeds {
 
     /// The seeds that have not been joined, as text, if this node is alone; otherwise empty.
     pub(crate) fn lonely_words(&self) -> String {
-        let is_alone = self.members.snapshot().active_others().next().is_none();
+        let is_alone = self.members.snapshot().is_alone();
         let missing = self.missing().into_iter().filter(|_| is_alone);
         let words = missing.map(|(seed, _, reason)| format!("{seed}: {reason}"));
         words.collect::<Vec<_>>().join("; ")

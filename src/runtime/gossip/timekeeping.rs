@@ -17,6 +17,7 @@ use netdb_node::Node;
 
 use super::members::{Clocks, Members};
 use super::udp_sender::Outbox;
+use crate::base::BaseParts;
 use crate::transport::links::Links;
 
 /// Sends and answers clock messages, and sets the node's time.
@@ -31,12 +32,13 @@ pub(crate) struct Timekeeping {
 }
 
 impl Timekeeping {
-    pub(crate) fn new(
-        members: Arc<Members>,
-        node: Arc<Node>,
-        links: Arc<Links>,
-        outbox: Arc<Outbox>,
-    ) -> Self {
+    pub(crate) fn new(base: &BaseParts, outbox: Arc<Outbox>) -> Self {
+        let BaseParts {
+            members,
+            node,
+            links,
+            ..
+        } = base.clone();
         let keeper = Timekeeper::new(
             members.profile().id,
             members.opening().generation,
@@ -91,10 +93,9 @@ impl Timekeeping {
     fn execute(&mut self) {
         while let Some(output) = self.keeper.poll_output() {
             match output {
-                Output::Send { to, message } => match Datagram::<()>::Time(message).encode() {
-                    Ok(payload) => self.outbox.send(to, &payload),
-                    Err(_) => self.outbox.counters().udp_send_failed.one(),
-                },
+                Output::Send { to, message } => {
+                    self.outbox.send(to, &Datagram::<()>::Time(message))
+                }
                 Output::Notice(notice) => log(notice),
             }
         }

@@ -3,9 +3,10 @@
 use std::net::{SocketAddr, UdpSocket};
 use std::sync::Arc;
 
-use netdb_gossip::wire::{DATAGRAM_BYTES_MAX, DatagramSealer};
+use netdb_gossip::wire::{DATAGRAM_BYTES_MAX, Datagram, DatagramSealer};
 use parking_lot::Mutex;
 use rand::Rng;
+use serde::Serialize;
 
 use crate::counters::Counters;
 use crate::transport::link_faults;
@@ -34,12 +35,20 @@ impl Outbox {
     }
 
     /// Where the gossip counts its datagrams.
-    pub(super) fn counters(&self) -> &Arc<Counters> {
+    pub(super) fn counters(&self) -> &Counters {
         &self.counters
     }
 
+    /// Encodes, seals and sends one datagram.
+    pub(super) fn send(&self, to: SocketAddr, datagram: &Datagram<impl Serialize>) {
+        match datagram.encode() {
+            Ok(payload) => self.send_payload(to, &payload),
+            Err(_) => self.counters.udp_send_failed.one(),
+        }
+    }
+
     /// Seals and sends one payload, or drops it if the kernel does not accept it at once.
-    pub(super) fn send(&self, to: SocketAddr, payload: &[u8]) {
+    pub(super) fn send_payload(&self, to: SocketAddr, payload: &[u8]) {
         if link_faults::is_cut(to) {
             return;
         }

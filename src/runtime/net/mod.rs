@@ -13,6 +13,7 @@ use netdb_node::Node;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
+use crate::base::BaseParts;
 use crate::counters::Counters;
 use crate::gossip::members::Members;
 use crate::plane::DataPlane;
@@ -44,16 +45,21 @@ pub(crate) struct Peers {
 
 impl Peers {
     pub(crate) fn new(
-        members: Arc<Members>,
+        base: &BaseParts,
         plane: Arc<DataPlane>,
-        links: Arc<Links>,
         surveys: Arc<Surveys>,
-        counters: Arc<Counters>,
         lookout: Arc<Lookout>,
-        tasks: Tasks,
     ) -> Self {
+        let BaseParts {
+            node,
+            members,
+            links,
+            counters,
+            tasks,
+            ..
+        } = base.clone();
         Self {
-            node: plane.node().clone(),
+            node,
             members,
             plane,
             links,

@@ -6,7 +6,7 @@ use std::time::Duration;
 use netdb_config::log::warn;
 use netdb_core::clock::NodeId;
 use netdb_core::placement::{Phase, Plan};
-use netdb_node::{CancelError, LeaveError, Removal, RemoveError, member_named};
+use netdb_node::{CancelError, Cluster, LeaveError, Removal, RemoveError, member_named};
 use tokio::time::{Instant, sleep};
 
 use super::Operator;
@@ -101,8 +101,7 @@ impl Operator {
     /// # Errors
     /// See [`LeaveError`].
     pub fn leave(&self, force: bool) -> Result<(), LeaveError> {
-        self.plane
-            .act(|now, effects| self.node.cluster().leave(now, force, effects))
+        self.change(|cluster, now, effects| cluster.leave(now, force, effects))
     }
 
     /// Waits until this node has left for good and another member knows it, or no member can be
@@ -144,8 +143,7 @@ impl Operator {
             is_alive: self.members.snapshot().is_active(id),
             accepts_loss,
         };
-        self.plane
-            .act(|now, effects| self.node.cluster().remove(now, id, removal, effects))
+        self.change(|cluster, now, effects| cluster.remove(now, id, removal, effects))
     }
 
     /// How many writes each member lacked at the last comparison with it, if there was one.
@@ -158,8 +156,7 @@ impl Operator {
     /// # Errors
     /// See [`CancelError`].
     pub fn cancel_leave(&self) -> Result<(), CancelError> {
-        self.plane
-            .act(|now, effects| self.node.cluster().cancel_leave(now, effects))
+        self.change(Cluster::cancel_leave)
     }
 }
 

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use netdb_config::log::{error, info};
 use netdb_gossip::membership::{ClusterCard, Input};
+use netdb_node::Cluster;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
@@ -65,8 +66,7 @@ impl Operator {
             self.tell_of_full_copies(&mut full_copies);
             let is_provisional = told.founding.is_some_and(|one| one.is_provisional());
             if is_provisional && (self.seeds.are_found() || began.elapsed() >= PROVISIONAL_MAX) {
-                self.plane
-                    .act(|now, effects| self.node.cluster().establish(now, effects));
+                self.establish();
                 info!("the cluster is established: it merges with no other by itself");
                 continue;
             }
@@ -77,13 +77,11 @@ impl Operator {
 
     /// Founds a cluster, unless this node knows of one.
     pub(crate) fn found(&self, is_provisional: bool) {
-        let founded = self.plane.act(|now, effects| {
-            if is_provisional {
-                self.node.cluster().found_provisionally(now, effects)
-            } else {
-                self.node.cluster().found(now, effects)
-            }
-        });
+        let founded = if is_provisional {
+            self.change(Cluster::found_provisionally)
+        } else {
+            self.change(Cluster::found)
+        };
         if founded {
             let name = &self.members.profile().name;
             info!(name, is_provisional, "founded a cluster");
@@ -92,12 +90,10 @@ impl Operator {
 
     /// Tells membership which cluster this node is in, if that has changed.
     async fn tell_cluster(&self, told: &mut ClusterCard) {
-        let (founding, former) = self.node.cluster().founding();
         let card = ClusterCard {
-            founding,
-            former,
             last_start: self.members.opening().last_start,
             replicas: Some(self.node.cluster().replicas()),
+            ..self.members.card()
         };
         if card != *told {
             // This fails only if the membership task has ended.

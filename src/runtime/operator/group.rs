@@ -228,8 +228,7 @@ impl Operator {
     /// # Errors
     /// This node is no member yet, or the roster is full.
     pub fn set_split_rule(&self, rule: SplitRule) -> Result<(), RosterError> {
-        self.plane
-            .act(|now, effects| self.node.cluster().set_split_rule(now, rule, effects))?;
+        self.change(|cluster, now, effects| cluster.set_split_rule(now, rule, effects))?;
         info!(%rule, "an operator has set who decides while the cluster is split");
         Ok(())
     }

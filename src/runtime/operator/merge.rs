@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use netdb_config::log::info;
 use netdb_core::placement::{Founding, KeyPlacement};
 use netdb_gossip::membership::{Input, Mismatch, RefusedReason, SeedState};
+use netdb_node::Cluster;
 
 use super::Operator;
 
@@ -104,7 +105,6 @@ impl Operator {
 
     /// Ends the time in which this node's cluster merges with any other cluster that it meets.
     pub fn establish(&self) {
-        self.plane
-            .act(|now, effects| self.node.cluster().establish(now, effects));
+        self.change(Cluster::establish);
     }
 }

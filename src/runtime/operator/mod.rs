@@ -16,8 +16,9 @@ use netdb_config::Settings;
 use netdb_core::eviction::DataLimits;
 use netdb_core::machine::Now;
 use netdb_core::object::DATABASES;
-use netdb_node::Node;
+use netdb_node::{Cluster, Effect, Node};
 
+use crate::base::BaseParts;
 use crate::counters::Counters;
 use crate::disk::store::Store;
 use crate::gossip::members::Members;
@@ -41,17 +42,19 @@ pub struct Operator {
 }
 
 impl Operator {
-    pub(crate) fn new(
-        plane: Arc<DataPlane>,
-        members: Arc<Members>,
-        seeds: Arc<Seeds>,
-        settings: Arc<LiveSettings>,
-        store: Arc<Store>,
-        links: Arc<Links>,
-        counters: Arc<Counters>,
-    ) -> Self {
+    pub(crate) fn new(base: &BaseParts, plane: Arc<DataPlane>) -> Self {
+        let BaseParts {
+            node,
+            members,
+            seeds,
+            settings,
+            store,
+            links,
+            counters,
+            ..
+        } = base.clone();
         Self {
-            node: plane.node().clone(),
+            node,
             plane,
             members,
             seeds,
@@ -65,6 +68,12 @@ impl Operator {
 
     fn now(&self) -> Now {
         self.plane.clock().now()
+    }
+
+    /// Changes this node's part of the cluster, and carries out the effects.
+    fn change<T>(&self, change: impl FnOnce(&Cluster, Now, &mut Vec<Effect>) -> T) -> T {
+        self.plane
+            .act(|now, effects| change(self.node.cluster(), now, effects))
     }
 
     /// Takes over those of `new` that the node's data uses.

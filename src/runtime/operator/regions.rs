@@ -100,8 +100,7 @@ impl Operator {
         home: Option<&str>,
         voters: Option<VoterRegions>,
     ) -> Result<(), RegionError> {
-        self.plane
-            .act(|now, effects| self.node.cluster().set_regions(now, home, voters, effects))?;
+        self.change(|cluster, now, effects| cluster.set_regions(now, home, voters, effects))?;
         info!(
             home,
             voters = voters.map(VoterRegions::word),

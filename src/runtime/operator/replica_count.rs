@@ -5,7 +5,7 @@ use netdb_core::placement::{
     CopyRule, Phase, REPLICAS_MAX, ROOM_ADVICE, ROOM_ADVICE_MEMBERS_MIN, SHARDING_COSTS,
     WHY_FULL_BY_DEFAULT, WHY_FULL_COPIES,
 };
-use netdb_node::ReplicasError;
+use netdb_node::{Cluster, ReplicasError};
 
 use super::Operator;
 use crate::gossip::members::phase_word;
@@ -74,14 +74,12 @@ impl Operator {
     /// # Errors
     /// See [`ReplicasError`].
     pub fn change_replicas(&self, count: u8) -> Result<(), ReplicasError> {
-        self.plane
-            .act(|now, effects| self.node.cluster().change_replicas(now, count, effects))
+        self.change(|cluster, now, effects| cluster.change_replicas(now, count, effects))
     }
 
-    /// See [`Cluster::keep_full_copies`](netdb_node::Cluster::keep_full_copies).
+    /// See [`Cluster::keep_full_copies`].
     pub fn keep_full_copies(&self) {
-        self.plane
-            .act(|now, effects| self.node.cluster().keep_full_copies(now, effects));
+        self.change(Cluster::keep_full_copies);
     }
 
     /// What decides the number of replicas.
@@ -96,13 +94,12 @@ impl Operator {
         (is_large && view.placement.copy_rule().keeps_full_copies()).then_some(ROOM_ADVICE)
     }
 
-    /// See [`Cluster::accept_sharding`](netdb_node::Cluster::accept_sharding).
+    /// See [`Cluster::accept_sharding`].
     ///
     /// # Errors
     /// See [`ReplicasError`].
     pub fn accept_sharding(&self, count: u8) -> Result<(), ReplicasError> {
-        self.plane
-            .act(|now, effects| self.node.cluster().accept_sharding(now, count, effects))
+        self.change(|cluster, now, effects| cluster.accept_sharding(now, count, effects))
     }
 
     /// Logs when the cluster begins or ceases to keep full copies, and when their number or the reason
@@ -148,10 +145,7 @@ impl Operator {
         if !change.is_changing() || !self.members.sources().seats().iter().all(is_ready) {
             return;
         }
-        if self
-            .plane
-            .act(|now, effects| self.node.cluster().settle_replicas(now, change, effects))
-        {
+        if self.change(|cluster, now, effects| cluster.settle_replicas(now, change, effects)) {
             let (before, replicas) = (change.count(), change.next());
             info!(before, replicas, "the number of replicas has changed");
         }

@@ -9,16 +9,14 @@ use netdb_config::{Config, Network};
 use netdb_core::clock::NodeId;
 use netdb_gossip::membership::{Identity, Input, Membership, Params};
 use netdb_gossip::wire::DatagramSealer;
-use netdb_node::Node;
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 
 use super::open::Opened;
-use crate::counters::Counters;
+use crate::base::BaseParts;
 use crate::disk::prefetch::PrefetchPool;
-use crate::disk::store::Store;
 use crate::gossip::members::Members;
-use crate::gossip::membership::{self, COMMANDS_MAX, MembershipChannels, MembershipTask};
+use crate::gossip::membership::{self, COMMANDS_MAX, MembershipTask};
 use crate::gossip::node_facts::{FactsTask, INBOX_MAX};
 use crate::gossip::seeds::Seeds;
 use crate::gossip::udp_sender::Outbox;
@@ -35,22 +33,8 @@ use crate::requests::RequestPath;
 use crate::settings::LiveSettings;
 use crate::surveys::Surveys;
 use crate::system::tasks::Tasks;
-use crate::transport::links::Links;
 use crate::transport::ports::ClientPorts;
 use crate::upgrade::lookout::Lookout;
-
-/// The parts from which the others are built.
-struct Base {
-    profile: Arc<NodeProfile>,
-    settings: Arc<LiveSettings>,
-    node: Arc<Node>,
-    store: Arc<Store>,
-    members: Arc<Members>,
-    seeds: Arc<Seeds>,
-    links: Arc<Links>,
-    counters: Arc<Counters>,
-    tasks: Tasks,
-}
 
 /// Makes a running node of opened data and its sockets. The members `strays` are this node itself.
 pub(super) fn assemble(
@@ -92,7 +76,7 @@ pub(super) fn assemble(
         &swim,
         ask,
     ));
-    let base = Base {
+    let base = BaseParts {
         settings: Arc::new(LiveSettings::of(config)),
         seeds: Arc::new(Seeds::new(config, members.clone(), node.clone())),
         store: Arc::new(store),
@@ -103,184 +87,138 @@ pub(super) fn assemble(
         node,
         members,
     };
-    let parts = base.parts(ports);
+    let parts = parts(&base, ports);
     announce(&base.profile, &parts.plane, strays);
-    base.start_gossip(swim, commands, udp)?;
-    base.start_data(&parts)?;
-    base.start_cluster(&parts, peers);
+    start_gossip(&base, swim, commands, udp)?;
+    start_data(&base, &parts)?;
+    start_cluster(&base, &parts, peers);
     Ok(Handle::new(parts))
 }
 
-impl Base {
-    fn parts(&self, ports: ClientPorts) -> Parts {
-        let Self {
-            profile,
-            settings,
-            node,
-            store,
-            members,
-            seeds,
-            links,
-            counters,
-            tasks,
-        } = self;
-        let messages = Arc::new(Messages::new(node.clone()));
-        let surveys = Arc::new(Surveys::new(
-            node.clone(),
-            members.clone(),
-            links.clone(),
+fn parts(base: &BaseParts, ports: ClientPorts) -> Parts {
+    let BaseParts {
+        profile,
+        settings,
+        node,
+        store,
+        members,
+        links,
+        counters,
+        tasks,
+        ..
+    } = base.clone();
+    let messages = Arc::new(Messages::new(node.clone()));
+    let surveys = Arc::new(Surveys::new(base));
+    let plane = Arc::new(DataPlane::new(
+        node.clone(),
+        members,
+        store.clone(),
+        links.clone(),
+        counters.clone(),
+        messages.clone(),
+        surveys.clone(),
+    ));
+    Parts {
+        prefetch: Arc::new(PrefetchPool::new(node, store.clone(), tasks.clone())),
+        requests: Arc::new(RequestPath::new(
+            plane.clone(),
+            profile.clone(),
             settings.clone(),
-            counters.clone(),
-        ));
-        let plane = Arc::new(DataPlane::new(
-            node.clone(),
-            members.clone(),
             store.clone(),
-            links.clone(),
-            counters.clone(),
-            messages.clone(),
-            surveys.clone(),
-        ));
-        Parts {
-            profile: profile.clone(),
-            settings: settings.clone(),
-            tasks: tasks.clone(),
-            store: store.clone(),
-            links: links.clone(),
-            prefetch: Arc::new(PrefetchPool::new(
-                node.clone(),
-                store.clone(),
-                tasks.clone(),
-            )),
-            requests: Arc::new(RequestPath::new(
-                plane.clone(),
-                profile.clone(),
-                settings.clone(),
-                store.clone(),
-                counters.clone(),
-                tasks.clone(),
-            )),
-            operator: Arc::new(Operator::new(
-                plane.clone(),
-                members.clone(),
-                seeds.clone(),
-                settings.clone(),
-                store.clone(),
-                links.clone(),
-                counters.clone(),
-            )),
-            lifecycle: Arc::new(Lifecycle::new(
-                plane.clone(),
-                members.clone(),
-                seeds.clone(),
-                settings.clone(),
-                store.clone(),
-                links.clone(),
-                tasks.clone(),
-            )),
-            hooks: ServerHooks::default(),
-            messages,
-            surveys,
-            plane,
-            ports,
-        }
-    }
-
-    /// Starts the tasks that share the UDP socket.
-    fn start_gossip(
-        &self,
-        swim: Membership,
-        commands: mpsc::Receiver<Input>,
-        udp: UdpSocket,
-    ) -> io::Result<()> {
-        let Self {
-            profile,
-            members,
-            tasks,
-            ..
-        } = self;
-        let sealer = DatagramSealer::new(&profile.keys, profile.id, members.opening().generation);
-        let outbox = Arc::new(Outbox::new(udp, sealer, self.counters.clone()));
-        let (facts, arrivals) = mpsc::channel(INBOX_MAX);
-        let channels = MembershipChannels { commands, facts };
-        let task = MembershipTask::new(
-            members.clone(),
-            self.node.clone(),
-            self.links.clone(),
+            counters,
             tasks.clone(),
-            outbox.clone(),
-            swim,
-            channels,
-        );
-        tasks.supervise("membership", membership::spawn(task)?);
-        let task = FactsTask::new(members.clone(), self.store.clone(), outbox);
-        tasks.spawn_vital("node facts", task.run(arrivals));
-        Ok(())
+        )),
+        operator: Arc::new(Operator::new(base, plane.clone())),
+        lifecycle: Arc::new(Lifecycle::new(base, plane.clone())),
+        hooks: ServerHooks::default(),
+        profile,
+        settings,
+        tasks,
+        store,
+        links,
+        messages,
+        surveys,
+        plane,
+        ports,
     }
+}
 
-    /// Starts the tasks that work on the data and its disk.
-    fn start_data(&self, parts: &Parts) -> io::Result<()> {
-        let (tasks, plane, requests) = (&self.tasks, &parts.plane, parts.requests.clone());
-        tasks.supervise("fsync", plane.spawn_fsync(tasks)?);
-        let timer = plane
-            .clone()
-            .run_timer(self.settings.clone(), self.members.clone());
-        tasks.spawn_vital("timer", timer);
-        tasks.spawn_vital("decisions", requests.clone().run_decisions());
-        let (links, waiting) = (self.links.clone(), move || requests.waiting());
-        tasks.spawn_vital("flusher", links.run_flusher(self.node.clone(), waiting));
-        tasks.spawn_vital("disk", self.store.clone().watch(self.node.clone()));
-        tasks.spawn_vital("room", self.store.clone().give_back());
-        Ok(())
-    }
+/// Starts the tasks that share the UDP socket.
+fn start_gossip(
+    base: &BaseParts,
+    swim: Membership,
+    commands: mpsc::Receiver<Input>,
+    udp: UdpSocket,
+) -> io::Result<()> {
+    let (profile, generation) = (&base.profile, base.members.opening().generation);
+    let sealer = DatagramSealer::new(&profile.keys, profile.id, generation);
+    let outbox = Arc::new(Outbox::new(udp, sealer, base.counters.clone()));
+    let (inbox, arrivals) = mpsc::channel(INBOX_MAX);
+    let task = MembershipTask::new(base, outbox.clone(), swim, commands, inbox);
+    base.tasks.supervise("membership", membership::spawn(task)?);
+    base.tasks
+        .spawn_vital("node facts", FactsTask::new(base, outbox).run(arrivals));
+    Ok(())
+}
 
-    /// Starts the tasks that find the cluster and link to its members.
-    fn start_cluster(&self, parts: &Parts, listener: TcpListener) {
-        let Self {
-            node,
-            members,
-            seeds,
-            links,
-            tasks,
-            ..
-        } = self;
-        let stopping = || tasks.stopping().clone();
-        let lookout = Arc::new(Lookout::new(
-            members.clone(),
-            node.clone(),
-            seeds.clone(),
-            links.clone(),
-            stopping(),
-        ));
-        let peers = Arc::new(Peers::new(
-            members.clone(),
-            parts.plane.clone(),
-            links.clone(),
-            parts.surveys.clone(),
-            self.counters.clone(),
-            lookout.clone(),
-            tasks.clone(),
-        ));
-        tasks.spawn_vital("peers", peers.clone().follow());
-        tasks.spawn_vital("acceptor", peers.accept(listener));
-        if let Some(certificates) = parts.ports.certificates().cloned() {
-            tasks.spawn_until_stopped(certificates.watch());
-        }
-        // Without seeds there is no other node to wait for.
-        if seeds.ready_wait().is_zero() {
-            parts.operator.found(false);
-        }
-        tasks.spawn(parts.operator.clone().run_founding(stopping()));
-        tasks.spawn(contacts::keep(
-            members.clone(),
-            node.clone(),
-            tasks.stopped().clone(),
-        ));
-        tasks.spawn_until_stopped(lookout.run());
-        tasks.spawn_until_stopped(seeds.clone().run());
-        tasks.spawn_until_stopped(seeds.clone().report(stopping()));
-        tasks.spawn_until_stopped(name_conflicts::run(members.clone()));
+/// Starts the tasks that work on the data and its disk.
+fn start_data(base: &BaseParts, parts: &Parts) -> io::Result<()> {
+    let BaseParts {
+        settings,
+        node,
+        store,
+        members,
+        links,
+        tasks,
+        ..
+    } = base.clone();
+    let (plane, requests) = (&parts.plane, parts.requests.clone());
+    tasks.supervise("fsync", plane.spawn_fsync(&tasks)?);
+    tasks.spawn_vital("timer", plane.clone().run_timer(settings, members));
+    tasks.spawn_vital("decisions", requests.clone().run_decisions());
+    let waiting = move || requests.waiting();
+    tasks.spawn_vital("flusher", links.run_flusher(node.clone(), waiting));
+    tasks.spawn_vital("disk", store.clone().watch(node));
+    tasks.spawn_vital("room", store.give_back());
+    Ok(())
+}
+
+/// Starts the tasks that find the cluster and link to its members.
+fn start_cluster(base: &BaseParts, parts: &Parts, listener: TcpListener) {
+    let BaseParts {
+        node,
+        members,
+        seeds,
+        tasks,
+        ..
+    } = base.clone();
+    let stopping = || tasks.stopping().clone();
+    let lookout = Arc::new(Lookout::new(base));
+    let peers = Arc::new(Peers::new(
+        base,
+        parts.plane.clone(),
+        parts.surveys.clone(),
+        lookout.clone(),
+    ));
+    tasks.spawn_vital("peers", peers.clone().follow());
+    tasks.spawn_vital("acceptor", peers.accept(listener));
+    if let Some(certificates) = parts.ports.certificates().cloned() {
+        tasks.spawn_until_stopped(certificates.watch());
     }
+    // Without seeds there is no other node to wait for.
+    if seeds.ready_wait().is_zero() {
+        parts.operator.found(false);
+    }
+    tasks.spawn(parts.operator.clone().run_founding(stopping()));
+    tasks.spawn(contacts::keep(
+        members.clone(),
+        node,
+        tasks.stopped().clone(),
+    ));
+    tasks.spawn_until_stopped(lookout.run());
+    tasks.spawn_until_stopped(seeds.clone().run());
+    tasks.spawn_until_stopped(seeds.report(stopping()));
+    tasks.spawn_until_stopped(name_conflicts::run(members));
 }
 
 /// Logs the start, and removes the members `strays`, which are this node itself.

@@ -154,16 +154,9 @@ impl Starting {
             home.note_formed();
             formation::log_formed();
         }
-        if home.is_new() {
-            if let Some(id) = told.id {
-                home.take_id(id);
-                profile.id = id;
-            }
-            if let Some(placement) = config.key_placement.or(told.key_placement) {
-                home.place_keys_by(placement);
-                profile.fingerprint.place_by(placement);
-            }
-        }
+        home.adopt(told.id, config.key_placement.or(told.key_placement));
+        profile.id = home.identity().id;
+        profile.fingerprint.place_by(home.identity().key_placement);
         let strays = home.strays().to_vec();
         let ports = ClientPorts::new(sockets.clients, sockets.tls_clients, certificates);
         let (asked, described) = (config.clone(), profile.clone());

@@ -6,7 +6,6 @@
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
-use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use netdb_config::HostPort;
@@ -36,13 +35,13 @@ pub(super) struct InquiryReply {
     pub(super) answer: Option<NodeAnswer>,
 }
 
-/// Asks `seeds` and `addrs` at once, and passes each reply to `hear` until that breaks. Waits for
-/// silent nodes as long as a node waits before it is ready alone.
+/// Asks `seeds` and `addrs` at once, and passes each reply to `hear`, which says whether it has
+/// heard enough. Waits for silent nodes as long as a node waits before it is ready alone.
 pub(super) async fn inquire(
     asker: &NodeProfile,
     seeds: &[HostPort],
     addrs: BTreeSet<SocketAddr>,
-    mut hear: impl FnMut(InquiryReply) -> ControlFlow<()>,
+    mut hear: impl FnMut(InquiryReply) -> bool,
 ) {
     let own = asker.cluster_addr;
     let asker = Arc::new(asker.clone());
@@ -68,7 +67,7 @@ pub(super) async fn inquire(
                     ask(&mut replies, found.ok().and_then(Result::ok).unwrap_or_default());
                 }
                 Some(reply) = replies.join_next() => match reply {
-                    Ok((_, Ok(reply))) => if hear(reply).is_break() {
+                    Ok((_, Ok(reply))) => if hear(reply) {
                         return;
                     },
                     Ok((addr, Err(error))) => debug!(%addr, %error, "a node did not say what it runs"),

@@ -2,20 +2,19 @@
 //! has formed.
 
 use std::net::SocketAddr;
-use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
 
 use netdb_config::log::error;
 use netdb_core::clock::NodeId;
 use netdb_core::protocol::ReleaseTooOld;
-use netdb_gossip::membership::ClusterCard;
 use netdb_gossip::wire::NodeAnswer;
 use netdb_node::Node;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
 use super::inquiry::{InquiryReply, inquire};
+use crate::base::BaseParts;
 use crate::gossip::members::Members;
 use crate::gossip::seeds::Seeds;
 use crate::transport::introduction::Introduced;
@@ -36,25 +35,27 @@ pub(crate) struct Lookout {
 }
 
 impl Lookout {
-    pub(crate) fn new(
-        members: Arc<Members>,
-        node: Arc<Node>,
-        seeds: Arc<Seeds>,
-        links: Arc<Links>,
-        stopping: CancellationToken,
-    ) -> Self {
+    pub(crate) fn new(base: &BaseParts) -> Self {
+        let BaseParts {
+            members,
+            node,
+            seeds,
+            links,
+            tasks,
+            ..
+        } = base.clone();
         Self {
             members,
             node,
             seeds,
             links,
-            stopping,
+            stopping: tasks.stopping().clone(),
         }
     }
 
     /// Answers the inquiry of a node. Returns why the stream ends.
     pub(crate) async fn answer(&self, mut asker: Introduced) -> StreamError {
-        let (roster, card) = (self.node.cluster().roster(), self.card());
+        let (roster, card) = (self.node.cluster().roster(), self.members.card());
         let is_established = card.founding.is_some_and(|one| !one.is_provisional());
         let answer = NodeAnswer {
             first_id: (!roster.is_empty())
@@ -89,24 +90,17 @@ impl Lookout {
         let mut addrs = self.members.formation().take_callers();
         addrs.extend(self.seeds.named_addrs());
         addrs.extend(self.members.contacts());
-        let (own, mut older) = (self.card(), None);
+        let (own, mut older) = (self.members.card(), None);
         inquire(self.members.profile(), &[], addrs, |reply| {
-            match &reply.answer {
-                None => {
-                    older = Some(reply);
-                    ControlFlow::Continue(())
-                }
-                Some(answer)
-                    if answer
-                        .formed
-                        .as_ref()
-                        .is_some_and(|card| card.is_same(&own)) =>
-                {
-                    self.members.formation().form();
-                    ControlFlow::Break(())
-                }
-                Some(_) => ControlFlow::Continue(()),
+            let Some(answer) = reply.answer else {
+                older = Some(reply);
+                return false;
+            };
+            let is_formed = answer.formed.is_some_and(|card| card.is_same(&own));
+            if is_formed {
+                self.members.formation().form();
             }
+            is_formed
         })
         .await;
         older
@@ -130,15 +124,6 @@ impl Lookout {
             }
         }
         self.members.formation().is_formed()
-    }
-
-    fn card(&self) -> ClusterCard {
-        let (founding, former) = self.node.cluster().founding();
-        ClusterCard {
-            founding,
-            former,
-            ..ClusterCard::default()
-        }
     }
 
     /// Stores the address of an older member, so that the next start asks there. If that fails, the next

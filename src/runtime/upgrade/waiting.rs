@@ -8,7 +8,6 @@ use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::io::{Read, Write};
 use std::net::SocketAddr;
-use std::ops::ControlFlow;
 use std::os::fd::BorrowedFd;
 use std::sync::Arc;
 use std::time::Duration;
@@ -157,10 +156,7 @@ impl MemberSearch {
                 of_preview = Some(reply.addr);
             }
             self.hear(asked, reply);
-            if self.told().is_formed || was_awaiting && !self.must_wait() {
-                return ControlFlow::Break(());
-            }
-            ControlFlow::Continue(())
+            self.told().is_formed || was_awaiting && !self.must_wait()
         })
         .await;
         if let Some(addr) = of_preview.filter(|_| self.must_wait()) {

@@ -12,7 +12,7 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use bytes::{Buf, BufMut, TryGetError};
-use foca::{Header, Message};
+use foca::{Codec as _, Header, Message};
 use netdb_core::clock::NodeId;
 
 use crate::membership::member::{Identity, IdentityError, LEFT_INCARNATION};
@@ -126,8 +126,7 @@ pub(crate) struct SwimMessage {
 
 /// Decodes a whole message; no bytes may follow it.
 pub(crate) fn open(mut bytes: &[u8]) -> Result<SwimMessage, SwimCodecError> {
-    let mut codec = Codec;
-    let header = foca::Codec::decode_header(&mut codec, &mut bytes)?;
+    let header = Codec.decode_header(&mut bytes)?;
     if header.src_incarnation == LEFT_INCARNATION {
         return Err(SwimCodecError::Incarnation);
     }
@@ -136,7 +135,7 @@ pub(crate) fn open(mut bytes: &[u8]) -> Result<SwimMessage, SwimCodecError> {
         let count = bytes.try_get_u16()?;
         // The count is not trusted: the vector grows only as members are decoded.
         for _ in 0..count {
-            let update = foca::Codec::decode_member(&mut codec, &mut bytes)?;
+            let update = Codec.decode_member(&mut bytes)?;
             let is_active = update.state() != foca::State::Down;
             if is_active && update.incarnation() == LEFT_INCARNATION {
                 return Err(SwimCodecError::Incarnation);
@@ -152,14 +151,13 @@ pub(crate) fn open(mut bytes: &[u8]) -> Result<SwimMessage, SwimCodecError> {
 
 /// Encodes a message again after some of its updates were removed.
 pub(crate) fn close(opened: &SwimMessage) -> Result<Vec<u8>, SwimCodecError> {
-    let mut codec = Codec;
     let mut bytes = Vec::with_capacity(SWIM_BYTES_MAX);
-    foca::Codec::encode_header(&mut codec, &opened.header, &mut bytes)?;
+    Codec.encode_header(&opened.header, &mut bytes)?;
     if opened.header.message != Message::Announce {
         let count = u16::try_from(opened.updates.len()).map_err(|_| SwimCodecError::Full)?;
         bytes.put_u16(count);
         for update in &opened.updates {
-            foca::Codec::encode_member(&mut codec, update, &mut bytes)?;
+            Codec.encode_member(update, &mut bytes)?;
         }
     }
     Ok(bytes)

@@ -92,7 +92,7 @@ proptest! {
             let expected = if taken.insert(n) { Ok(vec![n as u8]) } else { Err(DatagramError::Replayed) };
             prop_assert_eq!(opener.open(NOW, &burst[n]).map(|opened| opened.payload), expected);
         }
-        prop_assert_eq!(opener.stats().opened, taken.len() as u64);
+        prop_assert_eq!(opener.stats().datagrams_opened, taken.len() as u64);
     }
 }
 
@@ -108,7 +108,10 @@ fn every_truncation_is_refused() {
         };
         assert_eq!(opener.open(NOW, &datagram[..cut]), Err(expected));
     }
-    assert_eq!(opener.stats().too_short, DATAGRAM_BYTES_MIN as u64);
+    assert_eq!(
+        opener.stats().datagrams_dropped_too_short,
+        DATAGRAM_BYTES_MIN as u64
+    );
 }
 
 #[test]
@@ -137,7 +140,13 @@ fn sizes_are_refused_before_anything_else() {
         Err(DatagramError::TooShort { len: 0 })
     );
     let stats = opener.stats();
-    assert_eq!((stats.too_long, stats.too_short), (2, 1));
+    assert_eq!(
+        (
+            stats.datagrams_dropped_too_long,
+            stats.datagrams_dropped_too_short
+        ),
+        (2, 1)
+    );
 }
 
 #[test]
@@ -168,7 +177,13 @@ fn old_and_new_versions_are_counted_apart() {
         );
     }
     let stats = opener.stats();
-    assert_eq!((stats.old_version, stats.new_version), (1, 2));
+    assert_eq!(
+        (
+            stats.datagrams_dropped_old_version,
+            stats.datagrams_dropped_new_version
+        ),
+        (1, 2)
+    );
 }
 
 #[test]
@@ -185,7 +200,7 @@ fn another_clusters_name_or_secret_is_an_unknown_key() {
             Err(DatagramError::UnknownKey { id })
         );
     }
-    assert_eq!(opener.stats().unknown_key, 2);
+    assert_eq!(opener.stats().datagrams_dropped_unknown_key, 2);
 }
 
 /// An attacker read the key id from the network and seals with another key.
@@ -197,7 +212,7 @@ fn a_borrowed_key_id_does_not_help() {
     datagram[1..5].copy_from_slice(&ring("test").current.id().0);
     let mut opener = bob();
     assert_eq!(opener.open(NOW, &datagram), Err(DatagramError::Forged));
-    assert_eq!(opener.stats().forged, 1);
+    assert_eq!(opener.stats().datagrams_dropped_forged, 1);
 }
 
 #[test]
@@ -254,7 +269,7 @@ fn a_run_never_heard_of_is_stale_once_a_newer_one_spoke() {
             newest: 2
         })
     );
-    assert_eq!(opener.stats().stale_session, 1);
+    assert_eq!(opener.stats().datagrams_dropped_stale_session, 1);
 }
 
 /// Conflicts over a name are resolved by membership, which needs the packets of both processes.
@@ -271,11 +286,14 @@ fn own_datagrams_are_refused_and_those_of_a_namesake_are_not() {
         assert_eq!(opener.open(NOW, &datagram).unwrap().session, session);
         assert_eq!(opener.open(NOW, &datagram), Err(DatagramError::Replayed));
         assert_eq!(
-            (opener.stats().name_conflict, opener.stats().opened),
+            (
+                opener.stats().datagrams_namesake,
+                opener.stats().datagrams_opened
+            ),
             (1, 1)
         );
     }
-    assert_eq!(opener.stats().reflected, 1);
+    assert_eq!(opener.stats().datagrams_dropped_reflected, 1);
 }
 
 #[test]
@@ -289,7 +307,7 @@ fn a_datagram_behind_the_window_is_too_old() {
             .unwrap();
     }
     assert_eq!(opener.open(NOW, &first), Err(DatagramError::TooOld));
-    assert_eq!(opener.stats().too_old, 1);
+    assert_eq!(opener.stats().datagrams_dropped_too_old, 1);
 }
 
 /// Nodes of different builds must agree on every byte. If this fails, the layout changed:

@@ -114,7 +114,7 @@ fn wrong_keys_versions_and_lengths_have_their_reasons() {
     let keys = ring("test");
     let (_, hello) = initiator(&keys);
     let id = keys.current.id();
-    let error = |keys: &KeyRing, bytes: &[u8]| responder(keys).push(bytes).unwrap_err();
+    let error = |keys: &KeyRing, bytes: &[u8]| responder(keys).push(bytes).err().unwrap();
     assert_eq!(
         error(&ring("other"), &hello),
         HandshakeError::UnknownKey { id }
@@ -142,7 +142,7 @@ fn another_purpose_does_not_meet() {
     let keys = ring("test");
     let (_, hello) = Handshake::initiator(&keys, b"backup", [1; ENTROPY_BYTES]).unwrap();
     let outcome = responder(&keys).push(&hello);
-    assert_eq!(outcome.unwrap_err(), HandshakeError::Forged);
+    assert_eq!(outcome.err().unwrap(), HandshakeError::Forged);
 }
 
 #[test]
@@ -191,7 +191,7 @@ fn a_replayed_stream_says_nothing() {
 fn a_reflected_handshake_or_stream_does_not_open() {
     let keys = ring("test");
     let (mut left, hello) = initiator(&keys);
-    assert_eq!(left.push(&hello).unwrap_err(), HandshakeError::Forged);
+    assert_eq!(left.push(&hello).err().unwrap(), HandshakeError::Forged);
     let (mut left, _right) = connect(&keys, &keys).unwrap();
     let mut out = BytesMut::new();
     left.encoder.seal(b"echo", &mut out).unwrap();
@@ -208,7 +208,7 @@ fn a_handshake_that_is_over_stays_over() {
     let mut right = responder(&keys);
     right.push(&initiator(&keys).1).unwrap().unwrap();
     let again = right.push(&initiator(&keys).1);
-    assert_eq!(again.unwrap_err(), HandshakeError::Over);
+    assert_eq!(again.err().unwrap(), HandshakeError::Over);
 }
 
 /// Nodes of different builds must agree on every byte. If this fails, the layout changed:
