@@ -32,9 +32,8 @@ impl Cluster {
         // Do this before the node becomes an owner: after a crash in between it is still no member.
         self.copies.mark_all(call, false);
         let founded = self.local_member.lock().found(founding);
-        let founded = self.stated(call, founded);
+        let founded = self.announce(call, founded, &[self.copies.me()]);
         if founded {
-            self.place_changed(call, &[self.copies.me()]);
             call.note(Note::Phase(Phase::Active));
         }
         founded

@@ -8,19 +8,22 @@
 //! takes counts as failed, and no request waits for it any more.
 //!
 //! A member is met when both streams work: this node's, which carries pushes, and the member's,
-//! which carries confirmations.
+//! which carries confirmations. Like a member that is met, one whose link was reset gets the
+//! requests that wait for it.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use netdb_core::clock::NodeId;
-use netdb_core::machine::Instant;
-use netdb_replication::{Ordered, Rank, View};
+use netdb_core::machine::{Instant, Now};
+use netdb_replication::{Call, Effect, View};
+
+use super::Cluster;
 
 /// A member that has not been met.
 #[derive(Debug, Default)]
-pub(crate) struct Unmet {
+struct Unmet {
     /// Since when this node waits for it; set when the time is next checked.
     since: Option<Instant>,
     /// Whether a message has come from it.
@@ -54,95 +57,114 @@ impl FirstContact {
     }
 
     /// A message has come from a node.
-    pub(crate) fn heard(&mut self, from: NodeId) {
+    fn heard(&mut self, from: NodeId) {
         if let Some(unmet) = self.unmet.get_mut(&from) {
             unmet.is_heard = true;
         }
     }
 
     /// Takes the members that have been heard and can be reached now.
-    pub(crate) fn take_met(&mut self, reachable: &BTreeSet<NodeId>) -> Vec<NodeId> {
-        let is_met = |id: &NodeId, unmet: &mut Unmet| unmet.is_heard && reachable.contains(id);
-        self.settle(is_met)
+    fn take_met(&mut self, reachable: &BTreeSet<NodeId>) -> Vec<NodeId> {
+        self.settle(|id, unmet| unmet.is_heard && reachable.contains(id))
     }
 
     /// Takes the members that have been silent for too long.
     fn take_silent(&mut self, now: Instant) -> Vec<NodeId> {
         let silence_max = self.silence_max;
-        let is_over = |_: &NodeId, unmet: &mut Unmet| {
-            now.since(*unmet.since.get_or_insert(now)) >= silence_max
-        };
-        self.settle(is_over)
+        self.settle(|_, unmet| now.since(*unmet.since.get_or_insert(now)) >= silence_max)
     }
 
     fn settle(&mut self, is_it: impl FnMut(&NodeId, &mut Unmet) -> bool) -> Vec<NodeId> {
-        let settled = self.unmet.extract_if(.., is_it).map(|(id, _)| id);
-        let settled: Vec<NodeId> = settled.collect();
+        let settled = Vec::from_iter(self.unmet.extract_if(.., is_it).map(|(id, _)| id));
         self.settled.extend(&settled);
         settled
     }
 
     /// Whether members may be alive, and this process has met none of them yet.
-    pub(crate) fn has_met_nobody(&self) -> bool {
+    fn has_met_nobody(&self) -> bool {
         self.settled.is_empty() && !self.awaited().is_empty()
     }
 
     /// Members that may be alive and have not been met.
-    pub(crate) fn awaited(&self) -> BTreeSet<NodeId> {
-        let unmet = self.unmet.keys().copied();
-        unmet.filter(|id| !self.gone.contains(id)).collect()
+    fn awaited(&self) -> BTreeSet<NodeId> {
+        self.unmet
+            .keys()
+            .copied()
+            .filter(|id| !self.gone.contains(id))
+            .collect()
     }
 }
 
-/// The same for many threads. Once all members are met, messages take no lock here.
-pub(crate) struct UnmetMembers {
-    contact: Ordered<FirstContact>,
-    any: AtomicBool,
-}
+impl Cluster {
+    /// The view of this node as a member, with the members that it awaits.
+    pub(super) fn compute_view(&self) -> View {
+        let view = self.local_member.lock().view(&self.inbox.primaries());
+        let mut contact = self.first_contact.lock();
+        contact.members_are(&view.members);
+        self.has_unmet.store(!contact.unmet.is_empty(), Relaxed);
+        view.awaiting(contact.awaited())
+    }
 
-impl UnmetMembers {
-    pub(crate) fn new() -> Self {
-        Self {
-            contact: Ordered::new(Rank::Node, FirstContact::default()),
-            any: AtomicBool::new(false),
+    /// Sets how long members that this process has not met yet are awaited.
+    pub fn await_members(&self, silence_max: Duration) {
+        self.first_contact.lock().silence_max = silence_max;
+        self.copies.begin_with(self.compute_view());
+    }
+
+    /// Sets the nodes that membership reports as failed or stopped: no request waits for them.
+    pub fn gone(&self, now: Now, gone: BTreeSet<NodeId>, effects: &mut Vec<Effect>) {
+        self.first_contact.lock().gone = gone;
+        if self.has_unmet.load(Relaxed) {
+            self.refresh(&mut Call::new(now, effects));
         }
     }
 
-    pub(crate) fn any(&self) -> bool {
-        self.any.load(Ordering::Relaxed)
+    /// A stream to or from a reachable `peer` is new. The one before may have lost requests or
+    /// their answers, so those that still wait for the peer are sent again.
+    pub fn relinked(&self, now: Now, peer: NodeId, effects: &mut Vec<Effect>) {
+        self.send_again(&mut Call::new(now, effects), peer);
     }
 
-    pub(crate) fn are_all(&self) -> bool {
-        self.any() && self.contact.lock().has_met_nobody()
+    /// Whether members may be alive, and this process has met none since its start.
+    pub fn has_met_nobody(&self) -> bool {
+        self.has_unmet.load(Relaxed) && self.first_contact.lock().has_met_nobody()
     }
 
-    pub(crate) fn await_for(&self, silence_max: Duration) {
-        self.contact.lock().silence_max = silence_max;
+    /// A message has come from a node, which this process may not have met yet.
+    pub(crate) fn heard(&self, call: &mut Call<'_>, from: NodeId) {
+        if self.has_unmet.load(Relaxed) {
+            self.first_contact.lock().heard(from);
+            self.meet(call);
+        }
     }
 
-    pub(crate) fn set_gone(&self, gone: BTreeSet<NodeId>) {
-        self.contact.lock().gone = gone;
+    /// Sends the waiting requests to members that were just met. Earlier pushes may have reached
+    /// them before they could confirm them.
+    pub(crate) fn meet(&self, call: &mut Call<'_>) {
+        let view = self.copies.view();
+        let met = self.first_contact.lock().take_met(&view.reachable);
+        if met.is_empty() {
+            return;
+        }
+        self.refresh(call);
+        for peer in met {
+            self.send_again(call, peer);
+        }
     }
 
-    pub(crate) fn heard(&self, from: NodeId) {
-        self.contact.lock().heard(from);
+    fn send_again(&self, call: &mut Call<'_>, peer: NodeId) {
+        let view = self.copies.view();
+        for shard in self.copies.shards() {
+            shard.lock().quorums.send_again(call, &view, peer);
+        }
     }
 
-    pub(crate) fn take_met(&self, reachable: &BTreeSet<NodeId>) -> Vec<NodeId> {
-        self.contact.lock().take_met(reachable)
-    }
-
-    /// Returns whether a member has been silent for too long.
-    pub(crate) fn give_up_silent(&self, now: Instant) -> bool {
-        self.any() && !self.contact.lock().take_silent(now).is_empty()
-    }
-
-    /// Adds the awaited members to a view.
-    pub(crate) fn add_to(&self, view: View) -> View {
-        let mut contact = self.contact.lock();
-        contact.members_are(&view.members);
-        self.any.store(!contact.unmet.is_empty(), Ordering::Relaxed);
-        view.awaiting(contact.awaited())
+    /// Members that have been silent for too long count as failed.
+    pub(crate) fn give_up_silent(&self, call: &mut Call<'_>) {
+        let now = call.now().mono;
+        if self.has_unmet.load(Relaxed) && !self.first_contact.lock().take_silent(now).is_empty() {
+            self.refresh(call);
+        }
     }
 }
 

@@ -8,8 +8,10 @@
 //! and lacks something fetches it from the asker.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use netdb_core::clock::{ActorId, Clock, NodeId};
+use netdb_core::machine::Instant;
 use netdb_core::placement::{PartitionId, SYSTEM};
 use netdb_replication::{Call, Note, PeerMessage, View};
 use netdb_store::InjectedFault;
@@ -19,6 +21,92 @@ use crate::shard::quorum::Confirmation;
 
 /// Partitions asked about in one round, once per second: each question carries a clock.
 const ASKED_PER_ROUND: usize = 128;
+
+/// How long to wait for an answer before the question is repeated.
+const ASK_AGAIN_AFTER: Duration = Duration::from_secs(1);
+
+/// The last question about one copy.
+#[derive(Debug, Default)]
+struct OpenQuery {
+    id: u64,
+    /// The clock of the copy.
+    clock: Clock,
+    at: Option<Instant>,
+    confirmed: BTreeSet<NodeId>,
+    /// Whether all successors had the copy at some time since the roster changed.
+    is_met: bool,
+}
+
+/// The questions about copies that are to be given up.
+#[derive(Debug)]
+pub(crate) struct HandoffQueries {
+    /// Emptied when the roster changes: the answers no longer count.
+    asked: BTreeMap<PartitionId, OpenQuery>,
+    next_id: u64,
+    /// The partition with which the next round begins.
+    cursor: PartitionId,
+}
+
+impl HandoffQueries {
+    pub(crate) fn new(first_id: u64) -> Self {
+        Self {
+            asked: BTreeMap::new(),
+            next_id: first_id,
+            cursor: PartitionId(0),
+        }
+    }
+
+    /// Forgets all answers, because they no longer count.
+    pub(crate) fn forget(&mut self) {
+        self.asked.clear();
+    }
+
+    /// Notes the answer of `from` to a question. Returns whether all `successors` have given theirs.
+    fn confirm(
+        &mut self,
+        id: PartitionId,
+        question: u64,
+        from: NodeId,
+        successors: &BTreeSet<NodeId>,
+    ) -> bool {
+        let Some(asked) = self.asked.get_mut(&id).filter(|asked| asked.id == question) else {
+            return false;
+        };
+        asked.confirmed.insert(from);
+        let is_met = successors.is_subset(&asked.confirmed);
+        asked.is_met |= is_met;
+        is_met
+    }
+
+    /// Asks about a copy, if it is time. Returns the question's id and the silent successors.
+    fn ask(
+        &mut self,
+        now: Instant,
+        id: PartitionId,
+        clock: &Clock,
+        successors: &BTreeSet<NodeId>,
+    ) -> Option<(u64, BTreeSet<NodeId>)> {
+        let asked = self.asked.entry(id).or_default();
+        if asked.at.is_some_and(|at| now.since(at) < ASK_AGAIN_AFTER) {
+            return None;
+        }
+        if asked.at.is_none() || asked.clock != *clock {
+            asked.id = self.next_id;
+            self.next_id = self.next_id.wrapping_add(1);
+            asked.clock = clock.clone();
+            asked.confirmed.clear();
+        }
+        asked.at = Some(now);
+        Some((asked.id, successors - &asked.confirmed))
+    }
+
+    /// Whether all `successors` have confirmed a copy with this clock.
+    fn is_held(&self, id: PartitionId, clock: &Clock, successors: &BTreeSet<NodeId>) -> bool {
+        let asked = self.asked.get(&id);
+        !successors.is_empty()
+            && asked.is_some_and(|a| a.clock == *clock && successors.is_subset(&a.confirmed))
+    }
+}
 
 impl Cluster {
     /// The nodes that must have the partition before this node gives up its copy; `None` if it
@@ -32,7 +120,7 @@ impl Cluster {
     /// Asks the successors about copies that are to be given up.
     pub(crate) fn ask_successors(&self, call: &mut Call<'_>) {
         let view = self.copies.view();
-        let first = self.handoff_queries.lock().cursor();
+        let first = self.handoff_queries.lock().cursor;
         let mut questions = 0;
         let all = view.partitions();
         let next = all.clone().skip_while(|id| *id < first);
@@ -44,18 +132,14 @@ impl Cluster {
             let Some((clock, actor)) = self.to_give_up(id) else {
                 continue;
             };
-            let now = call.now().mono;
             let asked = self
                 .handoff_queries
                 .lock()
-                .ask(now, id, &clock, &successors);
+                .ask(call.now().mono, id, &clock, &successors);
             let Some((question, silent)) = asked else {
                 continue;
             };
-            for successor in silent
-                .iter()
-                .filter(|successor| view.reachable.contains(successor))
-            {
+            for successor in silent.intersection(&view.reachable) {
                 let query = PeerMessage::HandoffQuery {
                     partition: id,
                     id: question,
@@ -70,7 +154,7 @@ impl Cluster {
             }
             questions += 1;
             if questions >= ASKED_PER_ROUND {
-                self.handoff_queries.lock().end_round_at(id);
+                self.handoff_queries.lock().cursor = PartitionId(id.0.saturating_add(1));
                 break;
             }
         }
@@ -156,7 +240,8 @@ impl Cluster {
             Ok(fresh) => {
                 **partition = fresh;
                 shard.sync.forget(id);
-                self.handoff_queries.lock().forget_copy(id);
+                // The answers do not apply to a later copy.
+                self.handoff_queries.lock().asked.remove(&id);
                 call.note(Note::Dropped { partition: id });
             }
             Err(error) => call.storage_failed(id, &error),
@@ -176,7 +261,10 @@ impl Cluster {
             handoff_queries.is_held(id, &clock, &successors)
         } else {
             // The copy changes while this node accepts writes: an earlier confirmation will do.
-            handoff_queries.was_held(id)
+            handoff_queries
+                .asked
+                .get(&id)
+                .is_some_and(|asked| asked.is_met)
         }
     }
 
@@ -192,8 +280,9 @@ impl Cluster {
             }
             let handoff_queries = self.handoff_queries.lock();
 
+            let asked = handoff_queries.asked.get(&id);
             for successor in successors {
-                if !handoff_queries.has_confirmed(id, successor) {
+                if asked.is_none_or(|asked| !asked.confirmed.contains(&successor)) {
                     *waits.entry(successor).or_default() += u64::from(id != SYSTEM);
                 }
             }
@@ -209,13 +298,12 @@ impl Cluster {
     /// accepts no more writes. Once they have the writes that came until then, it departs.
     pub(crate) fn hand_off(&self, call: &mut Call<'_>) {
         let view = self.copies.view();
-        let is_handed_over = |id| self.is_handed_over(&view, id);
         let is_needed_to_vote = self
             .copies
             .keyspace()
             .all()
             .any(|id| self.inbox.votes_for(id));
-        if is_needed_to_vote || !view.partitions().all(is_handed_over) {
+        if is_needed_to_vote || !view.partitions().all(|id| self.is_handed_over(&view, id)) {
             return;
         }
         let closed = self.local_member.lock().refuse_writes();

@@ -3,26 +3,23 @@
 mod bootstrap;
 mod first_contact;
 mod handoff;
-mod handoff_queries;
 pub(crate) mod member;
 pub(crate) mod progress;
-mod rebalance;
 pub(crate) mod regions;
 mod replica_count;
 mod roster_changes;
-mod unmet;
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use netdb_core::clock::NodeId;
 use netdb_core::machine::{Instant, Now};
-use netdb_core::placement::PartitionId;
 use netdb_decisions::Inbox;
-use netdb_replication::{Call, Effect, Ordered, Rank, View};
+use netdb_replication::{Call, Effect, Ordered, Rank};
 
-use self::first_contact::UnmetMembers;
-use self::handoff_queries::HandoffQueries;
+use self::first_contact::FirstContact;
+use self::handoff::HandoffQueries;
 use self::member::LocalMember;
 use self::progress::Tracker;
 use crate::anti_entropy::AntiEntropy;
@@ -38,7 +35,9 @@ pub struct Cluster {
     /// Says who the primaries are, and where this node votes.
     inbox: Arc<Inbox>,
     local_member: Ordered<LocalMember>,
-    unmet: UnmetMembers,
+    first_contact: Ordered<FirstContact>,
+    /// Once all members are met, messages do not lock `first_contact`.
+    has_unmet: AtomicBool,
     handoff_queries: Ordered<HandoffQueries>,
     progress: Ordered<Tracker>,
     /// When to check this node's place in the cluster again.
@@ -62,7 +61,8 @@ impl Cluster {
             anti_entropy,
             inbox,
             local_member: Ordered::new(Rank::Node, local_member),
-            unmet: UnmetMembers::new(),
+            first_contact: Ordered::new(Rank::Node, FirstContact::default()),
+            has_unmet: AtomicBool::new(false),
             handoff_queries: Ordered::new(Rank::Detail, HandoffQueries::new(first_query)),
             progress: Ordered::new(Rank::Node, Tracker::default()),
             place_due: Ordered::new(Rank::Detail, now.mono),
@@ -72,11 +72,6 @@ impl Cluster {
 
     pub(crate) fn set_evict_after(&self, evict_after: Duration) {
         self.local_member.lock().set_evict_after(evict_after);
-    }
-
-    fn compute_view(&self) -> View {
-        let view = self.local_member.lock().view(&self.inbox.primaries());
-        self.unmet.add_to(view)
     }
 
     /// Computes the view again and acts on it.
@@ -113,11 +108,6 @@ impl Cluster {
     /// Notes that a peer knows the roster with this fingerprint. Returns whether this node knows the same one.
     pub(crate) fn note_roster_of(&self, peer: NodeId, fingerprint: u64) -> bool {
         self.local_member.lock().told(peer, fingerprint)
-    }
-
-    /// So many bytes of a partition have arrived.
-    pub(crate) fn note_fetched(&self, id: PartitionId, bytes: u64) {
-        self.progress.lock().brought(id, bytes);
     }
 
     /// All that differed from some peer has arrived. The other owners serve alone until this node

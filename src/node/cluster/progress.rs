@@ -1,10 +1,12 @@
 //! Progress of the fetches and handoffs that the last roster changes made necessary.
 //!
-//! This module only observes. Each look notes what is to be done with this node's copy of every
-//! partition. The next look shows what was done.
+//! This module only observes; `roster_changes` and `handoff` act. Each look notes what is to be done
+//! with this node's copy of every partition. The next look shows what was done.
 
 use netdb_core::machine::Now;
 use netdb_core::placement::PartitionId;
+
+use super::Cluster;
 
 /// What this node has done, and has still to do, since it last began to move partitions.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -63,7 +65,7 @@ impl Progress {
 
 /// What is to be done with this node's copy of a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum RebalanceStep {
+enum RebalanceStep {
     /// Fetch it.
     Fetch,
     /// Keep it.
@@ -88,28 +90,25 @@ pub(crate) struct Tracker {
 
 impl Tracker {
     /// Notes the current steps.
-    pub(crate) fn look(&mut self, now: Now, steps: Vec<RebalanceStep>) {
-        let is_busy =
-            |step: &RebalanceStep| matches!(step, RebalanceStep::Fetch | RebalanceStep::GiveUp);
-        let is_over = self.began.is_none() || self.ended.is_some();
-        let before = std::mem::replace(&mut self.steps, steps);
-        let has_work = self.steps.iter().any(is_busy);
-        if !is_over {
-            self.count(&before);
+    fn look(&mut self, now: Now, steps: Vec<RebalanceStep>) {
+        let has_work =
+            steps.contains(&RebalanceStep::Fetch) || steps.contains(&RebalanceStep::GiveUp);
+        if self.began.is_some() && self.ended.is_none() {
+            self.count(&steps);
             self.ended = (!has_work).then_some(now);
         } else if has_work {
             *self = Self {
-                steps: std::mem::take(&mut self.steps),
                 began: Some(now),
                 ..Self::default()
             };
         }
+        self.steps = steps;
     }
 
-    /// Counts the steps done since `before`. A dropped copy can come back, for example with a hint
-    /// for an absent owner. Then it must be given up again.
-    fn count(&mut self, before: &[RebalanceStep]) {
-        for change in before.iter().zip(&self.steps) {
+    /// Counts the steps done since the last look. A dropped copy can come back, for example with a
+    /// hint for an absent owner. Then it must be given up again.
+    fn count(&mut self, steps: &[RebalanceStep]) {
+        for change in self.steps.iter().zip(steps) {
             match change {
                 (RebalanceStep::Fetch, RebalanceStep::Keep) => self.fetched += 1,
                 (RebalanceStep::GiveUp, RebalanceStep::Nothing) => self.given_up += 1,
@@ -122,18 +121,16 @@ impl Tracker {
     }
 
     /// Data of a partition has arrived.
-    pub(crate) fn brought(&mut self, id: PartitionId, bytes: u64) {
+    fn brought(&mut self, id: PartitionId, bytes: u64) {
         if self.steps.get(usize::from(id.0)) == Some(&RebalanceStep::Fetch) {
             self.bytes = self.bytes.saturating_add(bytes);
         }
     }
 
-    pub(crate) fn progress(&self, now: Now, owned: u64) -> Progress {
+    fn progress(&self, now: Now, owned: u64) -> Progress {
         let count = |step| self.steps.iter().filter(|one| **one == step).count() as u64;
         let until = self.ended.unwrap_or(now);
-        let elapsed = self
-            .began
-            .map(|began| until.mono.since(began.mono).as_millis());
+        let elapsed = |began: Now| until.mono.since(began.mono).as_millis() as u64;
         let wall_ms = |at: Option<Now>| at.map_or(0, |at| at.wall_ms);
         Progress {
             owned,
@@ -143,10 +140,45 @@ impl Tracker {
             fetched: self.fetched,
             given_up: self.given_up,
             bytes: self.bytes,
-            elapsed_ms: u64::try_from(elapsed.unwrap_or(0)).unwrap_or(u64::MAX),
+            elapsed_ms: self.began.map_or(0, elapsed),
             since_ms: wall_ms(self.began),
             until_ms: wall_ms(self.ended),
         }
+    }
+}
+
+impl Cluster {
+    /// How far this node is with the partitions that it has to fetch and to give up.
+    pub fn progress(&self, now: Now) -> Progress {
+        let view = self.copies.view();
+        let owned = self
+            .copies
+            .keyspace()
+            .all()
+            .filter(|id| view.group(*id).is_owner)
+            .count() as u64;
+        self.look(now);
+        self.progress.lock().progress(now, owned)
+    }
+
+    /// Notes what is to be done now.
+    pub(crate) fn look(&self, now: Now) {
+        let view = self.copies.view();
+        let is_gone = self.local_member.lock().is_gone();
+        let step = |id| match self.successors(&view, id) {
+            _ if is_gone => RebalanceStep::Nothing,
+            None if self.copies.is_whole(id) => RebalanceStep::Keep,
+            None => RebalanceStep::Fetch,
+            Some(_) if self.is_handed_over(&view, id) => RebalanceStep::Nothing,
+            Some(_) => RebalanceStep::GiveUp,
+        };
+        let steps = self.copies.keyspace().all().map(step).collect();
+        self.progress.lock().look(now, steps);
+    }
+
+    /// So many bytes of a partition have arrived.
+    pub(crate) fn note_fetched(&self, id: PartitionId, bytes: u64) {
+        self.progress.lock().brought(id, bytes);
     }
 }
 

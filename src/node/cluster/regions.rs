@@ -57,7 +57,8 @@ impl Cluster {
         }
         rule = rule.with_voters(voters.unwrap_or(rule.voters()));
         if rule != regions.rule() {
-            self.state_regions(&mut Call::new(now, effects), rule)?;
+            self.local_member.lock().set_region_rule(rule)?;
+            self.place_changed(&mut Call::new(now, effects), &[RegionRule::ID]);
         }
         Ok(())
     }
@@ -69,17 +70,11 @@ impl Cluster {
             .any(|id| id == self.copies.me() || view.reachable.contains(&id))
     }
 
-    fn state_regions(&self, call: &mut Call<'_>, rule: RegionRule) -> Result<(), RosterError> {
-        self.local_member.lock().set_region_rule(rule)?;
-        self.place_changed(call, &[RegionRule::ID]);
-        Ok(())
-    }
-
     /// Makes this node's region the home, under this rule.
     fn bring_home(&self, call: &mut Call<'_>, rule: impl FnOnce(&str) -> RegionRule) {
         let rule = rule(self.local_member.lock().region());
-        let stated = self.state_regions(call, rule);
-        self.stated(call, stated.map(|()| true));
+        let stated = self.local_member.lock().set_region_rule(rule);
+        self.announce(call, stated.map(|()| true), &[RegionRule::ID]);
     }
 
     /// Lets regions take effect when the last member has named its own. The primary does that, and

@@ -47,9 +47,7 @@ impl Cluster {
         }
         let call = &mut Call::new(now, effects);
         let kept = self.local_member.lock().keep_full_copies();
-        if self.stated(call, kept.map(|()| true)) {
-            self.place_changed(call, &[CopyRule::ID, Replicas::ID]);
-        }
+        self.announce(call, kept.map(|()| true), &[CopyRule::ID, Replicas::ID]);
     }
 
     /// As [`change_replicas`](Self::change_replicas), for an operator who accepts
@@ -72,9 +70,11 @@ impl Cluster {
     /// there is a newer change. Returns whether it was completed.
     pub fn settle_replicas(&self, now: Now, change: Replicas, effects: &mut Vec<Effect>) -> bool {
         let mut local_member = self.local_member.lock();
-        let is_it = change.is_changing() && local_member.replicas() == change;
-        let changed = change.changed().filter(|_| is_it);
-        let is_stated = changed.is_some_and(|changed| local_member.state_replicas(changed).is_ok());
+        let is_stated = change.is_changing()
+            && local_member.replicas() == change
+            && change
+                .changed()
+                .is_some_and(|changed| local_member.state_replicas(changed).is_ok());
         drop(local_member);
         if is_stated {
             self.place_changed(&mut Call::new(now, effects), &[Replicas::ID]);

@@ -12,7 +12,7 @@ use netdb_store::InjectedFault;
 use super::Cluster;
 use super::member::MemberStep;
 use super::member::params::{CancelError, JoinError, LeaveError, Removal, RemoveError};
-use super::member::replacement::replaced;
+use super::member::persisted_state::owned_records;
 
 /// Most records in one message: about a megabyte with the longest names.
 const RECORDS_MAX: usize = 4_096;
@@ -82,17 +82,15 @@ impl Cluster {
     /// Joining marked all copies here as incomplete. If there never was another member, no node has
     /// more data than this one.
     pub fn disown(&self, now: Now, strays: &[NodeId], effects: &mut Vec<Effect>) {
-        let call = &mut Call::new(now, effects);
         for stray in strays {
             // This fails if other members have already removed it.
-            let _ = self.remove(call.now(), *stray, Removal::default(), call.effects());
+            let _ = self.remove(now, *stray, Removal::default(), effects);
         }
-        let roster = self.roster();
-        let mut others = roster.records().map(|(id, _)| id);
-        if others
-            .all(|id| id == self.copies.me() || Roster::RULES.contains(&id) || strays.contains(&id))
-        {
-            self.copies.settle_for_the_rest(call);
+        let is_own =
+            |id| id == self.copies.me() || Roster::RULES.contains(&id) || strays.contains(&id);
+        if self.roster().records().all(|(id, _)| is_own(id)) {
+            self.copies
+                .settle_for_the_rest(&mut Call::new(now, effects));
         }
     }
 
@@ -115,11 +113,8 @@ impl Cluster {
     /// Whether this node has become an owner and already serves clients as one. Its new state is
     /// stored on disk before it takes effect.
     pub fn is_in_place(&self) -> bool {
-        let (phase, known) = {
-            let local_member = self.local_member.lock();
-            (local_member.phase(), local_member.placement().clone())
-        };
-        phase.is_some_and(Phase::is_current) && Arc::ptr_eq(&known, &self.copies.view().placement)
+        let known = self.local_member.lock().placement_as_owner();
+        known.is_some_and(|known| Arc::ptr_eq(&known, &self.copies.view().placement))
     }
 
     /// Why this node cannot join, if that is so.
@@ -165,33 +160,19 @@ impl Cluster {
 
     /// Sends the whole roster to a peer.
     pub(crate) fn tell_roster(&self, call: &mut Call<'_>, to: NodeId, mutual: bool) {
-        let records: Vec<(NodeId, Record)> = {
-            let local_member = self.local_member.lock();
-            let records = local_member.roster().records();
-            records.map(|(id, record)| (id, record.clone())).collect()
-        };
-        let mut pieces: Vec<&[(NodeId, Record)]> = records.chunks(RECORDS_MAX).collect();
-        if pieces.is_empty() {
-            pieces.push(&[]);
+        let mut records = owned_records(self.local_member.lock().roster());
+        while records.len() > RECORDS_MAX {
+            let piece = records.drain(..RECORDS_MAX).collect();
+            call.send(to, self.roster_message(piece, false));
         }
-        let last = pieces.len() - 1;
-        for (at, piece) in pieces.into_iter().enumerate() {
-            let message = self.roster_message(piece.to_vec(), mutual && at == last);
-            call.send(to, message);
-        }
+        call.send(to, self.roster_message(records, mutual));
     }
 
-    fn roster_message(&self, mut records: Vec<(NodeId, Record)>, mutual: bool) -> PeerMessage {
+    fn roster_message(&self, records: Vec<(NodeId, Record)>, mutual: bool) -> PeerMessage {
         let has_whole = self.copies.any(|partition| !partition.is_rebuilding());
-        let local_member = self.local_member.lock();
-        let withheld = local_member.withheld_rules(has_whole);
-        records.retain(|(id, _)| !withheld.contains(id));
-        PeerMessage::Roster {
-            founding: local_member.memory().founding.filter(|_| has_whole),
-            fingerprint: local_member.roster().fingerprint(),
-            records,
-            mutual,
-        }
+        self.local_member
+            .lock()
+            .roster_message(records, has_whole, mutual)
     }
 
     /// The roster has changed here: stores it, sends the records of `stated` to all reachable
@@ -199,17 +180,14 @@ impl Cluster {
     pub(crate) fn place_changed(&self, call: &mut Call<'_>, stated: &[NodeId]) {
         self.handoff_queries.lock().forget();
         self.keep_memory(call);
-        let (records, reachable): (Vec<(NodeId, Record)>, Vec<NodeId>) = {
-            let local_member = self.local_member.lock();
-            let roster = local_member.roster();
-            let known = |id: &NodeId| Some((*id, roster.record(*id)?.clone()));
-            let records = stated.iter().filter_map(known).collect();
-            (records, local_member.reachable().iter().copied().collect())
-        };
+        let local_member = self.local_member.lock();
+        let known = |id: &NodeId| Some((*id, local_member.roster().record(*id)?.clone()));
+        let records = Vec::from_iter(stated.iter().filter_map(known));
+        let reachable = local_member.reachable().clone();
+        drop(local_member);
         if !records.is_empty() {
             for to in reachable {
-                let message = self.roster_message(records.clone(), true);
-                call.send(to, message);
+                call.send(to, self.roster_message(records.clone(), true));
             }
         }
         self.refresh(call);
@@ -238,18 +216,16 @@ impl Cluster {
             MemberStep::Join => {
                 self.copies.mark_all(call, true);
                 let joined = self.local_member.lock().join();
-                if self.stated(call, joined) {
-                    self.place_changed(call, &[self.copies.me()]);
+                if self.announce(call, joined, &[self.copies.me()]) {
                     call.note(Note::Phase(Phase::Joining));
                 }
             }
             MemberStep::Activate if !self.holds_its_share() => {}
             MemberStep::Activate => {
-                let mut changed = replaced(self.local_member.lock().roster(), self.copies.me());
+                let mut changed = self.local_member.lock().replaced();
                 changed.push(self.copies.me());
                 let stated = self.local_member.lock().activate().map(|()| true);
-                if self.stated(call, stated) {
-                    self.place_changed(call, &changed);
+                if self.announce(call, stated, &changed) {
                     call.note(Note::Phase(Phase::Active));
                 }
             }
@@ -263,17 +239,26 @@ impl Cluster {
 
     pub(crate) fn depart(&self, call: &mut Call<'_>) {
         let departed = self.local_member.lock().depart().map(|()| true);
-        if self.stated(call, departed) {
-            self.place_changed(call, &[self.copies.me()]);
-        }
+        self.announce(call, departed, &[self.copies.me()]);
     }
 
-    pub(crate) fn stated(&self, call: &mut Call<'_>, stated: Result<bool, RosterError>) -> bool {
-        stated.unwrap_or_else(|reason| {
+    /// Spreads the records of `ids` if this node has changed them, or notes why the roster has
+    /// refused that. Returns whether they have changed.
+    pub(super) fn announce(
+        &self,
+        call: &mut Call<'_>,
+        stated: Result<bool, RosterError>,
+        ids: &[NodeId],
+    ) -> bool {
+        let has_changed = stated.unwrap_or_else(|reason| {
             let peer = self.copies.me();
             call.note(Note::RosterRefused { peer, reason });
             false
-        })
+        });
+        if has_changed {
+            self.place_changed(call, ids);
+        }
+        has_changed
     }
 
     /// Fetches the partitions that this node should hold and does not have completely. It asks one
@@ -283,11 +268,10 @@ impl Cluster {
         let round = call.now().wall_ms / SOURCE_ROUND_MS;
         let mut asked: BTreeMap<NodeId, Vec<PartitionId>> = BTreeMap::new();
         for id in view.partitions() {
-            let group = view.group(id);
-            if !group.should_hold || self.copies.is_whole(id) {
-                continue;
-            }
-            if let Some(source) = source(&view, id, round.wrapping_add(u64::from(id.0))) {
+            if view.group(id).should_hold
+                && !self.copies.is_whole(id)
+                && let Some(source) = source(&view, id, round.wrapping_add(u64::from(id.0)))
+            {
                 asked.entry(source).or_default().push(id);
             }
         }
@@ -308,10 +292,9 @@ impl Cluster {
     }
 
     fn keep_memory(&self, call: &mut Call<'_>) {
-        let note = self.local_member.lock().memory().encode();
+        let note = self.local_member.lock().memory();
         let engine = self.copies.storage().engine();
-        let kept = note.and_then(|note| Ok(engine.put_metadata(&note)?));
-        if let Err(error) = kept {
+        if let Err(error) = note.and_then(|note| Ok(engine.put_metadata(&note)?)) {
             let error = error.to_string();
             call.note(Note::RosterUnkept { error });
         }
@@ -322,19 +305,13 @@ impl Cluster {
 /// asks all other members in between, since it must find out whether nobody has a complete copy.
 fn source(view: &View, id: PartitionId, round: u64) -> Option<NodeId> {
     let is_first = view.placement.current(id).first() == Some(&view.me);
-    let (all, near) = (
-        &view.group(id).reachable_owners,
-        &view.group(id).near().reachable_owners,
-    );
-    let owners = if near.is_empty() { all } else { near };
+    let mut owners = &view.group(id).near().reachable_owners;
+    if owners.is_empty() {
+        owners = &view.group(id).reachable_owners;
+    }
     if owners.is_empty() || is_first && round % 2 == 1 {
         let at = (round / 2).checked_rem(view.reachable.len() as u64)?;
-        return view
-            .reachable
-            .iter()
-            .nth(usize::try_from(at).ok()?)
-            .copied();
+        return view.reachable.iter().nth(at as usize).copied();
     }
-    let at = round.checked_rem(owners.len() as u64)?;
-    owners.get(usize::try_from(at).ok()?).copied()
+    owners.get((round % owners.len() as u64) as usize).copied()
 }

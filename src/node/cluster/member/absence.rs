@@ -1,7 +1,5 @@
 //! Which member has been away for so long that it is removed.
 
-use std::collections::BTreeSet;
-
 use netdb_core::clock::NodeId;
 use netdb_core::machine::Instant;
 use netdb_core::placement::Phase;
@@ -13,10 +11,10 @@ impl LocalMember {
     /// node is to remove it: that is the first active member that can be reached, if a majority of
     /// the members can be.
     pub(crate) fn overdue(&mut self, now: Instant, spares_regions: bool) -> Option<NodeId> {
-        let roster = &self.memory.roster;
+        let roster = &self.roster;
         let is_there = |id: NodeId| id == self.me || self.reachable.contains(&id);
-        let members = roster.members().map(|(id, _)| id);
-        let mut away: BTreeSet<NodeId> = members.filter(|id| !is_there(*id)).collect();
+        let ids = roster.members().map(|(id, _)| id);
+        let (there, mut away): (Vec<_>, Vec<_>) = ids.partition(|id| is_there(*id));
         // Without a majority this node may be the one that is away. If that time counted, it would
         // remove healthy members while its links come back one by one.
         if away.len() * 2 >= roster.len() {
@@ -24,24 +22,21 @@ impl LocalMember {
             return None;
         }
         // A region that is absent as a whole is cut off, and serves its own clients (R50).
-        let has_neighbour = |id: NodeId| {
-            roster
-                .members()
-                .any(|(other, _)| is_there(other) && !self.placement.are_apart(id, other))
+        let has_neighbour = |id| {
+            there
+                .iter()
+                .any(|other| !self.placement.are_apart(id, *other))
         };
         away.retain(|id| has_neighbour(*id) || !spares_regions);
-        self.away_since.retain(|id, _| away.contains(id));
-        for id in &away {
-            self.away_since.entry(*id).or_insert(now);
-        }
-        let mut active =
-            (roster.members()).filter(|(id, claim)| claim.phase == Phase::Active && is_there(*id));
-        let is_mine = active.next().is_some_and(|(id, _)| id == self.me);
-        if !is_mine {
-            return None;
-        }
-        let is_over = |since: &Instant| now.since(*since) >= self.params.evict_after;
-        let mut since = self.away_since.iter();
-        since.find(|(_, since)| is_over(since)).map(|(id, _)| *id)
+        let since = |id| (id, *self.away_since.get(&id).unwrap_or(&now));
+        self.away_since = away.into_iter().map(since).collect();
+        let (remover, _) = roster
+            .members()
+            .find(|(id, claim)| claim.phase == Phase::Active && is_there(*id))?;
+        let (overdue, _) = self
+            .away_since
+            .iter()
+            .find(|(_, since)| now.since(**since) >= self.params.evict_after)?;
+        (remover == self.me).then_some(*overdue)
     }
 }

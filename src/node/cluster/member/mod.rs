@@ -26,22 +26,23 @@ use std::time::Duration;
 use netdb_core::clock::NodeId;
 use netdb_core::machine::Instant;
 use netdb_core::placement::{
-    Claim, ClusterId, Keyspace, PartitionId, Phase, Placement, Profile, Roster, RosterError,
+    Claim, ClusterId, Founding, Keyspace, PartitionId, Phase, Placement, Profile, Roster,
+    RosterError,
 };
 use netdb_replication::{Primaries, View};
+use netdb_store::StoreError;
 
-use self::params::{CancelError, JoinError, LeaveError, MemberParams, Removal, RemoveError};
-use self::persisted_state::PersistedState;
-use self::replacement::{free_seat, has_successors, is_last, may_remove, member_named, word};
+use self::params::{CancelError, JoinError, LeaveError, MemberParams};
+use self::persisted_state::{PersistedState, encode_state};
 
 /// Whether this node wants to be a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Intent {
     Stay,
-    /// Hand off everything, then leave. With `force`, leave without waiting for that.
-    Leave {
-        force: bool,
-    },
+    /// Hand off everything, then leave.
+    HandOff,
+    /// Leave without waiting for that.
+    Depart,
     Gone,
 }
 
@@ -69,7 +70,9 @@ pub(crate) struct LocalMember {
     replicas: u8,
     params: MemberParams,
     intent: Intent,
-    memory: PersistedState,
+    /// When the cluster began to which the complete copies here belong.
+    founding: Option<Founding>,
+    roster: Roster,
     reachable: BTreeSet<NodeId>,
     placement: Arc<Placement>,
     /// The placement after this node's next change of its own state.
@@ -96,16 +99,18 @@ impl LocalMember {
         params: MemberParams,
         memory: PersistedState,
     ) -> Self {
-        let former = params.former_clusters.iter().copied().collect();
+        let (founding, roster) = memory;
         // An empty placement, until `changed` computes the real one below.
         let placement = Arc::new(Placement::of(&Roster::default(), keyspace, replicas));
         let mut local_member = Self {
             me,
             keyspace,
             replicas,
+            former: params.former_clusters.iter().copied().collect(),
             params,
             intent: Intent::Stay,
-            memory,
+            founding,
+            roster,
             reachable: BTreeSet::new(),
             placement,
             ahead: None,
@@ -114,18 +119,13 @@ impl LocalMember {
             told: BTreeSet::new(),
             away_since: BTreeMap::new(),
             round_trips: BTreeMap::new(),
-            former,
         };
         local_member.changed();
         local_member
     }
 
     pub(crate) fn roster(&self) -> &Roster {
-        &self.memory.roster
-    }
-
-    pub(crate) fn placement(&self) -> &Arc<Placement> {
-        &self.placement
+        &self.roster
     }
 
     pub(crate) fn join_error(&self) -> Option<JoinError> {
@@ -136,14 +136,19 @@ impl LocalMember {
         &self.reachable
     }
 
+    /// The placement, if this node owns partitions in it.
+    pub(crate) fn placement_as_owner(&self) -> Option<Arc<Placement>> {
+        self.phase()?.is_current().then(|| self.placement.clone())
+    }
+
     /// The region that this node was started with.
     pub(crate) fn region(&self) -> &str {
         self.params.profile.region()
     }
 
     /// What this node is to remember when it restarts.
-    pub(crate) fn memory(&self) -> &PersistedState {
-        &self.memory
+    pub(crate) fn memory(&self) -> Result<Vec<u8>, StoreError> {
+        encode_state(self.founding, &self.roster)
     }
 
     pub(crate) fn set_evict_after(&mut self, evict_after: Duration) {
@@ -156,12 +161,12 @@ impl LocalMember {
 
     /// Whether another node knows the same roster, or there is none to tell.
     pub(crate) fn is_known(&self) -> bool {
-        !self.told.is_empty() || self.roster().is_empty()
+        !self.told.is_empty() || self.roster.is_empty()
     }
 
     /// This node's phase; none if it is no member.
     pub(crate) fn phase(&self) -> Option<Phase> {
-        self.claim().map(|claim| claim.phase)
+        self.roster.member(self.me).map(|claim| claim.phase)
     }
 
     /// Whether this node is joining, and becomes an owner once it holds the data for that.
@@ -174,10 +179,6 @@ impl LocalMember {
         self.intent == Intent::Gone
     }
 
-    fn claim(&self) -> Option<&Claim> {
-        self.memory.roster.member(self.me)
-    }
-
     /// Sets which members can be reached. Returns whether that is news.
     pub(crate) fn reach(&mut self, reachable: BTreeSet<NodeId>) -> bool {
         let is_news = self.reachable != reachable;
@@ -188,7 +189,7 @@ impl LocalMember {
 
     /// `peer` knows a roster with this fingerprint. Returns whether this node knows the same one.
     pub(crate) fn told(&mut self, peer: NodeId, fingerprint: u64) -> bool {
-        let knows_as_much = fingerprint == self.memory.roster.fingerprint();
+        let knows_as_much = fingerprint == self.roster.fingerprint();
         if knows_as_much {
             self.told.insert(peer);
         }
@@ -197,7 +198,7 @@ impl LocalMember {
 
     /// Whether this node is leaving, and others must get the data that it holds.
     pub(crate) fn hands_off(&self) -> bool {
-        self.intent == Intent::Leave { force: false } && self.phase().is_some()
+        self.intent == Intent::HandOff && self.phase().is_some()
     }
 
     /// The members to which this node hands off a partition, if it is leaving. None of them is
@@ -221,14 +222,14 @@ impl LocalMember {
     pub(crate) fn view(&self, primaries: &Primaries) -> View {
         let mut view = View::of(
             self.me,
-            &self.memory.roster,
+            &self.roster,
             self.placement.clone(),
             self.ahead.as_deref(),
             self.reachable.clone(),
         )
         .led_by(primaries);
         view.round_trips.clone_from(&self.round_trips);
-        view.is_provisional = self.memory.founding.is_some_and(|one| one.is_provisional());
+        view.is_provisional = self.founding.is_some_and(Founding::is_provisional);
         if self.refuses_writes || self.is_gone() {
             view.departing()
         } else {
@@ -238,33 +239,34 @@ impl LocalMember {
 
     /// The next step of this node's membership.
     pub(crate) fn step(&mut self) -> MemberStep {
+        // If all members are leaving, the one with the greatest id stays.
+        let is_last = || {
+            self.roster
+                .members()
+                .all(|(id, claim)| claim.phase == Phase::Leaving && id <= self.me)
+        };
         match (self.intent, self.phase()) {
-            (Intent::Gone, _) => MemberStep::None,
-            (Intent::Leave { .. }, None) => {
+            (Intent::Gone, _) | (Intent::Stay, Some(Phase::Active)) => MemberStep::None,
+            (Intent::HandOff | Intent::Depart, None) => {
                 self.intent = Intent::Gone;
                 MemberStep::None
             }
-            (Intent::Leave { force: true }, Some(_)) => MemberStep::Depart,
-            (Intent::Leave { force: false }, Some(_)) if is_last(&self.memory.roster, self.me) => {
+            (Intent::Depart, _) => MemberStep::Depart,
+            (Intent::HandOff, _) if is_last() => {
                 // This node is leaving, so this cannot fail.
                 let _ = self.cancel_leave();
                 MemberStep::Activate
             }
-            (Intent::Leave { force: false }, Some(_)) => MemberStep::HandOff,
-            (Intent::Stay, None) if self.memory.roster.is_empty() => MemberStep::None,
+            (Intent::HandOff, _) => MemberStep::HandOff,
+            (Intent::Stay, None) if self.roster.is_empty() => MemberStep::None,
             (Intent::Stay, None) => MemberStep::Join,
             (Intent::Stay, Some(Phase::Joining | Phase::Leaving)) => MemberStep::Activate,
-            (Intent::Stay, Some(Phase::Active)) => MemberStep::None,
         }
     }
 
     /// Joins the members that this node knows of.
     pub(crate) fn join(&mut self) -> Result<bool, RosterError> {
-        let replace = self.params.replace.as_deref();
-        let seat = replace.map_or_else(
-            || Ok(free_seat(&self.memory.roster, self.me)),
-            |name| self.seat_of_dead(name),
-        );
+        let seat = self.seat();
         self.join_error = seat.err();
         let Ok(seat) = seat else {
             return Ok(false);
@@ -274,20 +276,9 @@ impl LocalMember {
         Ok(true)
     }
 
-    /// The seat of the member with that name or id, which this node is to replace.
-    fn seat_of_dead(&self, name: &str) -> Result<NodeId, JoinError> {
-        let roster = &self.memory.roster;
-        let replaced = member_named(roster, name)?;
-        if self.reachable.contains(&replaced) {
-            return Err(JoinError::ReplacedAlive);
-        }
-        let claim = roster.member(replaced).ok_or(JoinError::NothingToReplace)?;
-        Ok(claim.profile.seat)
-    }
-
     /// Becomes an owner, and lets the members depart whose seat this node has taken.
     pub(crate) fn activate(&mut self) -> Result<(), RosterError> {
-        self.memory.roster = word(&self.memory.roster, self.me)?;
+        self.roster = self.roster_once_active()?;
         self.changed();
         Ok(())
     }
@@ -295,7 +286,7 @@ impl LocalMember {
     /// Leaves the roster for good.
     pub(crate) fn depart(&mut self) -> Result<(), RosterError> {
         self.intent = Intent::Gone;
-        self.memory.roster.depart(self.me)?;
+        self.roster.depart(self.me)?;
         self.changed();
         Ok(())
     }
@@ -303,19 +294,21 @@ impl LocalMember {
     /// Begins to leave.
     pub(crate) fn leave(&mut self, force: bool) -> Result<(), LeaveError> {
         let phase = self.phase().ok_or(LeaveError::NotMember)?;
-        if !force && !has_successors(&self.memory.roster, self.me) {
+        let is_successor =
+            |(id, claim): (NodeId, &Claim)| id != self.me && claim.phase == Phase::Active;
+        if !force && !self.roster.members().any(is_successor) {
             return Err(LeaveError::LastMember);
         }
-        self.intent = Intent::Leave { force };
         // A joining node owns nothing, but may hold data that no other node has: of another
-        // cluster, or from a time before it was removed.
-        if !force && phase == Phase::Active {
-            // This fails only for lack of counters. Then the node departs by force.
-            let stated = self.memory.roster.advance(self.me, Phase::Leaving);
-            if stated.is_err() {
-                self.intent = Intent::Leave { force: true };
-            }
-        }
+        // cluster, or from a time before it was removed. An active node fails to advance only for
+        // lack of counters, and then departs by force.
+        let departs = force
+            || phase == Phase::Active && self.roster.advance(self.me, Phase::Leaving).is_err();
+        self.intent = if departs {
+            Intent::Depart
+        } else {
+            Intent::HandOff
+        };
         self.changed();
         Ok(())
     }
@@ -325,18 +318,9 @@ impl LocalMember {
         match self.intent {
             Intent::Gone => return Err(CancelError::Departed),
             Intent::Stay => return Err(CancelError::NotLeaving),
-            Intent::Leave { .. } => self.intent = Intent::Stay,
+            Intent::HandOff | Intent::Depart => self.intent = Intent::Stay,
         }
         self.refuses_writes = false;
-        self.changed();
-        Ok(())
-    }
-
-    /// Declares that another member is gone for good.
-    pub(crate) fn remove(&mut self, id: NodeId, removal: Removal) -> Result<(), RemoveError> {
-        may_remove(&self.memory.roster, self.me, id, removal)?;
-        let stated = self.memory.roster.depart(id);
-        stated.map_err(|_| RemoveError::NotMember)?;
         self.changed();
         Ok(())
     }
@@ -344,14 +328,15 @@ impl LocalMember {
     /// The partitions that this node must hold before it may become an owner.
     pub(crate) fn to_hold(&self) -> Vec<PartitionId> {
         let placement = self.ahead.as_deref().unwrap_or(&self.placement);
-        let all = self.keyspace.all_and_system();
-        all.filter(|id| placement.current(*id).contains(&self.me))
+        self.keyspace
+            .all_and_system()
+            .filter(|id| placement.current(*id).contains(&self.me))
             .collect()
     }
 
     fn state_join(&mut self, seat: NodeId) -> Result<(), RosterError> {
         let profile = self.profile(seat);
-        (self.memory.roster).join(self.me, self.params.generation, profile)
+        self.roster.join(self.me, self.params.generation, profile)
     }
 
     /// How this node describes itself, with this seat.
@@ -366,24 +351,20 @@ impl LocalMember {
     fn changed(&mut self) {
         // Each node describes itself, and its description may have changed since it joined.
         if self.intent == Intent::Stay
-            && let Some(claim) = self.claim()
+            && let Some(claim) = self.roster.member(self.me)
         {
             let profile = self.profile(claim.profile.seat);
             // This fails only for lack of counters. Then the old description stays.
-            let _ = self.memory.roster.describe(self.me, profile);
+            let _ = self.roster.describe(self.me, profile);
         }
-        let roster = &self.memory.roster;
-        self.placement = Arc::new(Placement::of(roster, self.keyspace, self.replicas));
+        let is_changing = self.intent == Intent::Stay
+            && matches!(self.phase(), Some(Phase::Joining | Phase::Leaving));
+        let next = is_changing
+            .then(|| self.roster_once_active().ok())
+            .flatten();
+        let place = |roster| Arc::new(Placement::of(roster, self.keyspace, self.replicas));
+        self.placement = place(&self.roster);
+        self.ahead = next.as_ref().map(place);
         self.told.clear();
-        self.look_ahead();
-    }
-
-    fn look_ahead(&mut self) {
-        let speaks = matches!(self.phase(), Some(Phase::Joining | Phase::Leaving));
-        let roster = (speaks && self.intent == Intent::Stay)
-            .then(|| word(&self.memory.roster, self.me).ok());
-        self.ahead = roster
-            .flatten()
-            .map(|roster| Arc::new(Placement::of(&roster, self.keyspace, self.replicas)));
     }
 }

@@ -116,12 +116,3 @@ pub enum JoinError {
     #[error("the member that this node should replace is alive")]
     ReplacedAlive,
 }
-
-impl From<NameError> for JoinError {
-    fn from(error: NameError) -> Self {
-        match error {
-            NameError::Nobody => Self::NothingToReplace,
-            NameError::Several => Self::SeveralToReplace,
-        }
-    }
-}

@@ -1,43 +1,79 @@
 //! How the roster changes when a member becomes active, which seat it may take, and who may go.
 
-use std::collections::BTreeSet;
-
 use netdb_core::clock::NodeId;
 use netdb_core::placement::{Phase, Roster, RosterError};
 
-use super::params::{NameError, Removal, RemoveError};
+use super::LocalMember;
+use super::params::{JoinError, NameError, Removal, RemoveError};
 
-/// The roster after `me` has become active and the members whose seat it has taken have departed.
-pub(crate) fn word(roster: &Roster, me: NodeId) -> Result<Roster, RosterError> {
-    let mut after = roster.clone();
-    after.advance(me, Phase::Active)?;
-    for id in replaced(roster, me) {
-        after.depart(id)?;
+impl LocalMember {
+    /// The roster after this node has become active and those whose seat it has taken have departed.
+    pub(super) fn roster_once_active(&self) -> Result<Roster, RosterError> {
+        let mut after = self.roster.clone();
+        after.advance(self.me, Phase::Active)?;
+        for id in self.replaced() {
+            after.depart(id)?;
+        }
+        Ok(after)
     }
-    Ok(after)
-}
 
-/// The members whose seat `me` has taken.
-pub(crate) fn replaced(roster: &Roster, me: NodeId) -> Vec<NodeId> {
-    let Some(seat) = roster.member(me).map(|claim| claim.profile.seat) else {
-        return Vec::new();
-    };
-    let others = roster.members().filter(|(id, _)| *id != me);
-    others
-        .filter(|(_, claim)| claim.profile.seat == seat)
-        .map(|(id, _)| id)
-        .collect()
-}
-
-/// A free seat: the one of `me`, unless another member has taken it.
-pub(crate) fn free_seat(roster: &Roster, me: NodeId) -> NodeId {
-    let seats = roster.members().map(|(_, claim)| claim.profile.seat);
-    let taken: BTreeSet<NodeId> = seats.collect();
-    let mut seat = me;
-    while taken.contains(&seat) || seat.0 == 0 {
-        seat = NodeId(seat.0.wrapping_add(1));
+    /// The members whose seat this node has taken.
+    pub(crate) fn replaced(&self) -> Vec<NodeId> {
+        let seat = self.roster.member(self.me).map(|claim| claim.profile.seat);
+        self.roster
+            .members()
+            .filter(|(id, claim)| *id != self.me && Some(claim.profile.seat) == seat)
+            .map(|(id, _)| id)
+            .collect()
     }
-    seat
+
+    /// The seat to join with: that of the dead member which this node is to replace, or else its
+    /// own id, unless another member has taken that.
+    pub(super) fn seat(&self) -> Result<NodeId, JoinError> {
+        let roster = &self.roster;
+        let Some(name) = &self.params.replace else {
+            let mut seat = self.me;
+            while seat.0 == 0
+                || roster
+                    .members()
+                    .any(|(_, claim)| claim.profile.seat == seat)
+            {
+                seat.0 = seat.0.wrapping_add(1);
+            }
+            return Ok(seat);
+        };
+        let replaced = member_named(roster, name).map_err(|error| match error {
+            NameError::Nobody => JoinError::NothingToReplace,
+            NameError::Several => JoinError::SeveralToReplace,
+        })?;
+        if self.reachable.contains(&replaced) {
+            return Err(JoinError::ReplacedAlive);
+        }
+        let claim = roster.member(replaced).ok_or(JoinError::NothingToReplace)?;
+        Ok(claim.profile.seat)
+    }
+
+    /// Declares that another member is gone for good. It is enough if a leaving member is left:
+    /// that keeps its data until handoff, and stays if there is no other owner.
+    pub(crate) fn remove(&mut self, id: NodeId, removal: Removal) -> Result<(), RemoveError> {
+        if id == self.me {
+            return Err(RemoveError::Myself);
+        }
+        let phase = self.roster.member(id).ok_or(RemoveError::NotMember)?.phase;
+        if removal.is_alive {
+            return Err(RemoveError::Alive);
+        }
+        let is_owned = self
+            .roster
+            .members()
+            .any(|(other, claim)| other != id && claim.phase.is_current());
+        if phase.is_current() && !is_owned && !removal.accepts_loss {
+            return Err(RemoveError::LastMember);
+        }
+        self.roster.depart(id).map_err(|_| RemoveError::NotMember)?;
+        self.changed();
+        Ok(())
+    }
 }
 
 /// The member with that id or, if there is none, with that name.
@@ -45,8 +81,7 @@ pub(crate) fn free_seat(roster: &Roster, me: NodeId) -> NodeId {
 /// # Errors
 /// No member has that name, or several have it.
 pub fn member_named(roster: &Roster, name: &str) -> Result<NodeId, NameError> {
-    let by_id = roster.members().find(|(id, _)| id.to_string() == name);
-    if let Some((id, _)) = by_id {
+    if let Some((id, _)) = roster.members().find(|(id, _)| id.to_string() == name) {
         return Ok(id);
     }
     let mut named = roster
@@ -56,42 +91,6 @@ pub fn member_named(roster: &Roster, name: &str) -> Result<NodeId, NameError> {
         (None, _) => Err(NameError::Nobody),
         (Some((id, _)), None) => Ok(id),
         (Some(_), Some(_)) => Err(NameError::Several),
-    }
-}
-
-/// Whether all members are leaving and `id` is the one that must stay.
-pub(crate) fn is_last(roster: &Roster, id: NodeId) -> bool {
-    let mut members = roster.members();
-    members.all(|(other, claim)| claim.phase == Phase::Leaving && other <= id)
-}
-
-/// Whether there is an owner other than `id` that stays.
-pub(crate) fn has_successors(roster: &Roster, id: NodeId) -> bool {
-    let mut members = roster.members();
-    members.any(|(other, claim)| other != id && claim.phase == Phase::Active)
-}
-
-/// Whether `me` may declare that `id` is gone for good. It is enough if a leaving member is left:
-/// it keeps its data until handoff, and stays if there is no other owner.
-pub(crate) fn may_remove(
-    roster: &Roster,
-    me: NodeId,
-    id: NodeId,
-    removal: Removal,
-) -> Result<(), RemoveError> {
-    if id == me {
-        return Err(RemoveError::Myself);
-    }
-    let phase = roster.member(id).ok_or(RemoveError::NotMember)?.phase;
-    if removal.is_alive {
-        return Err(RemoveError::Alive);
-    }
-    let mut members = roster.members();
-    let is_owned = members.any(|(other, claim)| other != id && claim.phase.is_current());
-    if phase.is_current() && !is_owned && !removal.accepts_loss {
-        Err(RemoveError::LastMember)
-    } else {
-        Ok(())
     }
 }
 

@@ -42,8 +42,9 @@ pub enum ReplicasError {
 impl LocalMember {
     /// How many replicas each partition has.
     pub(crate) fn replicas(&self) -> Replicas {
-        let configured = Replicas::fixed(self.replicas);
-        self.roster().replicas().unwrap_or(configured)
+        self.roster
+            .replicas()
+            .unwrap_or(Replicas::fixed(self.replicas))
     }
 
     /// Begins to change the number of replicas, or cancels the running change. Returns whether
@@ -52,7 +53,7 @@ impl LocalMember {
         let now = self.replicas();
         let divides = (1..self.placement.replicas()).contains(&next)
             && !(now.is_changing() && next == now.count());
-        match self.roster().copy_rule() {
+        match self.roster.copy_rule() {
             CopyRule::FullCopies if divides => return Err(ReplicasError::KeepsFullCopies(next)),
             // No script relies on the full copies, so the number alone says enough.
             CopyRule::FullByDefault if divides && !now.is_changing() => {
@@ -79,17 +80,19 @@ impl LocalMember {
 
     /// States that every member keeps all data, unless that or sharding is settled already.
     pub(crate) fn keep_full_copies(&mut self) -> Result<(), RosterError> {
-        if !self.roster().copy_rule().yields_to_scripts() {
+        if !self.roster.copy_rule().yields_to_scripts() {
             return Ok(());
         }
-        self.memory.roster.set_copy_rule(CopyRule::FullCopies)?;
+        self.roster.set_copy_rule(CopyRule::FullCopies)?;
         self.changed();
         // Whoever began to lower the number was not told what would fail.
         let now = self.replicas();
-        let taken_back = now
-            .towards(now.count())
-            .filter(|_| now.next() < now.count());
-        taken_back.map_or(Ok(()), |replicas| self.state_replicas(replicas))
+        if now.next() < now.count()
+            && let Some(taken_back) = now.towards(now.count())
+        {
+            self.state_replicas(taken_back)?;
+        }
+        Ok(())
     }
 
     /// Begins a change to `next` replicas, and states that this number holds whatever scripts do.
@@ -97,7 +100,7 @@ impl LocalMember {
         if self.phase().is_none() {
             return Err(ReplicasError::NotMember);
         }
-        if self.roster().copy_rule().keeps_full_copies() {
+        if self.roster.copy_rule().keeps_full_copies() {
             let changing = self
                 .replicas()
                 .leaving_full_copies(self.placement.replicas(), next);
@@ -105,15 +108,13 @@ impl LocalMember {
         } else {
             self.change_replicas(next)?;
         }
-        self.memory
-            .roster
-            .set_copy_rule(CopyRule::ShardingAccepted)?;
+        self.roster.set_copy_rule(CopyRule::ShardingAccepted)?;
         self.changed();
         Ok(())
     }
 
     pub(crate) fn state_replicas(&mut self, replicas: Replicas) -> Result<(), RosterError> {
-        self.memory.roster.set_replicas(replicas)?;
+        self.roster.set_replicas(replicas)?;
         self.changed();
         Ok(())
     }
@@ -124,16 +125,16 @@ impl LocalMember {
         if self.phase().is_none() {
             return Err(RosterError::NotMember(self.me));
         }
-        if self.roster().split_rule() == rule {
+        if self.roster.split_rule() == rule {
             return Ok(false);
         }
-        self.memory.roster.set_split_rule(rule)?;
+        self.roster.set_split_rule(rule)?;
         self.changed();
         Ok(true)
     }
 
     pub(crate) fn set_region_rule(&mut self, rule: RegionRule) -> Result<(), RosterError> {
-        self.memory.roster.set_region_rule(rule)?;
+        self.roster.set_region_rule(rule)?;
         self.changed();
         Ok(())
     }

@@ -8,7 +8,7 @@ use netdb_core::placement::{Founding, PartitionId, Phase, Profile, RegionRule, R
 use netdb_replication::{PeerMessage, ReplyTo, Request};
 use netdb_store::Partition;
 
-use crate::cluster::member::persisted_state::PersistedState;
+use crate::cluster::member::persisted_state::encode_state;
 use crate::{Effect, Node};
 
 impl Node {
@@ -116,5 +116,5 @@ pub fn settled_in(
     }
     let first = members.iter().min();
     let founding = first.map(|by| Founding { at_ms: 0, by: *by });
-    Ok(PersistedState { founding, roster }.encode()?)
+    Ok(encode_state(founding, &roster)?)
 }
