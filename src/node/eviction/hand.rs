@@ -10,8 +10,7 @@ use netdb_core::placement::PartitionId;
 use netdb_store::{Partition, StoreError};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::EvictionHand;
-use super::usage::DataUsage;
+use super::{DataUsage, EvictionHand, among};
 use crate::copies::Copies;
 
 /// The keys that are compared at a time.
@@ -39,7 +38,8 @@ impl EvictionHand {
     /// At most `count` keys of these namespaces, in the order of their partitions.
     pub(super) fn choose(
         &mut self,
-        (copies, usage): (&Copies, &DataUsage),
+        copies: &Copies,
+        usage: &DataUsage,
         namespaces: u16,
         count: usize,
         wall_ms: u64,
@@ -51,8 +51,7 @@ impl EvictionHand {
             let copy = shard
                 .partition(self.partition)
                 .filter(|copy| copy.is_whole() && view.group(copy.id()).is_owner);
-            let mut rest = Namespace::all()
-                .filter(|one| *one >= self.namespace && namespaces & one.bit() != 0);
+            let mut rest = among(namespaces).filter(|one| *one >= self.namespace);
             let Some((copy, namespace)) =
                 copy.and_then(|copy| Some((copy, rest.find(|one| copy.share(*one).keys > 0)?)))
             else {
@@ -79,7 +78,8 @@ impl EvictionHand {
                 if let Ok(Some(worth)) = worth(
                     copies,
                     copy,
-                    (&name, &key),
+                    &name,
+                    &key,
                     usage.policies[namespace.index()],
                     wall_ms,
                 ) {
@@ -126,7 +126,8 @@ impl EvictionHand {
 fn worth(
     copies: &Copies,
     copy: &Partition,
-    (name, key): (&Bytes, &Bytes),
+    name: &Bytes,
+    key: &Bytes,
     policy: EvictionPolicy,
     wall_ms: u64,
 ) -> Result<Option<u64>, StoreError> {

@@ -17,11 +17,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use bytes::Bytes;
-use netdb_core::eviction::DataLimits;
+use netdb_core::eviction::{DataLimits, EvictionPolicy};
 use netdb_core::object::{DATABASES, Namespace};
 use netdb_core::placement::{PartitionId, SYSTEM};
 use netdb_replication::{Ordered, Rank, Request, RequestError};
-use netdb_store::{NamespaceCensus, NoRoom};
+use netdb_store::{KeyCounts, NamespaceCensus, NoRoom};
 
 use crate::copies::Copies;
 
@@ -65,24 +65,40 @@ struct EvictionHand {
     fruitless: u32,
 }
 
+/// One limit, and how much of it is used.
+struct Pressure {
+    /// The namespaces that count towards it.
+    namespaces: u16,
+    room: NoRoom,
+    /// From so many bytes on writes are refused, although keys can still be evicted.
+    bytes_ceiling: u64,
+}
+
+/// What a node holds now.
+#[derive(Default)]
+struct DataUsage {
+    pressures: Vec<Pressure>,
+    policies: [EvictionPolicy; DATABASES as usize],
+    counts: [KeyCounts; DATABASES as usize],
+    weights: [u64; DATABASES as usize],
+    weight: u64,
+    /// Whether `weights` lacks some partitions.
+    is_partial: bool,
+}
+
+/// The namespaces whose bits are set.
+fn among(namespaces: u16) -> impl Iterator<Item = Namespace> {
+    Namespace::all().filter(move |one| namespaces & one.bit() != 0)
+}
+
 impl Eviction {
     /// Nodes begin at different partitions, so that they seldom evict the same keys.
     pub(crate) fn new(copies: Arc<Copies>) -> Self {
-        let partition =
-            PartitionId((copies.me().0 % u64::from(copies.keyspace().partitions)) as u16);
-        let hand = EvictionHand {
-            partition,
-            ..EvictionHand::default()
-        };
+        let mut evictor = Evictor::default();
+        evictor.hand.partition.0 = (copies.me().0 % u64::from(copies.keyspace().partitions)) as u16;
         Self {
             copies,
-            evictor: Ordered::new(
-                Rank::Node,
-                Evictor {
-                    hand,
-                    ..Evictor::default()
-                },
-            ),
+            evictor: Ordered::new(Rank::Node, evictor),
             look_at: AtomicU64::new(0),
             wait_at: AtomicU64::new(0),
             has_work: AtomicBool::new(false),
@@ -114,19 +130,5 @@ impl Eviction {
             Err(_) if request.partition(&self.copies.keyspace()) == SYSTEM => Ok(()),
             checked => checked,
         }
-    }
-
-    fn check(&self, namespace: Namespace) -> Result<(), NoRoom> {
-        if self.is_any_full.load(Ordering::Relaxed) {
-            self.full.lock()[namespace.index()].map_or(Ok(()), Err)
-        } else {
-            Ok(())
-        }
-    }
-
-    fn refuse(&self, full: FullNamespaces) {
-        *self.full.lock() = full;
-        self.is_any_full
-            .store(full.iter().any(Option::is_some), Ordering::Relaxed);
     }
 }

@@ -6,11 +6,10 @@ use netdb_core::eviction::DataLimits;
 use netdb_core::machine::Now;
 use netdb_core::object::{DATABASES, Namespace};
 use netdb_replication::{Call, Effect, RequestError, View};
-use netdb_store::{InjectedFault, Partition};
+use netdb_store::{InjectedFault, NoRoom, Partition};
 
-use super::usage::{DataUsage, Pressure};
 use super::victims::evict;
-use super::{Eviction, Evictor, FullNamespaces};
+use super::{DataUsage, Eviction, Evictor, FullNamespaces, Pressure, among};
 use crate::copies::Copies;
 
 /// Most samples in one look. They evict more keys than one burst of a client adds.
@@ -45,22 +44,27 @@ impl Eviction {
     /// The bytes that count towards the limit of all data, and by namespace those that count towards the
     /// limits of databases. None without a limit.
     pub fn limited_bytes(&self) -> Option<(u64, [u64; DATABASES as usize])> {
-        self.copies.changes().weight()?;
+        self.written()?;
         let usage = self.evictor.lock().measure(&self.copies);
         Some((usage.weight, usage.weights))
     }
 
     /// Fails while a namespace is at a limit, and nothing can be evicted.
     pub fn check_memory(&self, namespace: Namespace) -> Result<(), RequestError> {
-        match self.copies.changes().weight() {
-            Some(_) => Ok(self.check(namespace)?),
-            None => self.copies.storage().check_memory(),
+        if self.written().is_none() {
+            return self.copies.storage().check_memory();
         }
+        if self.is_any_full.load(Relaxed)
+            && let Some(room) = self.full.lock()[namespace.index()]
+        {
+            return Err(room.into());
+        }
+        Ok(())
     }
 
     /// Whether a client that has written must [make room](Self::make_room).
     pub fn needs_room(&self) -> bool {
-        (self.copies.changes().weight()).is_some_and(|weight| weight >= self.look_at.load(Relaxed))
+        self.written() >= Some(self.look_at.load(Relaxed))
     }
 
     /// Evicts keys if a limit is near. The caller must hold no shard lock.
@@ -78,7 +82,7 @@ impl Eviction {
     /// A full cache makes two dots for each write, which the logs would keep for a member that is away.
     /// Beyond a bound that member gets a full sync instead.
     pub(crate) fn keep_house_within_limits(&self, view: &View) {
-        if self.copies.changes().weight().is_none() {
+        if self.written().is_none() {
             return;
         }
         let mut evictor = self.evictor.lock();
@@ -88,14 +92,13 @@ impl Eviction {
             return;
         }
         let usage = evictor.measure(&self.copies);
-        let logged = self.copies.shards().iter().map(|shard| {
-            shard
-                .lock()
-                .partitions()
-                .map(|copy| copy.stats().log_bytes as u64)
-                .sum::<u64>()
-        });
-        if logged.sum::<u64>() > LOG_BYTES_MIN.max(usage.weight / 4) {
+        let mut logged = 0;
+        for shard in self.copies.shards() {
+            for copy in shard.lock().partitions() {
+                logged += copy.stats().log_bytes as u64;
+            }
+        }
+        if logged > LOG_BYTES_MIN.max(usage.weight / 4) {
             for shard in self.copies.shards() {
                 for (id, copy) in &mut shard.lock().partitions {
                     copy.collect(&(&view.group(*id).replicas & &view.reachable));
@@ -104,19 +107,22 @@ impl Eviction {
         }
     }
 
+    /// The weight of all writes so far; none without a limit.
+    fn written(&self) -> Option<u64> {
+        self.copies.changes().weight()
+    }
+
     fn look_at_limits(&self, call: &mut Call<'_>, is_client: bool) {
-        let Self {
-            evictor, wait_at, ..
-        } = self;
-        let is_urgent = self.copies.changes().weight() >= Some(wait_at.load(Relaxed));
-        let Some(mut evictor) = evictor
+        let is_urgent = self.written() >= Some(self.wait_at.load(Relaxed));
+        let Some(mut evictor) = self
+            .evictor
             .try_lock()
-            .or_else(|| is_urgent.then(|| evictor.lock()))
+            .or_else(|| is_urgent.then(|| self.evictor.lock()))
         else {
             return;
         };
         // Another thread may have made room meanwhile.
-        let Some(written) = self.copies.changes().weight().filter(|_| self.needs_room()) else {
+        let Some(written) = self.written().filter(|_| self.needs_room()) else {
             return;
         };
         let may_delete = self.copies.gate().why_refused(true).is_none()
@@ -125,7 +131,7 @@ impl Eviction {
         let (mut usage, mut samples) = (evictor.measure(&self.copies), 0);
         while may_delete
             && samples < SAMPLES_MAX
-            && evictor.relieve(call, (&self.copies, &usage), is_client, &mut samples)
+            && evictor.relieve(call, &self.copies, &usage, is_client, &mut samples)
         {
             self.copies.storage().note_commit();
             usage = evictor.measure(&self.copies);
@@ -134,24 +140,24 @@ impl Eviction {
         let (mut full, mut slack, mut left) =
             (FullNamespaces::default(), UNSEEN_BYTES_MAX, u64::MAX);
         for one in &usage.pressures {
-            let (bytes, can_evict) = (
-                one.room.bytes,
-                one.namespaces & usage.evictable() & !evictor.barren != 0,
-            );
-            if bytes
-                >= if can_evict {
-                    one.bytes_ceiling
-                } else {
-                    one.room.bytes_max
+            let NoRoom { bytes, bytes_max } = one.room;
+            let can_evict = one.namespaces & usage.evictable() & !evictor.barren != 0;
+            let refused_from = if can_evict {
+                one.bytes_ceiling
+            } else {
+                bytes_max
+            };
+            if bytes >= refused_from {
+                for its in among(one.namespaces) {
+                    full[its.index()] = Some(one.room);
                 }
-            {
-                let refused = Namespace::all().filter(|its| one.namespaces & its.bit() != 0);
-                refused.for_each(|its| full[its.index()] = Some(one.room));
             }
             slack = slack.min(one.mark(can_evict).saturating_sub(bytes));
-            left = left.min(one.room.bytes_max.saturating_sub(bytes));
+            left = left.min(bytes_max.saturating_sub(bytes));
         }
-        self.refuse(full);
+        *self.full.lock() = full;
+        self.is_any_full
+            .store(full.iter().any(Option::is_some), Relaxed);
         self.wait_at.store(written.saturating_add(left), Relaxed);
         self.has_work.store(has_work, Relaxed);
         self.look_at
@@ -164,34 +170,28 @@ impl Evictor {
     fn relieve(
         &mut self,
         call: &mut Call<'_>,
-        (copies, usage): (&Copies, &DataUsage),
+        copies: &Copies,
+        usage: &DataUsage,
         is_client: bool,
         samples: &mut usize,
     ) -> bool {
         let (view, evictable) = (copies.view(), usage.evictable() & !self.barren);
-        let mark = |one: &Pressure| one.mark(is_client);
         // Overwrites count as growth, so a look may find half a step of room, and the next one less.
         let is_near = |one: &&Pressure| {
-            one.namespaces & evictable != 0 && one.room.bytes + one.step() / 2 >= mark(one)
+            one.namespaces & evictable != 0
+                && one.room.bytes + one.step() / 2 >= one.mark(is_client)
         };
         if let Some(key) = self.unfinished.take() {
             let id = copies.keyspace().partition_of(&key);
             *samples += SAMPLES_MAX / 8;
-            self.unfinished = evict(
-                &mut copies.shard_of(id).lock(),
-                call,
-                &view,
-                id,
-                [&key].into_iter(),
-            )
-            .unwrap_or_default();
+            self.unfinished = evict(&mut copies.shard_of(id).lock(), call, &view, id, [&key]);
             return true;
         }
         let Some(one) = usage.pressures.iter().find(is_near) else {
             return false;
         };
         let namespaces = one.namespaces & evictable;
-        let mut excess = one.room.bytes + one.step() + 1 - mark(one);
+        let mut excess = one.room.bytes + one.step() + 1 - one.mark(is_client);
         let key_bytes = (one.room.bytes / usage.keys(namespaces).max(1)).max(1);
         call.effects()
             .reserve((excess.min(one.step()) / key_bytes) as usize * (view.members.len() + 2));
@@ -200,13 +200,12 @@ impl Evictor {
             let count = excess.div_ceil(key_bytes) as usize;
             let victims = self
                 .hand
-                .choose((copies, usage), namespaces, count, call.now().wall_ms);
+                .choose(copies, usage, namespaces, count, call.now().wall_ms);
             for keys in victims.chunk_by(|one, other| one.0 == other.0) {
                 let (id, mut shard) = (keys[0].0, copies.shard_of(keys[0].0).lock());
                 let before = shard.partition(id).map_or(0, Partition::weight);
                 self.unfinished =
-                    evict(&mut shard, call, &view, id, keys.iter().map(|(_, key)| key))
-                        .unwrap_or_default();
+                    evict(&mut shard, call, &view, id, keys.iter().map(|(_, key)| key));
                 if let freed @ 1.. =
                     before.saturating_sub(shard.partition(id).map_or(0, Partition::weight))
                 {

@@ -5,7 +5,7 @@ use netdb_core::object::{DATABASES, Namespace};
 use netdb_core::placement::SYSTEM;
 use netdb_store::{KeyCounts, NoRoom, Partition};
 
-use super::Evictor;
+use super::{DataUsage, Evictor, Pressure, among};
 use crate::copies::Copies;
 
 /// Keys go in steps of a hundredth of their limit, but of no more bytes than this: enough to share the
@@ -18,15 +18,6 @@ const LEAD_BYTES_MAX: u64 = 512 * 1024;
 /// Pieces of rows that one look counts for the limits of databases: some milliseconds.
 const COUNTED_PIECES_MAX: usize = 8;
 
-/// One limit, and how much of it is used.
-pub(super) struct Pressure {
-    /// The namespaces that count towards it.
-    pub(super) namespaces: u16,
-    pub(super) room: NoRoom,
-    /// From so many bytes on writes are refused, although keys can still be evicted.
-    pub(super) bytes_ceiling: u64,
-}
-
 impl Pressure {
     pub(super) fn step(&self) -> u64 {
         (self.room.bytes_max / 100).min(STEP_BYTES_MAX)
@@ -38,23 +29,12 @@ impl Pressure {
     }
 }
 
-/// What a node holds now.
-#[derive(Default)]
-pub(super) struct DataUsage {
-    pub(super) pressures: Vec<Pressure>,
-    pub(super) policies: [EvictionPolicy; DATABASES as usize],
-    pub(super) counts: [KeyCounts; DATABASES as usize],
-    pub(super) weights: [u64; DATABASES as usize],
-    pub(super) weight: u64,
-    /// Whether `weights` lacks some partitions.
-    pub(super) is_partial: bool,
-}
-
 impl DataUsage {
     fn those(&self, holds: impl Fn(EvictionPolicy, KeyCounts) -> bool) -> u16 {
-        let all = Namespace::all()
-            .filter(|one| holds(self.policies[one.index()], self.counts[one.index()]));
-        all.map(Namespace::bit).sum()
+        Namespace::all()
+            .filter(|one| holds(self.policies[one.index()], self.counts[one.index()]))
+            .map(Namespace::bit)
+            .sum()
     }
 
     /// The namespaces with keys that may be evicted.
@@ -67,8 +47,9 @@ impl DataUsage {
     }
 
     pub(super) fn keys(&self, namespaces: u16) -> u64 {
-        let all = Namespace::all().filter(|one| namespaces & one.bit() != 0);
-        all.map(|one| self.counts[one.index()].keys).sum()
+        among(namespaces)
+            .map(|one| self.counts[one.index()].keys)
+            .sum()
     }
 }
 
@@ -92,14 +73,16 @@ impl Evictor {
                     let sum = &mut usage.counts[namespace.index()];
                     *sum = sum.with(copy.share(*namespace), u64::saturating_add);
                 }
-                match (!limited.is_empty()).then(|| self.weights_of(copy)) {
-                    Some(Some(own)) => usage
-                        .weights
-                        .iter_mut()
-                        .zip(own)
-                        .for_each(|(sum, own)| *sum += own),
-                    Some(None) => usage.is_partial = true,
-                    None => {}
+                if limited.is_empty() {
+                    continue;
+                }
+                match self.weights_of(copy) {
+                    Some(own) => {
+                        for (sum, own) in usage.weights.iter_mut().zip(own) {
+                            *sum += own;
+                        }
+                    }
+                    None => usage.is_partial = true,
                 }
             }
         }

@@ -14,29 +14,26 @@ use crate::collections::clear::{Writes, beside_value, some_of_many};
 use crate::shard::Shard;
 
 /// Deletes the first keys, as many as fit in one commit. Returns the key that was too large for it, if
-/// any: some of its elements are gone, and the others must follow.
+/// any: some of its elements are gone, and the others must follow. An error leaves the keys.
 pub(super) fn evict<'a>(
     shard: &mut Shard,
     call: &mut Call<'_>,
     view: &View,
     id: PartitionId,
-    keys: impl Iterator<Item = &'a Bytes>,
-) -> Result<Option<Bytes>, RequestError> {
+    keys: impl IntoIterator<Item = &'a Bytes>,
+) -> Option<Bytes> {
     let (group, wall_ms) = (view.group(id), call.now().wall_ms);
-    let copy = shard
-        .partitions
-        .get_mut(&id)
-        .ok_or(StoreError::Rebuilding(id))?;
+    let copy = shard.partitions.get_mut(&id)?;
     copy.meet(&group.receivers(), view.is_single());
     let (mut writes, mut gone, mut unfinished) = (Writes::new(), Vec::new(), None);
     for key in keys {
         match beside_value(copy, key, None, (wall_ms, false)) {
             Err(RequestError::InSteps(_)) => {
-                writes.append(&mut some_of_many(copy, key, ELEMENTS_MAX)?);
+                writes.append(&mut some_of_many(copy, key, ELEMENTS_MAX).ok()?);
                 unfinished = Some(key.clone());
                 break;
             }
-            elements => writes.extend(elements?.unwrap_or_default()),
+            elements => writes.extend(elements.ok()?.unwrap_or_default()),
         }
         writes.insert(value_row(key.clone()), Write::Delete);
         gone.push(key.clone());
@@ -50,9 +47,11 @@ pub(super) fn evict<'a>(
     } else {
         copy.write_all(writes.into_iter(), wall_ms)
     };
-    let pushes = pushes.inspect_err(|error| call.storage_failed(id, error))?;
+    let pushes = pushes
+        .inspect_err(|error| call.storage_failed(id, error))
+        .ok()?;
     if pushes.is_empty() {
-        return Ok(None);
+        return None;
     }
     for push in pushes.into_iter().filter(|_| !group.pushed.is_empty()) {
         call.push_to(group.near(), &Arc::new(push));
@@ -60,7 +59,7 @@ pub(super) fn evict<'a>(
     let lapse = Lapse::Evicted;
     call.extend(gone.into_iter().map(|key| Effect::Expired { key, lapse }));
     shard.wait_queues.call(call, copy);
-    Ok(unfinished)
+    unfinished
 }
 
 /// N59.
