@@ -4,7 +4,7 @@ use bytes::Bytes;
 use netdb_core::object::{CollectionKind, Name, Ticket, end_row};
 use netdb_store::{Partition, Write};
 
-use super::clear::{Writes, rows_of_elements};
+use super::clear::{Planned, Writes, rows_of_elements};
 use netdb_replication::{CollectionResult, Reply, RequestError, check_elements};
 
 /// The writes that end the claims of tickets in some rows of `key`, and the reply.
@@ -13,7 +13,7 @@ pub(super) fn settled(
     key: &Bytes,
     claims: Vec<(Bytes, Ticket)>,
     is_delivered: bool,
-) -> Result<(Writes, Reply), RequestError> {
+) -> Planned {
     check_elements(claims.len())?;
     let (mut writes, mut emptied) = (Writes::new(), 0);
     for (row, ticket) in claims {

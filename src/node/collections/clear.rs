@@ -12,7 +12,7 @@ use netdb_store::exchange::{NameRange, Push};
 use netdb_store::{EXPIRE_KEYS_MAX, ExpirySweep, Partition, Place, StoreError, VisibleKey, Write};
 
 use super::cut::{StreamCut, is_marked};
-use netdb_replication::{ELEMENTS_MAX, RequestError};
+use netdb_replication::{ELEMENTS_MAX, Reply, RequestError};
 
 /// Most elements that one request deletes in a draft, so that a decision which replaces them needs no
 /// steps. Other decisions wait meanwhile, for some tens of milliseconds.
@@ -23,6 +23,9 @@ const SWEPT_OF_KEY_MAX: usize = 8 * ELEMENTS_MAX;
 
 /// The writes of one request, by the name of their row.
 pub(crate) type Writes = BTreeMap<Bytes, Write>;
+
+/// The writes that a change makes, and its result.
+pub(crate) type Planned<T = Reply> = Result<(Writes, T), RequestError>;
 
 /// The write of an element that has no expiry time of its own.
 pub(super) fn lasting(value: Bytes) -> Write {
@@ -156,14 +159,14 @@ fn cleared_beside(
             return Err(RequestError::InSteps(ELEMENTS_MAX));
         }
     }
-    let is_over = |cut: StreamCut| {
-        Ok::<_, StoreError>(
-            is_marked(partition, key)? && partition.expiry(key, 0)?.gone_before_ms == cut.before_ms,
-        )
-    };
     match cut {
         // A key that is deleted already gets no write, which is how its client learns that.
-        Some(cut) if is_over(cut)? => None,
+        Some(cut)
+            if is_marked(partition, key)?
+                && partition.expiry(key, 0)?.gone_before_ms == cut.before_ms =>
+        {
+            None
+        }
         Some(cut) => writes.insert(end_row(key), cut.mark()),
 
         None if partition.has_end(key)? => writes.insert(end_row(key), Write::Delete),
@@ -192,11 +195,12 @@ pub(crate) fn beside_value(
         return Ok(None);
     }
     if context.is_none() {
-        let cut = may_cut.then(|| StreamCut::of_all(partition, key, wall_ms));
-        let cut = cut
-            .transpose()?
-            .flatten()
-            .or(StreamCut::of(partition, key)?);
+        let wider = if may_cut {
+            StreamCut::of_all(partition, key, wall_ms)?
+        } else {
+            None
+        };
+        let cut = wider.or(StreamCut::of(partition, key)?);
         return cleared_beside(partition, key, cut).map(Some);
     }
     match partition.shown(key, wall_ms)? {
@@ -222,7 +226,7 @@ pub(super) fn remove_some(
     let collection = kind.collection(key);
     let names = partition.row_names(&collection, Some(&collection), room)?;
     let found = names.len() as u64;
-    writes.extend(names.into_iter().map(|name| (name, Write::Delete)));
+    writes.append(&mut deletes(names));
     Ok(found < all)
 }
 
@@ -294,7 +298,7 @@ pub(super) fn removed(
             continue;
         }
         let gone = partition.gone(&kind.collection(key), expiry, ELEMENTS_MAX)?;
-        writes.extend(gone.into_iter().map(|row| (row, Write::Delete)));
+        writes.append(&mut deletes(gone));
     }
     Ok(writes)
 }

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use netdb_core::object::{CollectionKind, Version, element_row};
 use netdb_store::{Place, Write};
 
-use super::clear::{Writes, placed};
+use super::clear::{Planned, Writes, placed};
 use super::read::check_values;
 use super::state::CollectionState;
 use crate::change::end_may_change;
@@ -16,7 +16,7 @@ use netdb_replication::{
 };
 
 impl CollectionState<'_> {
-    pub(super) fn change_fields(&self, write: FieldWrite) -> Result<(Writes, Reply), RequestError> {
+    pub(super) fn change_fields(&self, write: FieldWrite) -> Planned {
         if self.kind != CollectionKind::Hash {
             return Err(RequestError::WrongType);
         }
@@ -39,12 +39,6 @@ impl CollectionState<'_> {
         Ok((writes, Reply::Fields(result)))
     }
 
-    fn field(&self, name: &[u8]) -> Result<Option<Version>, RequestError> {
-        Ok(self
-            .partition
-            .element(&self.collection, name, &self.expiry)?)
-    }
-
     fn has_passed(&self, at_ms: Option<u64>) -> bool {
         at_ms.is_some_and(|at_ms| at_ms <= self.now_ms)
     }
@@ -53,10 +47,10 @@ impl CollectionState<'_> {
         &self,
         fields: Vec<(Bytes, Bytes, SetExpiry)>,
         only_if: OnlyIf,
-    ) -> Result<(Writes, FieldResult), RequestError> {
+    ) -> Planned<FieldResult> {
         let (mut writes, mut result, count) = (Writes::new(), FieldResult::default(), fields.len());
         for (place, (name, value, ends)) in (0..).zip(fields) {
-            let (row, before) = (self.row(&name)?, self.field(&name)?);
+            let (row, before) = (self.row(&name)?, self.element(&name)?);
             if let (OnlyIf::Absent, Some(_)) | (OnlyIf::Present, None) = (only_if, &before) {
                 result.fates = vec![FieldFate::Unchanged; count];
                 return Ok((Writes::new(), result));
@@ -70,8 +64,7 @@ impl CollectionState<'_> {
                 writes.extend(before.map(|_| (row, Write::Delete)));
                 result.fates.push(FieldFate::Deleted);
             } else {
-                let first = writes.get(&row).and_then(Write::place);
-                let first = first.unwrap_or(Place {
+                let first = writes.get(&row).and_then(Write::place).unwrap_or(Place {
                     at: place,
                     is_new: true,
                 });
@@ -89,16 +82,16 @@ impl CollectionState<'_> {
         expire_at_ms: Option<u64>,
         only_if: ExpiryCondition,
         reads: bool,
-    ) -> Result<(Writes, FieldResult), RequestError> {
+    ) -> Planned<FieldResult> {
         let (mut writes, mut result, mut bytes) = (Writes::new(), FieldResult::default(), 0);
         let may_change = |old: &Version| end_may_change(only_if, old.expire_at_ms, expire_at_ms);
         for name in fields {
             let row = element_row(&self.collection, name);
             // A field that is named again shows its first change.
             let before = match writes.get(&row) {
-                None => self.field(name)?,
+                None => self.element(name)?,
                 Some(Write::Delete) => None,
-                Some(_) => self.field(name)?.map(|shown| Version {
+                Some(_) => self.element(name)?.map(|shown| Version {
                     expire_at_ms,
                     ..shown
                 }),

@@ -1,13 +1,12 @@
 //! The writes that change lists and sorted sets.
 
-use std::collections::BTreeMap;
 use std::ops::Range;
 
 use bytes::Bytes;
 use netdb_core::object::{CollectionKind, Score, Ticket};
 use netdb_store::{OrderedView, Place, Write};
 
-use super::clear::{Writes, lasting, placed};
+use super::clear::{Planned, Writes, lasting, placed};
 use super::ranks::{rank_at, ranks_of, search, visit};
 use super::state::CollectionState;
 use netdb_replication::{
@@ -39,10 +38,7 @@ impl<'a> OrderedChange<'a> {
     }
 
     /// The writes of a change, and its result.
-    pub(super) fn plan(
-        mut self,
-        write: OrderedWrite,
-    ) -> Result<(Writes, OrderedResult), RequestError> {
+    pub(super) fn plan(mut self, write: OrderedWrite) -> Planned<OrderedResult> {
         use CollectionKind::{List, SortedSet};
         check_elements(write.rows())?;
         let (state, adds) = (self.state, write.adds());
@@ -96,12 +92,7 @@ impl<'a> OrderedChange<'a> {
     }
 
     /// The writes that delete or claim elements at an end, and the reply.
-    pub(super) fn take(
-        mut self,
-        side: Side,
-        count: usize,
-        ticket: Option<Ticket>,
-    ) -> Result<(Writes, Reply), RequestError> {
+    pub(super) fn take(mut self, side: Side, count: usize, ticket: Option<Ticket>) -> Planned {
         check_elements(count)?;
         let (mut elements, mut rows, mut bytes) = (Vec::new(), Vec::new(), 0);
         // Only during a large change may the order have elements that are gone.
@@ -141,7 +132,7 @@ impl<'a> OrderedChange<'a> {
         self,
         side: Side,
         mut tickets: impl ExactSizeIterator<Item = Ticket>,
-    ) -> Result<(Writes, Vec<Reply>), RequestError> {
+    ) -> Planned<Vec<Reply>> {
         let count = self.state.count;
         let (mut writes, mut replies, mut bytes) = (self.writes, Vec::new(), 0);
         visit(
@@ -209,7 +200,7 @@ impl<'a> OrderedChange<'a> {
     ) -> Result<(), RequestError> {
         let mut found = None;
         let ranks = skip..self.state.count;
-        let skip = search(&self.view, (&pivot, Side::First), ranks, |one| {
+        let skip = search(&self.view, &pivot, Side::First, ranks, |one| {
             found = (one.value == *pivot).then_some(one.rank);
             found.is_none()
         })?;
@@ -244,7 +235,7 @@ impl<'a> OrderedChange<'a> {
     ) -> Result<(), RequestError> {
         let end = if count == 0 { 0 } else { self.state.count };
         let most = count.min(ELEMENTS_MAX as u64) as usize;
-        let reached = search(&self.view, (&item, from), skip..end, |one| {
+        let reached = search(&self.view, &item, from, skip..end, |one| {
             if one.value == item {
                 self.writes.insert(self.view.row(&one.key), Write::Delete);
             }
@@ -303,10 +294,7 @@ impl<'a> OrderedChange<'a> {
     }
 
     fn score_of(&self, member: &[u8]) -> Result<Option<Score>, RequestError> {
-        let state = self.state;
-        let shown = state
-            .partition
-            .element(&state.collection, member, &state.expiry)?;
+        let shown = self.state.element(member)?;
         Ok(shown.and_then(|version| Score::of_value(&version.value)))
     }
 
@@ -320,27 +308,25 @@ impl<'a> OrderedChange<'a> {
         members: Vec<(Bytes, Score)>,
         only: ScoreCondition,
     ) -> Result<(), RequestError> {
-        let mut written = BTreeMap::new();
         for (at, (member, new)) in (0..).zip(members) {
             let row = self.state.row(&member)?;
-            let old = match written.get(&member) {
-                Some(score) => Some(*score),
-                None => self.score_of(&member)?,
+            // A member that is named again has the score and the place of its earlier write.
+            let earlier = self.writes.get(&row);
+            let old = match earlier {
+                Some(Write::Insert { value, .. }) => Score::of_value(value),
+                _ => self.score_of(&member)?,
             };
+            let place = earlier.and_then(Write::place).or(Some(Place {
+                at,
+                is_new: old.is_none(),
+            }));
             // The same score is written again: a removal that has not seen this write leaves it.
             if only.allows(old, new) {
                 self.count_score(old, new);
                 let bit = |is_so: bool| u64::from(is_so).unbounded_shl(at);
                 self.result.added |= bit(old.is_none());
                 self.result.rescored |= bit(old.is_some_and(|old| old != new));
-                check_element_row(row.len())?;
-                let earlier = self.writes.get(&row).and_then(Write::place);
-                let place = earlier.or(Some(Place {
-                    at,
-                    is_new: old.is_none(),
-                }));
                 self.writes.insert(row, placed(new.to_value(), None, place));
-                written.insert(member, new);
             }
         }
         Ok(())
@@ -356,8 +342,10 @@ impl<'a> OrderedChange<'a> {
         if only.absent && old.is_some() {
             return Ok(());
         }
-        let new = old.unwrap_or(Score::ZERO).checked_add(amount);
-        let new = new.ok_or(RequestError::ScoreNotANumber)?;
+        let new = old
+            .unwrap_or(Score::ZERO)
+            .checked_add(amount)
+            .ok_or(RequestError::ScoreNotANumber)?;
         if only.allows(old, new) {
             self.count_score(old, new);
             self.result.score = Some(new);

@@ -1,6 +1,6 @@
 //! Reads of lists and sorted sets. Every stretch is first turned into ranks.
 
-use std::ops::{Bound, Range};
+use std::ops::{Bound, Range, RangeBounds};
 
 use bytes::Bytes;
 use netdb_core::object::Score;
@@ -82,7 +82,8 @@ pub(super) fn visit(
 /// As [`visit`], but items of a list that differ from `item` may be left out.
 pub(super) fn search(
     view: &OrderedView<'_>,
-    (item, from): (&[u8], Side),
+    item: &[u8],
+    from: Side,
     ranks: Range<u64>,
     mut each: impl FnMut(Visited) -> bool,
 ) -> Result<u64, StoreError> {
@@ -91,7 +92,7 @@ pub(super) fn search(
     while goes_on && next < last && room > 0 {
         let (start, count) = match next {
             0 => (0, NEAR_THE_END),
-            _ => (pass(view, (item, from), next..ranks.end)?, PASSED_AT_ONCE),
+            _ => (pass(view, item, from, next..ranks.end)?, PASSED_AT_ONCE),
         };
         let end = ranks.end.min(start + count.min(room));
         next = visit(view, from, start..end, |one| {
@@ -107,7 +108,8 @@ pub(super) fn search(
 /// The first of these ranks from which on a list may have `item`, as far as one request gets.
 pub(super) fn pass(
     view: &OrderedView<'_>,
-    (item, from): (&[u8], Side),
+    item: &[u8],
+    from: Side,
     ranks: Range<u64>,
 ) -> Result<u64, StoreError> {
     let last = ranks.end.min(ranks.start.saturating_add(SEARCHED_MAX));
@@ -142,7 +144,7 @@ pub(super) fn ranks_of(
         Stretch::Scores(min, max) => between(min, max, count, |score, is_behind| {
             view.rank(&(score.ordinal() + u64::from(is_behind)).to_be_bytes())
         })?,
-        Stretch::Members(min, max) => by_names(view, (&**min, &**max), from)?,
+        Stretch::Members(min, max) => by_names(view, min, max, from)?,
     };
     Ok(match from {
         Side::First => start..end,
@@ -156,7 +158,8 @@ pub(super) fn ranks_of(
 /// nothing, but programs rely on how it walks through a small one.
 fn by_names(
     view: &OrderedView<'_>,
-    (min, max): (&Bound<Bytes>, &Bound<Bytes>),
+    min: &Bound<Bytes>,
+    max: &Bound<Bytes>,
     from: Side,
 ) -> Result<(u64, u64), StoreError> {
     let count = view.count()?;
@@ -176,7 +179,7 @@ fn by_names(
         && keys.len() as u64 == count
     {
         let names: Vec<Bytes> = keys.iter().map(name_of).collect::<Result<_, _>>()?;
-        let Range { start, end } = walked(&names, (min, max), from);
+        let Range { start, end } = walked(&names, min, max, from);
         return Ok((start as u64, end as u64));
     }
     between(min, max, count, |member, is_behind| {
@@ -196,17 +199,9 @@ fn by_names(
 
 /// The places that a walk from an end passes: from the first name within the nearer bound, while
 /// names are within the other one.
-fn walked(names: &[Bytes], (min, max): (&Bound<Bytes>, &Bound<Bytes>), from: Side) -> Range<usize> {
-    let is_above = |name: &&Bytes| match min {
-        Bound::Included(min) => *name >= min,
-        Bound::Excluded(min) => *name > min,
-        Bound::Unbounded => true,
-    };
-    let is_below = |name: &&Bytes| match max {
-        Bound::Included(max) => *name <= max,
-        Bound::Excluded(max) => *name < max,
-        Bound::Unbounded => true,
-    };
+fn walked(names: &[Bytes], min: &Bound<Bytes>, max: &Bound<Bytes>, from: Side) -> Range<usize> {
+    let is_above = |name: &&Bytes| (min.clone(), Bound::Unbounded).contains(*name);
+    let is_below = |name: &&Bytes| (Bound::Unbounded, max.clone()).contains(*name);
     if names.last().filter(is_above).is_none() || names.first().filter(is_below).is_none() {
         return 0..0;
     }
@@ -284,20 +279,6 @@ pub(super) fn page(view: &OrderedView<'_>, from: u64, count: usize) -> Result<Re
     Ok(Reply::Elements {
         elements,
         next: (reached < length).then_some(reached),
-    })
-}
-
-/// The rank of a member that has this score.
-pub(super) fn rank_of(
-    view: &OrderedView<'_>,
-    member: &[u8],
-    score: Score,
-    from: Side,
-) -> Result<(u64, Score), StoreError> {
-    let rank = view.rank(&score.sort_key(member))?;
-    Ok(match from {
-        Side::First => (rank, score),
-        Side::Last => (view.count()?.saturating_sub(rank + 1), score),
     })
 }
 

@@ -9,10 +9,10 @@ use std::hash::{Hash, Hasher};
 use bytes::Bytes;
 use netdb_core::machine::Now;
 use netdb_core::object::{
-    CollectionKind, Expiry, Score, VALUE_BYTES_MAX, Version, element_row_bytes, end_row, value_row,
+    CollectionKind, Expiry, Score, VALUE_BYTES_MAX, element_row_bytes, end_row, value_row,
 };
 use netdb_store::engine::fill_a_read;
-use netdb_store::{PageSize, Partition};
+use netdb_store::{Page, PageSize, Partition};
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
@@ -44,9 +44,6 @@ const AMONG: usize = 64;
 /// Attempts per requested element, since the same element may be found twice.
 const TRIES: usize = 4;
 
-/// Elements with their visible versions.
-type Elements = Vec<(Bytes, Version)>;
-
 /// Fails if the key holds something else than elements of this kind. Returns the expiry of its
 /// elements.
 pub(crate) fn checked(
@@ -74,11 +71,11 @@ fn values(
 ) -> Result<Reply, RequestError> {
     check_elements(elements.len())?;
     let mut values = Vec::with_capacity(elements.len());
-    let mut bytes = 0_usize;
+    let mut bytes = 0;
     for element in elements {
         let version = partition.element(collection, element, expiry)?;
         let value = version.map(|version| version.value);
-        bytes = bytes.saturating_add(value.as_ref().map_or(0, Bytes::len));
+        bytes += value.as_ref().map_or(0, Bytes::len);
         if elements.len() > 1 {
             check_values(bytes)?;
         }
@@ -105,7 +102,7 @@ pub(crate) fn answer(
         }
     };
     let judged_ms = || partition.judged_at(now.wall_ms);
-    let stream = || StreamView::open(partition, (kind, key), expiry, judged_ms());
+    let stream = || StreamView::open(partition, kind, key, expiry, judged_ms());
     Ok(match ask {
         Stream(read) | StreamCopy(read) => Reply::Stream(stream()?.answer(*read)?.into()),
         CollectionRead::Range {
@@ -115,7 +112,7 @@ pub(crate) fn answer(
             count,
         } => ranks::range(&view()?, &stretch, from, skip, count)?,
         CollectionRead::Pass { item, from, skip } => {
-            Reply::Number(ranks::pass(&view()?, (&item, from), skip..u64::MAX)?)
+            Reply::Number(ranks::pass(&view()?, &item, from, skip..u64::MAX)?)
         }
         CollectionRead::CountIn(stretch) => {
             let ranks = ranks::ranks_of(&view()?, &stretch, Side::First)?;
@@ -123,9 +120,14 @@ pub(crate) fn answer(
         }
         CollectionRead::Rank { member, from } => {
             let (view, shown) = (view()?, partition.element(&collection, &member, &expiry)?);
-            let score = shown.and_then(|version| Score::of_value(&version.value));
-            let ranked = score.map(|score| ranks::rank_of(&view, &member, score, from));
-            Reply::Ranked(ranked.transpose()?)
+            let Some(score) = shown.and_then(|version| Score::of_value(&version.value)) else {
+                return Ok(Reply::Ranked(None));
+            };
+            let mut rank = view.rank(&score.sort_key(&member))?;
+            if from == Side::Last {
+                rank = view.count()?.saturating_sub(rank + 1);
+            }
+            Reply::Ranked(Some((rank, score)))
         }
         CollectionRead::Page { from, count } if kind == CollectionKind::List => {
             ranks::page(&view()?, from, count)?
@@ -144,17 +146,18 @@ pub(crate) fn answer(
                 elements: count.clamp(1, PAGE_MAX),
                 bytes: KEYS_BYTES_MAX,
             };
-            let page = partition.page(&collection, from, size, &expiry)?;
-            let mut reply = shown(page.elements, page.next);
-            if let (CollectionKind::Stream, Reply::Elements { elements, .. }) = (kind, &mut reply) {
-                stream()?.join_values(elements)?;
+            let Page { elements, next } = partition.page(&collection, from, size, &expiry)?;
+            let shown = elements.into_iter().map(|(name, one)| (name, one.value));
+            let mut elements = Vec::from_iter(shown);
+            if kind == CollectionKind::Stream {
+                stream()?.join_values(&mut elements)?;
             }
-            reply
+            Reply::Elements { elements, next }
         }
-        CollectionRead::Sample { seed, count } => {
-            let count = count.min(ELEMENTS_MAX);
-            shown(sample(partition, (kind, key), seed, count, &expiry)?, None)
-        }
+        CollectionRead::Sample { seed, count } => Reply::Elements {
+            elements: sample(partition, kind, key, seed, count.min(ELEMENTS_MAX), &expiry)?,
+            next: None,
+        },
     })
 }
 
@@ -188,14 +191,6 @@ fn lives(
     Ok(Reply::Lives(lives))
 }
 
-fn shown(elements: Elements, next: Option<u64>) -> Reply {
-    let elements = elements.into_iter();
-    Reply::Elements {
-        elements: elements.map(|(e, version)| (e, version.value)).collect(),
-        next,
-    }
-}
-
 /// A number that changes with the state of a key: a hash of the live dots of its value, of the
 /// visible state of its elements, and of their expiry.
 pub(crate) fn fingerprint(
@@ -206,10 +201,11 @@ pub(crate) fn fingerprint(
     let mut hasher = Xxh3::new();
     let value = partition.object(&value_row(key.clone()))?.versions;
     if value.value_at(now.wall_ms).is_some() {
-        let alive = value
-            .iter()
-            .filter(|(_, version)| !version.expired(now.wall_ms));
-        alive.for_each(|(dot, _)| dot.hash(&mut hasher));
+        for (dot, version) in value.iter() {
+            if !version.expired(now.wall_ms) {
+                dot.hash(&mut hasher);
+            }
+        }
     }
     if let Some(kind) = partition.shown_kind(key, now.wall_ms)? {
         // Claimed rows are counted until they are settled, which no client can see.
@@ -224,8 +220,9 @@ pub(crate) fn fingerprint(
         if ended > 0 {
             ended.hash(&mut hasher);
         }
-        let end = partition.object(&end_row(key))?.versions;
-        end.dots().for_each(|dot| dot.hash(&mut hasher));
+        for dot in partition.object(&end_row(key))?.versions.dots() {
+            dot.hash(&mut hasher);
+        }
     }
     Ok(Reply::Number(hasher.finish()))
 }
@@ -234,11 +231,12 @@ pub(crate) fn fingerprint(
 /// one, if they do not fit in one reply.
 pub(super) fn sample(
     partition: &Partition,
-    (kind, key): (CollectionKind, &Bytes),
+    kind: CollectionKind,
+    key: &Bytes,
     seed: u64,
     count: usize,
     expiry: &Expiry,
-) -> Result<Elements, RequestError> {
+) -> Result<Vec<(Bytes, Bytes)>, RequestError> {
     let collection = kind.collection(key);
     let mut rng = SmallRng::seed_from_u64(seed);
     let rows = partition.elements(kind, key)?.rows;
@@ -250,18 +248,16 @@ pub(super) fn sample(
         Some(all) => all.sample(&mut rng, count).cloned().collect(),
         None => among_neighbours(partition, &collection, &mut rng, count, expiry)?,
     };
-    let (mut sample, mut bytes) = (Elements::new(), 0_usize);
+    let (mut sample, mut bytes) = (Vec::new(), 0);
     for name in names {
         let Some(version) = partition.element(&collection, &name, expiry)? else {
             continue;
         };
-        bytes = bytes
-            .saturating_add(name.len())
-            .saturating_add(version.value.len());
+        bytes += name.len() + version.value.len();
         if bytes > KEYS_BYTES_MAX && !sample.is_empty() {
             break;
         }
-        sample.push((name, version));
+        sample.push((name, version.value));
     }
     Ok(sample)
 }
@@ -312,7 +308,7 @@ pub(crate) fn describe(
         kind: Some(kind),
         size: match kind {
             CollectionKind::Stream => {
-                StreamView::open(partition, (kind, key), expiry, wall_ms)?.length()?
+                StreamView::open(partition, kind, key, expiry, wall_ms)?.length()?
             }
             _ => partition.count_elements(kind, key, &expiry)?,
         },

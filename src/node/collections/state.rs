@@ -1,8 +1,8 @@
 //! What all changes of elements share: the state of the key, and the care for its other rows.
 
 use bytes::Bytes;
-use netdb_core::object::{CollectionKind, Expiry, element_row, end_row};
-use netdb_store::{Partition, Write};
+use netdb_core::object::{CollectionKind, Expiry, Version, element_row, end_row};
+use netdb_store::{Partition, StoreError, Write};
 
 use super::clear::{Writes, remove_some};
 use super::cut::endless;
@@ -45,25 +45,18 @@ impl<'a> CollectionState<'a> {
         Ok(row)
     }
 
-    pub(super) fn has(&self, element: &[u8]) -> Result<bool, RequestError> {
-        self.shows(&element_row(&self.collection, element))
-    }
-
-    /// Whether the element with this row is visible.
-    pub(super) fn shows(&self, row: &[u8]) -> Result<bool, RequestError> {
-        let (collection, expiry) = (&self.collection, &self.expiry);
-        let shown = self.partition.element_in(collection, row, expiry)?;
-        Ok(shown.is_some())
+    /// The visible version of an element.
+    pub(super) fn element(&self, name: &[u8]) -> Result<Option<Version>, StoreError> {
+        self.partition.element(&self.collection, name, &self.expiry)
     }
 
     /// The extra writes for the first element of a key: they delete elements of another kind, and
     /// an expiry that was set for earlier elements.
     pub(super) fn begin(&self, writes: &mut Writes) -> Result<(), RequestError> {
-        for kind in CollectionKind::ALL
-            .into_iter()
-            .filter(|kind| *kind != self.kind)
-        {
-            remove_some(self.partition, self.key, kind, ELEMENTS_MAX, writes)?;
+        for kind in CollectionKind::ALL {
+            if kind != self.kind {
+                remove_some(self.partition, self.key, kind, ELEMENTS_MAX, writes)?;
+            }
         }
         if self.count > 0 || !self.partition.has_end(self.key)? {
             return Ok(());

@@ -18,16 +18,13 @@ use netdb_replication::{
 use netdb_store::{Partition, Place, Write};
 
 use super::claims::settled;
-use super::clear::{Writes, cleared, placed, removed};
+use super::clear::{Planned, Writes, cleared, placed, removed};
 use super::cut::endless;
 use super::ordered::OrderedChange;
 use super::read::{checked, sample};
 use super::state::CollectionState;
 use super::streams;
 use crate::change::{end_may_change, sum};
-
-/// The writes that a change makes, and its result.
-type Planned = Result<(Writes, CollectionResult), RequestError>;
 
 /// Gives a reply the last dot of its writes.
 pub(crate) fn set_dot(reply: &mut Reply, last: Option<Dot>) {
@@ -48,7 +45,7 @@ pub(crate) fn ended(
     at_ms: Option<u64>,
     only_if: ExpiryCondition,
     wall_ms: u64,
-) -> Result<(Writes, bool), RequestError> {
+) -> Planned<bool> {
     let judged_ms = partition.judged_at(wall_ms);
     let nothing = Ok((Writes::new(), false));
     if partition.shown_kind(key, judged_ms)?.is_none() {
@@ -81,7 +78,7 @@ pub(crate) fn altered(
     kind: CollectionKind,
     alter: CollectionWrite,
     (wall_ms, may_cut): (u64, bool),
-) -> Result<(Writes, Reply), RequestError> {
+) -> Planned {
     let now_ms = partition.judged_at(wall_ms);
     let is_of_claims = matches!(
         alter,
@@ -143,7 +140,7 @@ pub(crate) fn altered(
 }
 
 impl CollectionState<'_> {
-    fn append(&self, elements: Vec<(Bytes, Bytes)>) -> Planned {
+    fn append(&self, elements: Vec<(Bytes, Bytes)>) -> Planned<CollectionResult> {
         let push = OrderedWrite::Push {
             side: Side::Last,
             items: elements.into_iter().map(|(_, item)| item).collect(),
@@ -153,7 +150,7 @@ impl CollectionState<'_> {
         Ok((writes, CollectionResult::counted(pushed.count)))
     }
 
-    fn put(&self, mut elements: Vec<(Bytes, Bytes)>, only: PutMode) -> Planned {
+    fn put(&self, mut elements: Vec<(Bytes, Bytes)>, only: PutMode) -> Planned<CollectionResult> {
         if self.kind == CollectionKind::List {
             return self.append(elements);
         }
@@ -169,9 +166,13 @@ impl CollectionState<'_> {
                 return Err(RequestError::NotAFloat);
             }
             let write = writes.entry(row);
-            let is_there = matches!(write, Entry::Occupied(_)) || self.shows(write.key())?;
-            altered.count = altered.count.saturating_add(u64::from(!is_there));
-            altered.added |= u64::from(!is_there).checked_shl(place).unwrap_or(0);
+            let is_there = matches!(write, Entry::Occupied(_))
+                || self
+                    .partition
+                    .element_in(&self.collection, write.key(), &self.expiry)?
+                    .is_some();
+            altered.count += u64::from(!is_there);
+            altered.added |= u64::from(!is_there).unbounded_shl(place);
             // Write a member again even if it exists: a concurrent removal that has not seen this
             // write then leaves it.
             if is_there && only == PutMode::Absent {
@@ -196,7 +197,7 @@ impl CollectionState<'_> {
         Ok((writes, altered))
     }
 
-    fn put_these(&self, elements: Vec<(Bytes, Bytes)>) -> Planned {
+    fn put_these(&self, elements: Vec<(Bytes, Bytes)>) -> Planned<CollectionResult> {
         let mut writes = cleared(self.partition, self.key)?;
         let (puts, altered) = self.put(elements, PutMode::These)?;
         writes.extend(puts);
@@ -212,11 +213,11 @@ impl CollectionState<'_> {
         Ok((writes, altered))
     }
 
-    fn remove(&self, elements: Vec<Bytes>) -> Planned {
+    fn remove(&self, elements: Vec<Bytes>) -> Planned<CollectionResult> {
         check_elements(elements.len())?;
         let mut writes = Writes::new();
         for element in elements {
-            if self.has(&element)? {
+            if self.element(&element)?.is_some() {
                 writes.insert(self.row(&element)?, Write::Delete);
             }
         }
@@ -225,10 +226,9 @@ impl CollectionState<'_> {
         Ok((writes, altered))
     }
 
-    fn add(&self, element: Bytes, amount: Decimal, whole: bool) -> Planned {
+    fn add(&self, element: Bytes, amount: Decimal, whole: bool) -> Planned<CollectionResult> {
         let row = self.row(&element)?;
-        let (collection, expiry) = (&self.collection, &self.expiry);
-        let before = self.partition.element(collection, &element, expiry)?;
+        let before = self.element(&element)?;
         let value = before.as_ref().map(|version| version.value.as_ref());
         let sum = sum(value, amount, whole).map_err(|error| match error {
             RequestError::NotAnInteger => RequestError::FieldNotAnInteger,
@@ -250,10 +250,16 @@ impl CollectionState<'_> {
         Ok((writes, altered))
     }
 
-    fn pop(&self, seed: u64, count: usize) -> Planned {
+    fn pop(&self, seed: u64, count: usize) -> Planned<CollectionResult> {
         check_elements(count)?;
-        let of = (self.kind, self.key);
-        let taken = sample(self.partition, of, seed, count, &self.expiry)?;
+        let taken = sample(
+            self.partition,
+            self.kind,
+            self.key,
+            seed,
+            count,
+            &self.expiry,
+        )?;
         let mut writes = Writes::new();
         for (element, _) in &taken {
             writes.insert(self.row(element)?, Write::Delete);

@@ -7,9 +7,9 @@
 use netdb_core::object::StreamId;
 use netdb_store::InjectedFault;
 
+use super::StreamView;
 use super::names::{ENTRIES, EntryName};
 use super::records::{GroupRecord, StreamHead, WriterRecord};
-use super::view::StreamView;
 use netdb_replication::{ELEMENTS_MAX, RequestError, StreamSpan};
 
 /// Most names that one search reads for each writer. No rows are read for them.
@@ -33,7 +33,7 @@ impl StreamView<'_> {
     ) -> Result<LateEntries, RequestError> {
         group.forget(head.forgotten);
         let mut late = LateEntries::default();
-        let searches = !self.partition().breaks(InjectedFault::SkipLateEntries);
+        let searches = !self.partition.breaks(InjectedFault::SkipLateEntries);
         let Some(first) = group.start.next().filter(|_| searches) else {
             return Ok(late);
         };
@@ -88,6 +88,6 @@ impl StreamView<'_> {
                 .twins(ENTRIES, written.last)?
                 .iter()
                 .any(|one| one.writer == writer);
-        Ok(has_last && !self.partition().lacks_writes_of(writer))
+        Ok(has_last && !self.partition.lacks_writes_of(writer))
     }
 }

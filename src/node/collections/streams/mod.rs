@@ -18,9 +18,23 @@ mod read;
 mod records;
 mod view;
 
+use std::cell::Cell;
+
+use netdb_core::object::Expiry;
+use netdb_store::{OrderedView, Partition};
+
 pub(crate) use change::add_each;
 pub(super) use change::plan;
 pub use image::{put_stream_elements, stream_parts};
 pub use names::is_stream_element;
 pub(crate) use read::callable;
-pub(super) use view::StreamView;
+
+/// One stream, as one request reads it.
+pub(crate) struct StreamView<'a> {
+    partition: &'a Partition,
+    order: OrderedView<'a>,
+    expiry: Expiry,
+    now_ms: u64,
+    /// Bytes of the entries that were read.
+    bytes: Cell<usize>,
+}

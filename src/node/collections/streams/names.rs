@@ -11,7 +11,7 @@
 //!
 //! The two elements of a pending entry are always written together, so they merge alike.
 
-use bytes::{Buf, BufMut, Bytes};
+use bytes::{Buf, Bytes};
 use netdb_core::object::{StreamFields, StreamId};
 
 use super::records::{
@@ -98,10 +98,12 @@ pub(super) fn held_by(group: &[u8], consumer: &[u8]) -> Vec<u8> {
 }
 
 fn within(prefix: &[u8], name: &[u8]) -> Vec<u8> {
-    let mut longer = prefix.to_vec();
-    longer.put_u32(name.len() as u32);
-    longer.put_slice(name);
-    longer
+    [prefix, &(name.len() as u32).to_be_bytes(), name].concat()
+}
+
+/// The id in the name of an entry.
+pub(super) fn id_of_entry(name: &[u8]) -> Option<StreamId> {
+    StreamId::take(&mut name.strip_prefix(ENTRIES)?)
 }
 
 /// The first name behind all that begin with `prefix`.

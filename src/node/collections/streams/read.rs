@@ -4,9 +4,9 @@ use bytes::Bytes;
 use netdb_core::object::{CollectionKind, StreamId};
 use netdb_store::Partition;
 
+use super::StreamView;
 use super::names::{self, ENTRIES, GROUPS};
 use super::records::{ConsumerRecord, GroupRecord, PendingRecord};
-use super::view::StreamView;
 use netdb_replication::{
     ConsumerSummary, ELEMENTS_MAX, GroupSummary, PendingEntry, RequestError, STREAM_STEP_MAX, Side,
     StreamEntry, StreamRead, StreamResult, StreamSpan, StreamStep, StreamSummary, StreamWait,
@@ -58,7 +58,8 @@ impl StreamView<'_> {
                 idle_ms,
             } => {
                 let rest = self.pending(
-                    (&group, consumer.as_ref()),
+                    &group,
+                    consumer.as_ref(),
                     span,
                     idle_ms,
                     &mut result.pending,
@@ -71,7 +72,11 @@ impl StreamView<'_> {
                 })
             }
             StreamRead::Ids(span) => {
-                result.entries = self.ids(span)?;
+                let most = span.count.min(STREAM_STEP_MAX as u64) as usize;
+                self.walk(ENTRIES, span, most, |id, _| {
+                    result.entries.push(StreamEntry { id, fields: None });
+                    Ok(true)
+                })?;
                 None
             }
             StreamRead::Needed { group, ids } => {
@@ -81,15 +86,6 @@ impl StreamView<'_> {
         };
         result.rest = rest.map(StreamStep::Read);
         Ok(result)
-    }
-
-    fn ids(&self, span: StreamSpan) -> Result<Vec<StreamEntry>, RequestError> {
-        let (mut ids, most) = (Vec::new(), span.count.min(STREAM_STEP_MAX as u64));
-        self.walk(ENTRIES, span, most as usize, |id, _| {
-            ids.push(StreamEntry { id, fields: None });
-            Ok(true)
-        })?;
-        Ok(ids)
     }
 
     fn needed(&self, name: &[u8], ids: &[StreamId]) -> Result<Vec<StreamEntry>, RequestError> {
@@ -158,7 +154,8 @@ impl StreamView<'_> {
 
     fn pending(
         &self,
-        (group, consumer): (&Bytes, Option<&Bytes>),
+        group: &Bytes,
+        consumer: Option<&Bytes>,
         span: StreamSpan,
         idle_ms: u64,
         found: &mut Vec<PendingEntry>,
@@ -173,7 +170,7 @@ impl StreamView<'_> {
                     delivered_ms,
                     deliveries,
                 }) = self.record(&name.pending(group))?
-                    && self.now_ms().saturating_sub(delivered_ms) >= idle_ms
+                    && self.now_ms.saturating_sub(delivered_ms) >= idle_ms
                 {
                     found.push(PendingEntry {
                         id,
@@ -203,7 +200,7 @@ pub(crate) fn callable(
 ) -> Result<u64, RequestError> {
     const ALL: u64 = u64::MAX;
     let expiry = partition.expiry(key, wall_ms)?;
-    let view = StreamView::open(partition, (CollectionKind::Stream, key), expiry, wall_ms)?;
+    let view = StreamView::open(partition, CollectionKind::Stream, key, expiry, wall_ms)?;
     let group = match wait {
         StreamWait::After(id) => return Ok(if view.count_after(*id)? > 0 { ALL } else { 0 }),
         StreamWait::Group(name) => view.record::<GroupRecord>(&names::group(name))?,

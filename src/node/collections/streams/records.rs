@@ -183,10 +183,11 @@ impl GroupRecord {
             .iter()
             .map(|(begin, _)| begin.previous())
             .chain([Some(high)]);
-        let gaps = begins
+        begins
             .zip(ends)
-            .filter_map(|(begin, end)| Some((begin?.max(low), end?.min(high))));
-        gaps.filter(|(begin, end)| begin <= end).collect()
+            .filter_map(|(begin, end)| Some((begin?.max(low), end?.min(high))))
+            .filter(|(begin, end)| begin <= end)
+            .collect()
     }
 
     /// Drops what it knows of the ids up to `id`.
@@ -211,9 +212,9 @@ impl StreamRecord for GroupRecord {
         // Nobody knows how many entries both sides have delivered.
         self.read = None;
         for (writer, ranges) in other.done {
-            ranges
-                .into_iter()
-                .for_each(|range| self.cover(writer, range));
+            for range in ranges {
+                self.cover(writer, range);
+            }
         }
         self
     }

@@ -3,10 +3,11 @@
 use std::cell::Cell;
 use std::ops::Range;
 
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 use netdb_core::object::{CollectionKind, Expiry, StreamId};
-use netdb_store::{OrderedView, Partition};
+use netdb_store::Partition;
 
+use super::StreamView;
 use super::names::{self, ENTRIES, EntryName, GROUPS, HEAD, behind};
 use super::records::{EntryRecord, GroupRecord, MALFORMED, StreamHead, StreamRecord, decoded};
 use netdb_replication::{
@@ -16,19 +17,11 @@ use netdb_replication::{
 /// Most elements with one id that are read together: one from each side of a split network.
 const TWINS_MAX: usize = 16;
 
-pub(crate) struct StreamView<'a> {
-    partition: &'a Partition,
-    order: OrderedView<'a>,
-    expiry: Expiry,
-    now_ms: u64,
-    /// Bytes of the entries that were read.
-    bytes: Cell<usize>,
-}
-
 impl<'a> StreamView<'a> {
     pub(crate) fn open(
         partition: &'a Partition,
-        (kind, key): (CollectionKind, &[u8]),
+        kind: CollectionKind,
+        key: &[u8],
         expiry: Expiry,
         now_ms: u64,
     ) -> Result<Self, RequestError> {
@@ -43,22 +36,6 @@ impl<'a> StreamView<'a> {
             now_ms,
             bytes: Cell::new(0),
         })
-    }
-
-    pub(super) fn partition(&self) -> &'a Partition {
-        self.partition
-    }
-
-    pub(super) fn order(&self) -> &OrderedView<'a> {
-        &self.order
-    }
-
-    pub(super) fn expiry(&self) -> Expiry {
-        self.expiry
-    }
-
-    pub(super) fn now_ms(&self) -> u64 {
-        self.now_ms
     }
 
     pub(super) fn exists(&self) -> Result<bool, RequestError> {
@@ -85,12 +62,7 @@ impl<'a> StreamView<'a> {
     }
 
     /// The ranks of the names that go on after `prefix` with `low`, `high` or something between.
-    pub(super) fn ranks(
-        &self,
-        prefix: &[u8],
-        low: &[u8],
-        high: &[u8],
-    ) -> Result<Range<u64>, RequestError> {
+    fn ranks(&self, prefix: &[u8], low: &[u8], high: &[u8]) -> Result<Range<u64>, RequestError> {
         let start = self.order.rank(&[prefix, low].concat())?;
         let end = self.order.rank(&behind(&[prefix, high].concat()))?;
         Ok(start..end.max(start))
@@ -115,13 +87,11 @@ impl<'a> StreamView<'a> {
             Side::First => ranks.start,
             Side::Last => self.order.count()?.saturating_sub(ranks.end),
         };
-        let names = self
-            .order
-            .keys(from == Side::Last, skip, count)?
-            .into_iter();
-        Ok(names
-            .map(|name| name.slice(prefix.len().min(name.len())..))
-            .collect())
+        let mut names = self.order.keys(from == Side::Last, skip, count)?;
+        for name in &mut names {
+            name.advance(prefix.len().min(name.len()));
+        }
+        Ok(names)
     }
 
     /// What follows `prefix` in the first `most` names that go on with at least `low`.
@@ -142,8 +112,8 @@ impl<'a> StreamView<'a> {
         most: usize,
     ) -> Result<Vec<EntryName>, RequestError> {
         let ranks = self.ranks(prefix, &span.low.to_bytes(), &span.high.to_bytes())?;
-        let names = self.suffixes(prefix, ranks, span.from, most)?.into_iter();
-        names
+        self.suffixes(prefix, ranks, span.from, most)?
+            .into_iter()
             .map(|name| EntryName::parse(name).ok_or(MALFORMED))
             .collect()
     }
@@ -211,11 +181,10 @@ impl<'a> StreamView<'a> {
     /// The join of the concurrent values of an element.
     pub(super) fn record<T: StreamRecord>(&self, name: &[u8]) -> Result<Option<T>, RequestError> {
         let versions = self.partition.versions(&self.order.row(name))?;
-        let alive = versions
+        versions
             .iter()
-            .filter(|(_, one)| !self.expiry.is_over(one.hlc));
-        let records = alive.map(|(_, one)| decoded::<T>(&one.value));
-        records
+            .filter(|(_, one)| !self.expiry.is_over(one.hlc))
+            .map(|(_, one)| decoded::<T>(&one.value))
             .reduce(|one, other| Ok(one?.join(other?)))
             .transpose()
     }

@@ -42,7 +42,7 @@ impl StreamChange<'_> {
         name: &Bytes,
         write: ConsumerWrite,
     ) -> ConsumerRest {
-        let (before, now_ms) = (self.view.group(group)?, self.view.now_ms());
+        let (before, now_ms) = (self.view.group(group)?, self.view.now_ms);
         let known: Option<ConsumerRecord> = self.view.record(&names::consumer(group, name))?;
         let to = &mut ServedConsumer {
             group,
@@ -108,20 +108,18 @@ impl StreamChange<'_> {
                 count -= 1;
             }
         } else {
-            let (stream, span) = (
-                view.summary(&head)?,
-                StreamSpan::after(to.progress.last, count),
-            );
+            let stream = view.summary(&head)?;
+            let span = StreamSpan::after(to.progress.last, count);
             let rest = view.walk(ENTRIES, span, most, |id, twins| {
                 let counted = to
                     .progress
                     .read
-                    .filter(|_| stream.is_whole_from(to.progress.last));
-                let counted = counted.map(|read| read.saturating_add(twins.len() as u64));
+                    .filter(|_| stream.is_whole_from(to.progress.last))
+                    .map(|read| read.saturating_add(twins.len() as u64));
                 (to.progress.last, to.progress.read) = (id, counted.or(stream.added_through(id)));
-                twins
-                    .iter()
-                    .try_for_each(|name| self.hand_out(to, name, needs_ack))?;
+                for name in twins {
+                    self.hand_out(to, name, needs_ack)?;
+                }
                 Ok(true)
             })?;
             count = rest.map_or(0, |rest| rest.count);
@@ -156,7 +154,7 @@ impl StreamChange<'_> {
         }
         to.is_active = true;
         let record = PendingRecord {
-            delivered_ms: self.view.now_ms(),
+            delivered_ms: self.view.now_ms,
             deliveries: 1,
         };
         self.hold(to.group, &name.held_by(to.name), record)
@@ -182,7 +180,7 @@ impl StreamChange<'_> {
                         to.group,
                         &name,
                         PendingRecord {
-                            delivered_ms: view.now_ms(),
+                            delivered_ms: view.now_ms,
                             deliveries,
                         },
                     )?;
@@ -202,11 +200,9 @@ impl StreamChange<'_> {
         id: StreamId,
         terms: ClaimTerms,
     ) -> Result<bool, RequestError> {
-        let (view, now_ms) = (self.view, self.view.now_ms());
-        let (pending, entries) = (
-            view.twins(&names::pending_of(to.group), id)?,
-            view.twins(ENTRIES, id)?,
-        );
+        let (view, now_ms) = (self.view, self.view.now_ms);
+        let pending = view.twins(&names::pending_of(to.group), id)?;
+        let entries = view.twins(ENTRIES, id)?;
         let mut before = PendingRecord {
             delivered_ms: 0,
             deliveries: u64::from(pending.is_empty()),
@@ -219,7 +215,7 @@ impl StreamChange<'_> {
             (true, is_gone) => terms.is_forced && !is_gone,
             (false, true) => {
                 let writer = pending[0].writer;
-                !view.partition().lacks_writes_of(writer)
+                !view.partition.lacks_writes_of(writer)
                     && (idle_ms >= ARRIVAL_MS_MAX || view.head()?.has_removed(writer, id))
             }
             (false, false) => idle_ms >= terms.idle_ms,
@@ -227,7 +223,9 @@ impl StreamChange<'_> {
         if !is_due {
             return Ok(false);
         }
-        pending.iter().for_each(|name| self.release(to.group, name));
+        for name in &pending {
+            self.release(to.group, name);
+        }
         let record = PendingRecord {
             delivered_ms: terms.delivered_ms.unwrap_or(now_ms).min(now_ms),
             deliveries: terms
@@ -238,13 +236,14 @@ impl StreamChange<'_> {
             self.hold(to.group, &name.held_by(to.name), record)?;
             to.is_active = true;
         }
-        match terms.is_brief {
-            _ if entries.is_empty() => self.result.gone.push(id),
-            true => self
-                .result
+        if entries.is_empty() {
+            self.result.gone.push(id);
+        } else if terms.is_brief {
+            self.result
                 .entries
-                .extend(entries.iter().map(|_| StreamEntry { id, fields: None })),
-            false => view.show(&entries, &mut self.result.entries)?,
+                .extend(entries.iter().map(|_| StreamEntry { id, fields: None }));
+        } else {
+            view.show(&entries, &mut self.result.entries)?;
         }
         Ok(true)
     }

@@ -1,6 +1,7 @@
 //! Trims many entries by a [cut](crate::collections::cut).
 
-use netdb_core::object::{CollectionKind, StreamId, end_row};
+use netdb_core::object::{CollectionKind, end_row};
+use netdb_store::StoreError;
 
 use super::StreamChange;
 use crate::collections::clear::{Writes, lasting};
@@ -19,21 +20,22 @@ impl StreamChange<'_> {
         head: &mut StreamHead,
         count: u64,
     ) -> Result<u64, RequestError> {
-        let (view, order) = (self.view, &self.view.order());
+        let view = self.view;
         // The mark of a cut would replace an expiry time.
-        if !self.may_cut || count < CUT_ROWS_MIN || view.expiry().ends_at_ms.is_some() {
+        if !self.may_cut || count < CUT_ROWS_MIN || view.expiry.ends_at_ms.is_some() {
             return Ok(0);
         }
-        let others = order.rank(ENTRIES)?;
+        let others = view.order.rank(ENTRIES)?;
         let Some(cut) = self.cut_before(others + count)? else {
             return Ok(0);
         };
         let left = view
-            .partition()
+            .partition
             .ordered(CollectionKind::Stream, self.key, &cut.expiry())?;
         let others_left = left.rank(ENTRIES)?;
         let hidden = view.length()? - (left.count()? - others_left);
-        let Some(last) = order
+        let Some(last) = view
+            .order
             .keys(false, (others + hidden).saturating_sub(1), 1)?
             .pop()
         else {
@@ -47,10 +49,7 @@ impl StreamChange<'_> {
         let Some(mut writes) = self.rewritten(cut, (others - others_left) as usize)? else {
             return Ok(0);
         };
-        let last = last
-            .strip_prefix(ENTRIES)
-            .and_then(|mut name| StreamId::take(&mut name));
-        let last = last.ok_or(MALFORMED)?;
+        let last = names::id_of_entry(&last).ok_or(MALFORMED)?;
         for writer in head.writers.values_mut().filter(|one| one.first <= last) {
             writer.removed = writer.removed.max(last.min(writer.last));
         }
@@ -61,27 +60,27 @@ impl StreamChange<'_> {
     }
 
     /// The latest cut that leaves the element with this rank.
-    fn cut_before(&self, rank: u64) -> Result<Option<StreamCut>, RequestError> {
-        let (view, partition) = (self.view, self.view.partition());
-        let Some(kept) = view.order().keys(false, rank, 1)?.pop() else {
-            return Ok(StreamCut::of_all(partition, self.key, view.now_ms())?);
+    fn cut_before(&self, rank: u64) -> Result<Option<StreamCut>, StoreError> {
+        let (view, partition) = (self.view, self.view.partition);
+        let Some(kept) = view.order.keys(false, rank, 1)?.pop() else {
+            return StreamCut::of_all(partition, self.key, view.now_ms);
         };
-        let written = partition.versions(&view.order().row(&kept))?.last_hlc();
-        let before_ms = written.map_or(0, |hlc| hlc.wall_ms()).min(view.now_ms());
-        Ok(StreamCut::new(partition, self.key, before_ms)?)
+        let written = partition.versions(&view.order.row(&kept))?.last_hlc();
+        let before_ms = written.map_or(0, |hlc| hlc.wall_ms()).min(view.now_ms);
+        StreamCut::new(partition, self.key, before_ms)
     }
 
     /// The writes that keep the `count` elements besides entries which a cut would hide. None if they are
     /// too many, or if concurrent values would have to be joined.
     fn rewritten(&self, cut: StreamCut, count: usize) -> Result<Option<Writes>, RequestError> {
-        let (view, partition) = (self.view, self.view.partition());
+        let (view, partition) = (self.view, self.view.partition);
         let groups = view.names(GROUPS, &[], REWRITTEN_MAX + 1)?;
         if count.max(groups.len()) > REWRITTEN_MAX {
             return Ok(None);
         }
         for group in groups {
             if partition
-                .versions(&view.order().row(&names::group(&group)))?
+                .versions(&view.order.row(&names::group(&group)))?
                 .len()
                 > 1
             {
@@ -90,8 +89,8 @@ impl StreamChange<'_> {
         }
         let mut writes = Writes::new();
         for row in view
-            .order()
-            .rows_written_in(view.expiry().gone_before_ms..cut.before_ms, count)?
+            .order
+            .rows_written_in(view.expiry.gone_before_ms..cut.before_ms, count)?
         {
             let versions = partition.versions(&row)?;
             let only = versions.ordered_value().filter(|_| versions.len() == 1);

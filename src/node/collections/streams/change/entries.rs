@@ -3,8 +3,10 @@
 use bytes::Bytes;
 use netdb_core::object::{StreamFields, StreamId};
 
-use super::StreamChange;
-use crate::collections::streams::names::{ENTRIES, EntryName, HEAD};
+use super::{StreamChange, planned};
+use crate::collections::clear::Planned;
+use crate::collections::state::CollectionState;
+use crate::collections::streams::names::{ENTRIES, EntryName, HEAD, id_of_entry};
 use crate::collections::streams::records::{EntryRecord, StreamHead, StreamRecord};
 use netdb_replication::{
     ELEMENTS_MAX, NewStreamId, Reply, RequestError, Side, StreamRefusal, StreamSpan, StreamStep,
@@ -36,6 +38,21 @@ fn new_id(wanted: NewStreamId, last: StreamId, now_ms: u64) -> Result<StreamId, 
     }
 }
 
+/// The writes that add entries under new ids, and the reply for each.
+pub(crate) fn add_each(
+    state: &CollectionState<'_>,
+    entries: &[&StreamFields],
+) -> Planned<Vec<Reply>> {
+    planned(state, |change| {
+        let (mut head, mut replies) = (change.view.head()?, Vec::with_capacity(entries.len()));
+        for fields in entries {
+            change.append(&mut head, NewStreamId::Any, fields)?;
+            replies.push(Reply::Stream(std::mem::take(&mut change.result).into()));
+        }
+        change.put(HEAD, head.encoded()?).map(|()| replies)
+    })
+}
+
 impl StreamChange<'_> {
     pub(super) fn add(
         &mut self,
@@ -55,27 +72,14 @@ impl StreamChange<'_> {
         self.put(HEAD, head.encoded()?)
     }
 
-    /// Adds entries under new ids, and returns the result of each.
-    pub(crate) fn add_each(
-        &mut self,
-        entries: &[&StreamFields],
-    ) -> Result<Vec<Reply>, RequestError> {
-        let (mut head, mut replies) = (self.view.head()?, Vec::with_capacity(entries.len()));
-        for fields in entries {
-            self.append(&mut head, NewStreamId::Any, fields)?;
-            replies.push(Reply::Stream(std::mem::take(&mut self.result).into()));
-        }
-        self.put(HEAD, head.encoded()?).map(|()| replies)
-    }
-
     fn append(
         &mut self,
         head: &mut StreamHead,
         id: NewStreamId,
         fields: &StreamFields,
     ) -> Result<EntryName, RequestError> {
-        let writer = self.view.partition().writer();
-        let id = new_id(id, head.last, self.view.now_ms())?;
+        let writer = self.view.partition.writer();
+        let id = new_id(id, head.last, self.view.now_ms)?;
         let name = EntryName {
             id,
             writer,
@@ -138,9 +142,9 @@ impl StreamChange<'_> {
         }
         if count > done {
             // The rest ends at an id: entries that others add or trim meanwhile do not move it.
-            let rank = self.view.order().rank(ENTRIES)? + count - 1;
-            let last = self.view.order().keys(false, rank, 1)?.pop();
-            let last = last.and_then(|name| StreamId::take(&mut name.strip_prefix(ENTRIES)?));
+            let rank = self.view.order.rank(ENTRIES)? + count - 1;
+            let last = self.view.order.keys(false, rank, 1)?.pop();
+            let last = last.and_then(|name| id_of_entry(&name));
             let rest = StreamTrim {
                 goal: last
                     .unwrap_or(head.last)

@@ -120,7 +120,9 @@ impl StreamChange<'_> {
     fn acknowledge(&mut self, group: &[u8], id: StreamId) -> Result<(), RequestError> {
         let pending = self.view.twins(&names::pending_of(group), id)?;
         if let Some(holders) = pending.chunk_by(|a, b| a.writer == b.writer).next() {
-            holders.iter().for_each(|name| self.release(group, name));
+            for name in holders {
+                self.release(group, name);
+            }
             self.result.count += 1;
         }
         Ok(())
@@ -134,8 +136,9 @@ impl StreamChange<'_> {
             StreamSpan::end(Side::First),
             RELEASED_MAX,
         )?;
-        held.iter()
-            .for_each(|name| self.release(group, &name.held_by(consumer)));
+        for name in &held {
+            self.release(group, &name.held_by(consumer));
+        }
         self.result.count = held.len() as u64;
         let (name, is_done) = (names::consumer(group, consumer), held.len() < RELEASED_MAX);
         if is_done && self.view.record::<ConsumerRecord>(&name)?.is_some() {

@@ -6,18 +6,20 @@ mod entries;
 mod groups;
 
 use bytes::Bytes;
-use netdb_core::object::{StreamFields, StreamId};
+use netdb_core::object::StreamId;
 use netdb_store::Write;
 
 use super::names::EntryName;
 use super::records::{PendingRecord, StreamRecord};
-use super::view::StreamView;
-use crate::collections::clear::{Writes, lasting};
+use crate::collections::clear::{Planned, Writes, lasting};
 use crate::collections::state::CollectionState;
+use crate::collections::streams::StreamView;
 use netdb_replication::{
     Reply, RequestError, STREAM_STEP_MAX, StreamResult, StreamWrite, check_element_row,
     check_step_names,
 };
+
+pub(crate) use entries::add_each;
 
 struct StreamChange<'a> {
     view: &'a StreamView<'a>,
@@ -28,19 +30,9 @@ struct StreamChange<'a> {
     result: StreamResult,
 }
 
-impl<'a> StreamChange<'a> {
-    fn of(view: &'a StreamView<'a>, key: &'a Bytes) -> Self {
-        Self {
-            view,
-            key,
-            may_cut: false,
-            writes: Writes::new(),
-            result: StreamResult::default(),
-        }
-    }
-
+impl StreamChange<'_> {
     fn put(&mut self, name: &[u8], value: Bytes) -> Result<(), RequestError> {
-        let row = self.view.order().row(name);
+        let row = self.view.order.row(name);
         check_element_row(row.len())?;
         check_step_names(row.len(), self.writes.len() + 1)?;
         self.writes.insert(row, lasting(value));
@@ -48,8 +40,7 @@ impl<'a> StreamChange<'a> {
     }
 
     fn remove(&mut self, name: &[u8]) {
-        self.writes
-            .insert(self.view.order().row(name), Write::Delete);
+        self.writes.insert(self.view.order.row(name), Write::Delete);
     }
 
     /// Makes an entry pending.
@@ -86,11 +77,7 @@ impl<'a> StreamChange<'a> {
 }
 
 /// The writes of a change, and its reply.
-pub(crate) fn plan(
-    state: &CollectionState<'_>,
-    write: StreamWrite,
-    may_cut: bool,
-) -> Result<(Writes, Reply), RequestError> {
+pub(crate) fn plan(state: &CollectionState<'_>, write: StreamWrite, may_cut: bool) -> Planned {
     planned(state, |change| {
         change.may_cut = may_cut;
         match write {
@@ -111,25 +98,24 @@ pub(crate) fn plan(
     })
 }
 
-/// The writes that add entries under new ids, and the reply for each.
-pub(crate) fn add_each(
-    state: &CollectionState<'_>,
-    entries: &[&StreamFields],
-) -> Result<(Writes, Vec<Reply>), RequestError> {
-    planned(state, |change| change.add_each(entries))
-}
-
 fn planned<T>(
     state: &CollectionState<'_>,
     plan: impl FnOnce(&mut StreamChange<'_>) -> Result<T, RequestError>,
-) -> Result<(Writes, T), RequestError> {
+) -> Planned<T> {
     let view = StreamView::open(
         state.partition,
-        (state.kind, state.key),
+        state.kind,
+        state.key,
         state.expiry,
         state.now_ms,
     )?;
-    let mut change = StreamChange::of(&view, state.key);
+    let mut change = StreamChange {
+        view: &view,
+        key: state.key,
+        may_cut: false,
+        writes: Writes::new(),
+        result: StreamResult::default(),
+    };
     let result = plan(&mut change)?;
     if state.count == 0 && !change.writes.is_empty() {
         state.begin(&mut change.writes)?;
