@@ -24,10 +24,15 @@ pub(crate) struct Decision {
 
 impl Decision {
     fn nothing(before: Option<Bytes>) -> Self {
-        let length = before.as_ref().map_or(0, Bytes::len);
-        let mut nothing = Self::done(None, before, length);
-        nothing.changed.done = false;
-        nothing
+        let changed = Changed {
+            length: before.as_ref().map_or(0, Bytes::len),
+            before,
+            ..Changed::default()
+        };
+        Self {
+            write: None,
+            changed,
+        }
     }
 
     /// The value had `before` and has `length` bytes after the `write`.
@@ -68,18 +73,6 @@ impl Decision {
         let length = before.len();
         Self::done(Some(Write::End { expire_at_ms }), Some(before), length)
     }
-
-    /// Adds `amount` to the value.
-    fn add(before: Option<Bytes>, amount: Decimal, whole: bool) -> Result<Self, RequestError> {
-        let sum = sum(before.as_deref(), amount, whole)?;
-        let add = Write::Add {
-            amount,
-            gone_before_ms: 0,
-        };
-        let mut added = Self::done(Some(add), before, sum.with_text(str::len));
-        added.changed.sum = Some(sum);
-        Ok(added)
-    }
 }
 
 /// The outcome of `change` for a key whose value at `wall_ms` is `current`.
@@ -91,6 +84,7 @@ pub(crate) fn decide(
 ) -> Result<Decision, RequestError> {
     let ends_at = current.as_ref().and_then(|version| version.expire_at_ms);
     let before = current.map(|version| version.value);
+    let old = before.as_deref().unwrap_or_default();
     Ok(match change {
         Change::Set {
             value,
@@ -98,12 +92,7 @@ pub(crate) fn decide(
             only_if,
             is_swap: _,
         } => {
-            let holds = match only_if {
-                OnlyIf::Always => true,
-                OnlyIf::Absent => before.is_none(),
-                OnlyIf::Present => before.is_some(),
-            };
-            if !holds {
+            if let (OnlyIf::Absent, Some(_)) | (OnlyIf::Present, None) = (only_if, &before) {
                 return Ok(Decision::nothing(before));
             }
             let ends_at = match ends {
@@ -114,16 +103,24 @@ pub(crate) fn decide(
             Decision::put(before, value, ends_at, wall_ms)
         }
         Change::Append { tail } => {
-            let offset = before.as_ref().map_or(0, Bytes::len);
-            let value = overwritten(before.as_ref(), offset, &tail, limits)?;
+            let value = overwritten(old, old.len(), &tail, limits)?;
             Decision::put(before, value, ends_at, wall_ms)
         }
         Change::Overwrite { bytes, .. } if bytes.is_empty() => Decision::nothing(before),
         Change::Overwrite { offset, bytes } => {
-            let value = overwritten(before.as_ref(), offset, &bytes, limits)?;
+            let value = overwritten(old, offset, &bytes, limits)?;
             Decision::put(before, value, ends_at, wall_ms)
         }
-        Change::Add { amount, whole } => Decision::add(before, amount, whole)?,
+        Change::Add { amount, whole } => {
+            let sum = sum(before.as_deref(), amount, whole)?;
+            let add = Write::Add {
+                amount,
+                gone_before_ms: 0,
+            };
+            let mut added = Decision::done(Some(add), before, sum.with_text(str::len));
+            added.changed.sum = Some(sum);
+            added
+        }
         Change::Bits(steps) => {
             let before = before.unwrap_or_default();
             let (value, found) = with_bits(&before, &steps, limits)?;
@@ -228,12 +225,11 @@ fn with_bits(
 /// `value` with `bytes` written over it at `offset`. The length is checked before memory is
 /// allocated.
 fn overwritten(
-    value: Option<&Bytes>,
+    value: &[u8],
     offset: usize,
     bytes: &[u8],
     limits: RowLimits,
 ) -> Result<Bytes, RequestError> {
-    let value = value.map_or(&[][..], |value| value.as_ref());
     let end = offset.saturating_add(bytes.len());
     let length = end.max(value.len());
     limits.check_value(length)?;
