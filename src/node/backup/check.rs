@@ -169,10 +169,9 @@ impl Checker {
 
     /// The keyspace of the backup, if a piece of `partition` is due.
     fn check_order(&self, partition: u16) -> Result<Keyspace, Flaw> {
-        let keyspace = self
-            .keyspace
-            .filter(|_| self.next_partition() == Some(partition));
-        keyspace.ok_or_else(|| self.out_of_order(format!("partition {partition}")))
+        self.keyspace
+            .filter(|_| self.next_partition() == Some(partition))
+            .ok_or_else(|| self.out_of_order(format!("partition {partition}")))
     }
 
     fn out_of_order(&self, found: String) -> Flaw {

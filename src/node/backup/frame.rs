@@ -34,15 +34,17 @@ pub(super) enum FrameKind {
 
 impl FrameKind {
     pub(super) fn of(byte: u8) -> Result<Self, Flaw> {
-        match byte {
-            1 => Ok(Self::Header),
-            2 => Ok(Self::Rows),
-            3 => Ok(Self::End),
-            4 => Ok(Self::Trailer),
-            5 => Ok(Self::Libraries),
-            6 => Ok(Self::Users),
-            other => Err(Flaw::Kind(other)),
-        }
+        let all = [
+            Self::Header,
+            Self::Rows,
+            Self::End,
+            Self::Trailer,
+            Self::Libraries,
+            Self::Users,
+        ];
+        all.into_iter()
+            .find(|kind| *kind as u8 == byte)
+            .ok_or(Flaw::Kind(byte))
     }
 }
 

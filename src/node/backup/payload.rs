@@ -3,7 +3,7 @@
 //! It does not use the codec of messages: messages between nodes may change with every version, but
 //! a file must stay readable for years.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 
 use bytes::{Buf, BufMut, Bytes};
 use netdb_core::clock::{
@@ -29,28 +29,22 @@ const ENTRIES_MAX: usize = 4 * ROWS_MAX;
 
 /// Encodes some rows of a partition.
 pub fn encode_rows(rows: &[(Bytes, Row)]) -> Vec<u8> {
-    let named = rows.iter().flat_map(|(_, row)| {
-        let live = row.versions.dots().map(|dot| dot.actor);
-        let parts = row.versions.iter().filter_map(|(_, v)| v.part.as_deref());
-        let epochs = parts.filter_map(|part| Some(part.epoch()?.actor));
-        let claims = row
-            .versions
-            .iter()
-            .filter_map(|(_, version)| version.claim());
-        live.chain(epochs)
-            .chain(claims.flat_map(|(_, of)| of).map(|dot| dot.actor))
-            .chain(row.residual.iter().map(|(actor, _)| actor))
-    });
-    let mut table: BTreeMap<ActorId, u64> = named.map(|actor| (actor, 0)).collect();
-    let mut out = Vec::new();
+    let mut named = BTreeSet::new();
+    for (_, row) in rows {
+        for (dot, version) in row.versions.iter() {
+            let epoch = version.part.as_deref().and_then(VersionKind::epoch);
+            let claimed = version.claim().into_iter().flat_map(|(_, of)| of).copied();
+            named.extend(claimed.chain(epoch).chain([dot]).map(|dot| dot.actor));
+        }
+        named.extend(row.residual.iter().map(|(actor, _)| actor));
+    }
+    let (table, mut out) = (Vec::from_iter(named), Vec::new());
     put_count(&mut out, table.len());
-    for (index, (actor, slot)) in (0..).zip(&mut table) {
-        *slot = index;
+    for actor in &table {
         put_actor(&mut out, *actor);
     }
-    // The table has every actor of the rows.
     let put_dot = |out: &mut Vec<u8>, dot: Dot| {
-        put_number(out, table.get(&dot.actor).copied().unwrap_or_default());
+        put_count(out, table.partition_point(|actor| *actor < dot.actor));
         put_number(out, dot.n);
     };
     put_count(&mut out, rows.len());
@@ -217,25 +211,23 @@ fn part(fields: &mut &[u8], actors: &[ActorId], flags: u8) -> Result<Option<Vers
     if !kind.is_power_of_two() || flags & !all != 0 || kind == END && flags & EPOCH != 0 {
         return Err(Flaw::Number);
     }
-    let epoch = (flags & EPOCH != 0).then(|| dot(fields, actors));
-    let epoch = epoch.transpose()?;
-    let ends_at_ms = (flags & COUNTER_ENDS != 0).then(|| take_number(fields));
-    let ends_at_ms = ends_at_ms.transpose()?;
-    if kind == BASE {
-        return Ok(Some(VersionKind::Base { epoch, ends_at_ms }));
-    }
-    if kind == END {
-        let gone_before_ms = take_number(fields)?;
-        return Ok(Some(VersionKind::End {
-            gone_before_ms,
+    let epoch = (flags & EPOCH != 0)
+        .then(|| dot(fields, actors))
+        .transpose()?;
+    let ends_at_ms = (flags & COUNTER_ENDS != 0)
+        .then(|| take_number(fields))
+        .transpose()?;
+    Ok(Some(match kind {
+        BASE => VersionKind::Base { epoch, ends_at_ms },
+        END => VersionKind::End {
+            gone_before_ms: take_number(fields)?,
             ends_at_ms,
-        }));
-    }
-
-    Ok(Some(VersionKind::Sum {
-        epoch,
-        sum: Decimal::of_units(fields.try_get_i128_le()?),
-        ends_at_ms,
+        },
+        _ => VersionKind::Sum {
+            epoch,
+            sum: Decimal::of_units(fields.try_get_i128_le()?),
+            ends_at_ms,
+        },
     }))
 }
 
@@ -296,9 +288,8 @@ fn residual(
 
 fn dot(fields: &mut &[u8], actors: &[ActorId]) -> Result<Dot, Flaw> {
     let index = take_number(fields)?;
-    let place = usize::try_from(index).ok();
-    let actor = place.and_then(|place| actors.get(place));
-    let actor = *actor.ok_or(Flaw::NoActor(index))?;
+    let place = usize::try_from(index).unwrap_or(usize::MAX);
+    let actor = *actors.get(place).ok_or(Flaw::NoActor(index))?;
     let n = take_number(fields)?;
     if (1..=COUNTER_MAX).contains(&n) {
         Ok(Dot { actor, n })

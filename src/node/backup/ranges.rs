@@ -32,22 +32,14 @@ impl FromIterator<u16> for Ranges {
 
 impl fmt::Display for Ranges {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut ranges: Vec<(u16, u16)> = Vec::new();
-        for partition in &self.0 {
-            match ranges.last_mut() {
-                Some((_, last)) if last.checked_add(1) == Some(*partition) => *last = *partition,
-                _ => ranges.push((*partition, *partition)),
-            }
-        }
-        for (at, (first, last)) in ranges.into_iter().enumerate() {
-            let comma = if at == 0 { "" } else { "," };
-            if first == last {
-                write!(f, "{comma}{first}")?
-            } else {
-                write!(f, "{comma}{first}-{last}")?
-            }
-        }
-        Ok(())
+        let all = Vec::from_iter(&self.0);
+        let runs = all
+            .chunk_by(|one, next| *next - *one == 1)
+            .map(|run| match run {
+                [first, .., last] => format!("{first}-{last}"),
+                _ => run[0].to_string(),
+            });
+        f.write_str(&Vec::from_iter(runs).join(","))
     }
 }
 

@@ -57,8 +57,8 @@ impl BackupReader {
     /// The error and its position. The reader cannot be used any more.
     pub fn next(&mut self, buffer: &mut BytesMut) -> Result<Option<BackupPart>, Damage> {
         let mut partition = self.checker.next_partition();
-        let read = self.read(buffer, &mut partition);
-        read.map_err(|flaw| self.position.damage(partition, flaw))
+        self.read(buffer, &mut partition)
+            .map_err(|flaw| self.position.damage(partition, flaw))
     }
 
     /// Call this at the end of the file. `rest` are the bytes left by [`next`](Self::next).
@@ -106,10 +106,8 @@ impl BackupReader {
         let (Some(format), &[kind, a, b, c, d, ..]) = (self.format, &buffer[..]) else {
             return Ok(None);
         };
-        let (kind, length) = (
-            FrameKind::of(kind)?,
-            u32::from_le_bytes([a, b, c, d]) as usize,
-        );
+        let kind = FrameKind::of(kind)?;
+        let length = u32::from_le_bytes([a, b, c, d]) as usize;
         if length > FRAME_BYTES_MAX {
             return Err(Flaw::FrameTooLong(length));
         }

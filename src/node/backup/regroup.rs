@@ -81,8 +81,10 @@ impl Regrouping {
                 continue;
             }
             let number = self.keyspace.partition_of_row(&name).0;
-            let partition = self.partitions.get_mut(usize::from(number));
-            let partition = partition.ok_or(Flaw::ForeignKey(number))?;
+            let partition = self
+                .partitions
+                .get_mut(usize::from(number))
+                .ok_or(Flaw::ForeignKey(number))?;
             let bytes = name.len() + row.versions.value_bytes() + row.versions.len() * PER_VERSION;
             if partition.waiting_bytes + bytes > self.piece_bytes {
                 full.extend(partition.take_piece().map(|piece| (number, piece)));
@@ -128,7 +130,9 @@ impl NewPartition {
                     | VersionKind::Increase { epoch, .. },
                 ) => *epoch = Some(renamed(*epoch)),
                 Some(VersionKind::Claim { of, .. }) => {
-                    of.iter_mut().for_each(|dot| *dot = renamed(Some(*dot)));
+                    for dot in of {
+                        *dot = renamed(Some(*dot));
+                    }
                 }
                 Some(VersionKind::End { .. }) | None => {}
             }

@@ -45,10 +45,7 @@ pub fn decode_tail(mut bytes: &[u8]) -> Result<Tail, Flaw> {
     for _ in 0..count {
         let actor = actor(fields)?;
         let entry = entry(fields, &mut runs_left)?;
-        let ascends = entries
-            .last_key_value()
-            .is_none_or(|(last, _)| *last < actor);
-        if !ascends {
+        if entries.keys().next_back() >= Some(&actor) {
             return Err(Flaw::Order("actors"));
         }
         entries.insert(actor, entry);
@@ -77,8 +74,8 @@ fn entry(fields: &mut &[u8], runs_left: &mut usize) -> Result<Entry, Flaw> {
     let mut before = base;
     for _ in 0..count {
         let (gap, more) = (take_number(fields)?, take_number(fields)?);
-        let start = before.checked_add(gap).ok_or(ClockError::Counter)?;
-        let last = start.checked_add(more).ok_or(ClockError::Counter)?;
+        let start = before.saturating_add(gap);
+        let last = start.saturating_add(more);
         if last > COUNTER_MAX {
             return Err(ClockError::Counter.into());
         }

@@ -90,7 +90,9 @@ impl BackupWriter {
         }
         let mut body = Vec::new();
         put_count(&mut body, texts.len());
-        texts.iter().for_each(|text| put_bytes(&mut body, text));
+        for text in texts {
+            put_bytes(&mut body, text);
+        }
         self.frame(kind, &[], &body)
     }
 
