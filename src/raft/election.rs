@@ -118,9 +118,10 @@ impl<D: Weighed> Raft<D> {
     }
 
     fn tell_voters(&mut self, message: &RaftMessage<D>) {
-        let voters = self.log.voters().nodes.keys();
-        let others = voters.filter(|node| self.peers.get(node) == Some(&true));
-        self.outbox
-            .extend(others.map(|node| (*node, message.clone())));
+        for node in self.log.voters().nodes.keys() {
+            if self.peers.get(node) == Some(&true) {
+                self.outbox.push((*node, message.clone()));
+            }
+        }
     }
 }

@@ -6,9 +6,30 @@ use crate::Raft;
 use crate::fault::RaftFault;
 use crate::log::{LogBase, LogPosition, Weighed};
 use crate::message::{Append, AppendResult, Appended, RaftMessage};
-use crate::state::{Following, RaftRole};
+use crate::state::RaftRole;
+
+/// What a follower knows of the leader of its term.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub(crate) struct Following {
+    leader: NodeId,
+    /// The logs are the same up to this entry.
+    matched: u64,
+    /// The last entry that the leader has stored, if it and this node are a majority.
+    with_leader: u64,
+    beat: u64,
+    owes_answer: bool,
+}
 
 impl<D: Weighed> Raft<D> {
+    /// The leader of the present term, if it is known.
+    pub fn leader(&self) -> Option<NodeId> {
+        match &self.role {
+            RaftRole::Follower(following) => following.as_ref().map(|known| known.leader),
+            RaftRole::Leader(_) => Some(self.me),
+            RaftRole::PreCandidate(_) | RaftRole::Candidate(_) => None,
+        }
+    }
+
     /// `from` leads in `term`, by a message that the driver passes on later. Returns whether that is
     /// the present term.
     pub fn hear_leader(&mut self, from: NodeId, term: u64) -> bool {
@@ -99,6 +120,13 @@ impl<D: Weighed> Raft<D> {
             following.owes_answer = true;
         }
         self.commit_with_leader();
+    }
+
+    /// A follower has news for its leader.
+    pub(crate) fn owe_answer(&mut self) {
+        if let RaftRole::Follower(Some(following)) = &mut self.role {
+            following.owes_answer = true;
+        }
     }
 
     /// Commits what this node and the leader have stored, if they are a majority. As on the leader,

@@ -8,7 +8,7 @@ use crate::Raft;
 use crate::fault::RaftFault;
 use crate::log::{Content, LogEntry, LogPosition, Voters, Weighed};
 use crate::message::{Append, AppendResult, Appended, RaftMessage};
-use crate::state::{Leading, RaftRole};
+use crate::state::RaftRole;
 
 /// A node is sent no further entries while it has not stored this many bytes. That fills a link of a
 /// gigabit with a round trip of 100 ms.
@@ -16,6 +16,17 @@ const WINDOW_BYTES: u64 = 16 * 1024 * 1024;
 
 /// Most bytes of the entries in one message, unless it has only one.
 const MESSAGE_BYTES_MAX: u64 = 1024 * 1024;
+
+/// The state of a leader.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct Leading {
+    pub(crate) followers: BTreeMap<NodeId, Follower>,
+    /// The index of its first entry.
+    pub(crate) opening: u64,
+    pub(crate) beat: u64,
+    /// The beat that a majority must have answered before it is sure to lead.
+    pub(crate) doubted: u64,
+}
 
 /// What the leader knows of another node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
@@ -40,7 +51,7 @@ pub struct Follower {
 
 impl Follower {
     /// A node that is presumed to have the entries up to `index`.
-    pub(crate) fn after(index: u64) -> Self {
+    fn after(index: u64) -> Self {
         Self {
             sent: index,
             sent_from: index,
@@ -68,12 +79,6 @@ impl Follower {
     pub fn applied(&self) -> u64 {
         self.applied
     }
-
-    /// The node can be reached again. It tells what it lacks when it gets a heartbeat.
-    pub(crate) fn reach_again(&mut self, last: u64, beat: &mut u64) {
-        self.sent = last;
-        self.ask_anew(beat);
-    }
 }
 
 impl<D: Weighed> Raft<D> {
@@ -87,6 +92,26 @@ impl<D: Weighed> Raft<D> {
             doubted: 0,
         });
         self.push(Content::Opening);
+    }
+
+    /// Sets the other nodes that get the log, and whether each can be reached. A node that may
+    /// have started again must be unreachable in between: a leader then asks it what it has.
+    pub fn set_peers(&mut self, mut peers: BTreeMap<NodeId, bool>) {
+        peers.remove(&self.me);
+        let before = std::mem::replace(&mut self.peers, peers);
+        let last = self.log.last().index;
+        if let RaftRole::Leader(leading) = &mut self.role {
+            let followers = &mut leading.followers;
+            followers.retain(|node, _| self.peers.contains_key(node));
+            for (node, is_reachable) in &self.peers {
+                let follower = followers.entry(*node).or_insert(Follower::after(last));
+                if *is_reachable && before.get(node) != Some(&true) {
+                    // The node tells what it lacks when it gets a heartbeat.
+                    follower.sent = last;
+                    follower.ask_anew(&mut leading.beat);
+                }
+            }
+        }
     }
 
     fn leading(&self) -> Option<&Leading> {
@@ -250,8 +275,11 @@ impl<D: Weighed> Raft<D> {
             _ => 0,
         };
         let mut stored: Vec<u64> = voters.nodes.iter().map(stored_by).collect();
-        stored.sort_unstable_by(|one, other| other.cmp(one));
-        let index = stored.get(voters.majority() - 1).copied().unwrap_or(0);
+        stored.sort_unstable();
+        let index = stored
+            .into_iter()
+            .nth_back(voters.majority() - 1)
+            .unwrap_or(0);
         if index >= leading.opening || self.breaks(RaftFault::LeaderCountsEarlierTerm) {
             self.commit = self.commit.max(index);
         }
@@ -333,7 +361,9 @@ impl<D: Weighed> Raft<D> {
         let fits = |index: u64| {
             index - 1 == sent || self.log.bytes_between(sent, index) <= MESSAGE_BYTES_MAX
         };
-        let entries = self.log.after(sent).take_while(|(index, _)| fits(*index));
-        entries.map(|(_, entry)| entry.clone()).collect()
+        self.log
+            .after(sent)
+            .map_while(|(index, entry)| fits(index).then(|| entry.clone()))
+            .collect()
     }
 }

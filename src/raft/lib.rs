@@ -57,6 +57,6 @@ pub struct Raft<D> {
     /// All nodes have applied the entries up to this one.
     trim: u64,
     outbox: Vec<(NodeId, RaftMessage<D>)>,
-    #[cfg(any(test, feature = "testing"))]
-    fault: Option<RaftFault>,
+    /// Only a test can set it.
+    fault: Option<fault::RaftFault>,
 }

@@ -51,8 +51,10 @@ impl Voters {
     /// Whether `next` has one voter more or less, so that any two majorities of both overlap.
     pub(crate) fn is_one_step_from(&self, next: &Self) -> bool {
         let lacking = |one: &Self, other: &Self| {
-            let nodes = one.nodes.iter();
-            nodes.filter(|(node, of)| !other.has(**node, **of)).count()
+            one.nodes
+                .iter()
+                .filter(|(node, of)| !other.has(**node, **of))
+                .count()
         };
         lacking(self, next) + lacking(next, self) == 1
     }
@@ -107,7 +109,9 @@ impl<D: Weighed> RaftLog<D> {
             bytes_at_base: 0,
             changes: BTreeMap::new(),
         };
-        entries.into_iter().for_each(|entry| log.push(entry));
+        for entry in entries {
+            log.push(entry);
+        }
         log
     }
 

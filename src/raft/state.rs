@@ -7,7 +7,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::Raft;
 use crate::fault::RaftFault;
-use crate::leader::Follower;
+use crate::follower::Following;
+use crate::leader::Leading;
 use crate::log::{LogBase, LogEntry, LogPosition, RaftLog, Voters, Weighed};
 use crate::message::RaftMessage;
 
@@ -31,29 +32,6 @@ pub(crate) enum RaftRole {
     /// With those that have.
     Candidate(BTreeSet<(NodeId, u64)>),
     Leader(Leading),
-}
-
-/// What a follower knows of the leader of its term.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub(crate) struct Following {
-    pub(crate) leader: NodeId,
-    /// The logs are the same up to this entry.
-    pub(crate) matched: u64,
-    /// The last entry that the leader has stored, if it and this node are a majority.
-    pub(crate) with_leader: u64,
-    pub(crate) beat: u64,
-    pub(crate) owes_answer: bool,
-}
-
-/// The state of a leader.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(crate) struct Leading {
-    pub(crate) followers: BTreeMap<NodeId, Follower>,
-    /// The index of its first entry.
-    pub(crate) opening: u64,
-    pub(crate) beat: u64,
-    /// The beat that a majority must have answered before it is sure to lead.
-    pub(crate) doubted: u64,
 }
 
 impl<D: Weighed> Raft<D> {
@@ -81,7 +59,6 @@ impl<D: Weighed> Raft<D> {
             stored: last,
             trim: 0,
             outbox: Vec::new(),
-            #[cfg(any(test, feature = "testing"))]
             fault: None,
         }
     }
@@ -134,15 +111,6 @@ impl<D: Weighed> Raft<D> {
         self.trim.min(self.applied)
     }
 
-    /// The leader of the present term, if it is known.
-    pub fn leader(&self) -> Option<NodeId> {
-        match &self.role {
-            RaftRole::Follower(following) => following.as_ref().map(|known| known.leader),
-            RaftRole::Leader(_) => Some(self.me),
-            RaftRole::PreCandidate(_) | RaftRole::Candidate(_) => None,
-        }
-    }
-
     /// Whether its own log names this node as a voter, perhaps in an incarnation that is gone.
     pub fn is_named(&self) -> bool {
         self.log.voters().nodes.contains_key(&self.me)
@@ -151,24 +119,6 @@ impl<D: Weighed> Raft<D> {
     /// Whether this node votes, by its own log.
     pub fn is_voter(&self) -> bool {
         self.log.voters().has(self.me, self.hard.incarnation)
-    }
-
-    /// Sets the other nodes that get the log, and whether each can be reached. A node that may
-    /// have started again must be unreachable in between: a leader then asks it what it has.
-    pub fn set_peers(&mut self, mut peers: BTreeMap<NodeId, bool>) {
-        peers.remove(&self.me);
-        let before = std::mem::replace(&mut self.peers, peers);
-        let last = self.log.last().index;
-        if let RaftRole::Leader(leading) = &mut self.role {
-            let followers = &mut leading.followers;
-            followers.retain(|node, _| self.peers.contains_key(node));
-            for (node, is_reachable) in &self.peers {
-                let follower = followers.entry(*node).or_insert(Follower::after(last));
-                if *is_reachable && before.get(node) != Some(&true) {
-                    follower.reach_again(last, &mut leading.beat);
-                }
-            }
-        }
     }
 
     /// Knows no leader any more. A leader steps down.
@@ -219,9 +169,7 @@ impl<D: Weighed> Raft<D> {
         self.stored = last.index;
         self.commit_as_leader();
         self.commit_with_leader();
-        if let RaftRole::Follower(Some(following)) = &mut self.role {
-            following.owes_answer = true;
-        }
+        self.owe_answer();
     }
 
     /// The driver has learned by other means that this entry is committed.
@@ -240,9 +188,7 @@ impl<D: Weighed> Raft<D> {
     /// The entry that [`next_to_apply`](Self::next_to_apply) gave was applied.
     pub fn mark_applied(&mut self) {
         self.applied = self.commit.min(self.applied.saturating_add(1));
-        if let RaftRole::Follower(Some(following)) = &mut self.role {
-            following.owes_answer = true;
-        }
+        self.owe_answer();
     }
 
     /// Drops the entries up to `index`, as far as they are applied and stored.
@@ -301,14 +247,8 @@ impl<D: Weighed> Raft<D> {
         self.fault = fault;
     }
 
-    #[cfg(any(test, feature = "testing"))]
-    pub(crate) fn breaks(&self, fault: RaftFault) -> bool {
-        self.fault == Some(fault)
-    }
-
     /// Outside of tests no rule is broken.
-    #[cfg(not(any(test, feature = "testing")))]
-    pub(crate) const fn breaks(&self, _: RaftFault) -> bool {
-        false
+    pub(crate) fn breaks(&self, fault: RaftFault) -> bool {
+        cfg!(any(test, feature = "testing")) && self.fault == Some(fault)
     }
 }
