@@ -8,7 +8,7 @@ use netdb_node::request::{
 };
 use rand::RngExt;
 
-use super::{Consistency, Handle, RequestError, failure};
+use super::{Consistency, Handle, RequestError, copied, failure};
 
 /// Elements per page when all are read: a node returns them in less than a millisecond.
 const PAGE_ELEMENTS: usize = 256;
@@ -88,7 +88,7 @@ impl Set<'_> {
     ) -> Result<u64, RequestError> {
         let members = members
             .into_iter()
-            .map(|member| (bytes(member), Bytes::new()));
+            .map(|member| (copied(member), Bytes::new()));
         self.0.put(members).await
     }
 
@@ -148,10 +148,10 @@ impl Hash<'_> {
         &self,
         fields: impl IntoIterator<Item = (F, V)>,
     ) -> Result<u64, RequestError> {
-        let fields = fields.into_iter();
-        self.0
-            .put(fields.map(|(field, value)| (bytes(field), bytes(value))))
-            .await
+        let fields = fields
+            .into_iter()
+            .map(|(field, value)| (copied(field), copied(value)));
+        self.0.put(fields).await
     }
 
     /// The value of a field, if the hash has it.
@@ -168,7 +168,7 @@ impl Hash<'_> {
     /// counts, also those that other nodes make at the same time.
     pub async fn add(&self, field: impl AsRef<[u8]>, amount: i64) -> Result<i64, RequestError> {
         let add = CollectionWrite::Add {
-            element: bytes(field),
+            element: copied(field),
             amount: Decimal::from(amount),
             whole: true,
         };
@@ -195,7 +195,7 @@ impl Hash<'_> {
 
 impl<'a> CollectionHandle<'a> {
     fn of(node: &'a Handle, key: impl AsRef<[u8]>, kind: CollectionKind) -> Self {
-        let (key, consistency) = (bytes(key), node.consistency());
+        let (key, consistency) = (copied(key), node.consistency());
         Self {
             node,
             key,
@@ -233,7 +233,7 @@ impl<'a> CollectionHandle<'a> {
     }
 
     async fn remove(&self, element: impl AsRef<[u8]>) -> Result<bool, RequestError> {
-        let elements = vec![bytes(element)];
+        let elements = vec![copied(element)];
         Ok(self
             .write(CollectionWrite::Remove { elements })
             .await?
@@ -242,7 +242,7 @@ impl<'a> CollectionHandle<'a> {
     }
 
     async fn value(&self, element: impl AsRef<[u8]>) -> Result<Option<Bytes>, RequestError> {
-        let elements = vec![bytes(element)];
+        let elements = vec![copied(element)];
         match self.read(CollectionRead::Values { elements }).await? {
             Reply::Values(mut values) => Ok(values.pop().flatten()),
             other => Err(failure(other)),
@@ -273,8 +273,4 @@ impl<'a> CollectionHandle<'a> {
         }
         Ok(all)
     }
-}
-
-fn bytes(borrowed: impl AsRef<[u8]>) -> Bytes {
-    Bytes::copy_from_slice(borrowed.as_ref())
 }

@@ -9,7 +9,7 @@ use netdb_core::object::Decimal;
 use netdb_node::change::{Change, Changed, ExpiryCondition, OnlyIf, SetExpiry};
 use netdb_node::request::{Reply, Request};
 
-use super::{Consistency, Handle, RequestError, failure};
+use super::{Consistency, Handle, RequestError, copied, failure};
 
 /// One key of a node, for everything that a program does with its value. See [`Handle::key`].
 #[derive(Clone, Debug)]
@@ -51,7 +51,7 @@ impl Handle {
     /// # }
     /// ```
     pub fn key(&self, key: impl AsRef<[u8]>) -> Key<'_> {
-        self.key_of(Bytes::copy_from_slice(key.as_ref()))
+        self.key_of(copied(key))
     }
 
     fn key_of(&self, key: Bytes) -> Key<'_> {
@@ -126,8 +126,7 @@ impl Key<'_> {
 
     /// Sets the value. It has no expiry.
     pub async fn put(&self, value: impl AsRef<[u8]>) -> Result<(), RequestError> {
-        self.write(Bytes::copy_from_slice(value.as_ref()), None)
-            .await
+        self.write(copied(value), None).await
     }
 
     /// Sets the value, which expires after `lifetime`.
@@ -203,8 +202,10 @@ impl Key<'_> {
         let amount = Decimal::from(amount);
         let whole = true;
         let changed = self.change(Change::Add { amount, whole }).await?;
-        let sum = changed.sum.and_then(Decimal::to_i64);
-        sum.ok_or(RequestError::Overflow)
+        changed
+            .sum
+            .and_then(Decimal::to_i64)
+            .ok_or(RequestError::Overflow)
     }
 
     /// Lets the key expire after `lifetime`. Returns whether the key exists.
@@ -226,8 +227,10 @@ impl Key<'_> {
             return Ok(None);
         };
         let left = |at_ms: u64| at_ms.saturating_sub(self.node.wall_ms());
-        let ends_at_ms = held.and_then(|held| held.ends_at_ms);
-        Ok(ends_at_ms.map(|at_ms| Duration::from_millis(left(at_ms))))
+        Ok(held
+            .and_then(|held| held.ends_at_ms)
+            .map(left)
+            .map(Duration::from_millis))
     }
 
     /// All concurrent values of the key. [`replace`](Self::replace) merges them into one.
@@ -269,7 +272,7 @@ impl Key<'_> {
         read: &Siblings,
         value: impl AsRef<[u8]>,
     ) -> Result<(), RequestError> {
-        let value = Bytes::copy_from_slice(value.as_ref());
+        let value = copied(value);
         self.write(value, Some(Arc::clone(&read.context))).await
     }
 
@@ -307,7 +310,7 @@ impl Key<'_> {
 
 fn set(value: impl AsRef<[u8]>, ends: SetExpiry, only_if: OnlyIf, is_swap: bool) -> Change {
     Change::Set {
-        value: Bytes::copy_from_slice(value.as_ref()),
+        value: copied(value),
         ends,
         only_if,
         is_swap,

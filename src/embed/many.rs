@@ -5,7 +5,7 @@ use netdb_node::request::{Reply, Request};
 use netdb_runtime::UnderWay;
 
 use super::convert::Convert;
-use super::{Handle, RequestError, failure};
+use super::{Handle, RequestError, copied, failure};
 
 impl Handle {
     /// Sets many keys, faster than one after the other. Each key is written by itself: after an
@@ -31,11 +31,15 @@ impl Handle {
         pairs: impl IntoIterator<Item = (K, V)>,
     ) -> Result<(), RequestError> {
         let puts = pairs.into_iter().map(|(key, value)| Request::Put {
-            key: Bytes::copy_from_slice(key.as_ref()),
-            value: Bytes::copy_from_slice(value.as_ref()),
+            key: copied(key),
+            value: copied(value),
             context: None,
         });
-        self.ask_all(puts, |_| Ok(())).await.map(|_| ())
+        let done = |reply| match reply {
+            Reply::Failed(error) => Err(error.convert()),
+            _ => Ok(()),
+        };
+        self.ask_all(puts, done).await.map(drop)
     }
 
     /// The values of many keys, in their order. Each key is read by itself.
@@ -46,9 +50,9 @@ impl Handle {
         &self,
         keys: impl IntoIterator<Item = K>,
     ) -> Result<Vec<Option<Bytes>>, RequestError> {
-        let gets = keys.into_iter().map(|key| Request::Get {
-            key: Bytes::copy_from_slice(key.as_ref()),
-        });
+        let gets = keys
+            .into_iter()
+            .map(|key| Request::Get { key: copied(key) });
         let value = |reply| match reply {
             Reply::Value(value) => Ok(value),
             other => Err(failure(other)),
@@ -62,10 +66,6 @@ impl Handle {
         requests: impl Iterator<Item = Request>,
         take: impl Fn(Reply) -> Result<T, RequestError>,
     ) -> Result<Vec<T>, RequestError> {
-        let take = |reply| match reply {
-            Reply::Failed(error) => Err(error.convert()),
-            reply => take(reply),
-        };
         let (mut under_way, mut taken) = (UnderWay::default(), Vec::new());
         for request in requests {
             under_way.add(

@@ -26,6 +26,7 @@ mod views;
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use netdb_node::request::{Reply, Request};
 
 pub use collections::{Hash, Set};
@@ -131,4 +132,8 @@ impl Handle {
 /// The error of a reply that does not fit its request.
 fn failure(reply: Reply) -> RequestError {
     netdb_runtime::failure(reply).convert()
+}
+
+fn copied(borrowed: impl AsRef<[u8]>) -> Bytes {
+    Bytes::copy_from_slice(borrowed.as_ref())
 }

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use netdb_runtime::ListenerId;
 use tokio::sync::mpsc;
 
-use super::Handle;
+use super::{Handle, copied};
 
 /// Messages that wait for a program. A program that is further behind misses messages, so that it
 /// never delays a publisher.
@@ -49,8 +49,7 @@ impl Handle {
     /// # }
     /// ```
     pub fn subscribe<C: AsRef<[u8]>>(&self, channels: impl IntoIterator<Item = C>) -> Subscription {
-        let channels = channels.into_iter();
-        let channels: BTreeSet<Vec<u8>> = channels.map(|one| one.as_ref().to_vec()).collect();
+        let channels = BTreeSet::from_iter(channels.into_iter().map(copied));
         let (sender, messages) = mpsc::channel(MESSAGES_MAX);
         let missed = Arc::new(AtomicU64::new(0));
         let count = Arc::clone(&missed);
@@ -58,7 +57,7 @@ impl Handle {
             .0
             .messages()
             .listen(Arc::new(move |channel: &Bytes, payload: &Bytes| {
-                if !channels.contains(&channel[..]) {
+                if !channels.contains(channel) {
                     return 0;
                 }
                 let (channel, payload) = (channel.clone(), payload.clone());
