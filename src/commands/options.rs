@@ -318,3 +318,8 @@ const IFDNE: Arg = Arg::new("ifdne-digest", "string").token("IFDNE");
 pub(crate) const CONDITION: Arg = Arg::one_of("condition", &[NX, XX, GT, LT]).optional();
 pub(crate) const GT: Arg = Arg::word("gt", "GT");
 pub(crate) const LT: Arg = Arg::word("lt", "LT");
+
+/// Whether this word, in any case, is among the arguments from the `first`-th on.
+pub(crate) fn has_word(args: &Args, first: usize, word: &str) -> bool {
+    (first..args.len()).any(|at| args.is(at, word))
+}

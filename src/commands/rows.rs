@@ -35,6 +35,13 @@ pub(crate) const SOURCE: Arg = Arg::new("source", "key");
 pub(crate) const DESTINATION: Arg = Arg::new("destination", "key");
 pub(crate) const NUMKEYS: Arg = Arg::new("numkeys", "integer");
 pub(crate) const START: Arg = Arg::new("start", "integer");
+pub(crate) const PATTERN: Arg = Arg::new("pattern", "pattern");
+pub(crate) const REPLACE: Arg = Arg::switch("REPLACE");
+
+/// A count that must be given, one that may be left out, and one behind the word `COUNT`.
+pub(crate) const REQUIRED_COUNT: Arg = Arg::new("count", "integer");
+pub(crate) const COUNT: Arg = REQUIRED_COUNT.optional();
+pub(crate) const COUNT_OPTION: Arg = COUNT.token("COUNT");
 
 /// Flags of other commands.
 pub(crate) const ANY_TIME: CommandFlags = flags!(LOADING | STALE);

@@ -36,8 +36,8 @@ pub(super) struct OwnerCopy {
 }
 
 fn explain(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
-    let (key, node) = (context.stored_key(args.take(1)), context.node.clone());
-    Ok(Outcome::work(async move {
+    let key = context.stored_key(args.take(1));
+    context.work(|node, _| async move {
         let view = node.operator().owners(&key);
         let ask = |owner: &OwnerView| {
             let questions = [
@@ -73,7 +73,7 @@ fn explain(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failur
             ("owners", &view.owners),
             ("replicas", &replicas),
         ]))
-    }))
+    })
 }
 
 /// Awaits the questions to one owner: all versions of the value, a summary of the key, and the next

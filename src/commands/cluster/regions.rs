@@ -7,7 +7,7 @@ use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
 
 use super::placement::BASE;
-use crate::options::OptionReader;
+use crate::options::{OptionReader, meaning};
 use crate::report::{ToValue, fields, record};
 use crate::rows::ADMIN;
 
@@ -35,11 +35,8 @@ fn regions(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failur
                     .to_ascii_lowercase(),
             );
         } else if options.is("voters") {
-            let (word, mut all) = (
-                options.value()?,
-                [VoterRegions::Home, VoterRegions::Spread].into_iter(),
-            );
-            let named = all.find(|one| word.eq_ignore_ascii_case(one.word().as_bytes()));
+            let all = [VoterRegions::Home, VoterRegions::Spread];
+            let named = meaning(options.value()?, all.map(|one| (one.word(), one)));
             voters = Some(named.ok_or(Failure::new("ERR the voters are HOME or SPREAD"))?);
         } else {
             return Err(Failure::SYNTAX);

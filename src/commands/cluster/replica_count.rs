@@ -8,12 +8,12 @@ use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
 
 use super::placement::BASE;
 use crate::report::{ToValue, record};
-use crate::rows::ADMIN;
+use crate::rows::{ADMIN, COUNT};
 
 pub(super) const REPLICAS: Spec = BASE
     .command("replicas", ADMIN)
     .args(&[
-        Arg::new("count", "integer").optional(),
+        COUNT,
         Arg::word("acceptsharding", "ACCEPTSHARDING").optional(),
     ])
     .summary(

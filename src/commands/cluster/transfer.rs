@@ -128,8 +128,7 @@ fn restore_databases(context: &Context<'_>, order: &[u8]) -> Result<Outcome, Fai
     if theirs == context.database_order() {
         return Ok(reply(theirs).into());
     }
-    let (node, shared) = context.detached();
-    Ok(Outcome::work(async move {
+    context.work(|node, shared| async move {
         let _alone = shared.settings.lock_database_order().await;
         let stored = node
             .requests()
@@ -149,7 +148,7 @@ fn restore_databases(context: &Context<'_>, order: &[u8]) -> Result<Outcome, Fai
         }
         node.requests().reorder_databases(|_| theirs).await?;
         Ok(reply(theirs))
-    }))
+    })
 }
 
 fn answer(context: &mut Context<'_>, request: TransferRequest) -> Result<Outcome, Failure> {

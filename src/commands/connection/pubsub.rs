@@ -20,9 +20,10 @@ use netdb_server::survey::question::{MemberAnswer, MemberQuestion, SURVEY_BYTES_
 use netdb_server::survey::{Whom, gather};
 
 use crate::generic::keyspace::checked_pattern;
-use crate::rows::flags;
+use crate::rows::{PATTERN, flags};
 use crate::server::help;
 use crate::streams::steps::bad_subcommand;
+use crate::strings::values::value_or_null;
 
 /// By so many bytes a message and its channel together may be longer than a value. They go to other
 /// nodes in one frame.
@@ -35,7 +36,6 @@ const PUBLISH: CommandFlags = flags!(PUBSUB | LOADING | STALE | FAST | SPREADS |
 const SHOW: CommandFlags = flags!(PUBSUB | LOADING | STALE);
 
 const CHANNEL: Arg = Arg::new("channel", "string");
-const PATTERN: Arg = Arg::new("pattern", "pattern");
 const MESSAGE: Arg = Arg::new("message", "string");
 const SHARD_CHANNEL: Arg = Arg::new("shardchannel", "string");
 
@@ -131,7 +131,7 @@ fn frame_words(kind: SubscriptionKind) -> (&'static str, &'static str) {
 
 /// The frame about one subscription, with the client's current number of subscriptions.
 fn frame(word: &'static str, name: Option<Bytes>, count: usize) -> Value {
-    let name = name.map_or(Value::Null, Value::Bulk);
+    let name = value_or_null(name);
     Value::Push(vec![Value::bulk(word), name, Value::number(count)])
 }
 

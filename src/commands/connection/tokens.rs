@@ -33,15 +33,14 @@ pub(super) const COMMANDS: &[Spec] = &[
 ];
 
 fn token(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
-    let node = context.node.clone();
     let session = Arc::clone(&context.session.causal_session);
-    Ok(Outcome::work(async move {
+    context.work(|node, _| async move {
         match node.requests().token(&session).await {
             Ok(token) => Ok(Value::Bulk(token.into())),
             Err(TokenError::Progress(error)) => Err(error.into()),
             Err(error) => Err(Failure::err(error)),
         }
-    }))
+    })
 }
 
 fn after(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {

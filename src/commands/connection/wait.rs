@@ -99,7 +99,7 @@ fn waitaof(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failur
     }
     let deadline = context.deadline(args, 3)?;
     Ok(replicated(context, goal, deadline, |reached| {
-        let accepted = Value::Integer(reached.accepted.into());
+        let accepted = Value::number(reached.accepted);
         Value::Array(vec![accepted, Value::number(reached.others)])
     }))
 }

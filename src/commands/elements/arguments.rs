@@ -9,13 +9,13 @@ use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args};
 
 use crate::options::is_first_of;
+use crate::rows::REQUIRED_COUNT;
 
-pub(crate) const COUNT: Arg = Arg::new("count", "integer").optional();
 pub(crate) const STOP: Arg = Arg::new("stop", "integer");
 pub(crate) const TIMEOUT: Arg = Arg::new("timeout", "double");
 
 pub(crate) const ORDER: Arg = Arg::choice("order", &["ASC", "DESC"]).optional();
-const OFFSET_AND_COUNT: &[Arg] = &[Arg::new("offset", "integer"), Arg::new("count", "integer")];
+const OFFSET_AND_COUNT: &[Arg] = &[Arg::new("offset", "integer"), REQUIRED_COUNT];
 pub(crate) const LIMIT: Arg = Arg::block("limit", OFFSET_AND_COUNT)
     .token("LIMIT")
     .optional();
@@ -26,6 +26,12 @@ pub(crate) fn at_least(least: u64, text: &[u8], error: &'static str) -> Result<u
     number
         .filter(|number| *number >= least)
         .ok_or(Failure::new(error))
+}
+
+/// The `at`-th argument as the number of the keys, fields or ids that follow it: at least one.
+pub(crate) fn positive(args: &Args, at: usize, error: &'static str) -> Result<usize, Failure> {
+    let count = at_least(1, args.bytes(at), error)?;
+    Ok(usize::try_from(count).unwrap_or(usize::MAX))
 }
 
 /// A limit for which 0 means none.

@@ -206,7 +206,7 @@ pub(crate) fn one(
 
 /// Whether an element is there, as a reply.
 pub(crate) fn is_there(member: Option<Bytes>) -> Value {
-    Value::Integer(member.is_some().into())
+    Value::number(member.is_some())
 }
 
 /// Returns `shape` of the value of each of several elements.

@@ -11,7 +11,7 @@ use netdb_server::data_types::{DataType, pop_event};
 use netdb_server::failure::Failure;
 use netdb_server::spec::{Args, Blocking, Context, Outcome, Pace, Pipelining, Worker};
 
-use super::arguments::{at_least, side, timeout};
+use super::arguments::{at_least, positive, side, timeout};
 use crate::elements::{Collection, Elements};
 
 /// What was taken from a collection.
@@ -164,8 +164,7 @@ impl FirstPop {
 
     /// Reads `numkeys key [key ...] side [COUNT count]` from the `at`-th argument on.
     pub(crate) fn counted(args: &Args, at: usize, kind: CollectionKind) -> Result<Self, Failure> {
-        let numkeys = at_least(1, args.bytes(at), "ERR numkeys should be greater than 0")?;
-        let numkeys = usize::try_from(numkeys).unwrap_or(usize::MAX);
+        let numkeys = positive(args, at, "ERR numkeys should be greater than 0")?;
         let keys = args.from(at + 1).get(..numkeys).ok_or(Failure::SYNTAX)?;
         let side_at = at + 1 + numkeys;
         let side = side(args, side_at, kind)?;
@@ -200,13 +199,13 @@ impl FirstPop {
 
     /// Tries each key once.
     pub(crate) fn attempt(self, context: &Context<'_>) -> Result<Outcome, Failure> {
-        let (worker, Blocking { keys, kind, .. }) = (context.worker(), self.among);
+        let Blocking { keys, kind, .. } = self.among;
         let keys = context
             .session
             .called_for
             .clone()
             .map_or(keys, |key| vec![key]);
-        Ok(Outcome::begin(async move {
+        context.begin(|worker| async move {
             let (mut pace, tried) = (Pace::begin(), keys.len());
             for key in keys {
                 pace.step_of(tried).await;
@@ -219,7 +218,7 @@ impl FirstPop {
                 }
             }
             Ok(Value::NULL_ARRAY)
-        }))
+        })
     }
 }
 

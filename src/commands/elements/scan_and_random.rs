@@ -14,20 +14,19 @@ use super::{
     sort_integers,
 };
 use crate::generic::keyspace::{read_cursor, scan_options, show_cursor};
-use crate::rows::KEY;
+use crate::rows::{COUNT_OPTION, KEY};
 
 /// Most elements that a node chooses at random. It looks at the neighbours of each, so beyond this
 /// number all elements are read, and chosen here.
 const CHOSEN_THERE_MAX: usize = 64;
 
-const CURSOR: Arg = Arg::new("cursor", "integer");
-const MATCH: Arg = Arg::option("pattern", "pattern", "MATCH");
-const COUNT: Arg = Arg::option("count", "integer", "COUNT");
+pub(crate) const CURSOR: Arg = Arg::new("cursor", "integer");
+pub(crate) const MATCH: Arg = Arg::option("pattern", "pattern", "MATCH");
 const NOVALUES: Arg = Arg::switch("NOVALUES");
 
 /// The arguments of commands that return page by page.
-pub(crate) const SCAN: &[Arg] = &[KEY, CURSOR, MATCH, COUNT];
-pub(crate) const SCAN_FIELDS: &[Arg] = &[KEY, CURSOR, MATCH, COUNT, NOVALUES];
+pub(crate) const SCAN: &[Arg] = &[KEY, CURSOR, MATCH, COUNT_OPTION];
+pub(crate) const SCAN_FIELDS: &[Arg] = &[KEY, CURSOR, MATCH, COUNT_OPTION, NOVALUES];
 
 /// A cursor is the hash of the next element, so an element that is there all the time is returned
 /// exactly once.

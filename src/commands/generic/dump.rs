@@ -22,7 +22,7 @@ use super::payload::{Dump, Payload, PayloadError, split_timed};
 use crate::elements::field_expiry::TimedFields;
 use crate::elements::{Collection, Elements, Pages};
 use crate::options::OptionReader;
-use crate::rows::{ADD, KEY, OVERWRITE, READ, flags};
+use crate::rows::{ADD, KEY, OVERWRITE, READ, REPLACE, flags};
 
 /// Longest payload: `RESTORE` takes it as one argument, and it is in memory until it is sent.
 const PAYLOAD_BYTES_MAX: usize = BULK_BYTES_MAX_DEFAULT;
@@ -51,7 +51,7 @@ pub(super) const COMMANDS: &[Spec] = &[
             KEY,
             Arg::new("ttl", "integer"),
             Arg::new("serialized-value", "string"),
-            Arg::switch("REPLACE"),
+            REPLACE,
             Arg::switch("ABSTTL"),
             Arg::option("seconds", "integer", "IDLETIME"),
             Arg::option("frequency", "integer", "FREQ"),
@@ -113,8 +113,9 @@ async fn dump_elements(
                 dump.put_timed(&field, &value, ends);
             }
         } else {
-            page.iter()
-                .for_each(|(element, value)| dump.put_element(element, value));
+            for (element, value) in &page {
+                dump.put_element(element, value);
+            }
         }
         worker.memory().resize(dump.len().min(PAYLOAD_BYTES_MAX))?;
         if dump.len() > PAYLOAD_BYTES_MAX {

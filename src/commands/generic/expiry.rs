@@ -10,7 +10,7 @@ use netdb_resp::Value;
 use netdb_server::failure::{Failure, quoted};
 use netdb_server::spec::{Args, BatchContext, Keys, Outcome, Pipelining, Spec};
 
-use crate::options::{AT_MS, AT_SECONDS, CONDITION, MS, SECONDS, Unit};
+use crate::options::{AT_MS, AT_SECONDS, CONDITION, MS, SECONDS, Unit, has_word};
 use crate::rows::{KEY, READ_FAST, UPDATE, WRITE_FAST};
 use crate::strings::values::is_done;
 
@@ -88,7 +88,7 @@ fn condition(args: &Args) -> Result<ExpiryCondition, Failure> {
         let option = quoted(args.bytes(at), 128);
         return Err(Failure::new(format!("ERR Unsupported option {option}")));
     }
-    let given = known.map(|word| (3..args.len()).any(|at| args.is(at, word)));
+    let given = known.map(|word| has_word(args, 3, word));
     Ok(match given {
         [true, xx, gt, lt] if xx || gt || lt => {
             return Err(Failure::new(

@@ -22,8 +22,8 @@ use super::databases::database;
 use crate::elements::{Collection, Pages, content};
 use crate::options::OptionReader;
 use crate::rows::{
-    ADD, CREATE, INSPECT, KEY, OVERWRITE, READ, READ_AND_WRITE, READ_FAST, READ_VALUE, TAKE, WRITE,
-    WRITE_FAST,
+    ADD, CREATE, DESTINATION, INSPECT, KEY, OVERWRITE, READ, READ_AND_WRITE, READ_FAST, READ_VALUE,
+    REPLACE, SOURCE, TAKE, WRITE, WRITE_FAST,
 };
 
 /// `RANDOMKEY` chooses among so many keys after a random place. A single key would be more likely
@@ -43,10 +43,10 @@ const NEW_NAME: &[Arg] = &[KEY, Arg::new("newkey", "key")];
 pub(super) const COMMANDS: &[Spec] = &[
     BASE.command("copy", ADD)
         .args(&[
-            Arg::new("source", "key"),
-            Arg::new("destination", "key"),
+            SOURCE,
+            DESTINATION,
             Arg::option("destination-db", "integer", "DB"),
-            Arg::switch("REPLACE"),
+            REPLACE,
         ])
         .since("6.2.0")
         .summary("Copies the value of a key to a new key.")
@@ -239,13 +239,13 @@ fn copy(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> 
         if is_written {
             writer.tell("copy_to", &to);
         }
-        Ok(Value::Integer(is_written.into()))
+        Ok(Value::number(is_written))
     }))
 }
 
 fn randomkey(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
-    let (node, namespace) = (context.node.clone(), context.namespace());
-    Ok(Outcome::work(async move {
+    let namespace = context.namespace();
+    context.work(|node, _| async move {
         let mut from = rand::rng().random();
         for _ in 0..RANDOM_PAGES_MAX {
             let mut page = node.requests().scan(namespace, from, RANDOM_AMONG).await?;
@@ -259,5 +259,5 @@ fn randomkey(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure
             from = page.cursor;
         }
         Ok(Value::Null)
-    }))
+    })
 }

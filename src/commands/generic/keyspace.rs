@@ -11,8 +11,11 @@ use netdb_server::glob::{self, PATTERN_BYTES_MAX};
 use netdb_server::outcome::{count_yes, succeeded};
 use netdb_server::spec::{Arg, Args, BatchContext, Context, Keys, Outcome, Spec, Worker};
 
+use crate::elements::scan_and_random::{CURSOR, MATCH};
 use crate::options::OptionReader;
-use crate::rows::{DELETE, INSPECT, KEY, READ, READ_FAST, WRITE, WRITE_FAST, flags};
+use crate::rows::{
+    COUNT_OPTION, DELETE, INSPECT, KEY, PATTERN, READ, READ_FAST, WRITE, WRITE_FAST, flags,
+};
 
 /// Keys per page of `SCAN` without `COUNT`, as in Redis.
 const SCAN_COUNT_DEFAULT: usize = 10;
@@ -41,14 +44,14 @@ pub(super) const COMMANDS: &[Spec] = &[
         .summary("Determines whether one or more keys exist."),
     BASE.command("keys", READ)
         .and(flags!(DANGEROUS))
-        .args(&[Arg::new("pattern", "pattern")])
+        .args(&[PATTERN])
         .summary("Returns all key names that match a pattern.")
         .run(keys),
     BASE.command("scan", READ)
         .args(&[
-            Arg::new("cursor", "integer"),
-            Arg::option("pattern", "pattern", "MATCH"),
-            Arg::option("count", "integer", "COUNT"),
+            CURSOR,
+            MATCH,
+            COUNT_OPTION,
             Arg::option("type", "string", "TYPE"),
         ])
         .since("2.8.0")
@@ -71,7 +74,7 @@ pub(crate) const NETDB_KEYS: Spec = Spec::subfamily("generic")
     .args(&[
         Arg::new("prefix", "string"),
         Arg::option("after", "string", "AFTER"),
-        Arg::option("count", "integer", "COUNT"),
+        COUNT_OPTION,
     ])
     .since("0.1.0")
     .summary(
@@ -81,15 +84,11 @@ pub(crate) const NETDB_KEYS: Spec = Spec::subfamily("generic")
     .run(netdb_keys);
 
 fn dbsize(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
-    let worker = context.worker();
-    Ok(Outcome::work(async move {
-        let count = worker
-            .node()
-            .requests()
-            .key_count(worker.namespace())
-            .await?;
+    let namespace = context.namespace();
+    context.work(|node, _| async move {
+        let count = node.requests().key_count(namespace).await?;
         Ok(Value::number(count))
-    }))
+    })
 }
 
 fn del(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
@@ -106,14 +105,12 @@ fn exists(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Fa
 fn keys(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
     checked_pattern(args.bytes(1))?;
     let (pattern, worker) = (args.take(1), context.worker());
-    Ok(Outcome::work(
-        async move { matching(&worker, &pattern).await },
-    ))
+    Ok(Outcome::work(matching(worker, pattern)))
 }
 
 /// All keys that match a pattern. Other clients are served between two pages.
-async fn matching(worker: &Worker, pattern: &[u8]) -> Result<Value, Failure> {
-    let prefix = glob::literal_prefix(pattern);
+async fn matching(worker: Worker, pattern: Bytes) -> Result<Value, Failure> {
+    let prefix = glob::literal_prefix(&pattern);
     let mut found = Vec::new();
     let mut after: Option<Bytes> = None;
     worker.memory().enter().await;
@@ -131,7 +128,7 @@ async fn matching(worker: &Worker, pattern: &[u8]) -> Result<Value, Failure> {
             .await?;
         let is_last = page.len() < SCAN_COUNT_MAX;
         after = page.last().cloned();
-        for key in page.into_iter().filter(|key| glob::matches(pattern, key)) {
+        for key in page.into_iter().filter(|key| glob::matches(&pattern, key)) {
             worker.memory().take(key.len())?;
             found.push(key);
         }
@@ -155,15 +152,14 @@ fn netdb_keys(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Fai
             return Err(Failure::SYNTAX);
         }
     }
-    let (prefix, worker) = (args.take(2), context.worker());
-    Ok(Outcome::work(async move {
-        let keys = worker
-            .node()
+    let (prefix, namespace) = (args.take(2), context.namespace());
+    context.work(|node, _| async move {
+        let keys = node
             .requests()
-            .list(worker.namespace(), &prefix, after.as_deref(), count)
+            .list(namespace, &prefix, after.as_deref(), count)
             .await?;
         Ok(Value::bulks(keys))
-    }))
+    })
 }
 
 /// The options of a `SCAN`.

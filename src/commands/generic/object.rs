@@ -173,11 +173,10 @@ fn packed_bytes(item: &[u8]) -> usize {
 
 /// The time of the last write to elements is not looked up: that would read all of them.
 fn idle(subject: &KeyContent, now_ms: u64) -> u64 {
-    let idle_ms = match subject {
+    match subject {
         KeyContent::Elements(..) => 0,
-        KeyContent::Value(version) => now_ms.saturating_sub(version.hlc.wall_ms()),
-    };
-    idle_ms / 1_000
+        KeyContent::Value(version) => now_ms.saturating_sub(version.hlc.wall_ms()) / 1_000,
+    }
 }
 
 /// Redis's own text.

@@ -2,7 +2,8 @@
 //! field does not affect the others, on whatever nodes it is made.
 
 use bytes::Bytes;
-use netdb_core::object::{CollectionKind, Decimal};
+use netdb_core::object::CollectionKind::Hash;
+use netdb_core::object::Decimal;
 use netdb_node::request::{CollectionWrite, PutMode};
 use netdb_resp::{Value, pairs};
 use netdb_server::failure::Failure;
@@ -14,8 +15,8 @@ use crate::elements::{
     several, whole,
 };
 use crate::rows::{
-    ADD_FAST, INSERT, INSPECT, KEY, READ, READ_AND_WRITE, READ_FAST, REMOVE, UPDATE, VALUE,
-    WRITE_FAST,
+    ADD_FAST, INSERT, INSPECT, KEY, READ, READ_AND_WRITE, READ_FAST, REMOVE, REQUIRED_COUNT,
+    UPDATE, VALUE, WRITE_FAST,
 };
 use crate::strings::numbers::decimal;
 use crate::strings::values::value_or_null;
@@ -27,10 +28,7 @@ pub(super) const FIELD: Arg = Arg::new("field", "string");
 
 pub(super) const DATA: Arg = Arg::block("data", &[FIELD, VALUE]).multiple();
 
-const RANDOM: Arg = Arg::block(
-    "options",
-    &[Arg::new("count", "integer"), Arg::switch("WITHVALUES")],
-);
+const RANDOM: Arg = Arg::block("options", &[REQUIRED_COUNT, Arg::switch("WITHVALUES")]);
 
 pub(super) const COMMANDS: &[Spec] = &[
     BASE.command("hdel", WRITE_FAST)
@@ -40,20 +38,20 @@ pub(super) const COMMANDS: &[Spec] = &[
              fields remain.",
         )
         .access(&[REMOVE])
-        .run_in_batch(|context, args| remove(context, args, CollectionKind::Hash)),
+        .run_in_batch(|context, args| remove(context, args, Hash)),
     BASE.command("hexists", READ_FAST)
         .args(&[KEY, FIELD])
         .summary("Determines whether a field exists in a hash.")
         .access(&[INSPECT])
-        .run_in_batch(|context, args| one(context, args, CollectionKind::Hash, is_there)),
+        .run_in_batch(|context, args| one(context, args, Hash, is_there)),
     BASE.command("hget", READ_FAST)
         .args(&[KEY, FIELD])
         .summary("Returns the value of a field in a hash.")
-        .run_in_batch(|context, args| one(context, args, CollectionKind::Hash, value_or_null)),
+        .run_in_batch(|context, args| one(context, args, Hash, value_or_null)),
     BASE.command("hgetall", READ)
         .args(&[KEY])
         .summary("Returns all fields and values in a hash.")
-        .run(|context, args| whole(context, args, CollectionKind::Hash, map)),
+        .run(|context, args| whole(context, args, Hash, map)),
     BASE.command("hincrby", ADD_FAST)
         .args(&[KEY, FIELD, Arg::new("increment", "integer")])
         .summary(
@@ -76,20 +74,16 @@ pub(super) const COMMANDS: &[Spec] = &[
     BASE.command("hkeys", READ)
         .args(&[KEY])
         .summary("Returns all fields in a hash.")
-        .run(|context, args| {
-            whole(context, args, CollectionKind::Hash, |fields| {
-                Value::Array(names(fields))
-            })
-        }),
+        .run(|context, args| whole(context, args, Hash, |fields| Value::Array(names(fields)))),
     BASE.command("hlen", READ_FAST)
         .args(&[KEY])
         .summary("Returns the number of fields in a hash.")
         .access(&[INSPECT])
-        .run_in_batch(|context, args| count(context, args, CollectionKind::Hash)),
+        .run_in_batch(|context, args| count(context, args, Hash)),
     BASE.command("hmget", READ_FAST)
         .args(&[KEY, FIELD.multiple()])
         .summary("Returns the values of all given fields in a hash.")
-        .run_in_batch(|context, args| several(context, args, CollectionKind::Hash, value_or_null)),
+        .run_in_batch(|context, args| several(context, args, Hash, value_or_null)),
     BASE.command("hmset", ADD_FAST)
         .args(&[KEY, DATA])
         .summary("Sets the values of multiple fields.")
@@ -99,12 +93,12 @@ pub(super) const COMMANDS: &[Spec] = &[
         .args(&[KEY, RANDOM.optional()])
         .since("6.2.0")
         .summary("Returns one or more random fields from a hash.")
-        .run_in_batch(|context, args| random(context, args, CollectionKind::Hash)),
+        .run_in_batch(|context, args| random(context, args, Hash)),
     BASE.command("hscan", READ)
         .args(SCAN_FIELDS)
         .since("2.8.0")
         .summary("Iterates over fields and values of a hash.")
-        .run_in_batch(|context, args| scan(context, args, CollectionKind::Hash)),
+        .run_in_batch(|context, args| scan(context, args, Hash)),
     BASE.command("hset", ADD_FAST)
         .args(&[KEY, DATA])
         .summary("Creates or modifies the value of a field in a hash.")
@@ -125,14 +119,14 @@ pub(super) const COMMANDS: &[Spec] = &[
         .summary("Returns the length of the value of a field.")
         .access(&[INSPECT])
         .run_in_batch(|context, args| {
-            one(context, args, CollectionKind::Hash, |value| {
-                Value::number(value.map_or(0, |value| value.len() as u64))
+            one(context, args, Hash, |value| {
+                Value::number(value.map_or(0, |value| value.len()))
             })
         }),
     BASE.command("hvals", READ)
         .args(&[KEY])
         .summary("Returns all values in a hash.")
-        .run(|context, args| whole(context, args, CollectionKind::Hash, values)),
+        .run(|context, args| whole(context, args, Hash, values)),
 ];
 
 fn map(fields: Elements) -> Value {
@@ -147,8 +141,7 @@ fn values(fields: Elements) -> Value {
 
 /// The hash of a key.
 pub(super) fn hash(key: Bytes) -> Collection {
-    let kind = CollectionKind::Hash;
-    Collection { key, kind }
+    Collection { key, kind: Hash }
 }
 
 /// The writes for alternating fields and values, divided into as many parts as needed.

@@ -81,12 +81,14 @@ async fn add_each(
             is_changed |= registers.add(element);
         }
         changes += usize::from(is_changed);
-        replies.push(Value::Integer(is_changed.into()));
+        replies.push(Value::number(is_changed));
     }
     if changes > 0 {
         stored.replace(&worker, &key, &registers).await?;
     }
-    (0..changes).for_each(|_| worker.tell_of(None, "pfadd", &key));
+    for _ in 0..changes {
+        worker.tell_of(None, "pfadd", &key);
+    }
     Ok(replies)
 }
 

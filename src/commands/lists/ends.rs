@@ -7,11 +7,15 @@ use netdb_resp::Value;
 use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, BatchContext, Context, Keys, Outcome, Spec};
 
-use crate::elements::arguments::{COUNT, TIMEOUT};
+use crate::elements::arguments::TIMEOUT;
 use crate::elements::ordered::in_parts;
 use crate::elements::pops::{FirstPop, keys_and_timeout, pop_count, pop_pipelining};
 use crate::elements::{Collection, divided_names, short_if_undivided};
-use crate::rows::{ADD_FAST, INSERT, KEY, NUMKEYS, TAKE, WRITE, WRITE_BLOCKING, WRITE_FAST, flags};
+use crate::rows::{
+    ADD_FAST, COUNT, COUNT_OPTION, INSERT, KEY, NUMKEYS, TAKE, WRITE, WRITE_BLOCKING, WRITE_FAST,
+    flags,
+};
+use crate::strings::values::value_or_null;
 
 /// The defaults of commands on lists.
 pub(super) const BASE: Spec = Spec::family("list")
@@ -39,7 +43,7 @@ const PLAIN_POP: Spec = POP.args(&[KEY, COUNT]).pipelined(pop_pipelining);
 
 pub(super) const COMMANDS: &[Spec] = &[
     POP.command("blmpop", WRITE_BLOCKING)
-        .args(&[TIMEOUT, NUMKEYS, KEY.multiple(), SIDE, COUNT.token("COUNT")])
+        .args(&[TIMEOUT, NUMKEYS, KEY.multiple(), SIDE, COUNT_OPTION])
         .since("7.0.0")
         .summary("Takes items from the first list that has any, and waits if none has.")
         .keys(Keys::COUNTED_BY_SECOND)
@@ -54,7 +58,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .summary("Takes the last item of the first list that has any, and waits if none has.")
         .run(|context, args| FirstPop::of_one(args, List, Side::Last)?.attempt(context)),
     POP.command("lmpop", WRITE)
-        .args(&[NUMKEYS, KEY.multiple(), SIDE, COUNT.token("COUNT")])
+        .args(&[NUMKEYS, KEY.multiple(), SIDE, COUNT_OPTION])
         .since("7.0.0")
         .summary("Takes items from the first list that has any.")
         .keys(Keys::COUNTED)
@@ -123,7 +127,7 @@ fn pop(
         let taken = list.pop(&worker, side, count.unwrap_or(1)).await?;
         let mut items = taken.into_iter().map(|(_, item)| item);
         Ok(match count {
-            None => items.next().map_or(Value::Null, Value::Bulk),
+            None => value_or_null(items.next()),
             Some(_) if items.len() == 0 => Value::NULL_ARRAY,
             Some(_) => Value::bulks(items),
         })

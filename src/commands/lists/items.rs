@@ -8,11 +8,14 @@ use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, BatchContext, Context, Outcome, Pipelining, Spec, Worker};
 
 use super::ends::{BASE, ITEM, list};
-use crate::elements::arguments::{COUNT, STOP, all_if_zero, at_least, side_among};
+use crate::elements::arguments::{STOP, all_if_zero, at_least, side_among};
 use crate::elements::ordered::{Excerpt, result_of};
 use crate::elements::{Collection, PAGE_ELEMENTS, count, elements_of, signed};
 use crate::options::OptionReader;
-use crate::rows::{ADD, INSERT, INSPECT, KEY, READ, READ_FAST, REMOVE, START, UPDATE, WRITE};
+use crate::rows::{
+    ADD, COUNT_OPTION, INSERT, INSPECT, KEY, READ, READ_FAST, REMOVE, REQUIRED_COUNT, START,
+    UPDATE, WRITE,
+};
 
 const INDEX: Arg = Arg::new("index", "integer");
 
@@ -46,7 +49,7 @@ pub(super) const COMMANDS: &[Spec] = &[
             KEY,
             ITEM,
             Arg::option("rank", "integer", "RANK"),
-            COUNT.token("COUNT"),
+            COUNT_OPTION,
             Arg::option("len", "integer", "MAXLEN"),
         ])
         .since("6.0.6")
@@ -57,7 +60,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .summary("Returns the items of a list from one index to another.")
         .run(lrange),
     BASE.command("lrem", WRITE)
-        .args(&[KEY, Arg::new("count", "integer"), ITEM])
+        .args(&[KEY, REQUIRED_COUNT, ITEM])
         .summary("Removes items of a list that equal the given one.")
         .access(&[REMOVE])
         .atomic()
@@ -84,9 +87,12 @@ pub(super) const COMMANDS: &[Spec] = &[
 ];
 
 /// The reply to an index that is no number. Redis looks at the key first.
-fn bad_index(context: &Context<'_>, list: Collection, if_missing: Value) -> Outcome {
-    let worker = context.worker();
-    Outcome::begin(async move {
+fn bad_index(
+    context: &Context<'_>,
+    list: Collection,
+    if_missing: Value,
+) -> Result<Outcome, Failure> {
+    context.begin(|worker| async move {
         match list.length(&worker).await? {
             0 => Ok(if_missing),
             _ => Err(Failure::NOT_AN_INTEGER),
@@ -103,7 +109,7 @@ fn directed(number: i64) -> (Side, u64) {
 fn lindex(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
     let list = list(args.take(1));
     let Ok(index) = args.integer(2) else {
-        return Ok(bad_index(context.release(), list, Value::Null));
+        return bad_index(context.release(), list, Value::Null);
     };
     let read = list.read(Excerpt::of(Stretch::Ranks(index, index)).read());
     context.shaped(read, |reply| {
@@ -124,11 +130,7 @@ fn lrange(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure
 fn lset(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
     let (list, item) = (list(args.take(1)), args.take(3));
     let Ok(index) = args.integer(2) else {
-        return Ok(bad_index(
-            context.release(),
-            list,
-            Value::error(NO_SUCH_KEY),
-        ));
+        return bad_index(context.release(), list, Value::error(NO_SUCH_KEY));
     };
     context.shaped(list.change(OrderedWrite::SetAt { index, item }), |reply| {
         let result = result_of(reply);

@@ -3,7 +3,6 @@
 use bytes::Bytes;
 use netdb_core::object::CollectionKind::List;
 use netdb_node::request::{OrderedWrite, Side, Stretch};
-use netdb_resp::Value;
 use netdb_runtime::ItemDelivery;
 use netdb_server::data_types::{pop_event, push_event};
 use netdb_server::failure::Failure;
@@ -15,6 +14,7 @@ use crate::elements::arguments::{TIMEOUT, side};
 use crate::elements::ordered::Excerpt;
 use crate::elements::pops::keys_and_timeout;
 use crate::rows::{ADD, ADD_BLOCKING, DESTINATION, INSERT, SOURCE, TAKE};
+use crate::strings::values::value_or_null;
 
 const BASE: Spec = ends::BASE
     .keys(Keys::FIRST_TWO)
@@ -72,7 +72,7 @@ fn lmove(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure>
     let (source, target) = (list(args.take(1)), list(args.take(2)));
     context.begin(|worker| async move {
         let item = move_item(&worker, &source, &target, sides).await?;
-        Ok(item.map_or(Value::Null, Value::Bulk))
+        Ok(value_or_null(item))
     })
 }
 

@@ -20,7 +20,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::caller::{MemoryNeed, ScriptCaller};
 use super::script::{FLUSH_MODE, kill};
 use crate::options::has_flush_mode;
-use crate::rows::flags;
+use crate::rows::{REPLACE, flags};
 use crate::server::help::HELP;
 use crate::strings::values::value_or_null;
 
@@ -57,7 +57,7 @@ pub(super) const COMMANDS: &[Spec] = &[BASE
             .summary("Describes the libraries.")
             .run(list),
         BASE.command("load", ADDS)
-            .args(&[Arg::switch("REPLACE"), Arg::new("function-code", "string")])
+            .args(&[REPLACE, Arg::new("function-code", "string")])
             .summary("Gives a library to all members.")
             .run(load),
         BASE.command("restore", ADDS)

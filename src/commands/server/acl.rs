@@ -14,7 +14,7 @@ use rand::Rng;
 
 use super::help;
 use crate::report::record;
-use crate::rows::{ADMIN, CONNECTION, flags};
+use crate::rows::{ADMIN, CONNECTION, REQUIRED_COUNT, flags};
 
 /// Bits of a password from `ACL GENPASS` without an argument, and the most that it gives. Both are
 /// Redis's.
@@ -67,11 +67,9 @@ const SUBCOMMANDS: &[Spec] = &[
         .summary("Makes the users in this node's file the users of the cluster.")
         .run(load),
     BASE.command("log", ADMIN)
-        .args(&[Arg::one_of(
-            "operation",
-            &[Arg::new("count", "integer"), Arg::word("reset", "RESET")],
-        )
-        .optional()])
+        .args(&[
+            Arg::one_of("operation", &[REQUIRED_COUNT, Arg::word("reset", "RESET")]).optional(),
+        ])
         .summary("Lists what clients of this node were refused.")
         .run(log),
     BASE.command("save", ADMIN)

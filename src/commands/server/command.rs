@@ -10,7 +10,7 @@ use netdb_server::spec::{Arg, Args, CommandFlags, Context, Keys, Outcome, Spec};
 use super::describe::{documentation, row, words};
 use super::help;
 use crate::generic::keyspace::checked_pattern;
-use crate::rows::{ANY_TIME, flags};
+use crate::rows::{ANY_TIME, PATTERN, flags};
 
 const BASE: Spec = Spec::SUBCOMMAND.and(flags!(OF_CONNECTION)).since("2.8.13");
 
@@ -50,7 +50,7 @@ const SUBCOMMANDS: &[Spec] = &[
             &[
                 Arg::new("module-name", "string").token("MODULE"),
                 Arg::new("category", "string").token("ACLCAT"),
-                Arg::new("pattern", "pattern").token("PATTERN"),
+                PATTERN.token("PATTERN"),
             ],
         )
         .token("FILTERBY")

@@ -195,13 +195,12 @@ fn argument(arg: &Arg, range: usize) -> Value {
     if let Some(token) = arg.token {
         fields.push(("token", Value::bulk(token)));
     }
-    let flags = [(arg.optional, "optional"), (arg.multiple, "multiple")];
-    let flags: Vec<&str> = flags
-        .into_iter()
-        .filter_map(|(set, flag)| set.then_some(flag))
-        .collect();
-    if !flags.is_empty() {
-        fields.push(("flags", words(flags)));
+    if arg.optional || arg.multiple {
+        let flags = [
+            arg.optional.then_some("optional"),
+            arg.multiple.then_some("multiple"),
+        ];
+        fields.push(("flags", words(flags.into_iter().flatten())));
     }
     if let inner @ [_, ..] = &arg.inner()[..] {
         fields.push(("arguments", arguments(inner, range)));

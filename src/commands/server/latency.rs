@@ -6,6 +6,7 @@ use netdb_server::monitoring::{CommandTimes, SAMPLES_MAX};
 use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
 
 use super::help;
+use crate::options::has_word;
 use crate::report::{record, tuple};
 use crate::rows::{ADMIN, flags};
 
@@ -85,7 +86,7 @@ fn graph(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure>
 }
 
 fn reset(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
-    let is_wanted = |name: &str| args.len() == 2 || (2..args.len()).any(|at| args.is(at, name));
+    let is_wanted = |name: &str| args.len() == 2 || has_word(args, 2, name);
     Ok(Value::number(context.shared.monitor.latency().reset(is_wanted)).into())
 }
 
@@ -93,7 +94,7 @@ fn reset(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure>
 fn histogram(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
     let is_wanted = |name: &str| {
         let container = name.split('|').next().unwrap_or(name);
-        args.len() == 2 || (2..args.len()).any(|at| args.is(at, name) || args.is(at, container))
+        args.len() == 2 || has_word(args, 2, name) || has_word(args, 2, container)
     };
     let commands = context.shared.monitor.commands().called();
     let commands = commands.filter(|command| command.calls > 0 && is_wanted(command.name));

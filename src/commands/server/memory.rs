@@ -58,8 +58,8 @@ fn usage(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure>
         },
         _ => return Err(Failure::SYNTAX),
     };
-    let (worker, key) = (context.worker(), args.take(2));
-    Ok(Outcome::begin(async move {
+    let key = args.take(2);
+    context.begin(|worker| async move {
         let describe = Request::Describe { key: key.clone() };
         let Reply::Held(Some(held)) = worker.read(describe).await? else {
             return Ok(Value::Null);
@@ -74,7 +74,7 @@ fn usage(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure>
         let one = element_bytes(&worker, collection, samples).await?;
         let all = one.saturating_add(key_bytes).saturating_mul(count);
         Ok(Value::number(all))
-    }))
+    })
 }
 
 /// The average length of a collection's elements with their values, of at least `samples` of them.

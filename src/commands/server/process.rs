@@ -26,15 +26,11 @@ const MODULE_LIST: Spec = Spec::SUBCOMMAND
     .run(|_, _| Ok(Value::Array(Vec::new()).into()));
 
 pub(super) const COMMANDS: &[Spec] = &[
-    SAVE.command("bgrewriteaof", ONCE_LOADED).run(|context, _| {
-        Ok(save(
-            context,
-            "Background append only file rewriting started",
-        ))
-    }),
+    SAVE.command("bgrewriteaof", ONCE_LOADED)
+        .run(|context, _| save(context, "Background append only file rewriting started")),
     SAVE.command("bgsave", ONCE_LOADED)
         .args(&[Arg::word("schedule", "SCHEDULE").optional()])
-        .run(|context, _| Ok(save(context, "Background saving started"))),
+        .run(|context, _| save(context, "Background saving started")),
     Spec::NONE
         .command("lastsave", ANY_TIME_FAST)
         .and(flags!(REVEALS))
@@ -60,7 +56,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .run(role),
     SAVE.command("save", ONCE_LOADED)
         .and(flags!(NO_MULTI))
-        .run(|context, _| Ok(save(context, "OK"))),
+        .run(|context, _| save(context, "OK")),
     Spec::NONE
         .command("shutdown", ADMIN)
         .and(flags!(NO_MULTI | ALLOW_BUSY))
@@ -102,9 +98,8 @@ fn shutdown(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failu
     Ok(Outcome::SILENT)
 }
 
-fn save(context: &Context<'_>, done: &'static str) -> Outcome {
-    let node = context.node.clone();
-    Outcome::work(async move {
+fn save(context: &Context<'_>, done: &'static str) -> Result<Outcome, Failure> {
+    context.work(|node, _| async move {
         node.store().save().await?;
         Ok(Value::simple(done))
     })

@@ -4,11 +4,11 @@ use std::time::UNIX_EPOCH;
 
 use netdb_resp::Value;
 use netdb_server::failure::Failure;
-use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
+use netdb_server::spec::{Args, Context, Outcome, Spec};
 
 use super::help;
 use crate::report::tuple;
-use crate::rows::flags;
+use crate::rows::{COUNT, flags};
 
 /// How many commands `SLOWLOG GET` returns by itself.
 const COUNT_DEFAULT: usize = 10;
@@ -19,7 +19,7 @@ pub(super) const COMMANDS: &[Spec] = &[BASE
     .command("slowlog", flags!())
     .subcommands(&[
         BASE.command("get", flags!(ADMIN | LOADING | STALE))
-            .args(&[Arg::new("count", "integer").optional()])
+            .args(&[COUNT])
             .summary("Returns the slow log's entries.")
             .run(get),
         help::HELP,

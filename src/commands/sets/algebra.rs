@@ -12,7 +12,7 @@ use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, Context, Keys, Outcome, Pace, Spec, Worker};
 
 use super::members::{self, set, shown, size, written};
-use crate::elements::arguments::{all_if_zero, at_least};
+use crate::elements::arguments::{all_if_zero, at_least, positive};
 use crate::generic::copy::store_result;
 use crate::options::OptionReader;
 use crate::rows::{ADD, DESTINATION, KEY, NUMKEYS, OVERWRITE, READ, READ_VALUE};
@@ -89,9 +89,8 @@ fn store(
 }
 
 fn sintercard(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
-    let numkeys = at_least(1, args.bytes(1), "ERR numkeys should be greater than 0")?;
-    let end = usize::try_from(numkeys).unwrap_or(usize::MAX);
-    let end = end.saturating_add(2);
+    let numkeys = positive(args, 1, "ERR numkeys should be greater than 0")?;
+    let end = numkeys.saturating_add(2);
     if end > args.len() {
         return Err(Failure::new(
             "ERR Number of keys can't be greater than number of args",

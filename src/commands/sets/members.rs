@@ -2,7 +2,7 @@
 //! on whatever nodes it is made.
 
 use bytes::Bytes;
-use netdb_core::object::CollectionKind;
+use netdb_core::object::CollectionKind::Set;
 use netdb_node::change::integer;
 use netdb_node::request::{CollectionRead, CollectionWrite, ELEMENTS_MAX, PutMode, Reply};
 use netdb_resp::Value;
@@ -10,7 +10,6 @@ use netdb_server::failure::Failure;
 use netdb_server::spec::{Args, BatchContext, Context, Keys, Outcome, Pipelining, Spec, Worker};
 use rand::RngExt;
 
-use crate::elements::arguments::COUNT;
 use crate::elements::pops::{pop_count, pop_pipelining};
 use crate::elements::scan_and_random::{SCAN, random, scan};
 use crate::elements::{
@@ -18,9 +17,10 @@ use crate::elements::{
     sort_integers, values_of, whole,
 };
 use crate::rows::{
-    ADD_FAST, DESTINATION, INSERT, INSPECT, KEY, MEMBER, READ, READ_FAST, REMOVE, SOURCE, TAKE,
-    WRITE_FAST,
+    ADD_FAST, COUNT, DESTINATION, INSERT, INSPECT, KEY, MEMBER, READ, READ_FAST, REMOVE, SOURCE,
+    TAKE, WRITE_FAST,
 };
+use crate::strings::values::value_or_null;
 
 /// The defaults of commands on sets.
 pub(super) const BASE: Spec = Spec::family("set").keys(Keys::FIRST);
@@ -38,17 +38,17 @@ pub(super) const COMMANDS: &[Spec] = &[
         .args(&[KEY])
         .summary("Returns the number of members in a set.")
         .access(&[INSPECT])
-        .run_in_batch(|context, args| count(context, args, CollectionKind::Set)),
+        .run_in_batch(|context, args| count(context, args, Set)),
     BASE.command("sismember", READ_FAST)
         .args(&[KEY, MEMBER])
         .summary("Determines whether a member belongs to a set.")
         .access(&[INSPECT])
-        .run_in_batch(|context, args| one(context, args, CollectionKind::Set, is_there)),
+        .run_in_batch(|context, args| one(context, args, Set, is_there)),
     BASE.command("smembers", READ)
         .args(&[KEY])
         .summary("Returns all members of a set.")
         .run(|context, args| {
-            whole(context, args, CollectionKind::Set, |mut members| {
+            whole(context, args, Set, |mut members| {
                 sort_integers(&mut members);
                 shown(members.into_iter().map(|(member, _)| member).collect())
             })
@@ -57,7 +57,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .args(&[KEY, MEMBER.multiple()])
         .since("6.2.0")
         .summary("Determines whether multiple members belong to a set.")
-        .run_in_batch(|context, args| several(context, args, CollectionKind::Set, is_there)),
+        .run_in_batch(|context, args| several(context, args, Set, is_there)),
     BASE.command("smove", WRITE_FAST)
         .args(&[SOURCE, DESTINATION, MEMBER])
         .summary("Moves a member from one set to another.")
@@ -78,7 +78,7 @@ pub(super) const COMMANDS: &[Spec] = &[
     BASE.command("srandmember", READ)
         .args(&[KEY, COUNT])
         .summary("Returns one or multiple random members from a set.")
-        .run_in_batch(|context, args| random(context, args, CollectionKind::Set)),
+        .run_in_batch(|context, args| random(context, args, Set)),
     BASE.command("srem", WRITE_FAST)
         .args(&[KEY, MEMBER.multiple()])
         .summary(
@@ -86,12 +86,12 @@ pub(super) const COMMANDS: &[Spec] = &[
              removed.",
         )
         .access(&[REMOVE])
-        .run_in_batch(|context, args| remove(context, args, CollectionKind::Set)),
+        .run_in_batch(|context, args| remove(context, args, Set)),
     BASE.command("sscan", READ)
         .args(SCAN)
         .since("2.8.0")
         .summary("Iterates over members of a set.")
-        .run_in_batch(|context, args| scan(context, args, CollectionKind::Set)),
+        .run_in_batch(|context, args| scan(context, args, Set)),
 ];
 
 /// Members as a reply. Those of a small set of integers are sorted, as in Redis.
@@ -134,7 +134,7 @@ fn smove(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure>
             .await?;
         let is_there = values_of(there).pop().flatten().is_some();
         if !is_there || from.key == to.key {
-            return Ok(Value::Integer(is_there.into()));
+            return Ok(Value::number(is_there));
         }
         let put = to.clone().write(CollectionWrite::Put {
             elements: written(vec![member.clone()]),
@@ -162,10 +162,7 @@ fn spop(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Fail
     let Some(count) = pop_count(args)? else {
         let seed = rand::rng().random();
         let pop = set(args.take(1)).write(CollectionWrite::Pop { seed, count: 1 });
-        return context.shaped(pop, |reply| {
-            let taken = altered(reply).taken.pop();
-            taken.map_or(Value::Null, Value::Bulk)
-        });
+        return context.shaped(pop, |reply| value_or_null(altered(reply).taken.pop()));
     };
     let count = usize::try_from(count).unwrap_or(usize::MAX);
     let key = args.take(1);
@@ -211,8 +208,7 @@ pub(super) async fn size(worker: &Worker, set: &Collection) -> Result<u64, Failu
 
 /// The set of a key.
 pub(super) fn set(key: Bytes) -> Collection {
-    let kind = CollectionKind::Set;
-    Collection { key, kind }
+    Collection { key, kind: Set }
 }
 
 #[cfg(test)]

@@ -7,9 +7,11 @@ use netdb_server::spec::{Arg, Args, Context, Keys, Outcome, Spec};
 
 use super::members::{self, sorted_set};
 use crate::elements::ElementForm;
-use crate::elements::arguments::{COUNT, TIMEOUT};
+use crate::elements::arguments::TIMEOUT;
 use crate::elements::pops::{FirstPop, keys_and_timeout, pop_count, pop_pipelining};
-use crate::rows::{KEY, NUMKEYS, TAKE, WRITE, WRITE_BLOCKING, WRITE_BLOCKING_FAST, WRITE_FAST};
+use crate::rows::{
+    COUNT, COUNT_OPTION, KEY, NUMKEYS, TAKE, WRITE, WRITE_BLOCKING, WRITE_BLOCKING_FAST, WRITE_FAST,
+};
 
 const BASE: Spec = members::BASE.since("5.0.0").access(&[TAKE]);
 
@@ -24,7 +26,7 @@ const POP: Spec = BASE.args(&[KEY, COUNT]).pipelined(pop_pipelining);
 
 pub(super) const COMMANDS: &[Spec] = &[
     BASE.command("bzmpop", WRITE_BLOCKING)
-        .args(&[TIMEOUT, NUMKEYS, KEY.multiple(), SIDE, COUNT.token("COUNT")])
+        .args(&[TIMEOUT, NUMKEYS, KEY.multiple(), SIDE, COUNT_OPTION])
         .since("7.0.0")
         .summary("Takes members from the first sorted set that has any, and waits if none has.")
         .keys(Keys::COUNTED_BY_SECOND)
@@ -39,7 +41,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .summary("Takes the lowest member of the first sorted set that has any, or waits.")
         .run(|context, args| FirstPop::of_one(args, SortedSet, Side::First)?.attempt(context)),
     BASE.command("zmpop", WRITE)
-        .args(&[NUMKEYS, KEY.multiple(), SIDE, COUNT.token("COUNT")])
+        .args(&[NUMKEYS, KEY.multiple(), SIDE, COUNT_OPTION])
         .since("7.0.0")
         .summary("Takes members from an end of the first sorted set that has any.")
         .keys(Keys::COUNTED)

@@ -18,9 +18,10 @@ use crate::elements::{
     Collection, count, divided_if_long, one, remove, several, short_if_undivided,
 };
 use crate::options::{GT, LT, NX_OR_XX};
+use crate::report::ToValue;
 use crate::rows::{
-    ADD_FAST, INSPECT, KEY, MEMBER, READ, READ_AND_WRITE, READ_FAST, REMOVE, UPDATE, WRITE_FAST,
-    flags,
+    ADD_FAST, INSPECT, KEY, MEMBER, READ, READ_AND_WRITE, READ_FAST, REMOVE, REQUIRED_COUNT,
+    UPDATE, WRITE_FAST, flags,
 };
 
 /// The defaults of commands on sorted sets.
@@ -31,7 +32,7 @@ pub(super) const BASE: Spec = Spec::family("sorted-set")
 
 pub(super) const WITH_SCORES: Arg = Arg::switch("WITHSCORES");
 const RANK: &[Arg] = &[KEY, MEMBER, Arg::switch("WITHSCORE")];
-const CHOICE: &[Arg] = &[Arg::new("count", "integer"), WITH_SCORES];
+const CHOICE: &[Arg] = &[REQUIRED_COUNT, WITH_SCORES];
 
 pub(super) const COMMANDS: &[Spec] = &[
     BASE.command("zadd", ADD_FAST)
@@ -204,10 +205,7 @@ fn increase(
         only,
     };
     in_parts(context, sorted_set(args.take(1)), once(write), |result| {
-        result
-            .score
-            .map(Score::get)
-            .map_or(Value::Null, Value::Double)
+        result.score.map(Score::get).to_value()
     })
 }
 

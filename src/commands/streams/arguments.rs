@@ -20,7 +20,6 @@ pub(super) const START: Arg = Arg::new("start", "string");
 pub(super) const END: Arg = Arg::new("end", "string");
 pub(super) const GROUP: Arg = Arg::new("group", "string");
 pub(super) const CONSUMER: Arg = Arg::new("consumer", "string");
-pub(super) const COUNT: Arg = Arg::option("count", "integer", "COUNT");
 
 /// The longest id that Redis reads, with any zeros before its numbers.
 const ID_BYTES_MAX: usize = 127;
@@ -29,12 +28,13 @@ const ID_BYTES_MAX: usize = 127;
 fn id_or(word: &[u8], number: u64) -> Result<StreamId, Failure> {
     let part = |text: &str| text.trim_ascii_start().parse().ok();
     let parse = |text: &str| {
-        let (ms, number) = text
-            .split_once('-')
-            .map_or((text, Some(number)), |(ms, rest)| (ms, part(rest)));
+        let (ms, number) = match text.split_once('-') {
+            Some((ms, rest)) => (ms, part(rest)?),
+            None => (text, number),
+        };
         Some(StreamId {
             ms: part(ms)?,
-            number: number?,
+            number,
         })
     };
     let text = str::from_utf8(word)

@@ -9,13 +9,14 @@ use netdb_server::failure::Failure;
 use netdb_server::outcome::Wait;
 use netdb_server::spec::{Arg, Args, Context, Outcome, Pipelining, Spec};
 
-use super::arguments::{BASE, COUNT, END, ID, START, clamped, id, ids, span};
+use super::arguments::{BASE, END, ID, START, clamped, id, ids, span};
 use super::references::{EntryRemover, REFERENCES, ReferenceRule};
 use super::steps::{StreamWorker, array_of, ids_pipelining, request, shown_entry};
 use crate::elements::arguments::all_if_zero;
 use crate::options::OptionReader;
 use crate::rows::{
-    ADD_FAST, INSPECT, KEY, READ, READ_FAST, REMOVE, UPDATE, VALUE, WRITE, WRITE_FAST,
+    ADD_FAST, COUNT, COUNT_OPTION, INSPECT, KEY, READ, READ_FAST, REMOVE, UPDATE, VALUE, WRITE,
+    WRITE_FAST,
 };
 
 /// Redis's `LIMIT` of a trim with `~` that names none.
@@ -66,11 +67,11 @@ pub(super) const COMMANDS: &[Spec] = &[
         .pipelined(|_| Pipelining::StreamRead)
         .run(xlen),
     BASE.command("xrange", READ)
-        .args(&[KEY, START, END, COUNT])
+        .args(&[KEY, START, END, COUNT_OPTION])
         .summary("Returns the entries of a stream between two ids.")
         .run(|context, args| range(context, args, Side::First)),
     BASE.command("xrevrange", READ)
-        .args(&[KEY, END, START, COUNT])
+        .args(&[KEY, END, START, COUNT_OPTION])
         .summary("Returns the entries of a stream between two ids, the last one first.")
         .run(|context, args| range(context, args, Side::Last)),
     BASE.command("xsetid", ADD_FAST)

@@ -9,11 +9,11 @@ use netdb_resp::Value;
 use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, Context, Outcome, Pace, Spec};
 
-use super::arguments::{CONTAINER, COUNT, GROUP, SUBCOMMAND};
+use super::arguments::{CONTAINER, GROUP, SUBCOMMAND};
 use super::steps::{StreamWorker, array_of, bad_subcommand, shown_entry};
 use crate::elements::arguments::all_if_zero;
 use crate::report::{fields, record};
-use crate::rows::{KEY, READ, flags};
+use crate::rows::{COUNT_OPTION, KEY, READ, flags};
 use crate::server::help::HELP;
 
 /// Redis's `COUNT` of `FULL`.
@@ -47,7 +47,7 @@ const SUBCOMMANDS: &[Spec] = &[
         .command("stream", READ)
         .args(&[
             KEY,
-            Arg::block("full-block", &[Arg::word("full", "FULL"), COUNT]).optional(),
+            Arg::block("full-block", &[Arg::word("full", "FULL"), COUNT_OPTION]).optional(),
         ])
         .summary("Describes a stream.")
         .run(stream),

@@ -9,12 +9,10 @@ use netdb_resp::{Value, parse_i64};
 use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
 
-use super::arguments::{
-    BASE, CONSUMER, COUNT, END, GROUP, ID, START, bound, clamped, id, ids, span,
-};
+use super::arguments::{BASE, CONSUMER, END, GROUP, ID, START, bound, clamped, id, ids, span};
 use super::steps::{StreamWorker, array_of, ids_pipelining, named, shown_entry};
 use crate::options::OptionReader;
-use crate::rows::{KEY, READ, REMOVE, UPDATE, WRITE_FAST};
+use crate::rows::{COUNT_OPTION, KEY, READ, REMOVE, REQUIRED_COUNT, UPDATE, WRITE_FAST};
 
 /// Redis's numbers for `XAUTOCLAIM`: its default and its greatest `COUNT`, and how many entries it
 /// looks at for each that it may return.
@@ -28,7 +26,7 @@ const FILTERS: &[Arg] = &[
     MIN_IDLE.token("IDLE").optional(),
     START,
     END,
-    Arg::new("count", "integer"),
+    REQUIRED_COUNT,
     CONSUMER.optional(),
 ];
 
@@ -41,7 +39,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .pipelined(|args| ids_pipelining(args.from(3)))
         .run(xack),
     BASE.command("xautoclaim", WRITE_FAST)
-        .args(&[KEY, GROUP, CONSUMER, MIN_IDLE, START, COUNT, JUST_ID])
+        .args(&[KEY, GROUP, CONSUMER, MIN_IDLE, START, COUNT_OPTION, JUST_ID])
         .access(&[REMOVE])
         .since("6.2.0")
         .summary("Gives a consumer the next entries that have been pending for long.")

@@ -16,10 +16,10 @@ use netdb_server::primary::blocking::{Attempt, block, check_awaited, may_block};
 use netdb_server::spec::{Arg, Args, Context, Keys, Outcome, Pace, Spec};
 use tokio::time::Instant;
 
-use super::arguments::{BASE, CONSUMER, COUNT, GROUP, ID, clamped, id};
+use super::arguments::{BASE, CONSUMER, GROUP, ID, clamped, id};
 use super::steps::{StreamWorker, array_of, request, shown_entry};
 use crate::elements::arguments::all_if_zero;
-use crate::rows::{KEY, READ_VALUE, WRITE_BLOCKING, flags};
+use crate::rows::{COUNT_OPTION, KEY, READ_VALUE, WRITE_BLOCKING, flags};
 
 const BLOCK: Arg = Arg::option("milliseconds", "integer", "BLOCK");
 const STREAMS: Arg = Arg::block("streams", &[KEY.multiple(), ID.multiple()]).token("STREAMS");
@@ -36,14 +36,14 @@ const NEW_WITHOUT_GROUP: &str = "ERR The > ID can be specified only when calling
 
 pub(super) const COMMANDS: &[Spec] = &[
     BASE.command("xread", flags!(READONLY | BLOCKING))
-        .args(&[COUNT, BLOCK, STREAMS])
+        .args(&[COUNT_OPTION, BLOCK, STREAMS])
         .keys(Keys::streams_from(1))
         .summary("Returns the entries of streams after given ids, and may wait for some.")
         .run(read),
     BASE.command("xreadgroup", WRITE_BLOCKING)
         .args(&[
             Arg::block("group-block", &[GROUP, CONSUMER]).token("GROUP"),
-            COUNT,
+            COUNT_OPTION,
             BLOCK,
             Arg::switch("NOACK"),
             STREAMS,

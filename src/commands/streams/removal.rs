@@ -3,13 +3,14 @@
 use bytes::Bytes;
 use netdb_core::object::StreamId;
 use netdb_node::request::{GroupWrite, StreamWrite};
-use netdb_resp::{Value, parse_i64};
+use netdb_resp::Value;
 use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, Context, Outcome, Pace, Spec};
 
 use super::arguments::{BASE, GROUP, ID, ids};
 use super::references::{EntryRemover, REFERENCES, ReferenceRule};
 use super::steps::StreamWorker;
+use crate::elements::arguments::positive;
 use crate::rows::{KEY, REMOVE, WRITE_FAST};
 
 /// The replies for one id.
@@ -48,10 +49,7 @@ fn parse(args: &Args, mut at: usize) -> Result<(ReferenceRule, Vec<StreamId>), F
             references = Some(chosen);
             at += 1;
         } else if args.is(at, "ids") && at + 1 < args.len() {
-            let count = parse_i64(args.bytes(at + 1)).and_then(|count| usize::try_from(count).ok());
-            let count = count.filter(|count| *count > 0);
-            let count =
-                count.ok_or(Failure::new("ERR Number of IDs must be a positive integer"))?;
+            let count = positive(args, at + 1, "ERR Number of IDs must be a positive integer")?;
             named = Some(args.from(at + 2).get(..count).ok_or(Failure::new(
                 "ERR The `numids` parameter must match the number of arguments",
             ))?);

@@ -11,7 +11,7 @@ use netdb_server::spec::{Arg, Args, BatchContext, Keys, Outcome, Pipelining, Spe
 use super::compared::{set_compares, set_if};
 use crate::options::{
     EXPIRY_OR_KEEPTTL, EXPIRY_OR_PERSIST, MS, SECONDS, SET_CONDITION, SetOptions, Unit,
-    expiry_change,
+    expiry_change, has_word,
 };
 use crate::rows::{
     ADD, ADD_FAST, CREATE, KEY, OVERWRITE, READ_AND_WRITE, READ_FAST, TAKE, VALUE, WRITE_FAST,
@@ -108,9 +108,7 @@ pub(crate) fn changed(reply: Reply) -> Changed {
 
 /// Returns whether a [`Change`] was made.
 pub(crate) fn is_done(submitted: Submitted) -> Outcome {
-    Outcome::shaped(submitted, |reply| {
-        Value::Integer(changed(reply).done.into())
-    })
+    Outcome::shaped(submitted, |reply| Value::number(changed(reply).done))
 }
 
 /// A value, or null.
@@ -210,7 +208,7 @@ fn set(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failu
 
 /// The primary decides a `SET` that depends on the old value.
 fn set_pipelining(args: &Args) -> Pipelining {
-    let has = |option| (3..args.len()).any(|at| args.is(at, option));
+    let has = |option| has_word(args, 3, option);
     if args.len() == 3 {
         Pipelining::Waits
     } else if has("get") {

@@ -16,7 +16,7 @@ use tokio::time::timeout;
 
 use super::inner::InnerClient;
 use crate::options::{OptionReader, USER_AND_PASSWORD};
-use crate::rows::{KEY, TAKE, flags};
+use crate::rows::{KEY, REPLACE, TAKE, flags};
 
 /// What Redis takes for a timeout that is not positive.
 const TIMEOUT_DEFAULT: Duration = Duration::from_secs(1);
@@ -44,7 +44,7 @@ pub(crate) const COMMANDS: &[Spec] = &[BASE
         Arg::new("destination-db", "integer"),
         Arg::new("timeout", "integer"),
         Arg::switch("COPY"),
-        Arg::switch("REPLACE"),
+        REPLACE,
         Arg::one_of("authentication", LOGIN).optional(),
         Arg::option("keys", "key", "KEYS").multiple(),
     ])
@@ -216,10 +216,12 @@ async fn exchange(
 }
 
 fn accepted(replies: Vec<Value>) -> Result<(), Failure> {
-    replies.into_iter().try_for_each(|reply| match reply {
-        Value::Error(words) => Err(Failure::err(format!(
-            "Target instance replied with error: {words}"
-        ))),
-        _ => Ok(()),
-    })
+    for reply in replies {
+        if let Value::Error(words) = reply {
+            return Err(Failure::err(format!(
+                "Target instance replied with error: {words}"
+            )));
+        }
+    }
+    Ok(())
 }

@@ -14,7 +14,7 @@ use netdb_server::failure::{Failure, quoted};
 use netdb_server::spec::{Arg, Args, BatchContext, Outcome, Spec};
 
 use super::fields::{self, DATA, FIELD, hash};
-use crate::elements::arguments::at_least;
+use crate::elements::arguments::positive;
 use crate::elements::field_expiry::{FIELD_END_MS_MAX, divided_fields, lives_of};
 use crate::elements::{divided_names, values_of};
 use crate::options::{
@@ -244,7 +244,7 @@ fn hsetex(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Fa
     if let [only] = &mut parts[..] {
         return context.shaped(target.set_fields(std::mem::take(only), only_if), |reply| {
             let is_refused = result_of(reply).fates.contains(&FieldFate::Unchanged);
-            Value::Integer((!is_refused).into())
+            Value::number(!is_refused)
         });
     }
     let worker = context.release().worker();
@@ -287,11 +287,6 @@ fn time(args: &Args, at: usize, unit: Unit, now_ms: u64) -> Result<u64, Failure>
         at_ms if at_ms <= now_ms => Ok(0),
         at_ms => Ok(at_ms),
     }
-}
-
-fn positive(args: &Args, at: usize, wrong: &'static str) -> Result<usize, Failure> {
-    let count = at_least(1, args.bytes(at), wrong)?;
-    Ok(usize::try_from(count).unwrap_or(usize::MAX))
 }
 
 /// The fields of a command without options.

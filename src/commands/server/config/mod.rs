@@ -19,7 +19,7 @@ use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
 use netdb_server::state::ServerState;
 
 use super::help;
-use crate::rows::{ADMIN, flags};
+use crate::rows::{ADMIN, VALUE, flags};
 use netdb_server::shared_settings::{EventBits, SharedValue};
 use parameters::{HIDDEN, PASSWORD, Parameter, parameters};
 
@@ -44,11 +44,7 @@ const SUBCOMMANDS: &[Spec] = &[
         .summary("Writes what CONFIG SET has changed to the configuration file of this node.")
         .run(rewrite),
     BASE.command("set", ADMIN)
-        .args(&[Arg::block(
-            "data",
-            &[Arg::new("parameter", "string"), Arg::new("value", "string")],
-        )
-        .multiple()])
+        .args(&[Arg::block("data", &[Arg::new("parameter", "string"), VALUE]).multiple()])
         .summary(
             "Changes parameters of this node until it stops; requirepass, the limits of data and \
              notify-keyspace-events for good, on all members.",
@@ -93,8 +89,7 @@ fn set(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
     let parameters = parameters(context.node, context.shared);
     let (mut new, mut named) = (NewValues::default(), Vec::new());
     // All values are checked before one takes effect.
-    for pair in args.from(2).chunks(2) {
-        let [name, value] = pair else { continue };
+    for [name, value] in args.from(2).as_chunks().0 {
         let is_named = |one: &&Parameter| name.eq_ignore_ascii_case(one.name.as_bytes());
         let parameter = parameters
             .iter()

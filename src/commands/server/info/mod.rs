@@ -9,6 +9,7 @@ use netdb_runtime::Status;
 use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
 
+use crate::options::has_word;
 use crate::rows::{ANY_TIME, flags};
 pub(crate) use report::percent;
 
@@ -44,7 +45,7 @@ const SECTIONS: &[Section] = &[
 ];
 
 fn info(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
-    let asks = |word: &str| (1..args.len()).any(|at| args.is(at, word));
+    let asks = |word: &str| has_word(args, 1, word);
     let wants_all = asks("all") || asks("everything");
     let wants_default = args.len() == 1 || asks("default");
     let status = context.node.operator().status();

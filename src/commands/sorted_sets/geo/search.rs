@@ -20,7 +20,7 @@ use crate::elements::ordered::{Excerpt, sort_aside};
 use crate::elements::{PAGE_ELEMENTS, values_of};
 use crate::generic::copy::store_result;
 use crate::options::OptionReader;
-use crate::rows::{ADD, DESTINATION, KEY, MEMBER, OVERWRITE, READ, READ_VALUE};
+use crate::rows::{ADD, DESTINATION, KEY, MEMBER, OVERWRITE, READ, READ_VALUE, REQUIRED_COUNT};
 use crate::sorted_sets::members::sorted_set;
 
 /// Memory that the distance, score and position of a place take in a reply.
@@ -42,10 +42,7 @@ const AREAS: &[Arg] = &[
     Arg::block("box", SIDES).token("BYBOX"),
 ];
 const BY: Arg = Arg::one_of("by", AREAS);
-const COUNT_AND_ANY: &[Arg] = &[
-    Arg::new("count", "integer").token("COUNT"),
-    Arg::switch("ANY"),
-];
+const COUNT_AND_ANY: &[Arg] = &[REQUIRED_COUNT.token("COUNT"), Arg::switch("ANY")];
 const COUNT: Arg = Arg::block("count-block", COUNT_AND_ANY).optional();
 const WITH: Arg = Arg::choice("with", &["WITHCOORD", "WITHDIST", "WITHHASH"])
     .optional()
@@ -56,8 +53,8 @@ const STORE_DISTANCE: Arg = Arg::switch("STOREDIST");
 
 const SEARCH: Spec = BASE
     .since("6.2.0")
-    .run(|context, args| Ok(search(context, GeoQuery::of_search(args)?)));
-const IN_RADIUS: Spec = BASE.run(|context, args| Ok(search(context, GeoQuery::of_radius(args)?)));
+    .run(|context, args| search(context, GeoQuery::of_search(args)?));
+const IN_RADIUS: Spec = BASE.run(|context, args| search(context, GeoQuery::of_radius(args)?));
 const IN_RADIUS_OR_STORE: Spec = IN_RADIUS
     .keys(Keys::FIRST_AND_STORED)
     .access(&[READ_VALUE, OVERWRITE])
@@ -129,9 +126,9 @@ impl GeoMatch {
     }
 }
 
-fn search(context: &Context<'_>, query: GeoQuery) -> Outcome {
-    let (worker, protocol) = (context.worker(), context.session.protocol);
-    Outcome::begin(async move {
+fn search(context: &Context<'_>, query: GeoQuery) -> Result<Outcome, Failure> {
+    let protocol = context.session.protocol;
+    context.begin(|worker| async move {
         let (found, options) = (find(&worker, &query).await?.into_iter(), &query.options);
         let Some(target) = options.target.clone() else {
             let shown = found.map(|place| place.shown(options, protocol));
@@ -186,9 +183,9 @@ async fn find(worker: &Worker, query: &GeoQuery) -> Result<Vec<GeoMatch>, Failur
                 if found.len() / 2 == count {
                     keep_best(&mut found, options);
                     memory.resize(0)?;
-                    found
-                        .iter()
-                        .try_for_each(|place| memory.take(place.bytes(options)))?;
+                    for place in &found {
+                        memory.take(place.bytes(options))?;
+                    }
                 }
             }
         }
