@@ -11,19 +11,31 @@ pub(crate) struct OptionReader<'a> {
     args: &'a mut Args,
     /// The index of the current word.
     at: usize,
+    /// Begins with the current option in lower case. No option has a longer name.
+    lower: [u8; 16],
 }
 
 impl<'a> OptionReader<'a> {
     /// The options that begin with the `first`-th argument, which is not the name.
     pub(crate) fn of(args: &'a mut Args, first: usize) -> Self {
         let at = first.saturating_sub(1);
-        Self { args, at }
+        let lower = Default::default();
+        Self { args, at, lower }
     }
 
     /// Goes on to the next option, if there is one.
     pub(crate) fn next(&mut self) -> bool {
         self.at = self.at.saturating_add(1);
+        for (lower, byte) in self.lower.iter_mut().zip(self.args.bytes(self.at)) {
+            *lower = byte.to_ascii_lowercase();
+        }
         self.at < self.args.len()
+    }
+
+    /// The current option in lower case, to match on before its value is read. It is empty if the
+    /// word is longer than any option.
+    pub(crate) fn name(&self) -> &[u8] {
+        self.lower.get(..self.word().len()).unwrap_or_default()
     }
 
     /// Whether the current option is this word, in any case.
@@ -43,11 +55,9 @@ impl<'a> OptionReader<'a> {
 
     /// The value after the current option.
     pub(crate) fn value(&mut self) -> Result<&[u8], Failure> {
-        if self.next() {
-            Ok(self.args.bytes(self.at))
-        } else {
-            Err(Failure::SYNTAX)
-        }
+        self.at = self.at.saturating_add(1);
+        let value = self.args.all().get(self.at);
+        Ok(value.ok_or(Failure::SYNTAX)?)
     }
 
     /// The same, taken out of the arguments.

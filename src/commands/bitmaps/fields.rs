@@ -99,29 +99,27 @@ fn steps(args: &mut Args) -> Result<Vec<BitStep>, Failure> {
     let (mut steps, mut overflow) = (Vec::new(), BitOverflow::Wrap);
     let mut options = OptionReader::of(args, 2);
     while options.next() {
-        let (field, action) = if options.is("get") && options.left() >= 2 {
-            (field(&mut options)?, BitAction::Get)
-        } else if options.is("set") && options.left() >= 3 {
-            (
+        let (field, action) = match options.name() {
+            b"get" if options.left() >= 2 => (field(&mut options)?, BitAction::Get),
+            b"set" if options.left() >= 3 => (
                 field(&mut options)?,
                 BitAction::Set(options.integer()?, overflow),
-            )
-        } else if options.is("incrby") && options.left() >= 3 {
-            (
+            ),
+            b"incrby" if options.left() >= 3 => (
                 field(&mut options)?,
                 BitAction::Add(options.integer()?, overflow),
-            )
-        } else if options.is("overflow") && options.next() {
-            let named = [
-                ("wrap", BitOverflow::Wrap),
-                ("sat", BitOverflow::Saturate),
-                ("fail", BitOverflow::Fail),
-            ];
-            overflow = meaning(options.word(), named)
-                .ok_or(Failure::new("ERR Invalid OVERFLOW type specified"))?;
-            continue;
-        } else {
-            return Err(Failure::SYNTAX);
+            ),
+            b"overflow" if options.left() > 0 => {
+                let named = [
+                    ("wrap", BitOverflow::Wrap),
+                    ("sat", BitOverflow::Saturate),
+                    ("fail", BitOverflow::Fail),
+                ];
+                overflow = meaning(options.value()?, named)
+                    .ok_or(Failure::new("ERR Invalid OVERFLOW type specified"))?;
+                continue;
+            }
+            _ => return Err(Failure::SYNTAX),
         };
         if steps.len() == BIT_STEPS_MAX {
             return Err(Failure::err(format!(

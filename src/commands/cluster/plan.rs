@@ -62,16 +62,12 @@ pub(super) fn changes(args: &mut Args) -> Result<(Vec<PlannedJoin>, Vec<String>)
             return Err(Failure::SYNTAX);
         }
         let last: Option<&mut PlannedJoin> = joins.last_mut().filter(|_| leaves.is_empty());
-        match last {
-            _ if options.is("join") => joins.push(PlannedJoin::named(word(&mut options)?)),
-            _ if options.is("leave") => leaves.push(word(&mut options)?),
-            Some(join) if options.is("region") => {
-                join.region = word(&mut options)?;
-            }
-            Some(join) if options.is("zone") => {
-                join.zone = word(&mut options)?;
-            }
-            Some(join) if options.is("weight") => {
+        match (options.name(), last) {
+            (b"join", _) => joins.push(PlannedJoin::named(word(&mut options)?)),
+            (b"leave", _) => leaves.push(word(&mut options)?),
+            (b"region", Some(join)) => join.region = word(&mut options)?,
+            (b"zone", Some(join)) => join.zone = word(&mut options)?,
+            (b"weight", Some(join)) => {
                 let weight = u32::try_from(options.integer()?);
                 join.weight = weight.map_err(|_| Failure::NOT_AN_INTEGER)?;
             }

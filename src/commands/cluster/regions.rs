@@ -28,18 +28,20 @@ fn regions(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failur
     let (mut home, mut voters) = (None, None);
     let mut options = OptionReader::of(args, 2);
     while options.next() {
-        if options.is("home") {
-            home = Some(
-                String::from_utf8_lossy(options.value()?)
-                    .trim()
-                    .to_ascii_lowercase(),
-            );
-        } else if options.is("voters") {
-            let all = [VoterRegions::Home, VoterRegions::Spread];
-            let named = meaning(options.value()?, all.map(|one| (one.word(), one)));
-            voters = Some(named.ok_or(Failure::new("ERR the voters are HOME or SPREAD"))?);
-        } else {
-            return Err(Failure::SYNTAX);
+        match options.name() {
+            b"home" => {
+                home = Some(
+                    String::from_utf8_lossy(options.value()?)
+                        .trim()
+                        .to_ascii_lowercase(),
+                )
+            }
+            b"voters" => {
+                let all = [VoterRegions::Home, VoterRegions::Spread];
+                let named = meaning(options.value()?, all.map(|one| (one.word(), one)));
+                voters = Some(named.ok_or(Failure::new("ERR the voters are HOME or SPREAD"))?);
+            }
+            _ => return Err(Failure::SYNTAX),
         }
     }
     let operator = context.node.operator();

@@ -179,18 +179,17 @@ fn listed(context: &Context<'_>, args: &mut Args) -> Result<(ClientFilter, Whom)
     let (mut filter, mut whom) = (ClientFilter::default(), Whom::usually(context));
     let mut options = OptionReader::of(args, 2);
     while options.next() {
-        if options.is("type") {
-            select_type(&mut filter, options.value()?)?;
-        } else if options.is("node") {
-            whom = select_node(context, &mut filter, options.take()?)?;
-        } else if options.is("id") && options.left() > 0 {
-            let mut ids = BTreeSet::new();
-            while options.left() > 0 {
-                ids.insert(at_least(0, options.value()?, "ERR Invalid client ID")?);
+        match options.name() {
+            b"type" => select_type(&mut filter, options.value()?)?,
+            b"node" => whom = select_node(context, &mut filter, options.take()?)?,
+            b"id" if options.left() > 0 => {
+                let mut ids = BTreeSet::new();
+                while options.left() > 0 {
+                    ids.insert(at_least(0, options.value()?, "ERR Invalid client ID")?);
+                }
+                filter.ids = Some(ids);
             }
-            filter.ids = Some(ids);
-        } else {
-            return Err(Failure::SYNTAX);
+            _ => return Err(Failure::SYNTAX),
         }
     }
     Ok((filter, whom))
@@ -244,34 +243,35 @@ fn parse(context: &Context<'_>, args: &mut Args) -> Result<(ClientFilter, Whom),
     let (mut by_id, mut by_name) = (None, None);
     let mut options = OptionReader::of(args, 2);
     while options.next() {
-        if options.is("id") {
-            let error = "ERR client-id should be greater than 0";
-            let id = at_least(1, options.value()?, error)?;
-            filter.ids = Some(BTreeSet::from([id]));
-            by_id = Some(Whom::for_client(context, id));
-        } else if options.is("type") {
-            select_type(&mut filter, options.value()?)?;
-        } else if options.is("user") {
-            let user = options.take()?;
-            if context.shared.access.users().get(&user).is_none() {
-                let user = quoted(&user, 128);
-                return Err(Failure::new(format!("ERR No such user '{user}'")));
+        match options.name() {
+            b"id" => {
+                let error = "ERR client-id should be greater than 0";
+                let id = at_least(1, options.value()?, error)?;
+                filter.ids = Some(BTreeSet::from([id]));
+                by_id = Some(Whom::for_client(context, id));
             }
-            filter.user = Some(user);
-        } else if options.is("addr") {
-            filter.addr = Some(options.take()?);
-        } else if options.is("laddr") {
-            filter.local_addr = Some(options.take()?);
-        } else if options.is("skipme") {
-            filter.spared = is_first_of(options.value()?, ["yes", "no"])?.then_some(me);
-        } else if options.is("maxage") {
-            let age = options.value()?;
-            parse_i64(age).ok_or(Failure::new("ERR maxage is not an integer or out of range"))?;
-            filter.age_min_s = at_least(1, age, "ERR maxage should be greater than 0")?;
-        } else if options.is("node") {
-            by_name = Some(select_node(context, &mut filter, options.take()?)?);
-        } else {
-            return Err(Failure::SYNTAX);
+            b"type" => select_type(&mut filter, options.value()?)?,
+            b"user" => {
+                let user = options.take()?;
+                if context.shared.access.users().get(&user).is_none() {
+                    let user = quoted(&user, 128);
+                    return Err(Failure::new(format!("ERR No such user '{user}'")));
+                }
+                filter.user = Some(user);
+            }
+            b"addr" => filter.addr = Some(options.take()?),
+            b"laddr" => filter.local_addr = Some(options.take()?),
+            b"skipme" => {
+                filter.spared = is_first_of(options.value()?, ["yes", "no"])?.then_some(me)
+            }
+            b"maxage" => {
+                let age = options.value()?;
+                parse_i64(age)
+                    .ok_or(Failure::new("ERR maxage is not an integer or out of range"))?;
+                filter.age_min_s = at_least(1, age, "ERR maxage should be greater than 0")?;
+            }
+            b"node" => by_name = Some(select_node(context, &mut filter, options.take()?)?),
+            _ => return Err(Failure::SYNTAX),
         }
     }
     Ok((filter, by_name.or(by_id).unwrap_or(Whom::usually(context))))

@@ -132,15 +132,17 @@ fn hello(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure>
     let (mut name, mut login) = (None::<Bytes>, None);
     let mut options = OptionReader::of(args, 2);
     while options.next() {
-        if options.is("auth") && options.left() >= 2 {
-            login = Some((options.take()?, options.take()?));
-        } else if options.is("setname") && options.left() >= 1 {
-            check_name(name.insert(options.take()?), "Client names")?;
-        } else {
-            let option = quoted(options.word(), 128);
-            return Err(Failure::new(format!(
-                "ERR Syntax error in HELLO option '{option}'"
-            )));
+        match options.name() {
+            b"auth" if options.left() >= 2 => login = Some((options.take()?, options.take()?)),
+            b"setname" if options.left() >= 1 => {
+                check_name(name.insert(options.take()?), "Client names")?
+            }
+            _ => {
+                let option = quoted(options.word(), 128);
+                return Err(Failure::new(format!(
+                    "ERR Syntax error in HELLO option '{option}'"
+                )));
+            }
         }
     }
     if let Some((user, password)) = login {

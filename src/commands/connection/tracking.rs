@@ -71,26 +71,23 @@ impl TrackingOptions {
         let mut chosen = Self::default();
         let mut options = OptionReader::of(args, 3);
         while options.next() {
-            if options.is("redirect") {
-                let id = parse_i64(options.value()?).ok_or(Failure::NOT_AN_INTEGER);
-                if chosen.redirect.is_some() {
-                    return Err(Failure::new(
-                        "ERR A client can only redirect to a single other client",
-                    ));
+            match options.name() {
+                b"redirect" => {
+                    let id = parse_i64(options.value()?).ok_or(Failure::NOT_AN_INTEGER);
+                    if chosen.redirect.is_some() {
+                        return Err(Failure::new(
+                            "ERR A client can only redirect to a single other client",
+                        ));
+                    }
+                    chosen.redirect =
+                        Some(u64::try_from(id?).unwrap_or_default()).filter(|id| *id > 0);
                 }
-                chosen.redirect = Some(u64::try_from(id?).unwrap_or_default()).filter(|id| *id > 0);
-            } else if options.is("prefix") {
-                chosen.prefixes.push(options.take()?);
-            } else if options.is("bcast") {
-                chosen.is_broadcast = true;
-            } else if options.is("optin") {
-                chosen.opts_in = true;
-            } else if options.is("optout") {
-                chosen.opts_out = true;
-            } else if options.is("noloop") {
-                chosen.spares_own = true;
-            } else {
-                return Err(Failure::SYNTAX);
+                b"prefix" => chosen.prefixes.push(options.take()?),
+                b"bcast" => chosen.is_broadcast = true,
+                b"optin" => chosen.opts_in = true,
+                b"optout" => chosen.opts_out = true,
+                b"noloop" => chosen.spares_own = true,
+                _ => return Err(Failure::SYNTAX),
             }
         }
         Ok(chosen)

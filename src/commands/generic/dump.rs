@@ -137,24 +137,24 @@ fn options(args: &mut Args) -> Result<(OnlyIf, bool), Failure> {
     let (mut has_idle, mut has_freq) = (false, false);
     let mut options = OptionReader::of(args, 4);
     while options.next() {
-        if options.is("replace") {
-            only_if = OnlyIf::Always;
-        } else if options.is("absttl") {
-            is_absolute = true;
-        } else if options.is("idletime") && !has_freq {
-            has_idle = true;
-            if options.integer()? < 0 {
-                return Err(Failure::new("ERR Invalid IDLETIME value, must be >= 0"));
+        match options.name() {
+            b"replace" => only_if = OnlyIf::Always,
+            b"absttl" => is_absolute = true,
+            b"idletime" if !has_freq => {
+                has_idle = true;
+                if options.integer()? < 0 {
+                    return Err(Failure::new("ERR Invalid IDLETIME value, must be >= 0"));
+                }
             }
-        } else if options.is("freq") && !has_idle {
-            has_freq = true;
-            if !(0..=FREQ_MAX).contains(&options.integer()?) {
-                return Err(Failure::new(
-                    "ERR Invalid FREQ value, must be >= 0 and <= 255",
-                ));
+            b"freq" if !has_idle => {
+                has_freq = true;
+                if !(0..=FREQ_MAX).contains(&options.integer()?) {
+                    return Err(Failure::new(
+                        "ERR Invalid FREQ value, must be >= 0 and <= 255",
+                    ));
+                }
             }
-        } else {
-            return Err(Failure::SYNTAX);
+            _ => return Err(Failure::SYNTAX),
         }
     }
     Ok((only_if, is_absolute))

@@ -219,12 +219,10 @@ fn copy(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> 
     let (mut only_if, mut target) = (OnlyIf::Absent, context.session.database);
     let mut options = OptionReader::of(args, 3);
     while options.next() {
-        if options.is("replace") {
-            only_if = OnlyIf::Always;
-        } else if !options.is("db") {
-            return Err(Failure::SYNTAX);
-        } else {
-            target = database(options.integer()?)?;
+        match options.name() {
+            b"replace" => only_if = OnlyIf::Always,
+            b"db" => target = database(options.integer()?)?,
+            _ => return Err(Failure::SYNTAX),
         }
     }
     let (from, to) = (args.take(1), args.take(2));

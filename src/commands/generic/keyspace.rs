@@ -144,12 +144,10 @@ fn netdb_keys(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Fai
     let (mut after, mut count) = (None, SCAN_COUNT_MAX);
     let mut options = OptionReader::of(args, 3);
     while options.next() {
-        if options.is("after") {
-            after = Some(options.take()?);
-        } else if options.is("count") {
-            count = checked_count(options.integer()?)?;
-        } else {
-            return Err(Failure::SYNTAX);
+        match options.name() {
+            b"after" => after = Some(options.take()?),
+            b"count" => count = checked_count(options.integer()?)?,
+            _ => return Err(Failure::SYNTAX),
         }
     }
     let (prefix, namespace) = (args.take(2), context.namespace());
@@ -241,21 +239,23 @@ pub(crate) fn scan_options(
     };
     let mut options = OptionReader::of(args, first);
     while options.next() {
-        if options.is("match") {
-            let pattern = options.take()?;
-            checked_pattern(&pattern)?;
-            found.pattern = Some(pattern);
-        } else if options.is("count") {
-            found.count = checked_count(options.integer()?)?;
-        } else if options.is("novalues") {
-            if of != Some(CollectionKind::Hash) {
-                return Err(Failure::err("NOVALUES option can only be used in HSCAN"));
+        match options.name() {
+            b"match" => {
+                let pattern = options.take()?;
+                checked_pattern(&pattern)?;
+                found.pattern = Some(pattern);
             }
-            found.with_values = false;
-        } else if of.is_none() && options.is("type") {
-            found.kind = Some(quoted(options.value()?, TYPE_BYTES_MAX).to_lowercase());
-        } else {
-            return Err(Failure::SYNTAX);
+            b"count" => found.count = checked_count(options.integer()?)?,
+            b"novalues" => {
+                if of != Some(CollectionKind::Hash) {
+                    return Err(Failure::err("NOVALUES option can only be used in HSCAN"));
+                }
+                found.with_values = false;
+            }
+            b"type" if of.is_none() => {
+                found.kind = Some(quoted(options.value()?, TYPE_BYTES_MAX).to_lowercase())
+            }
+            _ => return Err(Failure::SYNTAX),
         }
     }
     Ok(found)

@@ -66,21 +66,18 @@ impl SortOptions {
     fn parse(args: &mut Args, may_store: bool) -> Result<Self, Failure> {
         let (mut found, mut options) = (Self::default(), OptionReader::of(args, 2));
         while options.next() {
-            if options.is("asc") || options.is("desc") {
-                found.descends = options.is("desc");
-            } else if options.is("alpha") {
-                found.is_alpha = true;
-            } else if options.is("limit") && options.left() >= 2 {
-                found.skip = usize::try_from(options.integer()?).unwrap_or(0);
-                found.count = usize::try_from(options.integer()?).ok();
-            } else if options.is("store") && may_store {
-                found.store = Some(options.take()?);
-            } else if options.is("by") {
-                found.keeps_order |= !found.by.insert(options.take()?).contains(&b'*');
-            } else if options.is("get") {
-                found.gets.push(options.take()?);
-            } else {
-                return Err(Failure::SYNTAX);
+            match options.name() {
+                b"asc" => found.descends = false,
+                b"desc" => found.descends = true,
+                b"alpha" => found.is_alpha = true,
+                b"limit" if options.left() >= 2 => {
+                    found.skip = usize::try_from(options.integer()?).unwrap_or(0);
+                    found.count = usize::try_from(options.integer()?).ok();
+                }
+                b"store" if may_store => found.store = Some(options.take()?),
+                b"by" => found.keeps_order |= !found.by.insert(options.take()?).contains(&b'*'),
+                b"get" => found.gets.push(options.take()?),
+                _ => return Err(Failure::SYNTAX),
             }
         }
         if found.gets.is_empty() {

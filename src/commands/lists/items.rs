@@ -210,22 +210,25 @@ impl ItemSearch {
         };
         let mut options = OptionReader::of(args, 3);
         while options.next() {
-            if options.is("rank") {
-                (search.from, search.rank) = directed(signed(options.integer()?)?);
-                if search.rank == 0 {
-                    return Err(Failure::new(
-                        "ERR RANK can't be zero: use 1 to start from the first match, 2 from the \
+            match options.name() {
+                b"rank" => {
+                    (search.from, search.rank) = directed(signed(options.integer()?)?);
+                    if search.rank == 0 {
+                        return Err(Failure::new(
+                            "ERR RANK can't be zero: use 1 to start from the first match, 2 from the \
                          second ... or use negative to start from the end of the list",
-                    ));
+                        ));
+                    }
                 }
-            } else if options.is("count") {
-                let count = at_least(0, options.value()?, "ERR COUNT can't be negative")?;
-                search.count = Some(all_if_zero(count));
-            } else if options.is("maxlen") {
-                let reach = at_least(0, options.value()?, "ERR MAXLEN can't be negative")?;
-                search.reach = all_if_zero(reach);
-            } else {
-                return Err(Failure::SYNTAX);
+                b"count" => {
+                    let count = at_least(0, options.value()?, "ERR COUNT can't be negative")?;
+                    search.count = Some(all_if_zero(count));
+                }
+                b"maxlen" => {
+                    let reach = at_least(0, options.value()?, "ERR MAXLEN can't be negative")?;
+                    search.reach = all_if_zero(reach);
+                }
+                _ => return Err(Failure::SYNTAX),
             }
         }
         Ok(search)

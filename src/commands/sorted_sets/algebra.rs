@@ -213,25 +213,27 @@ impl<'a> Combination<'a> {
     ) -> Result<(), Failure> {
         let computes = self.operation != Difference && usage != ResultUse::Count;
         while options.next() {
-            if computes && options.is("weights") && options.left() >= self.operands.len() {
-                for operand in &mut self.operands {
-                    let wrong = Failure::new("ERR weight value is not a float");
-                    operand.weight = double(options.value()?).ok_or(wrong)?;
+            match options.name() {
+                b"weights" if computes && options.left() >= self.operands.len() => {
+                    for operand in &mut self.operands {
+                        let wrong = Failure::new("ERR weight value is not a float");
+                        operand.weight = double(options.value()?).ok_or(wrong)?;
+                    }
                 }
-            } else if computes && options.is("aggregate") {
-                self.aggregate = match options.value()? {
-                    word if word.eq_ignore_ascii_case(b"sum") => |a, b| a + b,
-                    word if word.eq_ignore_ascii_case(b"min") => f64::min,
-                    word if word.eq_ignore_ascii_case(b"max") => f64::max,
-                    _ => return Err(Failure::SYNTAX),
-                };
-            } else if usage == ResultUse::Return && options.is("withscores") {
-                self.with_scores = true;
-            } else if usage == ResultUse::Count && options.is("limit") {
-                let limit = at_least(0, options.value()?, "ERR LIMIT can't be negative")?;
-                self.limit = all_if_zero(limit);
-            } else {
-                return Err(Failure::SYNTAX);
+                b"aggregate" if computes => {
+                    self.aggregate = match options.value()? {
+                        word if word.eq_ignore_ascii_case(b"sum") => |a, b| a + b,
+                        word if word.eq_ignore_ascii_case(b"min") => f64::min,
+                        word if word.eq_ignore_ascii_case(b"max") => f64::max,
+                        _ => return Err(Failure::SYNTAX),
+                    }
+                }
+                b"withscores" if usage == ResultUse::Return => self.with_scores = true,
+                b"limit" if usage == ResultUse::Count => {
+                    let limit = at_least(0, options.value()?, "ERR LIMIT can't be negative")?;
+                    self.limit = all_if_zero(limit);
+                }
+                _ => return Err(Failure::SYNTAX),
             }
         }
         Ok(())

@@ -155,18 +155,15 @@ fn parse(
     let (mut offset, mut count, mut with_scores) = (0, -1, false);
     let mut options = OptionReader::of(args, first + 2);
     while options.next() {
-        if options.is("withscores") && !stores {
-            with_scores = true;
-        } else if options.is("limit") && options.left() >= 2 {
-            (offset, count) = (options.integer()?, options.integer()?);
-        } else if options.is("rev") && from.is_none() {
-            from = Some(Side::Last);
-        } else if options.is("byscore") && by.is_none() {
-            by = Some(RangeBy::Score);
-        } else if options.is("bylex") && by.is_none() {
-            by = Some(RangeBy::Name);
-        } else {
-            return Err(Failure::SYNTAX);
+        match options.name() {
+            b"withscores" if !stores => with_scores = true,
+            b"limit" if options.left() >= 2 => {
+                (offset, count) = (options.integer()?, options.integer()?)
+            }
+            b"rev" if from.is_none() => from = Some(Side::Last),
+            b"byscore" if by.is_none() => by = Some(RangeBy::Score),
+            b"bylex" if by.is_none() => by = Some(RangeBy::Name),
+            _ => return Err(Failure::SYNTAX),
         }
     }
     let (by, from) = (by.unwrap_or(RangeBy::Rank), from.unwrap_or(Side::First));

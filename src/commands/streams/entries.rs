@@ -311,13 +311,16 @@ fn xsetid(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure
     let (last, mut added, mut deleted) = (id(args.bytes(2))?, None, None);
     let mut options = OptionReader::of(args, 3);
     while options.next() {
-        if options.is("entriesadded") {
-            let count = u64::try_from(options.integer()?);
-            added = Some(count.map_err(|_| Failure::new("ERR entries_added must be positive"))?);
-        } else if options.is("maxdeletedid") {
-            deleted = Some(id(options.value()?)?).filter(|id| *id > StreamId::MIN);
-        } else {
-            return Err(Failure::SYNTAX);
+        match options.name() {
+            b"entriesadded" => {
+                let count = u64::try_from(options.integer()?);
+                added =
+                    Some(count.map_err(|_| Failure::new("ERR entries_added must be positive"))?);
+            }
+            b"maxdeletedid" => {
+                deleted = Some(id(options.value()?)?).filter(|id| *id > StreamId::MIN)
+            }
+            _ => return Err(Failure::SYNTAX),
         }
         if Some(last) < deleted {
             return Err(Failure::new(

@@ -71,19 +71,19 @@ fn place(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure>
     let (creates, mut makes_stream, mut read) = (args.is(1, "create"), false, None);
     let mut options = OptionReader::of(args, 5);
     while options.next() {
-        if creates && options.is("mkstream") {
-            makes_stream = true;
-        } else if options.is("entriesread") && options.left() > 0 {
-            read = match options.integer()? {
-                ..-1 => {
-                    return Err(Failure::new(
-                        "ERR value for ENTRIESREAD must be positive or -1",
-                    ));
-                }
-                read => u64::try_from(read).ok(),
-            };
-        } else {
-            return Err(bad_subcommand(args));
+        match options.name() {
+            b"mkstream" if creates => makes_stream = true,
+            b"entriesread" if options.left() > 0 => {
+                read = match options.integer()? {
+                    ..-1 => {
+                        return Err(Failure::new(
+                            "ERR value for ENTRIESREAD must be positive or -1",
+                        ));
+                    }
+                    read => u64::try_from(read).ok(),
+                };
+            }
+            _ => return Err(bad_subcommand(args)),
         }
     }
     let after = match args.bytes(4) {

@@ -146,15 +146,15 @@ fn xautoclaim(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Fai
     let mut span = StreamSpan::since(bound(args.bytes(5), Side::First)?, CLAIMED_DEFAULT);
     let mut options = OptionReader::of(args, 6);
     while options.next() {
-        if options.is("count") {
-            let count = parse_i64(options.value()?)
-                .map(clamped)
-                .filter(|count| (1..=CLAIMED_MAX).contains(count));
-            span.count = count.ok_or(Failure::new("ERR COUNT must be > 0"))?;
-        } else if options.is("justid") {
-            terms.is_brief = true;
-        } else {
-            return Err(Failure::SYNTAX);
+        match options.name() {
+            b"count" => {
+                let count = parse_i64(options.value()?)
+                    .map(clamped)
+                    .filter(|count| (1..=CLAIMED_MAX).contains(count));
+                span.count = count.ok_or(Failure::new("ERR COUNT must be > 0"))?;
+            }
+            b"justid" => terms.is_brief = true,
+            _ => return Err(Failure::SYNTAX),
         }
     }
     let mut stream = StreamWorker::of(context, args.take(1));

@@ -58,16 +58,12 @@ fn options(args: &mut Args) -> Result<LcsOutput, Failure> {
     let mut shown = LcsOutput::default();
     let mut options = OptionReader::of(args, 3);
     while options.next() {
-        if options.is("idx") {
-            shown.idx = true;
-        } else if options.is("len") {
-            shown.len = true;
-        } else if options.is("withmatchlen") {
-            shown.with_len = true;
-        } else if options.is("minmatchlen") {
-            shown.len_min = usize::try_from(options.integer()?).unwrap_or(0);
-        } else {
-            return Err(Failure::SYNTAX);
+        match options.name() {
+            b"idx" => shown.idx = true,
+            b"len" => shown.len = true,
+            b"withmatchlen" => shown.with_len = true,
+            b"minmatchlen" => shown.len_min = usize::try_from(options.integer()?).unwrap_or(0),
+            _ => return Err(Failure::SYNTAX),
         }
     }
     if shown.idx && shown.len {

@@ -110,23 +110,21 @@ impl Migration {
         let (mut migration, has_key) = (Self::default(), !args.bytes(3).is_empty());
         let mut options = OptionReader::of(args, 6);
         while options.next() {
-            if options.is("copy") {
-                migration.keeps = true;
-            } else if options.is("replace") {
-                migration.replaces = true;
-            } else if options.is("auth") {
-                migration.greeting = vec![command("AUTH", [&options.take()?])];
-            } else if options.is("auth2") {
-                migration.greeting = vec![command("AUTH", [&options.take()?, &options.take()?])];
-            } else if !options.is("keys") {
-                return Err(Failure::SYNTAX);
-            } else if has_key {
-                return Err(Failure::new(
-                    "ERR When using MIGRATE KEYS option, the key argument must be set to the empty \
+            match options.name() {
+                b"copy" => migration.keeps = true,
+                b"replace" => migration.replaces = true,
+                b"auth" => migration.greeting = vec![command("AUTH", [&options.take()?])],
+                b"auth2" => {
+                    migration.greeting = vec![command("AUTH", [&options.take()?, &options.take()?])]
+                }
+                b"keys" if has_key => {
+                    return Err(Failure::new(
+                        "ERR When using MIGRATE KEYS option, the key argument must be set to the empty \
                      string",
-                ));
-            } else {
-                break;
+                    ));
+                }
+                b"keys" => break,
+                _ => return Err(Failure::SYNTAX),
             }
         }
         migration.timeout = match args.integer(5)? {

@@ -301,23 +301,18 @@ impl GeoOptions {
 
     /// Reads the current option, which all searches have.
     fn with(mut self, words: &mut OptionReader<'_>) -> Result<Self, Failure> {
-        let switches = [
-            ("any", &mut self.takes_any),
-            ("withdist", &mut self.with_distance),
-            ("withhash", &mut self.with_score),
-            ("withcoord", &mut self.with_point),
-        ];
-        if let Some((_, is_on)) = switches.into_iter().find(|(word, _)| words.is(word)) {
-            *is_on = true;
-        } else if words.is("asc") {
-            self.from = Some(Side::First);
-        } else if words.is("desc") {
-            self.from = Some(Side::Last);
-        } else if words.is("count") {
-            let count = usize::try_from(words.integer()?).ok().filter(|n| *n > 0);
-            self.count = Some(count.ok_or(Failure::new("ERR COUNT must be > 0"))?);
-        } else {
-            return Err(Failure::SYNTAX);
+        match words.name() {
+            b"any" => self.takes_any = true,
+            b"withdist" => self.with_distance = true,
+            b"withhash" => self.with_score = true,
+            b"withcoord" => self.with_point = true,
+            b"asc" => self.from = Some(Side::First),
+            b"desc" => self.from = Some(Side::Last),
+            b"count" => {
+                let count = usize::try_from(words.integer()?).ok().filter(|n| *n > 0);
+                self.count = Some(count.ok_or(Failure::new("ERR COUNT must be > 0"))?);
+            }
+            _ => return Err(Failure::SYNTAX),
         }
         Ok(self)
     }
@@ -393,18 +388,21 @@ impl GeoQuery {
         let key = words.take()?;
         let (mut at_member, mut at_point, mut round, mut square) = (None, None, None, None);
         while words.next() {
-            if words.is("frommember") && at_point.is_none() {
-                at_member = Some(GeoCentre::Member(words.take()?));
-            } else if words.is("fromlonlat") && words.left() >= 2 && at_member.is_none() {
-                at_point = Some(GeoCentre::Point(point(words)?));
-            } else if words.is("byradius") && words.left() >= 2 && square.is_none() {
-                round = Some(circle(words)?);
-            } else if words.is("bybox") && words.left() >= 3 && round.is_none() {
-                square = Some(rectangle(words)?);
-            } else if words.is("storedist") && stores {
-                options.stores_distance = true;
-            } else {
-                options = options.with(words)?;
+            match words.name() {
+                b"frommember" if at_point.is_none() => {
+                    at_member = Some(GeoCentre::Member(words.take()?))
+                }
+                b"fromlonlat" if words.left() >= 2 && at_member.is_none() => {
+                    at_point = Some(GeoCentre::Point(point(words)?))
+                }
+                b"byradius" if words.left() >= 2 && square.is_none() => {
+                    round = Some(circle(words)?)
+                }
+                b"bybox" if words.left() >= 3 && round.is_none() => {
+                    square = Some(rectangle(words)?)
+                }
+                b"storedist" if stores => options.stores_distance = true,
+                _ => options = options.with(words)?,
             }
         }
         let name = String::from_utf8_lossy(args.bytes(0));
