@@ -25,7 +25,33 @@ pub(crate) fn record<const N: usize>(named: [(&'static str, &dyn ToValue); N]) -
 
 /// An array of these fields, which clients know by their places.
 pub(crate) fn tuple(fields: &[&dyn ToValue]) -> Value {
-    Value::Array(fields.iter().map(|field| field.to_value()).collect())
+    array_of(fields, |field| field.to_value())
+}
+
+/// An array of these items.
+pub(crate) fn array(items: impl IntoIterator<Item = Value>) -> Value {
+    Value::Array(items.into_iter().collect())
+}
+
+/// An array with what `show` makes of each item.
+pub(crate) fn array_of<T>(
+    items: impl IntoIterator<Item = T>,
+    show: impl FnMut(T) -> Value,
+) -> Value {
+    array(items.into_iter().map(show))
+}
+
+/// A set with what `show` makes of each item.
+pub(crate) fn set_of<T>(items: impl IntoIterator<Item = T>, show: impl FnMut(T) -> Value) -> Value {
+    Value::Set(items.into_iter().map(show).collect())
+}
+
+/// A map with the key and the value that `show` makes of each item.
+pub(crate) fn map_of<T>(
+    items: impl IntoIterator<Item = T>,
+    show: impl FnMut(T) -> (Value, Value),
+) -> Value {
+    Value::Map(items.into_iter().map(show).collect())
 }
 
 /// Gives each of the types the form that `$form` makes.
@@ -56,6 +82,6 @@ impl<T: ToValue> ToValue for Option<T> {
 
 impl<T: ToValue> ToValue for Vec<T> {
     fn to_value(&self) -> Value {
-        Value::Array(self.iter().map(T::to_value).collect())
+        array_of(self, T::to_value)
     }
 }

@@ -9,6 +9,7 @@ use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, BatchContext, Keys, Outcome, Spec};
 
 use crate::options::{OptionReader, meaning};
+use crate::report::ToValue;
 use crate::rows::{ADD, KEY, READ_AND_WRITE, READ_FAST};
 use crate::strings::ranges::value_of;
 use crate::strings::values::update;
@@ -179,10 +180,6 @@ fn run(
                 BitAction::Add(..) => step.written(found),
             }
         });
-        shape(
-            results
-                .map(|result| result.map_or(Value::Null, Value::Integer))
-                .collect(),
-        )
+        shape(results.map(|result| result.to_value()).collect())
     })
 }

@@ -9,7 +9,7 @@ use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
 use netdb_server::survey::with_lags;
 
 use super::placement::REPAIR;
-use crate::report::{fields, record};
+use crate::report::{array_of, fields, record};
 use crate::rows::ADMIN;
 
 const RULES: &[Arg] = &[
@@ -66,7 +66,7 @@ pub(super) fn without_primary(seen: &DecisionsView) -> Option<String> {
 }
 
 fn decisions_fields(_: &Handle, seen: &DecisionsView) -> Value {
-    let members = seen.members().into_iter().map(|member| {
+    let members = array_of(seen.members(), |member| {
         let who = fields([
             ("name", &seen.name(member.id)),
             ("id", &member.id),
@@ -97,7 +97,7 @@ fn decisions_fields(_: &Handle, seen: &DecisionsView) -> Value {
             "primary_changes",
             &seen.total(|group| group.primary_changes),
         ),
-        ("members", &Vec::from_iter(members)),
+        ("members", &members),
     ])
 }
 

@@ -10,7 +10,7 @@ use netdb_server::failure::Failure;
 use netdb_server::spec::{Args, Context, Keys, Outcome, Spec};
 
 use super::placement::hash;
-use crate::report::{fields, record};
+use crate::report::{array_of, fields, map_of, record};
 use crate::rows::{KEY, READ, flags};
 
 const BASE: Spec = Spec::family("generic").keys(Keys::FIRST);
@@ -117,8 +117,7 @@ impl OwnerCopy {
             Some(_) => None,
         };
         let versions = self.object.versions.iter();
-        let fields = versions.map(|(dot, one)| version(dot, one, shown.as_ref()));
-        Value::Array(fields.collect())
+        array_of(versions, |(dot, one)| version(dot, one, shown.as_ref()))
     }
 }
 
@@ -181,12 +180,9 @@ fn version(dot: Dot, version: &Version, shown: Option<&Current>) -> Value {
 
 /// For each actor, the last write whose effect on the key this copy has.
 fn context_fields(context: &VersionVector) -> Value {
-    let actors = context.iter();
-    Value::Map(
-        actors
-            .map(|(id, n)| (Value::text(actor(id)), Value::number(n)))
-            .collect(),
-    )
+    map_of(context.iter(), |(id, n)| {
+        (Value::text(actor(id)), Value::number(n))
+    })
 }
 
 fn actor(id: ActorId) -> String {

@@ -12,7 +12,7 @@ use netdb_server::survey::question::{MemberAnswer, MemberQuestion};
 use netdb_server::survey::{Whom, gather, gather_by_member};
 
 use super::placement::{BASE, REPORT};
-use crate::report::{ToValue, record, tuple};
+use crate::report::{ToValue, array, array_of, map_of, record, tuple};
 use crate::rows::REVEALING;
 
 pub(super) const LOAD: Spec = REPORT
@@ -39,7 +39,7 @@ fn load(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> 
     Ok(gather_by_member(
         context,
         &MemberQuestion::Load(after_s),
-        |answers| Value::Array(answers.iter().filter_map(member).collect()),
+        |answers| array(answers.iter().filter_map(member)),
     ))
 }
 
@@ -47,14 +47,13 @@ fn member((member, answer): &(MemberView, MemberAnswer)) -> Option<Value> {
     let MemberAnswer::Load(load) = answer else {
         return None;
     };
-    let figures = load
-        .figures
-        .iter()
-        .map(|(name, number)| (Value::text(name), Value::number(*number)));
+    let figures = map_of(&load.figures, |(name, number)| {
+        (Value::text(name), Value::number(*number))
+    });
     Some(record([
         ("name", &member.name),
         ("id", &member.id),
-        ("now", &Value::Map(figures.collect())),
+        ("now", &figures),
         ("samples", &load.samples),
         ("events", &load.happenings),
     ]))
@@ -101,13 +100,10 @@ fn hot_keys(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure>
             }
             let mut all = Vec::from_iter(sums);
             all.sort_by_key(|(_, uses)| Reverse(*uses));
-            let rows = all
-                .into_iter()
-                .take(HOT_KEYS_MAX)
-                .map(|((database, key), uses)| {
-                    tuple(&[&u64::from(database), &Value::bulk(key), &uses])
-                });
-            Ok(Value::Array(rows.collect()))
+            all.truncate(HOT_KEYS_MAX);
+            Ok(array_of(all, |((database, key), uses)| {
+                tuple(&[&u64::from(database), &Value::bulk(key), &uses])
+            }))
         },
     ))
 }

@@ -12,7 +12,7 @@ use netdb_server::survey::with_lags;
 use super::placement::{BASE, REPORT};
 use super::{decisions, load, merge, placement, plan, regions, replica_count, transfer};
 use crate::generic::keyspace;
-use crate::report::{fields, record};
+use crate::report::{array_of, fields, record};
 use crate::rows::{ANY_TIME, REVEALING, flags};
 use crate::server::help;
 
@@ -71,7 +71,7 @@ pub(super) const COMMANDS: &[Spec] = &[BASE
 
 fn members(node: &Handle, seen: &DecisionsView) -> Value {
     let (lags, shares) = (node.operator().lags(), seen.members());
-    let members = node.operator().members().into_iter().map(|member| {
+    array_of(node.operator().members(), |member| {
         // The address of a member from which nothing was ever heard is unknown.
         let cluster = Some(member.cluster_addr).filter(|addr| addr.port() != 0);
         let own = fields([
@@ -93,8 +93,7 @@ fn members(node: &Handle, seen: &DecisionsView) -> Value {
         // The reply is a list of members, so what only this node knows stands in its own entry.
         let vacant = member.me.then(|| decisions::without_primary(seen));
         Value::map([&own[..], &place, &fields([("without_primary", &vacant)])].concat())
-    });
-    Value::Array(members.collect())
+    })
 }
 
 /// Fields that are unknown or do not apply are null. No other node is asked: reading the counters of

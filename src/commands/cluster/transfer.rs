@@ -17,7 +17,7 @@ use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
 use tokio::time::timeout;
 
 use super::placement::BASE;
-use crate::report::record;
+use crate::report::{array, array_of, record};
 use crate::rows::flags;
 
 /// How often to check whether a partition has been merged, or the disk keeps up again.
@@ -240,20 +240,19 @@ fn counts(counts: &[(&'static str, u64)]) -> Value {
 }
 
 fn piece(kind: &'static str, partition: u16, payload: Vec<u8>, more: Vec<Value>) -> Value {
-    let mut items = vec![
+    let items = [
         Value::bulk(kind),
         Value::text(partition),
         Value::bulk(payload),
     ];
-    items.extend(more);
-    Value::Array(items)
+    array(items.into_iter().chain(more))
 }
 
 /// The partitions on this node, and those of each member, with its name and client address. A client
 /// with TLS gets the address where it can go on with TLS.
 fn whereabouts(context: &Context<'_>, layout: &Layout) -> Value {
     let members = context.node.operator().members();
-    let owned = layout.owned.iter().map(|(id, partitions)| {
+    let owned = array_of(&layout.owned, |(id, partitions)| {
         let member = members.iter().find(|member| member.id == *id);
         let address = member.and_then(|member| {
             if context.session.is_encrypted {
@@ -268,10 +267,7 @@ fn whereabouts(context: &Context<'_>, layout: &Layout) -> Value {
             ("partitions", &partitions.to_string()),
         ])
     });
-    record([
-        ("here", &layout.here.to_string()),
-        ("owned", &Vec::from_iter(owned)),
-    ])
+    record([("here", &layout.here.to_string()), ("owned", &owned)])
 }
 
 /// The name of a member, or its id if the name is not known yet.

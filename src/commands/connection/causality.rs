@@ -9,6 +9,7 @@ use netdb_resp::Value;
 use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, BatchContext, Context, Keys, Outcome, Spec};
 
+use crate::report::array_of;
 use crate::rows::{ADD, DELETE, KEY, OVERWRITE, READ, VALUE, WRITE, flags};
 
 const BASE: Spec = Spec::family("string")
@@ -58,10 +59,10 @@ fn get(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failu
         if values.is_empty() && held.is_some_and(has_elements) {
             return Err(RequestError::WrongType.into());
         }
-        let values = values.into_iter().map(|version| Value::Bulk(version.value));
+        let values = array_of(values, |version| Value::Bulk(version.value));
         let context = node.requests().seal_context(&key, &object.context);
         Ok(Value::map([
-            ("values", Value::Array(values.collect())),
+            ("values", values),
             ("context", Value::Bulk(context.into())),
         ]))
     }))

@@ -9,6 +9,7 @@ use netdb_server::spec::{Arg, Args, CommandFlags, Context, Outcome, ReplyMode, S
 use super::client::{self, check_name};
 use crate::options::{OptionReader, USER_AND_PASSWORD};
 use crate::report;
+use crate::report::array;
 use crate::rows::{ANY_TIME_FAST, flags};
 
 const FLAGS: CommandFlags = flags!(NOSCRIPT | LOADING | STALE | FAST | NO_AUTH | ALLOW_BUSY);
@@ -69,9 +70,7 @@ fn ping(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> 
     let only_listens = context.session.only_listens();
     match args.len() {
         // A client that only listens expects every reply in the form of a message.
-        1 | 2 if only_listens => {
-            Ok(Value::Array(vec![Value::bulk("pong"), Value::Bulk(args.take(1))]).into())
-        }
+        1 | 2 if only_listens => Ok(array([Value::bulk("pong"), Value::Bulk(args.take(1))]).into()),
         1 => Ok(Value::simple("PONG").into()),
         2 => Ok(Value::Bulk(args.take(1)).into()),
         _ => Err(Failure::arity("ping")),

@@ -20,6 +20,7 @@ use netdb_server::survey::question::{MemberAnswer, MemberQuestion, SURVEY_BYTES_
 use netdb_server::survey::{Whom, gather};
 
 use crate::generic::keyspace::checked_pattern;
+use crate::report::array;
 use crate::rows::{PATTERN, flags};
 use crate::server::help;
 use crate::streams::steps::bad_subcommand;
@@ -269,7 +270,7 @@ fn numsub(
         }
         let pairs = names.into_iter().zip(sums);
         let pairs = pairs.flat_map(|(name, sum)| [Value::Bulk(name), Value::number(sum)]);
-        Ok(Value::Array(pairs.collect()))
+        Ok(array(pairs))
     };
     Ok(gather(context, Whom::usually(context), &question, join))
 }

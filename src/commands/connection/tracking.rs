@@ -12,6 +12,7 @@ use netdb_server::pubsub::tracking::Listener;
 use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
 
 use crate::options::{ON_AND_OFF, OptionReader, is_first_of};
+use crate::report::set_of;
 use crate::rows::CONNECTION;
 
 /// Most bytes of prefixes of one client: each key that changes is compared with all of them.
@@ -271,10 +272,7 @@ fn trackinginfo(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Fail
         );
     }
     Ok(Value::map([
-        (
-            "flags",
-            Value::Set(flags.into_iter().map(Value::bulk).collect()),
-        ),
+        ("flags", set_of(flags, Value::bulk)),
         ("redirect", redirected(tracked)),
         ("prefixes", Value::bulks(prefixes)),
     ])

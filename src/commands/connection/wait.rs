@@ -12,6 +12,7 @@ use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
 use tokio::time::Instant;
 
+use crate::report::array;
 use crate::rows::flags;
 
 const BASE: Spec = Spec::family("generic").and(flags!(OF_CONNECTION));
@@ -100,7 +101,7 @@ fn waitaof(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failur
     let deadline = context.deadline(args, 3)?;
     Ok(replicated(context, goal, deadline, |reached| {
         let accepted = Value::number(reached.accepted);
-        Value::Array(vec![accepted, Value::number(reached.others)])
+        array([accepted, Value::number(reached.others)])
     }))
 }
 

@@ -21,6 +21,8 @@ use netdb_server::data_types::DataType;
 use netdb_server::failure::Failure;
 use netdb_server::spec::{Args, BatchContext, Context, Outcome, Pipelining, ReplyMemory, Worker};
 
+use crate::report::{array, array_of};
+
 /// Elements per page when all are read: a node returns them in less than a millisecond.
 pub(crate) const PAGE_ELEMENTS: usize = 256;
 
@@ -227,7 +229,7 @@ pub(crate) fn several(
         parts.map(move |elements| collection.clone().read(CollectionRead::Values { elements }));
     context.joined(parts, move |replies| {
         let values = replies.into_iter().flat_map(values_of);
-        Value::Array(values.map(shape).collect())
+        array_of(values, shape)
     })
 }
 
@@ -376,12 +378,11 @@ impl ElementForm {
     pub(crate) fn show(self, kind: CollectionKind, elements: Elements) -> Value {
         let show = DataType::of(Some(kind)).show;
         let pair = |(name, value)| [Value::Bulk(name), show(value)];
-        let array = |element| Value::Array(pair(element).into());
-        Value::Array(match self {
-            Self::Names => names(elements),
-            Self::Alternating => elements.into_iter().flat_map(pair).collect(),
-            Self::Pairs => elements.into_iter().map(array).collect(),
-        })
+        match self {
+            Self::Names => Value::Array(names(elements)),
+            Self::Alternating => array(elements.into_iter().flat_map(pair)),
+            Self::Pairs => array_of(elements, |element| array(pair(element))),
+        }
     }
 }
 

@@ -13,6 +13,7 @@ use netdb_server::spec::{Args, Blocking, Context, Outcome, Pace, Pipelining, Wor
 
 use super::arguments::{at_least, positive, side, timeout};
 use crate::elements::{Collection, Elements};
+use crate::report::array_of;
 
 /// What was taken from a collection.
 #[derive(Debug, Default)]
@@ -231,7 +232,7 @@ fn shown(Collection { key, kind }: Collection, taken: Elements, is_counted: bool
         (CollectionKind::List, false) => reply.extend(taken.map(|(_, item)| Value::Bulk(item))),
         (CollectionKind::List, true) => reply.push(Value::bulks(taken.map(|(_, item)| item))),
         (_, false) => reply.extend(taken.flat_map(pair)),
-        (_, true) => reply.push(Value::Array(taken.map(pair).map(Value::Array).collect())),
+        (_, true) => reply.push(array_of(taken.map(pair), Value::Array)),
     }
     Value::Array(reply)
 }

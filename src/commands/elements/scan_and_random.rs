@@ -14,6 +14,7 @@ use super::{
     sort_integers,
 };
 use crate::generic::keyspace::{read_cursor, scan_options, show_cursor};
+use crate::report::array;
 use crate::rows::{COUNT_OPTION, KEY};
 
 /// Most elements that a node chooses at random. It looks at the neighbours of each, so beyond this
@@ -48,7 +49,7 @@ pub(crate) fn scan(
         } else {
             names(page)
         };
-        Ok(Value::Array(vec![cursor, Value::Array(shown)]))
+        Ok(array([cursor, Value::Array(shown)]))
     })
 }
 

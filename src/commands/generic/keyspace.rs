@@ -13,6 +13,7 @@ use netdb_server::spec::{Arg, Args, BatchContext, Context, Keys, Outcome, Spec, 
 
 use crate::elements::scan_and_random::{CURSOR, MATCH};
 use crate::options::OptionReader;
+use crate::report::array;
 use crate::rows::{
     COUNT_OPTION, DELETE, INSPECT, KEY, PATTERN, READ, READ_FAST, WRITE, WRITE_FAST, flags,
 };
@@ -185,7 +186,7 @@ fn scan(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> 
             None => page.keys,
         };
         let cursor = show_cursor(page.cursor);
-        Ok(Value::Array(vec![cursor, Value::bulks(keys)]))
+        Ok(array([cursor, Value::bulks(keys)]))
     }))
 }
 

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use netdb_core::object::CollectionKind::{Hash, List, Set, Stream};
 use netdb_core::object::Score;
 use netdb_node::request::{CollectionRead, Reply, Request, RequestError, Side, Stretch};
-use netdb_resp::{ARG_OVERHEAD_BYTES, Value};
+use netdb_resp::ARG_OVERHEAD_BYTES;
 use netdb_runtime::is_system_key;
 use netdb_server::failure::Failure;
 use netdb_server::spec::args::sort_values;
@@ -15,7 +15,9 @@ use crate::elements::arguments::{LIMIT, ORDER, loose_double};
 use crate::elements::ordered::{Excerpt, sort_aside};
 use crate::elements::{Collection, all, content, values_of};
 use crate::options::OptionReader;
+use crate::report::array_of;
 use crate::rows::{ADD, DESTINATION, KEY, OVERWRITE, READ, READ_VALUE, flags};
+use crate::strings::values::value_or_null;
 
 const BASE: Spec = Spec::family("generic").keys(Keys::FIRST);
 
@@ -198,8 +200,7 @@ fn sort(context: &mut Context<'_>, args: &mut Args, may_store: bool) -> Result<O
         }
         let found = found.into_iter();
         let Some(key) = options.store else {
-            let values = found.map(|value| value.map_or(Value::Null, Value::Bulk));
-            return Ok(Value::Array(values.collect()));
+            return Ok(array_of(found, value_or_null));
         };
         let items = found.map(|value| (Bytes::new(), value.unwrap_or_default()));
         let target = Collection { key, kind: List };

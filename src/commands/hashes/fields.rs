@@ -14,6 +14,7 @@ use crate::elements::{
     Collection, Elements, altered, count, counted, divided_pairs, is_there, names, one, remove,
     several, whole,
 };
+use crate::report::map_of;
 use crate::rows::{
     ADD_FAST, INSERT, INSPECT, KEY, READ, READ_AND_WRITE, READ_FAST, REMOVE, REQUIRED_COUNT,
     UPDATE, VALUE, WRITE_FAST,
@@ -130,9 +131,9 @@ pub(super) const COMMANDS: &[Spec] = &[
 ];
 
 fn map(fields: Elements) -> Value {
-    let fields = fields.into_iter();
-    let fields = fields.map(|(field, value)| (Value::Bulk(field), Value::Bulk(value)));
-    Value::Map(fields.collect())
+    map_of(fields, |(field, value)| {
+        (Value::Bulk(field), Value::Bulk(value))
+    })
 }
 
 fn values(fields: Elements) -> Value {

@@ -11,6 +11,7 @@ use crate::elements::arguments::TIMEOUT;
 use crate::elements::ordered::in_parts;
 use crate::elements::pops::{FirstPop, keys_and_timeout, pop_count, pop_pipelining};
 use crate::elements::{Collection, divided_names, short_if_undivided};
+use crate::report::array;
 use crate::rows::{
     ADD_FAST, COUNT, COUNT_OPTION, INSERT, KEY, NUMKEYS, TAKE, WRITE, WRITE_BLOCKING, WRITE_FAST,
     flags,
@@ -122,7 +123,7 @@ fn pop(
     let list = list(args.take(1));
     context.begin(|worker| async move {
         if count == Some(0) && list.length(&worker).await? > 0 {
-            return Ok(Value::Array(Vec::new()));
+            return Ok(array([]));
         }
         let taken = list.pop(&worker, side, count.unwrap_or(1)).await?;
         let mut items = taken.into_iter().map(|(_, item)| item);

@@ -20,7 +20,9 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::caller::{MemoryNeed, ScriptCaller};
 use super::script::{FLUSH_MODE, kill};
 use crate::options::has_flush_mode;
+use crate::report::{array_of, record, tuple};
 use crate::rows::{REPLACE, flags};
+use crate::server::describe::words;
 use crate::server::help::HELP;
 use crate::strings::values::value_or_null;
 
@@ -297,29 +299,22 @@ fn list(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> 
                 glob::matches(&pattern, library.name.to_ascii_lowercase().as_bytes())
             });
         }
-        Value::Array(
-            all.iter()
-                .map(|library| described(library, has_code))
-                .collect(),
-        )
+        array_of(all.iter(), |library| described(library, has_code))
     })
 }
 
 fn described(library: &FunctionLibrary, has_code: bool) -> Value {
-    let functions = library.functions.iter().map(|function| {
+    let functions = array_of(&library.functions, |function| {
         Value::map([
             ("name", Value::text(&function.name)),
             ("description", value_or_null(function.description.clone())),
-            (
-                "flags",
-                Value::Set(function.flags.names().map(Value::simple).collect()),
-            ),
+            ("flags", words(function.flags.names())),
         ])
     });
     let fields = [
         ("library_name", Value::text(&library.name)),
         ("engine", Value::bulk("LUA")),
-        ("functions", Value::Array(functions.collect())),
+        ("functions", functions),
     ];
     let code = has_code.then(|| ("library_code", Value::Bulk(library.script.source.clone())));
     Value::map(fields.into_iter().chain(code))
@@ -333,23 +328,20 @@ fn stats(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
             .iter()
             .min_by_key(|one| one.since_ms)
             .map_or(Value::Null, |one| {
-                let name = Value::text(one.function.as_deref().unwrap_or_default());
-                Value::map([
-                    ("name", name.clone()),
-                    ("command", Value::Array(vec![Value::bulk("fcall"), name])),
-                    (
-                        "duration_ms",
-                        Value::number(node.wall_ms().saturating_sub(one.since_ms)),
-                    ),
+                let name = one.function.as_deref().unwrap_or_default();
+                record([
+                    ("name", &name),
+                    ("command", &tuple(&[&"fcall", &name])),
+                    ("duration_ms", &node.wall_ms().saturating_sub(one.since_ms)),
                 ])
             });
         let functions: usize = libraries
             .iter()
             .map(|library| library.functions.len())
             .sum();
-        let counts = Value::map([
-            ("libraries_count", Value::number(libraries.len())),
-            ("functions_count", Value::number(functions)),
+        let counts = record([
+            ("libraries_count", &libraries.len()),
+            ("functions_count", &functions),
         ]);
         Ok(Value::map([
             ("running_script", longest),

@@ -13,7 +13,7 @@ use netdb_server::survey::{Whom, gather};
 use rand::Rng;
 
 use super::help;
-use crate::report::record;
+use crate::report::{array_of, record, set_of};
 use crate::rows::{ADMIN, CONNECTION, REQUIRED_COUNT, flags};
 
 /// Bits of a password from `ACL GENPASS` without an argument, and the most that it gives. Both are
@@ -156,13 +156,9 @@ fn getuser(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failur
         ["commands", "keys", "channels"].into_iter().zip(rights)
     });
     let own = rights.next().into_iter().flatten();
-    let selectors = rights.map(Value::map);
-    let selectors = Value::Array(selectors.collect());
+    let selectors = array_of(rights, Value::map);
     let login = [
-        (
-            "flags",
-            Value::Set(user.flags().into_iter().map(Value::bulk).collect()),
-        ),
+        ("flags", set_of(user.flags(), Value::bulk)),
         ("passwords", Value::bulks(user.hashes())),
     ];
     let fields = login.into_iter().chain(own);
@@ -258,9 +254,7 @@ fn log(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
         });
         let entries = AclLogEntry::merge(all.collect());
         let entries = entries.iter().take(usize::try_from(count).unwrap_or(0));
-        Ok(Value::Array(
-            entries.map(|entry| log_entry(entry, now_ms)).collect(),
-        ))
+        Ok(array_of(entries, |entry| log_entry(entry, now_ms)))
     };
     Ok(gather(context, whom, &MemberQuestion::Refusals, join))
 }

@@ -5,11 +5,12 @@ use netdb_resp::Value;
 use netdb_server::access::rights::CommandCall;
 use netdb_server::failure::{Failure, quoted};
 use netdb_server::glob;
-use netdb_server::spec::{Arg, Args, CommandFlags, Context, Keys, Outcome, Spec};
+use netdb_server::spec::{Access, Arg, Args, CommandFlags, Context, Keys, Outcome, Spec};
 
 use super::describe::{documentation, row, words};
 use super::help;
 use crate::generic::keyspace::checked_pattern;
+use crate::report::{array, array_of, map_of};
 use crate::rows::{ANY_TIME, PATTERN, flags};
 
 const BASE: Spec = Spec::SUBCOMMAND.and(flags!(OF_CONNECTION)).since("2.8.13");
@@ -94,16 +95,18 @@ fn asked(context: &Context<'_>, args: &Args) -> Vec<Option<(&'static Spec, Strin
 }
 
 fn info(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
-    let rows = asked(context, args)
-        .into_iter()
-        .map(|found| found.map_or(Value::Null, |(spec, name)| row(context.table, spec, &name)));
-    Ok(Value::Array(rows.collect()).into())
+    let rows = array_of(asked(context, args), |found| {
+        found.map_or(Value::Null, |(spec, name)| row(context.table, spec, &name))
+    });
+    Ok(rows.into())
 }
 
 fn docs(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
     let known = asked(context, args).into_iter().flatten();
-    let pairs = known.map(|(spec, name)| (Value::text(&name), documentation(spec, &name)));
-    Ok(Value::Map(pairs.collect()).into())
+    let pairs = map_of(known, |(spec, name)| {
+        (Value::text(&name), documentation(spec, &name))
+    });
+    Ok(pairs.into())
 }
 
 /// Lists containers and their subcommands separately, as in Redis.
@@ -131,10 +134,7 @@ fn list(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> 
 }
 
 /// The keys of a command, and what it does to each.
-fn keys_of(
-    context: &Context<'_>,
-    command: &[Bytes],
-) -> Result<Vec<(Bytes, &'static [&'static str])>, Failure> {
+fn keys_of(context: &Context<'_>, command: &[Bytes]) -> Result<Vec<(Bytes, Access)>, Failure> {
     let call = CommandCall::of(context.table, command);
     let spec = call
         .ok_or(Failure::new("ERR Invalid command specified"))?
@@ -165,10 +165,8 @@ fn getkeys(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failur
 }
 
 fn getkeysandflags(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
-    let keys = keys_of(context, &args.take_from(2))?.into_iter();
-    let keys = keys.map(|(key, access)| {
-        let flags = access.iter().copied();
-        Value::Array(vec![Value::Bulk(key), words(flags)])
-    });
-    Ok(Value::Array(keys.collect()).into())
+    let keys = keys_of(context, &args.take_from(2))?;
+    let shown =
+        |(key, access): (_, Access)| array([Value::Bulk(key), words(access.iter().copied())]);
+    Ok(array_of(keys, shown).into())
 }

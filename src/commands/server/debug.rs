@@ -9,6 +9,7 @@ use netdb_server::spec::{Arg, Args, Context, Keys, Outcome, Spec};
 use super::help;
 use crate::elements::arguments::timeout;
 use crate::generic::object::debug_object;
+use crate::report::array;
 use crate::rows::{ADMIN, INSPECT, KEY};
 
 const BASE: Spec = Spec::SUBCOMMAND;
@@ -59,7 +60,7 @@ fn protocol(_: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
             Value::BigNumber(format!("1234567{}", "9".repeat(30))),
         ),
         ("null", Value::Null),
-        ("array", Value::Array(numbers().collect())),
+        ("array", array(numbers())),
         ("set", Value::Set(numbers().collect())),
         ("map", Value::Map(numbers().zip(truths).collect())),
         ("verbatim", Value::verbatim("This is a verbatim\nstring")),

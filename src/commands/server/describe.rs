@@ -3,13 +3,14 @@
 use netdb_resp::Value;
 use netdb_server::spec::{Access, Arg, CommandFlags, CommandTable, Keys, Spec};
 
-use crate::report::{record, tuple};
+use crate::report::{array_of, map_of, record, set_of, tuple};
 use crate::rows::{OVERWRITE, READ_VALUE, TAKE};
 
 /// A row as `COMMAND` shows it, in the order that Redis fixed.
 pub(super) fn row(table: &CommandTable, spec: &Spec, name: &str) -> Value {
-    let subcommands = spec.subcommands.iter();
-    let subcommands = subcommands.map(|sub| row(table, sub, &format!("{name}|{}", sub.name)));
+    let subcommands = array_of(spec.subcommands, |sub| {
+        row(table, sub, &format!("{name}|{}", sub.name))
+    });
     let keys = shard_channels(spec).unwrap_or(spec.keys);
     let step = if keys.first == 0 { 0 } else { keys.step };
     tuple(&[
@@ -22,7 +23,7 @@ pub(super) fn row(table: &CommandTable, spec: &Spec, name: &str) -> Value {
         &words(table.categories(name)),
         &tuple(&[]),
         &key_specs(spec),
-        &Vec::from_iter(subcommands),
+        &subcommands,
     ])
 }
 
@@ -50,8 +51,8 @@ fn flags(spec: &Spec) -> Value {
 }
 
 /// Words without an order.
-pub(super) fn words(words: impl IntoIterator<Item = impl Into<String>>) -> Value {
-    Value::Set(words.into_iter().map(Value::simple).collect())
+pub(crate) fn words(words: impl IntoIterator<Item = impl Into<String>>) -> Value {
+    set_of(words, Value::simple)
 }
 
 /// The positions of the keys, in the form that replaced first, last and step.
@@ -141,12 +142,12 @@ pub(super) fn documentation(spec: &Spec, name: &str) -> Value {
         fields.push(("arguments", arguments(spec.args, last_keys)));
     }
     if !spec.subcommands.is_empty() {
-        let subcommands = spec.subcommands.iter().map(|sub| {
+        let subcommands = map_of(spec.subcommands, |sub| {
             let full_name = format!("{name}|{}", sub.name);
             let docs = documentation(sub, &full_name);
             (Value::bulk(full_name), docs)
         });
-        fields.push(("subcommands", Value::Map(subcommands.collect())));
+        fields.push(("subcommands", subcommands));
     }
     Value::map(fields)
 }
@@ -172,12 +173,11 @@ fn complexity(spec: &Spec) -> &'static str {
 /// Describes arguments. The keys among them belong to ranges, up to the number `last_keys`.
 fn arguments(args: &[Arg], last_keys: usize) -> Value {
     let mut keys = 0_usize;
-    let numbered = args.iter().map(|arg| {
+    array_of(args, |arg| {
         let range = keys.min(last_keys);
         keys = keys.saturating_add(usize::from(arg.kind == "key"));
         argument(arg, range)
-    });
-    Value::Array(numbered.collect())
+    })
 }
 
 /// Describes an argument; if it is a key, it belongs to the range `range`.

@@ -7,7 +7,7 @@ use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
 
 use super::help;
 use crate::options::has_word;
-use crate::report::{record, tuple};
+use crate::report::{array_of, map_of, record, tuple};
 use crate::rows::{ADMIN, flags};
 
 const BASE: Spec = Spec::SUBCOMMAND.since("2.8.13");
@@ -43,12 +43,12 @@ pub(super) const COMMANDS: &[Spec] = &[BASE
     .summary("A container for latency diagnostics commands.")];
 
 fn latest(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
-    let events = context.shared.monitor.latency().all().into_iter();
-    let events = events.map(|(name, samples)| {
+    let events = context.shared.monitor.latency().all();
+    Ok(array_of(events, |(name, samples)| {
         let (at, ms) = samples.all().back().copied().unwrap_or_default();
         tuple(&[&name, &at, &ms, &samples.longest()])
-    });
-    Ok(Value::Array(events.collect()).into())
+    })
+    .into())
 }
 
 fn history(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
@@ -56,8 +56,7 @@ fn history(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failur
     let samples = events
         .filter(|(name, _)| args.is(2, name))
         .flat_map(|(_, event)| event.all().clone());
-    let samples = samples.map(|(at, ms)| tuple(&[&at, &ms]));
-    Ok(Value::Array(samples.collect()).into())
+    Ok(array_of(samples, |(at, ms)| tuple(&[&at, &ms])).into())
 }
 
 /// One bar for each sample, the oldest first.
@@ -98,17 +97,17 @@ fn histogram(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Fail
     };
     let commands = context.shared.monitor.commands().called();
     let commands = commands.filter(|command| command.calls > 0 && is_wanted(command.name));
-    let shown = commands.map(|command| (Value::text(command.name), distribution(&command)));
-    Ok(Value::Map(shown.collect()).into())
+    let shown = map_of(commands, |command| {
+        (Value::text(command.name), distribution(&command))
+    });
+    Ok(shown.into())
 }
 
 fn distribution(command: &CommandTimes<'_>) -> Value {
-    let steps = command.distribution().into_iter();
-    let steps = steps.map(|(limit, calls)| (Value::number(limit), Value::number(calls)));
-    record([
-        ("calls", &command.calls),
-        ("histogram_usec", &Value::Map(steps.collect())),
-    ])
+    let steps = map_of(command.distribution(), |(limit, calls)| {
+        (Value::number(limit), Value::number(calls))
+    });
+    record([("calls", &command.calls), ("histogram_usec", &steps)])
 }
 
 fn doctor(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {

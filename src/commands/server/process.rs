@@ -6,7 +6,7 @@ use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, CommandFlags, Context, Outcome, Spec};
 
 use super::help;
-use crate::report::tuple;
+use crate::report::{array, tuple};
 use crate::rows::{ADMIN, ANY_TIME_FAST, flags};
 
 const ONCE_LOADED: CommandFlags = flags!(ADMIN | NOSCRIPT | NO_ASYNC_LOADING);
@@ -23,7 +23,7 @@ const MODULE_LIST: Spec = Spec::SUBCOMMAND
     .command("list", flags!(ADMIN | NOSCRIPT))
     .since("4.0.0")
     .summary("Returns the loaded modules: none.")
-    .run(|_, _| Ok(Value::Array(Vec::new()).into()));
+    .run(|_, _| Ok(array([]).into()));
 
 pub(super) const COMMANDS: &[Spec] = &[
     SAVE.command("bgrewriteaof", ONCE_LOADED)

@@ -15,7 +15,7 @@ use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
 
 use super::help;
-use crate::report::{record, tuple};
+use crate::report::{array, record, tuple};
 use crate::rows::{ANY_TIME, ANY_TIME_FAST, flags};
 
 const BASE: Spec = Spec::subfamily("cluster").since("3.0.0");
@@ -203,7 +203,7 @@ fn shards(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
                 ("health", &"online"),
             ])
         });
-    let shard = record([("slots", &all_slots()), ("nodes", &Vec::from_iter(nodes))]);
+    let shard = record([("slots", &all_slots()), ("nodes", &array(nodes))]);
     Ok(tuple(&[&shard]).into())
 }
 

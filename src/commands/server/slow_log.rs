@@ -7,7 +7,7 @@ use netdb_server::failure::Failure;
 use netdb_server::spec::{Args, Context, Outcome, Spec};
 
 use super::help;
-use crate::report::tuple;
+use crate::report::{array_of, tuple};
 use crate::rows::{COUNT, flags};
 
 /// How many commands `SLOWLOG GET` returns by itself.
@@ -46,7 +46,7 @@ fn get(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
         _ => return Err(Failure::arity("slowlog|get")),
     };
     let entries = context.shared.monitor.slow_log().latest(count);
-    let entries = entries.into_iter().map(|entry| {
+    let entries = array_of(entries, |entry| {
         let since_epoch = entry.at.duration_since(UNIX_EPOCH);
         tuple(&[
             &entry.id,
@@ -57,5 +57,5 @@ fn get(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
             &entry.client_name,
         ])
     });
-    Ok(Value::Array(entries.collect()).into())
+    Ok(entries.into())
 }

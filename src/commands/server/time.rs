@@ -4,6 +4,7 @@ use netdb_resp::Value;
 use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
 
+use crate::report::array_of;
 use crate::rows::{ANY_TIME_FAST, READ_FAST};
 
 pub(super) const COMMANDS: &[Spec] = &[
@@ -32,5 +33,5 @@ fn lolwut(_: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
 fn time(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
     let since_us = context.node.wall_us();
     let parts = [since_us / 1_000_000, since_us % 1_000_000];
-    Ok(Value::Array(parts.map(Value::text).into()).into())
+    Ok(array_of(parts, Value::text).into())
 }

@@ -16,6 +16,7 @@ use crate::elements::{
     Collection, Elements, altered, count, counted, divided_names, is_there, one, remove, several,
     sort_integers, values_of, whole,
 };
+use crate::report::set_of;
 use crate::rows::{
     ADD_FAST, COUNT, DESTINATION, INSERT, INSPECT, KEY, MEMBER, READ, READ_FAST, REMOVE, SOURCE,
     TAKE, WRITE_FAST,
@@ -100,7 +101,7 @@ pub(super) fn shown(mut members: Vec<Bytes>) -> Value {
     if members.len() <= INTEGERS_MAX && are_integers() {
         members.sort_by_cached_key(|member| integer(member));
     }
-    Value::Set(members.into_iter().map(Value::Bulk).collect())
+    set_of(members, Value::Bulk)
 }
 
 /// Members as elements to write.
@@ -166,10 +167,9 @@ fn spop(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Fail
     };
     let count = usize::try_from(count).unwrap_or(usize::MAX);
     let key = args.take(1);
-    context.release().begin(|worker| async move {
-        let taken = taken(&worker, key, count).await?.into_iter();
-        Ok(Value::Set(taken.map(Value::Bulk).collect()))
-    })
+    context
+        .release()
+        .begin(|worker| async move { Ok(set_of(taken(&worker, key, count).await?, Value::Bulk)) })
 }
 
 /// Removes `count` members, some at a time, or all, or as many as one reply can hold. Returns the

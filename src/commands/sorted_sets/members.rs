@@ -18,7 +18,7 @@ use crate::elements::{
     Collection, count, divided_if_long, one, remove, several, short_if_undivided,
 };
 use crate::options::{GT, LT, NX_OR_XX};
-use crate::report::ToValue;
+use crate::report::{ToValue, array};
 use crate::rows::{
     ADD_FAST, INSPECT, KEY, MEMBER, READ, READ_AND_WRITE, READ_FAST, REMOVE, REQUIRED_COUNT,
     UPDATE, WRITE_FAST, flags,
@@ -225,7 +225,7 @@ fn rank(
     let read = sorted_set(args.take(1)).read(CollectionRead::Rank { member, from });
     context.shaped(read, move |reply| match reply {
         Reply::Ranked(Some((rank, score))) if with_score => {
-            Value::Array(vec![Value::number(rank), Value::Double(score.get())])
+            array([Value::number(rank), Value::Double(score.get())])
         }
         Reply::Ranked(Some((rank, _))) => Value::number(rank),
         _ if with_score => Value::NULL_ARRAY,

@@ -11,9 +11,10 @@ use netdb_server::spec::{Arg, Args, Context, Outcome, Pipelining, Spec};
 
 use super::arguments::{BASE, END, ID, START, clamped, id, ids, span};
 use super::references::{EntryRemover, REFERENCES, ReferenceRule};
-use super::steps::{StreamWorker, array_of, ids_pipelining, request, shown_entry};
+use super::steps::{StreamWorker, ids_pipelining, request, shown_entry};
 use crate::elements::arguments::all_if_zero;
 use crate::options::OptionReader;
+use crate::report::array_of;
 use crate::rows::{
     ADD_FAST, COUNT, COUNT_OPTION, INSPECT, KEY, READ, READ_FAST, REMOVE, UPDATE, VALUE, WRITE,
     WRITE_FAST,

@@ -10,9 +10,9 @@ use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, Context, Outcome, Pace, Spec};
 
 use super::arguments::{CONTAINER, GROUP, SUBCOMMAND};
-use super::steps::{StreamWorker, array_of, bad_subcommand, shown_entry};
+use super::steps::{StreamWorker, bad_subcommand, shown_entry};
 use crate::elements::arguments::all_if_zero;
-use crate::report::{fields, record};
+use crate::report::{array_of, fields, record};
 use crate::rows::{COUNT_OPTION, KEY, READ, flags};
 use crate::server::help::HELP;
 

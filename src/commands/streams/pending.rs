@@ -10,8 +10,9 @@ use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
 
 use super::arguments::{BASE, CONSUMER, END, GROUP, ID, START, bound, clamped, id, ids, span};
-use super::steps::{StreamWorker, array_of, ids_pipelining, named, shown_entry};
+use super::steps::{StreamWorker, ids_pipelining, named, shown_entry};
 use crate::options::OptionReader;
+use crate::report::{array, array_of};
 use crate::rows::{COUNT_OPTION, KEY, READ, REMOVE, REQUIRED_COUNT, UPDATE, WRITE_FAST};
 
 /// Redis's numbers for `XAUTOCLAIM`: its default and its greatest `COUNT`, and how many entries it
@@ -167,7 +168,7 @@ fn xautoclaim(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Fai
     Ok(Outcome::begin(async move {
         let result = stream.consume(&group, &consumer, search).await;
         let result = result.map_err(|error| stream.about_either(&group, error))?;
-        Ok(Value::Array(vec![
+        Ok(array([
             Value::text(result.id.unwrap_or_default()),
             claimed(result.entries, terms),
             array_of(result.gone, Value::text),
@@ -204,7 +205,7 @@ fn xpending(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failu
             .await
             .map_err(|error| stream.about_either(&group, error))?;
         Ok(array_of(result.pending, |one| {
-            Value::Array(vec![
+            array([
                 Value::text(one.id),
                 Value::Bulk(one.consumer),
                 stream.since(one.delivered_ms),
@@ -222,7 +223,7 @@ async fn counts(stream: &mut StreamWorker, group: &Bytes) -> Result<Value, Reque
         .pop()
         .and_then(|group| Some((group.pending, group.pending_ends?)));
     let Some((count, (first, last))) = pending else {
-        return Ok(Value::Array(vec![
+        return Ok(array([
             Value::Integer(0),
             Value::Null,
             Value::Null,
@@ -231,9 +232,9 @@ async fn counts(stream: &mut StreamWorker, group: &Bytes) -> Result<Value, Reque
     };
     result.consumers.retain(|one| one.pending > 0);
     let consumers = array_of(result.consumers, |one| {
-        Value::Array(vec![Value::Bulk(one.name), Value::text(one.pending)])
+        array([Value::Bulk(one.name), Value::text(one.pending)])
     });
-    Ok(Value::Array(vec![
+    Ok(array([
         Value::number(count),
         Value::text(first),
         Value::text(last),

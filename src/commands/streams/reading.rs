@@ -17,8 +17,9 @@ use netdb_server::spec::{Arg, Args, Context, Keys, Outcome, Pace, Spec};
 use tokio::time::Instant;
 
 use super::arguments::{BASE, CONSUMER, GROUP, ID, clamped, id};
-use super::steps::{StreamWorker, array_of, request, shown_entry};
+use super::steps::{StreamWorker, request, shown_entry};
 use crate::elements::arguments::all_if_zero;
+use crate::report::{array, array_of};
 use crate::rows::{COUNT_OPTION, KEY, READ_VALUE, WRITE_BLOCKING, flags};
 
 const BLOCK: Arg = Arg::option("milliseconds", "integer", "BLOCK");
@@ -263,7 +264,7 @@ impl StreamReading {
         }
         Ok(match self.protocol {
             _ if found.is_empty() => Value::NULL_ARRAY,
-            Protocol::Resp2 => array_of(found, |(key, entries)| Value::Array(vec![key, entries])),
+            Protocol::Resp2 => array_of(found, |(key, entries)| array([key, entries])),
             Protocol::Resp3 => Value::Map(found),
         })
     }

@@ -14,6 +14,7 @@ use netdb_server::failure::{Failure, quoted};
 use netdb_server::spec::{Args, Context, Pace, Pipelining, Worker, await_disk};
 
 use crate::elements::Collection;
+use crate::report::array;
 
 /// Most bytes of a key or a name in an error.
 const NAMED_BYTES_MAX: usize = 1024;
@@ -273,9 +274,5 @@ pub(crate) fn bad_subcommand(args: &Args) -> Failure {
 
 pub(super) fn shown_entry(StreamEntry { id, fields }: StreamEntry) -> Value {
     let fields = fields.map_or(Value::NULL_ARRAY, |fields| Value::bulks(fields.words()));
-    Value::Array(vec![Value::text(id), fields])
-}
-
-pub(super) fn array_of<T>(all: Vec<T>, show: impl FnMut(T) -> Value) -> Value {
-    Value::Array(all.into_iter().map(show).collect())
+    array([Value::text(id), fields])
 }

@@ -15,6 +15,7 @@ use netdb_server::spec::{Arg, Args, BatchContext, Keys, Outcome, Spec};
 use super::ranges::value_of;
 use super::values;
 use crate::options::OptionReader;
+use crate::report::array_of;
 use crate::rows::READ;
 
 /// Most cells of the table, as in Redis. Here they take 16 MiB.
@@ -115,17 +116,14 @@ fn answer(table: &LengthTable, options: LcsOutput) -> Value {
     let parts = parts.filter(|part| part.length >= options.len_min);
     let range = |from: usize, part: &CommonRun| {
         let last = from.saturating_add(part.length).saturating_sub(1);
-        Value::Array(vec![Value::number(from), Value::number(last)])
+        array_of([from, last], Value::number)
     };
-    let matches = parts.map(|part| {
+    let matches = array_of(parts, |part| {
         let mut fields = vec![range(part.a, &part), range(part.b, &part)];
         fields.extend(options.with_len.then(|| Value::number(part.length)));
         Value::Array(fields)
     });
-    Value::map([
-        ("matches", Value::Array(matches.collect())),
-        ("len", Value::number(total)),
-    ])
+    Value::map([("matches", matches), ("len", Value::number(total))])
 }
 
 /// A run of bytes that is in both values.

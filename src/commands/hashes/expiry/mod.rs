@@ -21,6 +21,7 @@ use crate::options::{
     AT_MS, AT_SECONDS, CONDITION, EXPIRY_OR_KEEPTTL, EXPIRY_OR_PERSIST, MS, SECONDS, Unit,
     invalid_time, meaning,
 };
+use crate::report::array_of;
 use crate::rows::{ADD_FAST, KEY, READ_AND_WRITE, READ_FAST, TAKE, UPDATE, WRITE_FAST};
 use crate::strings::values::value_or_null;
 
@@ -161,17 +162,12 @@ impl Retiming {
         });
         context.joined(parts, move |replies| {
             let results = replies.into_iter().map(result_of);
-            Value::Array(if self.reads {
-                results
-                    .flat_map(|result| result.values)
-                    .map(value_or_null)
-                    .collect()
+            if self.reads {
+                array_of(results.flat_map(|result| result.values), value_or_null)
             } else {
-                results
-                    .flat_map(|result| result.fates)
-                    .map(|fate| self.code(fate))
-                    .collect()
-            })
+                let fates = results.flat_map(|result| result.fates);
+                array_of(fates, |fate| self.code(fate))
+            }
         })
     }
 
@@ -212,7 +208,7 @@ fn when(
         FieldLife::Until(at_ms) => Value::number(at_ms.saturating_sub(since_ms).div_ceil(unit_ms)),
     };
     context.joined(parts, move |replies| {
-        Value::Array(replies.into_iter().flat_map(lives_of).map(shown).collect())
+        array_of(replies.into_iter().flat_map(lives_of), shown)
     })
 }
 
@@ -226,7 +222,7 @@ fn hgetex(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Fa
             let read = move |elements| hash(key.clone()).read(CollectionRead::Values { elements });
             context.joined(divided_names(fields).into_iter().map(read), |replies| {
                 let values = replies.into_iter().flat_map(values_of);
-                Value::Array(values.map(value_or_null).collect())
+                array_of(values, value_or_null)
             })
         }
     }

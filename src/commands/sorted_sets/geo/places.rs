@@ -12,6 +12,7 @@ use super::grid::GeoPoint;
 use crate::elements::arguments::double;
 use crate::elements::{several, values_of};
 use crate::options::{NX_OR_XX, OptionReader, meaning};
+use crate::report::array;
 use crate::rows::{ADD, KEY, MEMBER, READ, UPDATE};
 use crate::sorted_sets::members::{give_scores, sorted_set};
 
@@ -63,7 +64,7 @@ pub(super) fn shown_point(point: GeoPoint, protocol: Protocol) -> Value {
         }
         Protocol::Resp3 => Value::Double(degrees),
     };
-    Value::Array(vec![shown(point.longitude), shown(point.latitude)])
+    array([shown(point.longitude), shown(point.latitude)])
 }
 
 pub(super) fn shown_distance(distance: f64) -> Value {
@@ -89,7 +90,7 @@ fn each(
         return several(context, args, SortedSet, shape);
     }
     context.shaped(sorted_set(args.take(1)).read(CollectionRead::Count), |_| {
-        Value::Array(Vec::new())
+        array([])
     })
 }
 

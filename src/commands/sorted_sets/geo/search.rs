@@ -20,6 +20,7 @@ use crate::elements::ordered::{Excerpt, sort_aside};
 use crate::elements::{PAGE_ELEMENTS, values_of};
 use crate::generic::copy::store_result;
 use crate::options::OptionReader;
+use crate::report::array_of;
 use crate::rows::{ADD, DESTINATION, KEY, MEMBER, OVERWRITE, READ, READ_VALUE, REQUIRED_COUNT};
 use crate::sorted_sets::members::sorted_set;
 
@@ -131,8 +132,7 @@ fn search(context: &Context<'_>, query: GeoQuery) -> Result<Outcome, Failure> {
     context.begin(|worker| async move {
         let (found, options) = (find(&worker, &query).await?.into_iter(), &query.options);
         let Some(target) = options.target.clone() else {
-            let shown = found.map(|place| place.shown(options, protocol));
-            return Ok(Value::Array(shown.collect()));
+            return Ok(array_of(found, |place| place.shown(options, protocol)));
         };
         let members = found.map(|place| place.stored(options)).collect();
         store_result(&worker, sorted_set(target), members, query.event).await
