@@ -85,3 +85,23 @@ impl<T: ToValue> ToValue for Vec<T> {
         array_of(self, T::to_value)
     }
 }
+
+/// Like [`fields`], for fields of a struct that clients see under the same names.
+macro_rules! fields_of {
+    ($of:ident: $($field:ident),+) => {
+        $crate::report::fields([$((stringify!($field), &$of.$field)),+])
+    };
+}
+pub(crate) use fields_of;
+
+/// Gives a struct the form of a map of the listed fields.
+macro_rules! record_of {
+    ($kind:ty: $($field:ident),+) => {
+        impl $crate::report::ToValue for $kind {
+            fn to_value(&self) -> netdb_resp::Value {
+                netdb_resp::Value::map($crate::report::fields_of!(self: $($field),+))
+            }
+        }
+    };
+}
+pub(crate) use record_of;

@@ -12,7 +12,7 @@ use netdb_server::survey::question::{MemberAnswer, MemberQuestion};
 use netdb_server::survey::{Whom, gather, gather_by_member};
 
 use super::placement::{BASE, REPORT};
-use crate::report::{ToValue, array, array_of, map_of, record, tuple};
+use crate::report::{array, array_of, map_of, record, record_of, tuple};
 use crate::rows::REVEALING;
 
 pub(super) const LOAD: Spec = REPORT
@@ -59,28 +59,9 @@ fn member((member, answer): &(MemberView, MemberAnswer)) -> Option<Value> {
     ]))
 }
 
-impl ToValue for LoadSample {
-    fn to_value(&self) -> Value {
-        record([
-            ("at_s", &self.at_s),
-            ("commands", &self.commands),
-            ("p99_us", &self.p99_us),
-            ("errors", &self.errors),
-            ("evicted", &self.evicted),
-            ("memory_bytes", &self.memory_bytes),
-        ])
-    }
-}
+record_of!(LoadSample: at_s, commands, p99_us, errors, evicted, memory_bytes);
 
-impl ToValue for Happening {
-    fn to_value(&self) -> Value {
-        record([
-            ("at_ms", &self.at_ms),
-            ("is_fault", &self.is_fault),
-            ("text", &self.text),
-        ])
-    }
-}
+record_of!(Happening: at_ms, is_fault, text);
 
 fn hot_keys(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
     Ok(gather(

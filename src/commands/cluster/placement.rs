@@ -6,7 +6,7 @@ use netdb_runtime::{HandoffWait, OwnerView, OwnersView, PlacementView, Rebalance
 use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
 
-use crate::report::{ToValue, record};
+use crate::report::{ToValue, fields, fields_of, record, record_of};
 use crate::rows::{ADMIN, REVEALING, flags};
 
 pub(super) const BASE: Spec = Spec::SUBCOMMAND.since("0.1.0");
@@ -80,36 +80,20 @@ impl ToValue for PlacementView {
 
 impl ToValue for SeatView {
     fn to_value(&self) -> Value {
-        record([
-            ("name", &self.name),
-            ("id", &self.id),
-            ("zone", &self.zone),
-            ("region", &self.region),
-            ("host", &self.host),
-            ("weight", &self.weight),
-            ("phase", &self.phase),
-            ("state", &self.state),
-            ("since_ms", &self.since_ms),
-            ("owns", &self.owns),
-            ("will_own", &self.will_own),
+        let seat = fields_of!(
+            self: name, id, zone, region, host, weight, phase, state, since_ms, owns, will_own
+        );
+        Value::map(seat.into_iter().chain(fields([
             ("to_move", &self.progress.map(|one| one.to_move)),
             ("moved", &self.progress.map(|one| one.moved)),
             ("bytes", &self.progress.map(|one| one.bytes)),
             ("is_current", &self.progress.unwrap_or_default().is_current),
             ("me", &self.me),
-        ])
+        ])))
     }
 }
 
-impl ToValue for OwnersView {
-    fn to_value(&self) -> Value {
-        record([
-            ("partition", &self.partition),
-            ("serves", &self.serves),
-            ("owners", &self.owners),
-        ])
-    }
-}
+record_of!(OwnersView: partition, serves, owners);
 
 impl ToValue for OwnerView {
     fn to_value(&self) -> Value {
@@ -131,40 +115,21 @@ impl ToValue for OwnerView {
 impl ToValue for RebalanceView {
     fn to_value(&self) -> Value {
         let own = &self.own;
-        record([
-            ("phase", &self.phase),
-            ("owned", &own.owned),
-            ("held", &own.held),
-            ("to_fetch", &own.to_fetch),
-            ("to_give_up", &own.to_give_up),
-            ("fetched", &own.fetched),
-            ("given_up", &own.given_up),
-            ("bytes", &own.bytes),
-            ("elapsed_ms", &own.elapsed_ms),
+        let counts = fields_of!(
+            own: owned, held, to_fetch, to_give_up, fetched, given_up, bytes, elapsed_ms
+        );
+        let pace = fields([
             ("bytes_per_s", &own.bytes_per_s()),
             ("left_ms", &own.left_ms()),
-            ("copies", &self.copies),
-            ("to_move", &self.to_move),
-            ("moved", &self.moved),
-            ("bytes_moved", &self.bytes_moved),
-            ("is_settled", &self.is_settled),
-            ("waits_for", &self.waits_for),
-            ("members", &self.members),
-        ])
+        ]);
+        let cluster = fields_of!(
+            self: copies, to_move, moved, bytes_moved, is_settled, waits_for, members
+        );
+        Value::map([&fields_of!(self: phase)[..], &counts, &pace, &cluster].concat())
     }
 }
 
-impl ToValue for HandoffWait {
-    fn to_value(&self) -> Value {
-        record([
-            ("name", &self.name),
-            ("id", &self.id),
-            ("state", &self.state),
-            ("since_ms", &self.since_ms),
-            ("partitions", &self.partitions),
-        ])
-    }
-}
+record_of!(HandoffWait: name, id, state, since_ms, partitions);
 
 /// `NETDB LEAVE [FORCE | CANCEL]`.
 fn leave(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {

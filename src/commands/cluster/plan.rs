@@ -1,6 +1,5 @@
 //! What a change would move, before it is made.
 
-use netdb_resp::Value;
 use netdb_runtime::{PlanView, PlannedJoin, PlannedMember};
 use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
@@ -8,7 +7,7 @@ use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
 use super::placement::REPORT;
 use super::replica_count;
 use crate::options::OptionReader;
-use crate::report::{ToValue, record};
+use crate::report::{ToValue, record_of};
 use crate::rows::REVEALING;
 
 /// Most changes of one plan: as many as a cluster has members.
@@ -83,27 +82,6 @@ fn word(options: &mut OptionReader<'_>) -> Result<String, Failure> {
     text.map_err(|_| Failure::new("ERR a name is not valid UTF-8"))
 }
 
-impl ToValue for PlanView {
-    fn to_value(&self) -> Value {
-        record([
-            ("copies", &self.copies),
-            ("copies_min", &self.copies_min),
-            ("bytes", &self.bytes),
-            ("imbalance", &self.imbalance),
-            ("members", &self.members),
-        ])
-    }
-}
+record_of!(PlanView: copies, copies_min, bytes, imbalance, members);
 
-impl ToValue for PlannedMember {
-    fn to_value(&self) -> Value {
-        record([
-            ("name", &self.name),
-            ("change", &self.change),
-            ("before", &self.before),
-            ("after", &self.after),
-            ("takes", &self.takes),
-            ("gives", &self.gives),
-        ])
-    }
-}
+record_of!(PlannedMember: name, change, before, after, takes, gives);

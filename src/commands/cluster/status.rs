@@ -12,7 +12,7 @@ use netdb_server::survey::with_lags;
 use super::placement::{BASE, REPORT};
 use super::{decisions, load, merge, placement, plan, regions, replica_count, transfer};
 use crate::generic::keyspace;
-use crate::report::{array_of, fields, record};
+use crate::report::{array_of, fields, fields_of, record};
 use crate::rows::{ANY_TIME, REVEALING, flags};
 use crate::server::help;
 
@@ -103,22 +103,12 @@ fn status(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
     let (status, copies) = (operator.status(), operator.copy_rule());
     let Status { disk, clock, .. } = &status;
     let placement = context.node.requests().keyspace().key_placement;
-    let mut all = Vec::from(fields([
-        ("name", &status.name),
-        ("id", &status.id),
-        ("cluster", &status.cluster),
-        ("cluster_id", &status.cluster_id),
-        ("cluster_state", &status.cluster_state),
-        ("seeds_missing", &status.seeds_missing),
-        ("version", &status.version),
-        ("cluster_addr", &status.cluster_addr),
-        ("client_addr", &status.client_addr),
-        ("tls_addr", &status.tls_addr),
-        ("http_addr", &status.http_addr),
-        ("uptime_ms", &status.uptime_ms),
-        ("members_alive", &status.members_alive),
-        ("members_total", &status.members_total),
-        ("partitions", &status.partitions),
+    let mut all = Vec::from(fields_of!(
+        status: name, id, cluster, cluster_id, cluster_state, seeds_missing, version,
+        cluster_addr, client_addr, tls_addr, http_addr, uptime_ms, members_alive, members_total,
+        partitions
+    ));
+    all.extend(fields([
         ("key_placement", &placement.word()),
         ("full_copies", &copies.keeps_full_copies()),
         (
