@@ -13,6 +13,7 @@ mod hashes;
 mod hyperloglog;
 mod lists;
 mod options;
+mod refusal;
 mod report;
 mod rows;
 mod scripting;

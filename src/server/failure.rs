@@ -206,6 +206,13 @@ impl Failure {
     }
 }
 
+/// The text is the whole line, which begins with the code.
+impl From<&'static str> for Failure {
+    fn from(line: &'static str) -> Self {
+        Self::new(line)
+    }
+}
+
 impl From<RequestError> for Failure {
     fn from(error: RequestError) -> Self {
         Self::from(&error)

@@ -9,6 +9,7 @@ use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, BatchContext, Keys, Outcome, Spec};
 
 use crate::options::{OptionReader, meaning};
+use crate::refusal::bail;
 use crate::report::ToValue;
 use crate::rows::{ADD, KEY, READ_AND_WRITE, READ_FAST};
 use crate::strings::ranges::value_of;
@@ -78,7 +79,7 @@ fn one_bit(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, F
     let action = match args.from(3).first().map(|bit| parse_i64(bit)) {
         None => BitAction::Get,
         Some(Some(bit @ 0..=1)) => BitAction::Set(bit, BitOverflow::Wrap),
-        Some(_) => return Err(Failure::new("ERR bit is not an integer or out of range")),
+        Some(_) => bail!("ERR bit is not an integer or out of range"),
     };
     let steps = vec![BitStep { field, action }];
     run(context, args.take(1), steps, |mut bits| {
@@ -89,9 +90,7 @@ fn one_bit(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, F
 fn bitfield_ro(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
     let steps = steps(args)?;
     if steps.iter().any(BitStep::writes) {
-        return Err(Failure::new(
-            "ERR BITFIELD_RO only supports the GET subcommand",
-        ));
+        bail!("ERR BITFIELD_RO only supports the GET subcommand");
     }
     run(context, args.take(1), steps, Value::Array)
 }
@@ -117,15 +116,13 @@ fn steps(args: &mut Args) -> Result<Vec<BitStep>, Failure> {
                     ("fail", BitOverflow::Fail),
                 ];
                 overflow = meaning(options.value()?, named)
-                    .ok_or(Failure::new("ERR Invalid OVERFLOW type specified"))?;
+                    .ok_or("ERR Invalid OVERFLOW type specified")?;
                 continue;
             }
             _ => return Err(Failure::SYNTAX),
         };
         if steps.len() == BIT_STEPS_MAX {
-            return Err(Failure::err(format!(
-                "one command reads or writes at most {BIT_STEPS_MAX} bit fields"
-            )));
+            bail!("ERR one command reads or writes at most {BIT_STEPS_MAX} bit fields");
         }
         steps.push(BitStep { field, action });
     }
@@ -141,10 +138,10 @@ fn field(options: &mut OptionReader<'_>) -> Result<BitField, Failure> {
     let width = width
         .and_then(|width| u8::try_from(width).ok())
         .filter(|width| (1..=BitField::width_max(is_signed)).contains(width))
-        .ok_or(Failure::new(
+        .ok_or(
             "ERR Invalid bitfield type. Use something like i16 u8. Note that u64 is not supported \
              but i64 is.",
-        ))?;
+        )?;
     let offset = match options.value()? {
         [b'#', fields @ ..] => offset(fields, width)?,
         bits => offset(bits, 1)?,

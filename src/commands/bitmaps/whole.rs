@@ -12,6 +12,7 @@ use netdb_server::spec::{Arg, Args, BatchContext, Context, Keys, Outcome, Pace, 
 
 use super::fields::BASE;
 use crate::options::meaning;
+use crate::refusal::bail;
 use crate::rows::{ADD, KEY, OVERWRITE, READ, READ_VALUE, START};
 use crate::strings::ranges::{positions, value_of};
 use crate::strings::values::setting;
@@ -163,7 +164,7 @@ fn bitpos(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Fa
     let (wanted, missing) = match args.integer(2)? {
         0 => (false, 0),
         1 => (true, -1),
-        _ => return Err(Failure::new("ERR The bit argument must be 1 or 0.")),
+        _ => bail!("ERR The bit argument must be 1 or 0."),
     };
     let (key, range) = (args.take(1), BitRange::parse(args, 3));
     Ok(read(context, key, range, missing, move |value, range| {
@@ -246,9 +247,7 @@ impl BitOperation {
             (Self::AndOr, 1) => ("ANDOR", "at least two source keys"),
             _ => return Ok(()),
         };
-        Err(Failure::err(format!(
-            "BITOP {name} must be called with {needed}."
-        )))
+        bail!("ERR BITOP {name} must be called with {needed}.")
     }
 }
 

@@ -47,7 +47,7 @@ fn decisions(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Fail
         4 if args.is(2, "rule") => {
             let mut rules = [SplitRule::Majority, SplitRule::EachSide].into_iter();
             let rule = rules.find(|rule| args.is(3, rule.word()));
-            let rule = rule.ok_or(Failure::new("ERR the rule is MAJORITY or EACH-SIDE"))?;
+            let rule = rule.ok_or("ERR the rule is MAJORITY or EACH-SIDE")?;
             node.operator().set_split_rule(rule).map_err(Failure::err)?;
         }
         _ => return Err(Failure::SYNTAX),

@@ -33,9 +33,7 @@ pub(super) const ESTABLISH: Spec = BASE
 fn merge(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
     let at = String::from_utf8_lossy(args.bytes(2))
         .parse()
-        .map_err(|_| {
-            Failure::new("ERR the address is not IP:PORT, the cluster address of a node")
-        })?;
+        .map_err(|_| "ERR the address is not IP:PORT, the cluster address of a node")?;
     let operator = context.node.operator();
     let merged = match args.from(3) {
         [] => return Ok(operator.look_at_cluster(at).to_value().into()),

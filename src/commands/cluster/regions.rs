@@ -39,7 +39,7 @@ fn regions(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failur
             b"voters" => {
                 let all = [VoterRegions::Home, VoterRegions::Spread];
                 let named = meaning(options.value()?, all.map(|one| (one.word(), one)));
-                voters = Some(named.ok_or(Failure::new("ERR the voters are HOME or SPREAD"))?);
+                voters = Some(named.ok_or("ERR the voters are HOME or SPREAD")?);
             }
             _ => return Err(Failure::SYNTAX),
         }

@@ -146,10 +146,10 @@ fn consistency(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Fa
     let mut chosen = context.consistency();
     let words = args.take_from(2);
     for word in &words {
-        choose(&mut chosen, &String::from_utf8_lossy(word)).ok_or(Failure::new(
+        choose(&mut chosen, &String::from_utf8_lossy(word)).ok_or(
             "ERR a choice is write=STRENGTH, read=STRENGTH or durability=LEVEL; a STRENGTH is one, \
              local-quorum, quorum, all or strict-quorum, a LEVEL os, interval or always",
-        ))?;
+        )?;
     }
     if !words.is_empty() {
         context.session.consistency = Some(chosen);

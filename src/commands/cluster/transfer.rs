@@ -17,6 +17,7 @@ use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
 use tokio::time::timeout;
 
 use super::placement::BASE;
+use crate::refusal::bail;
 use crate::report::{array, array_of, record};
 use crate::rows::flags;
 
@@ -84,9 +85,7 @@ fn backup(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure
             partition: small(args, 3)?,
         },
         _ => {
-            return Err(Failure::new(
-                "ERR write BACKUP BEGIN, BACKUP LAYOUT, or BACKUP NEXT partition",
-            ));
+            bail!("ERR write BACKUP BEGIN, BACKUP LAYOUT, or BACKUP NEXT partition");
         }
     };
     answer(context, request)
@@ -110,11 +109,11 @@ fn restore(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failur
             payload: args.take(4),
         },
         _ => {
-            return Err(Failure::new(
+            bail!(
                 "ERR write RESTORE BEGIN partitions hash-seed, RESTORE LAYOUT, RESTORE ROWS \
                  partition piece, RESTORE END partition piece, RESTORE DATABASES order, or \
-                 RESTORE STATUS",
-            ));
+                 RESTORE STATUS"
+            );
         }
     };
     answer(context, request)

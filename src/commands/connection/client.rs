@@ -18,6 +18,7 @@ use netdb_server::survey::{Whom, gather};
 use super::{client_pause, tracking};
 use crate::elements::arguments::at_least;
 use crate::options::{ON_AND_OFF, OptionReader, is_first_of};
+use crate::refusal::bail;
 use crate::rows::{ADMIN, CONNECTION, flags};
 use crate::server::help;
 
@@ -115,7 +116,7 @@ fn client_setinfo(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome,
         profile.library_version = value;
     } else {
         let option = quoted(args.bytes(2), 128);
-        return Err(Failure::new(format!("ERR Unrecognized option '{option}'")));
+        bail!("ERR Unrecognized option '{option}'");
     }
     Ok(Outcome::OK)
 }
@@ -123,14 +124,10 @@ fn client_setinfo(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome,
 /// Names appear in blank-separated lists, so they may hold visible ASCII only.
 pub(super) fn check_name(name: &[u8], what: &str) -> Result<(), Failure> {
     if name.len() > NAME_BYTES_MAX {
-        return Err(Failure::new(format!(
-            "ERR {what} cannot be longer than {NAME_BYTES_MAX} bytes."
-        )));
+        bail!("ERR {what} cannot be longer than {NAME_BYTES_MAX} bytes.");
     }
     if !name.iter().all(u8::is_ascii_graphic) {
-        return Err(Failure::new(format!(
-            "ERR {what} cannot contain spaces, newlines or special characters."
-        )));
+        bail!("ERR {what} cannot contain spaces, newlines or special characters.");
     }
     Ok(())
 }
@@ -255,7 +252,7 @@ fn parse(context: &Context<'_>, args: &mut Args) -> Result<(ClientFilter, Whom),
                 let user = options.take()?;
                 if context.shared.access.users().get(&user).is_none() {
                     let user = quoted(&user, 128);
-                    return Err(Failure::new(format!("ERR No such user '{user}'")));
+                    bail!("ERR No such user '{user}'");
                 }
                 filter.user = Some(user);
             }
@@ -266,8 +263,7 @@ fn parse(context: &Context<'_>, args: &mut Args) -> Result<(ClientFilter, Whom),
             }
             b"maxage" => {
                 let age = options.value()?;
-                parse_i64(age)
-                    .ok_or(Failure::new("ERR maxage is not an integer or out of range"))?;
+                parse_i64(age).ok_or("ERR maxage is not an integer or out of range")?;
                 filter.age_min_s = at_least(1, age, "ERR maxage should be greater than 0")?;
             }
             b"node" => by_name = Some(select_node(context, &mut filter, options.take()?)?),
@@ -285,7 +281,7 @@ fn select_type(filter: &mut ClientFilter, kind: &[u8]) -> Result<(), Failure> {
         b"master" | b"replica" | b"slave" => filter.is_nobody = true,
         _ => {
             let kind = quoted(kind, 128);
-            return Err(Failure::new(format!("ERR Unknown client type '{kind}'")));
+            bail!("ERR Unknown client type '{kind}'");
         }
     }
     Ok(())
@@ -305,7 +301,7 @@ fn select_node(
         let members = context.node.operator().members();
         if !members.iter().any(|member| name == member.name) {
             let name = quoted(&name, 128);
-            return Err(Failure::new(format!("ERR No such node '{name}'")));
+            bail!("ERR No such node '{name}'");
         }
         filter.node = Some(name);
     }
@@ -332,7 +328,7 @@ fn kill(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> 
     let join = move |answers: Vec<MemberAnswer>| {
         let killed = MemberAnswer::sum(&answers).saturating_add(kills_own.into());
         match is_old_form {
-            true if killed == 0 => Err(Failure::new("ERR No such client")),
+            true if killed == 0 => bail!("ERR No such client"),
             true => Ok(Value::ok()),
             false => Ok(Value::number(killed)),
         }

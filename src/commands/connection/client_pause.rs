@@ -11,6 +11,7 @@ use netdb_server::survey::question::{MemberAnswer, MemberQuestion};
 use netdb_server::survey::{Whom, gather};
 use tokio::time::Instant;
 
+use crate::refusal::bail;
 use crate::rows::{ADMIN, flags};
 
 const BASE: Spec = Spec::subfamily("connection");
@@ -50,10 +51,10 @@ fn pause(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure>
         3 => PauseScope::All,
         4 if args.is(3, "all") => PauseScope::All,
         4 if args.is(3, "write") => PauseScope::Writes,
-        _ => return Err(Failure::new("ERR CLIENT PAUSE mode must be WRITE or ALL")),
+        _ => bail!("ERR CLIENT PAUSE mode must be WRITE or ALL"),
     };
     let end = Instant::now().checked_add(Duration::from_millis(args.timeout_ms(2)?));
-    let end = end.ok_or(Failure::new("ERR timeout is out of range"))?;
+    let end = end.ok_or("ERR timeout is out of range")?;
     context.shared.pause.begin(scope, end);
     Ok(Outcome::OK)
 }
@@ -64,9 +65,7 @@ fn unblock(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failur
         4 if args.is(3, "timeout") => false,
         4 if args.is(3, "error") => true,
         _ => {
-            return Err(Failure::err(
-                "CLIENT UNBLOCK reason should be TIMEOUT or ERROR",
-            ));
+            bail!("ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR");
         }
     };
     // No client has the id 0.

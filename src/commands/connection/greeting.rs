@@ -8,6 +8,7 @@ use netdb_server::spec::{Arg, Args, CommandFlags, Context, Outcome, ReplyMode, S
 
 use super::client::{self, check_name};
 use crate::options::{OptionReader, USER_AND_PASSWORD};
+use crate::refusal::bail;
 use crate::report;
 use crate::report::array;
 use crate::rows::{ANY_TIME_FAST, flags};
@@ -101,10 +102,10 @@ fn auth(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> 
     let access = &context.shared.access;
     let (user, password) = match args.len() {
         2 if !access.has_password() => {
-            return Err(Failure::new(
+            bail!(
                 "ERR AUTH <password> called without any password configured for the default user. \
-                 Are you sure your configuration is correct?",
-            ));
+                 Are you sure your configuration is correct?"
+            );
         }
         2 => (USER_DEFAULT.as_bytes(), args.bytes(1)),
         3 => (args.bytes(1), args.bytes(2)),
@@ -120,11 +121,11 @@ fn hello(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure>
     if args.len() > 1 {
         let version = args
             .integer(1)
-            .map_err(|_| Failure::new("ERR Protocol version is not an integer or out of range"))?;
+            .map_err(|_| "ERR Protocol version is not an integer or out of range")?;
         protocol = match version {
             2 => Protocol::Resp2,
             3 => Protocol::Resp3,
-            _ => return Err(Failure::new("NOPROTO unsupported protocol version")),
+            _ => bail!("NOPROTO unsupported protocol version"),
         };
     }
     let access = &context.shared.access;
@@ -138,20 +139,18 @@ fn hello(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure>
             }
             _ => {
                 let option = quoted(options.word(), 128);
-                return Err(Failure::new(format!(
-                    "ERR Syntax error in HELLO option '{option}'"
-                )));
+                bail!("ERR Syntax error in HELLO option '{option}'");
             }
         }
     }
     if let Some((user, password)) = login {
         access.log_in(context.session, &user, &password)?;
     } else if context.session.identity.is_none() {
-        return Err(Failure::new(
+        bail!(
             "NOAUTH HELLO must be called with the client already authenticated, otherwise the \
              HELLO AUTH <user> <pass> option can be used to authenticate the client and select \
-             the RESP protocol version at the same time",
-        ));
+             the RESP protocol version at the same time"
+        );
     }
     set_protocol(context.session, protocol);
     if let Some(name) = name {

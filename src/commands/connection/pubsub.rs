@@ -20,6 +20,7 @@ use netdb_server::survey::question::{MemberAnswer, MemberQuestion, SURVEY_BYTES_
 use netdb_server::survey::{Whom, gather};
 
 use crate::generic::keyspace::checked_pattern;
+use crate::refusal::bail;
 use crate::report::array;
 use crate::rows::{PATTERN, flags};
 use crate::server::help;
@@ -199,16 +200,14 @@ fn publish(
             .check_value(as_value)
             .is_err()
     {
-        return Err(Failure::new(format!(
+        bail!(
             "ERR message of {bytes} bytes with its channel is too long: it may be as long as a value"
-        )));
+        );
     }
     let channel = match kind {
         Shard => [SHARD_MARK, &channel].concat().into(),
         _ if channel.starts_with(SHARD_MARK) => {
-            return Err(Failure::new(
-                "ERR channels with this beginning belong to the cluster itself",
-            ));
+            bail!("ERR channels with this beginning belong to the cluster itself");
         }
         _ => channel,
     };
@@ -254,9 +253,7 @@ fn numsub(
     let names = args.take_from(2);
     // A length takes five bytes at most.
     if names.iter().map(|name| name.len() + 5).sum::<usize>() > SURVEY_BYTES_MAX {
-        return Err(Failure::err(format!(
-            "the channels have more than {SURVEY_BYTES_MAX} bytes together: ask for fewer"
-        )));
+        bail!("ERR the channels have more than {SURVEY_BYTES_MAX} bytes together: ask for fewer");
     }
     let question = MemberQuestion::Subscribers(kind, names.clone());
     let join = move |answers: Vec<MemberAnswer>| {

@@ -10,6 +10,7 @@ use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
 use tokio::time::Instant;
 
 use super::wait::until;
+use crate::refusal::bail;
 use crate::rows::flags;
 
 /// How long `NETDB.AFTER` waits by default: some rounds of anti-entropy.
@@ -59,7 +60,7 @@ fn after(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure>
             match node.requests().after(&session, &token, deadline).await {
                 Ok(()) => Ok(Value::ok()),
                 Err(error @ AfterError::NoToken) => Err(Failure::err(error)),
-                Err(error) => Err(Failure::new(format!("NOTREADY {error}"))),
+                Err(error) => bail!("NOTREADY {error}"),
             }
         }
     }))

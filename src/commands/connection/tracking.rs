@@ -12,6 +12,7 @@ use netdb_server::pubsub::tracking::Listener;
 use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
 
 use crate::options::{ON_AND_OFF, OptionReader, is_first_of};
+use crate::refusal::bail;
 use crate::report::set_of;
 use crate::rows::CONNECTION;
 
@@ -76,9 +77,7 @@ impl TrackingOptions {
                 b"redirect" => {
                     let id = parse_i64(options.value()?).ok_or(Failure::NOT_AN_INTEGER);
                     if chosen.redirect.is_some() {
-                        return Err(Failure::new(
-                            "ERR A client can only redirect to a single other client",
-                        ));
+                        bail!("ERR A client can only redirect to a single other client");
                     }
                     chosen.redirect =
                         Some(u64::try_from(id?).unwrap_or_default()).filter(|id| *id > 0);
@@ -96,29 +95,28 @@ impl TrackingOptions {
 
     /// The mode that these options choose, given the client's earlier mode.
     fn mode(&mut self, before: Option<&Mode>) -> Result<Mode, Failure> {
-        let refused = |words| Err(Failure::new(words));
         if !self.is_broadcast && !self.prefixes.is_empty() {
-            return refused("ERR PREFIX option requires BCAST mode to be enabled");
+            bail!("ERR PREFIX option requires BCAST mode to be enabled");
         }
         let was_broadcast = before.map(|before| matches!(before, Mode::Broadcast(_)));
         if was_broadcast.is_some_and(|was| was != self.is_broadcast) {
-            return refused(
+            bail!(
                 "ERR You can't switch BCAST mode on/off before disabling tracking for this \
-                 client, and then re-enabling it with a different mode.",
+                 client, and then re-enabling it with a different mode."
             );
         }
         if self.is_broadcast && (self.opts_in || self.opts_out) {
-            return refused("ERR OPTIN and OPTOUT are not compatible with BCAST");
+            bail!("ERR OPTIN and OPTOUT are not compatible with BCAST");
         }
         if self.opts_in && self.opts_out {
-            return refused("ERR You can't specify both OPTIN mode and OPTOUT mode");
+            bail!("ERR You can't specify both OPTIN mode and OPTOUT mode");
         }
         let switches = self.opts_in && before == Some(&Mode::OptOut)
             || self.opts_out && before == Some(&Mode::OptIn);
         if switches {
-            return refused(
+            bail!(
                 "ERR You can't switch OPTIN/OPTOUT mode before disabling tracking for this \
-                 client, and then re-enabling it with a different mode.",
+                 client, and then re-enabling it with a different mode."
             );
         }
         Ok(match (self.is_broadcast, self.opts_in, self.opts_out) {
@@ -145,12 +143,12 @@ fn joined(mut known: Vec<Bytes>, more: Vec<Bytes>) -> Result<Vec<Bytes>, Failure
             .find(overlaps)
             .filter(|other| **other != prefix)
         {
-            return Err(Failure::new(format!(
+            bail!(
                 "ERR Prefix '{}' overlaps with an existing prefix '{}'. Prefixes for a single \
                  client must not overlap.",
                 quoted(&prefix, 128),
                 quoted(other, 128)
-            )));
+            );
         }
         if !known.contains(&prefix) {
             known.push(Bytes::copy_from_slice(&prefix));
@@ -161,10 +159,10 @@ fn joined(mut known: Vec<Bytes>, more: Vec<Bytes>) -> Result<Vec<Bytes>, Failure
     }
     let cost = |prefix: &Bytes| prefix.len().saturating_add(PREFIX_COST);
     if known.iter().map(cost).sum::<usize>() > PREFIX_BYTES_MAX {
-        return Err(Failure::new(format!(
+        bail!(
             "ERR prefixes of one client take at most {PREFIX_BYTES_MAX} bytes together, \
              {PREFIX_COST} and the prefix for each"
-        )));
+        );
     }
     Ok(known)
 }
@@ -201,13 +199,10 @@ fn tracking(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failu
 /// `OK` if another node has the client to which `relay` leads.
 fn find(relay: Arc<Relay>, node: Handle) -> Outcome {
     Outcome::begin(async move {
-        if relay.pass(&node, Vec::new()).await {
-            Ok(Value::ok())
-        } else {
-            Err(Failure::new(
-                "ERR The client ID you want redirect to does not exist",
-            ))
+        if !relay.pass(&node, Vec::new()).await {
+            bail!("ERR The client ID you want redirect to does not exist");
         }
+        Ok(Value::ok())
     })
 }
 
@@ -216,18 +211,18 @@ fn caching(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failur
     let tracked = context.session.tracked.as_mut();
     let chosen = tracked.filter(|tracked| matches!(tracked.mode(), Mode::OptIn | Mode::OptOut));
     let Some(tracked) = chosen else {
-        return Err(Failure::new(
+        bail!(
             "ERR CLIENT CACHING can be called only when the client is in tracking mode with OPTIN \
-             or OPTOUT mode enabled",
-        ));
+             or OPTOUT mode enabled"
+        );
     };
     match (tracked.mode(), wanted) {
-        (Mode::OptOut, true) => Err(Failure::new(
-            "ERR CLIENT CACHING YES is only valid when tracking is enabled in OPTIN mode.",
-        )),
-        (Mode::OptIn, false) => Err(Failure::new(
-            "ERR CLIENT CACHING NO is only valid when tracking is enabled in OPTOUT mode.",
-        )),
+        (Mode::OptOut, true) => {
+            bail!("ERR CLIENT CACHING YES is only valid when tracking is enabled in OPTIN mode.")
+        }
+        (Mode::OptIn, false) => {
+            bail!("ERR CLIENT CACHING NO is only valid when tracking is enabled in OPTOUT mode.")
+        }
         _ => {
             tracked.choose(wanted);
             Ok(Outcome::OK)

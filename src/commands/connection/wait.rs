@@ -12,6 +12,7 @@ use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
 use tokio::time::Instant;
 
+use crate::refusal::bail;
 use crate::report::array;
 use crate::rows::flags;
 
@@ -80,23 +81,21 @@ fn waitaof(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failur
         0 => false,
         1 => true,
         _ => {
-            return Err(Failure::new(
-                "ERR value is out of range, value must between 0 and 1",
-            ));
+            bail!("ERR value is out of range, value must between 0 and 1");
         }
     };
     let others = usize::try_from(args.integer(2)?)
-        .map_err(|_| Failure::new("ERR value is out of range, must be positive"))?;
+        .map_err(|_| "ERR value is out of range, must be positive")?;
     let goal = Goal {
         accepted,
         others,
         on_disk: true,
     };
     if context.node.operator().status().disk.state == "none" {
-        return Err(Failure::new(
+        bail!(
             "ERR WAITAOF cannot be used on a node that keeps its data in memory only: start it \
-             without --memory",
-        ));
+             without --memory"
+        );
     }
     let deadline = context.deadline(args, 3)?;
     Ok(replicated(context, goal, deadline, |reached| {

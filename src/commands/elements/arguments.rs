@@ -9,6 +9,7 @@ use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args};
 
 use crate::options::is_first_of;
+use crate::refusal::bail;
 use crate::rows::REQUIRED_COUNT;
 
 pub(crate) const STOP: Arg = Arg::new("stop", "integer");
@@ -72,13 +73,13 @@ pub(crate) fn side_among(args: &Args, n: usize, words: [&str; 2]) -> Result<Side
 
 /// The `n`-th argument as seconds, rounded up to milliseconds; none for 0, which is no limit.
 pub(crate) fn timeout(args: &Args, n: usize) -> Result<Option<Duration>, Failure> {
-    let wrong = Failure::new("ERR timeout is not a float or out of range");
+    let wrong = "ERR timeout is not a float or out of range";
     let ms = (double(args.bytes(n)).ok_or(wrong)? * 1_000.0).ceil();
     if ms >= i64::MAX as f64 {
-        return Err(Failure::new("ERR timeout is out of range"));
+        bail!("ERR timeout is out of range");
     }
     if ms < 0.0 {
-        return Err(Failure::new("ERR timeout is negative"));
+        bail!("ERR timeout is negative");
     }
     Ok((ms > 0.0).then(|| Duration::from_millis(ms as u64)))
 }

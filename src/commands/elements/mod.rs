@@ -21,6 +21,7 @@ use netdb_server::data_types::DataType;
 use netdb_server::failure::Failure;
 use netdb_server::spec::{Args, BatchContext, Context, Outcome, Pipelining, ReplyMemory, Worker};
 
+use crate::refusal::bail;
 use crate::report::{array, array_of};
 
 /// Elements per page when all are read: a node returns them in less than a millisecond.
@@ -347,11 +348,11 @@ pub(crate) fn content(kind: CollectionKind, (name, value): (Bytes, Bytes)) -> By
 /// Checks a number whose sign has a meaning of its own, so it must have an opposite.
 pub(crate) fn signed(number: i64) -> Result<i64, Failure> {
     match number {
-        i64::MIN => Err(Failure::new(format!(
+        i64::MIN => bail!(
             "ERR value is out of range, value must between {} and {}",
             -i64::MAX,
             i64::MAX
-        ))),
+        ),
         number => Ok(number),
     }
 }

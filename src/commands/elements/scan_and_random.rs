@@ -14,6 +14,7 @@ use super::{
     sort_integers,
 };
 use crate::generic::keyspace::{read_cursor, scan_options, show_cursor};
+use crate::refusal::bail;
 use crate::report::array;
 use crate::rows::{COUNT_OPTION, KEY};
 
@@ -116,7 +117,7 @@ pub(crate) fn random(
         return Err(Failure::SYNTAX);
     }
     if with_values && count.unsigned_abs() > i64::MAX.unsigned_abs() / 2 {
-        return Err(Failure::new("ERR value is out of range"));
+        bail!("ERR value is out of range");
     }
     let form = ElementForm::of(with_values, context.release().session.protocol);
     let key = args.take(1);

@@ -6,6 +6,7 @@ use netdb_resp::Value;
 use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, CommandFlags, Context, Outcome, Spec};
 
+use crate::refusal::bail;
 use crate::rows::{ANY_TIME_FAST, flags};
 
 /// The writes of a script take effect at its end, so its later commands would not see a swap.
@@ -30,7 +31,7 @@ pub(super) const COMMANDS: &[Spec] = &[
 pub(super) fn database(number: i64) -> Result<u8, Failure> {
     match u8::try_from(number) {
         Ok(database @ 0..DATABASES) => Ok(database),
-        _ => Err(Failure::new("ERR DB index is out of range")),
+        _ => bail!("ERR DB index is out of range"),
     }
 }
 

@@ -22,6 +22,7 @@ use super::payload::{Dump, Payload, PayloadError, split_timed};
 use crate::elements::field_expiry::TimedFields;
 use crate::elements::{Collection, Elements, Pages};
 use crate::options::OptionReader;
+use crate::refusal::bail;
 use crate::rows::{ADD, KEY, OVERWRITE, READ, REPLACE, flags};
 
 /// Longest payload: `RESTORE` takes it as one argument, and it is in memory until it is sent.
@@ -120,10 +121,10 @@ async fn dump_elements(
         worker.memory().resize(dump.len().min(PAYLOAD_BYTES_MAX))?;
         if dump.len() > PAYLOAD_BYTES_MAX {
             let DataType { scan, put, .. } = DataType::of(Some(kind));
-            return Err(Failure::new(format!(
+            bail!(
                 "ERR the payload is more than {PAYLOAD_BYTES_MAX} bytes: copy the elements with \
                  {scan} and {put}"
-            )));
+            );
         }
     }
     Ok((dump.len() > empty).then_some(dump))
@@ -143,15 +144,13 @@ fn options(args: &mut Args) -> Result<(OnlyIf, bool), Failure> {
             b"idletime" if !has_freq => {
                 has_idle = true;
                 if options.integer()? < 0 {
-                    return Err(Failure::new("ERR Invalid IDLETIME value, must be >= 0"));
+                    bail!("ERR Invalid IDLETIME value, must be >= 0");
                 }
             }
             b"freq" if !has_idle => {
                 has_freq = true;
                 if !(0..=FREQ_MAX).contains(&options.integer()?) {
-                    return Err(Failure::new(
-                        "ERR Invalid FREQ value, must be >= 0 and <= 255",
-                    ));
+                    bail!("ERR Invalid FREQ value, must be >= 0 and <= 255");
                 }
             }
             _ => return Err(Failure::SYNTAX),
@@ -180,8 +179,7 @@ fn begin_restore(
     only_if: OnlyIf,
     is_absolute: bool,
 ) -> Result<Outcome, Failure> {
-    let ttl = u64::try_from(args.integer(2)?)
-        .map_err(|_| Failure::new("ERR Invalid TTL value, must be >= 0"))?;
+    let ttl = u64::try_from(args.integer(2)?).map_err(|_| "ERR Invalid TTL value, must be >= 0")?;
     let ends_at_ms = match is_absolute {
         _ if ttl == 0 => None,
         true => Some(ttl),

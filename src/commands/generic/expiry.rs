@@ -11,6 +11,7 @@ use netdb_server::failure::{Failure, quoted};
 use netdb_server::spec::{Args, BatchContext, Keys, Outcome, Pipelining, Spec};
 
 use crate::options::{AT_MS, AT_SECONDS, CONDITION, MS, SECONDS, Unit, has_word};
+use crate::refusal::bail;
 use crate::rows::{KEY, READ_FAST, UPDATE, WRITE_FAST};
 use crate::strings::values::is_done;
 
@@ -86,19 +87,15 @@ fn condition(args: &Args) -> Result<ExpiryCondition, Failure> {
     let mut options = 3..args.len();
     if let Some(at) = options.find(|at| !known.iter().any(|word| args.is(*at, word))) {
         let option = quoted(args.bytes(at), 128);
-        return Err(Failure::new(format!("ERR Unsupported option {option}")));
+        bail!("ERR Unsupported option {option}");
     }
     let given = known.map(|word| has_word(args, 3, word));
     Ok(match given {
         [true, xx, gt, lt] if xx || gt || lt => {
-            return Err(Failure::new(
-                "ERR NX and XX, GT or LT options at the same time are not compatible",
-            ));
+            bail!("ERR NX and XX, GT or LT options at the same time are not compatible");
         }
         [_, _, true, true] => {
-            return Err(Failure::new(
-                "ERR GT and LT options at the same time are not compatible",
-            ));
+            bail!("ERR GT and LT options at the same time are not compatible");
         }
         [true, ..] => ExpiryCondition::Endless,
         // No expiry counts as the latest, so `GT` never holds for it: `XX` adds nothing to `GT`.

@@ -21,6 +21,7 @@ use super::copy::{Placing, is_there, put_value, remove_copied};
 use super::databases::database;
 use crate::elements::{Collection, Pages, content};
 use crate::options::OptionReader;
+use crate::refusal::bail;
 use crate::rows::{
     ADD, CREATE, DESTINATION, INSPECT, KEY, OVERWRITE, READ, READ_AND_WRITE, READ_FAST, READ_VALUE,
     REPLACE, SOURCE, TAKE, WRITE, WRITE_FAST,
@@ -164,13 +165,13 @@ fn rename(context: &mut Context<'_>, args: &mut Args, only_if: OnlyIf) -> Result
     Ok(Outcome::work(async move {
         if from == to {
             return match (is_there(&worker, from).await?, only_if) {
-                (false, _) => Err(Failure::new("ERR no such key")),
+                (false, _) => bail!("ERR no such key"),
                 (true, OnlyIf::Absent) => Ok(Value::Integer(0)),
                 (true, _) => Ok(done),
             };
         }
         match carry((&worker, &from), (&worker, &to), only_if).await? {
-            Carried::Nothing => return Err(Failure::new("ERR no such key")),
+            Carried::Nothing => bail!("ERR no such key"),
             Carried::Refused => return Ok(Value::Integer(0)),
             carried => remove_source(&worker, &from, carried).await?,
         }

@@ -13,6 +13,7 @@ use netdb_server::spec::{Arg, Args, BatchContext, Context, Keys, Outcome, Spec, 
 
 use crate::elements::scan_and_random::{CURSOR, MATCH};
 use crate::options::OptionReader;
+use crate::refusal::bail;
 use crate::report::array;
 use crate::rows::{
     COUNT_OPTION, DELETE, INSPECT, KEY, PATTERN, READ, READ_FAST, WRITE, WRITE_FAST, flags,
@@ -249,7 +250,7 @@ pub(crate) fn scan_options(
             b"count" => found.count = checked_count(options.integer()?)?,
             b"novalues" => {
                 if of != Some(CollectionKind::Hash) {
-                    return Err(Failure::err("NOVALUES option can only be used in HSCAN"));
+                    bail!("ERR NOVALUES option can only be used in HSCAN");
                 }
                 found.with_values = false;
             }
@@ -274,10 +275,10 @@ fn checked_count(count: i64) -> Result<usize, Failure> {
 /// Refuses a pattern that is too long to match.
 pub(crate) fn checked_pattern(pattern: &[u8]) -> Result<&[u8], Failure> {
     if pattern.len() > PATTERN_BYTES_MAX {
-        return Err(Failure::new(format!(
+        bail!(
             "ERR pattern of {} bytes is too long: at most {PATTERN_BYTES_MAX}",
             pattern.len()
-        )));
+        );
     }
     Ok(pattern)
 }

@@ -106,7 +106,7 @@ pub(crate) fn debug_object(context: &mut Context<'_>, args: &mut Args) -> Result
     let (worker, key) = (context.worker(), args.take(2));
     Ok(Outcome::work(async move {
         let subject = content(&worker, &key).await?;
-        let subject = subject.ok_or(Failure::new("ERR no such key"))?;
+        let subject = subject.ok_or("ERR no such key")?;
         let encoding = encoding(&worker, key, &subject).await?;
         let idle = idle(&subject, worker.node().wall_ms());
         let length = match subject {

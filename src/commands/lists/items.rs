@@ -12,6 +12,7 @@ use crate::elements::arguments::{STOP, all_if_zero, at_least, side_among};
 use crate::elements::ordered::{Excerpt, result_of};
 use crate::elements::{Collection, PAGE_ELEMENTS, count, elements_of, signed};
 use crate::options::OptionReader;
+use crate::refusal::bail;
 use crate::rows::{
     ADD, COUNT_OPTION, INSERT, INSPECT, KEY, READ, READ_FAST, REMOVE, REQUIRED_COUNT, START,
     UPDATE, WRITE,
@@ -214,10 +215,10 @@ impl ItemSearch {
                 b"rank" => {
                     (search.from, search.rank) = directed(signed(options.integer()?)?);
                     if search.rank == 0 {
-                        return Err(Failure::new(
-                            "ERR RANK can't be zero: use 1 to start from the first match, 2 from the \
-                         second ... or use negative to start from the end of the list",
-                        ));
+                        bail!(
+                            "ERR RANK can't be zero: use 1 to start from the first match, 2 from \
+                             the second ... or use negative to start from the end of the list"
+                        );
                     }
                 }
                 b"count" => {

@@ -22,6 +22,7 @@ use netdb_server::spec::{CommandFlags, Context};
 use netdb_server::state::ServerState;
 use tokio_util::sync::CancellationToken;
 
+use crate::refusal::bail;
 use crate::rows::flags;
 
 /// Flags of commands that need a connection, or do what cannot be taken back with a killed script.
@@ -195,9 +196,7 @@ impl ScriptCaller {
     ) -> Result<(), Failure> {
         self.may_write = flags.map_or(!is_read_only, ScriptFlags::may_write);
         if self.may_write && is_read_only {
-            return Err(Failure::new(
-                "ERR Can not execute a script with write flag using *_ro command.",
-            ));
+            bail!("ERR Can not execute a script with write flag using *_ro command.");
         }
         if let Err(full) = self
             .node()

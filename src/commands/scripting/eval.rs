@@ -12,6 +12,7 @@ use rand::RngExt;
 
 use super::caller::{MemoryNeed, ScriptCaller};
 use super::script::{compiled, find};
+use crate::refusal::bail;
 use crate::rows::{KEY, NUMKEYS, READ_AND_WRITE, READ_VALUE, flags};
 
 const FLAGS: CommandFlags = flags!(NOSCRIPT | STALE | SKIP_MONITOR | NO_MANDATORY_KEYS);
@@ -79,11 +80,9 @@ struct ScriptCall {
 impl ScriptCall {
     fn parse(context: &Context<'_>, args: &mut Args, read_only: &str) -> Result<Self, Failure> {
         let count = usize::try_from(args.integer(2)?);
-        let count = count.map_err(|_| Failure::new("ERR Number of keys can't be negative"))?;
+        let count = count.map_err(|_| "ERR Number of keys can't be negative")?;
         if count > args.from(3).len() {
-            return Err(Failure::new(
-                "ERR Number of keys can't be greater than number of args",
-            ));
+            bail!("ERR Number of keys can't be greater than number of args");
         }
         let mut keys = args.take_from(3);
         Ok(Self {
@@ -148,9 +147,9 @@ fn evalsha(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failur
     let sha = args.take(1);
     Ok(Outcome::work(async move {
         let (node, shared) = (call.caller.node(), call.caller.shared());
-        let kept = find(node, shared, &sha).await?.ok_or(Failure::new(
-            "NOSCRIPT No matching script. Please use EVAL.",
-        ))?;
+        let kept = find(node, shared, &sha)
+            .await?
+            .ok_or("NOSCRIPT No matching script. Please use EVAL.")?;
         shared.scripts.note_use(node, &kept).await;
         let script = Arc::clone(kept.script());
         call.run(script.flags, script, None).await
@@ -159,7 +158,7 @@ fn evalsha(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failur
 
 fn fcall(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
     args.integer(2)
-        .map_err(|_| Failure::new("ERR Bad number of keys provided"))?;
+        .map_err(|_| "ERR Bad number of keys provided")?;
     let (call, name) = (ScriptCall::parse(context, args, "fcall_ro")?, args.take(1));
     Ok(Outcome::work(async move {
         let (node, scripts) = (call.caller.node(), &call.caller.shared().scripts);
@@ -167,7 +166,7 @@ fn fcall(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure>
         let found = library
             .as_ref()
             .and_then(|library| Some((library, library.function(&name)?)));
-        let (library, function) = found.ok_or(Failure::new("ERR Function not found"))?;
+        let (library, function) = found.ok_or("ERR Function not found")?;
         call.run(
             Some(function.flags),
             Arc::clone(&library.script),

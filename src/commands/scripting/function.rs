@@ -20,6 +20,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::caller::{MemoryNeed, ScriptCaller};
 use super::script::{FLUSH_MODE, kill};
 use crate::options::has_flush_mode;
+use crate::refusal::bail;
 use crate::report::{array_of, record, tuple};
 use crate::rows::{REPLACE, flags};
 use crate::server::describe::words;
@@ -115,7 +116,7 @@ async fn check_together(
         let name = library.name.as_str();
         let is_taken = !leaving.contains(name) && present.get(node, name).await?.is_some();
         if is_taken || !names.insert(name) {
-            return Err(Failure::err(format!("Library '{name}' already exists")));
+            bail!("ERR Library '{name}' already exists");
         }
         for function in &library.functions {
             let label = function.name.to_ascii_lowercase();
@@ -124,10 +125,7 @@ async fn check_together(
                 .iter()
                 .any(|one| !leaving.contains(one.name.as_str()));
             if is_taken || !functions.insert(label) {
-                return Err(Failure::err(format!(
-                    "Function {} already exists",
-                    function.name
-                )));
+                bail!("ERR Function {} already exists", function.name);
             }
         }
     }
@@ -173,10 +171,7 @@ async fn install(
 fn load(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
     let last = args.len().saturating_sub(1);
     if let Some(n) = (2..last).find(|n| !args.is(*n, "replace")) {
-        return Err(Failure::err(format!(
-            "Unknown option given: {}",
-            quoted(args.bytes(n), 128)
-        )));
+        bail!("ERR Unknown option given: {}", quoted(args.bytes(n), 128));
     }
     let policy = if last > 2 {
         LibraryPolicy::Replace
@@ -199,18 +194,16 @@ fn restore(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failur
         4 if args.is(3, "replace") => LibraryPolicy::Replace,
         4 if args.is(3, "flush") => LibraryPolicy::Flush,
         _ => {
-            return Err(Failure::new(
-                "ERR Wrong restore policy given, value should be either FLUSH, APPEND or REPLACE.",
-            ));
+            bail!(
+                "ERR Wrong restore policy given, value should be either FLUSH, APPEND or REPLACE."
+            );
         }
     };
     let payload = args.bytes(2).split_last_chunk();
     let payload = payload.filter(|(record, sum)| xxh3_64(record).to_le_bytes() == **sum);
     let sources = payload.and_then(|(record, _)| unpack(record));
     let sources = sources.or_else(|| RdbPayload::open(args.bytes(2))?.libraries());
-    let sources = sources.ok_or(Failure::new(
-        "ERR DUMP payload version or checksum are wrong",
-    ))?;
+    let sources = sources.ok_or("ERR DUMP payload version or checksum are wrong")?;
     let caller = ScriptCaller::of(context);
     Ok(Outcome::work(async move {
         let (mut libraries, mut bytes) = (Vec::new(), 0);
@@ -227,9 +220,7 @@ fn restore(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failur
 
 fn flush(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
     if !has_flush_mode(args, 2) {
-        return Err(Failure::new(
-            "ERR FUNCTION FLUSH only supports SYNC|ASYNC option",
-        ));
+        bail!("ERR FUNCTION FLUSH only supports SYNC|ASYNC option");
     }
     let caller = ScriptCaller::of(context);
     Ok(Outcome::work(async move {
@@ -247,7 +238,7 @@ fn delete(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure
         libraries
             .get(&node, name)
             .await?
-            .ok_or(Failure::new("ERR Library not found"))?;
+            .ok_or("ERR Library not found")?;
         write_records::<FunctionLibrary>(&node, Durability::Always, &[(name, None)]).await?;
         Ok(Value::ok())
     })
@@ -281,16 +272,13 @@ fn list(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> 
         } else if pattern.is_none() && word.eq_ignore_ascii_case(b"libraryname") {
             let given = words
                 .next()
-                .ok_or(Failure::new("ERR library name argument was not given"))?;
+                .ok_or("ERR library name argument was not given")?;
             if given.len() > glob::PATTERN_BYTES_MAX {
-                return Err(Failure::new("ERR the pattern is too long"));
+                bail!("ERR the pattern is too long");
             }
             pattern = Some(given.to_ascii_lowercase());
         } else {
-            return Err(Failure::err(format!(
-                "Unknown argument {}",
-                quoted(word, 128)
-            )));
+            bail!("ERR Unknown argument {}", quoted(word, 128));
         }
     }
     of_all(context, move |mut all| {

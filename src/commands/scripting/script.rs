@@ -14,6 +14,7 @@ use netdb_server::state::ServerState;
 
 use super::caller::{MemoryNeed, ScriptCaller};
 use crate::options::{FLUSH_MODES, has_flush_mode};
+use crate::refusal::bail;
 use crate::rows::flags;
 use crate::server::help::HELP;
 
@@ -87,11 +88,12 @@ pub(super) async fn find(
 
 fn debug(_: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
     if args.is(2, "yes") || args.is(2, "sync") {
-        return Err(Failure::new("ERR there is no debugger for scripts"));
+        bail!("ERR there is no debugger for scripts");
     }
-    args.is(2, "no")
-        .then_some(Outcome::OK)
-        .ok_or(Failure::new("ERR Use SCRIPT DEBUG YES/SYNC/NO"))
+    if !args.is(2, "no") {
+        bail!("ERR Use SCRIPT DEBUG YES/SYNC/NO");
+    }
+    Ok(Outcome::OK)
 }
 
 fn exists(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
@@ -108,9 +110,7 @@ fn exists(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure
 
 fn flush(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
     if !has_flush_mode(args, 2) {
-        return Err(Failure::new(
-            "ERR SCRIPT FLUSH only support SYNC|ASYNC option",
-        ));
+        bail!("ERR SCRIPT FLUSH only support SYNC|ASYNC option");
     }
     context.work(|node, shared| async move {
         let all = shared.scripts.kept().all(&node).await?;

@@ -13,6 +13,7 @@ use netdb_server::survey::{Whom, gather};
 use rand::Rng;
 
 use super::help;
+use crate::refusal::bail;
 use crate::report::{array_of, record, set_of};
 use crate::rows::{ADMIN, CONNECTION, REQUIRED_COUNT, flags};
 
@@ -99,13 +100,9 @@ fn cat(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
     let rows = table.rows().filter(|(_, name)| table.is_in(name, &wanted));
     let names: Vec<String> = rows.map(|(_, name)| name).collect();
     if names.is_empty() {
-        Err(Failure::new(format!(
-            "ERR Unknown category '{}'",
-            quoted(args.bytes(2), 128)
-        )))
-    } else {
-        Ok(Value::bulks(names).into())
+        bail!("ERR Unknown category '{}'", quoted(args.bytes(2), 128));
     }
+    Ok(Value::bulks(names).into())
 }
 
 fn genpass(_: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
@@ -114,10 +111,10 @@ fn genpass(_: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
         _ => args.integer(2)?,
     };
     if !(1..=BITS_MAX).contains(&bits) {
-        return Err(Failure::new(
+        bail!(
             "ERR ACL GENPASS argument must be the number of bits for the output password, a \
-             positive number up to 4096",
-        ));
+             positive number up to 4096"
+        );
     }
     let digit = |_| format!("{:x}", rand::rng().next_u32() % 16);
     let password: String = (0..bits).step_by(4).map(digit).collect();
@@ -170,9 +167,7 @@ fn getuser(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failur
 fn setuser(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
     let name = args.take(2);
     if name.iter().any(|byte| matches!(byte, b' ' | 0)) {
-        return Err(Failure::new(
-            "ERR Usernames can't contain spaces or null characters",
-        ));
+        bail!("ERR Usernames can't contain spaces or null characters");
     }
     let rules = args.take_from(3);
     context.work(|node, shared| async move {
@@ -189,7 +184,7 @@ fn setuser(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failur
 fn deluser(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
     let names = args.take_from(2);
     if names.iter().any(|name| name == USER_DEFAULT) {
-        return Err(Failure::new("ERR The 'default' user cannot be removed"));
+        bail!("ERR The 'default' user cannot be removed");
     }
     context.work(|node, shared| async move {
         let mut deleted = 0_i64;
@@ -203,16 +198,15 @@ fn deluser(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failur
 
 fn dryrun(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
     let users = context.shared.access.users();
-    let user = users.get(args.bytes(2)).ok_or_else(|| {
+    let Some(user) = users.get(args.bytes(2)) else {
         let name = quoted(args.bytes(2), 128);
-        Failure::new(format!("ERR User '{name}' not found"))
-    })?;
+        bail!("ERR User '{name}' not found");
+    };
     let (command, mut place) = (args.from(3), 0);
-    let found = context.table.find_from(&mut place, args.bytes(3));
-    let found = found.ok_or_else(|| {
+    let Some(found) = context.table.find_from(&mut place, args.bytes(3)) else {
         let name = quoted(args.bytes(3), 128);
-        Failure::new(format!("ERR Command '{name}' not found"))
-    })?;
+        bail!("ERR Command '{name}' not found");
+    };
     let row = found.subcommand(args.bytes(4)).unwrap_or(found);
     if !row.accepts(command.len()) {
         return Err(Failure::arity(found.name));

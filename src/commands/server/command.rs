@@ -10,6 +10,7 @@ use netdb_server::spec::{Access, Arg, Args, CommandFlags, Context, Keys, Outcome
 use super::describe::{documentation, row, words};
 use super::help;
 use crate::generic::keyspace::checked_pattern;
+use crate::refusal::bail;
 use crate::report::{array, array_of, map_of};
 use crate::rows::{ANY_TIME, PATTERN, flags};
 
@@ -136,16 +137,12 @@ fn list(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> 
 /// The keys of a command, and what it does to each.
 fn keys_of(context: &Context<'_>, command: &[Bytes]) -> Result<Vec<(Bytes, Access)>, Failure> {
     let call = CommandCall::of(context.table, command);
-    let spec = call
-        .ok_or(Failure::new("ERR Invalid command specified"))?
-        .row;
+    let spec = call.ok_or("ERR Invalid command specified")?.row;
     if spec.keys == Keys::NONE {
-        return Err(Failure::new("ERR The command has no key arguments"));
+        bail!("ERR The command has no key arguments");
     }
     if !spec.accepts(command.len()) {
-        return Err(Failure::new(
-            "ERR Invalid number of arguments specified for command",
-        ));
+        bail!("ERR Invalid number of arguments specified for command");
     }
     let mut found = Vec::new();
     for (keys, access) in spec.accesses() {

@@ -9,6 +9,7 @@ use netdb_server::spec::{Arg, Args, Context, Keys, Outcome, Spec};
 use super::help;
 use crate::elements::arguments::timeout;
 use crate::generic::object::debug_object;
+use crate::refusal::bail;
 use crate::report::array;
 use crate::rows::{ADMIN, INSPECT, KEY};
 
@@ -70,9 +71,7 @@ fn protocol(_: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
     let names = examples.each_ref().map(|(name, _)| *name).join("|");
     match examples.into_iter().find(|(name, _)| args.is(2, name)) {
         Some((_, example)) => Ok(example.into()),
-        None => Err(Failure::err(format!(
-            "Wrong protocol type name. Please use one of the following: {names}"
-        ))),
+        None => bail!("ERR Wrong protocol type name. Please use one of the following: {names}"),
     }
 }
 

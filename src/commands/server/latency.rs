@@ -7,6 +7,7 @@ use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
 
 use super::help;
 use crate::options::has_word;
+use crate::refusal::bail;
 use crate::report::{array_of, map_of, record, tuple};
 use crate::rows::{ADMIN, flags};
 
@@ -66,9 +67,7 @@ fn graph(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure>
     let mut events = context.shared.monitor.latency().all().into_iter();
     let Some((name, samples)) = events.find(|(name, _)| args.is(2, name)) else {
         let name = quoted(args.bytes(2), 128);
-        return Err(Failure::err(format!(
-            "No samples available for event '{name}'"
-        )));
+        bail!("ERR No samples available for event '{name}'");
     };
     let times = samples.all().iter().map(|(_, ms)| *ms);
     let (high, low) = (times.clone().max().unwrap_or(0), times.min().unwrap_or(0));

@@ -6,6 +6,7 @@ use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, CommandFlags, Context, Outcome, Spec};
 
 use super::help;
+use crate::refusal::bail;
 use crate::report::{array, tuple};
 use crate::rows::{ADMIN, ANY_TIME_FAST, flags};
 
@@ -67,13 +68,10 @@ pub(super) const COMMANDS: &[Spec] = &[
 ];
 
 fn replica_of(_: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
-    if args.is(1, "no") && args.is(2, "one") {
-        Ok(Outcome::OK)
-    } else {
-        Err(Failure::new(
-            "ERR a node of netdb follows no master: start it as a member of the cluster",
-        ))
+    if !args.is(1, "no") || !args.is(2, "one") {
+        bail!("ERR a node of netdb follows no master: start it as a member of the cluster");
     }
+    Ok(Outcome::OK)
 }
 
 fn monitor(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
@@ -88,7 +86,7 @@ fn monitor(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> 
 fn shutdown(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
     let known = ["nosave", "save", "now", "force"];
     if args.is(1, "abort") {
-        return Err(Failure::new("ERR No shutdown in progress."));
+        bail!("ERR No shutdown in progress.");
     }
     if !(1..args.len()).all(|at| known.iter().any(|word| args.is(at, word))) {
         return Err(Failure::SYNTAX);

@@ -15,6 +15,7 @@ use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
 
 use super::help;
+use crate::refusal::bail;
 use crate::report::{array, record, tuple};
 use crate::rows::{ANY_TIME, ANY_TIME_FAST, flags};
 
@@ -87,13 +88,10 @@ const SUBCOMMANDS: &[Spec] = &[
 /// Clients that work with both kinds of servers compare this text, and then use the node as a single
 /// server.
 fn enabled(context: &Context<'_>) -> Result<(), Failure> {
-    if context.shared.settings.is_cluster_enabled() {
-        Ok(())
-    } else {
-        Err(Failure::new(
-            "ERR This instance has cluster support disabled",
-        ))
+    if !context.shared.settings.is_cluster_enabled() {
+        bail!("ERR This instance has cluster support disabled");
     }
+    Ok(())
 }
 
 /// The members that serve clients now, the master first, each with its address for this client.
@@ -151,8 +149,8 @@ fn replicas(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failu
     let is_asked = |line: &String| line.split(' ').next().is_some_and(|id| args.is(2, id));
     match lines.iter().position(is_asked) {
         Some(0) => Ok(Value::bulks(lines.into_iter().skip(1)).into()),
-        Some(_) => Err(Failure::new("ERR The specified node is not a master")),
-        None => Err(Failure::new("ERR Unknown node")),
+        Some(_) => bail!("ERR The specified node is not a master"),
+        None => bail!("ERR Unknown node"),
     }
 }
 

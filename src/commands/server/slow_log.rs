@@ -36,12 +36,12 @@ pub(super) const COMMANDS: &[Spec] = &[BASE
     .summary("A container for slow log commands.")];
 
 fn get(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
-    let too_small = || Failure::new("ERR count should be greater than or equal to -1");
+    let too_small = "ERR count should be greater than or equal to -1";
     let count = match args.len() {
         2 => COUNT_DEFAULT,
-        3 => match args.integer(2).map_err(|_| too_small())? {
+        3 => match args.integer(2).map_err(|_| too_small)? {
             -1 => usize::MAX,
-            count => usize::try_from(count).map_err(|_| too_small())?,
+            count => usize::try_from(count).map_err(|_| too_small)?,
         },
         _ => return Err(Failure::arity("slowlog|get")),
     };

@@ -15,6 +15,7 @@ use super::members::{self, set, shown, size, written};
 use crate::elements::arguments::{all_if_zero, at_least, positive};
 use crate::generic::copy::store_result;
 use crate::options::OptionReader;
+use crate::refusal::bail;
 use crate::rows::{ADD, DESTINATION, KEY, NUMKEYS, OVERWRITE, READ, READ_VALUE};
 use crate::sorted_sets::algebra::{Combination, Operation};
 
@@ -92,9 +93,7 @@ fn sintercard(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Fai
     let numkeys = positive(args, 1, "ERR numkeys should be greater than 0")?;
     let end = numkeys.saturating_add(2);
     if end > args.len() {
-        return Err(Failure::new(
-            "ERR Number of keys can't be greater than number of args",
-        ));
+        bail!("ERR Number of keys can't be greater than number of args");
     }
     let mut limit = u64::MAX;
     let mut options = OptionReader::of(args, end);

@@ -20,6 +20,7 @@ use crate::elements::ordered::sort_aside;
 use crate::elements::{Collection, ElementForm, Elements, Pages, divided, values_of};
 use crate::generic::copy::store_result;
 use crate::options::OptionReader;
+use crate::refusal::bail;
 use crate::rows::{ADD, DESTINATION, KEY, NUMKEYS, OVERWRITE, READ, READ_VALUE};
 
 const KEYS: Arg = KEY.multiple();
@@ -102,9 +103,7 @@ fn run(
 ) -> Result<Outcome, Failure> {
     let at = 1 + usize::from(usage == ResultUse::Store);
     let Ok(numkeys @ 1..) = usize::try_from(args.integer(at)?) else {
-        return Err(Failure::new(format!(
-            "ERR at least 1 input key is needed for '{name}' command"
-        )));
+        bail!("ERR at least 1 input key is needed for '{name}' command");
     };
     let keys = args.from(at + 1).get(..numkeys);
     let keys = keys.ok_or(Failure::SYNTAX)?.to_vec();
@@ -216,7 +215,7 @@ impl<'a> Combination<'a> {
             match options.name() {
                 b"weights" if computes && options.left() >= self.operands.len() => {
                     for operand in &mut self.operands {
-                        let wrong = Failure::new("ERR weight value is not a float");
+                        let wrong = "ERR weight value is not a float";
                         operand.weight = double(options.value()?).ok_or(wrong)?;
                     }
                 }

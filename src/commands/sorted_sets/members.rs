@@ -18,6 +18,7 @@ use crate::elements::{
     Collection, count, divided_if_long, one, remove, several, short_if_undivided,
 };
 use crate::options::{GT, LT, NX_OR_XX};
+use crate::refusal::bail;
 use crate::report::{ToValue, array};
 use crate::rows::{
     ADD_FAST, INSPECT, KEY, MEMBER, READ, READ_AND_WRITE, READ_FAST, REMOVE, REQUIRED_COUNT,
@@ -137,17 +138,19 @@ impl ScoreOptions {
             at += 1;
         }
         let (only, rest) = (options.only, args.from(at).len());
-        Err(if rest == 0 || !rest.is_multiple_of(2) {
-            Failure::SYNTAX
-        } else if only.absent && only.present {
-            Failure::new("ERR XX and NX options at the same time are not compatible")
-        } else if u8::from(only.absent) + u8::from(only.greater) + u8::from(only.less) > 1 {
-            Failure::new("ERR GT, LT, and/or NX options at the same time are not compatible")
-        } else if options.increases && rest > 2 {
-            Failure::new("ERR INCR option supports a single increment-element pair")
-        } else {
-            return Ok((options, at));
-        })
+        if rest == 0 || !rest.is_multiple_of(2) {
+            return Err(Failure::SYNTAX);
+        }
+        if only.absent && only.present {
+            bail!("ERR XX and NX options at the same time are not compatible");
+        }
+        if u8::from(only.absent) + u8::from(only.greater) + u8::from(only.less) > 1 {
+            bail!("ERR GT, LT, and/or NX options at the same time are not compatible");
+        }
+        if options.increases && rest > 2 {
+            bail!("ERR INCR option supports a single increment-element pair");
+        }
+        Ok((options, at))
     }
 }
 

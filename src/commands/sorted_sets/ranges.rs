@@ -16,6 +16,7 @@ use crate::elements::arguments::{LIMIT, STOP, loose_double};
 use crate::elements::ordered::Excerpt;
 use crate::generic::copy::store_result;
 use crate::options::OptionReader;
+use crate::refusal::bail;
 use crate::rows::{
     ADD, DESTINATION, KEY, OVERWRITE, READ, READ_FAST, READ_VALUE, REMOVE, START, WRITE,
 };
@@ -139,7 +140,7 @@ fn name_bound(text: &Bytes) -> Result<Bound<Bytes>, Failure> {
         b"-" | b"+" => Ok(Bound::Unbounded),
         [b'(', ..] => Ok(Bound::Excluded(text.slice(1..))),
         [b'[', ..] => Ok(Bound::Included(text.slice(1..))),
-        _ => Err(Failure::new("ERR min or max not valid string range item")),
+        _ => bail!("ERR min or max not valid string range item"),
     }
 }
 
@@ -168,14 +169,12 @@ fn parse(
     }
     let (by, from) = (by.unwrap_or(RangeBy::Rank), from.unwrap_or(Side::First));
     if by == RangeBy::Rank && count != -1 {
-        return Err(Failure::new(
-            "ERR syntax error, LIMIT is only supported in combination with either BYSCORE or BYLEX",
-        ));
+        bail!(
+            "ERR syntax error, LIMIT is only supported in combination with either BYSCORE or BYLEX"
+        );
     }
     if by == RangeBy::Name && with_scores {
-        return Err(Failure::new(
-            "ERR syntax error, WITHSCORES not supported in combination with BYLEX",
-        ));
+        bail!("ERR syntax error, WITHSCORES not supported in combination with BYLEX");
     }
     let stretch = match (by, from) {
         (RangeBy::Rank, _) | (_, Side::First) => by.stretch(args, first, first + 1)?,

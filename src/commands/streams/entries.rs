@@ -14,6 +14,7 @@ use super::references::{EntryRemover, REFERENCES, ReferenceRule};
 use super::steps::{StreamWorker, ids_pipelining, request, shown_entry};
 use crate::elements::arguments::all_if_zero;
 use crate::options::OptionReader;
+use crate::refusal::bail;
 use crate::report::array_of;
 use crate::rows::{
     ADD_FAST, COUNT, COUNT_OPTION, INSPECT, KEY, READ, READ_FAST, REMOVE, UPDATE, VALUE, WRITE,
@@ -117,9 +118,10 @@ impl TrimOptions {
             let (has_value, is_length) = (at + 1 < args.len(), args.is(at, "maxlen"));
             if has_value && (is_length || args.is(at, "minid")) {
                 if options.goal.is_some() {
-                    return Err(syntax(
-                        "MAXLEN and MINID options at the same time are not compatible",
-                    ));
+                    bail!(
+                        "ERR syntax error, MAXLEN and MINID options at the same time are not \
+                         compatible"
+                    );
                 }
                 at += 1;
                 if at + 1 < args.len() && matches!(args.bytes(at), b"~" | b"=") {
@@ -156,12 +158,12 @@ impl TrimOptions {
     fn trim(&self) -> Result<Option<StreamTrim>, Failure> {
         let limit = match (self.limit, self.is_rough) {
             (Some(1..), _) if self.goal.is_none() => {
-                return Err(syntax(
-                    "LIMIT cannot be used without specifying a trimming strategy",
-                ));
+                bail!(
+                    "ERR syntax error, LIMIT cannot be used without specifying a trimming strategy"
+                );
             }
             (Some(_), false) => {
-                return Err(syntax("LIMIT cannot be used without the special ~ option"));
+                bail!("ERR syntax error, LIMIT cannot be used without the special ~ option");
             }
             (limit, true) => limit.map_or(ROUGH_LIMIT, all_if_zero),
             (None, false) => u64::MAX,
@@ -188,10 +190,6 @@ fn trim_pipelining(args: &Args) -> Pipelining {
     }
 }
 
-fn syntax(why: &str) -> Failure {
-    Failure::err(format!("syntax error, {why}"))
-}
-
 fn xadd(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
     let (options, at) = TrimOptions::parse(args)?;
     let id = match args.bytes(at) {
@@ -204,9 +202,7 @@ fn xadd(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> 
         return Err(Failure::arity("xadd"));
     }
     if id == NewStreamId::Exactly(StreamId::MIN) {
-        return Err(Failure::new(
-            "ERR The ID specified in XADD must be greater than 0-0",
-        ));
+        bail!("ERR The ID specified in XADD must be greater than 0-0");
     }
     let careful = trim.zip(options.about_groups());
     let add = StreamWrite::Add {
@@ -315,8 +311,7 @@ fn xsetid(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure
         match options.name() {
             b"entriesadded" => {
                 let count = u64::try_from(options.integer()?);
-                added =
-                    Some(count.map_err(|_| Failure::new("ERR entries_added must be positive"))?);
+                added = Some(count.map_err(|_| "ERR entries_added must be positive")?);
             }
             b"maxdeletedid" => {
                 deleted = Some(id(options.value()?)?).filter(|id| *id > StreamId::MIN)
@@ -324,9 +319,9 @@ fn xsetid(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure
             _ => return Err(Failure::SYNTAX),
         }
         if Some(last) < deleted {
-            return Err(Failure::new(
-                "ERR The ID specified in XSETID is smaller than the provided max_deleted_entry_id",
-            ));
+            bail!(
+                "ERR The ID specified in XSETID is smaller than the provided max_deleted_entry_id"
+            );
         }
     }
     let mut stream = StreamWorker::of(context, args.take(1));

@@ -10,6 +10,7 @@ use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
 use super::arguments::{CONSUMER, CONTAINER, GROUP, ID, SUBCOMMAND, bound, id};
 use super::steps::{StreamWorker, bad_subcommand};
 use crate::options::OptionReader;
+use crate::refusal::bail;
 use crate::rows::{ADD, INSERT, KEY, REMOVE, UPDATE, WRITE, flags};
 use crate::server::help::HELP;
 
@@ -76,9 +77,7 @@ fn place(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure>
             b"entriesread" if options.left() > 0 => {
                 read = match options.integer()? {
                     ..-1 => {
-                        return Err(Failure::new(
-                            "ERR value for ENTRIESREAD must be positive or -1",
-                        ));
+                        bail!("ERR value for ENTRIESREAD must be positive or -1");
                     }
                     read => u64::try_from(read).ok(),
                 };

@@ -152,7 +152,7 @@ fn xautoclaim(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Fai
                 let count = parse_i64(options.value()?)
                     .map(clamped)
                     .filter(|count| (1..=CLAIMED_MAX).contains(count));
-                span.count = count.ok_or(Failure::new("ERR COUNT must be > 0"))?;
+                span.count = count.ok_or("ERR COUNT must be > 0")?;
             }
             b"justid" => terms.is_brief = true,
             _ => return Err(Failure::SYNTAX),

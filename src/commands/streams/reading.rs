@@ -19,6 +19,7 @@ use tokio::time::Instant;
 use super::arguments::{BASE, CONSUMER, GROUP, ID, clamped, id};
 use super::steps::{StreamWorker, request, shown_entry};
 use crate::elements::arguments::all_if_zero;
+use crate::refusal::bail;
 use crate::report::{array, array_of};
 use crate::rows::{COUNT_OPTION, KEY, READ_VALUE, WRITE_BLOCKING, flags};
 
@@ -32,6 +33,7 @@ const LAST_IN_GROUP: &str = "ERR The $ ID is meaningless in the context of XREAD
 const NEWEST_IN_GROUP: &str = "ERR The + ID is meaningless in the context of XREADGROUP: you want \
     to read the history of this consumer by specifying a proper ID, or use the > ID to get new \
     messages. The + ID would just return an empty result set.";
+const NEEDS_GROUP: &str = "option is only supported by XREADGROUP. You called XREAD instead.";
 const NEW_WITHOUT_GROUP: &str = "ERR The > ID can be specified only when calling XREADGROUP using \
     the GROUP <group> <consumer> option.";
 
@@ -104,11 +106,6 @@ impl StreamReading {
             ..Self::default()
         };
         let (in_group, mut at) = (args.is(0, "xreadgroup"), 1);
-        let needs_group = |option| {
-            Failure::err(format!(
-                "The {option} option is only supported by XREADGROUP. You called XREAD instead."
-            ))
-        };
         let words = loop {
             at += match (&args.bytes(at).to_ascii_lowercase()[..], args.from(at + 1)) {
                 (b"streams", words @ [_, ..]) => break words,
@@ -120,8 +117,8 @@ impl StreamReading {
                     reading.count = all_if_zero(clamped(args.integer(at + 1)?));
                     2
                 }
-                (b"group", [_, _, ..]) if !in_group => return Err(needs_group("GROUP")),
-                (b"noack", _) if !in_group => return Err(needs_group("NOACK")),
+                (b"group", [_, _, ..]) if !in_group => bail!("ERR The GROUP {NEEDS_GROUP}"),
+                (b"noack", _) if !in_group => bail!("ERR The NOACK {NEEDS_GROUP}"),
                 (b"group", [group, consumer, ..]) => {
                     reading.member = Some((group.clone(), consumer.clone()));
                     3
@@ -140,13 +137,13 @@ impl StreamReading {
             } else {
                 ("xread", '$')
             };
-            return Err(Failure::err(format!(
-                "Unbalanced '{name}' list of streams: for each stream key an ID or '{sign}' must be \
-                 specified."
-            )));
+            bail!(
+                "ERR Unbalanced '{name}' list of streams: for each stream key an ID or '{sign}' \
+                 must be specified."
+            );
         }
         if in_group && reading.member.is_none() {
-            return Err(Failure::new("ERR Missing GROUP option for XREADGROUP"));
+            bail!("ERR Missing GROUP option for XREADGROUP");
         }
         for (key, word) in keys.iter().zip(ids) {
             let after = match (&word[..], in_group) {

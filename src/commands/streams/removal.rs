@@ -50,15 +50,17 @@ fn parse(args: &Args, mut at: usize) -> Result<(ReferenceRule, Vec<StreamId>), F
             at += 1;
         } else if args.is(at, "ids") && at + 1 < args.len() {
             let count = positive(args, at + 1, "ERR Number of IDs must be a positive integer")?;
-            named = Some(args.from(at + 2).get(..count).ok_or(Failure::new(
-                "ERR The `numids` parameter must match the number of arguments",
-            ))?);
+            named = Some(
+                args.from(at + 2)
+                    .get(..count)
+                    .ok_or("ERR The `numids` parameter must match the number of arguments")?,
+            );
             at += 2 + count;
         } else {
             return Err(Failure::SYNTAX);
         }
     }
-    let named = named.ok_or(Failure::new("ERR IDS option is required"))?;
+    let named = named.ok_or("ERR IDS option is required")?;
     Ok((references.unwrap_or_default(), ids(named)?))
 }
 

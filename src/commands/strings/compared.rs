@@ -15,6 +15,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::values::{found, setting};
 use crate::options::{COMPARISON, Comparison};
+use crate::refusal::bail;
 use crate::rows::{DELETE, KEY, READ_FAST, VALUE, WRITE_FAST, flags};
 
 /// The hexadecimal digits of a digest.
@@ -70,9 +71,7 @@ fn holds(comparison: Comparison, value: &[u8], operand: &[u8]) -> Result<bool, F
             operand.eq_ignore_ascii_case(digest_of(value).as_bytes())
         }
         true => {
-            return Err(Failure::err(format!(
-                "must be exactly {DIGEST_DIGITS} hexadecimal characters"
-            )));
+            bail!("ERR must be exactly {DIGEST_DIGITS} hexadecimal characters");
         }
     };
     Ok(is_equal == comparison.wants_equal)
@@ -122,18 +121,15 @@ fn delex(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure>
         let read = worker.begin_part(Request::Get { key: key.clone() });
         let value = match read.wait().await {
             Reply::Failed(RequestError::WrongType) => {
-                return Err(Failure::new(
-                    "ERR Key should be of string type if conditions are specified",
-                ));
+                bail!("ERR Key should be of string type if conditions are specified");
             }
             reply => found(succeeded(reply)?),
         };
         let Some(value) = value else {
             return Ok(Value::Integer(0));
         };
-        let comparison = comparison.ok_or(Failure::new(
-            "ERR Invalid condition. Use IFEQ, IFNE, IFDEQ, or IFDNE",
-        ))?;
+        let comparison =
+            comparison.ok_or("ERR Invalid condition. Use IFEQ, IFNE, IFDEQ, or IFDNE")?;
         if !holds(comparison, &value, &operand)? {
             return Ok(Value::Integer(0));
         }

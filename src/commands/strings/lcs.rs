@@ -15,6 +15,7 @@ use netdb_server::spec::{Arg, Args, BatchContext, Keys, Outcome, Spec};
 use super::ranges::value_of;
 use super::values;
 use crate::options::OptionReader;
+use crate::refusal::bail;
 use crate::report::array_of;
 use crate::rows::READ;
 
@@ -68,9 +69,7 @@ fn options(args: &mut Args) -> Result<LcsOutput, Failure> {
         }
     }
     if shown.idx && shown.len {
-        return Err(Failure::new(
-            "ERR If you want both the length and indexes, please just use IDX.",
-        ));
+        bail!("ERR If you want both the length and indexes, please just use IDX.");
     }
     Ok(shown)
 }
@@ -97,9 +96,9 @@ fn lcs(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failu
 /// The value that a `Get` returns. For another type `LCS` has an error of its own.
 async fn string(read: Submitted) -> Result<Bytes, Failure> {
     match read.wait().await {
-        Reply::Failed(RequestError::WrongType) => Err(Failure::new(
-            "ERR The specified keys must contain string values",
-        )),
+        Reply::Failed(RequestError::WrongType) => {
+            bail!("ERR The specified keys must contain string values")
+        }
         reply => succeeded(reply).map(value_of),
     }
 }

@@ -73,7 +73,7 @@ fn add(context: &BatchContext<'_, '_>, key: Bytes, amount: i64) -> Result<Outcom
 
 fn decrby(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
     let amount = args.integer(2)?.checked_neg();
-    let amount = amount.ok_or(Failure::new("ERR decrement would overflow"))?;
+    let amount = amount.ok_or("ERR decrement would overflow")?;
     add(context, args.take(1), amount)
 }
 

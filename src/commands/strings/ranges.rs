@@ -62,8 +62,7 @@ fn new_length(changed: Changed) -> Value {
 }
 
 fn setrange(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
-    let offset = usize::try_from(args.integer(2)?)
-        .map_err(|_| Failure::new("ERR offset is out of range"))?;
+    let offset = usize::try_from(args.integer(2)?).map_err(|_| "ERR offset is out of range")?;
     let (key, bytes) = (args.take(1), args.take(3));
     update(
         context,

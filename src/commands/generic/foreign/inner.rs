@@ -8,6 +8,7 @@ use netdb_server::failure::Failure;
 use netdb_server::spec::{Context, Pace, Worker};
 
 use super::translation::refusal;
+use crate::refusal::bail;
 
 /// A session for commands that the server itself has put together.
 pub(super) struct InnerClient {
@@ -48,9 +49,7 @@ impl InnerClient {
                 .answer(&reply, self.worker.node().wall_ms())
                 .map_err(refusal)?;
             if query.weight() > weight_max {
-                return Err(Failure::err(format!(
-                    "the value takes more than {weight_max} bytes: use netdb export"
-                )));
+                bail!("ERR the value takes more than {weight_max} bytes: use netdb export");
             }
         }
         Ok(query.finish())

@@ -16,6 +16,7 @@ use tokio::time::timeout;
 
 use super::inner::InnerClient;
 use crate::options::{OptionReader, USER_AND_PASSWORD};
+use crate::refusal::bail;
 use crate::rows::{KEY, REPLACE, TAKE, flags};
 
 /// What Redis takes for a timeout that is not positive.
@@ -118,10 +119,10 @@ impl Migration {
                     migration.greeting = vec![command("AUTH", [&options.take()?, &options.take()?])]
                 }
                 b"keys" if has_key => {
-                    return Err(Failure::new(
-                        "ERR When using MIGRATE KEYS option, the key argument must be set to the empty \
-                     string",
-                    ));
+                    bail!(
+                        "ERR When using MIGRATE KEYS option, the key argument must be set to the \
+                         empty string"
+                    );
                 }
                 b"keys" => break,
                 _ => return Err(Failure::SYNTAX),
@@ -191,9 +192,7 @@ impl Migration {
                 .lines()
                 .any(|line| line == own)
             {
-                return Err(Failure::new(
-                    "ERR the target is this database of this cluster",
-                ));
+                bail!("ERR the target is this database of this cluster");
             }
         }
         Ok(target)
@@ -207,18 +206,14 @@ async fn exchange(
 ) -> Result<Vec<Value>, Failure> {
     match timeout(time, target.call_all(commands)).await {
         Ok(Ok(replies)) => Ok(replies),
-        _ => Err(Failure::new(
-            "IOERR error or timeout reading to target instance",
-        )),
+        _ => bail!("IOERR error or timeout reading to target instance"),
     }
 }
 
 fn accepted(replies: Vec<Value>) -> Result<(), Failure> {
     for reply in replies {
         if let Value::Error(words) = reply {
-            return Err(Failure::err(format!(
-                "Target instance replied with error: {words}"
-            )));
+            bail!("ERR Target instance replied with error: {words}");
         }
     }
     Ok(())

@@ -20,6 +20,7 @@ use xxhash_rust::xxh3::xxh3_128;
 
 use super::inner::InnerClient;
 use super::translation::refusal;
+use crate::refusal::bail;
 
 /// The file goes to the connection in pieces of about this length, of which one waits.
 const PIECE_BYTES: usize = 64 * 1024;
@@ -57,9 +58,10 @@ fn configure(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Fail
 
 fn sync(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
     let (true, has_no_keys) = context.session.snapshot_wishes else {
-        return Err(Failure::err(
-            "no Redis can be a replica of netdb; redis-cli --rdb FILE (6.2 or later) takes a snapshot",
-        ));
+        bail!(
+            "ERR no Redis can be a replica of netdb; redis-cli --rdb FILE (6.2 or later) takes a \
+             snapshot"
+        );
     };
     let (pieces, download) = mpsc::channel(1);
     (context.session.download, context.session.closing) = (Some(download), true);
@@ -125,9 +127,10 @@ impl RdbSnapshot {
             for key in keys.iter().filter(|key| seen.insert(xxh3_128(key))) {
                 let value = self.here.read(key, self.weight_max).await?;
                 if self.writer.key(key, &value) > 0 {
-                    return Err(Failure::err(
-                        "fields expire that this node did not have at the beginning; use netdb export --field-expiry",
-                    ));
+                    bail!(
+                        "ERR fields expire that this node did not have at the beginning; use \
+                         netdb export --field-expiry"
+                    );
                 }
                 self.unsent.append(&mut self.writer.take());
                 if self.unsent.len() >= PIECE_BYTES {

@@ -21,6 +21,7 @@ use crate::options::{
     AT_MS, AT_SECONDS, CONDITION, EXPIRY_OR_KEEPTTL, EXPIRY_OR_PERSIST, MS, SECONDS, Unit,
     invalid_time, meaning,
 };
+use crate::refusal::bail;
 use crate::report::array_of;
 use crate::rows::{ADD_FAST, KEY, READ_AND_WRITE, READ_FAST, TAKE, UPDATE, WRITE_FAST};
 use crate::strings::values::value_or_null;
@@ -274,7 +275,7 @@ const NO_FIELDS: &str = "Mandatory argument FIELDS is missing or not at the righ
 /// The expiry time in the `at`-th argument, which may have passed.
 fn time(args: &Args, at: usize, unit: Unit, now_ms: u64) -> Result<u64, Failure> {
     if args.integer(at)? < 0 {
-        return Err(Failure::err("invalid expire time, must be >= 0"));
+        bail!("ERR invalid expire time, must be >= 0");
     }
     let command = String::from_utf8_lossy(args.bytes(0)).to_lowercase();
     match unit.any_time(args, at, now_ms, &command)? {
@@ -291,9 +292,7 @@ fn only_fields(args: &mut Args) -> Result<Vec<Bytes>, Failure> {
         return Err(Failure::err(NO_FIELDS));
     }
     if positive(args, 3, "ERR Number of fields must be a positive integer")? != args.from(4).len() {
-        return Err(Failure::err(
-            "The `numfields` parameter must match the number of arguments",
-        ));
+        bail!("ERR The `numfields` parameter must match the number of arguments");
     }
     Ok(args.take_from(4))
 }
@@ -336,7 +335,7 @@ impl FieldSyntax {
                 let words = positive(args, at + 1, self.wrong_count)?.saturating_mul(self.width);
                 at += 2;
                 if words > args.from(at).len() {
-                    return Err(Failure::err("wrong number of arguments"));
+                    bail!("ERR wrong number of arguments");
                 }
                 fields = Some(at..at + words);
                 at += words;
@@ -345,7 +344,7 @@ impl FieldSyntax {
             let words = option(args, at)?;
             if words == 0 {
                 let word = quoted(args.bytes(at), QUOTED_BYTES_MAX);
-                return Err(Failure::err(format!("unknown argument: {word}")));
+                bail!("ERR unknown argument: {word}");
             }
             at += words;
         }
@@ -385,9 +384,7 @@ impl TimeOption {
             return Ok(0);
         }
         if *self != Self::Absent {
-            return Err(Failure::err(format!(
-                "Only one of EX, PX, EXAT, PXAT or {word} arguments can be specified"
-            )));
+            bail!("ERR Only one of EX, PX, EXAT, PXAT or {word} arguments can be specified");
         }
         *self = match unit {
             Some(unit) => Self::At(time(args, at + 1, unit, now_ms)?),

@@ -19,6 +19,7 @@ use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
 use netdb_server::state::ServerState;
 
 use super::help;
+use crate::refusal::bail;
 use crate::rows::{ADMIN, VALUE, flags};
 use netdb_server::shared_settings::{EventBits, SharedValue};
 use parameters::{HIDDEN, PASSWORD, Parameter, parameters};
@@ -219,10 +220,8 @@ fn rewrite(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> 
         let written = tokio::task::spawn_blocking(rewrite).await;
         match written.unwrap_or_else(|error| Some(Err(error.to_string()))) {
             Some(Ok(())) => Ok(Value::ok()),
-            Some(Err(why)) => Err(Failure::err(format!("Rewriting config file: {why}"))),
-            None => Err(Failure::new(
-                "ERR The server is running without a config file",
-            )),
+            Some(Err(why)) => bail!("ERR Rewriting config file: {why}"),
+            None => bail!("ERR The server is running without a config file"),
         }
     }))
 }

@@ -12,6 +12,7 @@ use super::grid::GeoPoint;
 use crate::elements::arguments::double;
 use crate::elements::{several, values_of};
 use crate::options::{NX_OR_XX, OptionReader, meaning};
+use crate::refusal::bail;
 use crate::report::array;
 use crate::rows::{ADD, KEY, MEMBER, READ, UPDATE};
 use crate::sorted_sets::members::{give_scores, sorted_set};
@@ -159,11 +160,8 @@ pub(super) fn point(words: &mut OptionReader<'_>) -> Result<GeoPoint, Failure> {
         longitude,
         latitude,
     };
-    if point.is_on_grid() {
-        Ok(point)
-    } else {
-        Err(Failure::err(format!(
-            "invalid longitude,latitude pair {longitude:.6},{latitude:.6}"
-        )))
+    if !point.is_on_grid() {
+        bail!("ERR invalid longitude,latitude pair {longitude:.6},{latitude:.6}");
     }
+    Ok(point)
 }

@@ -20,6 +20,7 @@ use crate::elements::ordered::{Excerpt, sort_aside};
 use crate::elements::{PAGE_ELEMENTS, values_of};
 use crate::generic::copy::store_result;
 use crate::options::OptionReader;
+use crate::refusal::bail;
 use crate::report::array_of;
 use crate::rows::{ADD, DESTINATION, KEY, MEMBER, OVERWRITE, READ, READ_VALUE, REQUIRED_COUNT};
 use crate::sorted_sets::members::sorted_set;
@@ -149,7 +150,7 @@ async fn centre(worker: &Worker, query: &GeoQuery) -> Result<Option<GeoPoint>, F
     let read = set.clone().read(CollectionRead::Values { elements });
     let point = point_of(values_of(worker.run_part(read).await?).pop().flatten());
     if point.is_none() && set.length(worker).await? > 0 {
-        return Err(Failure::new("ERR could not decode requested zset member"));
+        bail!("ERR could not decode requested zset member");
     }
     Ok(point)
 }
@@ -253,7 +254,7 @@ impl CellPages {
 fn circle(words: &mut OptionReader<'_>) -> Result<(GeoArea, f64), Failure> {
     let radius = number(words, "ERR need numeric radius")?;
     if radius < 0.0 {
-        return Err(Failure::new("ERR radius cannot be negative"));
+        bail!("ERR radius cannot be negative");
     }
     let unit = unit(words.value()?)?;
     let radius = radius * unit;
@@ -265,7 +266,7 @@ fn rectangle(words: &mut OptionReader<'_>) -> Result<(GeoArea, f64), Failure> {
     let width = number(words, "ERR need numeric width")?;
     let height = number(words, "ERR need numeric height")?;
     if width < 0.0 || height < 0.0 {
-        return Err(Failure::new("ERR height or width cannot be negative"));
+        bail!("ERR height or width cannot be negative");
     }
     let unit = unit(words.value()?)?;
     let (width, height) = (width * unit, height * unit);
@@ -310,7 +311,7 @@ impl GeoOptions {
             b"desc" => self.from = Some(Side::Last),
             b"count" => {
                 let count = usize::try_from(words.integer()?).ok().filter(|n| *n > 0);
-                self.count = Some(count.ok_or(Failure::new("ERR COUNT must be > 0"))?);
+                self.count = Some(count.ok_or("ERR COUNT must be > 0")?);
             }
             _ => return Err(Failure::SYNTAX),
         }
@@ -320,12 +321,10 @@ impl GeoOptions {
     /// Checks the options against each other. `storing` is what errors call the wish to store.
     fn checked(mut self, storing: &str) -> Result<Self, Failure> {
         if self.target.is_some() && self.has_details() {
-            return Err(Failure::err(format!(
-                "{storing} is not compatible with WITHDIST, WITHHASH and WITHCOORD options"
-            )));
+            bail!("ERR {storing} is not compatible with WITHDIST, WITHHASH and WITHCOORD options");
         }
         if self.takes_any && self.count.is_none() {
-            return Err(Failure::new("ERR the ANY argument requires COUNT argument"));
+            bail!("ERR the ANY argument requires COUNT argument");
         }
         if !self.takes_any && self.count.is_some() {
             self.from.get_or_insert(Side::First);
