@@ -2,10 +2,14 @@
 //!
 //! A family has a `BASE` with what its commands have in common; a command adds what is its own.
 
+use netdb_server::failure::Failure;
 pub(crate) use netdb_server::spec::access::{
     CREATE, DELETE, INSERT, INSPECT, OVERWRITE, READ_AND_WRITE, READ_VALUE, REMOVE, TAKE, UPDATE,
 };
-use netdb_server::spec::{Arg, CommandFlags};
+use netdb_server::spec::{Arg, CommandFlags, Outcome};
+
+/// What the function of a row returns.
+pub(crate) type CommandResult = Result<Outcome, Failure>;
 
 /// Flags by their names, as a constant: `flags!(WRITE | FAST)`.
 macro_rules! flags {

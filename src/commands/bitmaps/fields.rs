@@ -6,12 +6,12 @@ use netdb_node::change::Change;
 use netdb_node::request::Request;
 use netdb_resp::{Value, parse_i64};
 use netdb_server::failure::Failure;
-use netdb_server::spec::{Arg, Args, BatchContext, Keys, Outcome, Spec};
+use netdb_server::spec::{Arg, Args, BatchContext, Keys, Spec};
 
 use crate::options::{OptionReader, meaning};
 use crate::refusal::bail;
 use crate::report::ToValue;
-use crate::rows::{ADD, KEY, READ_AND_WRITE, READ_FAST};
+use crate::rows::{ADD, CommandResult, KEY, READ_AND_WRITE, READ_FAST};
 use crate::strings::ranges::value_of;
 use crate::strings::values::update;
 
@@ -70,7 +70,7 @@ fn offset(text: &[u8], width: u8) -> Result<u32, Failure> {
 }
 
 /// `GETBIT`, or with one more argument `SETBIT`.
-fn one_bit(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn one_bit(context: &BatchContext<'_, '_>, args: &mut Args) -> CommandResult {
     let field = BitField {
         offset: offset(args.bytes(2), 1)?,
         width: 1,
@@ -87,7 +87,7 @@ fn one_bit(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, F
     })
 }
 
-fn bitfield_ro(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn bitfield_ro(context: &BatchContext<'_, '_>, args: &mut Args) -> CommandResult {
     let steps = steps(args)?;
     if steps.iter().any(BitStep::writes) {
         bail!("ERR BITFIELD_RO only supports the GET subcommand");
@@ -159,7 +159,7 @@ fn run(
     key: Bytes,
     steps: Vec<BitStep>,
     shape: fn(Vec<Value>) -> Value,
-) -> Result<Outcome, Failure> {
+) -> CommandResult {
     if !steps.iter().any(BitStep::writes) {
         return context.shaped(Request::Get { key }, move |reply| {
             let value = value_of(reply);

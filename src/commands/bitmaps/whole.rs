@@ -13,7 +13,7 @@ use netdb_server::spec::{Arg, Args, BatchContext, Context, Keys, Outcome, Pace, 
 use super::fields::BASE;
 use crate::options::meaning;
 use crate::refusal::bail;
-use crate::rows::{ADD, KEY, OVERWRITE, READ, READ_VALUE, START};
+use crate::rows::{ADD, CommandResult, KEY, OVERWRITE, READ, READ_VALUE, START};
 use crate::strings::ranges::{positions, value_of};
 use crate::strings::values::setting;
 
@@ -147,7 +147,7 @@ fn read(
     })
 }
 
-fn bitcount(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn bitcount(context: &BatchContext<'_, '_>, args: &mut Args) -> CommandResult {
     let range = match args.len() {
         3 => Err(Failure::SYNTAX),
         _ => BitRange::parse(args, 2),
@@ -160,7 +160,7 @@ fn bitcount(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, 
     }))
 }
 
-fn bitpos(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn bitpos(context: &BatchContext<'_, '_>, args: &mut Args) -> CommandResult {
     let (wanted, missing) = match args.integer(2)? {
         0 => (false, 0),
         1 => (true, -1),
@@ -177,7 +177,7 @@ fn bitpos(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Fa
 }
 
 /// Reads one value after the other, so that few are in memory at once.
-fn bitop(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn bitop(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     let operation = BitOperation::named(args.bytes(1)).ok_or(Failure::SYNTAX)?;
     operation.check_sources(args.from(3).len())?;
     let (key, sources) = (args.take(2), args.take_from(3));

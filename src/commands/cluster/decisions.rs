@@ -10,7 +10,7 @@ use netdb_server::survey::with_lags;
 
 use super::placement::REPAIR;
 use crate::report::{array_of, fields, record};
-use crate::rows::ADMIN;
+use crate::rows::{ADMIN, CommandResult};
 
 const RULES: &[Arg] = &[
     Arg::word("majority", "MAJORITY"),
@@ -34,7 +34,7 @@ pub(super) const DECISIONS: Spec = REPAIR
     .run(decisions);
 
 /// `NETDB DECISIONS [KEY key | RULE MAJORITY|EACH-SIDE | RECOVER]`.
-fn decisions(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn decisions(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     let node = context.node;
     match args.len() {
         2 => return Ok(with_lags(node, None, decisions_fields)),

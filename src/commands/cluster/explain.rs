@@ -7,11 +7,11 @@ use netdb_resp::Value;
 use netdb_runtime::{OwnerView, Submitted};
 use netdb_server::data_types::DataType;
 use netdb_server::failure::Failure;
-use netdb_server::spec::{Args, Context, Keys, Outcome, Spec};
+use netdb_server::spec::{Args, Context, Keys, Spec};
 
 use super::placement::hash;
 use crate::report::{array_of, fields, map_of, record};
-use crate::rows::{KEY, READ, flags};
+use crate::rows::{CommandResult, KEY, READ, flags};
 
 const BASE: Spec = Spec::family("generic").keys(Keys::FIRST);
 
@@ -35,7 +35,7 @@ pub(super) struct OwnerCopy {
     pub(super) next_field_end_ms: Option<u64>,
 }
 
-fn explain(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn explain(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     let key = context.stored_key(args.take(1));
     context.work(|node, _| async move {
         let view = node.operator().owners(&key);

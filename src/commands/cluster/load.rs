@@ -7,13 +7,13 @@ use netdb_resp::Value;
 use netdb_runtime::MemberView;
 use netdb_server::failure::Failure;
 use netdb_server::monitoring::{HOT_KEYS_MAX, Happening, LoadSample};
-use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
+use netdb_server::spec::{Arg, Args, Context, Spec};
 use netdb_server::survey::question::{MemberAnswer, MemberQuestion};
 use netdb_server::survey::{Whom, gather, gather_by_member};
 
 use super::placement::{BASE, REPORT};
 use crate::report::{array, array_of, map_of, record, record_of, tuple};
-use crate::rows::REVEALING;
+use crate::rows::{CommandResult, REVEALING};
 
 pub(super) const LOAD: Spec = REPORT
     .command("load", REVEALING)
@@ -30,7 +30,7 @@ pub(super) const HOT_KEYS: Spec = BASE
     .summary("Returns the keys that clients have named most in the last minute.")
     .run(hot_keys);
 
-fn load(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn load(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     let after_s = match args.len() {
         2 => u64::MAX,
         3 => args.integer(2)?.max(0).unsigned_abs(),
@@ -63,7 +63,7 @@ record_of!(LoadSample: at_s, commands, p99_us, errors, evicted, memory_bytes);
 
 record_of!(Happening: at_ms, is_fault, text);
 
-fn hot_keys(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
+fn hot_keys(context: &mut Context<'_>, _: &mut Args) -> CommandResult {
     Ok(gather(
         context,
         Whom::AllNodes,

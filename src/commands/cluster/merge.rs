@@ -7,7 +7,7 @@ use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
 
 use super::placement::BASE;
 use crate::report::{ToValue, record};
-use crate::rows::ADMIN;
+use crate::rows::{ADMIN, CommandResult};
 
 pub(super) const MERGE: Spec = BASE
     .command("merge", ADMIN)
@@ -30,7 +30,7 @@ pub(super) const ESTABLISH: Spec = BASE
     });
 
 /// `NETDB MERGE address [id]`.
-fn merge(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn merge(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     let at = String::from_utf8_lossy(args.bytes(2))
         .parse()
         .map_err(|_| "ERR the address is not IP:PORT, the cluster address of a node")?;

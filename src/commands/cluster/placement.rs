@@ -7,7 +7,7 @@ use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
 
 use crate::report::{ToValue, fields, fields_of, record, record_of};
-use crate::rows::{ADMIN, REVEALING, flags};
+use crate::rows::{ADMIN, CommandResult, REVEALING, flags};
 
 pub(super) const BASE: Spec = Spec::SUBCOMMAND.since("0.1.0");
 
@@ -132,7 +132,7 @@ impl ToValue for RebalanceView {
 record_of!(HandoffWait: name, id, state, since_ms, partitions);
 
 /// `NETDB LEAVE [FORCE | CANCEL]`.
-fn leave(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn leave(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     let (operator, force) = (context.node.operator(), args.is(2, "force"));
     if args.len() == 3 && args.is(2, "cancel") {
         operator.cancel_leave().map_err(Failure::err)?;
@@ -148,7 +148,7 @@ fn leave(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure>
 }
 
 /// `NETDB REMOVE name [ACCEPTLOSS]`.
-fn remove(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn remove(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     let name = String::from_utf8_lossy(args.bytes(2));
     let accepts_loss = args.is(3, "acceptloss");
     if args.len() != 3 + usize::from(accepts_loss) {

@@ -2,13 +2,13 @@
 
 use netdb_runtime::{PlanView, PlannedJoin, PlannedMember};
 use netdb_server::failure::Failure;
-use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
+use netdb_server::spec::{Arg, Args, Context, Spec};
 
 use super::placement::REPORT;
 use super::replica_count;
 use crate::options::OptionReader;
 use crate::report::{ToValue, record_of};
-use crate::rows::REVEALING;
+use crate::rows::{CommandResult, REVEALING};
 
 /// Most changes of one plan: as many as a cluster has members.
 const CHANGES_MAX: usize = 1_000;
@@ -38,7 +38,7 @@ pub(super) const PLAN: Spec = REPORT
 
 /// `NETDB PLAN [JOIN name [REGION region] [ZONE zone] [WEIGHT weight]]... [LEAVE name]...`, or
 /// `NETDB PLAN REPLICAS count`.
-fn plan(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn plan(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     if args.len() == 4 && args.is(2, "replicas") {
         let count = replica_count::count(args, 3)?;
         let plan = context.node.operator().plan_replicas(count);

@@ -4,12 +4,12 @@ use netdb_core::placement::VoterRegions;
 use netdb_resp::Value;
 use netdb_runtime::{RegionView, RegionsView};
 use netdb_server::failure::Failure;
-use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
+use netdb_server::spec::{Arg, Args, Context, Spec};
 
 use super::placement::BASE;
 use crate::options::{OptionReader, meaning};
 use crate::report::{ToValue, fields, record};
-use crate::rows::ADMIN;
+use crate::rows::{ADMIN, CommandResult};
 
 const VOTERS: &[Arg] = &[Arg::word("home", "HOME"), Arg::word("spread", "SPREAD")];
 
@@ -24,7 +24,7 @@ pub(super) const REGIONS: Spec = BASE
     .run(regions);
 
 /// `NETDB REGIONS [HOME region] [VOTERS HOME|SPREAD]`.
-fn regions(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn regions(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     let (mut home, mut voters) = (None, None);
     let mut options = OptionReader::of(args, 2);
     while options.next() {

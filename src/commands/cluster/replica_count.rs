@@ -8,7 +8,7 @@ use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
 
 use super::placement::BASE;
 use crate::report::{ToValue, record};
-use crate::rows::{ADMIN, COUNT};
+use crate::rows::{ADMIN, COUNT, CommandResult};
 
 pub(super) const REPLICAS: Spec = BASE
     .command("replicas", ADMIN)
@@ -23,7 +23,7 @@ pub(super) const REPLICAS: Spec = BASE
     .run(replicas);
 
 /// `NETDB REPLICAS [count [ACCEPTSHARDING]]`.
-fn replicas(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn replicas(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     let operator = context.node.operator();
     let changed = match args.len() {
         2 => return Ok(operator.replicas().to_value().into()),

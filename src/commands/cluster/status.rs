@@ -6,14 +6,14 @@ use netdb_node::request::{Consistency, ConsistencyLevel, Durability};
 use netdb_resp::Value;
 use netdb_runtime::{DecisionsView, Handle, Status};
 use netdb_server::failure::Failure;
-use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
+use netdb_server::spec::{Arg, Args, Context, Spec};
 use netdb_server::survey::with_lags;
 
 use super::placement::{BASE, REPORT};
 use super::{decisions, load, merge, placement, plan, regions, replica_count, transfer};
 use crate::generic::keyspace;
 use crate::report::{array_of, fields, fields_of, record};
-use crate::rows::{ANY_TIME, REVEALING, flags};
+use crate::rows::{ANY_TIME, CommandResult, REVEALING, flags};
 use crate::server::help;
 
 pub(super) const COMMANDS: &[Spec] = &[BASE
@@ -98,7 +98,7 @@ fn members(node: &Handle, seen: &DecisionsView) -> Value {
 
 /// Fields that are unknown or do not apply are null. No other node is asked: reading the counters of
 /// traffic must not change them.
-fn status(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
+fn status(context: &mut Context<'_>, _: &mut Args) -> CommandResult {
     let (operator, shared) = (context.node.operator(), context.shared);
     let (status, copies) = (operator.status(), operator.copy_rule());
     let Status { disk, clock, .. } = &status;
@@ -142,7 +142,7 @@ fn status(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
 
 /// `NETDB CONSISTENCY [write=STRENGTH] [read=STRENGTH] [durability=LEVEL]`. All words are
 /// checked before one takes effect.
-fn consistency(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn consistency(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     let mut chosen = context.consistency();
     let words = args.take_from(2);
     for word in &words {
@@ -163,7 +163,7 @@ fn consistency(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Fa
 }
 
 /// `NETDB COUNTERS [PRIMARY | LOCAL]`.
-fn counters(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn counters(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     let session = &context.session.causal_session;
     match args.from(2) {
         [] => {}

@@ -19,7 +19,7 @@ use tokio::time::timeout;
 use super::placement::BASE;
 use crate::refusal::bail;
 use crate::report::{array, array_of, record};
-use crate::rows::flags;
+use crate::rows::{CommandResult, flags};
 
 /// How often to check whether a partition has been merged, or the disk keeps up again.
 const LOOK_AGAIN: Duration = Duration::from_millis(20);
@@ -77,7 +77,7 @@ pub(super) const RESTORE: Spec = BASE
     )
     .run(restore);
 
-fn backup(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn backup(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     let request = match args.len() {
         3 if args.is(2, "begin") => TransferRequest::BeginBackup,
         3 if args.is(2, "layout") => TransferRequest::LayoutOfBackup,
@@ -91,7 +91,7 @@ fn backup(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure
     answer(context, request)
 }
 
-fn restore(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn restore(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     let request = match args.len() {
         3 if args.is(2, "status") => TransferRequest::RestoreStatus,
         3 if args.is(2, "layout") => TransferRequest::LayoutOfRestore,
@@ -121,7 +121,7 @@ fn restore(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failur
 
 /// Takes over the order of a backup's databases if that gives no key another number. Replies with
 /// the order that holds then.
-fn restore_databases(context: &Context<'_>, order: &[u8]) -> Result<Outcome, Failure> {
+fn restore_databases(context: &Context<'_>, order: &[u8]) -> CommandResult {
     let theirs = DatabaseOrder::parse(order).ok_or(Failure::SYNTAX)?;
     let reply = |order: DatabaseOrder| Value::map([("databases", Value::text(order))]);
     if theirs == context.database_order() {
@@ -150,7 +150,7 @@ fn restore_databases(context: &Context<'_>, order: &[u8]) -> Result<Outcome, Fai
     })
 }
 
-fn answer(context: &mut Context<'_>, request: TransferRequest) -> Result<Outcome, Failure> {
+fn answer(context: &mut Context<'_>, request: TransferRequest) -> CommandResult {
     context.session.transfers = true;
     let client = context.session.record.id();
     let reply = context.node.requests().transfer(client, request);

@@ -10,7 +10,7 @@ use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, BatchContext, Context, Keys, Outcome, Spec};
 
 use crate::report::array_of;
-use crate::rows::{ADD, DELETE, KEY, OVERWRITE, READ, VALUE, WRITE, flags};
+use crate::rows::{ADD, CommandResult, DELETE, KEY, OVERWRITE, READ, VALUE, WRITE, flags};
 
 const BASE: Spec = Spec::family("string")
     .keys(Keys::FIRST)
@@ -40,7 +40,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .run_in_batch(set),
 ];
 
-fn get(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn get(context: &BatchContext<'_, '_>, args: &mut Args) -> CommandResult {
     let key = args.take(1);
     // `Inspect` returns the value of a key, but not whether it has elements.
     let inspect = Request::Inspect { key: key.clone() };
@@ -68,7 +68,7 @@ fn get(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failu
     }))
 }
 
-fn set(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn set(context: &BatchContext<'_, '_>, args: &mut Args) -> CommandResult {
     let seen = seen(context.release(), args, 3)?;
     Ok(Outcome::Node(context.submit(Request::Put {
         key: args.take(1),
@@ -77,7 +77,7 @@ fn set(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failu
     })))
 }
 
-fn del(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn del(context: &BatchContext<'_, '_>, args: &mut Args) -> CommandResult {
     let seen = seen(context.release(), args, 2)?;
     let request = Request::Delete {
         key: args.take(1),

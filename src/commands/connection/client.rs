@@ -19,7 +19,7 @@ use super::{client_pause, tracking};
 use crate::elements::arguments::at_least;
 use crate::options::{ON_AND_OFF, OptionReader, is_first_of};
 use crate::refusal::bail;
-use crate::rows::{ADMIN, CONNECTION, flags};
+use crate::rows::{ADMIN, CONNECTION, CommandResult, flags};
 use crate::server::help;
 
 /// Longest name of a client or its library: it is kept per connection and shown in lists.
@@ -88,7 +88,7 @@ pub(super) const SUBCOMMANDS: &[Spec] = &[
 
 const ON_OR_OFF: Arg = Arg::choice("enabled", ON_AND_OFF);
 
-fn client_getname(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
+fn client_getname(context: &mut Context<'_>, _: &mut Args) -> CommandResult {
     let name = context.session.record.profile().name.clone();
     Ok(if name.is_empty() {
         Value::Null
@@ -98,14 +98,14 @@ fn client_getname(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Fa
     .into())
 }
 
-fn client_setname(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn client_setname(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     let name = args.take(2);
     check_name(&name, "Client names")?;
     context.session.record.profile().name = name;
     Ok(Outcome::OK)
 }
 
-fn client_setinfo(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn client_setinfo(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     let value = args.take(3);
     let mut profile = context.session.record.profile();
     if args.is(2, "lib-name") {
@@ -132,7 +132,7 @@ pub(super) fn check_name(name: &[u8], what: &str) -> Result<(), Failure> {
     Ok(())
 }
 
-fn client_reply(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn client_reply(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     if args.is(2, "on") {
         context.session.replies = ReplyMode::On;
         Ok(Outcome::OK)
@@ -149,11 +149,11 @@ fn client_reply(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, F
     }
 }
 
-fn on_or_off(_: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn on_or_off(_: &mut Context<'_>, args: &mut Args) -> CommandResult {
     is_first_of(args.bytes(2), ["on", "off"]).map(|_| Outcome::OK)
 }
 
-fn client_list(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn client_list(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     let (filter, whom) = listed(context, args)?;
     context.session.show_last_command(Instant::now());
     let join = |answers: Vec<MemberAnswer>| {
@@ -310,7 +310,7 @@ fn select_node(
 
 /// `CLIENT KILL addr` ends one connection, and fails if there is none. With filters it ends all
 /// that match, and returns their number.
-fn kill(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn kill(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     let is_old_form = args.len() == 3;
     let (mut filter, whom) = if is_old_form {
         let filter = ClientFilter {

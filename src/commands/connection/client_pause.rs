@@ -5,14 +5,13 @@ use std::time::Duration;
 
 use netdb_resp::Value;
 use netdb_server::connection::pause::PauseScope;
-use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
 use netdb_server::survey::question::{MemberAnswer, MemberQuestion};
 use netdb_server::survey::{Whom, gather};
 use tokio::time::Instant;
 
 use crate::refusal::bail;
-use crate::rows::{ADMIN, flags};
+use crate::rows::{ADMIN, CommandResult, flags};
 
 const BASE: Spec = Spec::subfamily("connection");
 
@@ -46,7 +45,7 @@ pub(super) const UNPAUSE: Spec = BASE
         Ok(Outcome::OK)
     });
 
-fn pause(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn pause(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     let scope = match args.len() {
         3 => PauseScope::All,
         4 if args.is(3, "all") => PauseScope::All,
@@ -59,7 +58,7 @@ fn pause(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure>
     Ok(Outcome::OK)
 }
 
-fn unblock(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn unblock(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     let fails = match args.len() {
         3 => false,
         4 if args.is(3, "timeout") => false,

@@ -11,7 +11,7 @@ use crate::options::{OptionReader, USER_AND_PASSWORD};
 use crate::refusal::bail;
 use crate::report;
 use crate::report::array;
-use crate::rows::{ANY_TIME_FAST, flags};
+use crate::rows::{ANY_TIME_FAST, CommandResult, flags};
 
 const FLAGS: CommandFlags = flags!(NOSCRIPT | LOADING | STALE | FAST | NO_AUTH | ALLOW_BUSY);
 
@@ -67,7 +67,7 @@ const HELLO_ARGS: &[Arg] = &[
 
 const BASE: Spec = Spec::family("connection");
 
-fn ping(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn ping(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     let only_listens = context.session.only_listens();
     match args.len() {
         // A client that only listens expects every reply in the form of a message.
@@ -78,7 +78,7 @@ fn ping(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> 
     }
 }
 
-fn reset(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
+fn reset(context: &mut Context<'_>, _: &mut Args) -> CommandResult {
     let session = &mut *context.session;
     netdb_server::transaction::exec::forget(session);
     session.replies = ReplyMode::On;
@@ -98,7 +98,7 @@ fn reset(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
 }
 
 /// Without a password the user `default` may log in with any, as in Redis.
-fn auth(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn auth(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     let access = &context.shared.access;
     let (user, password) = match args.len() {
         2 if !access.has_password() => {
@@ -116,7 +116,7 @@ fn auth(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> 
 }
 
 /// Checks all arguments before it changes anything.
-fn hello(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn hello(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     let mut protocol = context.session.protocol;
     if args.len() > 1 {
         let version = args

@@ -11,7 +11,6 @@ use bytes::Bytes;
 use netdb_core::object::VALUE_BYTES_MAX;
 use netdb_resp::Value;
 use netdb_server::access::check_subscribed;
-use netdb_server::failure::Failure;
 use netdb_server::pubsub::mailbox::SHARD_MARK;
 use netdb_server::pubsub::publishing;
 use netdb_server::pubsub::subscribers::SubscriptionKind::{self, Channel, Pattern, Shard};
@@ -22,7 +21,7 @@ use netdb_server::survey::{Whom, gather};
 use crate::generic::keyspace::checked_pattern;
 use crate::refusal::bail;
 use crate::report::array;
-use crate::rows::{PATTERN, flags};
+use crate::rows::{CommandResult, PATTERN, flags};
 use crate::server::help;
 use crate::streams::steps::bad_subcommand;
 use crate::strings::values::value_or_null;
@@ -137,11 +136,7 @@ fn frame(word: &'static str, name: Option<Bytes>, count: usize) -> Value {
     Value::Push(vec![Value::bulk(word), name, Value::number(count)])
 }
 
-fn subscribe(
-    context: &mut Context<'_>,
-    args: &mut Args,
-    kind: SubscriptionKind,
-) -> Result<Outcome, Failure> {
+fn subscribe(context: &mut Context<'_>, args: &mut Args, kind: SubscriptionKind) -> CommandResult {
     if kind == Pattern {
         for pattern in args.from(1) {
             checked_pattern(pattern)?;
@@ -183,11 +178,7 @@ fn unsubscribe(context: &mut Context<'_>, args: &mut Args, kind: SubscriptionKin
     }
 }
 
-fn publish(
-    context: &mut Context<'_>,
-    args: &mut Args,
-    kind: SubscriptionKind,
-) -> Result<Outcome, Failure> {
+fn publish(context: &mut Context<'_>, args: &mut Args, kind: SubscriptionKind) -> CommandResult {
     let (channel, payload) = (args.take(1), args.take(2));
     let bytes = channel.len().saturating_add(payload.len());
     let as_value = bytes.saturating_sub(CHANNEL_ROOM);
@@ -214,11 +205,7 @@ fn publish(
     Ok(publishing::publish(context, channel, &payload))
 }
 
-fn channels(
-    context: &mut Context<'_>,
-    args: &mut Args,
-    kind: SubscriptionKind,
-) -> Result<Outcome, Failure> {
+fn channels(context: &mut Context<'_>, args: &mut Args, kind: SubscriptionKind) -> CommandResult {
     let pattern = match args.len() {
         2 => None,
         3 => Some(Bytes::copy_from_slice(checked_pattern(args.bytes(2))?)),
@@ -230,7 +217,7 @@ fn channels(
 }
 
 /// A pattern counts once, however many nodes have it.
-fn numpat(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
+fn numpat(context: &mut Context<'_>, _: &mut Args) -> CommandResult {
     let question = MemberQuestion::Names(Pattern, None);
     let join = |answers: Vec<MemberAnswer>| Ok(Value::number(united(answers).len()));
     Ok(gather(context, Whom::usually(context), &question, join))
@@ -245,11 +232,7 @@ fn united(answers: Vec<MemberAnswer>) -> BTreeSet<Bytes> {
     names.collect()
 }
 
-fn numsub(
-    context: &mut Context<'_>,
-    args: &mut Args,
-    kind: SubscriptionKind,
-) -> Result<Outcome, Failure> {
+fn numsub(context: &mut Context<'_>, args: &mut Args, kind: SubscriptionKind) -> CommandResult {
     let names = args.take_from(2);
     // A length takes five bytes at most.
     if names.iter().map(|name| name.len() + 5).sum::<usize>() > SURVEY_BYTES_MAX {

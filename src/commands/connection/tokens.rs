@@ -6,12 +6,12 @@ use std::time::Duration;
 use netdb_resp::Value;
 use netdb_runtime::{AfterError, TokenError};
 use netdb_server::failure::Failure;
-use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
+use netdb_server::spec::{Arg, Args, Context, Spec};
 use tokio::time::Instant;
 
 use super::wait::until;
 use crate::refusal::bail;
-use crate::rows::flags;
+use crate::rows::{CommandResult, flags};
 
 /// How long `NETDB.AFTER` waits by default: some rounds of anti-entropy.
 const AFTER_WAIT: Duration = Duration::from_secs(5);
@@ -33,7 +33,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .run(token),
 ];
 
-fn token(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
+fn token(context: &mut Context<'_>, _: &mut Args) -> CommandResult {
     let session = Arc::clone(&context.session.causal_session);
     context.work(|node, _| async move {
         match node.requests().token(&session).await {
@@ -44,7 +44,7 @@ fn token(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
     })
 }
 
-fn after(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn after(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     let deadline = match args.len() {
         4.. => return Err(Failure::SYNTAX),
         3 => context.deadline(args, 2)?,

@@ -14,7 +14,7 @@ use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
 use crate::options::{ON_AND_OFF, OptionReader, is_first_of};
 use crate::refusal::bail;
 use crate::report::set_of;
-use crate::rows::CONNECTION;
+use crate::rows::{CONNECTION, CommandResult};
 
 /// Most bytes of prefixes of one client: each key that changes is compared with all of them.
 const PREFIX_BYTES_MAX: usize = 64 * 1024;
@@ -167,7 +167,7 @@ fn joined(mut known: Vec<Bytes>, more: Vec<Bytes>) -> Result<Vec<Bytes>, Failure
     Ok(known)
 }
 
-fn tracking(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn tracking(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     let is_on = is_first_of(args.bytes(2), ["on", "off"])?;
     let mut options = TrackingOptions::parse(args)?;
     if !is_on {
@@ -206,7 +206,7 @@ fn find(relay: Arc<Relay>, node: Handle) -> Outcome {
     })
 }
 
-fn caching(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn caching(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     let wanted = is_first_of(args.bytes(2), ["yes", "no"])?;
     let tracked = context.session.tracked.as_mut();
     let chosen = tracked.filter(|tracked| matches!(tracked.mode(), Mode::OptIn | Mode::OptOut));
@@ -238,7 +238,7 @@ fn redirected(tracked: Option<&Tracked>) -> Value {
     Value::number(tracked.redirect().unwrap_or_default())
 }
 
-fn trackinginfo(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
+fn trackinginfo(context: &mut Context<'_>, _: &mut Args) -> CommandResult {
     let tracked = context.session.tracked.as_ref();
     let (mut flags, mut prefixes) = (
         vec![if tracked.is_some() { "on" } else { "off" }],

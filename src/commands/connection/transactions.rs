@@ -6,7 +6,7 @@ use netdb_server::outcome::Wait;
 use netdb_server::spec::{Args, CommandFlags, Context, Keys, Outcome, Spec};
 use netdb_server::transaction::queue::Transaction;
 
-use crate::rows::{INSPECT, KEY, flags};
+use crate::rows::{CommandResult, INSPECT, KEY, flags};
 
 const FLAGS: CommandFlags = flags!(NOSCRIPT | LOADING | STALE | FAST | ALLOW_BUSY);
 
@@ -50,19 +50,19 @@ fn change(
     context: &mut Context<'_>,
     change: fn(&mut Transaction) -> Result<(), Failure>,
     outcome: Outcome,
-) -> Result<Outcome, Failure> {
+) -> CommandResult {
     let changed = change(&mut context.session.transaction);
     context.session.show_transaction();
     changed.map(|()| outcome)
 }
 
-fn unwatch(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
+fn unwatch(context: &mut Context<'_>, _: &mut Args) -> CommandResult {
     context.session.transaction.unwatch();
     context.session.show_transaction();
     Ok(Outcome::OK)
 }
 
-fn watch(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn watch(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     let keys = args.take_from(1).into_iter();
     let keys = keys.map(|key| context.stored_key(key)).collect();
     let client_memory = &context.shared.client_memory;

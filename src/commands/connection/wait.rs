@@ -14,7 +14,7 @@ use tokio::time::Instant;
 
 use crate::refusal::bail;
 use crate::report::array;
-use crate::rows::flags;
+use crate::rows::{CommandResult, flags};
 
 const BASE: Spec = Spec::family("generic").and(flags!(OF_CONNECTION));
 
@@ -47,7 +47,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .run(wait_for_regions),
 ];
 
-fn wait(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn wait(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     let goal = Goal {
         accepted: false,
         // As in Redis, a negative number is reached at once.
@@ -60,7 +60,7 @@ fn wait(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> 
     }))
 }
 
-fn wait_for_regions(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn wait_for_regions(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     let goal = usize::try_from(args.integer(1)?).unwrap_or(0);
     let deadline = context.deadline(args, 2)?;
     Ok(until(
@@ -76,7 +76,7 @@ fn wait_for_regions(context: &mut Context<'_>, args: &mut Args) -> Result<Outcom
     ))
 }
 
-fn waitaof(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn waitaof(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     let accepted = match args.integer(1)? {
         0 => false,
         1 => true,

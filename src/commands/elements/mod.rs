@@ -23,6 +23,7 @@ use netdb_server::spec::{Args, BatchContext, Context, Outcome, Pipelining, Reply
 
 use crate::refusal::bail;
 use crate::report::{array, array_of};
+use crate::rows::CommandResult;
 
 /// Elements per page when all are read: a node returns them in less than a millisecond.
 pub(crate) const PAGE_ELEMENTS: usize = 256;
@@ -155,7 +156,7 @@ pub(crate) fn counted(
     context: &BatchContext<'_, '_>,
     collection: Collection,
     mut parts: impl ExactSizeIterator<Item = CollectionWrite> + Send + 'static,
-) -> Result<Outcome, Failure> {
+) -> CommandResult {
     if parts.len() == 1
         && let Some(only) = parts.next()
     {
@@ -175,7 +176,7 @@ pub(crate) fn remove(
     context: &BatchContext<'_, '_>,
     args: &mut Args,
     kind: CollectionKind,
-) -> Result<Outcome, Failure> {
+) -> CommandResult {
     let parts = divided_names(args.take_from(2)).into_iter();
     let parts = parts.map(|elements| CollectionWrite::Remove { elements });
     let key = args.take(1);
@@ -187,7 +188,7 @@ pub(crate) fn count(
     context: &BatchContext<'_, '_>,
     args: &mut Args,
     kind: CollectionKind,
-) -> Result<Outcome, Failure> {
+) -> CommandResult {
     let key = args.take(1);
     let count = Collection { key, kind }.read(CollectionRead::Count);
     Ok(Outcome::Node(context.submit(count)))
@@ -199,7 +200,7 @@ pub(crate) fn one(
     args: &mut Args,
     kind: CollectionKind,
     shape: fn(Option<Bytes>) -> Value,
-) -> Result<Outcome, Failure> {
+) -> CommandResult {
     let elements = vec![args.take(2)];
     let (key, ask) = (args.take(1), CollectionRead::Values { elements });
     context.shaped(Request::Ask { key, kind, ask }, move |reply| {
@@ -218,7 +219,7 @@ pub(crate) fn several(
     args: &mut Args,
     kind: CollectionKind,
     shape: fn(Option<Bytes>) -> Value,
-) -> Result<Outcome, Failure> {
+) -> CommandResult {
     let count_max = match kind {
         CollectionKind::Hash => ASKED_FIELDS_MAX,
         _ => ELEMENTS_MAX,
@@ -240,7 +241,7 @@ pub(crate) fn whole(
     args: &mut Args,
     kind: CollectionKind,
     shape: fn(Elements) -> Value,
-) -> Result<Outcome, Failure> {
+) -> CommandResult {
     let key = args.take(1);
     context.begin(|worker| async move { Ok(shape(all(&worker, Collection { key, kind }).await?)) })
 }

@@ -11,6 +11,7 @@ use netdb_server::failure::Failure;
 use netdb_server::spec::{BatchContext, Outcome, Worker};
 
 use crate::elements::{Collection, Elements, page_within};
+use crate::rows::CommandResult;
 
 /// Most elements that are sorted in much less than a millisecond.
 const QUICK_SORT_MAX: usize = 2_000;
@@ -81,7 +82,7 @@ pub(crate) fn in_parts(
     collection: Collection,
     mut parts: impl ExactSizeIterator<Item = OrderedWrite> + Send + 'static,
     shape: impl FnOnce(OrderedResult) -> Value + Send + 'static,
-) -> Result<Outcome, Failure> {
+) -> CommandResult {
     if parts.len() == 1
         && let Some(only) = parts.next()
     {

@@ -9,11 +9,12 @@ use netdb_resp::Value;
 use netdb_runtime::ItemDelivery;
 use netdb_server::data_types::{DataType, pop_event};
 use netdb_server::failure::Failure;
-use netdb_server::spec::{Args, Blocking, Context, Outcome, Pace, Pipelining, Worker};
+use netdb_server::spec::{Args, Blocking, Context, Pace, Pipelining, Worker};
 
 use super::arguments::{at_least, positive, side, timeout};
 use crate::elements::{Collection, Elements};
 use crate::report::array_of;
+use crate::rows::CommandResult;
 
 /// What was taken from a collection.
 #[derive(Debug, Default)]
@@ -199,7 +200,7 @@ impl FirstPop {
     }
 
     /// Tries each key once.
-    pub(crate) fn attempt(self, context: &Context<'_>) -> Result<Outcome, Failure> {
+    pub(crate) fn attempt(self, context: &Context<'_>) -> CommandResult {
         let Blocking { keys, kind, .. } = self.among;
         let keys = context
             .session

@@ -5,7 +5,7 @@ use netdb_node::request::{CollectionRead, Reply, Request};
 use netdb_resp::{ARG_OVERHEAD_BYTES, Value, double_text};
 use netdb_server::data_types::DataType;
 use netdb_server::failure::Failure;
-use netdb_server::spec::{Arg, Args, BatchContext, Outcome, Worker};
+use netdb_server::spec::{Arg, Args, BatchContext, Worker};
 use rand::RngExt;
 use rand::seq::IndexedRandom;
 
@@ -16,7 +16,7 @@ use super::{
 use crate::generic::keyspace::{read_cursor, scan_options, show_cursor};
 use crate::refusal::bail;
 use crate::report::array;
-use crate::rows::{COUNT_OPTION, KEY};
+use crate::rows::{COUNT_OPTION, CommandResult, KEY};
 
 /// Most elements that a node chooses at random. It looks at the neighbours of each, so beyond this
 /// number all elements are read, and chosen here.
@@ -36,7 +36,7 @@ pub(crate) fn scan(
     context: &BatchContext<'_, '_>,
     args: &mut Args,
     kind: CollectionKind,
-) -> Result<Outcome, Failure> {
+) -> CommandResult {
     let from = read_cursor(args.bytes(2))?;
     let options = scan_options(args, 3, Some(kind))?;
     let key = args.take(1);
@@ -96,7 +96,7 @@ pub(crate) fn random(
     context: &BatchContext<'_, '_>,
     args: &mut Args,
     kind: CollectionKind,
-) -> Result<Outcome, Failure> {
+) -> CommandResult {
     if args.len() == 2 {
         let seed = rand::rng().random();
         let (key, ask) = (args.take(1), CollectionRead::Sample { seed, count: 1 });

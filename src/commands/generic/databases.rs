@@ -7,7 +7,7 @@ use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, CommandFlags, Context, Outcome, Spec};
 
 use crate::refusal::bail;
-use crate::rows::{ANY_TIME_FAST, flags};
+use crate::rows::{ANY_TIME_FAST, CommandResult, flags};
 
 /// The writes of a script take effect at its end, so its later commands would not see a swap.
 const SWAP: CommandFlags = flags!(WRITE | NOSCRIPT | FAST);
@@ -35,13 +35,13 @@ pub(super) fn database(number: i64) -> Result<u8, Failure> {
     }
 }
 
-fn select(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn select(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     context.session.database = database(args.integer(1)?)?;
     context.session.show_database();
     Ok(Outcome::OK)
 }
 
-fn swapdb(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn swapdb(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     let number = |at, which| {
         let number = args
             .integer(at)

@@ -23,7 +23,7 @@ use crate::elements::field_expiry::TimedFields;
 use crate::elements::{Collection, Elements, Pages};
 use crate::options::OptionReader;
 use crate::refusal::bail;
-use crate::rows::{ADD, KEY, OVERWRITE, READ, REPLACE, flags};
+use crate::rows::{ADD, CommandResult, KEY, OVERWRITE, READ, REPLACE, flags};
 
 /// Longest payload: `RESTORE` takes it as one argument, and it is in memory until it is sent.
 const PAYLOAD_BYTES_MAX: usize = BULK_BYTES_MAX_DEFAULT;
@@ -62,7 +62,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .run(restore),
 ];
 
-fn dump(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn dump(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     let key = args.take(1);
     context.begin(|worker| async move {
         let describe = Request::Describe { key: key.clone() };
@@ -159,7 +159,7 @@ fn options(args: &mut Args) -> Result<(OnlyIf, bool), Failure> {
     Ok((only_if, is_absolute))
 }
 
-fn restore(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn restore(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     let (only_if, is_absolute) = options(args)?;
     let (worker, key) = (context.worker(), args.all()[1].clone());
     let refusal = match begin_restore(context, args, only_if, is_absolute) {
@@ -178,7 +178,7 @@ fn begin_restore(
     args: &mut Args,
     only_if: OnlyIf,
     is_absolute: bool,
-) -> Result<Outcome, Failure> {
+) -> CommandResult {
     let ttl = u64::try_from(args.integer(2)?).map_err(|_| "ERR Invalid TTL value, must be >= 0")?;
     let ends_at_ms = match is_absolute {
         _ if ttl == 0 => None,

@@ -8,11 +8,11 @@ use netdb_node::change::{Change, ExpiryCondition};
 use netdb_node::request::{Reply, Request};
 use netdb_resp::Value;
 use netdb_server::failure::{Failure, quoted};
-use netdb_server::spec::{Args, BatchContext, Keys, Outcome, Pipelining, Spec};
+use netdb_server::spec::{Args, BatchContext, Keys, Pipelining, Spec};
 
 use crate::options::{AT_MS, AT_SECONDS, CONDITION, MS, SECONDS, Unit, has_word};
 use crate::refusal::bail;
-use crate::rows::{KEY, READ_FAST, UPDATE, WRITE_FAST};
+use crate::rows::{CommandResult, KEY, READ_FAST, UPDATE, WRITE_FAST};
 use crate::strings::values::is_done;
 
 const BASE: Spec = Spec::family("generic").keys(Keys::FIRST);
@@ -120,7 +120,7 @@ fn end(
     args: &mut Args,
     unit: Unit,
     command: &str,
-) -> Result<Outcome, Failure> {
+) -> CommandResult {
     let only_if = condition(args)?;
     let at_ms = unit.any_time(args, 2, context.release().node.wall_ms(), command)?;
     let change = Change::End { at_ms, only_if };
@@ -133,7 +133,7 @@ fn when(
     context: &BatchContext<'_, '_>,
     args: &mut Args,
     shape: fn(u64, u64) -> u64,
-) -> Result<Outcome, Failure> {
+) -> CommandResult {
     let now_ms = context.release().node.wall_ms();
     context.shaped(Request::Describe { key: args.take(1) }, move |reply| {
         let Reply::Held(Some(held)) = reply else {

@@ -12,7 +12,7 @@ use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, Context, Outcome, Spec, Worker, await_disk};
 
 use crate::options::{FLUSH_MODES, has_flush_mode};
-use crate::rows::{WRITE, flags};
+use crate::rows::{CommandResult, WRITE, flags};
 
 /// Partitions that are emptied at once: enough to keep this node busy while replicas confirm.
 const EMPTIED_AT_ONCE: usize = 16;
@@ -30,7 +30,7 @@ pub(super) const COMMANDS: &[Spec] = &[
 ];
 
 /// `ASYNC` and `SYNC` are the same: the reply comes when everything is deleted.
-fn flush(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn flush(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     if !has_flush_mode(args, 1) {
         return Err(Failure::SYNTAX);
     }

@@ -23,8 +23,8 @@ use crate::elements::{Collection, Pages, content};
 use crate::options::OptionReader;
 use crate::refusal::bail;
 use crate::rows::{
-    ADD, CREATE, DESTINATION, INSPECT, KEY, OVERWRITE, READ, READ_AND_WRITE, READ_FAST, READ_VALUE,
-    REPLACE, SOURCE, TAKE, WRITE, WRITE_FAST,
+    ADD, CREATE, CommandResult, DESTINATION, INSPECT, KEY, OVERWRITE, READ, READ_AND_WRITE,
+    READ_FAST, READ_VALUE, REPLACE, SOURCE, TAKE, WRITE, WRITE_FAST,
 };
 
 /// `RANDOMKEY` chooses among so many keys after a random place. A single key would be more likely
@@ -85,7 +85,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .run_in_batch(kind),
 ];
 
-fn kind(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn kind(context: &BatchContext<'_, '_>, args: &mut Args) -> CommandResult {
     context.shaped(Request::Describe { key: args.take(1) }, |reply| {
         Value::simple(match reply {
             Reply::Held(Some(held)) => DataType::of(held.kind).name,
@@ -155,7 +155,7 @@ async fn carry(
     Ok(Carried::Elements(source, copied))
 }
 
-fn rename(context: &mut Context<'_>, args: &mut Args, only_if: OnlyIf) -> Result<Outcome, Failure> {
+fn rename(context: &mut Context<'_>, args: &mut Args, only_if: OnlyIf) -> CommandResult {
     let done = match only_if {
         OnlyIf::Absent => Value::Integer(1),
         OnlyIf::Always | OnlyIf::Present => Value::ok(),
@@ -198,7 +198,7 @@ async fn remove_source(worker: &Worker, from: &Bytes, carried: Carried) -> Resul
     Ok(())
 }
 
-fn move_key(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn move_key(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     let target = database(args.integer(2)?)?;
     if target == context.session.database {
         return Err(Failure::new(SAME_OBJECT));
@@ -216,7 +216,7 @@ fn move_key(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failu
     }))
 }
 
-fn copy(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn copy(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     let (mut only_if, mut target) = (OnlyIf::Absent, context.session.database);
     let mut options = OptionReader::of(args, 3);
     while options.next() {
@@ -242,7 +242,7 @@ fn copy(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> 
     }))
 }
 
-fn randomkey(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
+fn randomkey(context: &mut Context<'_>, _: &mut Args) -> CommandResult {
     let namespace = context.namespace();
     context.work(|node, _| async move {
         let mut from = rand::rng().random();

@@ -16,7 +16,8 @@ use crate::options::OptionReader;
 use crate::refusal::bail;
 use crate::report::array;
 use crate::rows::{
-    COUNT_OPTION, DELETE, INSPECT, KEY, PATTERN, READ, READ_FAST, WRITE, WRITE_FAST, flags,
+    COUNT_OPTION, CommandResult, DELETE, INSPECT, KEY, PATTERN, READ, READ_FAST, WRITE, WRITE_FAST,
+    flags,
 };
 
 /// Keys per page of `SCAN` without `COUNT`, as in Redis.
@@ -85,7 +86,7 @@ pub(crate) const NETDB_KEYS: Spec = Spec::subfamily("generic")
     )
     .run(netdb_keys);
 
-fn dbsize(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
+fn dbsize(context: &mut Context<'_>, _: &mut Args) -> CommandResult {
     let namespace = context.namespace();
     context.work(|node, _| async move {
         let count = node.requests().key_count(namespace).await?;
@@ -93,18 +94,18 @@ fn dbsize(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
     })
 }
 
-fn del(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn del(context: &BatchContext<'_, '_>, args: &mut Args) -> CommandResult {
     let keys = args.take_from(1).into_iter();
     let delete = |key| Request::Delete { key, context: None };
     context.counted(keys.map(delete))
 }
 
-fn exists(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn exists(context: &BatchContext<'_, '_>, args: &mut Args) -> CommandResult {
     let exists = |key| Request::Exists { key };
     context.at_one_time(args.take_from(1), exists, |replies| count_yes(&replies))
 }
 
-fn keys(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn keys(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     checked_pattern(args.bytes(1))?;
     let (pattern, worker) = (args.take(1), context.worker());
     Ok(Outcome::work(matching(worker, pattern)))
@@ -142,7 +143,7 @@ async fn matching(worker: Worker, pattern: Bytes) -> Result<Value, Failure> {
     Ok(Value::bulks(found))
 }
 
-fn netdb_keys(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn netdb_keys(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     let (mut after, mut count) = (None, SCAN_COUNT_MAX);
     let mut options = OptionReader::of(args, 3);
     while options.next() {
@@ -171,7 +172,7 @@ pub(crate) struct ScanOptions {
     pub(crate) with_values: bool,
 }
 
-fn scan(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn scan(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     let cursor = read_cursor(args.bytes(1))?;
     let options = scan_options(args, 2, None)?;
     let worker = context.worker();

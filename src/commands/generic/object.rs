@@ -9,7 +9,7 @@ use netdb_server::failure::Failure;
 use netdb_server::spec::{Args, Context, Keys, Outcome, Spec, Worker};
 
 use crate::elements::{Collection, Pages};
-use crate::rows::{INSPECT, KEY, READ, flags};
+use crate::rows::{CommandResult, INSPECT, KEY, READ, flags};
 use crate::server::help;
 
 /// Longest value that Redis stores in one block with its header.
@@ -81,7 +81,7 @@ fn ask(
     context: &mut Context<'_>,
     args: &mut Args,
     shape: fn(&KeyContent, u64) -> Value,
-) -> Result<Outcome, Failure> {
+) -> CommandResult {
     let (worker, key) = (context.worker(), args.take(2));
     Ok(Outcome::work(async move {
         let subject = content(&worker, &key).await?;
@@ -91,7 +91,7 @@ fn ask(
     }))
 }
 
-fn object_encoding(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn object_encoding(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     let (worker, key) = (context.worker(), args.take(2));
     Ok(Outcome::work(async move {
         Ok(match content(&worker, &key).await? {
@@ -102,7 +102,7 @@ fn object_encoding(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome
 }
 
 /// `DEBUG OBJECT`. The length is that of a value, or the number of elements.
-pub(crate) fn debug_object(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+pub(crate) fn debug_object(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     let (worker, key) = (context.worker(), args.take(2));
     Ok(Outcome::work(async move {
         let subject = content(&worker, &key).await?;

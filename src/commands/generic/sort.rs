@@ -8,7 +8,7 @@ use netdb_resp::ARG_OVERHEAD_BYTES;
 use netdb_runtime::is_system_key;
 use netdb_server::failure::Failure;
 use netdb_server::spec::args::sort_values;
-use netdb_server::spec::{Arg, Args, Context, Keys, Outcome, Pace, Spec, Worker};
+use netdb_server::spec::{Arg, Args, Context, Keys, Pace, Spec, Worker};
 
 use super::copy::store_result;
 use crate::elements::arguments::{LIMIT, ORDER, loose_double};
@@ -16,7 +16,7 @@ use crate::elements::ordered::{Excerpt, sort_aside};
 use crate::elements::{Collection, all, content, values_of};
 use crate::options::OptionReader;
 use crate::report::array_of;
-use crate::rows::{ADD, DESTINATION, KEY, OVERWRITE, READ, READ_VALUE, flags};
+use crate::rows::{ADD, CommandResult, DESTINATION, KEY, OVERWRITE, READ, READ_VALUE, flags};
 use crate::strings::values::value_or_null;
 
 const BASE: Spec = Spec::family("generic").keys(Keys::FIRST);
@@ -178,7 +178,7 @@ async fn look_up(
     }
 }
 
-fn sort(context: &mut Context<'_>, args: &mut Args, may_store: bool) -> Result<Outcome, Failure> {
+fn sort(context: &mut Context<'_>, args: &mut Args, may_store: bool) -> CommandResult {
     let options = SortOptions::parse(args, may_store)?;
     let key = args.take(1);
     context.begin(|worker| async move {

@@ -16,8 +16,8 @@ use crate::elements::{
 };
 use crate::report::map_of;
 use crate::rows::{
-    ADD_FAST, INSERT, INSPECT, KEY, READ, READ_AND_WRITE, READ_FAST, REMOVE, REQUIRED_COUNT,
-    UPDATE, VALUE, WRITE_FAST,
+    ADD_FAST, CommandResult, INSERT, INSPECT, KEY, READ, READ_AND_WRITE, READ_FAST, REMOVE,
+    REQUIRED_COUNT, UPDATE, VALUE, WRITE_FAST,
 };
 use crate::strings::numbers::decimal;
 use crate::strings::values::value_or_null;
@@ -161,7 +161,7 @@ fn puts(
     }))
 }
 
-fn hmset(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn hmset(context: &BatchContext<'_, '_>, args: &mut Args) -> CommandResult {
     let parts = puts(args, "hmset")?;
     let hash = hash(args.take(1));
     context.joined(parts.map(move |put| hash.clone().write(put)), |_| {
@@ -169,7 +169,7 @@ fn hmset(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Fai
     })
 }
 
-fn hsetnx(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn hsetnx(context: &BatchContext<'_, '_>, args: &mut Args) -> CommandResult {
     let put = CollectionWrite::Put {
         elements: vec![(args.take(2), args.take(3))],
         only: PutMode::Absent,
@@ -184,7 +184,7 @@ fn add(
     args: &mut Args,
     amount: Decimal,
     whole: bool,
-) -> Result<Outcome, Failure> {
+) -> CommandResult {
     let add = CollectionWrite::Add {
         element: args.take(2),
         amount,
@@ -200,7 +200,7 @@ fn add(
     })
 }
 
-fn hincrbyfloat(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn hincrbyfloat(context: &BatchContext<'_, '_>, args: &mut Args) -> CommandResult {
     let infinite = || Failure::new("ERR value is NaN or Infinity");
     let amount = decimal(args.bytes(3), infinite)?;
     add(context, args, amount, false)

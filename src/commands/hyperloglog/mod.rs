@@ -17,10 +17,10 @@ use netdb_core::clock::VersionVector;
 use netdb_node::request::{Reply, Request};
 use netdb_resp::Value;
 use netdb_server::failure::Failure;
-use netdb_server::spec::{Arg, Args, Context, Keys, Outcome, Pace, Spec, Worker};
+use netdb_server::spec::{Arg, Args, Context, Keys, Pace, Spec, Worker};
 
 use self::registers::{Registers, is_counted_in, is_sparse};
-use crate::rows::{ADD, ADD_FAST, INSERT, KEY, READ, READ_VALUE};
+use crate::rows::{ADD, ADD_FAST, CommandResult, INSERT, KEY, READ, READ_VALUE};
 use crate::strings::values;
 
 const BASE: Spec = Spec {
@@ -55,7 +55,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .run(merge),
 ];
 
-fn add(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn add(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     let (worker, call) = (context.worker(), (args.take(1), args.take_from(2)));
     Ok((context.session.gathering).run("pfadd", call, |key, calls| add_each(worker, key, calls)))
 }
@@ -92,7 +92,7 @@ async fn add_each(
     Ok(replies)
 }
 
-fn count(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn count(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     let keys = args.take_from(1);
     context.begin(|worker| async move {
         let all = merged(&worker, &keys).await?;
@@ -100,7 +100,7 @@ fn count(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure>
     })
 }
 
-fn merge(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn merge(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     let (key, sources) = (args.take(1), args.take_from(2));
     context.begin(|worker| async move {
         let others = merged(&worker, &sources).await?;

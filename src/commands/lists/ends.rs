@@ -5,7 +5,7 @@ use netdb_core::object::CollectionKind::List;
 use netdb_node::request::{ELEMENTS_MAX, OrderedWrite, Side};
 use netdb_resp::Value;
 use netdb_server::failure::Failure;
-use netdb_server::spec::{Arg, Args, BatchContext, Context, Keys, Outcome, Spec};
+use netdb_server::spec::{Arg, Args, BatchContext, Context, Keys, Spec};
 
 use crate::elements::arguments::TIMEOUT;
 use crate::elements::ordered::in_parts;
@@ -13,8 +13,8 @@ use crate::elements::pops::{FirstPop, keys_and_timeout, pop_count, pop_pipelinin
 use crate::elements::{Collection, divided_names, short_if_undivided};
 use crate::report::array;
 use crate::rows::{
-    ADD_FAST, COUNT, COUNT_OPTION, INSERT, KEY, NUMKEYS, TAKE, WRITE, WRITE_BLOCKING, WRITE_FAST,
-    flags,
+    ADD_FAST, COUNT, COUNT_OPTION, CommandResult, INSERT, KEY, NUMKEYS, TAKE, WRITE,
+    WRITE_BLOCKING, WRITE_FAST, flags,
 };
 use crate::strings::values::value_or_null;
 
@@ -98,7 +98,7 @@ fn push(
     args: &mut Args,
     side: Side,
     if_exists: bool,
-) -> Result<Outcome, Failure> {
+) -> CommandResult {
     let parts = divided_names(args.take_from(2)).into_iter();
     let parts = parts.map(move |items| OrderedWrite::Push {
         side,
@@ -110,12 +110,7 @@ fn push(
     })
 }
 
-fn pop(
-    context: &mut Context<'_>,
-    args: &mut Args,
-    side: Side,
-    name: &str,
-) -> Result<Outcome, Failure> {
+fn pop(context: &mut Context<'_>, args: &mut Args, side: Side, name: &str) -> CommandResult {
     if args.len() > 3 {
         return Err(Failure::arity(name));
     }

@@ -5,7 +5,7 @@ use netdb_core::object::CollectionKind::List;
 use netdb_node::request::{CollectionRead, OrderedWrite, PASSED_AT_ONCE, Reply, Side, Stretch};
 use netdb_resp::Value;
 use netdb_server::failure::Failure;
-use netdb_server::spec::{Arg, Args, BatchContext, Context, Outcome, Pipelining, Spec, Worker};
+use netdb_server::spec::{Arg, Args, BatchContext, Context, Pipelining, Spec, Worker};
 
 use super::ends::{BASE, ITEM, list};
 use crate::elements::arguments::{STOP, all_if_zero, at_least, side_among};
@@ -14,8 +14,8 @@ use crate::elements::{Collection, PAGE_ELEMENTS, count, elements_of, signed};
 use crate::options::OptionReader;
 use crate::refusal::bail;
 use crate::rows::{
-    ADD, COUNT_OPTION, INSERT, INSPECT, KEY, READ, READ_FAST, REMOVE, REQUIRED_COUNT, START,
-    UPDATE, WRITE,
+    ADD, COUNT_OPTION, CommandResult, INSERT, INSPECT, KEY, READ, READ_FAST, REMOVE,
+    REQUIRED_COUNT, START, UPDATE, WRITE,
 };
 
 const INDEX: Arg = Arg::new("index", "integer");
@@ -88,11 +88,7 @@ pub(super) const COMMANDS: &[Spec] = &[
 ];
 
 /// The reply to an index that is no number. Redis looks at the key first.
-fn bad_index(
-    context: &Context<'_>,
-    list: Collection,
-    if_missing: Value,
-) -> Result<Outcome, Failure> {
+fn bad_index(context: &Context<'_>, list: Collection, if_missing: Value) -> CommandResult {
     context.begin(|worker| async move {
         match list.length(&worker).await? {
             0 => Ok(if_missing),
@@ -107,7 +103,7 @@ fn directed(number: i64) -> (Side, u64) {
     (from, number.unsigned_abs())
 }
 
-fn lindex(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn lindex(context: &BatchContext<'_, '_>, args: &mut Args) -> CommandResult {
     let list = list(args.take(1));
     let Ok(index) = args.integer(2) else {
         return bad_index(context.release(), list, Value::Null);
@@ -119,7 +115,7 @@ fn lindex(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Fa
     })
 }
 
-fn lrange(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn lrange(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     let excerpt = Excerpt::of(Stretch::Ranks(args.integer(2)?, args.integer(3)?));
     let list = list(args.take(1));
     context.begin(|worker| async move {
@@ -128,7 +124,7 @@ fn lrange(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure
     })
 }
 
-fn lset(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn lset(context: &BatchContext<'_, '_>, args: &mut Args) -> CommandResult {
     let (list, item) = (list(args.take(1)), args.take(3));
     let Ok(index) = args.integer(2) else {
         return bad_index(context.release(), list, Value::error(NO_SUCH_KEY));
@@ -143,7 +139,7 @@ fn lset(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Fail
     })
 }
 
-fn linsert(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn linsert(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     let insert = OrderedWrite::Insert {
         side: side_among(args, 2, ["before", "after"])?,
         pivot: Box::new(args.take(3)),
@@ -160,7 +156,7 @@ fn linsert(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failur
     })
 }
 
-fn lrem(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn lrem(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     let (from, count) = directed(args.integer(2)?);
     let remove = OrderedWrite::RemoveEqual {
         item: args.take(3),
@@ -175,7 +171,7 @@ fn lrem(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> 
     })
 }
 
-fn ltrim(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn ltrim(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     let trim = OrderedWrite::Trim(args.integer(2)?, args.integer(3)?);
     let list = list(args.take(1));
     context.begin(|worker| async move {
@@ -286,7 +282,7 @@ impl ItemSearch {
     }
 }
 
-fn lpos(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn lpos(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     let search = ItemSearch::parse(args)?;
     let list = list(args.take(1));
     context.begin(|worker| async move {

@@ -6,14 +6,14 @@ use netdb_node::request::{OrderedWrite, Side, Stretch};
 use netdb_runtime::ItemDelivery;
 use netdb_server::data_types::{pop_event, push_event};
 use netdb_server::failure::Failure;
-use netdb_server::spec::{Arg, Args, Blocking, Context, Keys, Outcome, Pipelining, Spec, Worker};
+use netdb_server::spec::{Arg, Args, Blocking, Context, Keys, Pipelining, Spec, Worker};
 
 use super::ends::{self, SIDES, list};
 use crate::elements::Collection;
 use crate::elements::arguments::{TIMEOUT, side};
 use crate::elements::ordered::Excerpt;
 use crate::elements::pops::keys_and_timeout;
-use crate::rows::{ADD, ADD_BLOCKING, DESTINATION, INSERT, SOURCE, TAKE};
+use crate::rows::{ADD, ADD_BLOCKING, CommandResult, DESTINATION, INSERT, SOURCE, TAKE};
 use crate::strings::values::value_or_null;
 
 const BASE: Spec = ends::BASE
@@ -67,7 +67,7 @@ fn blocking(args: &Args) -> Result<Blocking, Failure> {
     Ok(source)
 }
 
-fn lmove(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn lmove(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     let sides = sides(args)?;
     let (source, target) = (list(args.take(1)), list(args.take(2)));
     context.begin(|worker| async move {

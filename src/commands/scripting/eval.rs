@@ -13,7 +13,7 @@ use rand::RngExt;
 use super::caller::{MemoryNeed, ScriptCaller};
 use super::script::{compiled, find};
 use crate::refusal::bail;
-use crate::rows::{KEY, NUMKEYS, READ_AND_WRITE, READ_VALUE, flags};
+use crate::rows::{CommandResult, KEY, NUMKEYS, READ_AND_WRITE, READ_VALUE, flags};
 
 const FLAGS: CommandFlags = flags!(NOSCRIPT | STALE | SKIP_MONITOR | NO_MANDATORY_KEYS);
 
@@ -116,7 +116,7 @@ impl ScriptCall {
     }
 }
 
-fn eval(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn eval(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     let (call, source) = (ScriptCall::parse(context, args, "eval_ro")?, args.take(1));
     Ok(Outcome::work(async move {
         let script = learn(&call.caller, &source).await?;
@@ -142,7 +142,7 @@ async fn learn(caller: &ScriptCaller, source: &[u8]) -> Result<Arc<Script>, Fail
     Ok(script)
 }
 
-fn evalsha(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn evalsha(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     let call = ScriptCall::parse(context, args, "evalsha_ro")?;
     let sha = args.take(1);
     Ok(Outcome::work(async move {
@@ -156,7 +156,7 @@ fn evalsha(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failur
     }))
 }
 
-fn fcall(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn fcall(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     args.integer(2)
         .map_err(|_| "ERR Bad number of keys provided")?;
     let (call, name) = (ScriptCall::parse(context, args, "fcall_ro")?, args.take(1));

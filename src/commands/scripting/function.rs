@@ -22,7 +22,7 @@ use super::script::{FLUSH_MODE, kill};
 use crate::options::has_flush_mode;
 use crate::refusal::bail;
 use crate::report::{array_of, record, tuple};
-use crate::rows::{REPLACE, flags};
+use crate::rows::{CommandResult, REPLACE, flags};
 use crate::server::describe::words;
 use crate::server::help::HELP;
 use crate::strings::values::value_or_null;
@@ -168,7 +168,7 @@ async fn install(
     write_records(node, Durability::Always, &changes).await
 }
 
-fn load(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn load(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     let last = args.len().saturating_sub(1);
     if let Some(n) = (2..last).find(|n| !args.is(*n, "replace")) {
         bail!("ERR Unknown option given: {}", quoted(args.bytes(n), 128));
@@ -187,7 +187,7 @@ fn load(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> 
     }))
 }
 
-fn restore(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn restore(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     let policy = match args.len() {
         3 => LibraryPolicy::Append,
         4 if args.is(3, "append") => LibraryPolicy::Append,
@@ -218,7 +218,7 @@ fn restore(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failur
     }))
 }
 
-fn flush(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn flush(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     if !has_flush_mode(args, 2) {
         bail!("ERR FUNCTION FLUSH only supports SYNC|ASYNC option");
     }
@@ -229,7 +229,7 @@ fn flush(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure>
     }))
 }
 
-fn delete(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn delete(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     let name = args.take(2);
     context.work(|node, shared| async move {
         let libraries = shared.scripts.libraries();
@@ -248,12 +248,12 @@ fn delete(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure
 fn of_all(
     context: &Context<'_>,
     reply: impl FnOnce(Vec<Arc<FunctionLibrary>>) -> Value + Send + 'static,
-) -> Result<Outcome, Failure> {
+) -> CommandResult {
     context
         .work(|node, shared| async move { Ok(reply(shared.scripts.libraries().all(&node).await?)) })
 }
 
-fn dump(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
+fn dump(context: &mut Context<'_>, _: &mut Args) -> CommandResult {
     context.shared.client_memory.check()?;
     of_all(context, |all| {
         let mut payload = pack(all.iter().map(|library| library.script.source.clone()));
@@ -262,7 +262,7 @@ fn dump(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
     })
 }
 
-fn list(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn list(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     context.shared.client_memory.check()?;
     let (mut pattern, mut has_code) = (None, false);
     let mut words = args.from(2).iter();
@@ -308,7 +308,7 @@ fn described(library: &FunctionLibrary, has_code: bool) -> Value {
     Value::map(fields.into_iter().chain(code))
 }
 
-fn stats(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
+fn stats(context: &mut Context<'_>, _: &mut Args) -> CommandResult {
     context.work(|node, shared| async move {
         let libraries = shared.scripts.libraries().all(&node).await?;
         let long = shared.scripts.running(&node, true).await?;

@@ -15,7 +15,7 @@ use netdb_server::state::ServerState;
 use super::caller::{MemoryNeed, ScriptCaller};
 use crate::options::{FLUSH_MODES, has_flush_mode};
 use crate::refusal::bail;
-use crate::rows::flags;
+use crate::rows::{CommandResult, flags};
 use crate::server::help::HELP;
 
 /// The length of the name of a script.
@@ -86,7 +86,7 @@ pub(super) async fn find(
         .await
 }
 
-fn debug(_: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn debug(_: &mut Context<'_>, args: &mut Args) -> CommandResult {
     if args.is(2, "yes") || args.is(2, "sync") {
         bail!("ERR there is no debugger for scripts");
     }
@@ -96,7 +96,7 @@ fn debug(_: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
     Ok(Outcome::OK)
 }
 
-fn exists(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn exists(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     let names = args.take_from(2);
     context.work(|node, shared| async move {
         let (mut answers, mut pace) = (Vec::new(), Pace::begin());
@@ -108,7 +108,7 @@ fn exists(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure
     })
 }
 
-fn flush(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn flush(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     if !has_flush_mode(args, 2) {
         bail!("ERR SCRIPT FLUSH only support SYNC|ASYNC option");
     }
@@ -124,7 +124,7 @@ fn flush(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure>
 }
 
 /// `SCRIPT KILL` and `FUNCTION KILL`.
-pub(super) fn kill(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+pub(super) fn kill(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     let of_functions = args.is(0, "function");
     context.work(|node, shared| async move {
         shared.scripts.kill(&node, of_functions).await?;
@@ -132,7 +132,7 @@ pub(super) fn kill(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome
     })
 }
 
-fn load(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn load(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     let (caller, source) = (ScriptCaller::of(context), args.take(2));
     Ok(Outcome::work(async move {
         let script = compiled(caller.again(), &source).await?;

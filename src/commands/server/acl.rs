@@ -15,7 +15,7 @@ use rand::Rng;
 use super::help;
 use crate::refusal::bail;
 use crate::report::{array_of, record, set_of};
-use crate::rows::{ADMIN, CONNECTION, REQUIRED_COUNT, flags};
+use crate::rows::{ADMIN, CONNECTION, CommandResult, REQUIRED_COUNT, flags};
 
 /// Bits of a password from `ACL GENPASS` without an argument, and the most that it gives. Both are
 /// Redis's.
@@ -91,7 +91,7 @@ const SUBCOMMANDS: &[Spec] = &[
         .run(|context, _| Ok(Value::Bulk(context.session.user_name()).into())),
 ];
 
-fn cat(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn cat(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     let table = context.table;
     if args.len() == 2 {
         return Ok(Value::bulks(CATEGORIES.map(|name| name.trim_start_matches('@'))).into());
@@ -105,7 +105,7 @@ fn cat(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
     Ok(Value::bulks(names).into())
 }
 
-fn genpass(_: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn genpass(_: &mut Context<'_>, args: &mut Args) -> CommandResult {
     let bits = match args.len() {
         2 => BITS_DEFAULT,
         _ => args.integer(2)?,
@@ -121,13 +121,13 @@ fn genpass(_: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
     Ok(Value::bulk(password).into())
 }
 
-fn list(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
+fn list(context: &mut Context<'_>, _: &mut Args) -> CommandResult {
     let users = context.shared.access.users();
     let lines = users.iter().map(|(name, user)| file::line(name, user));
     Ok(Value::bulks(lines).into())
 }
 
-fn load(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
+fn load(context: &mut Context<'_>, _: &mut Args) -> CommandResult {
     context.work(|node, shared| async move {
         // In a task of its own: the file may delete this client's user, and so end its connection.
         let loading = tokio::spawn(async move { file::load(&node, &shared).await });
@@ -136,14 +136,14 @@ fn load(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
     })
 }
 
-fn save(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
+fn save(context: &mut Context<'_>, _: &mut Args) -> CommandResult {
     context.work(|node, shared| async move {
         file::save(&node, &shared).await?;
         Ok(Value::ok())
     })
 }
 
-fn getuser(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn getuser(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     let users = context.shared.access.users();
     let Some(user) = users.get(args.bytes(2)) else {
         return Ok(Value::Null.into());
@@ -164,7 +164,7 @@ fn getuser(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failur
 
 /// The rules are checked with the present user before this returns, and once more when he is read
 /// from the cluster.
-fn setuser(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn setuser(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     let name = args.take(2);
     if name.iter().any(|byte| matches!(byte, b' ' | 0)) {
         bail!("ERR Usernames can't contain spaces or null characters");
@@ -181,7 +181,7 @@ fn setuser(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failur
     })
 }
 
-fn deluser(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn deluser(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     let names = args.take_from(2);
     if names.iter().any(|name| name == USER_DEFAULT) {
         bail!("ERR The 'default' user cannot be removed");
@@ -196,7 +196,7 @@ fn deluser(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failur
     })
 }
 
-fn dryrun(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn dryrun(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     let users = context.shared.access.users();
     let Some(user) = users.get(args.bytes(2)) else {
         let name = quoted(args.bytes(2), 128);
@@ -226,7 +226,7 @@ fn dryrun(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure
     Ok(Value::bulk(text).into())
 }
 
-fn log(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn log(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     let whom = Whom::usually(context);
     if args.is(2, "reset") {
         return Ok(gather(

@@ -5,14 +5,14 @@ use netdb_resp::Value;
 use netdb_server::access::rights::CommandCall;
 use netdb_server::failure::{Failure, quoted};
 use netdb_server::glob;
-use netdb_server::spec::{Access, Arg, Args, CommandFlags, Context, Keys, Outcome, Spec};
+use netdb_server::spec::{Access, Arg, Args, CommandFlags, Context, Keys, Spec};
 
 use super::describe::{documentation, row, words};
 use super::help;
 use crate::generic::keyspace::checked_pattern;
 use crate::refusal::bail;
 use crate::report::{array, array_of, map_of};
-use crate::rows::{ANY_TIME, PATTERN, flags};
+use crate::rows::{ANY_TIME, CommandResult, PATTERN, flags};
 
 const BASE: Spec = Spec::SUBCOMMAND.and(flags!(OF_CONNECTION)).since("2.8.13");
 
@@ -95,14 +95,14 @@ fn asked(context: &Context<'_>, args: &Args) -> Vec<Option<(&'static Spec, Strin
         .collect()
 }
 
-fn info(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn info(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     let rows = array_of(asked(context, args), |found| {
         found.map_or(Value::Null, |(spec, name)| row(context.table, spec, &name))
     });
     Ok(rows.into())
 }
 
-fn docs(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn docs(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     let known = asked(context, args).into_iter().flatten();
     let pairs = map_of(known, |(spec, name)| {
         (Value::text(&name), documentation(spec, &name))
@@ -111,7 +111,7 @@ fn docs(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> 
 }
 
 /// Lists containers and their subcommands separately, as in Redis.
-fn list(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn list(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     let filters = ["module", "aclcat", "pattern"];
     let is_filtered = args.len() == 5 && args.is(2, "filterby");
     if args.len() != 2 && !(is_filtered && filters.iter().any(|filter| args.is(3, filter))) {
@@ -156,12 +156,12 @@ fn keys_of(context: &Context<'_>, command: &[Bytes]) -> Result<Vec<(Bytes, Acces
     Ok(found)
 }
 
-fn getkeys(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn getkeys(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     let keys = keys_of(context, &args.take_from(2))?.into_iter();
     Ok(Value::bulks(keys.map(|(key, _)| key)).into())
 }
 
-fn getkeysandflags(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn getkeysandflags(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     let keys = keys_of(context, &args.take_from(2))?;
     let shown =
         |(key, access): (_, Access)| array([Value::Bulk(key), words(access.iter().copied())]);

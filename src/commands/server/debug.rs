@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use netdb_resp::Value;
-use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, Context, Keys, Outcome, Spec};
 
 use super::help;
@@ -11,7 +10,7 @@ use crate::elements::arguments::timeout;
 use crate::generic::object::debug_object;
 use crate::refusal::bail;
 use crate::report::array;
-use crate::rows::{ADMIN, INSPECT, KEY};
+use crate::rows::{ADMIN, CommandResult, INSPECT, KEY};
 
 const BASE: Spec = Spec::SUBCOMMAND;
 
@@ -48,7 +47,7 @@ const SUBCOMMANDS: &[Spec] = &[
 ];
 
 /// The examples are those that the tests of clients expect.
-fn protocol(_: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn protocol(_: &mut Context<'_>, args: &mut Args) -> CommandResult {
     let numbers = || (0..3).map(Value::Integer);
 
     let truths = [false, true, false].map(Value::Boolean);
@@ -75,7 +74,7 @@ fn protocol(_: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
     }
 }
 
-fn sleep(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn sleep(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     let time = timeout(args, 2)?.unwrap_or(Duration::ZERO);
     let gone = context.session.record.gone().clone();
     Ok(Outcome::work(async move {

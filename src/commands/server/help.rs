@@ -2,9 +2,9 @@
 
 use netdb_resp::Value;
 use netdb_server::failure::Failure;
-use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
+use netdb_server::spec::{Arg, Args, Context, Spec};
 
-use crate::rows::ANY_TIME;
+use crate::rows::{ANY_TIME, CommandResult};
 
 /// The row among a container's subcommands.
 pub(crate) const HELP: Spec = Spec::SUBCOMMAND
@@ -13,7 +13,7 @@ pub(crate) const HELP: Spec = Spec::SUBCOMMAND
     .summary("Returns helpful text about the subcommands.")
     .run(help);
 
-fn help(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn help(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     let container = context
         .table
         .find(args.bytes(0))

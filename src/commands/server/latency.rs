@@ -1,15 +1,15 @@
 //! `LATENCY`: how long commands take, and when some took long.
 
 use netdb_resp::Value;
-use netdb_server::failure::{Failure, quoted};
+use netdb_server::failure::quoted;
 use netdb_server::monitoring::{CommandTimes, SAMPLES_MAX};
-use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
+use netdb_server::spec::{Arg, Args, Context, Spec};
 
 use super::help;
 use crate::options::has_word;
 use crate::refusal::bail;
 use crate::report::{array_of, map_of, record, tuple};
-use crate::rows::{ADMIN, flags};
+use crate::rows::{ADMIN, CommandResult, flags};
 
 const BASE: Spec = Spec::SUBCOMMAND.since("2.8.13");
 
@@ -43,7 +43,7 @@ pub(super) const COMMANDS: &[Spec] = &[BASE
     ])
     .summary("A container for latency diagnostics commands.")];
 
-fn latest(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
+fn latest(context: &mut Context<'_>, _: &mut Args) -> CommandResult {
     let events = context.shared.monitor.latency().all();
     Ok(array_of(events, |(name, samples)| {
         let (at, ms) = samples.all().back().copied().unwrap_or_default();
@@ -52,7 +52,7 @@ fn latest(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
     .into())
 }
 
-fn history(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn history(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     let events = context.shared.monitor.latency().all().into_iter();
     let samples = events
         .filter(|(name, _)| args.is(2, name))
@@ -61,7 +61,7 @@ fn history(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failur
 }
 
 /// One bar for each sample, the oldest first.
-fn graph(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn graph(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     /// Characters of the longest bar: a line fits into 80 columns.
     const WIDTH: u64 = 50;
     let mut events = context.shared.monitor.latency().all().into_iter();
@@ -83,13 +83,13 @@ fn graph(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure>
     Ok(Value::verbatim(text).into())
 }
 
-fn reset(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn reset(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     let is_wanted = |name: &str| args.len() == 2 || has_word(args, 2, name);
     Ok(Value::number(context.shared.monitor.latency().reset(is_wanted)).into())
 }
 
 /// The names of containers stand for all their subcommands, as in Redis.
-fn histogram(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn histogram(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     let is_wanted = |name: &str| {
         let container = name.split('|').next().unwrap_or(name);
         args.len() == 2 || has_word(args, 2, name) || has_word(args, 2, container)
@@ -109,7 +109,7 @@ fn distribution(command: &CommandTimes<'_>) -> Value {
     record([("calls", &command.calls), ("histogram_usec", &steps)])
 }
 
-fn doctor(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
+fn doctor(context: &mut Context<'_>, _: &mut Args) -> CommandResult {
     let latency = context.shared.monitor.latency();
     let (threshold, events) = (latency.threshold(), latency.all());
     let mut text = match threshold {

@@ -10,7 +10,7 @@ use super::help;
 use super::info::percent;
 use crate::elements::{Collection, Pages};
 use crate::report::record;
-use crate::rows::{INSPECT, KEY, READ, flags};
+use crate::rows::{CommandResult, INSPECT, KEY, READ, flags};
 
 /// Memory that a cached row takes besides its key and value, in bytes, and that each element of a
 /// set or hash takes: versions, expiry, and its place in the cache.
@@ -49,7 +49,7 @@ pub(super) const COMMANDS: &[Spec] = &[BASE
     ])
     .summary("A container for memory diagnostics commands.")];
 
-fn usage(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn usage(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     let samples = match args.len() {
         3 => SAMPLES_DEFAULT,
         5 if args.is(3, "samples") => match args.integer(4)? {
@@ -98,7 +98,7 @@ async fn element_bytes(
 }
 
 /// The fields of Redis that are known here.
-fn stats(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
+fn stats(context: &mut Context<'_>, _: &mut Args) -> CommandResult {
     let status = context.node.operator().status();
     let clients = context.shared.client_memory.bytes();
     let memory = process::memory();
@@ -124,7 +124,7 @@ fn stats(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
     .into())
 }
 
-fn doctor(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
+fn doctor(context: &mut Context<'_>, _: &mut Args) -> CommandResult {
     let status = context.node.operator().status();
     let mut problems = Vec::new();
     if let (Some(memory), Some(machine)) = (process::memory(), process::machine_memory())

@@ -8,7 +8,7 @@ use netdb_server::spec::{Arg, Args, CommandFlags, Context, Outcome, Spec};
 use super::help;
 use crate::refusal::bail;
 use crate::report::{array, tuple};
-use crate::rows::{ADMIN, ANY_TIME_FAST, flags};
+use crate::rows::{ADMIN, ANY_TIME_FAST, CommandResult, flags};
 
 const ONCE_LOADED: CommandFlags = flags!(ADMIN | NOSCRIPT | NO_ASYNC_LOADING);
 
@@ -67,14 +67,14 @@ pub(super) const COMMANDS: &[Spec] = &[
     FOLLOW.command("slaveof", ONCE_LOADED),
 ];
 
-fn replica_of(_: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn replica_of(_: &mut Context<'_>, args: &mut Args) -> CommandResult {
     if !args.is(1, "no") || !args.is(2, "one") {
         bail!("ERR a node of netdb follows no master: start it as a member of the cluster");
     }
     Ok(Outcome::OK)
 }
 
-fn monitor(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
+fn monitor(context: &mut Context<'_>, _: &mut Args) -> CommandResult {
     let mailbox = context.session.subscriptions.open_mailbox();
     let client = context.session.record.id();
     context.shared.watchers.add(client, mailbox);
@@ -83,7 +83,7 @@ fn monitor(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> 
 
 /// Stops the node. It keeps its place in the cluster, and all data is on the disk, whatever the
 /// options say. Only an error has a reply.
-fn shutdown(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn shutdown(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     let known = ["nosave", "save", "now", "force"];
     if args.is(1, "abort") {
         bail!("ERR No shutdown in progress.");
@@ -96,7 +96,7 @@ fn shutdown(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failu
     Ok(Outcome::SILENT)
 }
 
-fn save(context: &Context<'_>, done: &'static str) -> Result<Outcome, Failure> {
+fn save(context: &Context<'_>, done: &'static str) -> CommandResult {
     context.work(|node, _| async move {
         node.store().save().await?;
         Ok(Value::simple(done))
@@ -104,6 +104,6 @@ fn save(context: &Context<'_>, done: &'static str) -> Result<Outcome, Failure> {
 }
 
 /// A master without replicas. There is no replication stream that could have an offset.
-fn role(_: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
+fn role(_: &mut Context<'_>, _: &mut Args) -> CommandResult {
     Ok(tuple(&[&"master", &0, &tuple(&[])]).into())
 }

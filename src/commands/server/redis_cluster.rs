@@ -17,7 +17,7 @@ use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
 use super::help;
 use crate::refusal::bail;
 use crate::report::{array, record, tuple};
-use crate::rows::{ANY_TIME, ANY_TIME_FAST, flags};
+use crate::rows::{ANY_TIME, ANY_TIME_FAST, CommandResult, flags};
 
 const BASE: Spec = Spec::subfamily("cluster").since("3.0.0");
 
@@ -124,11 +124,11 @@ fn long_id(id: NodeId) -> String {
     format!("{:016x}{:024}", id.0, 0)
 }
 
-fn accept(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
+fn accept(context: &mut Context<'_>, _: &mut Args) -> CommandResult {
     enabled(context).map(|()| Outcome::OK)
 }
 
-fn info(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
+fn info(context: &mut Context<'_>, _: &mut Args) -> CommandResult {
     let known = members(context)?.len();
     let epoch = context.node.operator().placement().roster_version;
     let state = if context.node.requests().has_joined() {
@@ -144,7 +144,7 @@ fn info(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
     Ok(Value::verbatim(text).into())
 }
 
-fn replicas(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn replicas(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     let lines = node_lines(context)?;
     let is_asked = |line: &String| line.split(' ').next().is_some_and(|id| args.is(2, id));
     match lines.iter().position(is_asked) {
@@ -181,7 +181,7 @@ fn all_slots() -> Vec<Value> {
     vec![Value::Integer(0), Value::number(SLOTS - 1)]
 }
 
-fn shards(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
+fn shards(context: &mut Context<'_>, _: &mut Args) -> CommandResult {
     let port = if context.session.is_encrypted {
         "tls-port"
     } else {
@@ -205,7 +205,7 @@ fn shards(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
     Ok(tuple(&[&shard]).into())
 }
 
-fn slots(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
+fn slots(context: &mut Context<'_>, _: &mut Args) -> CommandResult {
     let mut range = all_slots();
     range.extend(members(context)?.into_iter().map(|(member, addr)| {
         tuple(&[&addr.ip(), &addr.port(), &long_id(member.id), &record([])])

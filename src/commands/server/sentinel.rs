@@ -1,9 +1,8 @@
 //! `SENTINEL` on the client port.
 
-use crate::rows::flags;
-use netdb_server::failure::Failure;
+use crate::rows::{CommandResult, flags};
 use netdb_server::sentinel::SentinelView;
-use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
+use netdb_server::spec::{Arg, Args, Context, Spec};
 
 use super::help;
 use crate::rows::ANY_TIME;
@@ -54,7 +53,7 @@ const SUBCOMMANDS: &[Spec] = &[
         .summary("Returns no replicas: every node takes writes."),
 ];
 
-fn answer(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn answer(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     context.shared.settings.become_sentinel();
     let view = SentinelView {
         node: context.node,

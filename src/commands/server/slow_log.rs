@@ -8,7 +8,7 @@ use netdb_server::spec::{Args, Context, Outcome, Spec};
 
 use super::help;
 use crate::report::{array_of, tuple};
-use crate::rows::{COUNT, flags};
+use crate::rows::{COUNT, CommandResult, flags};
 
 /// How many commands `SLOWLOG GET` returns by itself.
 const COUNT_DEFAULT: usize = 10;
@@ -35,7 +35,7 @@ pub(super) const COMMANDS: &[Spec] = &[BASE
     ])
     .summary("A container for slow log commands.")];
 
-fn get(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn get(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     let too_small = "ERR count should be greater than or equal to -1";
     let count = match args.len() {
         2 => COUNT_DEFAULT,

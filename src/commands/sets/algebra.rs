@@ -9,14 +9,14 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use netdb_resp::Value;
 use netdb_server::failure::Failure;
-use netdb_server::spec::{Arg, Args, Context, Keys, Outcome, Pace, Spec, Worker};
+use netdb_server::spec::{Arg, Args, Context, Keys, Pace, Spec, Worker};
 
 use super::members::{self, set, shown, size, written};
 use crate::elements::arguments::{all_if_zero, at_least, positive};
 use crate::generic::copy::store_result;
 use crate::options::OptionReader;
 use crate::refusal::bail;
-use crate::rows::{ADD, DESTINATION, KEY, NUMKEYS, OVERWRITE, READ, READ_VALUE};
+use crate::rows::{ADD, CommandResult, DESTINATION, KEY, NUMKEYS, OVERWRITE, READ, READ_VALUE};
 use crate::sorted_sets::algebra::{Combination, Operation};
 
 const KEYS: &[Arg] = &[KEY.multiple()];
@@ -66,11 +66,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .run(|context, args| store(context, args, Operation::Union, "sunionstore")),
 ];
 
-fn read(
-    context: &mut Context<'_>,
-    args: &mut Args,
-    operation: Operation,
-) -> Result<Outcome, Failure> {
+fn read(context: &mut Context<'_>, args: &mut Args, operation: Operation) -> CommandResult {
     let keys = args.take_from(1);
     context.begin(|worker| async move { Ok(shown(combined(&worker, operation, keys).await?)) })
 }
@@ -81,7 +77,7 @@ fn store(
     args: &mut Args,
     operation: Operation,
     event: &'static str,
-) -> Result<Outcome, Failure> {
+) -> CommandResult {
     let (keys, to) = (args.take_from(2), args.take(1));
     context.begin(|worker| async move {
         let members = combined(&worker, operation, keys).await?;
@@ -89,7 +85,7 @@ fn store(
     })
 }
 
-fn sintercard(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn sintercard(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     let numkeys = positive(args, 1, "ERR numkeys should be greater than 0")?;
     let end = numkeys.saturating_add(2);
     if end > args.len() {

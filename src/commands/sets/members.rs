@@ -7,7 +7,7 @@ use netdb_node::change::integer;
 use netdb_node::request::{CollectionRead, CollectionWrite, ELEMENTS_MAX, PutMode, Reply};
 use netdb_resp::Value;
 use netdb_server::failure::Failure;
-use netdb_server::spec::{Args, BatchContext, Context, Keys, Outcome, Pipelining, Spec, Worker};
+use netdb_server::spec::{Args, BatchContext, Context, Keys, Pipelining, Spec, Worker};
 use rand::RngExt;
 
 use crate::elements::pops::{pop_count, pop_pipelining};
@@ -18,8 +18,8 @@ use crate::elements::{
 };
 use crate::report::set_of;
 use crate::rows::{
-    ADD_FAST, COUNT, DESTINATION, INSERT, INSPECT, KEY, MEMBER, READ, READ_FAST, REMOVE, SOURCE,
-    TAKE, WRITE_FAST,
+    ADD_FAST, COUNT, CommandResult, DESTINATION, INSERT, INSPECT, KEY, MEMBER, READ, READ_FAST,
+    REMOVE, SOURCE, TAKE, WRITE_FAST,
 };
 use crate::strings::values::value_or_null;
 
@@ -110,7 +110,7 @@ pub(super) fn written(members: Vec<Bytes>) -> Elements {
     members.map(|member| (member, Bytes::new())).collect()
 }
 
-fn sadd(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn sadd(context: &BatchContext<'_, '_>, args: &mut Args) -> CommandResult {
     let parts = divided_names(args.take_from(2)).into_iter();
     let parts = parts.map(|members| CollectionWrite::Put {
         elements: written(members),
@@ -121,7 +121,7 @@ fn sadd(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Fail
 
 /// Adds the member to the new set before it removes it from the old one: if it runs in steps, a
 /// crash in between leaves it in both.
-fn smove(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn smove(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     let (from, to, member) = (set(args.take(1)), set(args.take(2)), args.take(3));
     context.begin(|worker| async move {
         if size(&worker, &from).await? == 0 {
@@ -156,7 +156,7 @@ fn smove(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure>
     })
 }
 
-fn spop(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn spop(context: &BatchContext<'_, '_>, args: &mut Args) -> CommandResult {
     if args.len() > 3 {
         return Err(Failure::SYNTAX);
     }

@@ -11,7 +11,7 @@ use netdb_core::object::Score;
 use netdb_node::request::{CollectionRead, ELEMENTS_MAX, Reply, Request, RequestError};
 use netdb_resp::Value;
 use netdb_server::failure::Failure;
-use netdb_server::spec::{Arg, Args, Context, Keys, Outcome, Pace, Spec, Worker};
+use netdb_server::spec::{Arg, Args, Context, Keys, Pace, Spec, Worker};
 
 use self::Operation::{Difference, Intersection, Union};
 use super::members::{BASE, WITH_SCORES, sorted_set};
@@ -21,7 +21,7 @@ use crate::elements::{Collection, ElementForm, Elements, Pages, divided, values_
 use crate::generic::copy::store_result;
 use crate::options::OptionReader;
 use crate::refusal::bail;
-use crate::rows::{ADD, DESTINATION, KEY, NUMKEYS, OVERWRITE, READ, READ_VALUE};
+use crate::rows::{ADD, CommandResult, DESTINATION, KEY, NUMKEYS, OVERWRITE, READ, READ_VALUE};
 
 const KEYS: Arg = KEY.multiple();
 const WEIGHTS: Arg = Arg::option("weight", "double", "WEIGHTS").multiple();
@@ -100,7 +100,7 @@ fn run(
     name: &'static str,
     operation: Operation,
     usage: ResultUse,
-) -> Result<Outcome, Failure> {
+) -> CommandResult {
     let at = 1 + usize::from(usage == ResultUse::Store);
     let Ok(numkeys @ 1..) = usize::try_from(args.integer(at)?) else {
         bail!("ERR at least 1 input key is needed for '{name}' command");

@@ -3,14 +3,15 @@
 use netdb_core::object::CollectionKind::SortedSet;
 use netdb_node::request::Side;
 use netdb_server::failure::Failure;
-use netdb_server::spec::{Arg, Args, Context, Keys, Outcome, Spec};
+use netdb_server::spec::{Arg, Args, Context, Keys, Spec};
 
 use super::members::{self, sorted_set};
 use crate::elements::ElementForm;
 use crate::elements::arguments::TIMEOUT;
 use crate::elements::pops::{FirstPop, keys_and_timeout, pop_count, pop_pipelining};
 use crate::rows::{
-    COUNT, COUNT_OPTION, KEY, NUMKEYS, TAKE, WRITE, WRITE_BLOCKING, WRITE_BLOCKING_FAST, WRITE_FAST,
+    COUNT, COUNT_OPTION, CommandResult, KEY, NUMKEYS, TAKE, WRITE, WRITE_BLOCKING,
+    WRITE_BLOCKING_FAST, WRITE_FAST,
 };
 
 const BASE: Spec = members::BASE.since("5.0.0").access(&[TAKE]);
@@ -54,7 +55,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .run(|context, args| pop(context, args, Side::First)),
 ];
 
-fn pop(context: &mut Context<'_>, args: &mut Args, side: Side) -> Result<Outcome, Failure> {
+fn pop(context: &mut Context<'_>, args: &mut Args, side: Side) -> CommandResult {
     if args.len() > 3 {
         return Err(Failure::SYNTAX);
     }

@@ -9,7 +9,7 @@ use netdb_node::request::{CollectionRead, OrderedWrite, Reply, ScoreCondition, S
 use netdb_resp::Value;
 use netdb_server::data_types::shown_score;
 use netdb_server::failure::Failure;
-use netdb_server::spec::{Arg, Args, BatchContext, Keys, Outcome, Pipelining, Spec};
+use netdb_server::spec::{Arg, Args, BatchContext, Keys, Pipelining, Spec};
 
 use crate::elements::arguments::double;
 use crate::elements::ordered::in_parts;
@@ -21,8 +21,8 @@ use crate::options::{GT, LT, NX_OR_XX};
 use crate::refusal::bail;
 use crate::report::{ToValue, array};
 use crate::rows::{
-    ADD_FAST, INSPECT, KEY, MEMBER, READ, READ_AND_WRITE, READ_FAST, REMOVE, REQUIRED_COUNT,
-    UPDATE, WRITE_FAST, flags,
+    ADD_FAST, CommandResult, INSPECT, KEY, MEMBER, READ, READ_AND_WRITE, READ_FAST, REMOVE,
+    REQUIRED_COUNT, UPDATE, WRITE_FAST, flags,
 };
 
 /// The defaults of commands on sorted sets.
@@ -164,7 +164,7 @@ fn zadd_pipelining(args: &Args) -> Pipelining {
     }
 }
 
-fn zadd(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn zadd(context: &BatchContext<'_, '_>, args: &mut Args) -> CommandResult {
     let (options, first) = ScoreOptions::parse(args)?;
     let only = options.only;
     if options.increases {
@@ -183,7 +183,7 @@ pub(super) fn give_scores(
     members: Vec<(Bytes, Score)>,
     only: ScoreCondition,
     counts_changed: bool,
-) -> Result<Outcome, Failure> {
+) -> CommandResult {
     let parts = divided_if_long(members, |(member, _)| member.len() + Score::BYTES).into_iter();
     let parts = parts.map(move |members| OrderedWrite::Score { members, only });
     in_parts(context, sorted_set(key), parts, move |result| {
@@ -201,7 +201,7 @@ fn increase(
     args: &mut Args,
     at: usize,
     only: ScoreCondition,
-) -> Result<Outcome, Failure> {
+) -> CommandResult {
     let write = OrderedWrite::Increase {
         amount: score(args, at)?,
         member: args.take(at + 1),
@@ -212,12 +212,7 @@ fn increase(
     })
 }
 
-fn rank(
-    context: &BatchContext<'_, '_>,
-    args: &mut Args,
-    from: Side,
-    name: &str,
-) -> Result<Outcome, Failure> {
+fn rank(context: &BatchContext<'_, '_>, args: &mut Args, from: Side, name: &str) -> CommandResult {
     let with_score = match args.len() {
         3 => false,
         4 if args.is(3, "withscore") => true,

@@ -18,7 +18,8 @@ use crate::generic::copy::store_result;
 use crate::options::OptionReader;
 use crate::refusal::bail;
 use crate::rows::{
-    ADD, DESTINATION, KEY, OVERWRITE, READ, READ_FAST, READ_VALUE, REMOVE, START, WRITE,
+    ADD, CommandResult, DESTINATION, KEY, OVERWRITE, READ, READ_FAST, READ_VALUE, REMOVE, START,
+    WRITE,
 };
 
 const MIN: Arg = Arg::new("min", "string");
@@ -199,7 +200,7 @@ fn range(
     context: &mut Context<'_>,
     args: &mut Args,
     fixed: Option<(RangeBy, Side)>,
-) -> Result<Outcome, Failure> {
+) -> CommandResult {
     let (excerpt, with_scores) = parse(args, fixed, false)?;
     let form = ElementForm::of(with_scores, context.session.protocol);
     let set = sorted_set(args.take(1));
@@ -208,7 +209,7 @@ fn range(
     )
 }
 
-fn zrangestore(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn zrangestore(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     let (excerpt, _) = parse(args, None, true)?;
     let (target, source) = (sorted_set(args.take(1)), sorted_set(args.take(2)));
     context.begin(|worker| async move {
@@ -217,7 +218,7 @@ fn zrangestore(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Fa
     })
 }
 
-fn count(context: &BatchContext<'_, '_>, args: &mut Args, by: RangeBy) -> Result<Outcome, Failure> {
+fn count(context: &BatchContext<'_, '_>, args: &mut Args, by: RangeBy) -> CommandResult {
     let count = CollectionRead::CountIn(by.stretch(args, 2, 3)?);
     let count = sorted_set(args.take(1)).read(count);
     Ok(Outcome::Node(context.submit(count)))
@@ -228,7 +229,7 @@ fn remove(
     args: &mut Args,
     by: RangeBy,
     event: &'static str,
-) -> Result<Outcome, Failure> {
+) -> CommandResult {
     let remove = OrderedWrite::RemoveIn(by.stretch(args, 2, 3)?);
     let set = sorted_set(args.take(1));
     context.begin(|worker| async move {

@@ -17,8 +17,8 @@ use crate::options::OptionReader;
 use crate::refusal::bail;
 use crate::report::array_of;
 use crate::rows::{
-    ADD_FAST, COUNT, COUNT_OPTION, INSPECT, KEY, READ, READ_FAST, REMOVE, UPDATE, VALUE, WRITE,
-    WRITE_FAST,
+    ADD_FAST, COUNT, COUNT_OPTION, CommandResult, INSPECT, KEY, READ, READ_FAST, REMOVE, UPDATE,
+    VALUE, WRITE, WRITE_FAST,
 };
 
 /// Redis's `LIMIT` of a trim with `~` that names none.
@@ -190,7 +190,7 @@ fn trim_pipelining(args: &Args) -> Pipelining {
     }
 }
 
-fn xadd(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn xadd(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     let (options, at) = TrimOptions::parse(args)?;
     let id = match args.bytes(at) {
         word if word == b"*" || at == args.len() => NewStreamId::Any,
@@ -246,7 +246,7 @@ async fn add_and_trim(
     Ok(Value::text_or_null(id))
 }
 
-fn xtrim(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn xtrim(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     let (options, at) = TrimOptions::parse(args)?;
     if at < args.len() {
         return Err(Failure::SYNTAX);
@@ -266,7 +266,7 @@ fn xtrim(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure>
     }))
 }
 
-fn xdel(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn xdel(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     let ids = ids(args.from(2))?;
     let mut stream = StreamWorker::of(context, args.take(1));
     Ok(Outcome::begin(async move {
@@ -276,7 +276,7 @@ fn xdel(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> 
     }))
 }
 
-fn xlen(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn xlen(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     let mut stream = StreamWorker::reading(context, args.take(1));
     Ok(Outcome::begin(async move {
         let summary = stream.read(StreamRead::Summary).await?.summary;
@@ -284,7 +284,7 @@ fn xlen(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> 
     }))
 }
 
-fn range(context: &mut Context<'_>, args: &mut Args, from: Side) -> Result<Outcome, Failure> {
+fn range(context: &mut Context<'_>, args: &mut Args, from: Side) -> CommandResult {
     let (low, high) = if from == Side::First { (2, 3) } else { (3, 2) };
     let mut span = span(args.bytes(low), args.bytes(high), u64::MAX)?;
     span.from = from;
@@ -304,7 +304,7 @@ fn range(context: &mut Context<'_>, args: &mut Args, from: Side) -> Result<Outco
     }))
 }
 
-fn xsetid(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn xsetid(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     let (last, mut added, mut deleted) = (id(args.bytes(2))?, None, None);
     let mut options = OptionReader::of(args, 3);
     while options.next() {

@@ -11,7 +11,7 @@ use super::arguments::{CONSUMER, CONTAINER, GROUP, ID, SUBCOMMAND, bound, id};
 use super::steps::{StreamWorker, bad_subcommand};
 use crate::options::OptionReader;
 use crate::refusal::bail;
-use crate::rows::{ADD, INSERT, KEY, REMOVE, UPDATE, WRITE, flags};
+use crate::rows::{ADD, CommandResult, INSERT, KEY, REMOVE, UPDATE, WRITE, flags};
 use crate::server::help::HELP;
 
 const AFTER: Arg = Arg::one_of("id-selector", &[ID, Arg::word("new-id", "$")]);
@@ -68,7 +68,7 @@ const SUBCOMMANDS: &[Spec] = &[
 ];
 
 /// `CREATE` and `SETID`.
-fn place(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn place(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     let (creates, mut makes_stream, mut read) = (args.is(1, "create"), false, None);
     let mut options = OptionReader::of(args, 5);
     while options.next() {
@@ -102,7 +102,7 @@ fn place(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure>
     change(context, write, args)
 }
 
-fn change(context: &Context<'_>, write: GroupWrite, args: &mut Args) -> Result<Outcome, Failure> {
+fn change(context: &Context<'_>, write: GroupWrite, args: &mut Args) -> CommandResult {
     let (mut stream, group) = (StreamWorker::of(context, args.take(2)), args.take(3));
     Ok(Outcome::begin(async move {
         let result = match stream

@@ -6,14 +6,13 @@ use netdb_node::request::{
     GroupSummary, RequestError, Side, StreamRead, StreamRefusal, StreamSpan,
 };
 use netdb_resp::Value;
-use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, Context, Outcome, Pace, Spec};
 
 use super::arguments::{CONTAINER, GROUP, SUBCOMMAND};
 use super::steps::{StreamWorker, bad_subcommand, shown_entry};
 use crate::elements::arguments::all_if_zero;
 use crate::report::{array_of, fields, record};
-use crate::rows::{COUNT_OPTION, KEY, READ, flags};
+use crate::rows::{COUNT_OPTION, CommandResult, KEY, READ, flags};
 use crate::server::help::HELP;
 
 /// Redis's `COUNT` of `FULL`.
@@ -53,7 +52,7 @@ const SUBCOMMANDS: &[Spec] = &[
         .run(stream),
 ];
 
-fn consumers(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn consumers(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     let (mut stream, group) = (StreamWorker::of(context, args.take(2)), args.take(3));
     Ok(Outcome::begin(async move {
         let result = stream
@@ -82,7 +81,7 @@ fn progress(group: &GroupSummary) -> [(&'static str, Value); 3] {
     ])
 }
 
-fn groups(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn groups(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     let mut stream = StreamWorker::of(context, args.take(2));
     Ok(Outcome::begin(async move {
         let groups = stream.read(StreamRead::Groups(Bytes::new())).await?.groups;
@@ -97,7 +96,7 @@ fn groups(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure
     }))
 }
 
-fn stream(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn stream(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     let listed = match args.len() {
         3 => None,
         4 if args.is(3, "full") => Some(LISTED_DEFAULT),

@@ -13,7 +13,9 @@ use super::arguments::{BASE, CONSUMER, END, GROUP, ID, START, bound, clamped, id
 use super::steps::{StreamWorker, ids_pipelining, named, shown_entry};
 use crate::options::OptionReader;
 use crate::report::{array, array_of};
-use crate::rows::{COUNT_OPTION, KEY, READ, REMOVE, REQUIRED_COUNT, UPDATE, WRITE_FAST};
+use crate::rows::{
+    COUNT_OPTION, CommandResult, KEY, READ, REMOVE, REQUIRED_COUNT, UPDATE, WRITE_FAST,
+};
 
 /// Redis's numbers for `XAUTOCLAIM`: its default and its greatest `COUNT`, and how many entries it
 /// looks at for each that it may return.
@@ -69,7 +71,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .run(xpending),
 ];
 
-fn xack(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn xack(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     let ids = ids(args.from(3))?;
     let (mut stream, group) = (StreamWorker::of(context, args.take(1)), args.take(2));
     let write = move |ids| StreamWrite::Group(group.clone(), GroupWrite::Acknowledge(ids));
@@ -118,7 +120,7 @@ fn claimed(entries: Vec<StreamEntry>, terms: ClaimTerms) -> Value {
     }
 }
 
-fn xclaim(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn xclaim(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     let ids: Vec<_> = args
         .from(5)
         .iter()
@@ -138,7 +140,7 @@ fn xclaim(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure
     }))
 }
 
-fn xautoclaim(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn xautoclaim(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     let idle_ms = clamped(number(args.bytes(4), "min-idle-time", "XAUTOCLAIM")?);
     let mut terms = ClaimTerms {
         idle_ms,
@@ -176,7 +178,7 @@ fn xautoclaim(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Fai
     }))
 }
 
-fn xpending(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn xpending(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     let (mut stream, group) = (StreamWorker::of(context, args.take(1)), args.take(2));
     let (idle_ms, at) = match args.len() {
         3 => {

@@ -21,7 +21,7 @@ use super::steps::{StreamWorker, request, shown_entry};
 use crate::elements::arguments::all_if_zero;
 use crate::refusal::bail;
 use crate::report::{array, array_of};
-use crate::rows::{COUNT_OPTION, KEY, READ_VALUE, WRITE_BLOCKING, flags};
+use crate::rows::{COUNT_OPTION, CommandResult, KEY, READ_VALUE, WRITE_BLOCKING, flags};
 
 const BLOCK: Arg = Arg::option("milliseconds", "integer", "BLOCK");
 const STREAMS: Arg = Arg::block("streams", &[KEY.multiple(), ID.multiple()]).token("STREAMS");
@@ -75,7 +75,7 @@ struct StreamReading {
     protocol: Protocol,
 }
 
-fn read(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn read(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     let reading = StreamReading::parse(context, args)?;
     let (blocks, deadline) = (reading.blocks, reading.deadline);
     let stream = if blocks || reading.member.is_some() {

@@ -11,7 +11,7 @@ use super::arguments::{BASE, GROUP, ID, ids};
 use super::references::{EntryRemover, REFERENCES, ReferenceRule};
 use super::steps::StreamWorker;
 use crate::elements::arguments::positive;
-use crate::rows::{KEY, REMOVE, WRITE_FAST};
+use crate::rows::{CommandResult, KEY, REMOVE, WRITE_FAST};
 
 /// The replies for one id.
 const MISSING: i64 = -1;
@@ -65,11 +65,7 @@ fn parse(args: &Args, mut at: usize) -> Result<(ReferenceRule, Vec<StreamId>), F
 }
 
 /// With a `group`, only entries that are pending in it are acknowledged and removed.
-fn remove(
-    context: &mut Context<'_>,
-    args: &mut Args,
-    group: Option<Bytes>,
-) -> Result<Outcome, Failure> {
+fn remove(context: &mut Context<'_>, args: &mut Args, group: Option<Bytes>) -> CommandResult {
     let (references, ids) = parse(args, if group.is_some() { 3 } else { 2 })?;
     let mut stream = StreamWorker::of(context, args.take(1));
     Ok(Outcome::begin(async move {

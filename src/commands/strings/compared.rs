@@ -16,7 +16,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::values::{found, setting};
 use crate::options::{COMPARISON, Comparison};
 use crate::refusal::bail;
-use crate::rows::{DELETE, KEY, READ_FAST, VALUE, WRITE_FAST, flags};
+use crate::rows::{CommandResult, DELETE, KEY, READ_FAST, VALUE, WRITE_FAST, flags};
 
 /// The hexadecimal digits of a digest.
 const DIGEST_DIGITS: usize = 16;
@@ -54,7 +54,7 @@ fn digest_of(value: &[u8]) -> String {
     format!("{hash:0DIGEST_DIGITS$x}")
 }
 
-fn digest(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn digest(context: &BatchContext<'_, '_>, args: &mut Args) -> CommandResult {
     let submitted = context.submit(Request::Get { key: args.take(1) });
     // The value may be long.
     context.release();
@@ -109,7 +109,7 @@ async fn delete(worker: &Worker, key: Bytes) -> Result<Value, Failure> {
 }
 
 /// Like Redis, it looks at the key before the condition.
-fn delex(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn delex(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     let (worker, key) = (context.worker(), args.take(1));
     match args.len() {
         2 => return Ok(Outcome::begin(async move { delete(&worker, key).await })),
@@ -137,7 +137,7 @@ fn delex(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure>
     }))
 }
 
-fn delifeq(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn delifeq(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     let (key, operand) = (args.take(1), args.take(2));
     context.begin(|worker| async move {
         let value = found(worker.run_part(Request::Get { key: key.clone() }).await?);

@@ -17,7 +17,7 @@ use super::values;
 use crate::options::OptionReader;
 use crate::refusal::bail;
 use crate::report::array_of;
-use crate::rows::READ;
+use crate::rows::{CommandResult, READ};
 
 /// Most cells of the table, as in Redis. Here they take 16 MiB.
 const CELLS_MAX: usize = 128 * 1024 * 1024;
@@ -74,7 +74,7 @@ fn options(args: &mut Args) -> Result<LcsOutput, Failure> {
     Ok(shown)
 }
 
-fn lcs(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn lcs(context: &BatchContext<'_, '_>, args: &mut Args) -> CommandResult {
     let options = options(args)?;
     let values = [args.take(1), args.take(2)].map(|key| context.submit(Request::Get { key }));
     // The table may take long.

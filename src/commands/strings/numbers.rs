@@ -6,10 +6,10 @@ use netdb_node::change::Change;
 use netdb_node::request::RequestError;
 use netdb_resp::Value;
 use netdb_server::failure::Failure;
-use netdb_server::spec::{Arg, Args, BatchContext, Outcome, Pipelining, Spec};
+use netdb_server::spec::{Arg, Args, BatchContext, Pipelining, Spec};
 
 use super::values::{BASE, update};
-use crate::rows::{ADD_FAST, KEY};
+use crate::rows::{ADD_FAST, CommandResult, KEY};
 
 const COUNTER: Spec = BASE.pipelined(|_| Pipelining::Counter);
 
@@ -60,7 +60,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .run_in_batch(incrbyfloat),
 ];
 
-fn add(context: &BatchContext<'_, '_>, key: Bytes, amount: i64) -> Result<Outcome, Failure> {
+fn add(context: &BatchContext<'_, '_>, key: Bytes, amount: i64) -> CommandResult {
     let change = Change::Add {
         amount: amount.into(),
         whole: true,
@@ -71,7 +71,7 @@ fn add(context: &BatchContext<'_, '_>, key: Bytes, amount: i64) -> Result<Outcom
     })
 }
 
-fn decrby(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn decrby(context: &BatchContext<'_, '_>, args: &mut Args) -> CommandResult {
     let amount = args.integer(2)?.checked_neg();
     let amount = amount.ok_or("ERR decrement would overflow")?;
     add(context, args.take(1), amount)
@@ -89,7 +89,7 @@ pub(crate) fn decimal(word: &[u8], infinite: impl Fn() -> Failure) -> Result<Dec
     })
 }
 
-fn incrbyfloat(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn incrbyfloat(context: &BatchContext<'_, '_>, args: &mut Args) -> CommandResult {
     let amount = decimal(args.bytes(2), || RequestError::Infinite.into())?;
     let change = Change::Add {
         amount,

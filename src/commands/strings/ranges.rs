@@ -6,11 +6,12 @@ use bytes::Bytes;
 use netdb_node::change::{Change, Changed};
 use netdb_node::request::{Reply, Request};
 use netdb_resp::Value;
-use netdb_server::failure::Failure;
-use netdb_server::spec::{Arg, Args, BatchContext, Outcome, Pipelining, Spec};
+use netdb_server::spec::{Arg, Args, BatchContext, Pipelining, Spec};
 
 use super::values::{BASE, found, update};
-use crate::rows::{ADD, ADD_FAST, INSERT, INSPECT, KEY, READ, READ_FAST, START, UPDATE, VALUE};
+use crate::rows::{
+    ADD, ADD_FAST, CommandResult, INSERT, INSPECT, KEY, READ, READ_FAST, START, UPDATE, VALUE,
+};
 
 const RANGE: &[Arg] = &[KEY, START, Arg::new("end", "integer")];
 
@@ -61,7 +62,7 @@ fn new_length(changed: Changed) -> Value {
     Value::number(changed.length)
 }
 
-fn setrange(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn setrange(context: &BatchContext<'_, '_>, args: &mut Args) -> CommandResult {
     let offset = usize::try_from(args.integer(2)?).map_err(|_| "ERR offset is out of range")?;
     let (key, bytes) = (args.take(1), args.take(3));
     update(
@@ -72,14 +73,14 @@ fn setrange(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, 
     )
 }
 
-fn strlen(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn strlen(context: &BatchContext<'_, '_>, args: &mut Args) -> CommandResult {
     let key = args.take(1);
     context.shaped(Request::Get { key }, |reply| {
         Value::number(value_of(reply).len())
     })
 }
 
-fn getrange(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn getrange(context: &BatchContext<'_, '_>, args: &mut Args) -> CommandResult {
     let (start, end) = (args.integer(2)?, args.integer(3)?);
     let key = args.take(1);
     context.shaped(Request::Get { key }, move |reply| {

@@ -5,7 +5,6 @@ use netdb_node::change::{Change, Changed, OnlyIf, SetExpiry};
 use netdb_node::request::{Reply, Request};
 use netdb_resp::Value;
 use netdb_runtime::Submitted;
-use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, BatchContext, Keys, Outcome, Pipelining, Spec};
 
 use super::compared::{set_compares, set_if};
@@ -14,8 +13,8 @@ use crate::options::{
     expiry_change, has_word,
 };
 use crate::rows::{
-    ADD, ADD_FAST, CREATE, KEY, OVERWRITE, READ_AND_WRITE, READ_FAST, TAKE, VALUE, WRITE_FAST,
-    flags,
+    ADD, ADD_FAST, CREATE, CommandResult, KEY, OVERWRITE, READ_AND_WRITE, READ_FAST, TAKE, VALUE,
+    WRITE_FAST, flags,
 };
 
 /// The defaults of commands on one string.
@@ -122,7 +121,7 @@ pub(crate) fn update(
     key: Bytes,
     change: Change,
     shape: impl FnOnce(Changed) -> Value + Send + 'static,
-) -> Result<Outcome, Failure> {
+) -> CommandResult {
     context.shaped(Request::Update { key, change }, |reply| {
         shape(changed(reply))
     })
@@ -141,12 +140,12 @@ pub(super) fn found(reply: Reply) -> Option<Bytes> {
     }
 }
 
-fn get(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn get(context: &BatchContext<'_, '_>, args: &mut Args) -> CommandResult {
     let key = args.take(1);
     Ok(Outcome::Node(context.submit(Request::Get { key })))
 }
 
-fn getex(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn getex(context: &BatchContext<'_, '_>, args: &mut Args) -> CommandResult {
     let Some(change) = expiry_change(args, context.wall_ms())? else {
         return get(context, args);
     };
@@ -159,7 +158,7 @@ fn getex(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Fai
     })
 }
 
-fn getset(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn getset(context: &BatchContext<'_, '_>, args: &mut Args) -> CommandResult {
     let change = Change::Set {
         value: args.take(2),
         ends: SetExpiry::Never,
@@ -169,7 +168,7 @@ fn getset(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Fa
     update(context, args.take(1), change, before)
 }
 
-fn set(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn set(context: &BatchContext<'_, '_>, args: &mut Args) -> CommandResult {
     if args.len() == 3 {
         return Ok(Outcome::Node(context.submit(Request::Put {
             key: args.take(1),
@@ -224,7 +223,7 @@ fn ok_or_null(is_done: bool) -> Value {
     if is_done { Value::ok() } else { Value::Null }
 }
 
-fn setnx(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn setnx(context: &BatchContext<'_, '_>, args: &mut Args) -> CommandResult {
     let key = args.take(1);
     let change = setting(args.take(2), SetExpiry::Never, OnlyIf::Absent);
     Ok(is_done(context.update(key, change)))
@@ -236,7 +235,7 @@ fn set_with_end(
     args: &mut Args,
     unit: Unit,
     command: &str,
-) -> Result<Outcome, Failure> {
+) -> CommandResult {
     let at_ms = unit.time(args, 2, context.wall_ms(), command)?;
     let key = args.take(1);
     let change = setting(args.take(3), SetExpiry::At(at_ms), OnlyIf::Always);

@@ -17,7 +17,7 @@ use tokio::time::timeout;
 use super::inner::InnerClient;
 use crate::options::{OptionReader, USER_AND_PASSWORD};
 use crate::refusal::bail;
-use crate::rows::{KEY, REPLACE, TAKE, flags};
+use crate::rows::{CommandResult, KEY, REPLACE, TAKE, flags};
 
 /// What Redis takes for a timeout that is not positive.
 const TIMEOUT_DEFAULT: Duration = Duration::from_secs(1);
@@ -67,7 +67,7 @@ struct Migration {
     target: Option<Client>,
 }
 
-fn migrate(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn migrate(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     let keys = Keys::MIGRATED.among(args.all())?;
     let mut migration = Migration::parse(args)?;
     if migration.replaces && args.integer(4)? == i64::from(context.session.database) {

@@ -5,7 +5,7 @@
 
 use std::collections::HashSet;
 
-use crate::rows::flags;
+use crate::rows::{CommandResult, flags};
 use bytes::Bytes;
 use netdb_config::log::warn;
 use netdb_core::object::DATABASES;
@@ -44,7 +44,7 @@ pub(crate) const COMMANDS: &[Spec] = &[
         .run(sync),
 ];
 
-fn configure(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn configure(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     if args.len().is_multiple_of(2) {
         return Err(Failure::SYNTAX);
     }
@@ -56,7 +56,7 @@ fn configure(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Fail
     Ok(Outcome::OK)
 }
 
-fn sync(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
+fn sync(context: &mut Context<'_>, _: &mut Args) -> CommandResult {
     let (true, has_no_keys) = context.session.snapshot_wishes else {
         bail!(
             "ERR no Redis can be a replica of netdb; redis-cli --rdb FILE (6.2 or later) takes a \

@@ -23,7 +23,9 @@ use crate::options::{
 };
 use crate::refusal::bail;
 use crate::report::array_of;
-use crate::rows::{ADD_FAST, KEY, READ_AND_WRITE, READ_FAST, TAKE, UPDATE, WRITE_FAST};
+use crate::rows::{
+    ADD_FAST, CommandResult, KEY, READ_AND_WRITE, READ_FAST, TAKE, UPDATE, WRITE_FAST,
+};
 use crate::strings::values::value_or_null;
 
 const BASE: Spec = fields::BASE.since("7.4.0");
@@ -146,12 +148,7 @@ impl Retiming {
         }
     }
 
-    fn run(
-        self,
-        context: &BatchContext<'_, '_>,
-        key: Bytes,
-        fields: Vec<Bytes>,
-    ) -> Result<Outcome, Failure> {
+    fn run(self, context: &BatchContext<'_, '_>, key: Bytes, fields: Vec<Bytes>) -> CommandResult {
         let parts = divided_names(fields).into_iter().map(move |fields| {
             let write = FieldWrite::End {
                 fields,
@@ -183,7 +180,7 @@ impl Retiming {
     }
 }
 
-fn expire(context: &BatchContext<'_, '_>, args: &mut Args, unit: Unit) -> Result<Outcome, Failure> {
+fn expire(context: &BatchContext<'_, '_>, args: &mut Args, unit: Unit) -> CommandResult {
     let at_ms = time(args, 2, unit, context.wall_ms())?;
     let (fields, only_if) = of_expire(args)?;
     let retiming = Retiming {
@@ -199,7 +196,7 @@ fn when(
     args: &mut Args,
     since_ms: u64,
     unit_ms: u64,
-) -> Result<Outcome, Failure> {
+) -> CommandResult {
     let (fields, key) = (only_fields(args)?, args.take(1));
     let ask = move |elements| hash(key.clone()).read(CollectionRead::Lives(elements));
     let parts = divided_names(fields).into_iter().map(ask);
@@ -213,7 +210,7 @@ fn when(
     })
 }
 
-fn hgetex(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn hgetex(context: &BatchContext<'_, '_>, args: &mut Args) -> CommandResult {
     let (fields, ends) = of_hgetex(args, context.wall_ms())?;
     let key = args.take(1);
     match ends {
@@ -229,7 +226,7 @@ fn hgetex(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Fa
     }
 }
 
-fn hsetex(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn hsetex(context: &BatchContext<'_, '_>, args: &mut Args) -> CommandResult {
     let (words, ends, only_if) = of_hsetex(args, context.wall_ms())?;
     let ends = match ends {
         TimeOption::Absent => SetExpiry::Never,

@@ -20,7 +20,7 @@ use netdb_server::state::ServerState;
 
 use super::help;
 use crate::refusal::bail;
-use crate::rows::{ADMIN, VALUE, flags};
+use crate::rows::{ADMIN, CommandResult, VALUE, flags};
 use netdb_server::shared_settings::{EventBits, SharedValue};
 use parameters::{HIDDEN, PASSWORD, Parameter, parameters};
 
@@ -56,7 +56,7 @@ const SUBCOMMANDS: &[Spec] = &[
 /// Longest value of a setting other than the password: a log filter for dozens of modules fits.
 const VALUE_BYTES_MAX: usize = 4_096;
 
-fn get(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn get(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     let patterns: Vec<Vec<u8>> = args
         .from(2)
         .iter()
@@ -83,7 +83,7 @@ struct NewValues {
     password: Option<Option<Password>>,
 }
 
-fn set(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn set(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     if !args.len().is_multiple_of(2) {
         return Err(Failure::SYNTAX);
     }
@@ -207,7 +207,7 @@ impl NewValues {
     }
 }
 
-fn rewrite(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
+fn rewrite(context: &mut Context<'_>, _: &mut Args) -> CommandResult {
     let (program, shared) = (
         context.node.settings().program().cloned(),
         Arc::clone(context.shared),
@@ -245,7 +245,7 @@ fn refused(name: &str, why: &str) -> Failure {
 }
 
 /// `CONFIG RESETSTAT`. What the node counts for itself, such as its links, goes on.
-fn reset_statistics(context: &mut Context<'_>, _: &mut Args) -> Result<Outcome, Failure> {
+fn reset_statistics(context: &mut Context<'_>, _: &mut Args) -> CommandResult {
     context.node.operator().reset_lookups();
     context.shared.stats.reset();
     context.shared.monitor.commands().reset();

@@ -6,11 +6,10 @@ mod statistics;
 
 use netdb_resp::Value;
 use netdb_runtime::Status;
-use netdb_server::failure::Failure;
-use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
+use netdb_server::spec::{Arg, Args, Context, Spec};
 
 use crate::options::has_word;
-use crate::rows::{ANY_TIME, flags};
+use crate::rows::{ANY_TIME, CommandResult, flags};
 pub(crate) use report::percent;
 
 pub(super) const COMMANDS: &[Spec] = &[Spec::NONE
@@ -44,7 +43,7 @@ const SECTIONS: &[Section] = &[
     ("Netdb", sections::netdb),
 ];
 
-fn info(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn info(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     let asks = |word: &str| has_word(args, 1, word);
     let wants_all = asks("all") || asks("everything");
     let wants_default = args.len() == 1 || asks("default");

@@ -6,7 +6,7 @@ use netdb_core::object::Score;
 use netdb_node::request::{CollectionRead, ScoreCondition};
 use netdb_resp::{Protocol, Value};
 use netdb_server::failure::Failure;
-use netdb_server::spec::{Arg, Args, BatchContext, Keys, Outcome, Spec};
+use netdb_server::spec::{Arg, Args, BatchContext, Keys, Spec};
 
 use super::grid::GeoPoint;
 use crate::elements::arguments::double;
@@ -14,7 +14,7 @@ use crate::elements::{several, values_of};
 use crate::options::{NX_OR_XX, OptionReader, meaning};
 use crate::refusal::bail;
 use crate::report::array;
-use crate::rows::{ADD, KEY, MEMBER, READ, UPDATE};
+use crate::rows::{ADD, CommandResult, KEY, MEMBER, READ, UPDATE};
 use crate::sorted_sets::members::{give_scores, sorted_set};
 
 /// The defaults of commands on places.
@@ -86,7 +86,7 @@ fn each(
     context: &BatchContext<'_, '_>,
     args: &mut Args,
     shape: fn(Option<Bytes>) -> Value,
-) -> Result<Outcome, Failure> {
+) -> CommandResult {
     if args.len() > 2 {
         return several(context, args, SortedSet, shape);
     }
@@ -95,7 +95,7 @@ fn each(
     })
 }
 
-fn geoadd(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn geoadd(context: &BatchContext<'_, '_>, args: &mut Args) -> CommandResult {
     let is_option = |at: &usize| ["nx", "xx", "ch"].iter().any(|word| args.is(*at, word));
     let first = 2 + (2..args.len()).take_while(is_option).count();
     let has = |word| (2..first).any(|at| args.is(at, word));
@@ -117,7 +117,7 @@ fn geoadd(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Fa
     give_scores(context, args.take(1), members, only, counts_changed)
 }
 
-fn geodist(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
+fn geodist(context: &BatchContext<'_, '_>, args: &mut Args) -> CommandResult {
     let unit = match args.from(4) {
         [] => 1.0,
         [word] => unit(word)?,

@@ -8,7 +8,7 @@ use netdb_node::request::{CollectionRead, Side, Stretch};
 use netdb_resp::{Protocol, Value};
 use netdb_server::failure::Failure;
 use netdb_server::spec::args::stored_at;
-use netdb_server::spec::{Arg, Args, Context, Keys, Outcome, Spec, Worker};
+use netdb_server::spec::{Arg, Args, Context, Keys, Spec, Worker};
 
 use super::grid::GeoArea;
 use super::grid::{GeoCell, GeoPoint};
@@ -22,7 +22,9 @@ use crate::generic::copy::store_result;
 use crate::options::OptionReader;
 use crate::refusal::bail;
 use crate::report::array_of;
-use crate::rows::{ADD, DESTINATION, KEY, MEMBER, OVERWRITE, READ, READ_VALUE, REQUIRED_COUNT};
+use crate::rows::{
+    ADD, CommandResult, DESTINATION, KEY, MEMBER, OVERWRITE, READ, READ_VALUE, REQUIRED_COUNT,
+};
 use crate::sorted_sets::members::sorted_set;
 
 /// Memory that the distance, score and position of a place take in a reply.
@@ -128,7 +130,7 @@ impl GeoMatch {
     }
 }
 
-fn search(context: &Context<'_>, query: GeoQuery) -> Result<Outcome, Failure> {
+fn search(context: &Context<'_>, query: GeoQuery) -> CommandResult {
     let protocol = context.session.protocol;
     context.begin(|worker| async move {
         let (found, options) = (find(&worker, &query).await?.into_iter(), &query.options);
