@@ -11,7 +11,7 @@ use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, BatchContext, Context, Keys, Outcome, Pace, Spec};
 
 use super::fields::BASE;
-use crate::options::meaning;
+use crate::options::{is_first_of, meaning};
 use crate::refusal::bail;
 use crate::rows::{ADD, CommandResult, KEY, OVERWRITE, READ, READ_VALUE, START};
 use crate::strings::ranges::{positions, value_of};
@@ -78,8 +78,7 @@ impl BitRange {
         let position = |n| (n < args.len()).then(|| args.integer(n)).transpose();
         let (start, end) = (position(at)?.unwrap_or(0), position(at + 1)?);
         let unit = match args.from(at + 2) {
-            [_] if args.is(at + 2, "bit") => 1,
-            [_] if !args.is(at + 2, "byte") => return Err(Failure::SYNTAX),
+            [word] if is_first_of(word, ["bit", "byte"])? => 1,
             _ => 8,
         };
         Ok(Self { start, end, unit })
@@ -182,8 +181,12 @@ fn bitop(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     operation.check_sources(args.from(3).len())?;
     let (key, sources) = (args.take(2), args.take_from(3));
     context.begin(|worker| async move {
-        let (mut combined, mut pace) = (BitCombination::of(operation), Pace::begin());
-        let mut is_long = false;
+        let mut combined = BitCombination {
+            operation,
+            result: None,
+            others: Vec::new(),
+        };
+        let (mut is_long, mut pace) = (false, Pace::begin());
         for (n, key) in sources.into_iter().enumerate() {
             pace.step_of(n).await;
             let value = value_of(worker.run_part(Request::Get { key }).await?);
@@ -261,14 +264,6 @@ struct BitCombination {
 }
 
 impl BitCombination {
-    fn of(operation: BitOperation) -> Self {
-        Self {
-            operation,
-            result: None,
-            others: Vec::new(),
-        }
-    }
-
     fn add(&mut self, value: &[u8]) {
         let Some(result) = &mut self.result else {
             self.result = Some(value.to_vec());

@@ -153,26 +153,8 @@ fn on_or_off(_: &mut Context<'_>, args: &mut Args) -> CommandResult {
     is_first_of(args.bytes(2), ["on", "off"]).map(|_| Outcome::OK)
 }
 
+/// `CLIENT LIST [TYPE type] [NODE name] [ID id ...]`
 fn client_list(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
-    let (filter, whom) = listed(context, args)?;
-    context.session.show_last_command(Instant::now());
-    let join = |answers: Vec<MemberAnswer>| {
-        let lines = answers.into_iter().map(|answer| match answer {
-            MemberAnswer::Lines(lines) => lines,
-            _ => String::new(),
-        });
-        Ok(Value::verbatim(lines.collect::<String>()))
-    };
-    Ok(gather(
-        context,
-        whom,
-        &MemberQuestion::Clients(filter),
-        join,
-    ))
-}
-
-/// The clients that `CLIENT LIST [TYPE type] [NODE name] [ID id ...]` shows, and who is asked.
-fn listed(context: &Context<'_>, args: &mut Args) -> Result<(ClientFilter, Whom), Failure> {
     let (mut filter, mut whom) = (ClientFilter::default(), Whom::usually(context));
     let mut options = OptionReader::of(args, 2);
     while options.next() {
@@ -189,11 +171,24 @@ fn listed(context: &Context<'_>, args: &mut Args) -> Result<(ClientFilter, Whom)
             _ => return Err(Failure::SYNTAX),
         }
     }
-    Ok((filter, whom))
+    context.session.show_last_command(Instant::now());
+    let join = |answers: Vec<MemberAnswer>| {
+        let lines = answers.into_iter().map(|answer| match answer {
+            MemberAnswer::Lines(lines) => lines,
+            _ => String::new(),
+        });
+        Ok(Value::verbatim(lines.collect::<String>()))
+    };
+    Ok(gather(
+        context,
+        whom,
+        &MemberQuestion::Clients(filter),
+        join,
+    ))
 }
 
 /// The row among the subcommands of `CLIENT`.
-const KILL: Spec = Spec::subfamily("connection")
+const KILL: Spec = BASE
     .command("kill", ADMIN)
     .args(&[Arg::one_of(
         "filter",

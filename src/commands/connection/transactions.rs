@@ -20,13 +20,11 @@ pub(super) const COMMANDS: &[Spec] = &[
         .since("2.0.0")
         .summary("Discards a transaction.")
         .run(|context, _| change(context, Transaction::discard, Outcome::OK)),
-    BASE.command(
-        "exec",
-        flags!(NOSCRIPT | LOADING | STALE | SKIP_SLOWLOG | AT_ONCE),
-    )
-    .summary("Executes all commands in a transaction.")
-    // The replies are added when the batch is executed, which begins with the next burst.
-    .run(|context, _| change(context, Transaction::run, Outcome::SILENT)),
+    AT_ONCE
+        .command("exec", flags!(NOSCRIPT | LOADING | STALE | SKIP_SLOWLOG))
+        .summary("Executes all commands in a transaction.")
+        // The replies are added when the batch is executed, which begins with the next burst.
+        .run(|context, _| change(context, Transaction::run, Outcome::SILENT)),
     AT_ONCE
         .command("multi", FLAGS)
         .summary("Starts a transaction.")

@@ -56,6 +56,11 @@ impl Collection {
         Request::Alter { key, kind, alter }
     }
 
+    /// The request for the values of these elements.
+    pub(crate) fn values(self, elements: Vec<Bytes>) -> Request {
+        self.read(CollectionRead::Values { elements })
+    }
+
     /// The reply of one replica to a read.
     pub(crate) async fn ask(&self, worker: &Worker, ask: CollectionRead) -> Result<Reply, Failure> {
         worker.read(self.clone().read(ask)).await
@@ -201,11 +206,9 @@ pub(crate) fn one(
     kind: CollectionKind,
     shape: fn(Option<Bytes>) -> Value,
 ) -> CommandResult {
-    let elements = vec![args.take(2)];
-    let (key, ask) = (args.take(1), CollectionRead::Values { elements });
-    context.shaped(Request::Ask { key, kind, ask }, move |reply| {
-        shape(values_of(reply).pop().flatten())
-    })
+    let key = args.take(1);
+    let read = Collection { key, kind }.values(vec![args.take(2)]);
+    context.shaped(read, move |reply| shape(values_of(reply).pop().flatten()))
 }
 
 /// Whether an element is there, as a reply.
@@ -227,8 +230,7 @@ pub(crate) fn several(
     let parts = divided(args.take_from(2), count_max, Bytes::len).into_iter();
     let key = args.take(1);
     let collection = Collection { key, kind };
-    let parts =
-        parts.map(move |elements| collection.clone().read(CollectionRead::Values { elements }));
+    let parts = parts.map(move |elements| collection.clone().values(elements));
     context.joined(parts, move |replies| {
         let values = replies.into_iter().flat_map(values_of);
         array_of(values, shape)
@@ -331,10 +333,10 @@ pub(crate) fn names(elements: Elements) -> Vec<Value> {
 }
 
 /// Sorts all members of a small set if they are integers, as Redis keeps them.
-pub(crate) fn sort_integers(members: &mut Elements) {
-    let are_integers = || members.iter().all(|(name, _)| parse_i64(name).is_some());
-    if members.len() <= IN_ORDER_MAX && are_integers() {
-        members.sort_by_cached_key(|(name, _)| parse_i64(name));
+pub(crate) fn sort_integers<T>(members: &mut [T], name: impl Fn(&T) -> &Bytes) {
+    let number = |member: &T| parse_i64(name(member));
+    if members.len() <= IN_ORDER_MAX && members.iter().all(|member| number(member).is_some()) {
+        members.sort_by_cached_key(number);
     }
 }
 

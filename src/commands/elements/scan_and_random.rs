@@ -76,7 +76,7 @@ async fn scanned(
         // The bytes of scores sort as the numbers do.
         page.sort_unstable_by(|(a, score_a), (b, score_b)| (score_a, a).cmp(&(score_b, b)));
     } else if collection.kind == CollectionKind::Set {
-        sort_integers(&mut page);
+        sort_integers(&mut page, |(name, _)| name);
     }
     Ok((page, next))
 }

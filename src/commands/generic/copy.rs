@@ -6,7 +6,7 @@ use netdb_node::change::{Change, ExpiryCondition, OnlyIf, SetExpiry};
 use netdb_node::request::{CollectionWrite, OrderedWrite, PutMode, Reply, Request, Side};
 use netdb_resp::Value;
 use netdb_server::failure::Failure;
-use netdb_server::outcome::succeeded;
+use netdb_server::outcome::{count_yes, succeeded};
 use netdb_server::spec::{Pace, Worker};
 
 use crate::elements::field_expiry::{TimedFields, divided_fields};
@@ -127,7 +127,7 @@ pub(crate) async fn store_result(
 ) -> Result<Value, Failure> {
     let (Collection { key, kind }, count) = (target.clone(), elements.len());
     if elements.is_empty() {
-        worker.run(Request::Delete { key, context: None }).await?;
+        delete(worker, key).await?;
     } else {
         Placing::at(worker, target).put(elements).await?;
         worker.tell_of(kind, event, &key);
@@ -164,4 +164,10 @@ pub(super) async fn remove_copied(
         }
     }
     Ok(())
+}
+
+/// Deletes a key, and returns whether it was there.
+pub(crate) async fn delete(worker: &Worker, key: Bytes) -> Result<Value, Failure> {
+    let reply = worker.run(Request::Delete { key, context: None }).await?;
+    Ok(count_yes(&[reply]))
 }

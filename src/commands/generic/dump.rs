@@ -16,7 +16,7 @@ use netdb_server::data_types::DataType;
 use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, Context, Keys, Outcome, Spec, Worker};
 
-use super::copy::{Placing, busy_key, check_absent, put_value};
+use super::copy::{Placing, busy_key, check_absent, delete, put_value};
 use super::foreign::translation::{for_redis, from_redis, is_of_redis};
 use super::payload::{Dump, Payload, PayloadError, split_timed};
 use crate::elements::field_expiry::TimedFields;
@@ -201,7 +201,7 @@ fn begin_restore(
         }
         if ends_at_ms.is_some_and(|at_ms| at_ms <= worker.node().wall_ms()) {
             if only_if == OnlyIf::Always {
-                worker.run(Request::Delete { key, context: None }).await?;
+                delete(&worker, key).await?;
             }
             return Ok(Value::ok());
         }

@@ -16,20 +16,19 @@ use crate::rows::{CommandResult, KEY, READ_FAST, UPDATE, WRITE_FAST};
 use crate::strings::values::is_done;
 
 const BASE: Spec = Spec::family("generic").keys(Keys::FIRST);
+const ENDING: Spec = BASE.access(&[UPDATE]).pipelined(end_pipelining);
 
 pub(super) const COMMANDS: &[Spec] = &[
-    BASE.command("expire", WRITE_FAST)
+    ENDING
+        .command("expire", WRITE_FAST)
         .args(&[KEY, SECONDS, CONDITION])
-        .access(&[UPDATE])
         .summary("Sets the expiration time of a key in seconds.")
-        .pipelined(end_pipelining)
         .run_in_batch(|context, args| end(context, args, Unit::EX, "expire")),
-    BASE.command("expireat", WRITE_FAST)
+    ENDING
+        .command("expireat", WRITE_FAST)
         .args(&[KEY, AT_SECONDS, CONDITION])
-        .access(&[UPDATE])
         .since("1.2.0")
         .summary("Sets the expiration time of a key to a Unix timestamp.")
-        .pipelined(end_pipelining)
         .run_in_batch(|context, args| end(context, args, Unit::EXAT, "expireat")),
     BASE.command("expiretime", READ_FAST)
         .args(&[KEY])
@@ -42,19 +41,17 @@ pub(super) const COMMANDS: &[Spec] = &[
         .summary("Removes the expiration time of a key.")
         .access(&[UPDATE])
         .run_in_batch(|context, args| Ok(is_done(context.update(args.take(1), Change::Persist)))),
-    BASE.command("pexpire", WRITE_FAST)
+    ENDING
+        .command("pexpire", WRITE_FAST)
         .args(&[KEY, MS, CONDITION])
-        .access(&[UPDATE])
         .since("2.6.0")
         .summary("Sets the expiration time of a key in milliseconds.")
-        .pipelined(end_pipelining)
         .run_in_batch(|context, args| end(context, args, Unit::PX, "pexpire")),
-    BASE.command("pexpireat", WRITE_FAST)
+    ENDING
+        .command("pexpireat", WRITE_FAST)
         .args(&[KEY, AT_MS, CONDITION])
-        .access(&[UPDATE])
         .since("2.6.0")
         .summary("Sets the expiration time of a key to a Unix milliseconds timestamp.")
-        .pipelined(end_pipelining)
         .run_in_batch(|context, args| end(context, args, Unit::PXAT, "pexpireat")),
     BASE.command("pexpiretime", READ_FAST)
         .args(&[KEY])

@@ -105,42 +105,39 @@ fn exists(context: &BatchContext<'_, '_>, args: &mut Args) -> CommandResult {
     context.at_one_time(args.take_from(1), exists, |replies| count_yes(&replies))
 }
 
+/// All keys that match a pattern. Other clients are served between two pages.
 fn keys(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     checked_pattern(args.bytes(1))?;
     let (pattern, worker) = (args.take(1), context.worker());
-    Ok(Outcome::work(matching(worker, pattern)))
-}
-
-/// All keys that match a pattern. Other clients are served between two pages.
-async fn matching(worker: Worker, pattern: Bytes) -> Result<Value, Failure> {
-    let prefix = glob::literal_prefix(&pattern);
-    let mut found = Vec::new();
-    let mut after: Option<Bytes> = None;
-    worker.memory().enter().await;
-    loop {
-        worker.memory().ready().await?;
-        let page = worker
-            .node()
-            .requests()
-            .list(
-                worker.namespace(),
-                &prefix,
-                after.as_deref(),
-                SCAN_COUNT_MAX,
-            )
-            .await?;
-        let is_last = page.len() < SCAN_COUNT_MAX;
-        after = page.last().cloned();
-        for key in page.into_iter().filter(|key| glob::matches(&pattern, key)) {
-            worker.memory().take(key.len())?;
-            found.push(key);
+    Ok(Outcome::work(async move {
+        let prefix = glob::literal_prefix(&pattern);
+        let mut found = Vec::new();
+        let mut after: Option<Bytes> = None;
+        worker.memory().enter().await;
+        loop {
+            worker.memory().ready().await?;
+            let page = worker
+                .node()
+                .requests()
+                .list(
+                    worker.namespace(),
+                    &prefix,
+                    after.as_deref(),
+                    SCAN_COUNT_MAX,
+                )
+                .await?;
+            let is_last = page.len() < SCAN_COUNT_MAX;
+            after = page.last().cloned();
+            for key in page.into_iter().filter(|key| glob::matches(&pattern, key)) {
+                worker.memory().take(key.len())?;
+                found.push(key);
+            }
+            if is_last {
+                return Ok(Value::bulks(found));
+            }
+            tokio::task::yield_now().await;
         }
-        if is_last {
-            break;
-        }
-        tokio::task::yield_now().await;
-    }
-    Ok(Value::bulks(found))
+    }))
 }
 
 fn netdb_keys(context: &mut Context<'_>, args: &mut Args) -> CommandResult {

@@ -44,7 +44,7 @@ const SUBCOMMANDS: &[Spec] = &[
         .args(&[KEY])
         .since("4.0.0")
         .summary("Always an error: how often keys are used is not counted.")
-        .run(|context, args| ask(context, args, |_, _| not_counted())),
+        .run(|context, args| ask(context, args, |_, _| Value::error(NOT_COUNTED))),
     help::HELP,
     BASE.command("idletime", READ)
         .args(&[KEY])
@@ -180,10 +180,6 @@ fn idle(subject: &KeyContent, now_ms: u64) -> u64 {
 }
 
 /// Redis's own text.
-fn not_counted() -> Value {
-    Value::error(
-        "ERR An LFU maxmemory policy is not selected, access frequency not tracked. Please note \
-         that when switching between policies at runtime LRU and LFU data will take some time to \
-         adjust.",
-    )
-}
+const NOT_COUNTED: &str = "ERR An LFU maxmemory policy is not selected, access frequency not \
+    tracked. Please note that when switching between policies at runtime LRU and LFU data will \
+    take some time to adjust.";

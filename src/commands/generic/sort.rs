@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use netdb_core::object::CollectionKind::{Hash, List, Set, Stream};
 use netdb_core::object::Score;
-use netdb_node::request::{CollectionRead, Reply, Request, RequestError, Side, Stretch};
+use netdb_node::request::{Reply, Request, RequestError, Side, Stretch};
 use netdb_resp::ARG_OVERHEAD_BYTES;
 use netdb_runtime::is_system_key;
 use netdb_server::failure::Failure;
@@ -164,10 +164,7 @@ async fn look_up(
         return Ok(None);
     }
     let request = match field.strip_prefix(b"->") {
-        Some(field) => {
-            let elements = vec![Bytes::copy_from_slice(field)];
-            Collection { key, kind: Hash }.read(CollectionRead::Values { elements })
-        }
+        Some(field) => Collection { key, kind: Hash }.values(vec![Bytes::copy_from_slice(field)]),
         None => Request::Get { key },
     };
     match worker.begin_part(request).wait().await {

@@ -1,20 +1,18 @@
 //! Moving an item from an end of one list to an end of another.
 
-use bytes::Bytes;
 use netdb_core::object::CollectionKind::List;
 use netdb_node::request::{OrderedWrite, Side, Stretch};
+use netdb_resp::Value;
 use netdb_runtime::ItemDelivery;
 use netdb_server::data_types::{pop_event, push_event};
 use netdb_server::failure::Failure;
-use netdb_server::spec::{Arg, Args, Blocking, Context, Keys, Pipelining, Spec, Worker};
+use netdb_server::spec::{Arg, Args, Blocking, Context, Keys, Pipelining, Spec};
 
 use super::ends::{self, SIDES, list};
-use crate::elements::Collection;
 use crate::elements::arguments::{TIMEOUT, side};
 use crate::elements::ordered::Excerpt;
 use crate::elements::pops::keys_and_timeout;
 use crate::rows::{ADD, ADD_BLOCKING, CommandResult, DESTINATION, INSERT, SOURCE, TAKE};
-use crate::strings::values::value_or_null;
 
 const BASE: Spec = ends::BASE
     .keys(Keys::FIRST_TWO)
@@ -67,54 +65,44 @@ fn blocking(args: &Args) -> Result<Blocking, Failure> {
     Ok(source)
 }
 
+/// Checks the type of the target, takes an item and pushes it. Returns the item, if there was one.
 fn lmove(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
-    let sides = sides(args)?;
+    let (from, to) = sides(args)?;
     let (source, target) = (list(args.take(1)), list(args.take(2)));
     context.begin(|worker| async move {
-        let item = move_item(&worker, &source, &target, sides).await?;
-        Ok(value_or_null(item))
-    })
-}
-
-/// Checks the type of the target, takes an item and pushes it. Returns the item, if there was one.
-async fn move_item(
-    worker: &Worker,
-    source: &Collection,
-    target: &Collection,
-    (from, to): (Side, Side),
-) -> Result<Option<Bytes>, Failure> {
-    let length = match target.length(worker).await {
-        // Without an item it does not matter what the target holds.
-        Err(_) if source.length(worker).await? == 0 => return Ok(None),
-        length => length?,
-    };
-    // The only item of a list stays in its place, because an empty list would lose its expiry.
-    let stays = length == 1 && source.key == target.key;
-    let (mut elements, is_emptied, claims) = if stays {
-        let first = Excerpt::of(Stretch::Ranks(0, 0));
-        (source.excerpt(worker, first).await?, false, Vec::new())
-    } else {
-        let popped = source.take(worker, from, 1).await?;
-        (popped.elements, popped.is_emptied, popped.deliveries)
-    };
-    let Some((_, item)) = elements.pop() else {
-        return Ok(None);
-    };
-    let push = |side| OrderedWrite::Push {
-        side,
-        items: vec![item.clone()],
-        if_exists: false,
-    };
-    if !stays && let Err(failure) = target.run_write(worker, push(to)).await {
-        // The target may refuse for other reasons than its type, such as the length of its key.
-        // An item that is only claimed goes back by itself.
-        if claims.is_empty() {
-            source.run_write(worker, push(from)).await?;
+        let length = match target.length(&worker).await {
+            // Without an item it does not matter what the target holds.
+            Err(_) if source.length(&worker).await? == 0 => return Ok(Value::Null),
+            length => length?,
+        };
+        // The only item of a list stays in its place, because an empty list would lose its expiry.
+        let stays = length == 1 && source.key == target.key;
+        let (mut elements, is_emptied, claims) = if stays {
+            let first = Excerpt::of(Stretch::Ranks(0, 0));
+            (source.excerpt(&worker, first).await?, false, Vec::new())
+        } else {
+            let popped = source.take(&worker, from, 1).await?;
+            (popped.elements, popped.is_emptied, popped.deliveries)
+        };
+        let Some((_, item)) = elements.pop() else {
+            return Ok(Value::Null);
+        };
+        let push = |side| OrderedWrite::Push {
+            side,
+            items: vec![item.clone()],
+            if_exists: false,
+        };
+        if !stays && let Err(failure) = target.run_write(&worker, push(to)).await {
+            // The target may refuse for other reasons than its type, such as the length of its key.
+            // An item that is only claimed goes back by itself.
+            if claims.is_empty() {
+                source.run_write(&worker, push(from)).await?;
+            }
+            return Err(failure);
         }
-        return Err(failure);
-    }
-    ItemDelivery::done(claims);
-    target.tell_change(worker, push_event(to), false);
-    source.tell_change(worker, pop_event(List, from), is_emptied);
-    Ok(Some(item))
+        ItemDelivery::done(claims);
+        target.tell_change(&worker, push_event(to), false);
+        source.tell_change(&worker, pop_event(List, from), is_emptied);
+        Ok(Value::Bulk(item))
+    })
 }

@@ -4,7 +4,7 @@ use std::time::UNIX_EPOCH;
 
 use netdb_resp::Value;
 use netdb_server::failure::Failure;
-use netdb_server::spec::{Args, Context, Outcome, Spec};
+use netdb_server::spec::{Args, CommandFlags, Context, Outcome, Spec};
 
 use super::help;
 use crate::report::{array_of, tuple};
@@ -14,19 +14,20 @@ use crate::rows::{COUNT, CommandResult, flags};
 const COUNT_DEFAULT: usize = 10;
 
 const BASE: Spec = Spec::SUBCOMMAND.since("2.2.12");
+const FLAGS: CommandFlags = flags!(ADMIN | LOADING | STALE);
 
 pub(super) const COMMANDS: &[Spec] = &[BASE
     .command("slowlog", flags!())
     .subcommands(&[
-        BASE.command("get", flags!(ADMIN | LOADING | STALE))
+        BASE.command("get", FLAGS)
             .args(&[COUNT])
             .summary("Returns the slow log's entries.")
             .run(get),
         help::HELP,
-        BASE.command("len", flags!(ADMIN | LOADING | STALE))
+        BASE.command("len", FLAGS)
             .summary("Returns the number of entries in the slow log.")
             .run(|context, _| Ok(Value::number(context.shared.monitor.slow_log().length()).into())),
-        BASE.command("reset", flags!(ADMIN | LOADING | STALE))
+        BASE.command("reset", FLAGS)
             .summary("Clears all entries from the slow log.")
             .run(|context, _| {
                 context.shared.monitor.slow_log().clear();

@@ -3,7 +3,6 @@
 
 use bytes::Bytes;
 use netdb_core::object::CollectionKind::Set;
-use netdb_node::change::integer;
 use netdb_node::request::{CollectionRead, CollectionWrite, ELEMENTS_MAX, PutMode, Reply};
 use netdb_resp::Value;
 use netdb_server::failure::Failure;
@@ -26,9 +25,6 @@ use crate::strings::values::value_or_null;
 /// The defaults of commands on sets.
 pub(super) const BASE: Spec = Spec::family("set").keys(Keys::FIRST);
 
-/// Most members of a set of integers that Redis keeps sorted, by default.
-const INTEGERS_MAX: usize = 512;
-
 pub(super) const COMMANDS: &[Spec] = &[
     BASE.command("sadd", ADD_FAST)
         .args(&[KEY, MEMBER.multiple()])
@@ -49,8 +45,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .args(&[KEY])
         .summary("Returns all members of a set.")
         .run(|context, args| {
-            whole(context, args, Set, |mut members| {
-                sort_integers(&mut members);
+            whole(context, args, Set, |members| {
                 shown(members.into_iter().map(|(member, _)| member).collect())
             })
         }),
@@ -97,10 +92,7 @@ pub(super) const COMMANDS: &[Spec] = &[
 
 /// Members as a reply. Those of a small set of integers are sorted, as in Redis.
 pub(super) fn shown(mut members: Vec<Bytes>) -> Value {
-    let are_integers = || members.iter().all(|member| integer(member).is_some());
-    if members.len() <= INTEGERS_MAX && are_integers() {
-        members.sort_by_cached_key(|member| integer(member));
-    }
+    sort_integers(&mut members, |member| member);
     set_of(members, Value::Bulk)
 }
 
@@ -129,9 +121,8 @@ fn smove(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
         }
         // This fails if the other key holds another type; nothing has been written then.
         size(&worker, &to).await?;
-        let elements = vec![member.clone()];
-        let there = from
-            .ask(&worker, CollectionRead::Values { elements })
+        let there = worker
+            .read(from.clone().values(vec![member.clone()]))
             .await?;
         let is_there = values_of(there).pop().flatten().is_some();
         if !is_there || from.key == to.key {

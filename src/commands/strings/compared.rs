@@ -3,17 +3,16 @@
 //! Each is a read and a write, which the primary runs as one turn: no other decision comes between
 //! them, and after a plain write in between the turn is repeated. They never run in steps.
 
-use bytes::Bytes;
-use netdb_node::change::{OnlyIf, SetExpiry};
 use netdb_node::request::{Reply, Request, RequestError};
 use netdb_resp::Value;
 use netdb_runtime::aside;
 use netdb_server::failure::Failure;
-use netdb_server::outcome::{count_yes, succeeded};
-use netdb_server::spec::{Args, BatchContext, Context, Keys, Outcome, Spec, Worker};
+use netdb_server::outcome::succeeded;
+use netdb_server::spec::{Args, BatchContext, Context, Keys, Outcome, Spec};
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::values::{found, setting};
+use super::values::found;
+use crate::generic::copy::delete;
 use crate::options::{COMPARISON, Comparison};
 use crate::refusal::bail;
 use crate::rows::{CommandResult, DELETE, KEY, READ_FAST, VALUE, WRITE_FAST, flags};
@@ -64,7 +63,7 @@ fn digest(context: &BatchContext<'_, '_>, args: &mut Args) -> CommandResult {
 }
 
 /// Whether a value compares with the operand as asked.
-fn holds(comparison: Comparison, value: &[u8], operand: &[u8]) -> Result<bool, Failure> {
+pub(super) fn holds(comparison: Comparison, value: &[u8], operand: &[u8]) -> Result<bool, Failure> {
     let is_equal = match comparison.is_of_digest {
         false => value == operand,
         true if operand.len() == DIGEST_DIGITS => {
@@ -81,31 +80,6 @@ fn holds(comparison: Comparison, value: &[u8], operand: &[u8]) -> Result<bool, F
 pub(super) fn set_compares(args: &Args) -> bool {
     let mut options = args.from(3).iter();
     options.any(|word| Comparison::named(word).is_some())
-}
-
-/// `SET` with a comparison. Returns whether it has written, and the value that it has found. A
-/// missing value differs from all others.
-pub(super) async fn set_if(
-    worker: &Worker,
-    (key, value, ends): (Bytes, Bytes, SetExpiry),
-    (comparison, operand): (Comparison, Bytes),
-) -> Result<(bool, Option<Bytes>), Failure> {
-    let before = found(worker.run_part(Request::Get { key: key.clone() }).await?);
-    let is_met = match &before {
-        Some(before) => holds(comparison, before, &operand)?,
-        None => !comparison.wants_equal,
-    };
-    if is_met {
-        let change = setting(value, ends, OnlyIf::Always);
-        worker.run(Request::Update { key, change }).await?;
-    }
-    Ok((is_met, before))
-}
-
-/// Deletes a key, and answers whether it was there.
-async fn delete(worker: &Worker, key: Bytes) -> Result<Value, Failure> {
-    let reply = worker.run(Request::Delete { key, context: None }).await?;
-    Ok(count_yes(&[reply]))
 }
 
 /// Like Redis, it looks at the key before the condition.

@@ -7,7 +7,7 @@ use netdb_resp::Value;
 use netdb_runtime::Submitted;
 use netdb_server::spec::{Arg, Args, BatchContext, Keys, Outcome, Pipelining, Spec};
 
-use super::compared::{set_compares, set_if};
+use super::compared::{holds, set_compares};
 use crate::options::{
     EXPIRY_OR_KEEPTTL, EXPIRY_OR_PERSIST, MS, SECONDS, SET_CONDITION, SetOptions, Unit,
     expiry_change, has_word,
@@ -183,9 +183,18 @@ fn set(context: &BatchContext<'_, '_>, args: &mut Args) -> CommandResult {
         get,
     } = SetOptions::parse(args, 3, context.wall_ms(), "set")?;
     let (key, value) = (args.take(1), args.take(2));
-    if let Some(compared) = compared {
+    if let Some((comparison, operand)) = compared {
         return context.release().begin(|worker| async move {
-            let (is_done, before) = set_if(&worker, (key, value, ends), compared).await?;
+            let before = found(worker.run_part(Request::Get { key: key.clone() }).await?);
+            let is_done = match &before {
+                Some(before) => holds(comparison, before, &operand)?,
+                // A missing value differs from all others.
+                None => !comparison.wants_equal,
+            };
+            if is_done {
+                let change = setting(value, ends, OnlyIf::Always);
+                worker.run(Request::Update { key, change }).await?;
+            }
             Ok(if get {
                 value_or_null(before)
             } else {

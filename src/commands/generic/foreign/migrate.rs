@@ -15,6 +15,7 @@ use netdb_server::spec::{Arg, Args, Context, Keys, Outcome, Spec};
 use tokio::time::timeout;
 
 use super::inner::InnerClient;
+use crate::generic::copy::delete;
 use crate::options::{OptionReader, USER_AND_PASSWORD};
 use crate::refusal::bail;
 use crate::rows::{CommandResult, KEY, REPLACE, TAKE, flags};
@@ -93,9 +94,7 @@ fn migrate(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
             } else if migration.keeps {
                 continue;
             } else if here.worker().read(fingerprint()).await? == before {
-                here.worker()
-                    .run(Request::Delete { key, context: None })
-                    .await?;
+                delete(here.worker(), key).await?;
             } else {
                 refusal.get_or_insert(Failure::new(
                     "ERR a key was written while it was migrated, and stays; repeat with REPLACE",

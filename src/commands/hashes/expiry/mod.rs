@@ -182,9 +182,18 @@ impl Retiming {
 
 fn expire(context: &BatchContext<'_, '_>, args: &mut Args, unit: Unit) -> CommandResult {
     let at_ms = time(args, 2, unit, context.wall_ms())?;
-    let (fields, only_if) = of_expire(args)?;
+    let choices = [
+        ("nx", ExpiryCondition::Endless),
+        ("xx", ExpiryCondition::Ending),
+        ("gt", ExpiryCondition::Later),
+        ("lt", ExpiryCondition::Earlier),
+    ];
+    let (mut only_if, twice) = (None, "Multiple condition flags specified");
+    let fields = FieldSyntax::EXPIRE.read(args, |args, at| {
+        choose(args.bytes(at), &choices, &mut only_if, twice)
+    })?;
     let retiming = Retiming {
-        only_if,
+        only_if: only_if.unwrap_or(ExpiryCondition::Any),
         ..Retiming::to(Some(at_ms))
     };
     retiming.run(context, args.take(1), fields)
@@ -211,13 +220,14 @@ fn when(
 }
 
 fn hgetex(context: &BatchContext<'_, '_>, args: &mut Args) -> CommandResult {
-    let (fields, ends) = of_hgetex(args, context.wall_ms())?;
+    let (mut ends, now_ms) = (TimeOption::Absent, context.wall_ms());
+    let fields = FieldSyntax::GET.read(args, |args, at| ends.read(args, at, "PERSIST", now_ms))?;
     let key = args.take(1);
     match ends {
         TimeOption::At(at_ms) => Retiming::reading(Some(at_ms)).run(context, key, fields),
         TimeOption::Word => Retiming::reading(None).run(context, key, fields),
         TimeOption::Absent => {
-            let read = move |elements| hash(key.clone()).read(CollectionRead::Values { elements });
+            let read = move |elements| hash(key.clone()).values(elements);
             context.joined(divided_names(fields).into_iter().map(read), |replies| {
                 let values = replies.into_iter().flat_map(values_of);
                 array_of(values, value_or_null)
@@ -227,7 +237,16 @@ fn hgetex(context: &BatchContext<'_, '_>, args: &mut Args) -> CommandResult {
 }
 
 fn hsetex(context: &BatchContext<'_, '_>, args: &mut Args) -> CommandResult {
-    let (words, ends, only_if) = of_hsetex(args, context.wall_ms())?;
+    let choices = [("fnx", OnlyIf::Absent), ("fxx", OnlyIf::Present)];
+    let twice = "Only one of FXX or FNX arguments can be specified";
+    let (mut ends, mut only_if, now_ms) = (TimeOption::Absent, None, context.wall_ms());
+    let words = FieldSyntax::SET.read(args, |args, at| {
+        match ends.read(args, at, "KEEPTTL", now_ms)? {
+            0 => choose(args.bytes(at), &choices, &mut only_if, twice),
+            words => Ok(words),
+        }
+    })?;
+    let only_if = only_if.unwrap_or(OnlyIf::Always);
     let ends = match ends {
         TimeOption::Absent => SetExpiry::Never,
         TimeOption::Word => SetExpiry::Kept,
@@ -389,39 +408,4 @@ impl TimeOption {
         };
         Ok(1 + usize::from(unit.is_some()))
     }
-}
-
-/// What follows the time of `HEXPIRE` and its kin.
-fn of_expire(args: &mut Args) -> Result<(Vec<Bytes>, ExpiryCondition), Failure> {
-    let choices = [
-        ("nx", ExpiryCondition::Endless),
-        ("xx", ExpiryCondition::Ending),
-        ("gt", ExpiryCondition::Later),
-        ("lt", ExpiryCondition::Earlier),
-    ];
-    let (mut only_if, twice) = (None, "Multiple condition flags specified");
-    let fields = FieldSyntax::EXPIRE.read(args, |args, at| {
-        choose(args.bytes(at), &choices, &mut only_if, twice)
-    })?;
-    Ok((fields, only_if.unwrap_or(ExpiryCondition::Any)))
-}
-
-fn of_hgetex(args: &mut Args, now_ms: u64) -> Result<(Vec<Bytes>, TimeOption), Failure> {
-    let mut ends = TimeOption::Absent;
-    let fields = FieldSyntax::GET.read(args, |args, at| ends.read(args, at, "PERSIST", now_ms))?;
-    Ok((fields, ends))
-}
-
-/// Fields and values, alternating, and the options.
-fn of_hsetex(args: &mut Args, now_ms: u64) -> Result<(Vec<Bytes>, TimeOption, OnlyIf), Failure> {
-    let choices = [("fnx", OnlyIf::Absent), ("fxx", OnlyIf::Present)];
-    let twice = "Only one of FXX or FNX arguments can be specified";
-    let (mut ends, mut only_if) = (TimeOption::Absent, None);
-    let words = FieldSyntax::SET.read(args, |args, at| {
-        match ends.read(args, at, "KEEPTTL", now_ms)? {
-            0 => choose(args.bytes(at), &choices, &mut only_if, twice),
-            words => Ok(words),
-        }
-    })?;
-    Ok((words, ends, only_if.unwrap_or(OnlyIf::Always)))
 }

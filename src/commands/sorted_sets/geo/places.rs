@@ -124,7 +124,7 @@ fn geodist(context: &BatchContext<'_, '_>, args: &mut Args) -> CommandResult {
         _ => return Err(Failure::SYNTAX),
     };
     let elements = vec![args.take(2), args.take(3)];
-    let read = sorted_set(args.take(1)).read(CollectionRead::Values { elements });
+    let read = sorted_set(args.take(1)).values(elements);
     context.shaped(read, move |reply| {
         let mut points = values_of(reply).into_iter().filter_map(point_of);
         match (points.next(), points.next()) {

@@ -4,7 +4,7 @@ use std::ops::Bound;
 
 use bytes::Bytes;
 use netdb_core::object::Score;
-use netdb_node::request::{CollectionRead, Side, Stretch};
+use netdb_node::request::{Side, Stretch};
 use netdb_resp::{Protocol, Value};
 use netdb_server::failure::Failure;
 use netdb_server::spec::args::stored_at;
@@ -149,7 +149,7 @@ async fn centre(worker: &Worker, query: &GeoQuery) -> Result<Option<GeoPoint>, F
         GeoCentre::Member(member) => vec![member.clone()],
     };
     let set = sorted_set(query.key.clone());
-    let read = set.clone().read(CollectionRead::Values { elements });
+    let read = set.clone().values(elements);
     let point = point_of(values_of(worker.run_part(read).await?).pop().flatten());
     if point.is_none() && set.length(worker).await? > 0 {
         bail!("ERR could not decode requested zset member");
