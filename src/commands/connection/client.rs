@@ -79,7 +79,12 @@ pub(super) const SUBCOMMANDS: &[Spec] = &[
     BASE.command("setname", CONNECTION)
         .args(&[Arg::new("connection-name", "string")])
         .summary("Sets the connection name.")
-        .run(client_setname),
+        .run(|context, args| {
+            let name = args.take(2);
+            check_name(&name, "Client names")?;
+            context.session.record.profile().name = name;
+            Ok(Outcome::OK)
+        }),
     tracking::TRACKING,
     tracking::TRACKINGINFO,
     client_pause::UNBLOCK,
@@ -96,13 +101,6 @@ fn client_getname(context: &mut Context<'_>, _: &mut Args) -> CommandResult {
         Value::Bulk(name)
     }
     .into())
-}
-
-fn client_setname(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
-    let name = args.take(2);
-    check_name(&name, "Client names")?;
-    context.session.record.profile().name = name;
-    Ok(Outcome::OK)
 }
 
 fn client_setinfo(context: &mut Context<'_>, args: &mut Args) -> CommandResult {

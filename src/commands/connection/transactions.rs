@@ -32,7 +32,11 @@ pub(super) const COMMANDS: &[Spec] = &[
     BASE.command("unwatch", FLAGS)
         .since("2.2.0")
         .summary("Forgets about watched keys of a transaction.")
-        .run(unwatch),
+        .run(|context, _| {
+            context.session.transaction.unwatch();
+            context.session.show_transaction();
+            Ok(Outcome::OK)
+        }),
     AT_ONCE
         .command("watch", FLAGS)
         .args(&[KEY.multiple()])
@@ -52,12 +56,6 @@ fn change(
     let changed = change(&mut context.session.transaction);
     context.session.show_transaction();
     changed.map(|()| outcome)
-}
-
-fn unwatch(context: &mut Context<'_>, _: &mut Args) -> CommandResult {
-    context.session.transaction.unwatch();
-    context.session.show_transaction();
-    Ok(Outcome::OK)
 }
 
 fn watch(context: &mut Context<'_>, args: &mut Args) -> CommandResult {

@@ -17,7 +17,11 @@ pub(super) const COMMANDS: &[Spec] = &[
         .command("select", ANY_TIME_FAST)
         .args(&[Arg::new("index", "integer")])
         .summary("Changes the selected database.")
-        .run(select),
+        .run(|context, args| {
+            context.session.database = database(args.integer(1)?)?;
+            context.session.show_database();
+            Ok(Outcome::OK)
+        }),
     Spec::NONE
         .command("swapdb", SWAP)
         .and(flags!(DIVIDES | DANGEROUS | KEYSPACE))
@@ -33,12 +37,6 @@ pub(super) fn database(number: i64) -> Result<u8, Failure> {
         Ok(database @ 0..DATABASES) => Ok(database),
         _ => bail!("ERR DB index is out of range"),
     }
-}
-
-fn select(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
-    context.session.database = database(args.integer(1)?)?;
-    context.session.show_database();
-    Ok(Outcome::OK)
 }
 
 fn swapdb(context: &mut Context<'_>, args: &mut Args) -> CommandResult {

@@ -9,7 +9,7 @@ use netdb_server::data_types::DataType;
 use netdb_server::failure::{Failure, quoted};
 use netdb_server::glob::{self, PATTERN_BYTES_MAX};
 use netdb_server::outcome::{count_yes, succeeded};
-use netdb_server::spec::{Arg, Args, BatchContext, Context, Keys, Outcome, Spec, Worker};
+use netdb_server::spec::{Arg, Args, Context, Keys, Outcome, Spec, Worker};
 
 use crate::elements::scan_and_random::{CURSOR, MATCH};
 use crate::options::OptionReader;
@@ -33,8 +33,15 @@ const TYPE_BYTES_MAX: usize = 64;
 const BASE: Spec = Spec::family("generic");
 
 const OF_KEYS: Spec = BASE.args(&[KEY.multiple()]).keys(Keys::ALL);
-const DEL: Spec = OF_KEYS.access(&[DELETE]).run_in_batch(del);
-const EXISTS: Spec = OF_KEYS.access(&[INSPECT]).run_in_batch(exists);
+const DEL: Spec = OF_KEYS.access(&[DELETE]).run_in_batch(|context, args| {
+    let keys = args.take_from(1).into_iter();
+    let delete = |key| Request::Delete { key, context: None };
+    context.counted(keys.map(delete))
+});
+const EXISTS: Spec = OF_KEYS.access(&[INSPECT]).run_in_batch(|context, args| {
+    let exists = |key| Request::Exists { key };
+    context.at_one_time(args.take_from(1), exists, |replies| count_yes(&replies))
+});
 
 pub(super) const COMMANDS: &[Spec] = &[
     BASE.command("dbsize", READ_FAST)
@@ -92,17 +99,6 @@ fn dbsize(context: &mut Context<'_>, _: &mut Args) -> CommandResult {
         let count = node.requests().key_count(namespace).await?;
         Ok(Value::number(count))
     })
-}
-
-fn del(context: &BatchContext<'_, '_>, args: &mut Args) -> CommandResult {
-    let keys = args.take_from(1).into_iter();
-    let delete = |key| Request::Delete { key, context: None };
-    context.counted(keys.map(delete))
-}
-
-fn exists(context: &BatchContext<'_, '_>, args: &mut Args) -> CommandResult {
-    let exists = |key| Request::Exists { key };
-    context.at_one_time(args.take_from(1), exists, |replies| count_yes(&replies))
 }
 
 /// All keys that match a pattern. Other clients are served between two pages.

@@ -71,7 +71,11 @@ pub(super) const COMMANDS: &[Spec] = &[
         )
         .access(&[READ_AND_WRITE])
         .pipelined(|_| Pipelining::Counter)
-        .run_in_batch(hincrbyfloat),
+        .run_in_batch(|context, args| {
+            let infinite = || Failure::new("ERR value is NaN or Infinity");
+            let amount = decimal(args.bytes(3), infinite)?;
+            add(context, args, amount, false)
+        }),
     BASE.command("hkeys", READ)
         .args(&[KEY])
         .summary("Returns all fields in a hash.")
@@ -198,10 +202,4 @@ fn add(
             Value::text(sum)
         }
     })
-}
-
-fn hincrbyfloat(context: &BatchContext<'_, '_>, args: &mut Args) -> CommandResult {
-    let infinite = || Failure::new("ERR value is NaN or Infinity");
-    let amount = decimal(args.bytes(3), infinite)?;
-    add(context, args, amount, false)
 }

@@ -63,7 +63,11 @@ const SUBCOMMANDS: &[Spec] = &[
     help::HELP,
     BASE.command("list", ADMIN)
         .summary("Dumps the effective rules in ACL file format.")
-        .run(list),
+        .run(|context, _| {
+            let users = context.shared.access.users();
+            let lines = users.iter().map(|(name, user)| file::line(name, user));
+            Ok(Value::bulks(lines).into())
+        }),
     BASE.command("load", ADMIN)
         .summary("Makes the users in this node's file the users of the cluster.")
         .run(load),
@@ -75,7 +79,12 @@ const SUBCOMMANDS: &[Spec] = &[
         .run(log),
     BASE.command("save", ADMIN)
         .summary("Writes the users of the cluster to this node's file, if it has one.")
-        .run(save),
+        .run(|context, _| {
+            context.work(|node, shared| async move {
+                file::save(&node, &shared).await?;
+                Ok(Value::ok())
+            })
+        }),
     BASE.command("setuser", ADMIN)
         .args(&[USERNAME, Arg::new("rule", "string").optional().multiple()])
         .summary("Creates and modifies a user of the cluster and its rules.")
@@ -121,24 +130,11 @@ fn genpass(_: &mut Context<'_>, args: &mut Args) -> CommandResult {
     Ok(Value::bulk(password).into())
 }
 
-fn list(context: &mut Context<'_>, _: &mut Args) -> CommandResult {
-    let users = context.shared.access.users();
-    let lines = users.iter().map(|(name, user)| file::line(name, user));
-    Ok(Value::bulks(lines).into())
-}
-
 fn load(context: &mut Context<'_>, _: &mut Args) -> CommandResult {
     context.work(|node, shared| async move {
         // In a task of its own: the file may delete this client's user, and so end its connection.
         let loading = tokio::spawn(async move { file::load(&node, &shared).await });
         loading.await.map_err(Failure::err)??;
-        Ok(Value::ok())
-    })
-}
-
-fn save(context: &mut Context<'_>, _: &mut Args) -> CommandResult {
-    context.work(|node, shared| async move {
-        file::save(&node, &shared).await?;
         Ok(Value::ok())
     })
 }

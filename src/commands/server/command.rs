@@ -35,7 +35,10 @@ const SUBCOMMANDS: &[Spec] = &[
     BASE.command("getkeys", ANY_TIME)
         .args(COMMAND)
         .summary("Extracts the key names from an arbitrary command.")
-        .run(getkeys),
+        .run(|context, args| {
+            let keys = keys_of(context, &args.take_from(2))?.into_iter();
+            Ok(Value::bulks(keys.map(|(key, _)| key)).into())
+        }),
     BASE.command("getkeysandflags", ANY_TIME)
         .args(COMMAND)
         .since("7.0.0")
@@ -154,11 +157,6 @@ fn keys_of(context: &Context<'_>, command: &[Bytes]) -> Result<Vec<(Bytes, Acces
         found.extend(keys.map(|key| (key, access)));
     }
     Ok(found)
-}
-
-fn getkeys(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
-    let keys = keys_of(context, &args.take_from(2))?.into_iter();
-    Ok(Value::bulks(keys.map(|(key, _)| key)).into())
 }
 
 fn getkeysandflags(context: &mut Context<'_>, args: &mut Args) -> CommandResult {

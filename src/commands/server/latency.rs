@@ -39,7 +39,10 @@ pub(super) const COMMANDS: &[Spec] = &[BASE
         BASE.command("reset", ADMIN)
             .args(&[Arg::new("event", "string").optional().multiple()])
             .summary("Resets the latency data for one or more events.")
-            .run(reset),
+            .run(|context, args| {
+                let is_wanted = |name: &str| args.len() == 2 || has_word(args, 2, name);
+                Ok(Value::number(context.shared.monitor.latency().reset(is_wanted)).into())
+            }),
     ])
     .summary("A container for latency diagnostics commands.")];
 
@@ -81,11 +84,6 @@ fn graph(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
         ));
     }
     Ok(Value::verbatim(text).into())
-}
-
-fn reset(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
-    let is_wanted = |name: &str| args.len() == 2 || has_word(args, 2, name);
-    Ok(Value::number(context.shared.monitor.latency().reset(is_wanted)).into())
 }
 
 /// The names of containers stand for all their subcommands, as in Redis.

@@ -47,14 +47,22 @@ pub(super) const COMMANDS: &[Spec] = &[
     Spec::NONE
         .command("monitor", ADMIN)
         .summary("Listens for all commands that clients of this node send.")
-        .run(monitor),
+        .run(|context, _| {
+            let mailbox = context.session.subscriptions.open_mailbox();
+            let client = context.session.record.id();
+            context.shared.watchers.add(client, mailbox);
+            Ok(Outcome::OK)
+        }),
     FOLLOW.command("replicaof", ONCE_LOADED).since("5.0.0"),
     Spec::NONE
         .command("role", ANY_TIME_FAST)
         .and(flags!(NOSCRIPT | REVEALS))
         .since("2.8.12")
         .summary("Returns the replication role, which is always master.")
-        .run(role),
+        .run(|_, _| {
+            // A master without replicas. There is no replication stream that could have an offset.
+            Ok(tuple(&[&"master", &0, &tuple(&[])]).into())
+        }),
     SAVE.command("save", ONCE_LOADED)
         .and(flags!(NO_MULTI))
         .run(|context, _| save(context, "OK")),
@@ -71,13 +79,6 @@ fn replica_of(_: &mut Context<'_>, args: &mut Args) -> CommandResult {
     if !args.is(1, "no") || !args.is(2, "one") {
         bail!("ERR a node of netdb follows no master: start it as a member of the cluster");
     }
-    Ok(Outcome::OK)
-}
-
-fn monitor(context: &mut Context<'_>, _: &mut Args) -> CommandResult {
-    let mailbox = context.session.subscriptions.open_mailbox();
-    let client = context.session.record.id();
-    context.shared.watchers.add(client, mailbox);
     Ok(Outcome::OK)
 }
 
@@ -101,9 +102,4 @@ fn save(context: &Context<'_>, done: &'static str) -> CommandResult {
         node.store().save().await?;
         Ok(Value::simple(done))
     })
-}
-
-/// A master without replicas. There is no replication stream that could have an offset.
-fn role(_: &mut Context<'_>, _: &mut Args) -> CommandResult {
-    Ok(tuple(&[&"master", &0, &tuple(&[])]).into())
 }

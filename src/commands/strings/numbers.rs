@@ -29,7 +29,11 @@ pub(super) const COMMANDS: &[Spec] = &[
             "Decrements a number from the integer value of a key. Uses 0 as initial value if the \
              key doesn't exist.",
         )
-        .run_in_batch(decrby),
+        .run_in_batch(|context, args| {
+            let amount = args.integer(2)?.checked_neg();
+            let amount = amount.ok_or("ERR decrement would overflow")?;
+            add(context, args.take(1), amount)
+        }),
     COUNTER
         .command("incr", ADD_FAST)
         .args(&[KEY])
@@ -69,12 +73,6 @@ fn add(context: &BatchContext<'_, '_>, key: Bytes, amount: i64) -> CommandResult
         let sum = changed.sum.and_then(Decimal::to_i64);
         Value::Integer(sum.unwrap_or_default())
     })
-}
-
-fn decrby(context: &BatchContext<'_, '_>, args: &mut Args) -> CommandResult {
-    let amount = args.integer(2)?.checked_neg();
-    let amount = amount.ok_or("ERR decrement would overflow")?;
-    add(context, args.take(1), amount)
 }
 
 /// An argument as a decimal number; the error `infinite` if it stands for infinity.

@@ -46,7 +46,12 @@ pub(super) const COMMANDS: &[Spec] = &[
         .since("2.2.0")
         .summary("Returns the length of a string value.")
         .access(&[INSPECT])
-        .run_in_batch(strlen),
+        .run_in_batch(|context, args| {
+            let key = args.take(1);
+            context.shaped(Request::Get { key }, |reply| {
+                Value::number(value_of(reply).len())
+            })
+        }),
     BASE.command("substr", READ)
         .args(RANGE)
         .summary("Returns a substring from a string value; the old name of GETRANGE.")
@@ -71,13 +76,6 @@ fn setrange(context: &BatchContext<'_, '_>, args: &mut Args) -> CommandResult {
         Change::Overwrite { offset, bytes },
         new_length,
     )
-}
-
-fn strlen(context: &BatchContext<'_, '_>, args: &mut Args) -> CommandResult {
-    let key = args.take(1);
-    context.shaped(Request::Get { key }, |reply| {
-        Value::number(value_of(reply).len())
-    })
 }
 
 fn getrange(context: &BatchContext<'_, '_>, args: &mut Args) -> CommandResult {

@@ -84,7 +84,11 @@ pub(super) const COMMANDS: &[Spec] = &[
         .summary("Sets the string value of a key only when the key doesn't exist.")
         .access(&[CREATE])
         .pipelined(|_| Pipelining::Short)
-        .run_in_batch(setnx),
+        .run_in_batch(|context, args| {
+            let key = args.take(1);
+            let change = setting(args.take(2), SetExpiry::Never, OnlyIf::Absent);
+            Ok(is_done(context.update(key, change)))
+        }),
 ];
 
 /// The change that sets a value without returning the old one.
@@ -230,12 +234,6 @@ fn set_pipelining(args: &Args) -> Pipelining {
 
 fn ok_or_null(is_done: bool) -> Value {
     if is_done { Value::ok() } else { Value::Null }
-}
-
-fn setnx(context: &BatchContext<'_, '_>, args: &mut Args) -> CommandResult {
-    let key = args.take(1);
-    let change = setting(args.take(2), SetExpiry::Never, OnlyIf::Absent);
-    Ok(is_done(context.update(key, change)))
 }
 
 /// `SETEX` and `PSETEX`.
