@@ -200,6 +200,11 @@ impl Draft {
         self.failure.clone().map_or(Ok(()), Err)
     }
 
+    /// The draft of a partition that the program has used.
+    pub fn partition(&self, id: PartitionId) -> Option<&Partition> {
+        Some(&self.partitions.get(&id)?.0)
+    }
+
     pub(crate) fn has(&self, id: PartitionId) -> bool {
         self.partitions.contains_key(&id)
     }

@@ -52,8 +52,35 @@ fn note_keys(context: &Context<'_>, args: &Args) {
 impl Driver {
     /// Executes a command with all the checks that a client's command gets.
     pub(crate) async fn call(&mut self, command: Vec<Bytes>) -> Result<Answer, Failure> {
-        self.run(|context| run(context, &mut Args::new(command)))
-            .await
+        let reads = self.tracked_reads(&command).unwrap_or_default();
+        let result = self
+            .run(|context| run(context, &mut Args::new(command)))
+            .await;
+        if let Some(tracer) = &self.session().tracer
+            && self.session().called.is_some_and(|called| called.has_run)
+        {
+            for key in reads {
+                tracer.add_read(self.node(), key);
+            }
+        }
+        result
+    }
+
+    /// The stored keys that a command of a script reads, if the client of the script tracks keys.
+    fn tracked_reads(&mut self, command: &[Bytes]) -> Option<Vec<Bytes>> {
+        let session = self.session();
+        (session.tracer.as_ref()?.options().is_tracked && session.is_scripted).then_some(())?;
+        let context = self.context();
+        let (_, row) = context.table.find_call(command)?;
+        let keys = row
+            .is(CommandFlags::READONLY)
+            .then(|| row.keys.among(command))?
+            .ok()?;
+        Some(
+            keys.into_iter()
+                .map(|key| context.stored_key(key))
+                .collect(),
+        )
     }
 
     /// The same for a caller that reads the answer, in the protocol of the session.
@@ -235,7 +262,8 @@ fn perform(
     row: &'static Spec,
     args: &mut Args,
 ) -> Result<Outcome, Failure> {
-    let is_watched = context.shared.watchers.are_there() || context.session.script_lines.is_some();
+    let is_watched =
+        context.shared.watchers.are_there() || context.session.monitoring_tracer().is_some();
     let is_exec = is_watched && row.name == "exec";
     if is_watched && !is_exec {
         show(context, row, args);
@@ -285,8 +313,8 @@ fn show(context: &Context<'_>, row: &Spec, args: &Args) {
         true => described(session.database, "lua", args.all()),
         false => described(session.database, session.record.addr(), args.all()),
     };
-    match &session.script_lines {
-        Some(lines) => lines.add(line),
+    match session.monitoring_tracer() {
+        Some(tracer) => tracer.add_line(line),
         None => shared.watchers.show(&line, &shared.client_memory),
     }
 }

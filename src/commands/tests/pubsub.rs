@@ -433,6 +433,22 @@ async fn a_key_that_a_script_has_read_is_tracked() {
 }
 
 #[tokio::test]
+async fn only_the_keys_that_a_script_reads_are_tracked() {
+    let server = Server::with_defaults().await;
+    let (mut cache, mut other) = (server.connect().await, server.connect().await);
+    cache.call("HELLO 3").await;
+    cache.call("CLIENT TRACKING ON").await;
+    for command in ["EVAL", "EVAL_RO"] {
+        let line = format!("{command} return(redis.call('get','read')) 1 declared");
+        cache.call(&line).await;
+        other.call("SET declared 1").await;
+        other.call("SET read 1").await;
+        cache.next_is(">2|$10|invalidate|*1|$4|read|").await;
+        cache.brings("PING", "+PONG|").await;
+    }
+}
+
+#[tokio::test]
 async fn a_write_of_many_elements_is_broadcast_once() {
     let server = Server::with_defaults().await;
     let (mut cache, mut other) = (server.connect().await, server.connect().await);

@@ -17,11 +17,12 @@ use std::time::Duration;
 use arc_swap::{ArcSwap, Guard};
 use bytes::Bytes;
 use netdb_core::clock::{ActorId, NodeId};
-use netdb_core::machine::Instant;
+use netdb_core::machine::{Instant, Now};
 use netdb_core::object::{VALUE_BYTES_CEILING, VALUE_BYTES_MAX};
 use netdb_core::placement::{Keyspace, PartitionId, SYSTEM};
+use netdb_decisions::Draft;
 use netdb_replication::{
-    Call, Durability, Gate, NodeStorage, Ordered, OrderedGuard, RESENDING_TRIPS, Request,
+    Call, Durability, Gate, NodeStorage, Ordered, OrderedGuard, RESENDING_TRIPS, Reply, Request,
     RowLimits, View,
 };
 use netdb_store::exchange::Push;
@@ -31,6 +32,7 @@ use rand::rngs::SmallRng;
 
 use self::databases::KnownOrder;
 use self::install_timer::InstallTimer;
+use crate::collections::read::fingerprint;
 use crate::leases::Leases;
 use crate::shard::Shard;
 
@@ -274,6 +276,22 @@ impl Copies {
     pub fn has_copy(&self, key: &[u8]) -> bool {
         let id = self.keyspace().partition_of(key);
         self.view().group(id).should_hold
+    }
+
+    /// The fingerprint of a key in a `draft`, or else in a copy that gets every write of the key.
+    pub fn fingerprint(&self, draft: Option<&Draft>, now: Now, key: &Bytes) -> Option<u64> {
+        let id = self.keyspace().partition_of(key);
+        let reply = match draft {
+            Some(draft) => fingerprint(draft.partition(id)?, now, key),
+            None if self.has_copy(key) => {
+                fingerprint(self.shard_of(id).lock().partition(id)?, now, key)
+            }
+            None => return None,
+        };
+        match reply {
+            Ok(Reply::Number(fingerprint)) => Some(fingerprint),
+            _ => None,
+        }
     }
 
     /// Whether this node has a copy of the partition of `key`, and that shows nothing under it.

@@ -217,6 +217,16 @@ impl Requests<'_> {
         self.path.node.copies().has_copy(key)
     }
 
+    /// The fingerprint of a key in this node's copy; in a turn, in its draft. None without such a copy.
+    pub fn fingerprint_here(self, key: &Bytes) -> Option<u64> {
+        let (copies, mut now) = (self.path.node.copies(), self.path.plane.clock().now());
+        now.wall_ms = self.wall_ms();
+        match self.scope.turn() {
+            Some(turn) => turn.with_draft(|draft| copies.fingerprint(Some(draft), now, key))?,
+            None => copies.fingerprint(None, now, key),
+        }
+    }
+
     /// Whether keys have owners here: only after the node has joined or founded a cluster.
     pub fn has_joined(self) -> bool {
         self.path.node.view().group(PartitionId(0)).size() > 0

@@ -18,10 +18,10 @@ use crate::primary::outbox::ItemOutbox;
 use crate::primary::pipeline::PipelinedCall;
 use crate::pubsub::audience::{PendingAudience, SharedAudiences};
 use crate::pubsub::keyspace_events::{Events, OrderedEvents};
+use crate::pubsub::script_trace::ScriptTracer;
 use crate::pubsub::subscribers::SubscriptionKind;
 use crate::pubsub::subscriptions::Subscriptions;
-use crate::pubsub::tracked::Tracked;
-use crate::pubsub::watchers::ScriptLines;
+use crate::pubsub::tracked::{ClientCache, Tracked};
 use crate::state::{ClientRecord, ServerState};
 use crate::transaction::queue::Transaction;
 
@@ -46,8 +46,8 @@ pub struct Session {
     pub rights_version: u64,
     /// Where its refusals go, if not into this node's log.
     pub refusals: Option<Arc<TurnRefusals>>,
-    /// Where the commands of its scripts are shown, if not to this node's watchers.
-    pub script_lines: Option<Arc<ScriptLines>>,
+    /// Collects what the client's own node must know of its scripts.
+    pub tracer: Option<Arc<ScriptTracer>>,
     /// Whether a script sends the commands. Then none of them waits for other clients.
     pub is_scripted: bool,
     /// Whether the client speaks TLS.
@@ -116,7 +116,7 @@ impl Session {
             identity: None,
             rights_version: UNSURE,
             refusals: None,
-            script_lines: None,
+            tracer: None,
             is_scripted: false,
             is_encrypted: false,
             closing: false,
@@ -149,7 +149,7 @@ impl Session {
             identity: self.identity.clone(),
             rights_version: self.rights_version,
             refusals: self.refusals.clone(),
-            script_lines: self.script_lines.clone(),
+            tracer: self.tracer.clone(),
             consistency: self.consistency,
             notifier: Arc::clone(&self.notifier),
             causal_session: Arc::clone(&self.causal_session),
@@ -200,6 +200,18 @@ impl Session {
     /// then it may only change its subscriptions, and little else.
     pub fn only_listens(&self) -> bool {
         self.protocol == Protocol::Resp2 && self.subscriptions.count() > 0
+    }
+
+    /// The client's cache, if what the current command reads goes into it.
+    pub(crate) fn filled_cache(&self) -> Option<&ClientCache> {
+        self.tracked.as_ref()?.filled_cache()
+    }
+
+    /// The tracer, if the commands of scripts go to the watchers of another node.
+    pub(crate) fn monitoring_tracer(&self) -> Option<&ScriptTracer> {
+        self.tracer
+            .as_deref()
+            .filter(|tracer| tracer.options().is_monitored)
     }
 
     /// Whether the client is the node's own process.

@@ -40,14 +40,12 @@ pub(crate) fn attempt(
         (Postponed::of(context, row, args), permit)
     });
     let shared = Arc::clone(context.shared);
+    let cache = context.session.filled_cache().cloned();
     let work = async move {
         match (ran.await, in_steps) {
-            (Ok(TurnAnswer::Replies(mut replies)), _) => {
-                Answer::received(replies.pop().unwrap_or_default())
-            }
-            (Ok(TurnAnswer::Monitored(mut replies, lines)), _) => {
-                for line in lines.iter().flatten() {
-                    shared.watchers.show(line, &shared.client_memory);
+            (Ok(TurnAnswer::Replies(mut replies, traces)), _) => {
+                for trace in traces {
+                    trace.deliver(&shared, cache.as_ref());
                 }
                 Answer::received(replies.pop().unwrap_or_default())
             }

@@ -12,6 +12,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::access::turn_refusals::{AclRefusal, TurnRefusals};
 use crate::connection::client_memory::SHORT_REPLY_BYTES;
+use crate::pubsub::script_trace::{ScriptTrace, TraceOptions};
+use crate::pubsub::tracked::Tracked;
 use crate::spec::{Args, Context, Spec};
 use crate::state::{ClientRecord, ServerState};
 
@@ -27,8 +29,7 @@ pub(crate) struct TurnProgram {
     pub(crate) events: u16,
     /// Whether it is a script or transaction, which cannot run in steps if its keys lie apart.
     pub(crate) needs_together: bool,
-    /// Whether the answer is to list the commands that scripts have run, for `MONITOR`.
-    pub(crate) is_monitored: bool,
+    pub(crate) traced: TraceOptions,
     /// Stored keys, with the fingerprints that they must still have.
     pub(crate) watched: Vec<(Bytes, u64)>,
     pub(crate) commands: Vec<Vec<Bytes>>,
@@ -37,12 +38,10 @@ pub(crate) struct TurnProgram {
 /// What became of a program.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum TurnAnswer {
-    /// The reply to each command, encoded for the client.
-    Replies(Vec<Bytes>),
+    /// The reply to each command, encoded for the client, and its trace if any command has left one.
+    Replies(Vec<Bytes>, Vec<ScriptTrace>),
     /// Nothing has taken effect, and this is the only reply.
     Aborted(Bytes),
-    /// The replies, and for each command the lines of `MONITOR` for what it has run.
-    Monitored(Vec<Bytes>, Vec<Vec<String>>),
 }
 
 impl TurnAnswer {
@@ -87,7 +86,11 @@ impl TurnProgram {
             speaks_resp3: session.protocol == Protocol::Resp3,
             events: context.events().bits(),
             needs_together,
-            is_monitored: context.shared.watchers.are_there(),
+            traced: TraceOptions {
+                is_monitored: context.shared.watchers.are_there(),
+                is_tracked: session.filled_cache().is_some(),
+                spares_own: session.tracked.as_ref().is_some_and(Tracked::spares_own),
+            },
             watched: Vec::new(),
             commands,
         }

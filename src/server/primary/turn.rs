@@ -18,7 +18,7 @@ use crate::answer::encode_result;
 use crate::driver::Driver;
 use crate::failure::Code;
 use crate::pubsub::keyspace_events::Events;
-use crate::pubsub::watchers::ScriptLines;
+use crate::pubsub::script_trace::{ScriptTrace, ScriptTracer};
 use crate::spec::Session;
 use crate::state::{ClientRecord, ServerState};
 
@@ -60,8 +60,9 @@ async fn answer(
 ) -> Result<TurnAnswer, RequestError> {
     let mut session = session_of(node, shared, &program)?;
     session.refusals = refusals;
-    session.script_lines = program.is_monitored.then(Arc::default);
-    let mut lines: Vec<Vec<String>> = Vec::new();
+    let tracer = ScriptTracer::new(program.traced).map(Arc::new);
+    session.tracer = tracer.clone();
+    let mut traces = Vec::new();
     let limits = TurnLimits::of(shared.client_memory.bytes_max());
     let turn = node.turn().ok_or(RequestError::Interrupted)?;
     turn.with_draft(|draft| draft.allow(limits));
@@ -102,22 +103,17 @@ async fn answer(
             return Err(RequestError::TurnTooLarge);
         }
         replies.push(reply);
-        lines.extend(
-            driver
-                .session()
-                .script_lines
-                .as_deref()
-                .map(ScriptLines::take),
-        );
+        traces.extend(tracer.as_ref().map(|tracer| tracer.take(node)));
     }
     node.await_links().await;
-    // No answer becomes too long because somebody watches.
-    let has_room = bytes + lines.len() + ScriptLines::BYTES_MAX <= limits.message_bytes;
-    Ok(if has_room && lines.iter().any(|some| !some.is_empty()) {
-        TurnAnswer::Monitored(replies, lines)
-    } else {
-        TurnAnswer::Replies(replies)
-    })
+    // No answer becomes too long because of its traces.
+    if bytes + size_of_val(&traces[..]) + ScriptTracer::BYTES_MAX > limits.message_bytes {
+        traces.iter_mut().for_each(ScriptTrace::shorten);
+    }
+    if traces.iter().all(|trace| *trace == ScriptTrace::default()) {
+        traces.clear();
+    }
+    Ok(TurnAnswer::Replies(replies, traces))
 }
 
 /// A session like the client's own on its node.

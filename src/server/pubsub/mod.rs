@@ -7,6 +7,7 @@ pub mod keyspace_events;
 pub mod mailbox;
 pub mod publishing;
 pub mod relay;
+pub(crate) mod script_trace;
 pub mod subscribers;
 pub(super) mod subscriptions;
 pub mod tracked;

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use netdb_core::object::user_key;
 use netdb_runtime::{CausalSession, Handle};
 
 use super::relay::RelayTask;
@@ -24,21 +25,60 @@ pub enum Mode {
     Broadcast(Vec<Bytes>),
 }
 
-/// The tracking of one client. Dropping this ends it.
-#[derive(Debug)]
-pub struct Tracked {
+/// The keys that one client caches.
+#[derive(Clone, Debug)]
+pub(crate) struct ClientCache {
     tracking: Arc<Tracking>,
     node: Handle,
     client: u64,
-    /// Names the client as the author of its changes, if it wants no invalidations for them.
-    causal_session: Arc<CausalSession>,
+}
+
+impl ClientCache {
+    /// Tells the client to forget a key, or all keys.
+    pub(super) fn invalidate(&self, key: Option<Bytes>) {
+        self.tracking.invalid_at_once(self.client, key);
+    }
+
+    /// Notes a stored key that the primary has read with this fingerprint. This node reports only
+    /// later changes of its own copy, so the key is invalidated at once if that copy differs.
+    pub(super) fn note_if_same(&self, stored: &Bytes, fingerprint: Option<u64>) {
+        let (key, requests) = (stored.slice_ref(user_key(stored)), self.node.requests());
+        let is_same = || fingerprint.is_some() && requests.fingerprint_here(stored) == fingerprint;
+        if is_same() {
+            self.tracking.note(self.client, &key);
+            // A write may have come just before the note.
+            if is_same() {
+                return;
+            }
+        }
+        self.invalidate(Some(key));
+    }
+
+    /// Switches the node's reports of changed keys on or off.
+    fn follow(&self) -> impl FnOnce(bool) {
+        |is_wanted| self.node.messages().changes().want(is_wanted)
+    }
+}
+
+/// What `CLIENT TRACKING ON` has asked for.
+#[derive(Clone, Debug)]
+struct TrackingOptions {
     mode: Mode,
     listener: Listener,
+    spares_own: bool,
+}
+
+/// The tracking of one client. Dropping this ends it.
+#[derive(Debug)]
+pub struct Tracked {
+    cache: ClientCache,
+    /// Names the client as the author of its changes, if it wants no invalidations for them.
+    causal_session: Arc<CausalSession>,
+    options: TrackingOptions,
     /// Passes the invalidations on, if that client is not one of this node.
     relaying: Option<RelayTask>,
-    spares_own: bool,
     /// The options before these, which hold again if no node has the client for the invalidations.
-    earlier: Option<(Mode, Listener, bool)>,
+    earlier: Option<TrackingOptions>,
     caching: Option<bool>,
     /// Whether that command has begun.
     is_spent: bool,
@@ -49,43 +89,48 @@ impl Tracked {
     /// invalidations. Keys that the client has read stay noted.
     pub fn begin(context: &mut Context<'_>, mode: Mode, listener: Listener, spares_own: bool) {
         let session = &mut *context.session;
-        let options = |old: &Self| (old.mode.clone(), old.listener.clone(), old.spares_own);
-        let earlier = session.tracked.as_ref().map(options);
-        let tracked = session.tracked.get_or_insert_with(|| Self {
-            tracking: Arc::clone(&context.shared.tracking),
-            node: context.node.clone(),
-            client: session.record.id(),
-            causal_session: Arc::clone(&session.causal_session),
-            mode: Mode::Read,
-
-            listener: listener.clone(),
-            relaying: None,
+        let options = TrackingOptions {
+            mode,
+            listener,
             spares_own,
+        };
+        let earlier = session.tracked.as_ref().map(|old| old.options.clone());
+        let tracked = session.tracked.get_or_insert_with(|| Self {
+            cache: ClientCache {
+                tracking: Arc::clone(&context.shared.tracking),
+                node: context.node.clone(),
+                client: session.record.id(),
+            },
+            causal_session: Arc::clone(&session.causal_session),
+            options: options.clone(),
+            relaying: None,
             earlier: None,
             caching: None,
             is_spent: false,
         });
         tracked.earlier = earlier;
-        tracked.change((mode, listener, spares_own));
+        tracked.change(options);
         session.show_tracking();
     }
 
-    fn change(&mut self, (mode, listener, spares_own): (Mode, Listener, bool)) {
-        self.causal_session.sign(spares_own.then_some(self.client));
+    fn change(&mut self, options: TrackingOptions) {
+        let (cache, listener) = (&self.cache, options.listener.clone());
+        self.causal_session
+            .sign(options.spares_own.then_some(cache.client));
         self.relaying = match &listener {
             Listener::Far(relay, own) => {
-                Some(Arc::clone(relay).begin(self.node.clone(), Arc::clone(own)))
+                Some(Arc::clone(relay).begin(cache.node.clone(), Arc::clone(own)))
             }
             _ => None,
         };
-        let prefixes = match &mode {
+        let prefixes = match &options.mode {
             Mode::Broadcast(prefixes) => Some(prefixes.clone()),
             _ => None,
         };
-        let follow = |is_wanted| self.node.messages().changes().want(is_wanted);
-        (self.tracking).begin(follow, self.client, listener.clone(), prefixes);
-        (self.mode, self.listener, self.spares_own) = (mode, listener, spares_own);
-        self.caching = None;
+        cache
+            .tracking
+            .begin(cache.follow(), cache.client, listener, prefixes);
+        (self.options, self.caching) = (options, None);
     }
 
     /// `CLIENT CACHING`.
@@ -95,7 +140,7 @@ impl Tracked {
 
     /// Whether the client that receives the invalidations instead is not there any more.
     pub fn is_broken(&self, shared: &ServerState) -> bool {
-        match &self.listener {
+        match &self.options.listener {
             Listener::Far(relay, _) => relay.is_broken(),
             Listener::Other(id, _) => shared.clients.get(*id).is_none(),
             Listener::Itself(_) => false,
@@ -114,11 +159,11 @@ impl Tracked {
             return;
         };
         // `CLIENT TRACKING` has failed after it had to ask other nodes for the receiver.
-        if matches!(&tracked.listener, Listener::Far(relay, _) if relay.leads_nowhere()) {
+        if matches!(&tracked.options.listener, Listener::Far(relay, _) if relay.leads_nowhere()) {
             match tracked.earlier.take() {
                 Some(earlier) => {
                     tracked.change(earlier);
-                    tracked.tracking.invalid_at_once(tracked.client, None);
+                    tracked.cache.invalidate(None);
                 }
                 None => session.tracked = None,
             }
@@ -131,38 +176,42 @@ impl Tracked {
             }
             tracked.is_spent = true;
         }
-        let is_remembered = match tracked.mode {
-            Mode::Read => true,
-            Mode::OptIn => tracked.caching == Some(true),
-            Mode::OptOut => tracked.caching != Some(false),
-            Mode::Broadcast(_) => false,
-        };
-        // A script runs on the primary, so all keys that it declares count as read.
-        if is_remembered && (command.is(CommandFlags::READONLY) || command.group == "scripting") {
+        // The trace of a script has the keys that it has read.
+        if let Some(cache) = tracked.filled_cache()
+            && command.is(CommandFlags::READONLY)
+            && command.group != "scripting"
+        {
+            let requests = cache.node.requests();
             // A command with a wrong number of keys is refused when it runs.
             for key in command.keys.among(args.all()).unwrap_or_default() {
-                if !has_run
-                    && tracked
-                        .node
-                        .requests()
-                        .has_copy(&namespace.stored_key(key.clone()))
-                {
-                    tracked.tracking.note(tracked.client, &key)
+                if !has_run && requests.has_copy(&namespace.stored_key(key.clone())) {
+                    cache.tracking.note(cache.client, &key)
                 } else {
-                    tracked.tracking.invalid_at_once(tracked.client, Some(key))
+                    cache.invalidate(Some(key))
                 }
             }
         }
     }
 
+    /// The client's cache, if what the current command reads goes into it.
+    pub(crate) fn filled_cache(&self) -> Option<&ClientCache> {
+        let is_filled = match self.options.mode {
+            Mode::Read => true,
+            Mode::OptIn => self.caching == Some(true),
+            Mode::OptOut => self.caching != Some(false),
+            Mode::Broadcast(_) => false,
+        };
+        is_filled.then_some(&self.cache)
+    }
+
     /// Which keys the client is told about.
     pub fn mode(&self) -> &Mode {
-        &self.mode
+        &self.options.mode
     }
 
     /// The client that receives the invalidations instead.
     pub fn redirect(&self) -> Option<u64> {
-        match &self.listener {
+        match &self.options.listener {
             Listener::Itself(_) => None,
             Listener::Other(other, _) => Some(*other),
             Listener::Far(relay, _) => Some(relay.receiver()),
@@ -171,7 +220,7 @@ impl Tracked {
 
     /// Whether the client gets no invalidations for its own writes.
     pub fn spares_own(&self) -> bool {
-        self.spares_own
+        self.options.spares_own
     }
 
     /// The choice of `CLIENT CACHING` for the next command, or for the next transaction.
@@ -183,7 +232,8 @@ impl Tracked {
 impl Drop for Tracked {
     fn drop(&mut self) {
         self.causal_session.sign(None);
-        let follow = |is_wanted| self.node.messages().changes().want(is_wanted);
-        self.tracking.end(follow, self.client);
+        self.cache
+            .tracking
+            .end(self.cache.follow(), self.cache.client);
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
@@ -61,28 +61,4 @@ pub(crate) fn described(database: u8, client: impl Display, args: &[Bytes]) -> S
         line.push_str(&format!(" \"{}\"", arg.escape_ascii()));
     }
     line
-}
-
-/// The commands of the scripts in a turn, for the watchers on the node of its client.
-#[derive(Debug, Default)]
-pub struct ScriptLines {
-    lines: Mutex<Vec<String>>,
-    bytes: AtomicUsize,
-}
-
-impl ScriptLines {
-    /// Most bytes of them, since they travel with the answer: some ten thousand commands.
-    pub(crate) const BYTES_MAX: usize = 4 * 1024 * 1024;
-
-    pub(crate) fn add(&self, line: String) {
-        let bytes = line.len() + size_of::<String>();
-        if self.bytes.fetch_add(bytes, Ordering::Relaxed) + bytes <= Self::BYTES_MAX {
-            self.lines.lock().push(line);
-        }
-    }
-
-    /// Those since the last call.
-    pub(crate) fn take(&self) -> Vec<String> {
-        std::mem::take(&mut *self.lines.lock())
-    }
 }

@@ -184,9 +184,9 @@ fn execute_all(context: &mut Context<'_>, is_answered: bool, replies: &mut Repli
         let mut args = Args::new(command);
         replies.begin(&args);
         let result = run(context, &mut args);
-        for line in of_script.iter().flatten() {
-            let shared = context.shared;
-            shared.watchers.show(line, &shared.client_memory);
+        if let Some(trace) = of_script {
+            context.release();
+            trace.deliver(context.shared, context.session.filled_cache());
         }
         replies.ran(context.session.called.take());
         let result = result.map(Outcome::begun);

@@ -19,6 +19,7 @@ use crate::answer::Answer;
 use crate::connection::client_memory::{ClientMemory, SessionMemory};
 use crate::failure::Failure;
 use crate::outcome::Work;
+use crate::pubsub::script_trace::ScriptTrace;
 
 /// A transaction of more commands is a long one. It keeps its thread for more than some tens of
 /// milliseconds, and if it runs in steps, not all of its commands can wait for other nodes at once.
@@ -90,11 +91,10 @@ pub(super) enum OnPrimary {
     InSteps(RequestError),
     /// Nothing, because they are too much. So many of the first ones must still run as one.
     Shorter(usize),
-    /// It has run the commands that it was asked for, with these replies, and perhaps these lines of
-    /// `MONITOR` after each.
+    /// It has run the commands that it was asked for, with these replies, and perhaps these traces.
     Done(
         vec::IntoIter<Result<Answer, Failure>>,
-        vec::IntoIter<Vec<String>>,
+        vec::IntoIter<ScriptTrace>,
     ),
     /// The transaction is over, with this reply in place of all others.
     Ended(Result<Answer, Failure>),
@@ -163,18 +163,18 @@ impl ExecBatch {
     }
 
     /// Makes the primary's reply to the current command [ready](Self::take_reply), if it has run
-    /// the batch. Returns the lines of `MONITOR` that follow the command.
+    /// the batch. Returns the trace of the command.
     pub(super) fn fetch_reply(
         &mut self,
         runs_on: impl FnOnce() -> Option<RunsOn>,
-    ) -> Option<Vec<String>> {
-        let OnPrimary::Done(done, lines) = &mut *self.on_primary.lock() else {
+    ) -> Option<ScriptTrace> {
+        let OnPrimary::Done(done, traces) = &mut *self.on_primary.lock() else {
             return None;
         };
         let of_script;
         (self.reply, of_script) = match runs_on() {
-            Some(RunsOn::Primary) => (done.next(), lines.next()),
-            Some(RunsOn::Both) => (done.next().and(None), lines.next()),
+            Some(RunsOn::Primary) => (done.next(), traces.next()),
+            Some(RunsOn::Both) => (done.next().and(None), traces.next()),
             _ => (None, None),
         };
         of_script

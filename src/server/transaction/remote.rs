@@ -198,6 +198,12 @@ pub(super) fn ask_primary(
         return None;
     }
     let mut program = TurnProgram::of(context, take(&mut needs.commands), true);
+    // `CLIENT TRACKING` or `CLIENT CACHING` may precede a script within the transaction.
+    let mut rows = batch
+        .commands()
+        .iter()
+        .filter_map(|command| context.table.find_call(command));
+    program.traced.is_tracked |= rows.any(|(_, row)| matches!(row.name, "tracking" | "caching"));
     let if_apart = if needs.writes && needs.watches && !needs.is_whole_only {
         run_with_own_watches(context, &mut program, &needs.keys, &watched)
     } else {
@@ -216,13 +222,11 @@ pub(super) fn ask_primary(
             (Err(RequestError::Apart), Some(again)) => again.await,
             (ran, _) => ran.map(Some),
         };
-        let done = |replies: Vec<Bytes>, lines: Vec<Vec<String>>| {
-            let results: Vec<_> = replies.into_iter().map(Answer::received).collect();
-            OnPrimary::Done(results.into_iter(), lines.into_iter())
-        };
         *result.lock() = match ran {
-            Ok(Some(TurnAnswer::Replies(replies))) => done(replies, Vec::new()),
-            Ok(Some(TurnAnswer::Monitored(replies, lines))) => done(replies, lines),
+            Ok(Some(TurnAnswer::Replies(replies, traces))) => {
+                let results: Vec<_> = replies.into_iter().map(Answer::received).collect();
+                OnPrimary::Done(results.into_iter(), traces.into_iter())
+            }
             Ok(Some(TurnAnswer::Aborted(reply))) => OnPrimary::Ended(Answer::received(reply)),
             Ok(None) => OnPrimary::Ended(Ok(Value::NULL_ARRAY.into())),
             Err(error) => needs.after(error, count),

@@ -66,6 +66,38 @@ fn what_any_node_writes_ends_what_was_read() {
     }
 }
 
+/// For two of the nodes the scripts run on another one.
+#[test]
+fn keys_that_a_script_reads_are_tracked_on_the_node_of_its_client() {
+    let cluster = settled_cluster(3, 3);
+    let reads = "return redis.call('GET', ARGV[1])";
+    let replaces = "local old = redis.call('GET', ARGV[1]) \
+                    redis.call('SET', ARGV[1], old + 1) return old";
+    for (node, other) in cluster
+        .nodes
+        .iter()
+        .zip(cluster.nodes.iter().cycle().skip(1))
+    {
+        let key = node.name.as_str();
+        other.put(key, "1");
+        let mut client = tracked(node, &[]);
+        answers(&mut client, &["EVAL", reads, "0", key], &["1"]);
+        answers(&mut client, &["PING"], &["PONG"]);
+        other.put(key, "2");
+        client.expect(&["invalidate", key]);
+
+        // This write arrives before the node knows that the script has read the key.
+        answers(&mut client, &["EVAL", replaces, "0", key], &["2"]);
+        client.expect(&["invalidate", key]);
+
+        let mut client = tracked(node, &["NOLOOP"]);
+        answers(&mut client, &["EVAL", replaces, "0", key], &["3"]);
+        answers(&mut client, &["PING"], &["PONG"]);
+        other.put(key, "5");
+        client.expect(&["invalidate", key]);
+    }
+}
+
 /// A node does not see changes of keys that it does not own, so it invalidates them at once.
 #[test]
 fn keys_of_other_nodes_are_not_remembered() {
