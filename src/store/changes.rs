@@ -33,6 +33,8 @@ pub struct Authorship {
 }
 
 impl Authorship {
+    /// The author of removals whose expiry was reported already. No client has this number.
+    pub const REPORTED_EXPIRY: u64 = u64::MAX;
     /// The changes from now on are those of the client with this number, or of none that is known.
     pub fn of(author: Option<u64>) -> Self {
         let before = AUTHOR.replace(author);

@@ -459,6 +459,23 @@ async fn a_write_of_many_elements_is_broadcast_once() {
     cache.brings("PING", "+PONG|").await;
 }
 
+#[tokio::test]
+async fn the_removal_of_an_expired_key_is_not_broadcast_again() {
+    let server = Server::with_defaults().await;
+    let (mut cache, mut other) = (server.connect().await, server.connect().await);
+    cache.call("HELLO 3").await;
+    cache.call("CLIENT TRACKING ON BCAST PREFIX k").await;
+    other.call("SUBSCRIBE __keyevent@0__:expired").await;
+    cache.call("CONFIG SET notify-keyspace-events Ex").await;
+    cache.call("SET k 1 PX 500").await;
+    for _write_and_expiry in 0..2 {
+        cache.next_is(">2|$10|invalidate|*1|$1|k|").await;
+    }
+    // This event follows the removal.
+    assert_eq!(word(&other.receive().await), "message");
+    cache.brings("PING", "+PONG|").await;
+}
+
 fn numsub(channel: &'static str, count: i64) -> Value {
     Value::Array(vec![Value::bulk(channel), Value::Integer(count)])
 }

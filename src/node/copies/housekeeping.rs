@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 
 use netdb_core::machine::Now;
 use netdb_replication::{Call, Effect, Note, View};
-use netdb_store::ExpirySweep;
+use netdb_store::{Authorship, ExpirySweep};
 
 use super::Copies;
 use crate::collections::sweep::{SweepDuties, Swept};
@@ -36,7 +36,7 @@ impl Copies {
         }
         reported.store(now_ms, Ordering::Relaxed);
         for shard in self.shards.iter().filter(|_| self.changes.is_wanted()) {
-            for (id, partition) in &shard.lock().partitions {
+            for (id, partition) in &mut shard.lock().partitions {
                 if let Err(error) = partition.report_expired(before_ms + 1, now_ms) {
                     call.storage_failed(*id, &error);
                 }
@@ -83,7 +83,12 @@ impl Copies {
                     is_in_step,
                 };
                 let mut swept = Swept::default();
+                let author = partition
+                    .has_reported(&removal)
+                    .then_some(Authorship::REPORTED_EXPIRY);
+                let authorship = Authorship::of(author);
                 let mut done = swept.sweep(partition, &removal, duties);
+                drop(authorship);
                 let (mut pushes, lapses) = swept.into_parts();
                 if duties.deletes && done.is_ok() {
                     done = partition

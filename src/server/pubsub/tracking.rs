@@ -190,6 +190,11 @@ impl Tracking {
             return table.forget_all();
         };
         self.invalidate(table, key);
+        // Only a client that has read the key since its expiry hears of the removal too: its
+        // transaction may have read at an earlier time.
+        if is_author(Authorship::REPORTED_EXPIRY) {
+            return;
+        }
         for (id, client) in &table.clients {
             let mut prefixes = client.prefixes.iter().flatten();
             if prefixes.any(|prefix| key.starts_with(prefix)) && !is_author(*id) {

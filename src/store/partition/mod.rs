@@ -76,6 +76,7 @@ mod upkeep;
 mod write;
 
 use std::cell::Cell;
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -171,6 +172,8 @@ pub struct Partition {
     has_to_strip: Cell<bool>,
     /// The expiry time at which the present step of the removal began, and the next one begins.
     sweep_from_ms: (u64, u64),
+    /// The listeners have heard of all keys that expired at these times.
+    reported_ms: Range<u64>,
     committer: committer::Committer,
     /// Set if this partition is a draft itself.
     drafted: Option<Drafted>,
@@ -288,6 +291,7 @@ impl Partition {
             is_scattered: false,
             dot_conflicts: 0,
             sweep_from_ms: (0, 0),
+            reported_ms: 0..0,
             has_to_strip: Cell::new(false),
             committer: committer::Committer::default(),
             drafted: None,

@@ -236,12 +236,34 @@ impl Partition {
 
     /// Tells the listeners of the keys that have expired between these times. Of more than
     /// [`EXPIRE_KEYS_MAX`], they hear the rest when those are removed.
-    pub fn report_expired(&self, from_ms: u64, until_ms: u64) -> Result<(), StoreError> {
+    pub fn report_expired(&mut self, from_ms: u64, until_ms: u64) -> Result<(), StoreError> {
         let rows = self.table.ending(from_ms, until_ms, EXPIRE_KEYS_MAX)?;
         self.committer
             .changes()
             .rows(rows.iter().map(|row| &row[..]));
+        if !rows.is_empty()
+            && self
+                .table
+                .nth_end(from_ms, until_ms, EXPIRE_KEYS_MAX)?
+                .is_some()
+        {
+            return Ok(());
+        }
+        if self.reported_ms.end != from_ms {
+            self.reported_ms.start = from_ms;
+        }
+        self.reported_ms.end = until_ms + 1;
         Ok(())
+    }
+
+    /// Whether the listeners have [heard](Self::report_expired) of all that this sweep may remove.
+    pub fn has_reported(&self, removal: &ExpirySweep) -> bool {
+        let earlier = || {
+            self.table
+                .ending(0, self.reported_ms.start.saturating_sub(1), 1)
+        };
+        self.reported_ms.contains(&removal.until_ms())
+            && earlier().is_ok_and(|rows| rows.is_empty())
     }
 
     fn sweep_from(&self, removal: &ExpirySweep) -> u64 {
