@@ -54,18 +54,18 @@ impl ClientFilter {
                 .as_ref()
                 .is_none_or(|wanted| *wanted == addr.to_string())
         };
-        let (is_subscriber, user) = {
-            let profile = client.profile();
-            (profile.is_subscriber(), profile.user.clone())
-        };
+        let profile = client.profile();
         let name = node.profile().name.as_bytes();
         !self.is_nobody
             && self.spared != Some(client.id())
             && self.node.as_deref().is_none_or(|wanted| wanted == name)
-            && self.user.as_ref().is_none_or(|wanted| *wanted == user)
+            && self
+                .user
+                .as_ref()
+                .is_none_or(|wanted| *wanted == profile.user)
             && self
                 .is_subscriber
-                .is_none_or(|wanted| wanted == is_subscriber)
+                .is_none_or(|wanted| wanted == profile.is_subscriber())
             && self
                 .ids
                 .as_ref()

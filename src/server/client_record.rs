@@ -13,7 +13,6 @@ use netdb_config::USER_DEFAULT;
 use netdb_resp::Protocol;
 use netdb_runtime::Handle;
 use parking_lot::{Mutex, MutexGuard};
-use rand::RngExt;
 use tokio_util::sync::CancellationToken;
 
 use super::access::identity::EarlyLogin;
@@ -46,7 +45,7 @@ pub struct ClientRecord {
 }
 
 /// The part of a [`ClientRecord`] that changes.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct ClientProfile {
     /// The name that the client has given itself; empty if none.
     pub name: Bytes,
@@ -74,8 +73,8 @@ pub struct ClientProfile {
     pub last_command: &'static str,
     /// That command's subcommand.
     pub last_subcommand: Option<&'static str>,
-    /// When that command ran.
-    pub last_at: Instant,
+    /// When that command ran, if there was one.
+    pub last_at: Option<Instant>,
     /// Commands in the client's transaction, if it has one.
     pub queued: Option<usize>,
     /// Keys that the client watches.
@@ -94,36 +93,20 @@ impl ClientRecord {
         local_addr: SocketAddr,
         stop: CancellationToken,
     ) -> Arc<Self> {
-        let now = Instant::now();
         Arc::new(Self {
             id,
             addr,
             local_addr,
-            since: now,
+            since: Instant::now(),
             gone: stop.child_token(),
             stop,
             unblocker: Unblocker::default(),
             descriptor: AtomicI32::new(-1),
             buffers: Default::default(),
             profile: Mutex::new(ClientProfile {
-                name: Bytes::new(),
-                user: Bytes::from_static(USER_DEFAULT.as_bytes()),
-                user_remade_ms: 0,
-                early_login: None,
-                library: Bytes::new(),
-                library_version: Bytes::new(),
-                protocol: Protocol::Resp2,
-                database: 0,
-                channels: 0,
-                patterns: 0,
-                shard_channels: 0,
+                user: USER_DEFAULT.into(),
                 last_command: "NULL",
-                last_subcommand: None,
-                last_at: now,
-                queued: None,
-                watched: 0,
-                is_tracking: false,
-                redirect: 0,
+                ..ClientProfile::default()
             }),
         })
     }
@@ -202,7 +185,7 @@ impl Default for ClientList {
     fn default() -> Self {
         Self {
             by_id: Mutex::default(),
-            last_id: AtomicU64::new(rand::rng().random_range(0..FIRST_ID_MAX)),
+            last_id: rand::random_range(0..FIRST_ID_MAX).into(),
         }
     }
 }
@@ -275,7 +258,7 @@ fn line(record: &ClientRecord, mail_bytes: usize) -> String {
         record.descriptor.load(Ordering::Relaxed),
         String::from_utf8_lossy(&profile.name),
         record.since.elapsed().as_secs(),
-        profile.last_at.elapsed().as_secs(),
+        profile.last_at.unwrap_or(record.since).elapsed().as_secs(),
         flags_of(record, &profile),
         profile.database,
         profile.channels,

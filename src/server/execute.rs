@@ -25,28 +25,23 @@ use crate::monitoring::HotKeys;
 
 /// Executes one command of a connection and adds its reply to `replies`.
 pub fn execute(context: &mut Context<'_>, mut args: Args, replies: &mut Replies) {
-    replies.begin(&args);
-    if HotKeys::is_due() && context.session.identity.is_some() {
-        note_keys(context, &args);
-    }
-    let before = begin(context.session);
-    let result = run(context, &mut args);
-    finish(context, before, result, replies);
-}
-
-fn note_keys(context: &Context<'_>, args: &Args) {
-    if let Some((_, row)) = context
-        .table
-        .find_call(args.all())
-        .filter(|(_, row)| row.keys != Keys::NONE && row.accepts(args.len()))
+    replies.meter().begin(args.all());
+    if HotKeys::is_due()
+        && context.session.identity.is_some()
+        && let Some(row) = context.table.row_of(args.all())
+        && row.keys != Keys::NONE
+        && row.accepts(args.len())
+        && let Ok(keys) = row.keys.among(args.all())
     {
-        let keys = row.keys.among(args.all()).unwrap_or_default();
         context
             .shared
             .monitor
             .hot_keys()
             .note(context.session.database, &keys);
     }
+    let before = begin(context.session);
+    let result = run(context, &mut args);
+    finish(context, before, result, replies);
 }
 
 impl Driver {
@@ -71,7 +66,7 @@ impl Driver {
         let session = self.session();
         (session.tracer.as_ref()?.options().is_tracked && session.is_scripted).then_some(())?;
         let context = self.context();
-        let (_, row) = context.table.find_call(command)?;
+        let row = context.table.row_of(command)?;
         let keys = row
             .is(CommandFlags::READONLY)
             .then(|| row.keys.among(command))?
@@ -98,7 +93,7 @@ pub(super) fn refuse(
     excess: Excess,
     replies: &mut Replies,
 ) {
-    replies.begin(args);
+    replies.meter().begin(args.all());
     let before = begin(context.session);
     let failure = match excess {
         Excess::Memory => context.shared.client_memory.full(),
@@ -208,9 +203,7 @@ pub(super) fn run(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome,
         && !context.session.transaction.is_running()
     {
         context.session.last_command = command.name;
-        let is_container = !command.subcommands.is_empty();
-        let subcommand = is_container.then(|| command.subcommand(args.bytes(1)));
-        context.session.last_subcommand = subcommand.flatten().map(|row| row.name);
+        context.session.last_subcommand = command.subcommand(args.bytes(1)).map(|row| row.name);
     }
     let found = context.session.last_found;
     let called = |row: &Spec, has_run| Called {
@@ -218,18 +211,13 @@ pub(super) fn run(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome,
         has_run,
     };
     context.session.called = command.map(|command| called(command, false));
-    let row = match row(command, args) {
-        Ok(found) => found,
-        Err(failure) => return Err(refused(context, args, failure)),
-    };
+    let row = row(command, args).map_err(|failure| refused(context, args, failure))?;
     let call = CommandCall {
         row,
         command: found,
         args: args.all(),
     };
-    if let Err(failure) = permit(context, call) {
-        return Err(refused(context, args, failure));
-    }
+    permit(context, call).map_err(|failure| refused(context, args, failure))?;
     if row.keys != Keys::NONE && args.all().iter().any(|arg| is_system_key(arg)) {
         let failure = Failure::new("ERR keys with this beginning belong to the cluster itself");
         return Err(refused(context, args, failure));
@@ -323,8 +311,7 @@ fn show(context: &Context<'_>, row: &Spec, args: &Args) {
 pub(super) fn show_exec(context: &Context<'_>) {
     let (shared, session) = (context.shared, &context.session);
     if shared.watchers.are_there() {
-        let exec = [Bytes::from_static(b"EXEC")];
-        let line = described(session.database, session.record.addr(), &exec);
+        let line = described(session.database, session.record.addr(), &["EXEC".into()]);
         shared.watchers.show(&line, &shared.client_memory);
     }
 }

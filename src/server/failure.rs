@@ -59,22 +59,15 @@ pub enum Code {
 
 impl Code {
     /// The code that is the first word of an error line.
-    const fn of(line: &str) -> Self {
-        let (line, mut length) = (line.as_bytes(), 0);
-        let mut rest = line;
-        while let [byte, after @ ..] = rest
-            && *byte != b' '
-        {
-            (rest, length) = (after, length + 1);
-        }
-        match line.split_at(length).0 {
-            b"ERR" => Self::Err,
-            b"NOAUTH" => Self::NoAuth,
-            b"TIMEOUT" => Self::Timeout,
-            b"NOQUORUM" => Self::NoQuorum,
-            b"NOOWNER" => Self::NoOwner,
-            b"NOTREADY" => Self::NotReady,
-            b"BUSY" => Self::Busy,
+    fn of(line: &str) -> Self {
+        match line.split(' ').next().unwrap_or_default() {
+            "ERR" => Self::Err,
+            "NOAUTH" => Self::NoAuth,
+            "TIMEOUT" => Self::Timeout,
+            "NOQUORUM" => Self::NoQuorum,
+            "NOOWNER" => Self::NoOwner,
+            "NOTREADY" => Self::NotReady,
+            "BUSY" => Self::Busy,
             _ => Self::Other,
         }
     }
@@ -92,7 +85,8 @@ impl Code {
 /// Why a command was refused.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failure {
-    code: Code,
+    /// Whether its code is [`Code::Killed`], whatever the line says.
+    is_killed: bool,
     line: Cow<'static, str>,
 }
 
@@ -117,30 +111,33 @@ impl Failure {
 
     const fn constant(line: &'static str) -> Self {
         Self {
-            code: Code::of(line),
+            is_killed: false,
             line: Cow::Borrowed(line),
         }
     }
 
     /// The failure that clients see as this line, which begins with its code.
     pub fn new(line: impl Into<Cow<'static, str>>) -> Self {
-        let line = line.into();
-        let code = Code::of(&line);
-        Self { code, line }
+        Self {
+            is_killed: false,
+            line: line.into(),
+        }
     }
 
     /// The same failure. If it `is_in_turn`, it ends its script or transaction, of which nothing
     /// then takes effect: a program does not expect it between two of its commands.
     pub(crate) fn undoing(mut self, is_in_turn: bool) -> Self {
-        if is_in_turn {
-            self.code = Code::Killed;
-        }
+        self.is_killed |= is_in_turn;
         self
     }
 
     /// What kind of failure it is.
     pub fn code(&self) -> Code {
-        self.code
+        if self.is_killed {
+            Code::Killed
+        } else {
+            Code::of(&self.line)
+        }
     }
 
     /// The error as clients see it, code first.
@@ -150,7 +147,7 @@ impl Failure {
 
     /// The failure of an `EXEC` that was refused like this.
     pub(crate) fn of_exec(&self) -> Self {
-        let why = match (self.code, self.line.split_once(' ')) {
+        let why = match (self.code(), self.line.split_once(' ')) {
             (Code::Err, Some((_, why))) => why,
             _ => &self.line,
         };
@@ -180,12 +177,9 @@ impl Failure {
     /// There is no such command. Quotes the first arguments, so that a client that sends a broken
     /// stream can be recognised.
     pub fn unknown_command(args: &[Bytes]) -> Self {
-        let (name, rest) = match args {
-            [name, rest @ ..] => (quoted(name, QUOTED_BYTES_MAX), rest),
-            [] => (String::new(), args),
-        };
+        let name = quoted(args.first().map_or(&[], |name| name), QUOTED_BYTES_MAX);
         let mut beginning = String::new();
-        for arg in rest {
+        for arg in args.iter().skip(1) {
             let room = QUOTED_BYTES_MAX.saturating_sub(beginning.len());
             if room == 0 {
                 break;
@@ -269,10 +263,7 @@ impl From<ScriptError> for Failure {
     fn from(error: ScriptError) -> Self {
         match error {
             ScriptError::Failed(line) => Self::new(line),
-            killed => Self {
-                code: Code::Killed,
-                line: killed.to_string().into(),
-            },
+            killed => Self::new(killed.to_string()).undoing(true),
         }
     }
 }

@@ -64,16 +64,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::BytesMut;
-use netdb_client::tls::Encryption;
 use netdb_config::log::{debug, error, warn};
 use netdb_core::object::{Lapse, user_key};
 use netdb_runtime::{Handle, Limiter, clients_within_limit, own_task};
-use socket2::{SockRef, TcpKeepalive};
 pub use state::ServerLimits;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::{JoinError, JoinSet};
 use tokio::time::timeout;
-use tokio_util::task::AbortOnDropHandle;
 
 use access::{Access, DENIED, follow};
 use connection::Connection;
@@ -84,7 +81,7 @@ use spec::CommandTable;
 use state::ServerState;
 use survey::respondent::respond;
 
-use self::connection::ports::{ACCEPT_PAUSE, KEEPALIVE, UNIX_CLIENT};
+use self::connection::ports::{ACCEPT_PAUSE, UNIX_CLIENT, keep_alive};
 use self::shared_settings::{EventBits, SharedValue};
 
 /// How long connections may take to end once the node stops. They finish the commands that they
@@ -105,26 +102,31 @@ pub async fn serve_table(
     let ports = Ports::new(listener, &handle);
     limits.clients_max = clients_within_limit(limits.clients_max);
     let stopping = handle.lifecycle().stopping();
-    let (rules, prompt) = (
-        handle.profile().client_access.clone(),
-        handle.profile().prompt_login.clone(),
+    let profile = handle.profile();
+    let access = Access::new(
+        table,
+        profile.client_access.clone(),
+        &profile.prompt_login,
+        ports.open_addr(),
     );
-    let access = Access::new(table, rules, &prompt, ports.open_addr());
     if let Err(why) = access.use_file(&handle) {
         // Without the file's users the port might be open to everybody.
         return error!(why, "no clients are served: the aclfile has a mistake");
     }
     access.warn_if_open();
     let shared = Arc::new(ServerState::new(limits, access));
-    shared.configure(&handle.profile().server);
-    let _events = serve_messages(&handle, &shared);
+    shared.configure(&profile.server);
+    // These tasks end when the set is dropped.
+    let mut tasks = JoinSet::new();
+    tasks.spawn(own_task(serve_messages(&handle, &shared)));
     attach(&handle, &shared);
-    let following = tokio::spawn(own_task(follow(handle.clone(), Arc::clone(&shared))));
-    let _following = AbortOnDropHandle::new(following);
+    tasks.spawn(own_task(follow(handle.clone(), Arc::clone(&shared))));
+    tasks.spawn(own_task(monitoring::keep_history(
+        handle.clone(),
+        Arc::clone(&shared),
+    )));
     let warnings = Limiter::default();
     let mut connections = JoinSet::new();
-    let keeping = monitoring::keep_history(handle.clone(), Arc::clone(&shared));
-    let _keeping = AbortOnDropHandle::new(tokio::spawn(own_task(keeping)));
     loop {
         tokio::select! {
             biased;
@@ -160,8 +162,8 @@ pub async fn serve_table(
 }
 
 /// Passes the node's messages, expiries and changes on to clients. The shared settings are those of
-/// the cluster until the result is dropped.
-fn serve_messages(node: &Handle, shared: &Arc<ServerState>) -> AbortOnDropHandle<()> {
+/// the cluster while the result is polled.
+fn serve_messages(node: &Handle, shared: &Arc<ServerState>) -> impl Future<Output = ()> + use<> {
     let subscribers = Arc::clone(&shared.subscribers);
     node.messages().listen(Arc::new(move |channel, payload| {
         subscribers.deliver(channel, payload)
@@ -191,14 +193,13 @@ fn serve_messages(node: &Handle, shared: &Arc<ServerState>) -> AbortOnDropHandle
         Box::new(move |_, bits| events.set(bits.0)),
     );
     let (node, shared) = (node.clone(), Arc::clone(shared));
-    let following = async move {
+    async move {
         tokio::join!(
             shared.event_setting.follow(&node),
             follow_limits(&node, &shared),
             sentinel::tell_switches(&node, &shared.subscribers, &shared.settings)
         );
-    };
-    AbortOnDropHandle::new(tokio::spawn(own_task(following)))
+    }
 }
 
 /// Keeps the limits of the node's data those of the cluster. An import compares all keys that it has
@@ -271,32 +272,27 @@ async fn welcome(client: AcceptedClient, node: Handle, shared: Arc<ServerState>)
         }
         return Disconnect::Closed;
     }
-    match admit(stream, tls, addr, &node, &shared) {
-        Ok(connection) => connection.serve().await,
-        Err(error) => Disconnect::Failed(error),
-    }
-}
-
-fn admit(
-    stream: TcpStream,
-    tls: Option<Encryption>,
-    addr: SocketAddr,
-    node: &Handle,
-    shared: &Arc<ServerState>,
-) -> io::Result<Connection> {
-    let mut local_addr = UNIX_CLIENT;
-    if addr != UNIX_CLIENT {
-        stream.set_nodelay(true)?;
-        let keepalive = TcpKeepalive::new().with_time(KEEPALIVE);
-        SockRef::from(&stream).set_tcp_keepalive(&keepalive)?;
-        local_addr = stream.local_addr()?;
-    }
+    let local_addr = match prepare_socket(&stream, addr) {
+        Ok(local_addr) => local_addr,
+        Err(error) => return error.into(),
+    };
     shared.stats.connections.one();
     debug!(%addr, "client connected");
     let registration = shared.register(addr, local_addr, node.lifecycle().stopping().child_token());
-    let (node, shared) = (node.clone(), Arc::clone(shared));
     registration.record().show_socket(&stream);
-    Ok(Connection::new(stream, tls, node, shared, registration))
+    Connection::new(stream, tls, node, shared, registration)
+        .serve()
+        .await
+}
+
+/// Sets the options of a client's socket, and returns this node's end.
+fn prepare_socket(stream: &TcpStream, addr: SocketAddr) -> io::Result<SocketAddr> {
+    if addr == UNIX_CLIENT {
+        return Ok(UNIX_CLIENT);
+    }
+    stream.set_nodelay(true)?;
+    keep_alive(stream)?;
+    stream.local_addr()
 }
 
 /// Sends the reason and closes. The socket is new, so there is room for one line.

@@ -9,11 +9,12 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use netdb_core::clock::NodeId;
+use netdb_core::clock::VersionVector;
 use netdb_node::request::{
     Consistency, ConsistencyLevel, Durability, Reply, Request, RequestError,
 };
 use netdb_runtime::{Handle, Submitted, SystemData, failure, system_key, system_names};
-use parking_lot::Mutex;
+use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
 use tokio::sync::Notify;
 
 use crate::mirror_index::{IndexedRecords, RecordFacts};
@@ -103,13 +104,12 @@ struct MirrorState<R> {
 
 impl<R: SystemRecord> Default for SystemMirror<R> {
     fn default() -> Self {
-        let state = MirrorState {
-            records: IndexedRecords::new(R::facts),
-            stale: [(None, 0)].into(),
-            changes: 0,
-        };
         Self {
-            state: Mutex::new(state),
+            state: Mutex::new(MirrorState {
+                records: IndexedRecords::new(R::facts),
+                stale: [(None, 0)].into(),
+                changes: 0,
+            }),
             reading: tokio::sync::Mutex::default(),
             notice: Notify::new(),
         }
@@ -159,16 +159,23 @@ impl<R: SystemRecord> SystemMirror<R> {
 
     /// One record, as this node has it.
     pub async fn get(&self, node: &Handle, name: &str) -> Result<Option<Arc<R>>, RequestError> {
-        self.refresh(node).await?;
-        let state = self.state.lock();
-        Ok(state.records.by_name().get(name.as_bytes()).cloned())
+        Ok(self
+            .fresh(node)
+            .await?
+            .by_name()
+            .get(name.as_bytes())
+            .cloned())
     }
 
     /// All records that this node has, in the order of their names.
     pub async fn all(&self, node: &Handle) -> Result<Vec<Arc<R>>, RequestError> {
-        self.refresh(node).await?;
-        let state = self.state.lock();
-        Ok(state.records.by_name().values().cloned().collect())
+        Ok(self
+            .fresh(node)
+            .await?
+            .by_name()
+            .values()
+            .cloned()
+            .collect())
     }
 
     /// Those of them that have a label.
@@ -177,21 +184,12 @@ impl<R: SystemRecord> SystemMirror<R> {
         node: &Handle,
         label: &[u8],
     ) -> Result<Vec<Arc<R>>, RequestError> {
-        self.refresh(node).await?;
-        Ok(self.state.lock().records.with_label(label))
+        Ok(self.fresh(node).await?.with_label(label))
     }
 
     /// The bytes of all records that this node has.
     pub async fn bytes(&self, node: &Handle) -> Result<usize, RequestError> {
-        self.refresh(node).await?;
-        Ok(self.state.lock().records.bytes())
-    }
-
-    /// All records with their names. They are read even while the cluster seems to keep none, because
-    /// a table without users lets everybody in.
-    pub(super) async fn by_name(&self, node: &Handle) -> Result<Mirrored<R>, RequestError> {
-        self.read_stale(node).await?;
-        Ok(self.as_last_read())
+        Ok(self.fresh(node).await?.bytes())
     }
 
     /// One record, as all reachable members together have it.
@@ -200,10 +198,10 @@ impl<R: SystemRecord> SystemMirror<R> {
         node: &Handle,
         name: &[u8],
     ) -> Result<Option<R>, RequestError> {
-        match node.requests().system_data() {
-            SystemData::Nowhere => Ok(None),
-            _ => Self::read(node, ConsistencyLevel::All, name).await,
+        if is_nowhere(node) {
+            return Ok(None);
         }
+        Self::read(node, ConsistencyLevel::All, name).await
     }
 
     /// The first wanted record among those of members that are ahead of this node. If none is
@@ -213,7 +211,7 @@ impl<R: SystemRecord> SystemMirror<R> {
         node: &Handle,
         is_wanted: impl Fn(&R) -> bool,
     ) -> Result<Option<R>, RequestError> {
-        if node.requests().system_data() == SystemData::Nowhere {
+        if is_nowhere(node) {
             return Ok(None);
         }
         let ahead = node.requests().ahead_in_system().await?;
@@ -264,7 +262,7 @@ impl<R: SystemRecord> SystemMirror<R> {
             }
         }
         let _alone = self.reading.lock().await;
-        let is_here = Self::is_here(node);
+        let is_here = is_here(node);
         let mut state = self.state.lock();
         if state.changes != before {
             return Ok(false);
@@ -275,24 +273,23 @@ impl<R: SystemRecord> SystemMirror<R> {
         Ok(true)
     }
 
-    /// Only changes of a copy that is here are reported.
-    fn is_here(node: &Handle) -> bool {
-        node.requests().system_data() == SystemData::Here
-    }
-
-    async fn refresh(&self, node: &Handle) -> Result<(), RequestError> {
-        if self.state.lock().stale.is_empty()
-            || node.requests().system_data() == SystemData::Nowhere
-        {
-            return Ok(());
+    /// The records, once those that have changed are read again.
+    async fn fresh(
+        &self,
+        node: &Handle,
+    ) -> Result<MappedMutexGuard<'_, IndexedRecords<R>>, RequestError> {
+        if !self.state.lock().stale.is_empty() && !is_nowhere(node) {
+            self.read_stale(node).await?;
         }
-        self.read_stale(node).await
+        Ok(MutexGuard::map(self.state.lock(), |state| {
+            &mut state.records
+        }))
     }
 
     /// Reads the records again that have changed.
     pub(super) async fn read_stale(&self, node: &Handle) -> Result<(), RequestError> {
         let _alone = self.reading.lock().await;
-        let is_here = Self::is_here(node);
+        let is_here = is_here(node);
         let stale = self.state.lock().stale.clone();
         let names = if stale.contains_key(&None) {
             Self::own_names(node).await?
@@ -325,7 +322,7 @@ impl<R: SystemRecord> SystemMirror<R> {
 
     /// The names in this node's copy.
     async fn own_names(node: &Handle) -> Result<Vec<Bytes>, RequestError> {
-        Self::names(|request| submit(node, node.settings().consistency(), request)).await
+        Self::names(|request| node.requests().submit(request)).await
     }
 
     /// The names that any of these members has.
@@ -388,29 +385,21 @@ impl<R: SystemRecord> SystemMirror<R> {
             read,
             ..node.settings().consistency()
         };
-        submit(node, level, R::request(Self::key_of(name)))
+        node.requests()
+            .submit_at(level, R::request(Self::key_of(name)))
     }
 }
 
-/// Begins a write that all reachable members are to have.
-pub(super) fn submit_to_all(node: &Handle, durability: Durability, request: Request) -> Submitted {
-    let level = Consistency {
-        write: ConsistencyLevel::All,
-        durability,
-        ..node.settings().consistency()
-    };
-    submit(node, level, request)
-}
-
-/// Begins to set a record on all reachable members, or to delete it there.
-pub(super) fn begin_write<R: ValueRecord>(
+/// Begins to set a record on all reachable members, or to delete it there. With a `context`, only
+/// those versions are replaced.
+pub(super) fn begin_write(
     node: &Handle,
     durability: Durability,
-    name: &[u8],
-    record: Option<&R>,
+    key: Bytes,
+    value: Option<Bytes>,
+    context: Option<Arc<VersionVector>>,
 ) -> Submitted {
-    let (key, context) = (SystemMirror::<R>::key_of(name), None);
-    let request = match record.map(R::encode) {
+    let request = match value {
         Some(value) => Request::Put {
             key,
             value,
@@ -418,18 +407,25 @@ pub(super) fn begin_write<R: ValueRecord>(
         },
         None => Request::Delete { key, context },
     };
-    submit_to_all(node, durability, request)
+    let level = Consistency {
+        write: ConsistencyLevel::All,
+        durability,
+        ..node.settings().consistency()
+    };
+    node.requests().submit_at(level, request)
+}
+
+/// Whether the cluster keeps no records that this node could reach, as before it has joined.
+pub(super) fn is_nowhere(node: &Handle) -> bool {
+    node.requests().system_data() == SystemData::Nowhere
+}
+
+/// Whether this node has a copy of the records. Only changes of such a copy are reported.
+pub(super) fn is_here(node: &Handle) -> bool {
+    node.requests().system_data() == SystemData::Here
 }
 
 /// The number or other value in a word of a record.
 pub(super) fn parsed<T: std::str::FromStr>(word: &[u8]) -> Option<T> {
     str::from_utf8(word).ok()?.parse().ok()
-}
-
-/// Runs a request beside those of clients.
-fn submit(node: &Handle, level: Consistency, request: Request) -> Submitted {
-    let mut batch = node.requests().batch();
-    let submitted = batch.submit(None, level, request);
-    batch.release();
-    submitted
 }

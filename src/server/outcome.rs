@@ -88,10 +88,11 @@ impl Outcome {
     ) -> Self {
         let mut replies = Vec::with_capacity(parts.len());
         if parts.iter().all(|part| matches!(part, Submitted::Ready(_))) {
-            replies.extend(parts.into_iter().filter_map(|part| match part {
-                Submitted::Ready(reply) => Some(reply),
-                Submitted::Waiting(_) | Submitted::Deferred(_) => None,
-            }));
+            for part in parts {
+                if let Submitted::Ready(reply) = part {
+                    replies.push(reply);
+                }
+            }
             return Self::Known(all_succeeded(replies).and_then(join).map(Answer::Value));
         }
         Self::later(Wait::of(&parts), async move {

@@ -41,24 +41,6 @@ impl ServerSettings {
         }
     }
 
-    fn apply(&self, new: &Settings) {
-        if let Some(is_enabled) = new.cluster_enabled {
-            self.is_cluster_enabled.store(is_enabled, Ordering::Relaxed);
-        }
-        if let Some(is_on) = new.answer_per_node {
-            self.answer_per_node.store(is_on, Ordering::Relaxed);
-        }
-        if let Some(count) = new.clients_max {
-            self.clients_max.store(count, Ordering::Relaxed);
-        }
-        if let Some(bytes) = new.argument_max {
-            self.request_limits.lock().bulk_bytes_max = size(bytes);
-        }
-        if let Some(ms) = new.client_timeout_ms {
-            self.idle.send_replace(Duration::from_millis(ms));
-        }
-    }
-
     /// See [`ServerLimits::stall`].
     pub(super) fn stall(&self) -> Duration {
         self.stall
@@ -155,7 +137,22 @@ impl ServerState {
 
     /// Takes over the settings that have a value.
     pub fn apply(&self, new: &Settings) {
-        self.settings.apply(new);
+        let own = &self.settings;
+        if let Some(is_enabled) = new.cluster_enabled {
+            own.is_cluster_enabled.store(is_enabled, Ordering::Relaxed);
+        }
+        if let Some(is_on) = new.answer_per_node {
+            own.answer_per_node.store(is_on, Ordering::Relaxed);
+        }
+        if let Some(count) = new.clients_max {
+            own.clients_max.store(count, Ordering::Relaxed);
+        }
+        if let Some(bytes) = new.argument_max {
+            own.request_limits.lock().bulk_bytes_max = size(bytes);
+        }
+        if let Some(ms) = new.client_timeout_ms {
+            own.idle.send_replace(Duration::from_millis(ms));
+        }
         if let Some(microseconds) = new.slowlog_log_slower_than {
             self.monitor.slow_log().set_slower_than(microseconds);
         }

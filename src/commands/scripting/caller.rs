@@ -244,8 +244,7 @@ impl ScriptClient {
         runtime: tokio::runtime::Handle,
         end: ScriptEnd,
     ) -> Box<Self> {
-        let (shared, session) = (caller.shared(), caller.driver.session());
-        let mut meter = Meter::of_script(Arc::clone(&shared.monitor), Arc::clone(&session.record));
+        let mut meter = Meter::new(&caller.shared().monitor, None);
         if matches!(end, ScriptEnd::Short(_)) {
             meter.hold_back();
         }

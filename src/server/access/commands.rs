@@ -102,10 +102,10 @@ impl CommandRules {
             let rest = name_of(earlier).strip_prefix(name);
             name == "@all" || rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('|'))
         };
-        if self.rules.iter().any(|earlier| is_void(earlier)) {
-            let mut rules = std::mem::take(&mut self.rules);
-            rules.retain(|earlier| !is_void(earlier));
-            *self = Self::of(table, rules);
+        let count = self.rules.len();
+        self.rules.retain(|earlier| !is_void(earlier));
+        if self.rules.len() < count {
+            *self = Self::of(table, std::mem::take(&mut self.rules));
         }
         self.append(rule);
         Ok(())

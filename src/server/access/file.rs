@@ -206,12 +206,10 @@ impl FileUsers {
 
     /// What makes `users` those of the file: the new user of each name, or none to delete him.
     fn changes(&self, users: &Users) -> Vec<(Bytes, Option<User>)> {
-        let mut changes = Vec::new();
-        for (name, _) in users.iter() {
-            if name != USER_DEFAULT && !self.0.contains_key(name) {
-                changes.push((name.clone(), None));
-            }
-        }
+        let gone = users
+            .iter()
+            .filter(|(name, _)| *name != USER_DEFAULT && !self.has(name));
+        let mut changes = Vec::from_iter(gone.map(|(name, _)| (name.clone(), None)));
         for (name, user) in self.in_order() {
             if users.get(name) != Some(user) {
                 changes.push((name.clone(), Some(User::clone(user))));

@@ -10,7 +10,7 @@ use netdb_config::Password;
 use netdb_config::log::{debug, info};
 use netdb_core::object::Object;
 use netdb_node::request::RequestError;
-use netdb_runtime::{Handle, SystemData, aside};
+use netdb_runtime::{Handle, aside};
 use tokio::time::timeout;
 
 use super::identity::UserSource;
@@ -18,6 +18,7 @@ use super::records;
 use super::sessions::end_sessions;
 use super::table::require_password;
 use crate::failure::Failure;
+use crate::mirror::is_nowhere;
 use crate::state::ServerState;
 use crate::survey::question::{MemberQuestion, answers_of};
 
@@ -49,7 +50,7 @@ pub async fn follow(node: Handle, shared: Arc<ServerState>) {
 
 /// Reads the users again. Returns false while logins would have to be checked again.
 async fn refresh(node: &Handle, shared: &ServerState) -> Result<bool, RequestError> {
-    if node.requests().system_data() == SystemData::Nowhere {
+    if is_nowhere(node) {
         return Ok(false);
     }
     let access = &shared.access;
@@ -130,7 +131,7 @@ pub(super) async fn spread(node: &Handle) -> Result<(), Failure> {
 /// # Errors
 /// This node serves clients by an older table.
 pub(crate) async fn adopt_change(node: &Handle, shared: &ServerState) -> Result<(), RequestError> {
-    if node.requests().system_data() == SystemData::Nowhere {
+    if is_nowhere(node) {
         return Ok(());
     }
     let read = catch_up(node, shared).await;

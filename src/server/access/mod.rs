@@ -123,10 +123,10 @@ pub(super) fn permit(context: &mut Context<'_>, call: CommandCall<'_>) -> Result
         Some(identity) if identity.may_everything => Ok(()),
         _ if call.row.is(CommandFlags::NO_AUTH) => Ok(()),
         None => Err(Failure::NOAUTH),
-        Some(identity) => match identity.user.check(call) {
-            Ok(()) => Ok(()),
-            Err(denied) => Err(access.refuse(context.session, &denied, call)),
-        },
+        Some(identity) => identity
+            .user
+            .check(call)
+            .map_err(|denied| access.refuse(context.session, &denied, call)),
     }
 }
 
@@ -138,12 +138,14 @@ impl Access {
         prompt: &Login,
         open_addr: Option<SocketAddr>,
     ) -> Self {
-        let name = Bytes::from_static(USER_DEFAULT.as_bytes());
         Self {
             table,
             unlimited: Principal {
                 is_prompt: true,
-                ..Principal::new(&name, &Arc::new(User::unlimited(table, None)))
+                ..Principal::new(
+                    &USER_DEFAULT.into(),
+                    &Arc::new(User::unlimited(table, None)),
+                )
             },
             users: RwLock::new(Arc::new(Users::with_default(
                 table,
@@ -243,14 +245,11 @@ impl Access {
             session.identity = Some(self.unlimited.clone());
             return Ok(());
         };
-        let users = (!self.awaits_users(node)).then(|| self.users());
-        let unknown = || {
-            RequestError::Refused("the primary does not know this user yet; try again".to_owned())
+        let (is_awaited, users) = (self.awaits_users(node), self.users());
+        let Some(user) = users.get(name).filter(|_| !is_awaited) else {
+            let why = "the primary does not know this user yet; try again";
+            return Err(RequestError::Refused(why.to_owned()));
         };
-        let user = users
-            .as_ref()
-            .and_then(|users| users.get(name))
-            .ok_or_else(unknown)?;
         // Like those of the prompt, these rights stay: a user who is deleted must not become `default`.
         session.identity = Some(Principal {
             is_prompt: true,

@@ -19,17 +19,16 @@ pub(super) struct Patterns(Vec<Pattern>);
 
 impl Patterns {
     pub(super) fn any() -> Self {
-        Self(vec![Pattern {
-            text: ANY.to_vec(),
-            reads: true,
-            writes: true,
-        }])
+        let mut any = Self::default();
+        any.add(ANY, true, true);
+        any
     }
 
     /// Whether everything is allowed.
     pub(super) fn are_any(&self) -> bool {
-        let mut patterns = self.0.iter();
-        patterns.any(|one| one.text == ANY && one.reads && one.writes)
+        self.0
+            .iter()
+            .any(|one| one.text == ANY && one.reads && one.writes)
     }
 
     /// Whether everything may be read.

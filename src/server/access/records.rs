@@ -14,7 +14,8 @@ use netdb_node::request::{ConsistencyLevel, Durability, Reply, Request, RequestE
 use netdb_runtime::{Handle, failure};
 
 use super::user::User;
-use crate::mirror::{SystemMirror, SystemRecord, parsed, submit_to_all};
+use crate::mirror::begin_write;
+use crate::mirror::{SystemMirror, SystemRecord, parsed};
 use crate::spec::CommandTable;
 
 /// How long the record of a deleted user stays: a change that another node made at the same time
@@ -46,16 +47,14 @@ impl UserRecord {
 
     /// `1 on #… ~* &* +@all`: the format, and the rules. See [`Stored::remade_ms`].
     fn encode(&self, remade_ms: u64) -> Bytes {
-        let text = match self {
-            Self::User(user) if remade_ms > 0 => {
-                [format!("{REMADE}{remade_ms} ").into_bytes(), user.rules()].concat()
-            }
-            Self::User(user) => user.rules(),
-            Self::Founding(user) => [&b"founding "[..], &user.rules()].concat(),
-            Self::Deleted { at_ms } => format!("deleted {at_ms}").into_bytes(),
+        let (first_words, rules) = match self {
+            Self::User(user) if remade_ms > 0 => (format!("{REMADE}{remade_ms} "), user.rules()),
+            Self::User(user) => (String::new(), user.rules()),
+            Self::Founding(user) => ("founding ".to_owned(), user.rules()),
+            Self::Deleted { at_ms } => (format!("deleted {at_ms}"), Vec::new()),
         };
-        let format = formats::USER.written.to_string();
-        [format.as_bytes(), b" ", &text].concat().into()
+        let head = format!("{} {first_words}", formats::USER.written);
+        [head.into_bytes(), rules].concat().into()
     }
 
     /// A record that this release cannot read is a user who cannot log in. Commands that it does not
@@ -169,12 +168,7 @@ pub(super) async fn replace(
         Some(UserRecord::Deleted { at_ms }) => at_ms.max(read.remade_ms),
         _ => read.remade_ms,
     };
-    let put = Request::Put {
-        key: UserMirror::key_of(name),
-        value: record.encode(remade_ms),
-        context: Some(read.context),
-    };
-    write(node, put).await
+    write(node, name, read, Some(record.encode(remade_ms))).await
 }
 
 /// Stores a user of this node's settings or file, unless the cluster has a record of that name.
@@ -198,15 +192,17 @@ pub(super) async fn forget(node: &Handle, name: &[u8], read: Stored) -> Result<(
     if !is_old {
         return Ok(());
     }
-    let delete = Request::Delete {
-        key: UserMirror::key_of(name),
-        context: Some(read.context),
-    };
-    write(node, delete).await
+    write(node, name, read, None).await
 }
 
-async fn write(node: &Handle, request: Request) -> Result<(), RequestError> {
-    match submit_to_all(node, Durability::Always, request)
+async fn write(
+    node: &Handle,
+    name: &[u8],
+    read: Stored,
+    value: Option<Bytes>,
+) -> Result<(), RequestError> {
+    let key = UserMirror::key_of(name);
+    match begin_write(node, Durability::Always, key, value, Some(read.context))
         .wait()
         .await
     {

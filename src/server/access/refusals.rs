@@ -3,33 +3,32 @@
 //! Both belong to the client's node. So the primary collects what it refuses in a turn, and sends
 //! that behind its answer.
 
-use std::time::{SystemTime, UNIX_EPOCH};
-
 use bytes::Bytes;
 
 use super::Access;
 use super::log::{AclLogEntry, OBJECT_BYTES_MAX};
 use super::rights::{CommandCall, Denied};
-use super::turn_refusals::{AclRefusal, RefusedFor, RefusedIn};
+use super::turn_refusals::{AclRefusal, RefusedFor};
 use crate::client_record::client_line;
 use crate::connection::session::Session;
 use crate::failure::Failure;
+use crate::monitoring::since_epoch;
 use crate::state::ClientRecord;
 
 impl AclRefusal {
     fn of(session: &Session, reason: RefusedFor, object: &[u8]) -> Self {
         // Outside of scripts, the primary refuses only what was allowed when it was queued.
         let place = if session.is_scripted {
-            RefusedIn::Script
+            "lua"
         } else if session.refusals.is_some() || session.transaction.queued().is_some() {
-            RefusedIn::Transaction
+            "multi"
         } else {
-            RefusedIn::Connection
+            "toplevel"
         };
         let object = object.get(..OBJECT_BYTES_MAX).unwrap_or(object);
         Self {
             reason,
-            place,
+            place: place.into(),
             object: Bytes::copy_from_slice(object),
             count: 1,
         }
@@ -82,17 +81,11 @@ impl Access {
             RefusedFor::Channel => (&self.denied.channels, "channel"),
         };
         counter.add(refusal.count);
-        let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH);
-        let now_ms = since_epoch.unwrap_or_default().as_millis() as u64;
+        let now_ms = since_epoch().as_millis() as u64;
         self.log.add(AclLogEntry {
             count: refusal.count as u64,
             reason: reason.into(),
-            context: match refusal.place {
-                RefusedIn::Connection => "toplevel",
-                RefusedIn::Transaction => "multi",
-                RefusedIn::Script => "lua",
-            }
-            .into(),
+            context: refusal.place,
             object: refusal.object,
             user: Bytes::copy_from_slice(user),
             first_ms: now_ms,

@@ -20,17 +20,14 @@ pub(super) fn end_sessions(shared: &ServerState) {
     let before = enforced.replace(Arc::clone(&now));
     let mut doubtful = BTreeMap::new();
     for client in shared.clients.all() {
-        let (name, is_subscriber) = {
-            let profile = client.profile();
-            (profile.user.clone(), profile.is_subscriber())
-        };
+        let profile = client.profile().clone();
         let is_refused = !now.confirm(&client);
         if is_refused {
             shared.watchers.remove(client.id());
         }
-        let earlier = before.as_ref().and_then(|before| before.get(&name));
+        let earlier = before.as_ref().and_then(|before| before.get(&profile.user));
         match now.user_of(&client) {
-            Some(_) if !is_subscriber => {}
+            Some(_) if !profile.is_subscriber() => {}
             Some(user) if !is_refused => {
                 if earlier != Some(user) {
                     doubtful.insert(client.id(), (client, user));

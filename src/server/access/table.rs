@@ -11,7 +11,7 @@ use netdb_config::log::warn;
 use netdb_config::{Password, USER_DEFAULT};
 use netdb_core::object::Object;
 use netdb_node::request::RequestError;
-use netdb_runtime::{Handle, SystemData};
+use netdb_runtime::Handle;
 
 use super::Access;
 use super::following::{catch_up, spread};
@@ -20,6 +20,7 @@ use super::records::{self, Stored, UserMirror, UserRecord};
 use super::user::User;
 use crate::failure::Failure;
 use crate::mirror::Mirrored;
+use crate::mirror::is_nowhere;
 use crate::spec::CommandTable;
 use crate::state::{ClientRecord, ServerState};
 
@@ -48,8 +49,7 @@ impl Users {
         password: Option<Password>,
         source: UserSource,
     ) -> Self {
-        let name = Bytes::from_static(USER_DEFAULT.as_bytes());
-        let user = by_name.entry(name);
+        let user = by_name.entry(USER_DEFAULT.into());
         user.or_insert_with(|| Arc::new(User::unlimited(table, password)));
         Self {
             by_name,
@@ -246,22 +246,18 @@ pub async fn change(
     name: &[u8],
     change: impl FnOnce(Option<User>) -> Result<Option<User>, Failure>,
 ) -> Result<bool, Failure> {
-    let _alone = shared.access.changing.lock().await;
-    let users = shared.access.users();
-    let mut was_there = false;
-    let checked = |present: Option<User>| -> Result<Option<User>, Failure> {
-        was_there = present.is_some();
-        let user = change(present)?;
-        if let Some(user) = &user {
-            let others = users.by_name.len() - usize::from(users.get(name).is_some());
-            check_size(name, user, others)?;
-        }
-        Ok(user)
-    };
-    let prepared = prepare(node, &shared.access, name, checked).await?;
-    if let Some((read, record)) = prepared {
-        let written = records::replace(node, name, read, &record).await;
-        take_effect(node, shared, written.map_err(Failure::from)).await?;
+    let access = &shared.access;
+    let _alone = access.changing.lock().await;
+    let users = access.users();
+    let (read, present) = look_up(node, access, name).await?;
+    let was_there = present.is_some();
+    let user = change(present)?;
+    if let Some(user) = &user {
+        let others = users.by_name.len() - usize::from(users.get(name).is_some());
+        check_size(name, user, others)?;
+    }
+    if was_there || user.is_some() {
+        take_effect(node, shared, store(node, name, read, user).await).await?;
     }
     Ok(was_there)
 }
@@ -275,13 +271,10 @@ pub(super) async fn change_all(
     let _alone = shared.access.changing.lock().await;
     let mut written: Result<(), Failure> = Ok(());
     for (name, user) in changes {
-        match prepare(node, &shared.access, &name, move |_| Ok(user)).await {
-            Ok(None) => {}
+        match look_up(node, &shared.access, &name).await {
+            Ok((_, None)) if user.is_none() => {}
             // A change that too few members confirm holds all the same, so the others follow it.
-            Ok(Some((read, record))) => {
-                let one = records::replace(node, &name, read, &record).await;
-                written = written.and(one.map_err(Failure::from));
-            }
+            Ok((read, _)) => written = written.and(store(node, &name, read, user).await),
             Err(failure) => {
                 written = Err(failure);
                 break;
@@ -291,16 +284,14 @@ pub(super) async fn change_all(
     take_effect(node, shared, written).await
 }
 
-/// What the cluster has of a user, and the record that is to replace it; none if there is nobody
-/// to delete.
-async fn prepare(
+/// What the cluster has of a user who is about to be changed, and who he is now.
+async fn look_up(
     node: &Handle,
     access: &Access,
     name: &[u8],
-    change: impl FnOnce(Option<User>) -> Result<Option<User>, Failure>,
-) -> Result<Option<(Stored, UserRecord)>, Failure> {
+) -> Result<(Stored, Option<User>), Failure> {
     let users = access.users();
-    if node.requests().system_data() == SystemData::Nowhere {
+    if is_nowhere(node) {
         return Err(Failure::new(
             "ERR users are kept by the cluster: this node has not joined one yet, or a member \
              is down; NETDB MEMBERS shows them",
@@ -314,16 +305,24 @@ async fn prepare(
         Some(record) => record.user().cloned(),
         None => users.get(name).map(|user| User::clone(user)),
     };
-    let was_there = present.is_some();
-    let record = match change(present)? {
+    Ok((read, present))
+}
+
+/// Replaces what was read of a user by this one, or by his deletion.
+async fn store(
+    node: &Handle,
+    name: &[u8],
+    read: Stored,
+    user: Option<User>,
+) -> Result<(), Failure> {
+    let record = match user {
         Some(user) => UserRecord::User(user),
-        None if !was_there => return Ok(None),
         None => UserRecord::Deleted {
             // Later than the last deletion, whatever the clock of its node said.
             at_ms: node.wall_ms().max(read.remade_ms.saturating_add(1)),
         },
     };
-    Ok(Some((read, record)))
+    Ok(records::replace(node, name, read, &record).await?)
 }
 
 /// Puts what was written into effect, here and on all members that can be reached.
@@ -333,7 +332,7 @@ async fn take_effect(
     written: Result<(), Failure>,
 ) -> Result<(), Failure> {
     // Even if too few members have confirmed it, the change holds here.
-    if node.requests().system_data() != SystemData::Nowhere {
+    if !is_nowhere(node) {
         catch_up(node, shared).await?;
     }
     shared.access.warn_if_open();
@@ -363,7 +362,7 @@ pub async fn require_password(
     shared: &ServerState,
     password: Option<Password>,
 ) -> Result<(), Failure> {
-    if node.requests().system_data() == SystemData::Nowhere {
+    if is_nowhere(node) {
         shared.access.set_own_password(password);
         return Ok(());
     }

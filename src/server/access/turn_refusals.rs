@@ -14,18 +14,12 @@ pub(super) enum RefusedFor {
     Channel,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) enum RefusedIn {
-    Connection,
-    Transaction,
-    Script,
-}
-
 /// One refusal, and how often it happened.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct AclRefusal {
     pub(super) reason: RefusedFor,
-    pub(super) place: RefusedIn,
+    /// `toplevel`, `multi` or `lua`.
+    pub(super) place: String,
     /// The name of the command, key or channel.
     pub(super) object: Bytes,
     pub(super) count: usize,
@@ -40,7 +34,9 @@ impl TurnRefusals {
         let mut all = self.0.lock();
         let is_full = all.len() >= ENTRIES_MAX;
         let same = all.iter_mut().find(|one| {
-            (one.reason, one.place, &one.object) == (refusal.reason, refusal.place, &refusal.object)
+            one.reason == refusal.reason
+                && one.place == refusal.place
+                && one.object == refusal.object
         });
         match same {
             Some(same) => same.count = same.count.saturating_add(1),
@@ -49,8 +45,7 @@ impl TurnRefusals {
         }
     }
 
-    /// All of them, if there are any.
-    pub(crate) fn take(&self) -> Option<Vec<AclRefusal>> {
-        Some(std::mem::take(&mut *self.0.lock())).filter(|all| !all.is_empty())
+    pub(crate) fn take(&self) -> Vec<AclRefusal> {
+        std::mem::take(&mut self.0.lock())
     }
 }

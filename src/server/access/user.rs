@@ -203,8 +203,9 @@ impl User {
     /// The flags that `ACL GETUSER` shows.
     pub fn flags(&self) -> Vec<&'static str> {
         let state = if self.is_on { "on" } else { "off" };
-        let nopass = self.has_no_password.then_some("nopass");
-        std::iter::once(state).chain(nopass).collect()
+        let mut flags = vec![state];
+        flags.extend(self.has_no_password.then_some("nopass"));
+        flags
     }
 
     /// The hashes of the passwords.
@@ -219,15 +220,15 @@ impl User {
 
     /// The rules that make this user out of a new one.
     pub fn rules(&self) -> Vec<u8> {
-        let flags = self
-            .flags()
-            .into_iter()
-            .map(|flag| flag.as_bytes().to_vec());
-        let hashes = self.hashes().map(|hash| format!("#{hash}").into_bytes());
-        let more = self.more.iter();
-        let more = more.map(|rights| [b"(", &*rights.rules(), b")"].concat());
-        let rules = flags.chain(hashes).chain([self.own.rules()]).chain(more);
-        rules.collect::<Vec<_>>().join(&b' ')
+        let mut rules = vec![self.flags().join(" ").into_bytes()];
+        rules.extend(self.hashes().map(|hash| format!("#{hash}").into_bytes()));
+        rules.push(self.own.rules());
+        rules.extend(
+            self.more
+                .iter()
+                .map(|rights| [b"(", &*rights.rules(), b")"].concat()),
+        );
+        rules.join(&b' ')
     }
 
     pub(super) fn is_on(&self) -> bool {

@@ -23,7 +23,6 @@ pub(super) struct Backlog {
     /// In pieces, so that memory is freed as the commands run, and no argument keeps all of it.
     pieces: VecDeque<Vec<u8>>,
     bytes: usize,
-    has_ended: bool,
 }
 
 impl Backlog {
@@ -55,14 +54,5 @@ impl Backlog {
 
     pub(super) fn clear(&mut self) {
         (self.pieces, self.bytes) = (VecDeque::new(), 0);
-    }
-
-    /// Whether the client sends nothing behind these bytes.
-    pub(super) fn has_ended(&self) -> bool {
-        self.has_ended
-    }
-
-    pub(super) fn end(&mut self) {
-        self.has_ended = true;
     }
 }

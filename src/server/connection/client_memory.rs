@@ -336,13 +336,12 @@ impl Account {
         self.executing = 0;
         self.unsent = unsent;
         let countable = countable(self.reading, 0, unsent);
-        let bytes = &self.client_memory.bytes;
-        if countable > self.counted {
-            bytes.fetch_add(countable - self.counted, Ordering::Relaxed);
-        } else if countable < self.counted {
-            bytes.fetch_sub(self.counted - countable, Ordering::Relaxed);
+        if countable != self.counted {
+            // Wrapping arithmetic is right for a decrease, too.
+            let more = countable.wrapping_sub(self.counted);
+            self.client_memory.bytes.fetch_add(more, Ordering::Relaxed);
+            self.counted = countable;
         }
-        self.counted = countable;
     }
 }
 

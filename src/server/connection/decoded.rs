@@ -23,15 +23,15 @@ pub(super) fn pause_for(context: &Context<'_>, decoded: &Decoded) -> Option<Paus
         return None;
     };
     let writes = |row: &Spec| row.is(CommandFlags::WRITE | CommandFlags::SPREADS);
-    let (_, asked) = context.table.find_call(command)?;
+    let asked = context.table.row_of(command)?;
     let waits = match scope {
         // An operator can still log in and end the pause.
         PauseScope::All => !asked.is(CommandFlags::WHILE_PAUSED | CommandFlags::NO_AUTH),
         PauseScope::Writes if asked.name == "exec" => {
             let queued = context.session.transaction.waiting().iter();
             queued
-                .filter_map(|command| context.table.find_call(command))
-                .any(|(_, row)| writes(row))
+                .filter_map(|command| context.table.row_of(command))
+                .any(writes)
         }
         PauseScope::Writes => writes(asked),
     };
@@ -85,9 +85,10 @@ pub(super) fn answer(
     replies: &mut Replies,
 ) -> Option<Disconnect> {
     let (args, excess) = match decoded {
-        Decoded::Command(args) => (Args::new(args), None),
-        Decoded::Refused(args, excess) => (Args::new(args), Some(excess)),
+        Decoded::Command(args) => (args, None),
+        Decoded::Refused(args, excess) => (args, Some(excess)),
     };
+    let args = Args::new(args);
     // A browser can be made to send any bytes after these words, so a connection that begins an
     // HTTP request is not spoken to at all.
     if args.is(0, "post") || args.is(0, "host:") {

@@ -34,11 +34,8 @@ pub async fn run(
         node.lifecycle().stopping().child_token(),
     );
 
-    let mut session = Session::new(record, &shared);
+    let mut session = Session::of_client(record, &node, &shared);
     session.protocol = Protocol::Resp3;
-    session.is_loading = node.requests().is_loading();
-    // Without a command there is nothing to refuse.
-    let _ = shared.access.renew(&node, &mut session, None);
     let needs_certificate = shared.access.word() == "certificate";
     let mut driver = Driver::new(&node, &shared, session);
     let mut replies = Vec::with_capacity(asked.commands.len());

@@ -103,6 +103,8 @@ pub(super) struct Connection {
     decoder: RequestDecoder,
     input: BytesMut,
     backlog: Backlog,
+    /// Whether the client sends nothing behind the backlog.
+    has_input_ended: bool,
     lookahead: Lookahead,
     /// The command that a pause or earlier decisions hold back.
     held: Option<Decoded>,
@@ -139,13 +141,9 @@ impl Connection {
         shared: Arc<ServerState>,
         registration: Registration,
     ) -> Self {
-        let record = Arc::clone(registration.record());
-
-        let meter = Meter::new(Arc::clone(&shared.monitor), Arc::clone(&record));
-        let mut session = Session::new(record, &shared);
-        session.is_loading = node.requests().is_loading();
-        // Without a command there is nothing to refuse.
-        let _ = shared.access.renew(&node, &mut session, None);
+        let record = registration.record();
+        let meter = Meter::new(&shared.monitor, Some(record));
+        let mut session = Session::of_client(Arc::clone(record), &node, &shared);
         session.is_encrypted = tls.is_some();
         let answers = Arc::new(Mutex::new(shared.client_memory.account()));
         session.answers = AnswerAccount::of(&answers);
@@ -167,6 +165,7 @@ impl Connection {
             shared,
             input,
             backlog: Backlog::default(),
+            has_input_ended: false,
             replies: Replies::measured_by(meter),
             lookahead: Lookahead::default(),
             held: None,
@@ -191,15 +190,15 @@ impl Connection {
         if let Some(tls) = &mut self.tls {
             tls.end(&self.stream);
         }
-        match &end {
-            Disconnect::Protocol => linger(&mut self.stream, self.shared.settings.stall()).await,
-            Disconnect::LongPipeline => {
-                self.shared.stats.stalled_dropped.one();
-                linger(&mut self.stream, self.shared.settings.stall()).await;
+        match end {
+            Disconnect::Stalled | Disconnect::LongPipeline => {
+                self.shared.stats.stalled_dropped.one()
             }
-            Disconnect::Stalled => self.shared.stats.stalled_dropped.one(),
             Disconnect::Idle => self.shared.stats.idle_dropped.one(),
             _ => {}
+        }
+        if matches!(end, Disconnect::Protocol | Disconnect::LongPipeline) {
+            linger(&mut self.stream, self.shared.settings.stall()).await;
         }
         end
     }
@@ -226,7 +225,7 @@ impl Connection {
             }
             let mail = self.take_messages();
             self.write()?;
-            let unsent = self.replies.pending_bytes() + self.encrypted_unsent();
+            let unsent = self.unsent();
             self.account.answered(unsent + self.backlog.bytes());
             self.answers.lock().answered(0);
             self.keep_causal_session();
@@ -277,10 +276,8 @@ impl Connection {
 
     /// Waits until the socket is ready, and reads: for the decoder if input is wanted, else ahead.
     async fn wait(&mut self, want_input: bool) -> Result<(), Disconnect> {
-        if self.tls.as_ref().is_some_and(Encryption::has_ended) {
-            self.backlog.end();
-        }
-        let want_output = !self.replies.output().is_empty() || self.encrypted_unsent() > 0;
+        self.has_input_ended |= self.tls.as_ref().is_some_and(Encryption::has_ended);
+        let want_output = self.has_output();
         if want_input && self.take_backlog() || want_output && self.check_stall()? {
             return Ok(());
         }
@@ -293,14 +290,13 @@ impl Connection {
             // Input is unwanted only while output is unsent.
             (false, _) => Interest::WRITABLE,
         };
-        let record = Arc::clone(&self.session.record);
         // If no input is wanted, no message is either; only an overrun mailbox ends the wait.
         let mailbox = self.session.subscriptions.mailbox();
         let mailbox = mailbox.filter(|_| self.end.is_none());
         let look = self.shared.settings.stall().min(STALL_LOOK);
         let ready = tokio::select! {
             biased;
-            () = record.stop().cancelled() => return Err(Disconnect::Stopped),
+            () = self.session.record.stop().cancelled() => return Err(Disconnect::Stopped),
             ready = ready(&self.stream, interest, deadline) => ready?,
             () = messages(mailbox, want_input) => return Ok(()),
             // The idle timeout was changed.
@@ -343,13 +339,11 @@ impl Connection {
         match read {
             None => {}
             // The client may have closed only its sending half: all replies are still sent.
-            Some(0) => self.backlog.end(),
+            Some(0) => self.has_input_ended = true,
             Some(read) => {
                 self.session.causal_session.note_input();
                 self.active_at = Instant::now();
-                if let Some(meter) = self.replies.meter() {
-                    meter.set_now(self.active_at.into_std());
-                }
+                self.replies.meter().set_now(self.active_at.into_std());
                 self.shared.stats.input_bytes.add(read);
             }
         }
@@ -395,8 +389,7 @@ impl Connection {
 
     fn execute_batch(&mut self) -> Rest {
         let is_long = self.session.transaction.is_long();
-        let session = &mut self.session;
-        let mut context = Context::new(&self.node, &self.shared, session);
+        let mut context = Context::new(&self.node, &self.shared, &mut self.session);
         if !aside(is_long, || exec::proceed(&mut context, &mut self.replies)) {
             return Rest::NoGuard;
         }
@@ -427,8 +420,8 @@ impl Connection {
     /// Executes the commands in the input, within the bounds of a burst.
     fn execute_input(&mut self, is_aside: bool) -> Rest {
         let (mut executed, mut looked_at) = (0, 0_usize);
-        let (session, replies) = (&mut self.session, &mut self.replies);
-        let mut context = Context::new(&self.node, &self.shared, session);
+        let replies = &mut self.replies;
+        let mut context = Context::new(&self.node, &self.shared, &mut self.session);
         let rest = loop {
             if self.end.is_some() {
                 break Rest::NeedsInput;
@@ -459,19 +452,19 @@ impl Connection {
             match next {
                 Ok(None) => break Rest::NeedsInput,
                 Ok(Some(mut decoded)) => {
-                    if let Some(scope) = pause_for(&context, &decoded) {
+                    let held_for = if let Some(scope) = pause_for(&context, &decoded) {
+                        Some(Rest::Paused(scope))
+                    } else if waits_to_send(&context, &decoded) {
+                        Some(Rest::Sends)
+                    } else {
+                        let waits = is_running
+                            && is_bare_multi(&decoded, &self.decoder, &self.input)
+                            || replies.is_blocked() && !follows(&context, &mut decoded, replies);
+                        waits.then_some(Rest::MayHaveMore)
+                    };
+                    if let Some(rest) = held_for {
                         self.held = Some(decoded);
-                        break Rest::Paused(scope);
-                    }
-                    if waits_to_send(&context, &decoded) {
-                        self.held = Some(decoded);
-                        break Rest::Sends;
-                    }
-                    if is_running && is_bare_multi(&decoded, &self.decoder, &self.input)
-                        || replies.is_blocked() && !follows(&context, &mut decoded, replies)
-                    {
-                        self.held = Some(decoded);
-                        break Rest::MayHaveMore;
+                        break rest;
                     }
                     if is_running {
                         exec::detach(&mut context, replies);
@@ -486,7 +479,7 @@ impl Connection {
                 }
                 Err(error) => {
                     self.shared.stats.protocol_errors.one();
-                    replies.push_failure(&Failure::new(format!("ERR {error}")));
+                    replies.push_failure(&Failure::err(error));
                     self.end = Some(Disconnect::Protocol);
                 }
             }
@@ -496,15 +489,11 @@ impl Connection {
         self.since_yield = self.since_yield.saturating_add(executed);
         if executed > 0 {
             self.shared.stats.commands.add(executed);
-            let now = self.replies.meter().and_then(|meter| meter.now());
-            self.session
-                .show_last_command(now.unwrap_or_else(std::time::Instant::now));
+            self.session.show_last_command(self.replies.meter().now());
         }
         rest
     }
-}
 
-impl Connection {
     /// Adds published messages to the output, within the bounds of a burst.
     fn take_messages(&mut self) -> Rest {
         let Some(mailbox) = self.session.subscriptions.mailbox() else {
@@ -557,12 +546,20 @@ impl Connection {
         }
         self.end = Some(Disconnect::Overrun);
     }
-}
 
-impl Connection {
     /// Bytes that are encrypted and not sent yet.
     fn encrypted_unsent(&self) -> usize {
         self.tls.as_ref().map_or(0, Encryption::unsent)
+    }
+
+    /// Bytes of known replies that are not sent yet.
+    fn unsent(&self) -> usize {
+        self.replies.pending_bytes() + self.encrypted_unsent()
+    }
+
+    /// Whether there is something to write.
+    fn has_output(&mut self) -> bool {
+        !self.replies.output().is_empty() || self.encrypted_unsent() > 0
     }
 
     /// Writes as much as the socket takes now.
@@ -593,7 +590,7 @@ impl Connection {
         let stop = self.session.record.stop().clone();
         while let Some(piece) = stop.run_until_cancelled(pieces.recv()).await.flatten() {
             self.replies.output().extend_from_slice(&piece);
-            while !self.replies.output().is_empty() || self.encrypted_unsent() > 0 {
+            while self.has_output() {
                 timeout(self.shared.settings.stall(), self.stream.writable())
                     .await
                     .map_err(|_| Disconnect::Stalled)??;
@@ -630,7 +627,7 @@ impl Connection {
             *out = BytesMut::new();
         }
         let (input, free) = (self.input.len(), self.input.capacity() - self.input.len());
-        let unsent = self.replies.pending_bytes() + self.encrypted_unsent();
+        let unsent = self.unsent();
         self.session
             .record
             .show_buffers(input + self.backlog.bytes(), free, unsent);
@@ -657,10 +654,10 @@ impl Connection {
     /// Returns false if the socket has to be asked.
     fn take_backlog(&mut self) -> bool {
         let Some(piece) = self.backlog.pop() else {
-            if self.backlog.has_ended() {
+            if self.has_input_ended {
                 self.end = Some(Disconnect::Closed);
             }
-            return self.backlog.has_ended();
+            return self.has_input_ended;
         };
         self.input.reserve(self.decoder.bytes_missing(&self.input));
         self.input.extend_from_slice(&piece);
@@ -675,7 +672,7 @@ impl Connection {
             Some(since) if since.elapsed() >= STALL_LOOK => !self.is_memory_short(),
             _ => memory.bytes() < memory.bytes_max() / STREAMING_PART,
         };
-        !self.backlog.has_ended() && (self.backlog.bytes() == 0 || has_room)
+        !self.has_input_ended && (self.backlog.bytes() == 0 || has_room)
     }
 
     /// Reads into the backlog. If the connection is ending, the input is dropped: that lets its
@@ -709,7 +706,7 @@ impl Connection {
         }
         // The client may be stuck in its write. It gets the replies so far, and then the reason.
         self.backlog.clear();
-        crate::transaction::exec::forget(&mut self.session);
+        exec::forget(&mut self.session);
         self.replies.push_failure(&Failure::new(TOO_LONG));
         self.end = Some(Disconnect::LongPipeline);
         self.stalled_since = None;
@@ -741,15 +738,15 @@ fn waits_to_send(context: &Context<'_>, decoded: &Decoded) -> bool {
         if is_crowded {
             context.fill_links(commands)
         } else {
-            commands.iter().any(|command| {
-                let found = context.table.find_call(command);
-                found.is_some_and(|(_, row)| row.is(CommandFlags::TO_CHANNEL))
-            })
+            let mut rows = commands
+                .iter()
+                .filter_map(|command| context.table.row_of(command));
+            rows.any(|row| row.is(CommandFlags::TO_CHANNEL))
         }
     };
     let transaction = &context.session.transaction;
-    match context.table.find_call(command) {
-        Some((_, row)) if row.name == "exec" => waits(transaction.waiting()),
+    match context.table.row_of(command) {
+        Some(row) if row.name == "exec" => waits(transaction.waiting()),
         _ => !transaction.is_queueing() && waits(std::slice::from_ref(command)),
     }
 }

@@ -13,39 +13,25 @@ pub(super) fn find_keys<'a>(
     table: &CommandTable,
     input: &'a [u8],
     commands_max: usize,
-    take: impl FnMut(&'a [u8]) -> Option<()>,
+    mut take: impl FnMut(&'a [u8]) -> Option<()>,
 ) -> usize {
-    let mut finder = KeyFinder {
-        table,
-        take,
-        last_row: (&[], Keys::NONE),
-        last_key: None,
-    };
+    // The name of the last command and the places of its keys: the next one is often the same.
+    let (mut last_name, mut keys, mut last_key) = (&[][..], Keys::NONE, None);
     let mut peek = Peek(input);
-    let mut command = || match peek.inline() {
-        Some(mut words) => finder.command(words.clone().count(), || words.next()),
-        None => finder.command(peek.command()?, || peek.argument()),
-    };
-    (0..commands_max).map_while(|_| command()).count()
-}
-
-struct KeyFinder<'t, 'a, F> {
-    table: &'t CommandTable,
-    take: F,
-    /// The name of the last command and the places of its keys: the next one is often the same.
-    last_row: (&'a [u8], Keys),
-    last_key: Option<&'a [u8]>,
-}
-
-impl<'a, F: FnMut(&'a [u8]) -> Option<()>> KeyFinder<'_, 'a, F> {
-    /// Looks at one command of `count` arguments.
-    fn command(&mut self, count: usize, mut next: impl FnMut() -> Option<&'a [u8]>) -> Option<()> {
-        let name = next()?;
-        if name != self.last_row.0 {
-            let row = self.table.find(name);
-            self.last_row = (name, row.map_or(Keys::NONE, |row| row.keys));
+    let mut look_at_command = || {
+        let mut inline = peek.inline();
+        let count = match &inline {
+            Some(words) => words.clone().count(),
+            None => peek.command()?,
+        };
+        let mut next = || match &mut inline {
+            Some(words) => words.next(),
+            None => peek.argument(),
+        };
+        let (name, mut counted) = (next()?, 0_i64);
+        if name != last_name {
+            (last_name, keys) = (name, table.find(name).map_or(Keys::NONE, |row| row.keys));
         }
-        let (keys, mut counted) = (self.last_row.1, 0_i64);
         for at in 1..count {
             let argument = next()?;
             let is_key = counted > 0 || keys.is_at(at, count);
@@ -54,12 +40,13 @@ impl<'a, F: FnMut(&'a [u8]) -> Option<()>> KeyFinder<'_, 'a, F> {
             } else {
                 counted.saturating_sub(1)
             };
-            if is_key && self.last_key.replace(argument) != Some(argument) {
-                (self.take)(argument)?;
+            if is_key && last_key.replace(argument) != Some(argument) {
+                take(argument)?;
             }
         }
         Some(())
-    }
+    };
+    (0..commands_max).map_while(|_| look_at_command()).count()
 }
 
 #[cfg(test)]

@@ -11,6 +11,7 @@ use netdb_client::tls::{Certificates, Encryption};
 use netdb_config::log::warn;
 use netdb_runtime::{Handle, Limiter};
 use socket2::Socket;
+use socket2::{SockRef, TcpKeepalive};
 use tokio::net::{TcpListener, TcpStream, UnixListener};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
@@ -28,7 +29,11 @@ pub(crate) const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// How long a connection is silent before the system asks whether the client still
 /// exists. Redis's own default.
-pub(crate) const KEEPALIVE: Duration = Duration::from_secs(300);
+const KEEPALIVE: Duration = Duration::from_secs(300);
+
+pub(crate) fn keep_alive(stream: &TcpStream) -> io::Result<()> {
+    SockRef::from(stream).set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEPALIVE))
+}
 
 /// Stands for both ends of a unix socket.
 pub(crate) const UNIX_CLIENT: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
@@ -144,15 +149,11 @@ impl TlsPort {
         stream: TcpStream,
         addr: SocketAddr,
     ) -> io::Result<(TcpStream, Encryption)> {
-        let late = |_| io::Error::from(io::ErrorKind::TimedOut);
         // A client that says nothing takes no permit.
-        timeout(HANDSHAKE_TIME_MAX, stream.readable())
-            .await
-            .map_err(late)??;
+        timeout(HANDSHAKE_TIME_MAX, stream.readable()).await??;
         let _permit = self.permits.acquire().await.map_err(io::Error::other)?;
         let accepting = Encryption::accept(&self.certificates, stream);
-        let accepted = timeout(HANDSHAKE_TIME_MAX, accepting).await;
-        let accepted = accepted.unwrap_or_else(|late_by| Err(late(late_by)));
+        let accepted = timeout(HANDSHAKE_TIME_MAX, accepting).await?;
         // Clients that are merely gone are no news.
         if let Err(error) = &accepted
             && error.kind() == io::ErrorKind::InvalidData

@@ -10,17 +10,14 @@ use std::future::poll_fn;
 use std::pin::pin;
 
 use bytes::{Bytes, BytesMut};
-use netdb_node::request::Reply;
 use netdb_resp::{Protocol, Value, encode, encode_array_header, encode_error, encode_simple};
 use netdb_runtime::Submitted;
-use tokio::sync::oneshot;
 
 use crate::answer::{encode_reply, encode_result};
 use crate::failure::Failure;
 use crate::monitoring::{BlockedClient, Called, Meter, RunningCall, RunningExec};
 use crate::outcome::{Outcome, Wait, Work};
 use crate::primary::pipeline::DecisionPipeline;
-use crate::spec::Args;
 use crate::transaction::exec_lock::ExecLock;
 
 /// Replaces a reply that would exceed the room of its array.
@@ -41,8 +38,8 @@ pub struct Replies {
     in_array: bool,
     /// Bytes that are left for replies in the array.
     room: usize,
-    /// Measures the commands; none in tests of replies alone.
-    meter: Option<Meter>,
+    /// Measures the commands.
+    meter: Meter,
     /// The `EXEC` whose transaction is under way.
     exec: Option<RunningExec>,
     /// Whether the last known reply is an error.
@@ -63,7 +60,7 @@ struct HeldReply {
 }
 
 enum QueuedReply {
-    Node(oneshot::Receiver<Reply>),
+    Node(Submitted),
     Later(Work, Wait),
     /// Work whose reply the client does not want.
     Unanswered(Work),
@@ -73,54 +70,47 @@ impl Replies {
     /// No replies yet, to commands that `meter` measures.
     pub(crate) fn measured_by(meter: Meter) -> Self {
         Self {
-            meter: Some(meter),
-            ..Self::default()
+            meter,
+            out: BytesMut::new(),
+            held: VecDeque::new(),
+            held_bytes: 0,
+            is_blocked: false,
+            pipeline: DecisionPipeline::default(),
+            room: 0,
+            in_array: false,
+            exec: None,
+            has_failed: false,
         }
     }
 
-    pub(crate) fn meter(&mut self) -> Option<&mut Meter> {
-        self.meter.as_mut()
-    }
-
-    /// A command begins.
-    pub(crate) fn begin(&mut self, args: &Args) {
-        if let Some(meter) = &mut self.meter {
-            meter.begin(args.all());
-        }
+    pub(crate) fn meter(&mut self) -> &mut Meter {
+        &mut self.meter
     }
 
     /// The command that was begun last has run, or was refused.
     pub(crate) fn ran(&mut self, called: Option<Called>) {
         self.has_failed = false;
-        if let (Some(meter), Some(called)) = (&mut self.meter, called) {
-            meter.found(called);
+        if let Some(called) = called {
+            self.meter.found(called);
         }
     }
 
     /// The reply to that command was added, if it gets one.
     pub(crate) fn answered(&mut self) {
-        if let Some(meter) = &mut self.meter {
-            meter.end(self.has_failed);
-        }
+        self.meter.end(self.has_failed);
     }
 
     /// That command is an `EXEC`, whose time goes on until [`end_exec`](Self::end_exec).
     pub(crate) fn begin_exec(&mut self, commands: &[Vec<Bytes>]) {
-        self.exec = self
-            .meter
-            .as_mut()
-            .and_then(|meter| meter.begin_exec(commands));
+        self.exec = self.meter.begin_exec(commands);
     }
 
     /// All replies of the transaction were added.
     pub(crate) fn end_exec(&mut self, has_failed: bool) {
-        match (
-            self.exec.take().zip(self.meter.as_ref()),
-            self.held.back_mut(),
-        ) {
-            (Some((exec, _)), Some(last)) => last.execs.push((exec, has_failed)),
-            (Some((exec, meter)), None) => meter.end_exec(&exec, has_failed),
-            (None, _) => {}
+        let Some(exec) = self.exec.take() else { return };
+        match self.held.back_mut() {
+            Some(last) => last.execs.push((exec, has_failed)),
+            None => self.meter.end_exec(&exec, has_failed),
         }
     }
 
@@ -132,12 +122,9 @@ impl Replies {
             Outcome::Node(Submitted::Ready(reply)) => {
                 self.ready(|out| encode_reply(reply, protocol, out));
             }
-            Outcome::Node(Submitted::Waiting(reply)) => {
-                self.hold(QueuedReply::Node(reply), protocol);
-            }
-            Outcome::Node(Submitted::Deferred(reply)) => {
-                self.is_blocked = true;
-                self.hold(QueuedReply::Node(reply), protocol);
+            Outcome::Node(pending) => {
+                self.is_blocked |= matches!(pending, Submitted::Deferred(_));
+                self.hold(QueuedReply::Node(pending), protocol);
             }
             Outcome::Later(work, wait) => {
                 self.is_blocked |= wait != Wait::Replies;
@@ -204,9 +191,7 @@ impl Replies {
     /// Waits until no reply is pending. Work takes each step under a shared guard of `exec_lock`.
     pub async fn settle(&mut self, exec_lock: &ExecLock) {
         self.settle_all_but(0, exec_lock).await;
-        if let Some(meter) = &mut self.meter {
-            meter.pause();
-        }
+        self.meter.pause();
         self.held_bytes = 0;
         self.is_blocked = false;
         self.pipeline.settled();
@@ -234,14 +219,14 @@ impl Replies {
             if held.in_array {
                 fit(&mut self.out, before, &mut self.room);
             }
-            let has_failed = note_error(&self.out, before, self.meter.as_ref());
-            if let (Some(meter), Some(call)) = (&mut self.meter, held.call) {
-                meter.end_wait(&call, is_late, has_failed);
+            let has_failed = self.meter.note_error(&self.out, before);
+            if let Some(call) = held.call {
+                self.meter.end_wait(&call, is_late, has_failed);
             }
-            for ((exec, is_error), meter) in held.execs.iter().zip(self.meter.iter().cycle()) {
-                meter.end_exec(
-                    exec,
-                    *is_error || has_failed && !held.in_array && held.then.is_empty(),
+            for (exec, is_error) in held.execs {
+                self.meter.end_exec(
+                    &exec,
+                    is_error || has_failed && !held.in_array && held.then.is_empty(),
                 );
             }
             self.out.extend_from_slice(&held.then);
@@ -262,7 +247,7 @@ impl Replies {
         if self.in_array {
             fit(buffer, before, &mut self.room);
         }
-        self.has_failed = note_error(buffer, before, self.meter.as_ref());
+        self.has_failed = self.meter.note_error(buffer, before);
         if is_held {
             let written = buffer.len().saturating_sub(before);
             self.held_bytes = self.held_bytes.saturating_add(written);
@@ -270,7 +255,7 @@ impl Replies {
     }
 
     fn hold(&mut self, waiting: QueuedReply, protocol: Protocol) {
-        let (call, blocked) = self.meter.as_mut().map(Meter::wait).unwrap_or_default();
+        let (call, blocked) = self.meter.wait();
         self.held.push_back(HeldReply {
             waiting,
             protocol,
@@ -287,9 +272,7 @@ impl QueuedReply {
     /// Waits for the reply, and appends it.
     async fn encode(self, protocol: Protocol, exec_lock: &ExecLock, out: &mut BytesMut) {
         match self {
-            Self::Node(receiver) => {
-                encode_reply(Submitted::Waiting(receiver).wait().await, protocol, out);
-            }
+            Self::Node(pending) => encode_reply(pending.wait().await, protocol, out),
             // Such work makes no more requests, so it cannot come between those of a transaction.
             Self::Later(work, Wait::Replies) => encode_result(work.await, protocol, out),
             Self::Later(work, _) => encode_result(exec_lock.steps(work).await, protocol, out),
@@ -300,23 +283,14 @@ impl QueuedReply {
 
 /// Finishes `work`. Returns whether it had to wait, so that time has passed.
 async fn has_waited(work: impl Future<Output = ()>) -> bool {
-    let (mut work, mut polls) = (pin!(work), 0_u64);
+    let (mut work, mut has_waited) = (pin!(work), false);
     poll_fn(|task| {
-        polls = polls.saturating_add(1);
-        work.as_mut().poll(task)
+        let polled = work.as_mut().poll(task);
+        has_waited |= polled.is_pending();
+        polled
     })
     .await;
-    polls > 1
-}
-
-/// Whether the reply behind `before` is an error. Counts it then.
-fn note_error(buffer: &[u8], before: usize, meter: Option<&Meter>) -> bool {
-    let reply = buffer.get(before..).unwrap_or_default();
-    let is_error = reply.first() == Some(&b'-');
-    if let Some(meter) = meter.filter(|_| is_error) {
-        meter.count_error(reply);
-    }
-    is_error
+    has_waited
 }
 
 /// Takes the bytes behind `before` from the room; an error replaces them if they do not fit.
@@ -334,7 +308,8 @@ fn fit(buffer: &mut BytesMut, before: usize, room: &mut usize) {
 #[cfg(test)]
 mod tests {
     use netdb_core::clock::Dot;
-    use netdb_node::request::RequestError;
+    use netdb_node::request::{Reply, RequestError};
+    use tokio::sync::oneshot;
 
     use super::*;
     use crate::outcome::count_yes;

@@ -8,6 +8,7 @@ use netdb_config::USER_DEFAULT;
 use netdb_node::request::Consistency;
 use netdb_resp::Protocol;
 use netdb_runtime::CausalSession;
+use netdb_runtime::Handle;
 
 use super::client_memory::AnswerAccount;
 use crate::access::identity::{Principal, UNSURE};
@@ -139,6 +140,19 @@ impl Session {
         }
     }
 
+    /// The session of a client of this node, with the rights that need no login.
+    pub(crate) fn of_client(
+        record: Arc<ClientRecord>,
+        node: &Handle,
+        shared: &ServerState,
+    ) -> Self {
+        let mut session = Self::new(record, shared);
+        session.is_loading = node.requests().is_loading();
+        // Without a command there is nothing to refuse.
+        let _ = shared.access.renew(node, &mut session, None);
+        session
+    }
+
     /// The session of a script that this one calls. What the script changes in it ends with it.
     pub(crate) fn inner(&self, shared: &ServerState) -> Self {
         Self {
@@ -162,7 +176,7 @@ impl Session {
         let mut profile = self.record.profile();
         profile.last_command = self.last_command;
         profile.last_subcommand = self.last_subcommand;
-        profile.last_at = at;
+        profile.last_at = Some(at);
     }
 
     /// Shows the sizes of the transaction to other clients.
@@ -228,7 +242,7 @@ impl Session {
     /// The name of the user; `default` before a login, as in Redis.
     pub fn user_name(&self) -> Bytes {
         let name = self.identity.as_ref().map(|identity| identity.name.clone());
-        name.unwrap_or(Bytes::from_static(USER_DEFAULT.as_bytes()))
+        name.unwrap_or(USER_DEFAULT.into())
     }
 }
 

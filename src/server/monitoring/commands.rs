@@ -122,11 +122,7 @@ impl CommandStats {
     /// The times of each command that was called, for monitors.
     pub(crate) fn latencies(&self) -> Vec<CommandLatency> {
         let of = |row: CommandTimes<'_>| {
-            let buckets = row
-                .times
-                .iter()
-                .flat_map(Histogram::iter)
-                .filter(|bucket| bucket.count() > 0);
+            let buckets = row.used_buckets();
             CommandLatency {
                 name: row.name.to_owned(),
                 calls: buckets
@@ -163,6 +159,12 @@ fn summed<'a>(all: impl Iterator<Item = &'a AtomicHistogram>) -> Option<Histogra
 }
 
 impl CommandTimes<'_> {
+    fn used_buckets(&self) -> impl Iterator<Item = histogram::Bucket> {
+        self.times
+            .iter()
+            .flatten()
+            .filter(|bucket| bucket.count() > 0)
+    }
     /// The time that so much of all calls (0.99 for p99) did not exceed, in microseconds; none if
     /// there was no call.
     pub fn quantile(&self, part: f64) -> Option<f64> {
@@ -175,8 +177,7 @@ impl CommandTimes<'_> {
     pub fn distribution(&self) -> Vec<(u64, u64)> {
         let mut sums: Vec<(u64, u64)> = Vec::new();
         let mut sum = 0_u64;
-        let buckets = self.times.iter().flat_map(Histogram::iter);
-        for bucket in buckets.filter(|bucket| bucket.count() > 0) {
+        for bucket in self.used_buckets() {
             sum = sum.saturating_add(bucket.count());
             let limit = bucket.end().div_ceil(1_000).next_power_of_two();
             match sums.last_mut().filter(|(last, _)| *last == limit) {

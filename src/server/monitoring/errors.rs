@@ -4,6 +4,8 @@ use std::sync::OnceLock;
 
 use netdb_runtime::Counter;
 
+use crate::failure::quoted;
+
 /// Most codes that are told apart. The server has about twenty.
 const CODES_MAX: usize = 64;
 
@@ -29,11 +31,8 @@ impl ErrorStats {
         let code = words.next().unwrap_or_default();
         let code = code.get(..CODE_BYTES_MAX).unwrap_or(code);
         for place in &self.0 {
-            let new = || {
-                let code = String::from_utf8_lossy(code).into_owned();
-                (code, Counter::default())
-            };
-            let (known, count) = place.get_or_init(new);
+            let (known, count) =
+                place.get_or_init(|| (quoted(code, CODE_BYTES_MAX), Counter::default()));
             if known.as_bytes() == code {
                 return count.one();
             }

@@ -117,15 +117,13 @@ impl LoadSums {
 
     /// `CONFIG RESETSTAT` may have come in between.
     fn since(&self, before: &Self) -> LoadSample {
-        let times = self
-            .times
-            .as_ref()
-            .zip(before.times.as_ref())
-            .and_then(|(now, before)| now.checked_sub(before).ok());
-        let p99 = times
-            .as_ref()
-            .or(self.times.as_ref())
-            .and_then(|times| times.quantile_bucket(0.99).ok()?);
+        let p99 = self.times.as_ref().and_then(|now| {
+            let growth = before
+                .times
+                .as_ref()
+                .and_then(|before| now.checked_sub(before).ok());
+            growth.as_ref().unwrap_or(now).quantile_bucket(0.99).ok()?
+        });
         LoadSample {
             at_s: self.at_s - self.at_s % SAMPLE_SECONDS,
             commands: self

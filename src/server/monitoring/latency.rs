@@ -2,9 +2,11 @@
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use parking_lot::Mutex;
+
+use super::since_epoch;
 
 /// Most samples of one event: Redis's own limit.
 pub const SAMPLES_MAX: usize = 160;
@@ -35,10 +37,9 @@ impl LatencyEvents {
         if threshold == 0 || ms < threshold {
             return;
         }
-        let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH);
-        let now = since_epoch.map_or(0, |since| since.as_secs());
+
         if let Some(event) = self.events.get(usize::from(is_fast())) {
-            event.lock().add(now, ms);
+            event.lock().add(since_epoch().as_secs(), ms);
         }
     }
 

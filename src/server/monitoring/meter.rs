@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 
 use super::{Measurements, arguments};
+use crate::spec::args::is_word;
 use crate::spec::{CommandFlags, Keys};
 use crate::state::ClientRecord;
 
@@ -20,13 +21,12 @@ const NAMED_COMMANDS_MAX: usize = 4;
 
 /// Whether arguments may be a password: then the command is never logged.
 fn has_secret(args: &[Bytes]) -> bool {
-    let is = |arg: &Bytes, word: &str| arg.eq_ignore_ascii_case(word.as_bytes());
     args.first().is_some_and(|name| {
-        let sets_password = || args.iter().any(|arg| is(arg, "requirepass"));
+        let sets_password = || args.iter().any(|arg| is_word(arg, "requirepass"));
         ["auth", "hello", "acl", "migrate"]
             .iter()
-            .any(|word| is(name, word))
-            || is(name, "config") && sets_password()
+            .any(|word| is_word(name, word))
+            || is_word(name, "config") && sets_password()
     })
 }
 
@@ -57,19 +57,19 @@ pub(crate) struct RunningExec {
     note: Vec<u8>,
 }
 
-/// Measures one command after the other.
-#[derive(Debug)]
+/// Measures one command after the other. The default one counts for no server.
+#[derive(Debug, Default)]
 pub struct Meter {
     monitor: Arc<Measurements>,
-    client: Arc<ClientRecord>,
+    /// None for the commands of a script, whose own call has their errors and slowness.
+    client: Option<Arc<ClientRecord>>,
     /// The last reading of the clock, if nothing else has run since.
     now: Option<Instant>,
     /// The command whose reply is next.
     call: Option<RunningCall>,
     /// The beginnings of the arguments of commands that are not finished.
     notes: Vec<u8>,
-    /// Whether the commands are those of a script, whose own call has their errors and slowness.
-    is_scripted: bool,
+
     /// The calls that are not counted yet, each with its time and whether it has failed.
     held: Option<Vec<(Called, Duration, bool)>>,
 }
@@ -92,23 +92,15 @@ impl Drop for BlockedClient {
 }
 
 impl Meter {
-    pub(crate) fn new(monitor: Arc<Measurements>, client: Arc<ClientRecord>) -> Self {
+    /// Without a `client`, the meter adds only to the statistics of commands.
+    pub fn new(monitor: &Arc<Measurements>, client: Option<&Arc<ClientRecord>>) -> Self {
         Self {
-            monitor,
-            client,
+            monitor: Arc::clone(monitor),
+            client: client.cloned(),
             now: None,
             call: None,
             notes: Vec::new(),
-            is_scripted: false,
             held: None,
-        }
-    }
-
-    /// A meter that adds only to the statistics of commands.
-    pub fn of_script(monitor: Arc<Measurements>, client: Arc<ClientRecord>) -> Self {
-        Self {
-            is_scripted: true,
-            ..Self::new(monitor, client)
         }
     }
 
@@ -133,16 +125,16 @@ impl Meter {
         self.now = Some(now);
     }
 
-    /// The current time, if the clock was read since the last command.
-    pub(crate) fn now(&self) -> Option<Instant> {
-        self.now
+    /// The current time. The clock is read only if it was not since the last command.
+    pub(crate) fn now(&self) -> Instant {
+        self.now.unwrap_or_else(Instant::now)
     }
 
     /// A command begins.
     pub fn begin(&mut self, args: &[Bytes]) {
         let began = *self.now.get_or_insert_with(Instant::now);
         let start = self.notes.len();
-        if self.monitor.slow_log.is_on() && !self.is_scripted && !has_secret(args) {
+        if self.monitor.slow_log.is_on() && self.client.is_some() && !has_secret(args) {
             arguments::note(args, &mut self.notes);
         }
         self.call = Some(RunningCall {
@@ -198,11 +190,13 @@ impl Meter {
         self.record(&exec.call, &exec.note, Instant::now(), has_failed);
     }
 
-    /// Counts an error reply.
-    pub(crate) fn count_error(&self, reply: &[u8]) {
-        if !self.is_scripted {
-            self.monitor.errors.count(reply);
-        }
+    /// Whether the reply behind `before` is an error. Counts it then.
+    pub(crate) fn note_error(&self, buffer: &[u8], before: usize) -> bool {
+        let Some(reply @ [b'-', ..]) = buffer.get(before..) else {
+            return false;
+        };
+        self.monitor.errors.count(reply);
+        true
     }
 
     /// The command's reply is there, or the command waits for it.
@@ -253,17 +247,15 @@ impl Meter {
         let ended = call.blocked.unwrap_or(now);
         let (row, took) = (call.called.row, ended.saturating_duration_since(call.began));
         commands.ran(row, took, has_failed);
-        if self.is_scripted {
-            return;
-        }
+        let Some(client) = &self.client else { return };
         latency.note(took, || {
             commands
                 .spec(row)
                 .is_some_and(|row| row.is(CommandFlags::FAST))
         });
         if slow_log.wants(took) && !note.is_empty() {
-            let name = self.client.profile().name.clone();
-            slow_log.add(took, note, (self.client.addr(), name));
+            let name = client.profile().name.clone();
+            slow_log.add(took, note, (client.addr(), name));
         }
     }
 }

@@ -17,6 +17,7 @@ mod rates;
 mod slow_log;
 
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::{Duration, UNIX_EPOCH};
 
 use parking_lot::Mutex;
 
@@ -35,6 +36,11 @@ pub(super) use meter::RunningExec;
 pub use meter::{BlockedClient, Called, Meter, RunningCall};
 pub(super) use rates::{Rates, TrafficTotals};
 pub use slow_log::SlowLog;
+
+/// The time of this machine, for entries that people read.
+pub(crate) fn since_epoch() -> Duration {
+    UNIX_EPOCH.elapsed().unwrap_or_default()
+}
 
 /// Everything that is measured, shared by all connections.
 #[derive(Debug, Default)]

@@ -90,7 +90,6 @@ pub fn block<A: Attempt>(
     deadline: Option<Instant>,
 ) -> Outcome {
     let (node, client) = (context.node.clone(), Arc::clone(&context.session.record));
-    let monitor = Arc::clone(&context.shared.monitor);
     let (mut driver, args) = (Driver::within(context), args.all().to_vec());
     // A refusal is logged as one of the connection.
     driver.session_mut().is_scripted = false;
@@ -130,7 +129,7 @@ pub fn block<A: Attempt>(
             }
             if blocked.is_none() {
                 attempt.begin_to_wait();
-                blocked = Some(BlockedClient::new(&monitor));
+                blocked = Some(BlockedClient::new(&driver.shared().monitor));
             }
             let (queues, attempt, enqueue) = (&mut queues, &mut attempt, &enqueue);
             let next = async move {

@@ -10,12 +10,11 @@ use netdb_node::request::{Reply, Request, RequestError};
 use netdb_resp::Protocol;
 use serde::{Deserialize, Serialize};
 
-use crate::access::turn_refusals::{AclRefusal, TurnRefusals};
+use crate::access::turn_refusals::AclRefusal;
 use crate::connection::client_memory::SHORT_REPLY_BYTES;
 use crate::pubsub::script_trace::{ScriptTrace, TraceOptions};
 use crate::pubsub::tracked::Tracked;
 use crate::spec::{Args, Context, Spec};
-use crate::state::{ClientRecord, ServerState};
 
 /// Commands, and what they need of their client's session.
 #[derive(Debug, Serialize, Deserialize)]
@@ -35,41 +34,13 @@ pub(crate) struct TurnProgram {
     pub(crate) commands: Vec<Vec<Bytes>>,
 }
 
-/// What became of a program.
+/// What became of a program. What its client was refused travels behind it.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum TurnAnswer {
     /// The reply to each command, encoded for the client, and its trace if any command has left one.
     Replies(Vec<Bytes>, Vec<ScriptTrace>),
     /// Nothing has taken effect, and this is the only reply.
     Aborted(Bytes),
-}
-
-impl TurnAnswer {
-    /// The answer as bytes. If the client was refused anything, that follows.
-    pub(super) fn encode(&self, refusals: Option<&TurnRefusals>) -> Result<Vec<u8>, RequestError> {
-        match refusals.and_then(TurnRefusals::take) {
-            None => codec::encode(self).map_err(unreadable),
-            Some(refusals) => codec::encode(&(self, refusals)).map_err(unreadable),
-        }
-    }
-
-    /// The answer again. Its refusals are noted for the client, if his rights are limited.
-    fn decode(
-        bytes: &[u8],
-        limited: Option<(Arc<ServerState>, Arc<ClientRecord>, Bytes)>,
-    ) -> Result<Self, RequestError> {
-        if let Ok(answer) = codec::decode_message(bytes) {
-            return Ok(answer);
-        }
-        let (answer, refusals): (Self, Vec<AclRefusal>) =
-            codec::decode_message(bytes).map_err(unreadable)?;
-        if let Some((shared, client, user)) = limited {
-            for refusal in refusals {
-                shared.access.note(&client, &user, refusal);
-            }
-        }
-        Ok(answer)
-    }
 }
 
 impl TurnProgram {
@@ -107,12 +78,11 @@ impl TurnProgram {
         let (node, consistency) = (context.node.clone(), context.consistency());
         let session = Arc::clone(&context.session.causal_session);
         let limits = TurnLimits::of(context.shared.client_memory.bytes_max());
-        let (shared, client) = (context.shared, &context.session.record);
-        let limited = self
-            .user
-            .clone()
-            .map(|user| (Arc::clone(shared), Arc::clone(client), user));
-        let client_memory = Arc::clone(&context.shared.client_memory);
+        let (shared, client) = (
+            Arc::clone(context.shared),
+            Arc::clone(&context.session.record),
+        );
+        let user = self.user.clone().unwrap_or_default();
         let answers = context.session.answers.clone();
         let request = codec::encode(self).map(|program| Request::Run {
             keys,
@@ -133,16 +103,21 @@ impl TurnProgram {
                 Reply::Ran { answer, dots }
                     if dots.is_empty()
                         && answer.len() > SHORT_REPLY_BYTES
-                        && client_memory.check().is_err() =>
+                        && shared.client_memory.check().is_err() =>
                 {
-                    let line = format!("-{}\r\n", client_memory.full().line());
+                    let line = format!("-{}\r\n", shared.client_memory.full().line());
                     Ok(TurnAnswer::Aborted(line.into()))
                 }
                 Reply::Ran { answer, .. } => {
                     if at_once {
                         answers.add_unsent(answer.len());
                     }
-                    TurnAnswer::decode(&answer, limited)
+                    let (answer, refusals): (_, Vec<AclRefusal>) =
+                        codec::decode_message(&answer).map_err(unreadable)?;
+                    for refusal in refusals {
+                        shared.access.note(&client, &user, refusal);
+                    }
+                    Ok(answer)
                 }
                 Reply::Failed(error) => Err(error),
                 _ => Err(unreadable("another kind of reply")),

@@ -17,7 +17,6 @@ use crate::access::turn_refusals::TurnRefusals;
 use crate::answer::encode_result;
 use crate::driver::Driver;
 use crate::failure::Code;
-use crate::pubsub::keyspace_events::Events;
 use crate::pubsub::script_trace::{ScriptTrace, ScriptTracer};
 use crate::spec::Session;
 use crate::state::{ClientRecord, ServerState};
@@ -35,7 +34,9 @@ pub(crate) async fn run(node: Handle, shared: Arc<ServerState>, program: Bytes) 
     let is_long = program.commands.len() + program.watched.len() > QUICK_STEPS_MAX;
     let refusals = program.user.is_some().then(Arc::<TurnRefusals>::default);
     let end = |answer: Result<TurnAnswer, RequestError>| {
-        let answer = answer.and_then(|answer| answer.encode(refusals.as_deref()));
+        let refusals = refusals.as_deref().map_or(Vec::new(), TurnRefusals::take);
+        let answer =
+            answer.and_then(|answer| codec::encode(&(answer, refusals)).map_err(unreadable));
         node.end_turn(answer.map(Bytes::from), needs_together);
     };
     // The commands of this node's clients see all of the writes or none. Most transactions end in
@@ -58,7 +59,16 @@ async fn answer(
     program: TurnProgram,
     refusals: Option<Arc<TurnRefusals>>,
 ) -> Result<TurnAnswer, RequestError> {
-    let mut session = session_of(node, shared, &program)?;
+    // The session is like the client's own on its node.
+    let mut session = Session::new(ClientRecord::stand_in(program.client), shared);
+    shared
+        .access
+        .act_as(node, &mut session, program.user.as_ref())?;
+    session.database = program.database;
+    if program.speaks_resp3 {
+        session.protocol = Protocol::Resp3;
+    }
+    session.events.insert(Arc::default()).set(program.events);
     session.refusals = refusals;
     let tracer = ScriptTracer::new(program.traced).map(Arc::new);
     session.tracer = tracer.clone();
@@ -114,26 +124,4 @@ async fn answer(
         traces.clear();
     }
     Ok(TurnAnswer::Replies(replies, traces))
-}
-
-/// A session like the client's own on its node.
-fn session_of(
-    node: &Handle,
-    shared: &ServerState,
-    program: &TurnProgram,
-) -> Result<Session, RequestError> {
-    let record = ClientRecord::stand_in(program.client);
-
-    let mut session = Session::new(record, shared);
-    shared
-        .access
-        .act_as(node, &mut session, program.user.as_ref())?;
-    session.database = program.database;
-    if program.speaks_resp3 {
-        session.protocol = Protocol::Resp3;
-    }
-    let events = Events::default();
-    events.set(program.events);
-    session.events = Some(Arc::new(events));
-    Ok(session)
 }

@@ -14,7 +14,8 @@ use std::sync::atomic::{AtomicU16, Ordering};
 use bytes::Bytes;
 use netdb_core::object::Lapse;
 use netdb_node::change::{Change, SetExpiry};
-use netdb_node::request::{CollectionWrite, FieldFate, FieldResult, FieldWrite, Reply, Request};
+use netdb_node::request::{CollectionWrite, FieldFate, FieldWrite, Reply, Request};
+use netdb_runtime::RequestBatch;
 use netdb_runtime::{Handle, Submitted, reply_of};
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
@@ -70,8 +71,7 @@ impl Events {
         let mut bits = 0;
         for byte in letters {
             let letter = char::from(*byte);
-            let known = LETTERS.iter().find(|(known, _)| *known == letter);
-            bits |= match known {
+            bits |= match LETTERS.iter().find(|(known, _)| *known == letter) {
                 Some((_, bit)) => *bit,
                 None if letter == 'A' => ALL,
                 None if UNTOLD.contains(&letter) => return Err(BadLetter::Untold(letter)),
@@ -181,7 +181,7 @@ impl Events {
                 key,
                 alter: CollectionWrite::Fields(write),
                 ..
-            } => (key, EventKind::Fields(FieldEvents::of(write))),
+            } => (key, EventKind::of_fields(write)),
             Request::Alter { key, kind, alter } => {
                 let data_type = DataType::of(Some(*kind));
                 let event = (data_type.event)(alter);
@@ -216,51 +216,28 @@ enum EventKind {
     SetWithEnd,
     /// A value whose expiry has passed already: it deletes the value that was there, if any.
     SetTooLate,
-    Fields(FieldEvents),
+    /// Fields were written or deleted, perhaps with values. The event is about the expiry of those that stay.
+    Fields {
+        has_values: bool,
+        of_time: Option<&'static str>,
+    },
 }
 
-/// The events of a change of fields with their expiry times.
-#[derive(Clone, Copy, Debug)]
-struct FieldEvents {
-    has_values: bool,
-    /// The event about the expiry of fields that stay.
-    of_time: Option<&'static str>,
-}
-
-impl FieldEvents {
-    fn of(write: &FieldWrite) -> Self {
-        let (has_values, of_time) = match write {
+impl EventKind {
+    fn of_fields(write: &FieldWrite) -> Self {
+        let of_time = match write {
             FieldWrite::Set { fields, .. } => {
-                let has_time = matches!(fields.first(), Some((.., SetExpiry::At(_))));
-                (true, has_time.then_some("hexpire"))
+                matches!(fields.first(), Some((.., SetExpiry::At(_)))).then_some("hexpire")
             }
-            FieldWrite::End { at_ms: None, .. } => (false, Some("hpersist")),
-            FieldWrite::End { .. } => (false, Some("hexpire")),
+            FieldWrite::End { at_ms: None, .. } => Some("hpersist"),
+            FieldWrite::End { .. } => Some("hexpire"),
         };
-        Self {
+        let has_values = matches!(write, FieldWrite::Set { .. });
+        Self::Fields {
             has_values,
             of_time,
         }
     }
-
-    fn tell(self, result: &FieldResult, tell: impl Fn(u16, &'static str)) {
-        let is_written = result.fates.contains(&FieldFate::Written);
-        let is_deleted = result.fates.contains(&FieldFate::Deleted);
-        let events = [
-            (self.has_values && (is_written || is_deleted)).then_some("hset"),
-            self.of_time.filter(|_| is_written),
-            is_deleted.then_some("hdel"),
-        ];
-        for event in events.into_iter().flatten() {
-            tell(Events::HASH, event);
-        }
-        if result.is_emptied {
-            tell(Events::GENERIC, "del");
-        }
-    }
-}
-
-impl EventKind {
     fn of(change: &Change, wall_ms: u64) -> Self {
         match change {
             Change::Set {
@@ -331,13 +308,26 @@ impl KeyspaceEvent {
                 tell(Events::GENERIC, "expire");
             }
             EventKind::SetTooLate => tell(Events::GENERIC, "del"),
-            EventKind::Fields(events) => {
-                if let Reply::Fields(result) = reply {
-                    events.tell(result, tell);
+            EventKind::Fields {
+                has_values,
+                of_time,
+            } => {
+                let has =
+                    |fate| matches!(reply, Reply::Fields(result) if result.fates.contains(&fate));
+                let (is_written, is_deleted) = (has(FieldFate::Written), has(FieldFate::Deleted));
+                let events = [
+                    (has_values && (is_written || is_deleted)).then_some("hset"),
+                    of_time.filter(|_| is_written),
+                    is_deleted.then_some("hdel"),
+                ];
+                for event in events.into_iter().flatten() {
+                    tell(Events::HASH, event);
                 }
             }
         }
-        if matches!(reply, Reply::Altered(altered) if altered.is_emptied) {
+        if matches!(reply, Reply::Altered(altered) if altered.is_emptied)
+            || matches!(reply, Reply::Fields(result) if result.is_emptied)
+        {
             tell(Events::GENERIC, "del");
         }
     }
@@ -350,21 +340,29 @@ pub struct OrderedEvents {
     last: Mutex<Option<oneshot::Receiver<()>>>,
 }
 
+fn is_pending(told: &mut oneshot::Receiver<()>) -> bool {
+    told.try_recv() == Err(oneshot::error::TryRecvError::Empty)
+}
+
 impl OrderedEvents {
     /// Whether an event waits for the reply to its request.
     pub(crate) fn is_waiting(&self) -> bool {
-        let state = self.last.lock().as_mut().map(oneshot::Receiver::try_recv);
-        state == Some(Err(oneshot::error::TryRecvError::Empty))
+        self.last.lock().as_mut().is_some_and(is_pending)
     }
 
-    /// Returns the same reply, delayed until the event has been published. If the reply is pending,
-    /// this costs one more task.
-    pub(crate) fn tell(&self, submitted: Submitted, event: KeyspaceEvent) -> Submitted {
+    /// Returns the same reply, delayed until the event, if there is one, has been published. If the
+    /// reply is pending, that costs one more task.
+    #[inline]
+    pub(crate) fn tell(
+        &self,
+        batch: &mut RequestBatch<'_>,
+        submitted: Submitted,
+        event: Option<KeyspaceEvent>,
+    ) -> Submitted {
+        let Some(event) = event else { return submitted };
+        batch.release();
         let mut last = self.last.lock();
-        let before = last.take().and_then(|mut before| match before.try_recv() {
-            Err(oneshot::error::TryRecvError::Empty) => Some(before),
-            _ => None,
-        });
+        let before = last.take_if(is_pending);
         if let (Submitted::Ready(reply), None) = (&submitted, &before) {
             event.tell(reply);
             return submitted;

@@ -155,13 +155,13 @@ impl Delivery {
 
     /// Whether it only says again what `earlier` says.
     fn repeats(&self, earlier: &Self) -> bool {
-        let invalid = |delivery: &Self| match delivery {
-            Self::Invalid {
-                key, is_redirected, ..
-            } => Some((key.clone(), *is_redirected)),
-            _ => None,
-        };
-        invalid(self).is_some_and(|this| Some(this) == invalid(earlier))
+        matches!(
+            (self, earlier),
+            (
+                Self::Invalid { key, is_redirected, .. },
+                Self::Invalid { key: same, is_redirected: was_redirected, .. },
+            ) if key == same && is_redirected == was_redirected
+        )
     }
 
     /// The frame for the client, if it gets one. RESP2 has invalidations only as messages to a
@@ -245,31 +245,35 @@ impl Letters {
     fn take(&mut self, protocol: Protocol) -> Option<Mail> {
         let first = self.waiting.front()?;
         let (from, left) = (self.taken, first.weight() - self.taken);
-        let part = match first {
-            Delivery::Published {
-                pattern, message, ..
-            } if message.is_long() => {
-                let head = (from == 0).then(|| message.head(pattern.clone(), protocol));
-                let until = message.payload.len().min(from + PART_BYTES);
-                let is_last = until == message.payload.len();
-                let end = Bytes::from(if is_last { "\r\n" } else { "" });
-                let payload = message.payload.slice(from..until);
-                Some(([head.unwrap_or_default(), payload, end], is_last))
+        let (mut part, mut bytes) = (None, left);
+        self.taken = 0;
+        if let Delivery::Published {
+            pattern, message, ..
+        } = first
+            && message.is_long()
+        {
+            let head = (from == 0).then(|| message.head(pattern.clone(), protocol));
+            let until = message.payload.len().min(from + PART_BYTES);
+            let is_last = until == message.payload.len();
+            let end = Bytes::from(if is_last { "\r\n" } else { "" });
+            let pieces = [
+                head.unwrap_or_default(),
+                message.payload.slice(from..until),
+                end,
+            ];
+            part = Some(Mail::Part { pieces, is_last });
+            if !is_last {
+                (bytes, self.taken) = (PART_BYTES, until);
             }
-            _ => None,
-        };
-        let goes_on = matches!(part, Some((_, false)));
-        let bytes = if goes_on { PART_BYTES } else { left };
+        }
         if self.longest == left {
             self.longest -= bytes;
         }
         self.bytes -= bytes;
-        self.taken = if goes_on { from + PART_BYTES } else { 0 };
-        let whole = (!goes_on).then(|| self.waiting.pop_front()).flatten();
-        match part {
-            Some((pieces, is_last)) => Some(Mail::Part { pieces, is_last }),
-            None => whole.map(Mail::Whole),
-        }
+        let whole = (self.taken == 0)
+            .then(|| self.waiting.pop_front())
+            .flatten();
+        part.or(whole.map(Mail::Whole))
     }
 }
 
@@ -293,10 +297,15 @@ impl Mailbox {
         } else {
             *letters = Letters::overrun()
         }
+        self.wake(letters);
+        fits
+    }
+
+    /// Tells the connection of a change of the entries.
+    fn wake(&self, letters: MutexGuard<'_, Letters>) {
         self.has_news.store(true, Ordering::Release);
         drop(letters);
         self.arrived.notify_one();
-        fits
     }
 
     /// The bytes that wait besides the longest entry; none if no entry waits.
@@ -314,9 +323,7 @@ impl Mailbox {
     pub(super) fn overrun(&self) {
         let mut letters = self.letters.lock();
         *letters = Letters::overrun();
-        self.has_news.store(true, Ordering::Release);
-        drop(letters);
-        self.arrived.notify_one();
+        self.wake(letters);
     }
 
     /// Takes the oldest entry, or the next part of it. An empty mailbox keeps no memory.

@@ -53,12 +53,8 @@ fn publish_in_turn(
     let here = context.shared.subscribers.receivers(&channel);
     let known = context.session.audiences.get_or_insert_default().clone();
     let elsewhere = known.lock().of(&channel);
-    let survey = if asks && elsewhere.is_none() {
-        MemberQuestion::Receivers(channel.clone()).send(node)
-    } else {
-        None
-    };
-    let Some(survey) = survey else {
+    let ask = || MemberQuestion::Receivers(channel.clone()).send(node);
+    let Some(survey) = (asks && elsewhere.is_none()).then(ask).flatten() else {
         return reply(here, elsewhere.unwrap_or_default()).into();
     };
     let further = known.lock().further_question();

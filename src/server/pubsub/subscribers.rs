@@ -27,6 +27,10 @@ pub enum SubscriptionKind {
     Shard,
 }
 
+impl SubscriptionKind {
+    pub(super) const ALL: [Self; 3] = [Self::Channel, Self::Pattern, Self::Shard];
+}
+
 /// The subscribers of one channel or pattern, by client id.
 type Group = BTreeMap<u64, Arc<Mailbox>>;
 
@@ -60,8 +64,7 @@ impl SubscriberTable {
 
     /// Every group, with its kind and name.
     fn all(&self) -> impl Iterator<Item = (SubscriptionKind, &Bytes, &Group)> {
-        use SubscriptionKind::{Channel, Pattern, Shard};
-        [Channel, Pattern, Shard].into_iter().flat_map(move |kind| {
+        SubscriptionKind::ALL.into_iter().flat_map(move |kind| {
             let groups = self.of(kind).iter();
             groups.map(move |(name, group)| (kind, name, group))
         })
@@ -140,11 +143,9 @@ impl Subscribers {
     /// subscriptions gets the message once for each.
     pub(crate) fn deliver(&self, channel: &Bytes, payload: &Bytes) -> usize {
         let table = self.table.read();
-        let mut targets = Vec::new();
-        for (pattern, group) in table.groups_for(channel) {
-            targets.extend(group.values().map(|mailbox| (pattern, mailbox)));
-        }
-        if targets.is_empty() {
+        let mut groups = table.groups_for(channel).peekable();
+        // A group goes with its last subscriber.
+        if groups.peek().is_none() {
             return 0;
         }
         let message = Publication::new(channel, payload, &self.client_memory);
@@ -154,18 +155,16 @@ impl Subscribers {
                 *longest = Arc::downgrade(&message);
             }
         }
-        let told = targets.into_iter().filter(|(pattern, mailbox)| {
-            mailbox.put(Delivery::of(
-                &message,
-                pattern.cloned(),
-                &self.client_memory,
-            ))
-        });
-        let delivered = told.count();
-        drop(message);
-        if self.is_overfull() {
-            self.drop_slowest(&table);
+        let mut delivered = 0;
+        for (pattern, group) in groups {
+            for mailbox in group.values() {
+                let delivery = Delivery::of(&message, pattern.cloned(), &self.client_memory);
+                delivered += usize::from(mailbox.put(delivery));
+            }
         }
+        drop(message);
+        drop(table);
+        self.relieve();
         delivered
     }
 
@@ -197,24 +196,22 @@ impl Subscribers {
         }
     }
 
-    /// Drops the subscribers that are furthest behind, if too much waits for all.
-    pub(super) fn relieve(&self) {
-        if self.is_overfull() {
-            self.drop_slowest(&self.table.read());
-        }
-    }
-
     /// Whether too much waits for all subscribers together, besides the longest message.
     fn is_overfull(&self) -> bool {
         let excess = self.client_memory.excess_of_messages();
         excess > 0 && excess > bytes_of(&self.longest.lock())
     }
 
-    /// Drops the subscribers that are furthest behind, until the rest is within the limit. One at a
-    /// time: a message to many subscribers is freed only with the last of them.
-    fn drop_slowest(&self, table: &SubscriberTable) {
-        let waiting = |mailbox: &Arc<Mailbox>| Some((mailbox.behind()?, Arc::clone(mailbox)));
-        let mut behind: Vec<_> = table.mailboxes.values().filter_map(waiting).collect();
+    /// Drops the subscribers that are furthest behind, while too much waits for all. One at a time: a
+    /// message to many subscribers is freed only with the last of them.
+    pub(super) fn relieve(&self) {
+        if !self.is_overfull() {
+            return;
+        }
+        let table = self.table.read();
+        let mailboxes = table.mailboxes.values();
+        let mut behind =
+            Vec::from_iter(mailboxes.filter_map(|mailbox| Some((mailbox.behind()?, mailbox))));
         behind.sort_unstable_by_key(|(bytes, _)| Reverse(*bytes));
         for (_, mailbox) in behind {
             if !self.is_overfull() {

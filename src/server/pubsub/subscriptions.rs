@@ -123,11 +123,7 @@ impl Subscriptions {
 
     /// Unsubscribes from everything.
     pub fn clear(&mut self) {
-        for kind in [
-            SubscriptionKind::Channel,
-            SubscriptionKind::Pattern,
-            SubscriptionKind::Shard,
-        ] {
+        for kind in SubscriptionKind::ALL {
             for name in self.names(kind) {
                 self.remove(kind, &name);
             }

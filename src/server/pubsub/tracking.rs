@@ -140,14 +140,11 @@ impl Tracking {
 
     /// Notes a key that a client is about to read and will cache.
     pub(super) fn note(&self, client: u64, key: &Bytes) {
-        let mut table = self.table.lock();
-        let Some(known) = table.keys.get_mut(key) else {
-            return self.note_new(&mut table, client, key);
-        };
-        known.insert(client);
-    }
-
-    fn note_new(&self, table: &mut TrackingTable, client: u64, key: &Bytes) {
+        let table = &mut *self.table.lock();
+        if let Some(known) = table.keys.get_mut(key) {
+            known.insert(client);
+            return;
+        }
         let more = key.len().saturating_add(KEY_BYTES);
         if table.keys.len() >= KEYS_MAX || table.kept.grow(more).is_err() {
             self.forget_some(table);

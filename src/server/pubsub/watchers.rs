@@ -4,14 +4,13 @@ use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
 
 use super::mailbox::{Delivery, Mailbox, Publication};
 use crate::connection::client_memory::ClientMemory;
-use crate::monitoring::beginnings;
+use crate::monitoring::{beginnings, since_epoch};
 
 /// The clients that watch, by id. While there are none, a command costs one atomic read.
 #[derive(Debug, Default)]
@@ -43,8 +42,7 @@ impl Watchers {
     /// dropped, like any subscriber.
     pub(crate) fn show(&self, command: &str, client_memory: &Arc<ClientMemory>) {
         let mailboxes = self.mailboxes.lock();
-        let now = SystemTime::now().duration_since(UNIX_EPOCH);
-        let now = now.unwrap_or_default();
+        let now = since_epoch();
         let (seconds, micros) = (now.as_secs(), now.subsec_micros());
         let line = Bytes::from(format!("{seconds}.{micros:06} {command}"));
         let message = Publication::new(&Bytes::new(), &line, client_memory);

@@ -50,11 +50,10 @@ impl ScriptMemory {
 
     /// The memory for one run. One that `is_large` waits for the rest, in the order of arrival.
     pub async fn grant(&self, is_large: bool) -> MemoryGrant {
-        let held = if is_large {
-            OnceLock::from(Arc::clone(&self.rest).lock_owned().await)
-        } else {
-            OnceLock::new()
-        };
+        let mut held = OnceLock::new();
+        if is_large {
+            held = Arc::clone(&self.rest).lock_owned().await.into();
+        }
         MemoryGrant {
             share: self.share,
             large: self.large,

@@ -8,10 +8,11 @@ use netdb_core::formats;
 use netdb_lua::{FunctionEntry, Script, ScriptFlags};
 use netdb_node::request::{Durability, Reply, RequestError};
 use netdb_resp::{Decoded, Protocol, RequestDecoder, Value, encode};
-use netdb_runtime::{Handle, SystemData, failure};
+use netdb_runtime::{Handle, failure};
 
 use crate::failure::Failure;
 use crate::mirror::{RECORDS_AT_ONCE, ValueRecord, begin_write, parsed};
+use crate::mirror::{SystemMirror, is_nowhere};
 use crate::mirror_index::RecordFacts;
 
 /// About the memory that a script, a library or a function takes besides its texts.
@@ -27,12 +28,19 @@ pub async fn write_records<R: ValueRecord>(
     changes: &[(&str, Option<&R>)],
 ) -> Result<(), Failure> {
     for changes in changes.chunks(RECORDS_AT_ONCE) {
-        if node.requests().system_data() == SystemData::Nowhere {
+        if is_nowhere(node) {
             return Err(Failure::new(NOWHERE));
         }
         let mut begun = Vec::new();
         for (name, record) in changes {
-            begun.push(begin_write(node, durability, name.as_bytes(), *record));
+            let key = SystemMirror::<R>::key_of(name.as_bytes());
+            begun.push(begin_write(
+                node,
+                durability,
+                key,
+                record.map(R::encode),
+                None,
+            ));
         }
         for write in begun {
             match write.wait().await {

@@ -132,11 +132,8 @@ impl Scripts {
                  --client-memory; SCRIPT FLUSH removes them"
             )));
         };
-        let mut changes: Vec<(&str, Option<&KeptScript>)> = evicted
-            .iter()
-            .map(|old| (old.script.sha.as_str(), None))
-            .collect();
-        changes.push((new.script.sha.as_str(), Some(&new)));
+        let mut changes = Vec::from_iter(evicted.iter().map(|old| (old.script.sha.as_str(), None)));
+        changes.push((&new.script.sha, Some(&new)));
         let durability = if is_loaded {
             Durability::Always
         } else {

@@ -83,8 +83,7 @@ impl SentinelView<'_> {
         // Clients then ask the next Sentinel.
         candidates
             .filter(|one| !one.me || !self.node.operator().lacks_majority())
-            .filter_map(|one| Some((one, self.addr_of(one)?)))
-            .next()
+            .find_map(|one| Some((one, self.addr_of(one)?)))
     }
 
     fn addr_of(&self, member: &MemberView) -> Option<SocketAddr> {

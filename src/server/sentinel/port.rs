@@ -7,9 +7,8 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use netdb_config::Password;
-use netdb_resp::{Decoded, Protocol, REDIS_VERSION, RequestDecoder, RequestLimits, Value, encode};
+use netdb_resp::{Decoded, Protocol, REDIS_VERSION, RequestDecoder, Value, encode};
 use netdb_runtime::Handle;
-use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::broadcast;
@@ -18,7 +17,8 @@ use tokio::time::timeout;
 
 use super::answers::SentinelView;
 use super::switches::{CHANNEL, watch};
-use crate::connection::ports::{ACCEPT_PAUSE, KEEPALIVE};
+use crate::connection::ports::ACCEPT_PAUSE;
+use crate::connection::ports::keep_alive;
 use crate::failure::Failure;
 use crate::glob;
 
@@ -63,7 +63,7 @@ async fn serve(
     password: Option<Password>,
     mut switches: broadcast::Receiver<Bytes>,
 ) -> io::Result<()> {
-    SockRef::from(&stream).set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEPALIVE))?;
+    keep_alive(&stream)?;
     let local = stream.local_addr()?;
     let mut client = SentinelClient {
         view: SentinelView {
@@ -77,10 +77,7 @@ async fn serve(
         subscriptions: BTreeSet::new(),
         has_quit: false,
     };
-    let (mut decoder, mut input) = (
-        RequestDecoder::new(RequestLimits::default()),
-        BytesMut::new(),
-    );
+    let (mut decoder, mut input) = (RequestDecoder::default(), BytesMut::new());
     decoder.restrict(true);
     while !client.has_quit {
         let frames = match decoder.decode_within(&mut input, |_| true) {
@@ -97,9 +94,9 @@ async fn serve(
             },
         };
         let mut output = BytesMut::new();
-        frames
-            .iter()
-            .for_each(|frame| encode(frame, client.protocol, &mut output));
+        for frame in frames {
+            encode(&frame, client.protocol, &mut output);
+        }
         timeout(WRITE_MAX, stream.write_all(&output)).await??;
     }
     Ok(())
@@ -217,21 +214,15 @@ impl SentinelClient<'_> {
     }
 
     fn messages(&self, message: &Bytes) -> Vec<Value> {
-        let heads = self.subscriptions.iter().filter_map(|(is_pattern, name)| {
-            if *is_pattern {
-                glob::matches(name, &CHANNEL).then(|| vec!["pmessage".into(), name.clone()])
+        let frames = self.subscriptions.iter().filter_map(|(is_pattern, name)| {
+            let mut words = if *is_pattern {
+                glob::matches(name, &CHANNEL).then(|| vec!["pmessage".into(), name.clone()])?
             } else {
-                (*name == CHANNEL).then(|| vec!["message".into()])
-            }
+                (*name == CHANNEL).then(|| vec!["message".into()])?
+            };
+            words.extend([CHANNEL.clone(), message.clone()]);
+            Some(Value::Push(words.into_iter().map(Value::Bulk).collect()))
         });
-        let frame = |head: Vec<Bytes>| {
-            Value::Push(
-                head.into_iter()
-                    .chain([CHANNEL.clone(), message.clone()])
-                    .map(Value::Bulk)
-                    .collect(),
-            )
-        };
-        heads.map(frame).collect()
+        frames.collect()
     }
 }

@@ -10,11 +10,12 @@ use netdb_config::log::debug;
 use netdb_core::clock::NodeId;
 use netdb_core::formats::Format;
 use netdb_node::request::{Durability, Reply};
-use netdb_runtime::{Handle, SystemData};
+use netdb_runtime::Handle;
 use parking_lot::Mutex;
 use tokio::time::timeout;
 
 use crate::mirror::{Mirrored, SystemMirror, ValueRecord, begin_write, parsed};
+use crate::mirror::{is_here, is_nowhere};
 
 /// How long the records may take to be read. Commands wait meanwhile; a copy here takes microseconds.
 const READ_MAX: Duration = Duration::from_secs(1);
@@ -98,7 +99,7 @@ impl<V: SharedValue> SharedSetting<V> {
     /// Keeps this node and the records in step, for as long as it runs.
     pub(crate) async fn follow(&self, node: &Handle) {
         loop {
-            let is_here = node.requests().system_data() == SystemData::Here;
+            let is_here = is_here(node);
             let alone = self.reading.lock().await;
             let is_read = self.read(node).await;
             drop(alone);
@@ -125,13 +126,10 @@ impl<V: SharedValue> SharedSetting<V> {
     /// Reads the records again. Returns whether that was possible; commands go on either way.
     async fn read(&self, node: &Handle) -> bool {
         let unread = self.unread.load(Ordering::SeqCst);
-        let stored = match node.requests().system_data() {
-            SystemData::Nowhere => None,
-            _ => timeout(READ_MAX, self.mirror.by_name(node)).await.ok(),
-        };
-        let stored = stored.and_then(Result::ok);
-        let is_read = stored.is_some();
-        if let Some(stored) = stored {
+        let read = timeout(READ_MAX, self.mirror.read_stale(node));
+        let is_read = !is_nowhere(node) && matches!(read.await, Ok(Ok(())));
+        if is_read {
+            let stored = self.mirror.as_last_read();
             self.change(node, |choices| choices.learn(stored));
         }
         self.unread.fetch_sub(unread, Ordering::SeqCst);
@@ -150,11 +148,12 @@ impl<V: SharedValue> SharedSetting<V> {
 
     /// Deletes the flags of nodes that are no members. One that is after all writes its flag again.
     async fn forget_former_members(&self, node: &Handle) {
-        let mut former: Vec<Bytes> = {
-            let choices = self.choices.lock();
-            let names = choices.flags_of_others().map(|(name, _)| name.clone());
-            names.collect()
-        };
+        let mut former = Vec::from_iter(
+            self.choices
+                .lock()
+                .flags_of_others()
+                .map(|(name, _)| name.clone()),
+        );
         for member in node.operator().members() {
             former.retain(|name| member.state == "left" || *name != flag_name(member.id));
         }
@@ -170,10 +169,14 @@ async fn store<V: SharedValue>(
     name: &[u8],
     choice: Option<SharedChoice<V>>,
 ) -> bool {
-    if node.requests().system_data() == SystemData::Nowhere {
+    if is_nowhere(node) {
         return false;
     }
-    let submitted = begin_write(node, Durability::Interval, name, choice.as_ref());
+    let (key, value) = (
+        SystemMirror::<SharedChoice<V>>::key_of(name),
+        choice.map(|choice| choice.encode()),
+    );
+    let submitted = begin_write(node, Durability::Interval, key, value, None);
     let Reply::Failed(error) = submitted.wait().await else {
         return true;
     };

@@ -53,9 +53,7 @@ impl Args {
 
     /// Whether the `n`-th argument is this word, in any case.
     pub fn is(&self, n: usize, word: &str) -> bool {
-        self.0
-            .get(n)
-            .is_some_and(|arg| arg.eq_ignore_ascii_case(word.as_bytes()))
+        self.0.get(n).is_some_and(|arg| is_word(arg, word))
     }
 
     /// The `n`-th argument as the milliseconds of a timeout.
@@ -69,6 +67,11 @@ impl Args {
     pub fn integer(&self, n: usize) -> Result<i64, Failure> {
         parse_i64(self.bytes(n)).ok_or(Failure::NOT_AN_INTEGER)
     }
+}
+
+/// Whether an argument is this word, in any case.
+pub(crate) fn is_word(arg: &[u8], word: &str) -> bool {
+    arg.eq_ignore_ascii_case(word.as_bytes())
 }
 
 /// Where the keys are among the arguments; the name is argument 0.
@@ -218,8 +221,9 @@ impl Keys {
             (0, last @ ..0) => (self.first, count.saturating_add(last)),
             (0, last) => (self.first, last),
             (at, _) => {
-                let number = usize::try_from(at).ok().and_then(|at| command.get(at));
-                let number = number.and_then(|number| parse_i64(number));
+                let number = usize::try_from(at)
+                    .ok()
+                    .and_then(|at| parse_i64(command.get(at)?));
                 // The distance from the count to the last key.
                 let reach = number
                     .filter(|number| *number > 0)
@@ -247,9 +251,7 @@ pub fn stored_at(command: &[Bytes]) -> Option<&Bytes> {
     if command.first()?.eq_ignore_ascii_case(b"sort") {
         return sort_values(command, "store").last();
     }
-    let stores = |word: &&Bytes| {
-        word.eq_ignore_ascii_case(b"store") || word.eq_ignore_ascii_case(b"storedist")
-    };
+    let stores = |word: &&Bytes| is_word(word, "store") || is_word(word, "storedist");
     // Only the key and the member may look like an option.
     let mut words = command.iter().skip(3);
     std::iter::from_fn(|| words.find(stores).and_then(|_| words.next())).last()
@@ -264,7 +266,7 @@ pub fn sort_values<'a>(
     std::iter::from_fn(move || {
         loop {
             let word = words.next()?;
-            let is = |name: &str| word.eq_ignore_ascii_case(name.as_bytes());
+            let is = |name| is_word(word, name);
             if is(option) {
                 return words.next();
             }
@@ -294,7 +296,7 @@ fn migrated_keys(command: &[Bytes]) -> Option<&[Bytes]> {
     let mut rest = command.get(6..)?;
     loop {
         let word = rest.split_off_first()?;
-        let is = |name: &str| word.eq_ignore_ascii_case(name.as_bytes());
+        let is = |name| is_word(word, name);
         if is("keys") {
             return Some(rest);
         }

@@ -14,9 +14,6 @@ use crate::answer::Answer;
 use crate::failure::Failure;
 use crate::outcome::{Outcome, Wait};
 
-/// How a command reads each of its keys, and joins the replies.
-type KeyReads = (fn(Bytes) -> Request, fn(Vec<Reply>) -> Value);
-
 impl BatchContext<'_, '_> {
     /// Reads each key, and converts the replies with `join`.
     pub fn at_one_time(
@@ -30,46 +27,34 @@ impl BatchContext<'_, '_> {
             return self.joined(keys.into_iter().map(read), join);
         }
         let (mark, kept) = (node.commits().mark(), keys.clone());
-        Ok(match self.joined(keys.into_iter().map(read), join)? {
+        let outcome = self.joined(keys.into_iter().map(read), join)?;
+        // The `first` answer, or a new one if there was a commit since `mark`. Replies of other nodes
+        // cannot be had at one time.
+        let unless_torn = move |worker: Worker, first: Answer| {
+            if !worker.node.commits().has_committed_since(mark) {
+                return first;
+            }
+            let replies: Option<Vec<Reply>> = worker.node.requests().between_commits(|| {
+                let mut batch = worker.node.requests().batch();
+                let here = |key| match worker.begin_part_in(&mut batch, read(key)) {
+                    Submitted::Ready(Reply::Failed(_)) => None,
+                    Submitted::Ready(reply) => Some(reply),
+                    Submitted::Waiting(_) | Submitted::Deferred(_) => None,
+                };
+                kept.into_iter().map(here).collect()
+            });
+            replies.map_or(first, |replies| join(replies).into())
+        };
+        Ok(match outcome {
             Outcome::Later(first, Wait::Steps) => {
                 let worker = self.0.worker();
-                let work = async move {
-                    let first = first.await;
-                    first.map(|first| worker.unless_torn(first, mark, kept, (read, join)))
-                };
+                let work = async move { Ok(unless_torn(worker, first.await?)) };
                 Outcome::Later(Box::pin(work), Wait::Steps)
             }
             Outcome::Known(Ok(first)) if node.commits().has_committed_since(mark) => {
-                let worker = self.release().worker();
-                Outcome::Known(Ok(worker.unless_torn(first, mark, kept, (read, join))))
+                Outcome::Known(Ok(unless_torn(self.release().worker(), first)))
             }
             outcome => outcome,
         })
-    }
-}
-
-impl Worker {
-    /// The `first` answer, or a new one if there was a commit since `mark`. Replies of other nodes
-    /// cannot be had at one time.
-    fn unless_torn(
-        &self,
-        first: Answer,
-        mark: u64,
-        keys: Vec<Bytes>,
-        (read, join): KeyReads,
-    ) -> Answer {
-        if !self.node.commits().has_committed_since(mark) {
-            return first;
-        }
-        let replies: Option<Vec<Reply>> = self.node.requests().between_commits(|| {
-            let mut batch = self.node.requests().batch();
-            let here = |key| match self.begin_part_in(&mut batch, read(key)) {
-                Submitted::Ready(Reply::Failed(_)) => None,
-                Submitted::Ready(reply) => Some(reply),
-                Submitted::Waiting(_) | Submitted::Deferred(_) => None,
-            };
-            keys.into_iter().map(here).collect()
-        });
-        replies.map_or(first, |replies| join(replies).into())
     }
 }

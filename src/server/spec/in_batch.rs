@@ -26,13 +26,7 @@ impl<'a> BatchContext<'_, 'a> {
         request.enter(self.0.namespace());
         let mut batch = self.0.batch.0.borrow_mut();
         let submitted = batch.submit(Some(&session.causal_session), self.0.consistency(), request);
-        match event {
-            None => submitted,
-            Some(event) => {
-                batch.release();
-                session.notifier.tell(submitted, event)
-            }
-        }
+        session.notifier.tell(&mut batch, submitted, event)
     }
 
     /// The same for the only request of a command, which [may be

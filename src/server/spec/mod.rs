@@ -222,8 +222,7 @@ impl<'a> Context<'a> {
                 row.is(CommandFlags::TO_CHANNEL)
                     || row.is(CommandFlags::WRITE) && self.events().are_told()
             };
-            bytes >= LONG_BYTES
-                || (self.table.find_call(command)).is_some_and(|(_, row)| tells(row))
+            bytes >= LONG_BYTES || self.table.row_of(command).is_some_and(tells)
         })
     }
 
@@ -276,10 +275,8 @@ impl<'a> Context<'a> {
     where
         F: Future<Output = Result<Value, Failure>> + Send + 'static,
     {
-        Ok(Outcome::work(work(
-            self.node.clone(),
-            Arc::clone(self.shared),
-        )))
+        let (node, shared) = self.detached();
+        Ok(Outcome::work(work(node, shared)))
     }
 
     /// The outcome of a command that takes several steps, and [begins](Outcome::begin) at once.
@@ -375,13 +372,7 @@ impl Worker {
     fn submit_in(&self, batch: &mut RequestBatch<'_>, request: Request) -> Submitted {
         let event = self.events.event_of(&self.node, self.database, &request);
         let submitted = self.begin_part_in(batch, request);
-        match event {
-            None => submitted,
-            Some(event) => {
-                batch.release();
-                self.notifier.tell(submitted, event)
-            }
-        }
+        self.notifier.tell(batch, submitted, event)
     }
 
     /// The same without a keyspace event.

@@ -28,8 +28,7 @@ pub struct CommandTable {
 impl CommandTable {
     /// The table of the rows of these families.
     pub fn new(families: &[&'static [Spec]]) -> Self {
-        let mut commands: Vec<&'static Spec> =
-            families.iter().flat_map(|family| family.iter()).collect();
+        let mut commands = Vec::from_iter(families.iter().copied().flatten());
         commands.sort_by_key(|spec| spec.name);
         let (mut numbers, mut rows) = (Vec::new(), 0_usize);
         for spec in &commands {
@@ -46,14 +45,12 @@ impl CommandTable {
             sets: BTreeMap::new(),
             alike: BTreeMap::new(),
         };
-        (table.sets, table.alike) = table.sets(rows.div_ceil(64));
+        table.fill_sets(rows.div_ceil(64));
         table
     }
 
-    fn sets(&self, words: usize) -> (BTreeMap<String, RowSet>, BTreeMap<&'static str, RowSet>) {
-        let mut sets: BTreeMap<String, RowSet> = BTreeMap::new();
-        let mut alike: BTreeMap<&'static str, RowSet> = BTreeMap::new();
-        for (number, (spec, name)) in self.rows().enumerate() {
+    fn fill_sets(&mut self, words: usize) {
+        for (number, (spec, name)) in Vec::from_iter(self.rows().enumerate()) {
             let add = |rows: &mut RowSet| {
                 rows.resize(words, 0);
                 if let Some(word) = rows.get_mut(number / 64) {
@@ -66,14 +63,13 @@ impl CommandTable {
             // Redis has no such category, but users that earlier releases stored may name it.
             names.extend((spec.group == "cluster").then_some("@cluster"));
             for set in names.into_iter().chain(["@all", command.name]) {
-                add(sets.entry(set.to_owned()).or_default());
+                add(self.sets.entry(set.to_owned()).or_default());
             }
-            add(sets.entry(name).or_default());
+            add(self.sets.entry(name).or_default());
             for other in spec.like {
-                add(alike.entry(*other).or_default());
+                add(self.alike.entry(other).or_default());
             }
         }
-        (sets, alike)
     }
 
     /// The categories of the row with this full name.
@@ -125,6 +121,11 @@ impl CommandTable {
         Some((command, subcommand.unwrap_or(command)))
     }
 
+    /// The row of a call: that of its subcommand if it names one.
+    pub(crate) fn row_of(&self, call: &[Bytes]) -> Option<&'static Spec> {
+        Some(self.find_call(call)?.1)
+    }
+
     fn place(&self, name: &[u8]) -> Option<usize> {
         let wanted = initials(name);
         let first = self.initials.partition_point(|of| *of < wanted);
@@ -155,12 +156,13 @@ impl CommandTable {
     /// The number of a row among [all rows](Self::rows), given the index of its command.
     pub fn row_number(&self, command: usize, row: &Spec) -> usize {
         let number = self.numbers.get(command).copied().unwrap_or_default();
-        let subcommands = self
-            .commands
-            .get(command)
-            .map_or(&[][..], |c| c.subcommands);
-        let mut subcommands = subcommands.iter();
-        let place = subcommands.position(|spec| std::ptr::eq(spec, row));
+        let place = |command: &&Spec| {
+            command
+                .subcommands
+                .iter()
+                .position(|spec| std::ptr::eq(spec, row))
+        };
+        let place = self.commands.get(command).and_then(place);
         place.map_or(number, |place| number + 1 + place)
     }
 }

@@ -35,17 +35,13 @@ pub(crate) fn respond(
     // The member's stream also carries its writes, which must not wait behind a long list or a disk.
     let shared = Arc::clone(shared);
     tokio::spawn(own_task(async move {
-        let adopted = if is_about_users {
-            adopt_change(&node, &shared).await
-        } else {
-            Ok(())
-        };
-        let answer = match adopted {
-            Ok(()) => answer(&node, &shared, &question),
-            Err(error) => MemberAnswer::Failed(format!(
+        let answer = if is_about_users && let Err(error) = adopt_change(&node, &shared).await {
+            MemberAnswer::Failed(format!(
                 "ERR the user is changed, but the member {} cannot read him: {error}",
                 node.profile().name
-            )),
+            ))
+        } else {
+            answer(&node, &shared, &question)
         };
         back.send(answer.encode());
     }));

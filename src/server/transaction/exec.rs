@@ -31,7 +31,6 @@ use bytes::{Bytes, BytesMut};
 use netdb_core::clock::MAX_DRIFT_MS;
 use netdb_node::request::RequestError;
 use netdb_resp::{Protocol, Value, encode_array_header};
-use parking_lot::Mutex;
 
 use super::queue::{ExecBatch, OnPrimary};
 use super::remote::{ask_primary, where_it_runs};
@@ -80,8 +79,7 @@ pub fn proceed(context: &mut Context<'_>, replies: &mut Replies) -> bool {
             if is_answered {
                 replies.push_frame(&Value::NULL_ARRAY, context.session.protocol);
             }
-            replies.end_exec(false);
-            end(context);
+            end(context, replies, false);
             return true;
         }
         if is_answered {
@@ -112,12 +110,17 @@ pub(crate) fn detach(context: &mut Context<'_>, replies: &mut Replies) {
         return;
     };
     let (protocol, is_answered) = (context.session.protocol, batch.is_answered());
-    let detached = DetachedBatch::of(context, batch);
-    end(context);
+    let (commands, on_primary) = (batch.commands().to_vec(), Arc::clone(batch.on_primary()));
+    let meter = Meter::new(&context.shared.monitor, Some(&context.session.record));
+    let table = context.table;
     // Work is polled in its order, so the primary has answered by then.
-    let reply = Outcome::Later(Box::pin(async move { detached.reply() }), Wait::Steps);
+    let reply = async move {
+        let on_primary = std::mem::take(&mut *on_primary.lock());
+        detached_reply(table, &commands, on_primary, protocol, meter)
+    };
+    let reply = Outcome::Later(Box::pin(reply), Wait::Steps);
     answer(Ok(reply), (protocol, protocol), is_answered, replies);
-    replies.end_exec(false);
+    end(context, replies, false);
 }
 
 /// Asks the primary, if that is due. Returns whether a later decision may travel with the request.
@@ -142,27 +145,24 @@ fn place(context: &mut Context<'_>, replies: &mut Replies) -> bool {
     let Some(batch) = context.session.transaction.batch() else {
         return false;
     };
-    let only_reply = match batch.hear_primary() {
+    match batch.hear_primary() {
         OnPrimary::Nothing | OnPrimary::Done(..) => return true,
         OnPrimary::InSteps(why) => {
             shared.warn_of_steps(&why);
             return true;
         }
-        OnPrimary::Shorter(_) => {
-            shared.warn_of_steps(&RequestError::TurnTooLarge);
-            return false;
+        OnPrimary::Shorter(_) => shared.warn_of_steps(&RequestError::TurnTooLarge),
+        OnPrimary::Ended(only_reply) => {
+            let has_failed = only_reply.is_err();
+            answer(
+                Ok(Outcome::Known(only_reply)),
+                (protocol, protocol),
+                batch.is_answered(),
+                replies,
+            );
+            end(context, replies, has_failed);
         }
-        OnPrimary::Ended(result) => result,
-    };
-    let has_failed = only_reply.is_err();
-    answer(
-        Ok(Outcome::Known(only_reply)),
-        (protocol, protocol),
-        batch.is_answered(),
-        replies,
-    );
-    replies.end_exec(has_failed);
-    end(context);
+    }
     false
 }
 
@@ -182,7 +182,7 @@ fn execute_all(context: &mut Context<'_>, is_answered: bool, replies: &mut Repli
         words += command.len();
         let before = context.session.protocol;
         let mut args = Args::new(command);
-        replies.begin(&args);
+        replies.meter().begin(args.all());
         let result = run(context, &mut args);
         if let Some(trace) = of_script {
             context.release();
@@ -206,11 +206,11 @@ fn execute_all(context: &mut Context<'_>, is_answered: bool, replies: &mut Repli
     // batch reaches the owner after them.
     context.release();
     replies.end_array();
-    replies.end_exec(false);
-    end(context);
+    end(context, replies, false);
 }
 
-fn end(context: &mut Context<'_>) {
+fn end(context: &mut Context<'_>, replies: &mut Replies, has_failed: bool) {
+    replies.end_exec(has_failed);
     show_exec(context);
     forget(context.session);
 }
@@ -221,56 +221,33 @@ pub fn forget(session: &mut Session) {
     session.show_transaction();
 }
 
-/// What the reply to such a batch needs.
-struct DetachedBatch {
-    commands: Vec<Vec<Bytes>>,
-    on_primary: Arc<Mutex<OnPrimary>>,
+/// The reply to the `EXEC` of a detached batch. The `meter` counts its commands and their errors, as
+/// those of any other batch are.
+fn detached_reply(
+    table: &CommandTable,
+    commands: &[Vec<Bytes>],
+    on_primary: OnPrimary,
     protocol: Protocol,
-    table: &'static CommandTable,
-    /// Counts the commands and their errors, as those of any other batch are.
-    meter: Meter,
-}
-
-impl DetachedBatch {
-    fn of(context: &Context<'_>, batch: &ExecBatch) -> Self {
-        let (monitor, client) = (&context.shared.monitor, &context.session.record);
-        Self {
-            commands: batch.commands().to_vec(),
-            on_primary: Arc::clone(batch.on_primary()),
-            protocol: context.session.protocol,
-            table: context.table,
-            meter: Meter::new(Arc::clone(monitor), Arc::clone(client)),
+    mut meter: Meter,
+) -> Result<Answer, Failure> {
+    let results = match on_primary {
+        OnPrimary::Done(results, _) => results,
+        OnPrimary::Ended(result) => return result,
+        OnPrimary::InSteps(why) => return Err(why.into()),
+        // Neither is an answer to a batch that watches no key.
+        OnPrimary::Nothing | OnPrimary::Shorter(_) => return Err(RequestError::Interrupted.into()),
+    };
+    let mut out = BytesMut::new();
+    encode_array_header(results.len().min(commands.len()), &mut out);
+    for (command, result) in commands.iter().zip(results) {
+        let before = out.len();
+        meter.begin(command);
+        if let Some(call) = CommandCall::of(table, command) {
+            let row = table.row_number(call.command, call.row);
+            meter.found(Called { row, has_run: true });
         }
+        encode_result(result, protocol, &mut out);
+        meter.end(meter.note_error(&out, before));
     }
-
-    /// The reply to `EXEC`, once the primary has answered.
-    fn reply(mut self) -> Result<Answer, Failure> {
-        let on_primary = std::mem::take(&mut *self.on_primary.lock());
-        let results = match on_primary {
-            OnPrimary::Done(results, _) => results,
-            OnPrimary::Ended(result) => return result,
-            OnPrimary::InSteps(why) => return Err(why.into()),
-            // Neither is an answer to a batch that watches no key.
-            OnPrimary::Nothing | OnPrimary::Shorter(_) => {
-                return Err(RequestError::Interrupted.into());
-            }
-        };
-        let mut out = BytesMut::new();
-        encode_array_header(results.len().min(self.commands.len()), &mut out);
-        for (command, result) in self.commands.iter().zip(results) {
-            let (before, has_failed) = (out.len(), result.is_err());
-            self.meter.begin(command);
-            if let Some(call) = CommandCall::of(self.table, command) {
-                let row = self.table.row_number(call.command, call.row);
-                self.meter.found(Called { row, has_run: true });
-            }
-            encode_result(result, self.protocol, &mut out);
-            if has_failed {
-                let reply = out.get(before..).unwrap_or_default();
-                self.meter.count_error(reply);
-            }
-            self.meter.end(has_failed);
-        }
-        Ok(Answer::Encoded(out.freeze()))
-    }
+    Ok(Answer::Encoded(out.freeze()))
 }

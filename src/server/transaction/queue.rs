@@ -238,13 +238,15 @@ impl Transaction {
         client_memory: &Arc<ClientMemory>,
         command: Vec<Bytes>,
     ) -> Result<(), Failure> {
-        let TransactionStage::Queueing(queue) = &mut self.stage else {
+        // As in Redis: the commands after a refused one still get the reply `QUEUED`.
+        let TransactionStage::Queueing(
+            queue @ CommandQueue {
+                is_aborted: false, ..
+            },
+        ) = &mut self.stage
+        else {
             return Ok(());
         };
-        // As in Redis: the commands after a refused one still get the reply `QUEUED`.
-        if queue.is_aborted {
-            return Ok(());
-        }
         let size = |arg: &Bytes| arg.len().saturating_add(ARG_OVERHEAD_BYTES);
         let bytes = command
             .iter()

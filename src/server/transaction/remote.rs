@@ -87,11 +87,7 @@ impl Needs {
             let Some((row, runs_on)) = where_it_runs(context.table, command) else {
                 continue;
             };
-            let keys = if row.keys == Keys::NONE {
-                Vec::new()
-            } else {
-                row.keys.among(command).unwrap_or_default()
-            };
+            let keys = row.keys.among(command).unwrap_or_default();
             match runs_on {
                 RunsOn::Here => continue,
                 RunsOn::AllHere => {
@@ -202,8 +198,8 @@ pub(super) fn ask_primary(
     let mut rows = batch
         .commands()
         .iter()
-        .filter_map(|command| context.table.find_call(command));
-    program.traced.is_tracked |= rows.any(|(_, row)| matches!(row.name, "tracking" | "caching"));
+        .filter_map(|command| context.table.row_of(command));
+    program.traced.is_tracked |= rows.any(|row| matches!(row.name, "tracking" | "caching"));
     let if_apart = if needs.writes && needs.watches && !needs.is_whole_only {
         run_with_own_watches(context, &mut program, &needs.keys, &watched)
     } else {
