@@ -319,8 +319,7 @@ impl IncomingRows {
         };
         copy.meet(&view.group(push.partition).receivers(), false);
         // After an error the versions stay, and merge as in a failover.
-        let removal =
-            copy.remove_from_draft(push.key.clone(), overlap.losers(), call.now().wall_ms);
+        let removal = copy.remove_versions(push.key.clone(), overlap.losers(), call.now().wall_ms);
         let Ok(Some(removal)) = removal else {
             return shard.quorums.confirm_push(call, overlap, copy.is_behind());
         };

@@ -120,7 +120,7 @@ impl Leadership {
         for overlap in &overlaps {
             let (row, wall_ms) = (overlap.push().key.clone(), context.now().wall_ms);
             // After an error the versions stay, and merge as in a failover.
-            let Ok(Some(push)) = draft.remove_from_draft(row, overlap.losers(), wall_ms) else {
+            let Ok(Some(push)) = draft.remove_versions(row, overlap.losers(), wall_ms) else {
                 continue;
             };
             #[cfg(feature = "testing")]

@@ -37,10 +37,12 @@ pub fn judge(world: &World) -> Result<(), String> {
 
 fn history(world: &World) -> History {
     let records = &world.history.records;
-    // A history cannot express that a fault destroyed every copy of a write.
-    let destroyed: BTreeSet<u8> = (records.iter().filter(|record| record.destroyed))
-        .map(|record| record.operation.key)
-        .collect();
+    // A history cannot express that a fault destroyed every copy of a write, or that a write ran twice.
+    let destroyed: BTreeSet<u8> = (records
+        .iter()
+        .filter(|record| record.destroyed || record.is_repeated))
+    .map(|record| record.operation.key)
+    .collect();
     // The checker knows registers only. The invariant `numbers` checks numbers.
     let told = |key: &u8| !destroyed.contains(key) && !NUMBERS.contains(key);
     let operations = records

@@ -147,7 +147,7 @@ impl Partition {
     }
 
     /// Removes the versions of a row that `losers` covers from a draft, and leaves the others.
-    pub fn remove_from_draft(
+    pub fn remove_versions(
         &mut self,
         row: Bytes,
         losers: &VersionVector,
