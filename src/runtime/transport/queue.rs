@@ -298,6 +298,7 @@ mod tests {
     fn long_messages_crowd_nothing_out() {
         let queue = PeerQueue::default();
         let long = |bytes: usize| PeerMessage::Forwarded {
+            epoch: None,
             partition: PartitionId(0),
             id: 0,
             reply: Some(Box::new(Reply::Value(Some(vec![0; bytes].into())))),
