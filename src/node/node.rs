@@ -86,13 +86,6 @@ impl NodeParams {
             gate,
         }
     }
-
-    fn of_decisions(&self) -> DecisionParams {
-        DecisionParams {
-            generation: self.member.generation,
-            options: self.of_partitions(),
-        }
-    }
 }
 
 /// The settings that may change while a node runs. Safety depends on none of them.
@@ -154,12 +147,12 @@ impl Node {
         now: Now,
     ) -> Result<Self, StoreError> {
         let mut fork = || SmallRng::seed_from_u64(rng.next_u64());
-        let keyspace = params.keyspace;
+
         let memory = stored_state(&**engine)?;
         let is_new = memory.is_none();
         let member = LocalMember::new(
             params.me,
-            keyspace,
+            params.keyspace,
             params.replicas,
             params.member.clone(),
             memory.unwrap_or_default(),
@@ -170,7 +163,7 @@ impl Node {
         if !params.has_leases {
             copies.leases().switch_off();
         }
-        let inbox = Arc::new(Inbox::new(keyspace));
+        let inbox = Arc::new(Inbox::new(params.keyspace));
         let eviction = Arc::new(Eviction::new(copies.clone()));
         let anti_entropy = Arc::new(AntiEntropy::new(
             copies.clone(),
@@ -200,6 +193,10 @@ impl Node {
             incoming: incoming.clone(),
             coordinator: coordinator.clone(),
         });
+        let of_decisions = DecisionParams {
+            generation: params.member.generation,
+            options: params.of_partitions(),
+        };
         Ok(Self {
             cluster: Cluster::new(
                 member,
@@ -210,7 +207,7 @@ impl Node {
                 now,
             ),
             transfers: Transfers::new(copies.clone(), anti_entropy.clone()),
-            decisions: Decisions::open(params.of_decisions(), replica, inbox, fork(), now)?,
+            decisions: Decisions::open(of_decisions, replica, inbox, fork(), now)?,
             housekeeping_due: Ordered::new(Rank::Detail, now.mono + HOUSEKEEPING_INTERVAL),
             copies,
             eviction,
@@ -223,10 +220,9 @@ impl Node {
 
     /// Says that damaged data was set aside: incomplete copies once held more than they do now.
     pub fn beside_a_quarantine(self) -> Self {
-        self.copies
-            .shards()
-            .iter()
-            .for_each(|shard| shard.lock().sync.note_lost_data());
+        for mut shard in self.copies.each_shard() {
+            shard.sync.note_lost_data();
+        }
         self
     }
 
@@ -485,33 +481,18 @@ impl Node {
                 }
             }
 
-            // A peer pulls.
-            PeerMessage::Digest {
-                digest,
-                fingerprint,
-                mutual,
-            } => sync.answer_digest(call, from, &digest, fingerprint, mutual),
-            PeerMessage::FullRequest(request) => sync.serve_full(call, from, &request),
-            PeerMessage::FullNext(next) => sync.serve_next(call, from, &next),
-
-            // Answers to the pulls of this node.
+            // The pulls of both nodes.
             PeerMessage::Delta(delta) => incoming.receive_rows(call, from, EarlyRows::Delta(delta)),
-            PeerMessage::CaughtUp { partition, asker } => {
-                sync.receive_caught_up(call, from, partition, asker)
-            }
-            PeerMessage::Unsure {
-                partition,
-                asker,
-                is_all,
-            } => sync.receive_unsure(call, from, partition, asker, is_all),
-            PeerMessage::TooFarBehind { partition, asker } => {
-                sync.receive_too_far_behind(call, from, partition, asker)
-            }
-            PeerMessage::FullGone { partition, session } => {
-                sync.receive_full_gone(call, from, partition, session)
-            }
-            PeerMessage::FullRows(rows) => sync.receive_full_rows(call, from, rows),
+
             PeerMessage::FullEnd(end) => incoming.receive_rows(call, from, EarlyRows::FullEnd(end)),
+            PeerMessage::Digest { .. }
+            | PeerMessage::FullRequest(_)
+            | PeerMessage::FullNext(_)
+            | PeerMessage::CaughtUp { .. }
+            | PeerMessage::Unsure { .. }
+            | PeerMessage::TooFarBehind { .. }
+            | PeerMessage::FullGone { .. }
+            | PeerMessage::FullRows(_) => sync.receive_pull(call, from, message),
         }
     }
 
@@ -571,18 +552,15 @@ impl Node {
     /// When [`handle_timeout`](Self::handle_timeout) has something to do.
     pub fn poll_timeout(&self) -> Option<Instant> {
         let housekeeping = *self.housekeeping_due.lock();
-        let at_once = self.eviction.has_work().then(Instant::default);
         let waits = [
+            self.eviction.has_work().then(Instant::default),
             self.coordinator.poll_timeout(),
             self.anti_entropy.poll_timeout(),
-            at_once,
             self.copies.installs().due(),
+            Some(housekeeping),
+            Some(self.cluster.poll_timeout()),
         ];
-        waits
-            .into_iter()
-            .flatten()
-            .chain([housekeeping, self.cluster.poll_timeout()])
-            .min()
+        waits.into_iter().flatten().min()
     }
 
     /// Whether something large is being installed or removed. Then the next
@@ -666,10 +644,9 @@ impl Node {
     /// counts this node among the replicas that have it.
     pub fn distrust(&self) {
         self.decisions.inbox().leave(GroupInput::EngineFailed);
-        self.copies
-            .shards()
-            .iter()
-            .for_each(|shard| shard.lock().quorums.distrust());
+        for mut shard in self.copies.each_shard() {
+            shard.quorums.distrust();
+        }
     }
 
     /// Opens every partition again, each under a fresh actor, on `engine`, which replaces the
@@ -680,7 +657,7 @@ impl Node {
     pub fn reopen(&self, engine: &Arc<dyn Engine>, rng: SmallRng) -> Result<(), StoreError> {
         self.copies.reopen(engine, rng)?;
         self.decisions.inbox().leave(GroupInput::EngineReopened);
-        self.transfers.forget_all();
+        self.transfers.forget(|_, _| true);
         self.anti_entropy.fall_back();
         Ok(())
     }
@@ -698,12 +675,7 @@ impl Node {
 
     /// Sums over all partitions.
     pub fn stats(&self) -> DataStats {
-        let (sync_backlog, fetched_bytes) = self.anti_entropy.totals();
-        DataStats {
-            sync_backlog,
-            fetched_bytes,
-            ..self.copies.stats()
-        }
+        self.anti_entropy.stats()
     }
 }
 

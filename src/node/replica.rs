@@ -55,11 +55,9 @@ impl Replica for LocalReplica {
     }
 
     fn lock_copy(&self, id: PartitionId, work: &mut dyn FnMut(&mut Partition, WritePolicy)) {
-        if let Some(shard) = self.copies.known(id) {
-            let shard = &mut *shard.lock();
-            if let Some(copy) = shard.partitions.get_mut(&id) {
-                work(copy, shard.policy);
-            }
+        let shard = &mut *self.copies.shard_of(id).lock();
+        if let Some(copy) = shard.partitions.get_mut(&id) {
+            work(copy, shard.policy);
         }
     }
 
@@ -200,9 +198,8 @@ impl Replica for LocalReplica {
 
     fn has_pending_writes(&self) -> bool {
         self.copies
-            .shards()
-            .iter()
-            .any(|shard| shard.lock().quorums.has_writes())
+            .each_shard()
+            .any(|shard| shard.quorums.has_writes())
     }
 
     fn announce_writes(&self) {

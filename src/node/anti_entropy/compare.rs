@@ -28,16 +28,15 @@ impl AntiEntropy {
     }
 
     pub(crate) fn answer_root(&self, call: &mut Call<'_>, from: NodeId, root: u64) {
-        let (ours, shared) = self.root(from);
-        if ours == root {
-            self.note_same(from, &shared);
+        let is_same = self.compare_root(from, root);
+        if is_same {
             self.handle(call, Input::Same(from));
         }
         let view = self.copies.view();
         let is_for_it = |partition: &Partition| {
             is_kept(&view, partition) && view.group(partition.id()).replicas.contains(&from)
         };
-        let message = if ours == root && !self.copies.any(is_for_it) {
+        let message = if is_same && !self.copies.any(is_for_it) {
             PeerMessage::Same(root)
         } else {
             PeerMessage::Hashes {
@@ -51,9 +50,7 @@ impl AntiEntropy {
     }
 
     pub(crate) fn same(&self, call: &mut Call<'_>, from: NodeId, root: u64) {
-        let (ours, shared) = self.root(from);
-        if ours == root {
-            self.note_same(from, &shared);
+        if self.compare_root(from, root) {
             // Otherwise the peer would have listed the data that it keeps for this node.
             let view = self.copies.view();
             self.note_holdings(from, |id| !view.group(id).is_replica);
@@ -68,18 +65,23 @@ impl AntiEntropy {
 
         theirs: &[PartitionHash],
     ) {
-        let listed: BTreeSet<PartitionId> = theirs.iter().map(|one| one.partition).collect();
+        let listed = BTreeSet::from_iter(theirs.iter().map(|one| one.partition));
         self.note_holdings(from, |id| listed.contains(&id));
         let view = self.copies.view();
         let ours = self.hashes(|p| view.group(p.id()).should_hold);
         let ours: BTreeMap<_, _> = ours.iter().map(|one| (one.partition, one.hash)).collect();
-        let both = theirs.iter().filter_map(|their| {
-            let our = ours.get(&their.partition)?;
-            Some((their.partition, *our == their.hash))
-        });
-        let (even, differ): (Vec<_>, Vec<_>) = both.partition(|(_, is_even)| *is_even);
-        self.note_even(from, even.into_iter().map(|(id, _)| id));
-        let partitions: Vec<_> = differ.into_iter().map(|(id, _)| id).collect();
+        let mut partitions = Vec::new();
+        for &PartitionHash { partition, hash } in theirs {
+            match ours.get(&partition) {
+                Some(our) if *our == hash => {
+                    _ = self
+                        .copies
+                        .with_copy(partition, |copy| copy.note_even(from))
+                }
+                Some(_) => partitions.push(partition),
+                None => {}
+            }
+        }
         if partitions.is_empty() {
             self.handle(call, Input::Same(from));
         } else {
@@ -87,13 +89,21 @@ impl AntiEntropy {
         }
     }
 
-    /// A peer knows the same roster, and has everything that both should have.
-    fn note_same(&self, peer: NodeId, shared: &[PartitionHash]) {
-        self.report(SyncEvent::KnowsRoster(
-            peer,
-            self.copies.view().roster_fingerprint,
-        ));
-        self.note_even(peer, shared.iter().map(|one| one.partition));
+    /// Whether a peer has the same root. It then knows the same roster, and has everything that both
+    /// should have.
+    fn compare_root(&self, peer: NodeId, root: u64) -> bool {
+        let (ours, shared) = self.root(peer);
+        if ours == root {
+            self.report(SyncEvent::KnowsRoster(
+                peer,
+                self.copies.view().roster_fingerprint,
+            ));
+            for one in shared {
+                self.copies
+                    .with_copy(one.partition, |copy| copy.note_even(peer));
+            }
+        }
+        ours == root
     }
 
     /// Asks a peer whether anything differs.
@@ -104,8 +114,7 @@ impl AntiEntropy {
     /// The hashes of the partitions for which `is_meant` is true, ordered by id.
     fn hashes(&self, is_meant: impl Fn(&Partition) -> bool) -> Vec<PartitionHash> {
         let mut hashes = Vec::new();
-        for shard in self.copies.shards() {
-            let shard = shard.lock();
+        for shard in self.copies.each_shard() {
             let meant = shard.partitions().filter(|p| is_meant(p));
             hashes.extend(meant.map(|partition| PartitionHash {
                 partition: partition.id(),
@@ -119,17 +128,9 @@ impl AntiEntropy {
     /// A peer reported the partitions whose writes it gets, or of which it still keeps data. That
     /// matters only if it does not get their writes.
     fn note_holdings(&self, peer: NodeId, holds: impl Fn(PartitionId) -> bool) {
-        for shard in self.copies.shards() {
-            for (id, partition) in &mut shard.lock().partitions {
+        for mut shard in self.copies.each_shard() {
+            for (id, partition) in &mut shard.partitions {
                 partition.note_holding(peer, holds(*id));
-            }
-        }
-    }
-
-    fn note_even(&self, peer: NodeId, ids: impl Iterator<Item = PartitionId>) {
-        for id in ids {
-            if let Some(partition) = self.copies.shard_of(id).lock().partitions.get_mut(&id) {
-                partition.note_even(peer);
             }
         }
     }

@@ -29,8 +29,7 @@ impl AntiEntropy {
             for (id, partition) in &mut shard.lock().partitions {
                 let (group, others) = (view.group(*id), view.bystanders(*id));
                 let packed = partition.pack();
-                let tended = partition.tend(&group.replicas, &others, settled);
-                match packed.and(tended) {
+                match packed.and(partition.tend(&group.replicas, &others, settled)) {
                     Ok(promises) => has_promises |= promises,
                     Err(error) => call.storage_failed(*id, &error),
                 }

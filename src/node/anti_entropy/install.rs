@@ -10,8 +10,8 @@ use netdb_replication::{Call, Input};
 use netdb_store::{Partition, StoreError, TakenIn};
 
 use super::AntiEntropy;
+use crate::shard::Shard;
 use crate::shard::sync::{Brought, Pulled};
-use crate::shard::{Partitions, Shard};
 
 /// The pause between two time slices.
 const PAUSE: Duration = Duration::from_millis(5);
@@ -22,37 +22,32 @@ const PIECES_MAX: usize = 16;
 impl AntiEntropy {
     /// Checks whether there is anything to install.
     pub(crate) fn look_for_arrivals(&self, now: Now) {
-        let is_known = self.copies.installs().due().is_some();
-        if !is_known && self.copies.any(Partition::has_arrivals) {
-            self.copies.installs().set(Some(now.mono));
+        let timer = self.copies.installs();
+        if timer.due().is_none() && self.copies.any(Partition::has_arrivals) {
+            timer.set(Some(now.mono));
         }
     }
 
     /// Installs some of what has arrived, if it is due.
     pub(crate) fn take_in(&self, call: &mut Call<'_>) {
-        if self
-            .copies
-            .installs()
-            .due()
-            .is_none_or(|due| due > call.now().mono)
-        {
+        let (copies, now) = (&self.copies, call.now().mono);
+        let timer = copies.installs();
+        if timer.due().is_none_or(|due| due > now) {
             return;
         }
-        if self.copies.storage().engine().is_crowded() {
-            self.copies.installs().set(Some(call.now().mono + PAUSE));
-            return;
+        if copies.storage().engine().is_crowded() {
+            return timer.set(Some(now + PAUSE));
         }
-        if self.copies.gate().why_refused(true).is_some() {
-            self.copies.installs().set(None);
-            return;
+        if copies.gate().why_refused(true).is_some() {
+            return timer.set(None);
         }
-        let may_add = !self.copies.gate().is_closed();
+        let may_add = !copies.gate().is_closed();
         let (mut has_more, mut pieces) = (false, 0);
-        for at in self.copies.installs().round(self.copies.shards().len()) {
-            let (shard, mut after) = (&self.copies.shards()[at], None);
+        for at in timer.round(copies.shards().len()) {
+            let (shard, mut after) = (&copies.shards()[at], None);
             loop {
                 // The lock is released between two pieces, so that clients are served.
-                let next = next_to_take_in(&shard.lock().partitions, after, may_add);
+                let next = next_to_take_in(&shard.lock(), after, may_add);
                 let Some(id) = next else {
                     break;
                 };
@@ -62,7 +57,7 @@ impl AntiEntropy {
                 }
                 pieces += 1;
                 let taken = take_piece(&mut shard.lock(), call, id);
-                self.copies.storage().note_commit();
+                copies.storage().note_commit();
                 let (from, pulled) = match taken {
                     Ok(taken) => taken,
                     // The engine failed. It would fail again at once.
@@ -76,45 +71,41 @@ impl AntiEntropy {
                 if pulled.is_some() {
                     after = Some(id);
                 }
-                match (from, pulled) {
-                    (None, _) => {}
-                    (Some(peer), pulled @ Some(_)) => self.pulled(call, peer, id, pulled),
-                    (Some(peer), None) => {
-                        let progress = Input::Progress {
+                match from {
+                    Some(peer) if pulled.is_some() => self.pulled(call, peer, id, pulled),
+                    Some(peer) => self.handle(
+                        call,
+                        Input::Progress {
                             peer,
                             partition: id,
                             keys: 0,
-                            next: call.now().mono,
-                        };
-                        self.handle(call, progress);
-                    }
+                            next: now,
+                        },
+                    ),
+                    None => {}
                 }
             }
             if pieces == PIECES_MAX {
-                self.copies.installs().stop_at(at);
+                timer.stop_at(at);
                 break;
             }
         }
         // Work that must wait is found again by the next round of housekeeping.
-        self.copies
-            .installs()
-            .set(has_more.then(|| call.now().mono + PAUSE));
+        timer.set(has_more.then(|| now + PAUSE));
     }
 }
 
 /// The next partition after `after` that has something to install or to remove. Without
 /// `may_add`, only partitions with something to remove count.
 fn next_to_take_in(
-    partitions: &Partitions,
+    shard: &Shard,
     after: Option<PartitionId>,
     may_add: bool,
 ) -> Option<PartitionId> {
-    let is_next = |id, partition: &Partition| {
-        Some(id) > after && partition.has_arrivals() && (may_add || !partition.is_taking_in())
-    };
-    let mut all = partitions.iter();
-    let next = all.find(|(id, partition)| is_next(**id, partition));
-    next.map(|(id, _)| *id)
+    let next = shard.partitions().find(|copy| {
+        Some(copy.id()) > after && copy.has_arrivals() && (may_add || !copy.is_taking_in())
+    });
+    next.map(Partition::id)
 }
 
 /// Installs one piece. Returns the peer that sent it, if its pull still runs, and what to tell
@@ -132,8 +123,7 @@ fn take_piece(
         sync,
         ..
     } = shard;
-    let partition = partitions.get_mut(&id);
-    let partition = partition.ok_or(StoreError::Rebuilding(id))?;
+    let partition = partitions.get_mut(&id).ok_or(StoreError::Rebuilding(id))?;
     let taken = partition.take_in(call.now().wall_ms)?;
     removals.range_shrunk(call, quorums, id);
     Ok(match taken {

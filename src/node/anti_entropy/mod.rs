@@ -7,6 +7,8 @@ mod install;
 mod pull;
 mod watermarks;
 
+use std::collections::BTreeMap;
+use std::iter;
 use std::num::NonZeroU64;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -17,14 +19,15 @@ use netdb_core::machine::{Instant, Machine, Now};
 use netdb_core::placement::PartitionId;
 use netdb_replication::{
     Call, Effect, Input, Note, Ordered, OrderedGuard, Output, Pacer, Rank, SyncParams,
-    Synchronizer, View, WatermarkMessage,
+    Synchronizer, View,
 };
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 
 use self::dead_actors::tell_closing;
-use self::watermarks::Watermarks;
+use self::watermarks::FarMember;
 use crate::copies::Copies;
+use crate::copies::stats::DataStats;
 use crate::shard::lost_writes::Losses;
 use crate::shard::sync::digest_of;
 
@@ -45,7 +48,8 @@ pub struct AntiEntropy {
     copies: Arc<Copies>,
     synchronizer: Ordered<Synchronizer>,
     pacer: Ordered<Pacer>,
-    watermarks: Watermarks,
+    /// The members of other regions.
+    far_members: Ordered<BTreeMap<NodeId, FarMember>>,
     losses: Ordered<Losses>,
     /// Bytes of keys and values that syncs have fetched since the start.
     fetched_bytes: AtomicU64,
@@ -68,7 +72,7 @@ impl AntiEntropy {
             copies,
             synchronizer: Ordered::new(Rank::Node, synchronizer),
             pacer: Ordered::new(Rank::Node, Pacer::new(rate)),
-            watermarks: Watermarks::new(),
+            far_members: Ordered::new(Rank::Node, BTreeMap::new()),
             losses: Ordered::new(Rank::Losses, Losses::default()),
             fetched_bytes: AtomicU64::new(0),
             events: Ordered::new(Rank::Detail, Vec::new()),
@@ -126,23 +130,16 @@ impl AntiEntropy {
 
     /// Reports lost writes, asks far members for watermarks, and looks for copies to install.
     pub(crate) fn keep_house(&self, call: &mut Call<'_>, view: &View) {
-        self.tell_of_losses(call);
-        for (peer, late) in self
-            .watermarks
-            .ask(call, &self.copies, view, || self.new_id())
-        {
+        let mut losses = self.losses.lock();
+        for mut shard in self.copies.each_shard() {
+            losses.join(shard.sync.take_losses());
+        }
+        call.extend(losses.take_settled().into_iter().map(Effect::Note));
+        drop(losses);
+        for (peer, late) in self.ask_for_watermarks(call, view) {
             self.differ(call, peer, late, false);
         }
         self.look_for_arrivals(call.now());
-    }
-
-    /// Reports writes of this node that its disk has lost.
-    fn tell_of_losses(&self, call: &mut Call<'_>) {
-        let mut losses = self.losses.lock();
-        for shard in self.copies.shards() {
-            losses.join(shard.lock().sync.take_losses());
-        }
-        call.extend(losses.take_settled().into_iter().map(Effect::Note));
     }
 
     /// Whether this node, since its start, has at some time had everything that some peer had.
@@ -169,33 +166,14 @@ impl AntiEntropy {
         self.synchronizer.lock().fall_back();
     }
 
-    /// How many partitions are being fetched or wait for that, and how many bytes were fetched.
-    pub(crate) fn totals(&self) -> (u64, u64) {
-        (
-            self.synchronizer.lock().backlog() as u64,
-            self.fetched_bytes.load(Ordering::Relaxed),
-        )
-    }
-
-    /// The lag behind each region, by its number.
-    pub fn region_lags(&self, now: Now, view: &View) -> Vec<RegionLag> {
-        self.watermarks.lags(now, view)
-    }
-
-    pub(crate) fn receive_watermark(
-        &self,
-        call: &mut Call<'_>,
-        from: NodeId,
-        message: WatermarkMessage,
-    ) {
-        self.watermarks
-            .receive(call, &self.copies, &self.copies.view(), from, message);
-    }
-
-    /// Writes have arrived, with which this node may have reached a watermark.
-    pub(crate) fn check_watermarks(&self, now: Instant) {
-        self.watermarks
-            .check(now, &self.copies, &self.copies.current_view());
+    /// Sums over all partitions, with the figures of the syncs.
+    pub(crate) fn stats(&self) -> DataStats {
+        let sync_backlog = self.synchronizer.lock().backlog() as u64;
+        DataStats {
+            sync_backlog,
+            fetched_bytes: self.fetched_bytes.load(Ordering::Relaxed),
+            ..self.copies.stats()
+        }
     }
 
     /// Fetches from `peer` if this copy lacks anything of `seen`, the clock of the peer's copy.
@@ -225,12 +203,14 @@ impl AntiEntropy {
         // A node fetches only partitions that it should hold.
         let view = self.copies.view();
         partitions.retain(|id| view.group(*id).should_hold);
-        let input = Input::Differ {
-            peer,
-            partitions,
-            mutual,
-        };
-        self.handle(call, input);
+        self.handle(
+            call,
+            Input::Differ {
+                peer,
+                partitions,
+                mutual,
+            },
+        );
     }
 
     pub(crate) fn handle(&self, call: &mut Call<'_>, input: Input) {
@@ -241,7 +221,7 @@ impl AntiEntropy {
 
     /// Turns the synchroniser's outputs into messages, after releasing its lock.
     fn drain(&self, call: &mut Call<'_>, mut sync: OrderedGuard<'_, Synchronizer>) {
-        let outputs: Vec<Output> = std::iter::from_fn(|| sync.poll_output()).collect();
+        let outputs = Vec::from_iter(iter::from_fn(|| sync.poll_output()));
         drop(sync);
         let view = self.copies.view();
         for output in outputs {

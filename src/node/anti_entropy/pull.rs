@@ -3,10 +3,11 @@
 use std::sync::atomic::Ordering;
 
 use netdb_core::clock::{ActorId, NodeId};
+use netdb_core::invariant;
 use netdb_core::placement::PartitionId;
-use netdb_replication::{Call, Input};
+use netdb_replication::{Call, Input, PeerMessage};
 use netdb_store::Partition;
-use netdb_store::exchange::{Delta, Digest, FullEnd, FullNext, FullRequest, FullRows};
+use netdb_store::exchange::{Delta, FullEnd};
 
 use super::dead_actors::tell_closing;
 use super::{AntiEntropy, SyncEvent};
@@ -38,32 +39,61 @@ impl AntiEntropy {
         self.pulled(call, from, id, pulled.flatten());
     }
 
-    pub(crate) fn answer_digest(
-        &self,
-        call: &mut Call<'_>,
-        from: NodeId,
-        digest: &Digest,
-        fingerprint: u32,
-        mutual: bool,
-    ) {
-        let is_behind = self.on_copy(digest.partition, |sync, copy| {
-            let is_behind = sync.answer_digest(call, from, copy, digest, fingerprint);
-            tell_closing(call, from, copy);
-            is_behind
-        });
-        if is_behind == Some(true) && mutual {
-            self.differ(call, from, vec![digest.partition], false);
+    /// Handles a peer's question in a pull, or an answer that need not wait for the log of decisions.
+    pub(crate) fn receive_pull(&self, call: &mut Call<'_>, from: NodeId, message: PeerMessage) {
+        match message {
+            PeerMessage::Digest {
+                digest,
+                fingerprint,
+                mutual,
+            } => {
+                let is_behind = self.on_copy(digest.partition, |sync, copy| {
+                    let is_behind = sync.answer_digest(call, from, copy, &digest, fingerprint);
+                    tell_closing(call, from, copy);
+                    is_behind
+                });
+                if is_behind == Some(true) && mutual {
+                    self.differ(call, from, vec![digest.partition], false);
+                }
+            }
+            PeerMessage::FullRequest(request) => {
+                self.on_copy(request.partition, |sync, copy| {
+                    sync.serve_full(call, from, copy, &request)
+                });
+            }
+            PeerMessage::FullNext(next) => {
+                self.on_copy(next.partition, |sync, _| sync.serve_next(call, from, &next));
+            }
+            PeerMessage::CaughtUp { partition, asker } => {
+                self.on_answer(call, from, partition, asker, |call, sync, copy| {
+                    sync.compared_to_the_end(call, from, copy);
+                    Pulled::All(Brought::default())
+                })
+            }
+            PeerMessage::Unsure {
+                partition,
+                asker,
+                is_all,
+            } => self.receive_unsure(call, from, partition, asker, is_all),
+            PeerMessage::TooFarBehind { partition, asker } => {
+                self.on_answer(call, from, partition, asker, |call, sync, copy| {
+                    sync.need_full(call.now(), from, copy);
+                    Pulled::More(Brought::default())
+                })
+            }
+            PeerMessage::FullGone { partition, session } => {
+                let pulled = self.on_copy(partition, |sync, copy| {
+                    sync.full_gone(call.now(), from, copy, session)
+                });
+                self.pulled(call, from, partition, pulled.flatten());
+            }
+            PeerMessage::FullRows(rows) => {
+                let id = rows.partition;
+                let pulled = self.on_copy(id, |sync, copy| sync.full_rows(call, from, copy, rows));
+                self.pulled(call, from, id, pulled.flatten());
+            }
+            _ => invariant!(false, "the node passes on only messages of pulls"),
         }
-    }
-
-    pub(crate) fn serve_full(&self, call: &mut Call<'_>, from: NodeId, request: &FullRequest) {
-        self.on_copy(request.partition, |sync, copy| {
-            sync.serve_full(call, from, copy, request)
-        });
-    }
-
-    pub(crate) fn serve_next(&self, call: &mut Call<'_>, from: NodeId, next: &FullNext) {
-        self.on_copy(next.partition, |sync, _| sync.serve_next(call, from, next));
     }
 
     pub(crate) fn take_delta(&self, call: &mut Call<'_>, from: NodeId, delta: Delta) {
@@ -73,26 +103,13 @@ impl AntiEntropy {
         self.pulled(call, from, id, pulled.flatten());
     }
 
-    pub(crate) fn receive_caught_up(
-        &self,
-        call: &mut Call<'_>,
-        from: NodeId,
-        id: PartitionId,
-        asker: ActorId,
-    ) {
-        self.on_answer(call, from, id, asker, |call, sync, copy| {
-            sync.compared_to_the_end(call, from, copy);
-            Pulled::All(Brought::default())
-        });
-    }
-
     /// The peer has no newer data, and its copy is incomplete. With `is_all` it never had more.
     ///
     /// When all members have said so, nobody has more: the first owner marks its copy as complete. If
     /// there is no owner, because the owners removed each other and joined again, the first future owner
     /// does it once its view is stable. If a damaged copy was set aside, that may hold more data, so an
     /// operator must decide.
-    pub(crate) fn receive_unsure(
+    fn receive_unsure(
         &self,
         call: &mut Call<'_>,
         from: NodeId,
@@ -112,38 +129,6 @@ impl AntiEntropy {
             sync.give_up_full(from, copy);
             Pulled::All(Brought::default())
         });
-    }
-
-    pub(crate) fn receive_too_far_behind(
-        &self,
-        call: &mut Call<'_>,
-        from: NodeId,
-        id: PartitionId,
-        asker: ActorId,
-    ) {
-        self.on_answer(call, from, id, asker, |call, sync, copy| {
-            sync.need_full(call.now(), from, copy);
-            Pulled::More(Brought::default())
-        });
-    }
-
-    pub(crate) fn receive_full_gone(
-        &self,
-        call: &mut Call<'_>,
-        from: NodeId,
-        id: PartitionId,
-        session: u64,
-    ) {
-        let pulled = self.on_copy(id, |sync, copy| {
-            sync.full_gone(call.now(), from, copy, session)
-        });
-        self.pulled(call, from, id, pulled.flatten());
-    }
-
-    pub(crate) fn receive_full_rows(&self, call: &mut Call<'_>, from: NodeId, rows: FullRows) {
-        let id = rows.partition;
-        let pulled = self.on_copy(id, |sync, copy| sync.full_rows(call, from, copy, rows));
-        self.pulled(call, from, id, pulled.flatten());
     }
 
     pub(crate) fn take_full_end(&self, call: &mut Call<'_>, from: NodeId, end: FullEnd) {
@@ -209,8 +194,9 @@ impl AntiEntropy {
         if self.copies.gate().is_closed() {
             return;
         }
-        let question = self.on_copy(partition, |sync, copy| sync.question(call.now(), to, copy));
-        if let Some(question) = question.flatten() {
+        if let Some(Some(question)) =
+            self.on_copy(partition, |sync, copy| sync.question(call.now(), to, copy))
+        {
             call.send(to, question);
         }
     }

@@ -10,10 +10,10 @@ use std::time::Duration;
 use netdb_core::clock::{DotSet, NodeId};
 use netdb_core::machine::{Instant, Now};
 use netdb_core::placement::PartitionId;
-use netdb_replication::{Call, Ordered, PeerMessage, Rank, View, WatermarkMessage, WriteWait};
+use netdb_replication::{Call, PeerMessage, View, WatermarkMessage, WriteWait};
 use netdb_store::Partition;
 
-use crate::copies::Copies;
+use super::AntiEntropy;
 
 /// After this time the pushes of a watermark are taken for lost. TCP has sent them again by then.
 const FETCH_AFTER: Duration = Duration::from_millis(1_500);
@@ -42,7 +42,7 @@ struct AwaitedWatermark {
 
 /// What this node knows of one far member, and has told it.
 #[derive(Default)]
-struct FarMember {
+pub(super) struct FarMember {
     awaited: Option<AwaitedWatermark>,
     /// The last watermark that this node has reached, and how long that took.
     reached: Option<(u64, Duration)>,
@@ -62,21 +62,14 @@ impl FarMember {
     }
 }
 
-/// The members of other regions.
-pub(crate) struct Watermarks(Ordered<BTreeMap<NodeId, FarMember>>);
-
-impl Watermarks {
-    pub(crate) fn new() -> Self {
-        Self(Ordered::new(Rank::Node, BTreeMap::new()))
-    }
-
+impl AntiEntropy {
     /// The lag behind each region, by its number: the longest of its members that can be reached, or
     /// the shortest if none can.
-    pub(crate) fn lags(&self, now: Now, view: &View) -> Vec<RegionLag> {
+    pub fn region_lags(&self, now: Now, view: &View) -> Vec<RegionLag> {
         let Some(regions) = view.placement.regions() else {
             return Vec::new();
         };
-        let marks = self.0.lock();
+        let marks = self.far_members.lock();
         let of_region = |region| {
             let all = regions
                 .members(region)
@@ -97,51 +90,49 @@ impl Watermarks {
 
     /// Asks the far members whose last watermark this node has reached, under new ids. Returns the partitions
     /// whose writes are late.
-    pub(crate) fn ask(
+    pub(super) fn ask_for_watermarks(
         &self,
         call: &mut Call<'_>,
-        copies: &Copies,
         view: &View,
-        new_id: impl Fn() -> u64,
     ) -> Vec<(NodeId, Vec<PartitionId>)> {
         let (now, mut late) = (call.now().mono, Vec::new());
-        let mut marks = self.0.lock();
+        let mut marks = self.far_members.lock();
         marks.retain(|id, _| view.is_far(*id));
         for peer in view.far_members() {
-            let has_neighbour = || {
-                view.reachable
-                    .iter()
-                    .any(|id| !view.placement.are_apart(*id, peer))
-            };
             let member = marks.entry(peer).or_default();
             let taken = now + view.round_trip(peer) / 2;
             member.behind_since.get_or_insert(taken);
             if !view.reachable.contains(&peer) {
                 (member.awaited, member.answered) = (None, None);
                 // A member that is down alone writes nothing, so its return is no lag.
-                if has_neighbour() {
+                if view
+                    .reachable
+                    .iter()
+                    .any(|id| !view.placement.are_apart(*id, peer))
+                {
                     member.behind_since = Some(taken);
                 }
                 continue;
             }
-            let waited = member.awaited.as_ref().map(|mark| now.since(mark.taken));
-            match (
-                member
-                    .awaited
-                    .as_mut()
-                    .and_then(|mark| mark.lacking.as_mut()),
-                waited,
-            ) {
-                (None, Some(waited)) if waited < ANSWER_WAIT => {}
-                (Some(wait), Some(waited)) if waited < WRITES_WAIT => {
-                    let lacks = &|id, dots: &_| lacks_writes(copies, view, id, dots);
-                    late.push((
-                        peer,
-                        wait.take_late(now, FETCH_AFTER, Duration::ZERO, lacks),
-                    ));
+            match &mut member.awaited {
+                Some(AwaitedWatermark {
+                    taken,
+                    lacking: None,
+                    ..
+                }) if now.since(*taken) < ANSWER_WAIT => {}
+                Some(AwaitedWatermark {
+                    taken,
+                    lacking: Some(wait),
+                    ..
+                }) if now.since(*taken) < WRITES_WAIT => {
+                    let lacks = &|id, dots: &_| self.lacks_writes(view, id, dots);
+                    let ids = wait.take_late(now, FETCH_AFTER, Duration::ZERO, lacks);
+                    if !ids.is_empty() {
+                        late.push((peer, ids));
+                    }
                 }
                 _ => {
-                    let (id, after) = (new_id(), member.reached.map(|(id, _)| id));
+                    let (id, after) = (self.new_id(), member.reached.map(|(id, _)| id));
                     member.awaited = Some(AwaitedWatermark {
                         id,
                         taken,
@@ -154,29 +145,28 @@ impl Watermarks {
                 }
             }
         }
-        late.retain(|(_, ids): &(_, Vec<_>)| !ids.is_empty());
+
         late
     }
 
-    pub(crate) fn receive(
+    pub(crate) fn receive_watermark(
         &self,
         call: &mut Call<'_>,
-        copies: &Copies,
-        view: &View,
         from: NodeId,
         message: WatermarkMessage,
     ) {
-        let mut marks = self.0.lock();
+        let view = &self.copies.view();
+        let mut marks = self.far_members.lock();
         let member = marks.entry(from).or_default();
         match message {
             WatermarkMessage::Question { id, after } => {
                 let follows = member.answered.replace(id) == after && after.is_some();
                 let mut writes = Vec::new();
-                for shard in copies.shards() {
+                for shard in self.copies.each_shard() {
                     // A former owner may still have writes that the present ones lack.
                     let is_for_peer =
                         |copy: &&Partition| view.group(copy.id()).replicas.contains(&from);
-                    for copy in shard.lock().partitions().filter(is_for_peer) {
+                    for copy in shard.partitions().filter(is_for_peer) {
                         let own = made_here(view, copy);
                         let is_news =
                             member.told.insert(copy.id(), own.clone()).as_ref() != Some(&own);
@@ -201,12 +191,17 @@ impl Watermarks {
         }
     }
 
+    fn lacks_writes(&self, view: &View, id: PartitionId, dots: &DotSet) -> bool {
+        view.group(id).should_hold && self.copies.copy_is(id, |copy| !copy.clock().covers(dots))
+    }
+
     /// Notes the watermarks that this node has reached. It looks at one partition of each other one.
-    pub(crate) fn check(&self, now: Instant, copies: &Copies, view: &View) {
+    pub(crate) fn check_watermarks(&self, now: Instant) {
+        let view = &self.copies.current_view();
         if !view.has_regions() {
             return;
         }
-        for member in self.0.lock().values_mut() {
+        for member in self.far_members.lock().values_mut() {
             let Some(AwaitedWatermark {
                 id,
                 taken,
@@ -215,7 +210,7 @@ impl Watermarks {
             else {
                 continue;
             };
-            if lacking.is_over(&|id, dots| lacks_writes(copies, view, id, dots)) {
+            if lacking.is_over(&|id, dots| self.lacks_writes(view, id, dots)) {
                 member.reached = Some((*id, now.since(*taken)));
                 (member.awaited, member.behind_since) = (None, None);
             }
@@ -228,8 +223,4 @@ fn made_here(view: &View, copy: &Partition) -> DotSet {
     let is_primary = view.preference(copy.id()).first() == Some(&view.me);
     let recent = copy.of_recent_writers();
     recent.of_actors(|actor| actor.node == view.me || is_primary && view.may_be_group(actor.node))
-}
-
-fn lacks_writes(copies: &Copies, view: &View, id: PartitionId, dots: &DotSet) -> bool {
-    view.group(id).should_hold && copies.copy_is(id, |copy| !copy.clock().covers(dots))
 }

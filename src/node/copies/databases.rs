@@ -43,16 +43,14 @@ impl Copies {
             .set(is_read.then(|| order.unwrap_or_default()));
         order
     }
-}
 
-impl Copies {
     /// What this node holds of each namespace that has keys here.
     pub fn namespace_sizes(&self) -> BTreeMap<Namespace, KeyCounts> {
         let mut sums: BTreeMap<_, _> = Namespace::all()
             .map(|one| (one, KeyCounts::default()))
             .collect();
-        for shard in self.shards() {
-            for partition in shard.lock().partitions().filter(|one| one.id() != SYSTEM) {
+        for shard in self.each_shard() {
+            for partition in shard.partitions().filter(|one| one.id() != SYSTEM) {
                 for (namespace, sum) in &mut sums {
                     *sum = sum.with(partition.share(*namespace), u64::saturating_add);
                 }

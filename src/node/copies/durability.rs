@@ -25,8 +25,8 @@ impl Copies {
     pub fn begin_fsync(&self) -> Option<FsyncBatch> {
         let is_dirty = self.storage.take_commits();
         let mut confirmations = Vec::new();
-        for shard in self.shards() {
-            confirmations.append(&mut shard.lock().quorums.take_unsynced());
+        for mut shard in self.each_shard() {
+            confirmations.append(&mut shard.quorums.take_unsynced());
         }
         if !is_dirty && confirmations.is_empty() {
             return None;
@@ -63,7 +63,10 @@ impl Copies {
     /// Another thread may see such commits before their own call has ended. So a driver with several
     /// threads calls this before any effect leaves the process.
     pub fn flush(&self) -> bool {
-        let retract = || (self.shards().iter()).for_each(|shard| shard.lock().quorums.retract());
-        self.options.breaks(InjectedFault::NeverFlush) || self.storage.flush(retract)
+        let retract = || {
+            self.each_shard()
+                .for_each(|mut shard| shard.quorums.retract())
+        };
+        self.breaks(InjectedFault::NeverFlush) || self.storage.flush(retract)
     }
 }

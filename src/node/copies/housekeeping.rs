@@ -50,8 +50,7 @@ impl Copies {
         // Who deletes to make room must get it at once.
         let has_room =
             self.storage.is_on_disk() && !self.gate.is_closed() && self.changes.weight().is_none();
-        for shard in &self.shards {
-            let mut shard = shard.lock();
+        for mut shard in self.each_shard() {
             shard.sync.forget_idle(now.mono);
             for partition in shard.partitions.values_mut() {
                 partition.trim();
@@ -95,13 +94,11 @@ impl Copies {
                         .collapse(COLLAPSED_MAX)
                         .map(|more| pushes.extend(more));
                 }
-                call.extend(
-                    lapses
-                        .into_iter()
-                        .map(|(key, lapse)| Effect::Expired { key, lapse }),
-                );
-                for push in pushes.into_iter().map(Arc::new) {
-                    call.push_to(group.near(), &push);
+                for (key, lapse) in lapses {
+                    call.push(Effect::Expired { key, lapse });
+                }
+                for push in pushes {
+                    call.push_to(group.near(), &Arc::new(push));
                 }
                 if let Err(error) = done {
                     call.storage_failed(*id, &error);
@@ -115,8 +112,8 @@ impl Copies {
     /// crash that later batches do not survive.
     pub(crate) fn mark_all(&self, call: &mut Call<'_>, rebuilding: bool) {
         let mut is_news = false;
-        for shard in self.shards() {
-            for (id, partition) in &mut shard.lock().partitions {
+        for mut shard in self.each_shard() {
+            for (id, partition) in &mut shard.partitions {
                 if !rebuilding && partition.has_had_peers() {
                     continue;
                 }
@@ -138,8 +135,7 @@ impl Copies {
     /// Marks every copy here as complete, because no other member is left: an operator gave up the
     /// only owner, or there never was another member. With other members, copies are compared first.
     pub(crate) fn settle_for_the_rest(&self, call: &mut Call<'_>) {
-        for shard in self.shards() {
-            let mut shard = shard.lock();
+        for mut shard in self.each_shard() {
             if shard.sync.has_lost_data() {
                 continue;
             }

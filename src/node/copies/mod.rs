@@ -152,8 +152,7 @@ impl Copies {
         {
             self.changes.all();
         }
-        for shard in &self.shards {
-            let shard = &mut *shard.lock();
+        for mut shard in self.each_shard() {
             shard.quorums.view_changed(call, &view);
             shard.forwards.lost(call, &view);
             shard.sync.view_changed();
@@ -180,8 +179,7 @@ impl Copies {
     /// Lets requests wait for other nodes so much longer than the setting says, also those that wait already.
     pub fn allow_extra_time(&self, extra: Duration) {
         let timeout = self.timeout() + extra + self.view().longest_round_trip() * RESENDING_TRIPS;
-        for shard in &self.shards {
-            let mut shard = shard.lock();
+        for mut shard in self.each_shard() {
             shard.quorums.set_timeout(timeout);
             shard.forwards.set_timeout(timeout);
         }
@@ -195,14 +193,27 @@ impl Copies {
     /// Allows values of this length from now on, as far as it lies between the usual limit and the
     /// ceiling. Other nodes' writes are taken in any case.
     pub fn allow_values(&self, bytes: usize) {
-        for shard in self.shards() {
-            shard.lock().policy.limits =
-                RowLimits::of(bytes.clamp(VALUE_BYTES_MAX, VALUE_BYTES_CEILING));
+        for mut shard in self.each_shard() {
+            shard.policy.limits = RowLimits::of(bytes.clamp(VALUE_BYTES_MAX, VALUE_BYTES_CEILING));
         }
     }
 
     pub(crate) fn shards(&self) -> &[Ordered<Shard>] {
         &self.shards
+    }
+
+    /// Locks one shard after the other. Each must be released before the next one is taken.
+    pub(crate) fn each_shard(&self) -> impl Iterator<Item = OrderedGuard<'_, Shard>> {
+        self.shards.iter().map(Ordered::lock)
+    }
+
+    /// Runs `work` on the copy of a partition under its lock, if there is such a partition.
+    pub(crate) fn with_copy<T>(
+        &self,
+        id: PartitionId,
+        work: impl FnOnce(&mut Partition) -> T,
+    ) -> Option<T> {
+        Some(work(self.shard_of(id).lock().partitions.get_mut(&id)?))
     }
 
     /// Where the shard of a partition is among [all](Self::shards).
@@ -221,15 +232,13 @@ impl Copies {
 
     /// Whether `holds` is true for some partition.
     pub(crate) fn any(&self, holds: impl Fn(&Partition) -> bool) -> bool {
-        self.shards
-            .iter()
-            .any(|shard| shard.lock().partitions().any(&holds))
+        self.each_shard()
+            .any(|shard| shard.partitions().any(&holds))
     }
 
     /// Whether this node has such a partition, and `holds` is true for its copy.
     pub(crate) fn copy_is(&self, id: PartitionId, holds: impl FnOnce(&Partition) -> bool) -> bool {
-        let shard = self.known(id);
-        shard.is_some_and(|shard| shard.lock().partition(id).is_some_and(holds))
+        self.with_copy(id, |copy| holds(copy)) == Some(true)
     }
 
     /// The shard of a partition, if `asker` is this node's current actor there. Otherwise the
@@ -252,24 +261,23 @@ impl Copies {
     ) -> T {
         Ordered::lock_all(ids.iter().map(|id| self.shard_of(*id)), |shards| {
             let all = shards.iter_mut().flat_map(|shard| &mut shard.partitions);
-            let mut copies = Vec::from_iter(
+            work(&mut Vec::from_iter(
                 all.filter(|(id, _)| ids.contains(id))
                     .map(|(_, copy)| &mut **copy),
-            );
-            work(&mut copies)
+            ))
         })
     }
 
     pub(crate) fn is_whole(&self, id: PartitionId) -> bool {
-        self.copy_is(id, |copy| copy.is_whole())
+        self.copy_is(id, Partition::is_whole)
     }
 
     /// Whether this node serves requests for keys of the partition itself, and does not forward
     /// them.
     pub fn serves(&self, id: PartitionId) -> bool {
         let view = self.view();
-        let shard = self.known(id);
-        shard.is_some_and(|shard| shard.lock().serves(&view, id))
+        self.known(id)
+            .is_some_and(|shard| shard.lock().serves(&view, id))
     }
 
     /// Whether this node gets every write of a key, from any node.
@@ -283,9 +291,7 @@ impl Copies {
         let id = self.keyspace().partition_of(key);
         let reply = match draft {
             Some(draft) => fingerprint(draft.partition(id)?, now, key),
-            None if self.has_copy(key) => {
-                fingerprint(self.shard_of(id).lock().partition(id)?, now, key)
-            }
+            None if self.has_copy(key) => self.with_copy(id, |copy| fingerprint(copy, now, key))?,
             None => return None,
         };
         match reply {
@@ -298,12 +304,7 @@ impl Copies {
     pub fn lacks_key(&self, key: &Bytes, wall_ms: u64) -> bool {
         let id = self.keyspace().partition_of(key);
         let is_lacking = |copy: &Partition| matches!(copy.shown(key, wall_ms), Ok(None));
-        self.view().group(id).is_owner
-            && self
-                .shard_of(id)
-                .lock()
-                .partition(id)
-                .is_some_and(is_lacking)
+        self.view().group(id).is_owner && self.copy_is(id, is_lacking)
     }
 
     /// Notes a read for eviction. Those that only ask whether a key is there do not count, as in Redis.
@@ -328,21 +329,19 @@ impl Copies {
         let stored = self.with_partitions(&ids, |copies| {
             let own = copies.iter_mut().map(|copy| (of_each[&copy.id()], copy));
             let mut own = Vec::from_iter(own.map(|(pushes, copy)| (&mut **copy, pushes)));
-            let refusals = Partition::apply_decided(&mut own, call.now().wall_ms)?;
-            for (id, refusal) in &refusals {
-                call.refused(self.me, *id, *refusal);
+            for (id, refusal) in Partition::apply_decided(&mut own, call.now().wall_ms)? {
+                call.refused(self.me, id, refusal);
             }
             Ok(())
         });
-        if let Some((id, error)) = ids.first().zip(stored.as_ref().err()) {
+        if let (Some(id), Err(error)) = (ids.first(), &stored) {
             call.storage_failed(*id, error);
         }
         for (id, pushes) in of_each {
             let shard = &mut *self.shard_of(id).lock();
             // The primary looks only at the decisions that are not applied.
             for overlap in &mut shard.overlaps {
-                let mut of_row = pushes.iter().filter(|push| push.key == overlap.push().key);
-                if let Some(last) = of_row.next_back() {
+                if let Some(last) = pushes.iter().rfind(|push| push.key == overlap.push().key) {
                     overlap.meet_decided(&self.current_view(), last, call.now().wall_ms);
                 }
             }

@@ -51,7 +51,12 @@ impl Copies {
             let mut partition =
                 Partition::open(id, new_actor(view.me, &mut rng), engine.clone(), options)?
                     .telling(told.clone());
-            prepare(&mut partition, &view, is_new)?;
+            // A repair may have marked a missing partition as complete; mark it incomplete again.
+            if is_new || partition.clock().is_empty() && !view.group(id).should_hold {
+                partition.presume_rebuilding();
+            }
+            // Pack here too: a node that restarts often may never reach its housekeeping.
+            partition.pack()?;
             shards[usize::from(id.0) % count].insert(id, partition.into());
         }
         let (me, view) = (view.me, Arc::new(view));
@@ -91,18 +96,16 @@ impl Copies {
         engine: &Arc<dyn Engine>,
         mut rng: SmallRng,
     ) -> Result<(), StoreError> {
-        let mut fresh: Vec<Vec<Partition>> = Vec::with_capacity(self.shards.len());
-        for shard in &self.shards {
-            let shard = shard.lock();
+        let mut fresh = Vec::new();
+        for shard in self.each_shard() {
             let opened = shard
                 .partitions()
                 .map(|partition| partition.reopened(new_actor(self.me, &mut rng), engine.clone()));
-            fresh.push(opened.collect::<Result<_, _>>()?);
+            fresh.push(opened.collect::<Result<Vec<_>, _>>()?);
         }
         self.storage.replace_engine(engine.clone());
         self.leases.begin_anew();
-        for (shard, partitions) in self.shards.iter().zip(fresh) {
-            let mut shard = shard.lock();
+        for (mut shard, partitions) in self.each_shard().zip(fresh) {
             // Requests that wait for replies to the old partitions time out.
             shard.quorums.distrust();
             for partition in partitions {
@@ -114,16 +117,4 @@ impl Copies {
         self.leases.begin_anew();
         Ok(())
     }
-}
-
-/// Readies a partition that was just opened; `is_new` if the node remembers no cluster.
-fn prepare(partition: &mut Partition, view: &View, is_new: bool) -> Result<(), StoreError> {
-    // A repair may have marked a missing partition as complete; mark it incomplete again.
-    let is_missing = partition.clock().is_empty() && !view.group(partition.id()).should_hold;
-    if is_new || is_missing {
-        partition.presume_rebuilding();
-    }
-    // Pack here too: a node that restarts often may never reach its housekeeping.
-    partition.pack()?;
-    Ok(())
 }

@@ -54,10 +54,10 @@ enum RowNames {
 }
 
 impl Ahead {
-    fn row(partition: PartitionId, name: Bytes) -> Self {
+    fn rows(partition: PartitionId, names: RowNames) -> Self {
         Self {
             partition,
-            names: RowNames::One(name),
+            names,
             reads_rows: true,
         }
     }
@@ -67,36 +67,36 @@ impl Ahead {
 /// random are not.
 fn read_by(request: &Request, keyspace: &Keyspace) -> Vec<Ahead> {
     let partition = request.partition(keyspace);
-    let Some(key) = request.key() else {
-        let at_most = |count: &usize| (*count).clamp(1, KEYS_MAX);
-        let names = match request {
-            Request::Scan { from, count, .. }
-            | Request::InNamespace {
-                what: NamespaceRequest::Scan { from, count },
-                ..
-            } => RowNames::ByHash {
-                from: *from,
-                count: at_most(count),
-            },
-            Request::Names {
-                prefix,
-                after,
-                count,
-                ..
-            } => RowNames::ByName {
-                prefix: value_prefix(prefix),
-                after: after.as_deref().map(value_prefix),
-                count: at_most(count),
-            },
-            _ => return Vec::new(),
-        };
-        return vec![Ahead {
-            partition,
-            names,
-            reads_rows: false,
-        }];
+    if let Some(key) = request.key() {
+        return read_of_key(request, partition, key);
+    }
+    let at_most = |count: &usize| (*count).clamp(1, KEYS_MAX);
+    let names = match request {
+        Request::Scan { from, count, .. }
+        | Request::InNamespace {
+            what: NamespaceRequest::Scan { from, count },
+            ..
+        } => RowNames::ByHash {
+            from: *from,
+            count: at_most(count),
+        },
+        Request::Names {
+            prefix,
+            after,
+            count,
+            ..
+        } => RowNames::ByName {
+            prefix: value_prefix(prefix),
+            after: after.as_deref().map(value_prefix),
+            count: at_most(count),
+        },
+        _ => return Vec::new(),
     };
-    read_of_key(request, partition, key)
+    vec![Ahead {
+        partition,
+        names,
+        reads_rows: false,
+    }]
 }
 
 /// The elements that a request reaches by their ranks: the end that they count from, how many it
@@ -132,56 +132,50 @@ fn ranks_read_by(request: &Request) -> Option<(CollectionKind, Side, u64, u64)> 
 
 /// What a request reads of the rows of its key.
 fn read_of_key(request: &Request, partition: PartitionId, key: &Bytes) -> Vec<Ahead> {
-    let elements_of = |kind: CollectionKind, elements: &mut dyn Iterator<Item = &Bytes>| {
+    let row = |name| Ahead::rows(partition, RowNames::One(name));
+    let elements_of = |kind: &CollectionKind, elements: &mut dyn Iterator<Item = &Bytes>| {
         let collection = kind.collection(key);
-        let rows = elements.map(|element| Ahead::row(partition, element_row(&collection, element)));
+        let rows = elements.map(|element| row(element_row(&collection, element)));
         // Each name repeats the key.
-        rows.take(LONG_NAMES_BYTES_MAX / collection.len())
-            .collect::<Vec<_>>()
+        rows.take(LONG_NAMES_BYTES_MAX / collection.len()).collect()
     };
     let page_of = |kind: CollectionKind, from: u64, count: usize| {
         let collection = kind.collection(key);
-        Ahead {
-            partition,
-            names: RowNames::ByName {
-                after: Some(before_hash(&collection, from)),
-                prefix: collection,
-                count: count.min(ELEMENTS_MAX),
-            },
-            reads_rows: true,
-        }
+        let names = RowNames::ByName {
+            after: Some(before_hash(&collection, from)),
+            prefix: collection,
+            count: count.min(ELEMENTS_MAX),
+        };
+        Ahead::rows(partition, names)
     };
-    let mut reads = match request {
+    let mut reads: Vec<_> = match request {
         Request::Ask { kind, ask, .. } => match ask {
             CollectionRead::Values { elements } | CollectionRead::Lives(elements) => {
-                elements_of(*kind, &mut elements.iter())
+                elements_of(kind, &mut elements.iter())
             }
             CollectionRead::Page { from, count } => vec![page_of(*kind, *from, *count)],
-            CollectionRead::Rank { member, .. } => elements_of(*kind, &mut [member].into_iter()),
+            CollectionRead::Rank { member, .. } => elements_of(kind, &mut [member].into_iter()),
             _ => Vec::new(),
         },
         Request::Alter { kind, alter, .. } => match alter {
             CollectionWrite::Put { elements, .. } => {
-                elements_of(*kind, &mut elements.iter().map(|(element, _)| element))
+                elements_of(kind, &mut elements.iter().map(|(element, _)| element))
             }
-            CollectionWrite::Remove { elements } => elements_of(*kind, &mut elements.iter()),
-            CollectionWrite::Fields(write) => elements_of(*kind, &mut write.names()),
+            CollectionWrite::Remove { elements } => elements_of(kind, &mut elements.iter()),
+            CollectionWrite::Fields(write) => elements_of(kind, &mut write.names()),
             CollectionWrite::Add { element, .. }
             | CollectionWrite::Ordered(OrderedWrite::Increase {
                 member: element, ..
-            }) => elements_of(*kind, &mut [element].into_iter()),
+            }) => elements_of(kind, &mut [element].into_iter()),
             CollectionWrite::Ordered(OrderedWrite::Score { members, .. }) => {
-                elements_of(*kind, &mut members.iter().map(|(member, _)| member))
+                elements_of(kind, &mut members.iter().map(|(member, _)| member))
             }
             CollectionWrite::Settle { rows, .. } | CollectionWrite::CountClaims { rows, .. } => {
-                rows.iter()
-                    .map(|row| Ahead::row(partition, row.clone()))
-                    .collect()
+                rows.iter().cloned().map(row).collect()
             }
-            CollectionWrite::Delivered { claims } => claims
-                .iter()
-                .map(|(row, _)| Ahead::row(partition, row.clone()))
-                .collect(),
+            CollectionWrite::Delivered { claims } => {
+                claims.iter().map(|(name, _)| row(name.clone())).collect()
+            }
             CollectionWrite::Pop { .. }
             | CollectionWrite::Ordered(_)
             | CollectionWrite::Stream(_)
@@ -192,21 +186,18 @@ fn read_of_key(request: &Request, partition: PartitionId, key: &Bytes) -> Vec<Ah
         }
         _ => Vec::new(),
     };
-    reads.extend(
-        ranks_read_by(request).map(|(kind, from, skip, count)| Ahead {
-            partition,
-            names: RowNames::ByRank {
-                collection: kind.collection(key),
-                from,
-                skip,
-                count: count.min(ELEMENTS_MAX as u64) as usize,
-            },
-            reads_rows: true,
-        }),
-    );
-    reads.push(Ahead::row(partition, value_row(key.clone())));
+    if let Some((kind, from, skip, count)) = ranks_read_by(request) {
+        let names = RowNames::ByRank {
+            collection: kind.collection(key),
+            from,
+            skip,
+            count: count.min(ELEMENTS_MAX as u64) as usize,
+        };
+        reads.push(Ahead::rows(partition, names));
+    }
+    reads.push(row(value_row(key.clone())));
     if matches!(request, Request::Ask { .. } | Request::Alter { .. }) {
-        reads.push(Ahead::row(partition, end_row(key)));
+        reads.push(row(end_row(key)));
     }
     reads
 }
@@ -271,10 +262,10 @@ impl Copies {
         for message in messages {
             match message {
                 PeerMessage::Push { push, .. } => {
-                    reads.push(Ahead::row(push.partition, push.key.clone()));
+                    reads.push(Ahead::rows(push.partition, RowNames::One(push.key.clone())));
                 }
                 PeerMessage::Read { partition, key, .. } => {
-                    reads.push(Ahead::row(*partition, key.clone()));
+                    reads.push(Ahead::rows(*partition, RowNames::One(key.clone())));
                 }
                 PeerMessage::Forward(forward) => {
                     reads.extend(read_by(&forward.request, &self.keyspace()))
@@ -287,12 +278,9 @@ impl Copies {
 
     fn missing(&self, mut reads: Vec<Ahead>) -> Vec<Ahead> {
         reads.retain_mut(|read| {
-            let id = read.partition;
-            let shard = self.known(id).map(|shard| shard.lock());
-            let partition = shard.as_ref().and_then(|shard| shard.partitions.get(&id));
-            partition.is_some_and(|partition| match &read.names {
+            self.copy_is(read.partition, |partition| match &read.names {
                 RowNames::One(name) => !partition.is_at_hand(name),
-                RowNames::ByHash { .. } | RowNames::ByName { .. } | RowNames::ByRank { .. } => {
+                _ => {
                     read.reads_rows |= partition.lists_by_rows();
                     true
                 }
@@ -309,11 +297,10 @@ impl Copies {
 
     /// The same for any row. The shard is not locked while the disk is read.
     fn fetch_row(&self, id: PartitionId, name: Bytes) -> Option<usize> {
-        let shard = self.shard_of(id);
-        let fetch = shard.lock().partition(id)?.begin_fetch(name)?;
+        let fetch = self.with_copy(id, |copy| copy.begin_fetch(name))??;
         // An error is left to the request that needs the row.
         let row = fetch.read().ok()?;
-        shard.lock().partition(id)?.end_fetch(&fetch, row.as_ref());
+        self.with_copy(id, |copy| copy.end_fetch(&fetch, row.as_ref()))?;
         Some(row.map_or(0, |row| row.versions.value_bytes()))
     }
 }

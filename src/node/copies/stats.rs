@@ -76,12 +76,10 @@ impl Copies {
             sums.unserved += u64::from(group.within_reach() == 0);
             sums.degraded += u64::from(group.within_reach() < group.size());
         }
-        for shard in self.shards() {
-            let shard = shard.lock();
+        for shard in self.each_shard() {
             sums.waiting += (shard.quorums.len() + shard.forwards.len()) as u64;
             // What the cluster keeps for itself is no data of clients.
-            let partitions = shard.partitions().filter(|one| one.id() != SYSTEM);
-            for partition in partitions {
+            for partition in shard.partitions().filter(|one| one.id() != SYSTEM) {
                 let stats = partition.stats();
                 sums.keys += stats.keys as u64;
                 sums.ending += stats.ending as u64;
@@ -97,11 +95,10 @@ impl Copies {
                 sums.cached_bytes += stats.cached_bytes as u64;
                 sums.unread += stats.unread;
                 let group = view.group(partition.id());
-                let is_owner = group.is_owner;
-                let is_rebuilding = stats.rebuilding && is_owner;
+                let is_rebuilding = stats.rebuilding && group.is_owner;
                 sums.rebuilding += u64::from(is_rebuilding);
                 sums.unserved += u64::from(is_rebuilding && group.reachable_owners.is_empty());
-                sums.owned += u64::from(is_owner);
+                sums.owned += u64::from(group.is_owner);
                 sums.own_writes_lost += stats.writes_lost;
             }
         }
@@ -112,23 +109,18 @@ impl Copies {
     pub fn key_count(&self) -> u64 {
         self.stats().keys
     }
-}
 
-impl Copies {
     /// Whether a field of any hash has an expiry time.
     pub fn has_expiring_fields(&self) -> bool {
         self.any(|copy| copy.has_expiring_fields().unwrap_or(false))
     }
-}
 
-impl Copies {
     /// How many writes each member lacked at the last comparison with it, in all partitions that it
     /// shares with this node. Members that have not been compared since the start are missing.
     pub fn lags(&self) -> BTreeMap<NodeId, u64> {
         let view = self.view();
         let mut sums = BTreeMap::new();
-        for shard in self.shards() {
-            let shard = shard.lock();
+        for shard in self.each_shard() {
             // What the cluster keeps for itself is no data of clients.
             for partition in shard.partitions().filter(|one| one.id() != SYSTEM) {
                 for (peer, lacks) in partition.lags(&view.reachable) {

@@ -22,9 +22,8 @@ impl Executor<'_> {
         kind: CollectionKind,
         alter: CollectionWrite,
     ) -> Outcome {
-        let partition = &*self.copy;
         let (writes, mut reply) = altered(
-            partition,
+            self.copy,
             key,
             kind,
             alter,
@@ -39,31 +38,29 @@ impl Executor<'_> {
     /// Deletes some elements of a key. The last ones, as many as fit in one step, are left for the
     /// client's actual request, which reports whether the key existed.
     pub(crate) fn clear(&mut self, task: &mut Task<'_>, key: &Bytes) -> Outcome {
-        let partition = &*self.copy;
         // A range might leave only hidden rows, as if the key had not existed.
-        if let Some(cut) = StreamCut::of(partition, key)?
-            && let (rows, true) = cut.left(partition, key, ELEMENTS_MAX)?
+        if let Some(cut) = StreamCut::of(self.copy, key)?
+            && let (rows, true) = cut.left(self.copy, key, ELEMENTS_MAX)?
         {
             return self.write_all(task, deletes(rows), |_| Reply::Cleared(true));
         }
         let mut many = CollectionKind::ALL.into_iter().filter(|kind| {
-            let elements = partition.elements(*kind, key);
+            let elements = self.copy.elements(*kind, key);
             elements.is_ok_and(|elements| self.is_worth_a_range(task, elements.rows))
         });
         if let Some(kind) = many.next() {
-            let range = all_but_some(partition, key, kind, CLEARED_MAX)?;
+            let range = all_but_some(self.copy, key, kind, CLEARED_MAX)?;
             return self.delete_range(task, range, |_| Reply::Cleared(true));
         }
-        let writes = some_of_many(partition, key, CLEARED_MAX)?;
+        let writes = some_of_many(self.copy, key, CLEARED_MAX)?;
         let has_more = !writes.is_empty();
         self.write_all(task, writes, |_| Reply::Cleared(has_more))
     }
 
     /// Deletes some rows of a partition.
     pub(crate) fn empty(&mut self, task: &mut Task<'_>, after: Option<&[u8]>) -> Outcome {
-        let partition = &*self.copy;
         let emptied = |next| move |dot| Reply::Emptied { dot, next };
-        if after.is_none() && self.is_worth_a_range(task, partition.stats().rows as u64) {
+        if after.is_none() && self.is_worth_a_range(task, self.copy.stats().rows as u64) {
             // The expiry of elements must outlast the elements, so it is deleted afterwards.
             let range = NameRange {
                 after: Bytes::from_static(BEHIND_ENDS),
@@ -71,7 +68,7 @@ impl Executor<'_> {
             };
             return self.delete_range(task, range, emptied(Some(Bytes::new())));
         }
-        let (writes, next) = some_of_all(partition, after, CLEARED_MAX)?;
+        let (writes, next) = some_of_all(self.copy, after, CLEARED_MAX)?;
         self.write_all(task, writes, emptied(next))
     }
 
@@ -83,8 +80,7 @@ impl Executor<'_> {
         at_ms: Option<u64>,
         only_if: ExpiryCondition,
     ) -> Outcome {
-        let partition = &*self.copy;
-        let (writes, done) = ended(partition, key, at_ms, only_if, task.call.now().wall_ms)?;
+        let (writes, done) = ended(self.copy, key, at_ms, only_if, task.call.now().wall_ms)?;
         self.write_all(task, writes, |dot| {
             Reply::Changed(Changed {
                 done,

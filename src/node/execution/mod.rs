@@ -121,8 +121,7 @@ impl<'a> Executor<'a> {
                 return self.write_value(task, key, Write::Delete, done, known);
             }
             Request::Count { .. } => {
-                let copy = &*self.copy;
-                Reply::Count(copy.key_count(Namespace::PLAIN, now.wall_ms)?)
+                Reply::Count(self.copy.key_count(Namespace::PLAIN, now.wall_ms)?)
             }
             Request::Scan { from, count, .. } => {
                 scan(self.copy, Namespace::PLAIN, now, from, count)?
@@ -221,13 +220,12 @@ impl<'a> Executor<'a> {
     }
 
     fn read(&mut self, task: &mut Task<'_>, key: Bytes, question: ReadQuery) -> Outcome {
-        let (now, group) = (task.call.now(), task.group());
-        let partition = &*self.copy;
+        let (now, partition) = (task.call.now(), &*self.copy);
         if let Some(reply) = read_elements(partition, &key, question, now)? {
             return Ok(Some(reply));
         }
         let key = value_row(key);
-        if self.waits.is_none() || group.needed(task.consistency.read) <= 1 {
+        if self.waits.is_none() || task.group().needed(task.consistency.read) <= 1 {
             // The common case clones one value, not the object.
             return Ok(Some(match question {
                 ReadQuery::Object => Reply::Object(partition.object(&key)?),

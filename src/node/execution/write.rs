@@ -22,9 +22,8 @@ impl Executor<'_> {
         done: impl FnOnce(Option<Dot>) -> Reply,
         known: KnownRow<'_>,
     ) -> Outcome {
-        let partition = &*self.copy;
         let beside = beside_value(
-            partition,
+            self.copy,
             &key,
             known.context,
             (task.call.now().wall_ms, self.policy.may_cut),

@@ -121,8 +121,10 @@ impl RangeRemovals {
             partition: id,
             id: number,
         };
-        let removing = self.removing.entry(id).or_default();
-        removing.push((confirmation, durability));
+        self.removing
+            .entry(id)
+            .or_default()
+            .push((confirmation, durability));
         if let Some(kept) = kept {
             for peer in &task.group().pushed {
                 task.call.send(*peer, kept.message(number));
@@ -156,8 +158,10 @@ impl RangeRemovals {
                 let is_new = applied == RangeApplied::Removing;
                 let is_hidden = is_new && partition.hides_removal();
                 if range.id != UNAWAITED {
-                    let removing = self.removing.entry(id).or_default();
-                    removing.push((Confirmation::Peer(from, confirmed), durability));
+                    self.removing
+                        .entry(id)
+                        .or_default()
+                        .push((Confirmation::Peer(from, confirmed), durability));
                 } else if is_new {
                     self.pulled.insert(id, from);
                 }
@@ -182,8 +186,9 @@ impl RangeRemovals {
         quorums: &mut Quorums,
         copy: &mut Partition,
     ) -> bool {
-        let early = self.early.remove(&copy.id());
-        early.is_some_and(|early| self.range_deleted(call, quorums, copy, early))
+        self.early
+            .remove(&copy.id())
+            .is_some_and(|early| self.range_deleted(call, quorums, copy, early))
     }
 
     /// The rows of a range are gone or hidden here: sends the confirmations that waited for it.

@@ -91,14 +91,13 @@ pub(crate) struct Brought {
 
 impl Brought {
     pub(crate) fn of(rows: &[(Bytes, Row)]) -> Self {
-        let bytes = |(key, row): &(Bytes, Row)| key.len() + row.versions.value_bytes();
-        let bytes = rows.iter().map(|row| bytes(row) as u64);
-        let message_bytes = rows.iter().map(|(key, row)| row_bytes(key, row) as u64);
-        Self {
-            keys: rows.len() as u64,
-            bytes: bytes.sum(),
-            message_bytes: message_bytes.sum(),
+        let mut all = Self::default();
+        for (key, row) in rows {
+            all.keys += 1;
+            all.bytes += (key.len() + row.versions.value_bytes()) as u64;
+            all.message_bytes += row_bytes(key, row) as u64;
         }
+        all
     }
 }
 
@@ -333,8 +332,7 @@ impl ShardSync {
         if partition.is_arriving() {
             return;
         }
-        let running = self.fetches.get(&id);
-        if running.is_none_or(|fetch| fetch.peer != peer) {
+        if self.fetches.get(&id).is_none_or(|fetch| fetch.peer != peer) {
             noting_end(&mut self.ended, partition, Partition::unstage);
             self.fetches.insert(id, Fetch::new(now, peer));
         }
@@ -347,13 +345,12 @@ impl ShardSync {
         peer: NodeId,
         partition: &Partition,
     ) -> Option<PeerMessage> {
-        let running = self.fetches.get_mut(&partition.id());
-        match running.filter(|fetch| fetch.peer == peer) {
-            Some(fetch) => {
+        match self.fetches.get_mut(&partition.id()) {
+            Some(fetch) if fetch.peer == peer => {
                 fetch.asked = now.mono;
                 Some(full_question(partition))
             }
-            None => digest_of(partition, false),
+            _ => digest_of(partition, false),
         }
     }
 
@@ -412,9 +409,8 @@ impl ShardSync {
         let (now, id) = (call.now().mono, request.partition);
         let key = (from, id);
         if self.sources.len() >= SOURCES_MAX {
-            let is_silent = |source: &ServedFullSync| now.since(source.used) >= SILENT_AFTER;
             self.sources
-                .retain(|_, source| !source.ended && !is_silent(source));
+                .retain(|_, source| !source.ended && now.since(source.used) < SILENT_AFTER);
         }
 
         let is_full = self.sources.len() >= SOURCES_MAX && !self.sources.contains_key(&key);
@@ -425,7 +421,7 @@ impl ShardSync {
             });
         }
         let session = self.next_session;
-        self.next_session = self.next_session.wrapping_add(1);
+        self.next_session = session.wrapping_add(1);
         let source = match partition.full_source(request, session) {
             Ok(source) => source,
             Err(error) => return call.storage_failed(id, &error),
@@ -438,7 +434,7 @@ impl ShardSync {
         };
         self.sources.insert(key, source);
         let first = FullNext {
-            partition: request.partition,
+            partition: id,
             session,
             sequence: 0,
         };

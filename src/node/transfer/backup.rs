@@ -9,8 +9,6 @@
 //! owner, or at a recent owner that keeps it until the current owners have it. So all reachable
 //! members are asked for their data of these partitions.
 
-use std::collections::BTreeMap;
-
 use netdb_core::clock::{Clock, NodeId};
 use netdb_core::machine::Instant;
 use netdb_core::object::is_large_row;
@@ -22,7 +20,7 @@ use netdb_store::{FullChunk, FullSource, Partition, StoreError};
 use super::catch_up::CatchUp;
 use super::sessions::{Backup, Sending};
 use super::{Layout, Origin, Step, TransferError, TransferReply, Transfers};
-use crate::backup::{FRAME_BYTES_MAX, Ranges, Tail, encode_rows, encode_tail};
+use crate::backup::{FRAME_BYTES_MAX, Tail, encode_rows, encode_tail};
 
 /// Most bytes of a piece with a large row: a frame of the file, less the partition's number.
 const LARGE_PIECE_BYTES_MAX: usize = FRAME_BYTES_MAX - size_of::<u16>();
@@ -37,8 +35,14 @@ impl Transfers {
         let now = call.now().mono;
         let mut catch_up = CatchUp::new(now, self.anti_entropy.new_id(), &view);
         self.catch_up(call, &mut catch_up);
-        let sending = None;
-        (self.backups.lock()).begin(now, client, Backup { catch_up, sending })?;
+        self.backups.begin(
+            now,
+            client,
+            Backup {
+                catch_up,
+                sending: None,
+            },
+        )?;
         Ok(TransferReply::Begun(Origin {
             partitions: self.copies.keyspace().partitions,
             hash_seed: self.copies.keyspace().hash_seed,
@@ -56,17 +60,15 @@ impl Transfers {
         step: impl FnOnce(&View, &mut Backup) -> Step,
     ) -> Step {
         let view = self.copies.view();
-        let mut backup = self.backups.lock().take(client)?;
-        self.catch_up(call, &mut backup.catch_up);
-        let waiting = backup.catch_up.waiting();
-        let done = if waiting.is_empty() {
-            step(&view, &mut backup)
-        } else {
-            Ok(TransferReply::CatchingUp(waiting))
-        };
-        let backup = done.is_ok().then_some(backup);
-        self.backups.lock().back(call.now().mono, client, backup);
-        done
+        self.backups.step(call.now().mono, client, |backup| {
+            self.catch_up(call, &mut backup.catch_up);
+            let waiting = backup.catch_up.waiting();
+            if waiting.is_empty() {
+                step(&view, backup)
+            } else {
+                Ok(TransferReply::CatchingUp(waiting))
+            }
+        })
     }
 
     /// Asks the peers of a backup for their writes, and fetches those that this node lacks.
@@ -84,31 +86,32 @@ impl Transfers {
 
     /// A peer has named its writes, in answer to the question with this id.
     pub(crate) fn hear_writes(&self, now: Instant, peer: NodeId, id: u64, writes: &Frontier) {
-        for backup in self.backups.lock().states() {
-            backup.catch_up.hear(now, peer, id, writes);
-        }
+        self.backups
+            .for_each(|backup| backup.catch_up.hear(now, peer, id, writes));
     }
 
     /// A pull has brought rows.
     pub(crate) fn note_progress(&self, now: Instant) {
-        for backup in self.backups.lock().states() {
-            backup.catch_up.note_progress(now);
-        }
+        self.backups
+            .for_each(|backup| backup.catch_up.note_progress(now));
     }
 
     /// Which members serve which partitions. This node serves those for which `serves` is true.
-    pub(crate) fn layout(&self, view: &View, serves: impl Fn(PartitionId) -> bool) -> Layout {
-        let here = self.copies.keyspace().all().filter(|id| serves(*id));
-        let mut owned: BTreeMap<NodeId, Ranges> = BTreeMap::new();
+    pub(crate) fn layout(
+        &self,
+        view: &View,
+        serves: impl Fn(PartitionId) -> bool,
+    ) -> TransferReply {
+        let mut layout = Layout::default();
         for id in self.copies.keyspace().all() {
+            if serves(id) {
+                layout.here.0.insert(id.0);
+            }
             for owner in view.placement.current(id) {
-                owned.entry(*owner).or_default().0.insert(id.0);
+                layout.owned.entry(*owner).or_default().0.insert(id.0);
             }
         }
-        Layout {
-            here: here.map(|id| id.0).collect(),
-            owned,
-        }
+        TransferReply::Layout(layout)
     }
 
     /// Whether this node gives a partition to backups.
@@ -121,13 +124,17 @@ impl Transfers {
         if !self.gives(view, id) {
             return Err(TransferError::NotServed(id.0));
         }
-        let unheard = backup.catch_up.unheard();
-        let running = backup.sending.take();
-        let is_arriving = || self.copies.copy_is(id, Partition::is_arriving);
-        let mut sending = match running.filter(|sending| sending.partition == id) {
+
+        let mut sending = match backup
+            .sending
+            .take()
+            .filter(|sending| sending.partition == id)
+        {
             Some(sending) => sending,
             // While a copy is being installed, its rows and its clock do not match.
-            None if is_arriving() => return Ok(TransferReply::CatchingUp(Vec::new())),
+            None if self.copies.copy_is(id, Partition::is_arriving) => {
+                return Ok(TransferReply::CatchingUp(Vec::new()));
+            }
             None => Sending {
                 partition: id,
                 source: self.snapshot(id)?,
@@ -163,7 +170,12 @@ impl Transfers {
                     return Ok(TransferReply::End {
                         partition: id.0,
                         payload: bounded(id, encode_tail(&tail), PIECE_BYTES_MAX)?,
-                        unheard: unheard.intersection(replicas).copied().collect(),
+                        unheard: backup
+                            .catch_up
+                            .unheard()
+                            .intersection(replicas)
+                            .copied()
+                            .collect(),
                     });
                 }
                 None => return Err(TransferError::NotServed(id.0)),
@@ -173,15 +185,17 @@ impl Transfers {
 
     /// The full sync that an asker without any data would get.
     fn snapshot(&self, id: PartitionId) -> Result<FullSource, TransferError> {
-        let shard = self.copies.shard_of(id).lock();
-        let partition = shard.partition(id);
-        let partition = partition.ok_or(TransferError::NoPartition(id.0))?;
-        let request = FullRequest {
-            partition: id,
-            asker: partition.actor(),
-            clock: Clock::new(),
-        };
-        partition.full_source(&request, 0).map_err(unreadable)
+        let source = self.copies.with_copy(id, |copy| {
+            let request = FullRequest {
+                partition: id,
+                asker: copy.actor(),
+                clock: Clock::new(),
+            };
+            copy.full_source(&request, 0)
+        });
+        source
+            .ok_or(TransferError::NoPartition(id.0))?
+            .map_err(unreadable)
     }
 }
 

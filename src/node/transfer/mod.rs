@@ -18,11 +18,11 @@ use bytes::Bytes;
 use netdb_core::clock::NodeId;
 use netdb_core::machine::Instant;
 use netdb_core::placement::PartitionId;
-use netdb_replication::{Ordered, Rank};
+
 use netdb_store::{Refusal, Restored};
 use thiserror::Error;
 
-use self::sessions::{BACKUPS_MAX, Backup, RESTORES_MAX, Restoring, Running};
+use self::sessions::{BACKUPS_MAX, Backup, IDLE_MAX, RESTORES_MAX, Restoring, Running};
 use crate::anti_entropy::AntiEntropy;
 use crate::backup::Ranges;
 use crate::copies::Copies;
@@ -31,8 +31,8 @@ use crate::copies::Copies;
 pub struct Transfers {
     copies: Arc<Copies>,
     anti_entropy: Arc<AntiEntropy>,
-    backups: Ordered<Running<Backup>>,
-    restores: Ordered<Running<Restoring>>,
+    backups: Running<Backup>,
+    restores: Running<Restoring>,
 }
 
 impl Transfers {
@@ -40,34 +40,31 @@ impl Transfers {
         Self {
             copies,
             anti_entropy,
-            backups: Ordered::new(Rank::Node, Running::new("backup", BACKUPS_MAX)),
-            restores: Ordered::new(Rank::Node, Running::new("restore", RESTORES_MAX)),
+            backups: Running::new("backup", BACKUPS_MAX),
+            restores: Running::new("restore", RESTORES_MAX),
         }
     }
 
     /// The client is gone: drops its backup and its restore.
     pub fn forget_transfers(&self, client: u64) {
-        self.backups.lock().forget(client);
-        self.restores.lock().forget(client);
+        self.forget(|id, _| id == client);
     }
 
     /// Forgets clients that have fallen silent.
     pub(crate) fn forget_idle(&self, now: Instant) {
-        self.backups.lock().forget_idle(now);
-        self.restores.lock().forget_idle(now);
+        self.forget(|_, used| now.since(used) >= IDLE_MAX);
     }
 
-    /// Ends all backups and restores.
-    pub(crate) fn forget_all(&self) {
-        self.backups.lock().clear();
-        self.restores.lock().clear();
+    /// Ends the backups and restores that `is_gone` names, given their clients and last steps.
+    pub(crate) fn forget(&self, is_gone: impl Fn(u64, Instant) -> bool) {
+        self.backups.forget(&is_gone);
+        self.restores.forget(is_gone);
     }
 
     /// How many backups and restores run.
     #[cfg(test)]
     pub(crate) fn counts(&self) -> (usize, usize) {
-        let backups = self.backups.lock().len();
-        (backups, self.restores.lock().len())
+        (self.backups.len(), self.restores.len())
     }
 }
 

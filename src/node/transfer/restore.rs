@@ -7,12 +7,11 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use bytes::Bytes;
 use netdb_core::clock::NodeId;
 use netdb_core::machine::Now;
 use netdb_core::placement::PartitionId;
 use netdb_replication::{Call, Durability, Effect, Input, View};
-use netdb_store::{ApplyError, Partition, Restore, RestoreEnd, Restored};
+use netdb_store::{ApplyError, Partition, Restore};
 
 use super::sessions::Restoring;
 use super::{Step, TransferError, TransferReply, TransferRequest, Transfers};
@@ -37,18 +36,21 @@ impl Transfers {
         if request.is_change()
             && let Some(why) = self.copies.gate().why_refused(false)
         {
-            return match (&request, self.copies.gate().is_paused()) {
-                (_, false) => Err(TransferError::WritesStopped(why)),
-                (TransferRequest::BeginRestore { .. }, true) => Ok(TransferReply::NotYet(request)),
-                // This keeps the waiting client from being forgotten.
-                (_, true) => self.with_restore(now, client, |_| Ok(TransferReply::NotYet(request))),
-            };
+            if !self.copies.gate().is_paused() {
+                return Err(TransferError::WritesStopped(why));
+            }
+            if let TransferRequest::BeginRestore { .. } = request {
+                return Ok(TransferReply::NotYet(request));
+            }
+            // This keeps the waiting client from being forgotten.
+            return self
+                .restores
+                .step(now.mono, client, |_| Ok(TransferReply::NotYet(request)));
         }
         match request {
             TransferRequest::BeginBackup => self.begin_backup(call, client),
             TransferRequest::LayoutOfBackup => self.with_backup(call, client, |view, _| {
-                let layout = self.layout(view, |id| self.gives(view, id));
-                Ok(TransferReply::Layout(layout))
+                Ok(self.layout(view, |id| self.gives(view, id)))
             }),
             TransferRequest::NextPiece { partition } => {
                 self.with_backup(call, client, |view, backup| {
@@ -59,12 +61,13 @@ impl Transfers {
                 partitions,
                 hash_seed,
             } => self.begin_restore(now, client, partitions, hash_seed),
-            step => self.with_restore(now, client, |restoring| {
+            step => self.restores.step(now.mono, client, |restoring| {
                 self.restore_step(call, restoring, step)
             }),
         }
     }
 
+    /// Runs a step of a restore. If it fails, staged rows are dropped, and what took effect stays.
     fn restore_step(
         &self,
         call: &mut Call<'_>,
@@ -73,10 +76,21 @@ impl Transfers {
     ) -> Step {
         match step {
             TransferRequest::RestoreRows { partition, payload } => {
-                self.restore_rows(&self.copies.view(), restoring, partition, &payload)
+                let id = self.taken(partition)?;
+                let rows = decode_rows(&payload).map_err(|flaw| malformed(partition, &flaw))?;
+                let restore = staged(restoring, id)?;
+                let done = self
+                    .copies
+                    .with_copy(id, |copy| copy.stage_restore(restore, rows));
+                done.ok_or(TransferError::NoPartition(partition))?
+                    .map_err(|refusal| TransferError::Refused { partition, refusal })?;
+                Ok(TransferReply::Ready)
             }
             TransferRequest::RestoreEnd { partition, payload } => {
-                self.restore_end(&self.copies.view(), restoring, partition, &payload)?;
+                let id = self.taken(partition)?;
+                let end = decode_tail(&payload).map_err(|flaw| malformed(partition, &flaw))?;
+                staged(restoring, id)?;
+                restoring.ending = Some((id, Some(end)));
                 self.restore_rest(call, restoring)
             }
             TransferRequest::RestoreRest => self.restore_rest(call, restoring),
@@ -84,16 +98,25 @@ impl Transfers {
             // `LayoutOfRestore`: the others do not come here.
             _ => {
                 let view = self.copies.view();
-                let layout = self.layout(&view, |id| self.takes(&view, id));
-                Ok(TransferReply::Layout(layout))
+                Ok(self.layout(&view, |id| self.takes(&view, id)))
             }
         }
     }
 
     fn begin_restore(&self, now: Now, client: u64, partitions: u16, hash_seed: u64) -> Step {
         let ours = self.copies.keyspace();
-        same("partitions", ours.partitions.into(), partitions.into())?;
-        same("hash seed", ours.hash_seed, hash_seed)?;
+        for (setting, ours, theirs) in [
+            ("partitions", ours.partitions.into(), partitions.into()),
+            ("hash seed", ours.hash_seed, hash_seed),
+        ] {
+            if ours != theirs {
+                return Err(TransferError::Mismatch {
+                    setting,
+                    ours,
+                    theirs,
+                });
+            }
+        }
         // This node may not know yet which dead actors the others have agreed to refuse. If it
         // accepted their writes, replicas would differ for good. They agree only while all members
         // are reachable and hold everything, so any peer with which this node was in sync knows.
@@ -105,30 +128,17 @@ impl Transfers {
             told: now.mono,
             ..Restoring::default()
         };
-        self.restores.lock().begin(now.mono, client, restoring)?;
+        self.restores.begin(now.mono, client, restoring)?;
         Ok(TransferReply::Ready)
-    }
-
-    /// Runs a step of the client's restore. A failed step ends the restore: staged rows are
-    /// dropped, and what took effect stays.
-    fn with_restore(
-        &self,
-        now: Now,
-        client: u64,
-        step: impl FnOnce(&mut Restoring) -> Step,
-    ) -> Step {
-        let mut restoring = self.restores.lock().take(client)?;
-        let done = step(&mut restoring);
-        let restoring = done.is_ok().then_some(restoring);
-        self.restores.lock().back(now.mono, client, restoring);
-        done
     }
 
     /// Puts the ended partition into effect. If another copy is being installed there, that one
     /// goes first.
     fn restore_rest(&self, call: &mut Call<'_>, restoring: &mut Restoring) -> Step {
-        let ending = restoring.ending.as_mut();
-        let (id, end) = ending.ok_or(TransferError::NotBegun { what: "restore" })?;
+        let (id, end) = restoring
+            .ending
+            .as_mut()
+            .ok_or(TransferError::NotBegun { what: "restore" })?;
         let id = *id;
         let mut shard = self.copies.shard_of(id).lock();
         if shard.partition(id).is_some_and(Partition::is_arriving) {
@@ -138,21 +148,30 @@ impl Transfers {
             Some(end) => {
                 let (_, restore) = restoring.staged.take().unwrap_or_default();
                 shard.sync.take_restored(id);
-                apply(
-                    shard
-                        .partitions
-                        .get_mut(&id)
-                        .ok_or(TransferError::NoPartition(id.0))?,
-                    restore,
-                    end,
-                    call.now().wall_ms,
-                )?
+                let copy = shard
+                    .partitions
+                    .get_mut(&id)
+                    .ok_or(TransferError::NoPartition(id.0))?;
+                match copy.apply_restore(restore, end, call.now().wall_ms) {
+                    Ok(restored) => restored,
+                    Err(ApplyError::Refused(refusal)) => {
+                        return Err(TransferError::Refused {
+                            partition: id.0,
+                            refusal,
+                        });
+                    }
+                    Err(ApplyError::Store(error)) => {
+                        return Err(TransferError::Storage(error.to_string()));
+                    }
+                }
             }
             // There is no result if the copy was dropped meanwhile.
-            None => match shard.sync.take_restored(id) {
-                Some(restored) => Some(restored),
-                None => return Err(TransferError::NotServed(id.0)),
-            },
+            None => Some(
+                shard
+                    .sync
+                    .take_restored(id)
+                    .ok_or(TransferError::NotServed(id.0))?,
+            ),
         };
         let clock = shard
             .partition(id)
@@ -166,14 +185,13 @@ impl Transfers {
         restoring.ending = None;
         restoring.synced_by = self.copies.storage().next_fsync();
         restoring.clocks.extend(clock.map(|clock| (id, clock)));
-        let view = self.copies.view();
-        self.tell_of_news(call, &view.group(id).replicas);
+        self.tell_of_news(call, &self.copies.view().group(id).replicas);
         Ok(TransferReply::Restored(restored))
     }
 
     fn restore_status(&self, call: &mut Call<'_>, restoring: &mut Restoring) -> TransferReply {
         let view = self.copies.view();
-        let mut lacking: BTreeSet<NodeId> = BTreeSet::new();
+        let mut lacking = BTreeSet::new();
         for (id, clock) in &restoring.clocks {
             let shard = self.copies.shard_of(*id).lock();
             let Some(partition) = shard.partition(*id) else {
@@ -215,52 +233,16 @@ impl Transfers {
     }
 
     /// The id of a partition that this node accepts.
-    fn taken(&self, view: &View, partition: u16) -> Result<PartitionId, TransferError> {
+    fn taken(&self, partition: u16) -> Result<PartitionId, TransferError> {
         let id = PartitionId(partition);
         self.copies
             .known(id)
             .ok_or(TransferError::NoPartition(partition))?;
-        if self.takes(view, id) {
+        if self.takes(&self.copies.view(), id) {
             Ok(id)
         } else {
             Err(TransferError::NotServed(partition))
         }
-    }
-
-    fn restore_rows(
-        &self,
-        view: &View,
-        restoring: &mut Restoring,
-        partition: u16,
-        payload: &Bytes,
-    ) -> Step {
-        let id = self.taken(view, partition)?;
-        let rows = decode_rows(payload).map_err(|flaw| malformed(partition, &flaw))?;
-
-        let restore = staged(restoring, id)?;
-        let mut shard = self.copies.shard_of(id).lock();
-        let here = shard
-            .partitions
-            .get_mut(&id)
-            .ok_or(TransferError::NoPartition(partition))?;
-        let done = here.stage_restore(restore, rows);
-        done.map_err(|refusal| TransferError::Refused { partition, refusal })?;
-        Ok(TransferReply::Ready)
-    }
-
-    fn restore_end(
-        &self,
-        view: &View,
-        restoring: &mut Restoring,
-        partition: u16,
-        payload: &Bytes,
-    ) -> Result<(), TransferError> {
-        let id = self.taken(view, partition)?;
-        let end = decode_tail(payload).map_err(|flaw| malformed(partition, &flaw))?;
-        staged(restoring, id)?;
-
-        restoring.ending = Some((id, Some(end)));
-        Ok(())
     }
 }
 
@@ -279,39 +261,9 @@ fn staged(restoring: &mut Restoring, id: PartitionId) -> Result<&mut Restore, Tr
     }
 }
 
-fn same(setting: &'static str, ours: u64, theirs: u64) -> Result<(), TransferError> {
-    if ours == theirs {
-        Ok(())
-    } else {
-        Err(TransferError::Mismatch {
-            setting,
-            ours,
-            theirs,
-        })
-    }
-}
-
 fn malformed(partition: u16, flaw: &Flaw) -> TransferError {
     TransferError::Malformed {
         partition,
         reason: flaw.to_string(),
     }
-}
-
-/// Applies the backup of a partition; `None` if that has only begun.
-fn apply(
-    partition: &mut Partition,
-    restore: Restore,
-    end: RestoreEnd,
-    wall_ms: u64,
-) -> Result<Option<Restored>, TransferError> {
-    let id = partition.id();
-    let restored = partition.apply_restore(restore, end, wall_ms);
-    restored.map_err(|error| match error {
-        ApplyError::Refused(refusal) => TransferError::Refused {
-            partition: id.0,
-            refusal,
-        },
-        ApplyError::Store(error) => TransferError::Storage(error.to_string()),
-    })
 }

@@ -6,10 +6,11 @@ use std::time::Duration;
 use netdb_core::clock::Clock;
 use netdb_core::machine::Instant;
 use netdb_core::placement::PartitionId;
+use netdb_replication::{Ordered, Rank};
 use netdb_store::{FullSource, Restore, RestoreEnd};
 
-use super::TransferError;
 use super::catch_up::CatchUp;
+use super::{Step, TransferError};
 
 /// Backups that run at the same time. Each holds a snapshot of one partition.
 pub(super) const BACKUPS_MAX: usize = 2;
@@ -19,7 +20,7 @@ pub(super) const RESTORES_MAX: usize = 1;
 
 /// A client that asks for nothing for this long is forgotten. Longer than a busy disk makes a
 /// client wait.
-const IDLE_MAX: Duration = Duration::from_secs(60);
+pub(super) const IDLE_MAX: Duration = Duration::from_secs(60);
 
 /// A running backup.
 #[derive(Debug)]
@@ -61,11 +62,10 @@ struct TransferSlot<T> {
 }
 
 /// All running backups, or all running restores.
-#[derive(Debug)]
 pub(crate) struct Running<T> {
     what: &'static str,
     limit: usize,
-    slots: BTreeMap<u64, TransferSlot<T>>,
+    slots: Ordered<BTreeMap<u64, TransferSlot<T>>>,
 }
 
 impl<T> Running<T> {
@@ -73,67 +73,68 @@ impl<T> Running<T> {
         Self {
             what,
             limit,
-            slots: BTreeMap::new(),
+            slots: Ordered::new(Rank::Node, BTreeMap::new()),
         }
     }
 
     /// Begins one, and replaces the client's last one.
-    pub(crate) fn begin(
-        &mut self,
-        now: Instant,
-        client: u64,
-        state: T,
-    ) -> Result<(), TransferError> {
-        if self.slots.len() >= self.limit && !self.slots.contains_key(&client) {
+    pub(crate) fn begin(&self, now: Instant, client: u64, state: T) -> Result<(), TransferError> {
+        let mut slots = self.slots.lock();
+        if slots.len() >= self.limit && !slots.contains_key(&client) {
             return Err(TransferError::Busy {
                 what: self.what,
                 limit: self.limit,
             });
         }
         let state = Some(state);
-        self.slots.insert(client, TransferSlot { used: now, state });
+        slots.insert(client, TransferSlot { used: now, state });
         Ok(())
     }
 
-    /// Takes out the client's state, to use it without a lock; return it with [`back`](Self::back).
-    pub(crate) fn take(&mut self, client: u64) -> Result<T, TransferError> {
-        let slot = self.slots.get_mut(&client);
-        let state = slot.and_then(|slot| slot.state.take());
-        state.ok_or(TransferError::NotBegun { what: self.what })
-    }
-
-    /// Returns the client's state, unless it was forgotten meanwhile. Without a state, the client is
-    /// forgotten now.
-    pub(crate) fn back(&mut self, now: Instant, client: u64, state: Option<T>) {
-        if state.is_none() {
-            self.slots.remove(&client);
-        } else if let Some(slot) = self.slots.get_mut(&client) {
-            *slot = TransferSlot { used: now, state };
+    /// Runs a step on the client's state, without a lock. A failed step ends the transfer.
+    pub(crate) fn step(
+        &self,
+        now: Instant,
+        client: u64,
+        step: impl FnOnce(&mut T) -> Step,
+    ) -> Step {
+        let state = self
+            .slots
+            .lock()
+            .get_mut(&client)
+            .and_then(|slot| slot.state.take());
+        let mut state = state.ok_or(TransferError::NotBegun { what: self.what })?;
+        let done = step(&mut state);
+        let mut slots = self.slots.lock();
+        if done.is_err() {
+            slots.remove(&client);
+        } else if let Some(slot) = slots.get_mut(&client) {
+            *slot = TransferSlot {
+                used: now,
+                state: Some(state),
+            };
         }
+        done
     }
 
-    /// Forgets the client's state.
-    pub(crate) fn forget(&mut self, client: u64) {
-        self.slots.remove(&client);
-    }
-
-    pub(super) fn clear(&mut self) {
-        self.slots.clear();
-    }
-
-    /// The states that no step uses now.
-    pub(crate) fn states(&mut self) -> impl Iterator<Item = &mut T> {
+    /// Forgets the clients that `is_gone` names, given their numbers and when they last asked.
+    pub(super) fn forget(&self, is_gone: impl Fn(u64, Instant) -> bool) {
         self.slots
+            .lock()
+            .retain(|client, slot| !is_gone(*client, slot.used));
+    }
+
+    /// Calls `work` with each state that no step uses now.
+    pub(crate) fn for_each(&self, work: impl FnMut(&mut T)) {
+        self.slots
+            .lock()
             .values_mut()
             .filter_map(|slot| slot.state.as_mut())
-    }
-
-    pub(super) fn forget_idle(&mut self, now: Instant) {
-        self.slots.retain(|_, slot| now.since(slot.used) < IDLE_MAX);
+            .for_each(work);
     }
 
     #[cfg(test)]
     pub(crate) fn len(&self) -> usize {
-        self.slots.len()
+        self.slots.lock().len()
     }
 }
