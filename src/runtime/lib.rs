@@ -127,7 +127,7 @@ pub use plane::turn::Turn;
 pub use profile::NodeProfile;
 pub use requests::batch::RequestBatch;
 pub use requests::delivery::ItemDelivery;
-pub use requests::long_commands::{Deletion, UnderWay};
+pub use requests::long_commands::UnderWay;
 pub use requests::replicas::{Goal, ProgressError, Reached};
 #[cfg(feature = "testing")]
 pub use requests::stand_in::StandIn;

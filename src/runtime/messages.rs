@@ -47,8 +47,8 @@ impl Messages {
 
     /// Passes a message to all listeners. Returns how many subscribers received it.
     pub(crate) fn tell(&self, channel: &Bytes, payload: &Bytes) -> usize {
-        let listeners = self.listeners.read();
-        listeners
+        self.listeners
+            .read()
             .iter()
             .map(|(_, listener)| listener(channel, payload))
             .sum()
@@ -92,8 +92,8 @@ impl Messages {
             .database_order(|| ())
             .database(Namespace::of(stored));
         let key = stored.slice_ref(user_key(stored));
-        let for_expired = self.for_expired.read();
-        for_expired
+        self.for_expired
+            .read()
             .iter()
             .flat_map(|listener| listener(database, &key, lapse))
             .collect()

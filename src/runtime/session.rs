@@ -61,7 +61,6 @@ struct Written {
 struct Touched(OnceLock<Box<[AtomicU64]>>);
 
 /// A snapshot of a session.
-#[derive(Clone, Debug, Default)]
 pub(crate) struct Noted {
     /// For each partition, the last write of each actor.
     pub written: BTreeMap<PartitionId, VersionVector>,
@@ -73,8 +72,7 @@ pub(crate) struct Noted {
 
 /// The number of the word with the bit of a partition, and that bit.
 fn place(partition: PartitionId) -> (usize, u64) {
-    let (word, bit) = (partition.0 / 64, partition.0 % 64);
-    (word.into(), 1 << bit)
+    (usize::from(partition.0 / 64), 1 << (partition.0 % 64))
 }
 
 impl Touched {
@@ -176,16 +174,16 @@ impl CausalSession {
 
     /// A snapshot of the session.
     pub(crate) fn noted(&self) -> Noted {
-        let mut noted = Noted {
-            touched: self.touched.all(),
-            ..Noted::default()
-        };
-        let written = self.written.lock();
-        for &(partition, dot) in &written.last {
-            noted.written.entry(partition).or_default().add(dot);
+        let (touched, all) = (self.touched.all(), self.written.lock());
+        let mut written = BTreeMap::<_, VersionVector>::new();
+        for &(partition, dot) in &all.last {
+            written.entry(partition).or_default().add(dot);
         }
-        noted.is_cut = written.is_cut;
-        noted
+        Noted {
+            written,
+            touched,
+            is_cut: all.is_cut,
+        }
     }
 
     /// Notes that the client sees data of these partitions.
@@ -201,8 +199,11 @@ impl CausalSession {
 
     /// The memory of the session in bytes. It grows with the number of entries.
     pub fn bytes(&self) -> usize {
-        let written = self.written.lock();
-        written.last.capacity().saturating_mul(WRITER_BYTES)
+        self.written
+            .lock()
+            .last
+            .capacity()
+            .saturating_mul(WRITER_BYTES)
     }
 
     /// Forgets the writes, so that the client cannot wait for them any more.
@@ -285,7 +286,10 @@ impl Waiters {
         request: &Request,
         partition: PartitionId,
     ) -> Option<Reply> {
-        if self.0.is_empty() || request.is_write() || request.key().is_none() {
+        if self.0.count.load(Ordering::Acquire) == 0
+            || request.is_write()
+            || request.key().is_none()
+        {
             return None;
         }
         let has_touched = |id| session.touched.contains(id);
@@ -304,8 +308,9 @@ impl Requester for ReplyWaiter {
     }
 
     fn lane(&self) -> u64 {
-        let session = self.session.as_ref();
-        session.map_or(0, |(session, _)| Arc::as_ptr(session).addr() as u64)
+        self.session
+            .as_ref()
+            .map_or(0, |(session, _)| Arc::as_ptr(session).addr() as u64)
     }
 }
 
@@ -318,14 +323,10 @@ impl ReplyWaiter {
     pub(crate) fn send(self, reply: Reply) -> bool {
         let caller = self.session.as_ref().map(|(session, _)| &**session);
         self.waiters.hear(&reply, caller);
-        if let (Some(session), Reply::Ran { dots, .. }) = (caller, &reply) {
-            dots.iter()
-                .for_each(|(partition, dot)| session.note(*partition, *dot));
-        }
-        if let Some((session, partition)) = self.session
-            && let Some(dot) = reply.dot()
-        {
-            session.note(partition, dot);
+        if let Some((session, own)) = self.session {
+            for (partition, dot) in reply.dots(own) {
+                session.note(partition, dot);
+            }
         }
         self.recipient.send(reply)
     }
@@ -396,10 +397,6 @@ impl Setbacks {
                 *known = count;
             }
         }
-    }
-
-    fn is_empty(&self) -> bool {
-        self.count.load(Ordering::Acquire) == 0
     }
 
     /// Whether a request for a partition must get the error instead of an answer. `has_touched`

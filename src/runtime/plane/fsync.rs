@@ -52,7 +52,8 @@ impl DataPlane {
     }
 
     fn run_fsync(&self) {
-        self.fsync_now.serve();
+        // Only this thread ever registers.
+        let _ = self.fsync_now.thread.set(thread::current());
         let mut tick = Instant::now() + FSYNC_INTERVAL;
         loop {
             let reason = self.fsync_now.wait(tick);
@@ -125,12 +126,6 @@ pub(super) struct FsyncNow {
 }
 
 impl FsyncNow {
-    /// Registers the calling thread as the fsync thread.
-    fn serve(&self) {
-        // Only one thread ever calls this.
-        let _ = self.thread.set(thread::current());
-    }
-
     /// A request waits for its commit to reach the disk.
     pub(crate) fn notify_one(&self) {
         // Only the first request calls the thread. Otherwise it is awake, or looks again in `done`.

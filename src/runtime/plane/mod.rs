@@ -21,6 +21,7 @@ use parking_lot::RwLock;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
+use crate::base::BaseParts;
 use crate::counters::Counters;
 use crate::disk::store::Store;
 use crate::gossip::members::Members;
@@ -30,11 +31,12 @@ use crate::settings::LiveSettings;
 use crate::surveys::Surveys;
 use crate::system::background::aside;
 use crate::system::clock::TimeSource;
+use crate::system::limiter::Limiter;
 use crate::transport::links::Links;
 use crate::transport::queue::room_after;
 use commits::WholeCommits;
 use fsync::FsyncNow;
-use notes::{GATHERED_FOR, NoteLog};
+use notes::{GATHERED_FOR, GroupNews};
 use turn::TurnRunner;
 
 /// The timer checks at least this often, because a new deadline does not wake it. So a write may
@@ -53,7 +55,11 @@ pub(crate) struct DataPlane {
     counters: Arc<Counters>,
     messages: Arc<Messages>,
     surveys: Arc<Surveys>,
-    notes: NoteLog,
+    members: Arc<Members>,
+    settings: Arc<LiveSettings>,
+    /// Bounds the lines that notes add to the log.
+    limiter: Limiter,
+    group_news: GroupNews,
     commits: WholeCommits,
     /// That of the server that began last.
     turn_runner: RwLock<Option<TurnRunner>>,
@@ -66,18 +72,22 @@ pub(crate) struct DataPlane {
 }
 
 impl DataPlane {
-    pub(crate) fn new(
-        node: Arc<Node>,
-        members: Arc<Members>,
-        store: Arc<Store>,
-        links: Arc<Links>,
-        counters: Arc<Counters>,
-        messages: Arc<Messages>,
-        surveys: Arc<Surveys>,
-    ) -> Self {
+    pub(crate) fn new(base: &BaseParts, messages: Arc<Messages>, surveys: Arc<Surveys>) -> Self {
+        let BaseParts {
+            node,
+            members,
+            settings,
+            store,
+            links,
+            counters,
+            ..
+        } = base.clone();
         Self {
             clock: members.clock().clone(),
-            notes: NoteLog::new(members, store.clone(), counters.clone()),
+            members,
+            settings,
+            limiter: Limiter::default(),
+            group_news: GroupNews::default(),
             node,
             store,
             links,
@@ -185,7 +195,7 @@ impl DataPlane {
                     self.publish_all(&self.messages.of_expired(&key, lapse));
                 }
                 Effect::Survey { from, message } => self.surveys.receive(from, message),
-                Effect::Note(note) => self.notes.note(note),
+                Effect::Note(note) => self.note(note),
             }
         }
     }
@@ -275,16 +285,12 @@ impl DataPlane {
 
     /// Logs the last notes and closes the log of decisions, after the tasks have ended.
     pub(crate) fn close(&self) {
-        self.notes.sum_up_groups(Duration::ZERO);
+        self.sum_up_groups(Duration::ZERO);
         self.node.decisions().close_log();
     }
 
     /// The timer of the data plane: does the work that is due, again and again.
-    pub(crate) async fn run_timer(
-        self: Arc<Self>,
-        settings: Arc<LiveSettings>,
-        members: Arc<Members>,
-    ) {
+    pub(crate) async fn run_timer(self: Arc<Self>) {
         let mut traffic = LongTraffic::default();
         loop {
             let now = Instant::now();
@@ -302,25 +308,25 @@ impl DataPlane {
                 let work = || self.near_disk(|| self.node.handle_timeout(now, effects));
                 aside(self.node.is_taking_in(), work);
             });
-            self.notes.sum_up_groups(GATHERED_FOR);
-            self.follow_regions(&settings, &members);
+            self.sum_up_groups(GATHERED_FOR);
+            self.follow_regions();
         }
     }
 
     /// Lets the default level of writes follow the cluster, and time-outs the round trips.
-    fn follow_regions(&self, settings: &LiveSettings, members: &Members) {
+    fn follow_regions(&self) {
         let rule = self
             .node
             .view()
             .placement
             .regions()
             .map(|regions| regions.rule());
-        settings.default_to(match rule {
+        self.settings.default_to(match rule {
             Some(rule) if rule.writes_locally() => ConsistencyLevel::LocalQuorum,
             _ => ConsistencyLevel::default(),
         });
         if rule.is_some() {
-            let measured = members.clocks().round_trips;
+            let measured = self.members.clocks().round_trips;
             self.act(|now, effects| {
                 self.near_disk(|| self.node.cluster().note_round_trips(now, measured, effects))
             });

@@ -4,7 +4,7 @@
 //! notes are gathered for a moment, and those that say the same share a line.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
+
 use std::time::Duration;
 
 use netdb_config::log::{debug, info, warn};
@@ -14,10 +14,8 @@ use netdb_node::{FoundingReason, GroupNote, LossReason, Note};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use crate::counters::Counters;
-use crate::disk::store::Store;
-use crate::gossip::members::Members;
-use crate::system::limiter::{Limiter, log_limited};
+use super::DataPlane;
+use crate::system::limiter::log_limited;
 
 /// How long notes are gathered. The elections after a kill end within this time.
 pub(super) const GATHERED_FOR: Duration = Duration::from_millis(500);
@@ -88,26 +86,7 @@ fn is_fault(note: GroupNote) -> bool {
 /// A sync that fetched this many keys is always logged.
 const SYNC_WORTH_TELLING: u64 = 1_000;
 
-/// Counts and logs the notes of the node's data.
-pub(super) struct NoteLog {
-    members: Arc<Members>,
-    store: Arc<Store>,
-    counters: Arc<Counters>,
-    limiter: Limiter,
-    group_news: GroupNews,
-}
-
-impl NoteLog {
-    pub(super) fn new(members: Arc<Members>, store: Arc<Store>, counters: Arc<Counters>) -> Self {
-        Self {
-            members,
-            store,
-            counters,
-            limiter: Limiter::default(),
-            group_news: GroupNews::default(),
-        }
-    }
-
+impl DataPlane {
     /// Logs a change of the group of all partitions. Only what repeats without any change is limited,
     /// so the last line about the primary or a voter is always true.
     fn tell_of_group(&self, note: GroupNote) {
@@ -160,12 +139,6 @@ impl NoteLog {
                 "the primary no longer has the decisions that this node lacks; fetching their effects"
             ),
         }
-    }
-
-    /// Keeps a change of one partition's group for the next summary.
-    fn tell_of_partition(&self, partition: PartitionId, note: GroupNote) {
-        debug!(%partition, ?note, "the group of a partition has changed");
-        self.group_news.add(partition, note);
     }
 
     /// Logs the changes of partitions' groups, if the first of them has this age.
@@ -262,7 +235,10 @@ impl NoteLog {
             ),
             Note::Isolated(false) => info!("this node hears a majority of the owners again"),
             Note::Group(note) => self.tell_of_group(note),
-            Note::GroupOf(partition, note) => self.tell_of_partition(partition, note),
+            Note::GroupOf(partition, note) => {
+                debug!(%partition, ?note, "the group of a partition has changed");
+                self.group_news.add(partition, note);
+            }
             Note::Phase(phase) => info!(%phase, "place in the cluster"),
             Note::Evicted { member } => {
                 warn!(%member, "was away for too long: removed from the cluster for good");
@@ -287,7 +263,7 @@ type SharedNote = (GroupNote, BTreeSet<PartitionId>);
 
 /// The notes of partitions' groups that are not logged yet, and when the first one came.
 #[derive(Default)]
-struct GroupNews(Mutex<Option<(Instant, Vec<SharedNote>)>>);
+pub(super) struct GroupNews(Mutex<Option<(Instant, Vec<SharedNote>)>>);
 
 impl GroupNews {
     /// The notes of each partition keep their order, so the last line about it is true.

@@ -30,17 +30,6 @@ struct TurnOutput {
 }
 
 impl Turn {
-    fn on(draft: Draft) -> Self {
-        Self {
-            wall_ms: draft.wall_ms(),
-            output: Mutex::new(Some(TurnOutput {
-                draft,
-                published: Vec::new(),
-                published_bytes: 0,
-            })),
-        }
-    }
-
     /// The time, which stands still.
     pub(crate) fn wall_ms(&self) -> u64 {
         self.wall_ms
@@ -100,7 +89,15 @@ impl DataPlane {
         let draft = self.node.decisions().begin_turn(self.clock.now(), turn);
         let runner = self.turn_runner.read().clone();
         match runner {
-            Some(run) => run(Turn::on(draft), program),
+            Some(run) => {
+                let wall_ms = draft.wall_ms();
+                let output = Mutex::new(Some(TurnOutput {
+                    draft,
+                    published: Vec::new(),
+                    published_bytes: 0,
+                }));
+                run(Turn { wall_ms, output }, program);
+            }
             None => {
                 let refusal = Err(RequestError::ShuttingDown);
                 self.act(|now, effects| {

@@ -132,8 +132,7 @@ impl<'a> RequestBatch<'a> {
         consistency: Consistency,
         mut request: Request,
     ) -> Submitted {
-        let put = Put::of(&mut request);
-        match put.and_then(|put| self.join(put, session, consistency)) {
+        match Put::of(&mut request).and_then(|put| self.join(put, session, consistency)) {
             Some(receiver) => Submitted::Waiting(receiver),
             None => self.submit(Some(session), consistency, request),
         }
@@ -155,31 +154,46 @@ impl<'a> RequestBatch<'a> {
             let serves = self
                 .now
                 .is_some_and(|now| self.shards.keeps_serving(partition, now));
-            self.joined = (is_plain && serves)
-                .then(|| JoinedPuts::like(&put, partition, session, consistency));
+            self.joined = (is_plain && serves).then(|| JoinedPuts {
+                partition,
+                session: session.clone(),
+                consistency,
+                key: put.key.clone(),
+                kind: put.kind,
+                alter: None,
+                callers: Callers::with_capacity(PUTS_USUAL),
+            });
         }
         let receiver = self.joined.as_mut()?.add(put, session, consistency)?;
         session.note_pending_write();
         Some(receiver)
     }
 
-    /// Passes joined puts to the data.
+    /// Passes joined puts to the data. Only this node may run them: the reply of another one does not
+    /// tell which elements were added.
     fn begin_joined(&mut self, joined: JoinedPuts) {
         let path = self.requests.path;
-        let (partition, consistency) = (joined.partition, joined.consistency);
-        let session = Arc::clone(&joined.session);
+        let JoinedPuts {
+            partition,
+            session,
+            consistency,
+            key,
+            kind,
+            alter,
+            mut callers,
+        } = joined;
         session.touch([partition], &path.node.keyspace());
-        let Some((request, mut callers)) = joined.into_request() else {
+        let Some(alter) = alter else {
             return;
         };
+        let request = Request::Alter { key, kind, alter };
         let mut waiter = || {
             let recipient = Recipient::Joined(mem::take(&mut callers));
             let session = Some((Arc::clone(&session), partition));
             path.waiters.waiter(recipient, session, false)
         };
         self.shards.admit_next();
-        let reply = self.pass(partition, (request, false), consistency, &mut waiter);
-        if let Some(reply) = reply {
+        if let Some(reply) = self.pass(partition, (request, false), consistency, &mut waiter) {
             self.shards.release();
             waiter().send(reply);
         }
@@ -214,9 +228,9 @@ impl<'a> RequestBatch<'a> {
         let mut receiver = None;
         let keyspace = path.node.keyspace();
         let partition = request.partition(&keyspace);
-        let refuse =
-            |session: &Arc<CausalSession>| path.waiters.refusal(session, &request, partition);
-        if let Some(refusal) = session.and_then(refuse) {
+        if let Some(session) = session
+            && let Some(refusal) = path.waiters.refusal(session, &request, partition)
+        {
             return Submitted::Ready(refusal);
         }
         let is_lookup = is_lookup(&request);
@@ -306,12 +320,10 @@ impl<'a> RequestBatch<'a> {
         let (requests, session) = (self.requests.detach(), session.cloned());
         Submitted::Deferred(reply_of(async move {
             match submitted.wait().await {
-                Reply::Failed(RequestError::InSteps(_))
-                    if permit.as_ref().is_some_and(|permit| !permit.claim()) =>
-                {
-                    Reply::Failed(RequestError::Refused(FOLLOWED.to_owned()))
-                }
                 Reply::Failed(RequestError::InSteps(_)) => {
+                    if permit.as_ref().is_some_and(|permit| !permit.claim()) {
+                        return Reply::Failed(RequestError::Refused(FOLLOWED.to_owned()));
+                    }
                     requests
                         .clear_and_submit(session, consistency, request)
                         .wait()
@@ -402,8 +414,11 @@ impl<'a> Put<'a> {
             _ => false,
         };
         let fits = is_short && (1..ELEMENTS_MAX).contains(&alter.rows());
-        let kind = *kind;
-        (is_plain && fits).then_some(Self { key, kind, alter })
+        (is_plain && fits).then_some(Self {
+            key,
+            kind: *kind,
+            alter,
+        })
     }
 }
 
@@ -432,24 +447,6 @@ fn append(earlier: &mut CollectionWrite, later: &mut CollectionWrite) -> bool {
 }
 
 impl JoinedPuts {
-    /// No puts yet, for those like `put`.
-    fn like(
-        put: &Put<'_>,
-        partition: PartitionId,
-        session: &Arc<CausalSession>,
-        consistency: Consistency,
-    ) -> Self {
-        Self {
-            partition,
-            session: Arc::clone(session),
-            consistency,
-            key: put.key.clone(),
-            kind: put.kind,
-            alter: None,
-            callers: Callers::with_capacity(PUTS_USUAL),
-        }
-    }
-
     /// Takes the elements of a put, if it is like the others and fits. Returns the way to its reply.
     fn add(
         &mut self,
@@ -473,12 +470,5 @@ impl JoinedPuts {
         let (sender, receiver) = oneshot::channel();
         self.callers.push((sender, count));
         Some(receiver)
-    }
-
-    /// The request for all puts, and who waits for it. Only this node may run it: the reply of
-    /// another one does not tell which elements were added.
-    fn into_request(self) -> Option<(Request, Callers)> {
-        let (key, kind, alter) = (self.key, self.kind, self.alter?);
-        Some((Request::Alter { key, kind, alter }, self.callers))
     }
 }

@@ -3,6 +3,7 @@
 //! Reports of delivered items wait for the next step of their group. So they ride on the entry of later
 //! decisions, and those of one key are one request.
 
+use std::mem;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -11,6 +12,8 @@ use netdb_core::object::{CollectionKind, Ticket};
 use netdb_node::replication::{CLAIM_OVERDUE_AFTER, ELEMENTS_MAX};
 use netdb_node::request::{CollectionWrite, Consistency, Reply, Request, RequestError};
 use parking_lot::Mutex;
+use tokio::sync::Notify;
+use tokio::time::sleep;
 
 use super::{OwnedRequests, Requests, Submitted};
 
@@ -54,7 +57,8 @@ impl Requests<'_> {
 
     /// Sends the reports that wait.
     pub(super) fn send_reports(self) {
-        for report in self.path.reports.take() {
+        let reports = mem::take(&mut *self.path.reports.reports.lock());
+        for report in reports {
             self.send_report(report);
         }
     }
@@ -62,29 +66,37 @@ impl Requests<'_> {
     /// Reports to the primary until it has confirmed, for as long as the node runs: without the report the
     /// items would be handed out again. While reports fail, so do further pops.
     fn send_report(self, report: ClaimReport) {
-        let mut open = self.submit_report(&report);
-        if open.is_empty() {
+        let mut sent = self.submit_report(&report);
+        if matches!(&sent, Submitted::Ready(reply) if !matches!(reply, Reply::Failed(_))) {
             return self.close_tickets(report);
         }
         let requests = self.detach();
         self.path.tasks.spawn_until_stopped(async move {
-            while let Some(sent) = open.pop() {
-                if let Reply::Failed(_) = sent.wait().await {
-                    tokio::time::sleep(REPORT_AGAIN).await;
-                    open = requests.get().submit_report(&report);
-                }
+            while let Reply::Failed(_) = sent.wait().await {
+                sleep(REPORT_AGAIN).await;
+                sent = requests.get().submit_report(&report);
             }
             requests.get().close_tickets(report);
         });
     }
 
-    /// Returns the report's requests that have not succeeded at once.
-    fn submit_report(self, report: &ClaimReport) -> Vec<Submitted> {
-        let requests = report.requests().into_iter();
-        let sent = requests.map(|request| self.submit_step(None, report.consistency, request));
-        Vec::from_iter(sent.filter(
-            |sent| !matches!(sent, Submitted::Ready(reply) if !matches!(reply, Reply::Failed(_))),
-        ))
+    /// Submits the request that tells the primary what has become of the items.
+    fn submit_report(self, report: &ClaimReport) -> Submitted {
+        let claims = report.claims.clone();
+        let alter = match claims.first() {
+            Some(&(_, ticket)) if !report.is_delivered => CollectionWrite::Settle {
+                ticket,
+                rows: claims.into_iter().map(|(row, _)| row).collect(),
+                is_delivered: false,
+            },
+            _ => CollectionWrite::Delivered { claims },
+        };
+        let (key, kind) = (report.key.clone(), report.kind);
+        self.submit_step(
+            None,
+            report.consistency,
+            Request::Alter { key, kind, alter },
+        )
     }
 
     fn close_tickets(self, report: ClaimReport) {
@@ -112,20 +124,20 @@ impl ItemDelivery {
     /// # Errors
     /// The primary cannot be asked. The items must not be handed over.
     pub async fn is_given_back(&self) -> Result<bool, RequestError> {
-        let (path, began_ms) = (&self.requests.path, self.began.wall_ms);
+        let path = &self.requests.path;
         let is_late =
             path.plane.clock().now().mono.since(self.began.mono) >= CLAIM_OVERDUE_AFTER / 2;
         if !is_late || self.rows.is_empty() || !path.node.decisions().keeps_order() {
             return Ok(false);
         }
-        let (ticket, rows) = (self.ticket, self.rows.clone());
+
         let request = Request::Alter {
             key: self.key.clone(),
             kind: self.kind,
             alter: CollectionWrite::CountClaims {
-                ticket,
-                began_ms,
-                rows,
+                ticket: self.ticket,
+                began_ms: self.began.wall_ms,
+                rows: self.rows.clone(),
             },
         };
         let asked = self
@@ -161,7 +173,7 @@ impl Drop for ItemDelivery {
             return path.node.decisions().claims().close_ticket(self.ticket);
         }
         let report = ClaimReport {
-            key: std::mem::take(&mut self.key),
+            key: mem::take(&mut self.key),
             kind: self.kind,
             consistency: self.consistency,
             is_delivered: self.is_delivered,
@@ -192,7 +204,7 @@ struct ClaimReport {
     kind: CollectionKind,
     consistency: Consistency,
     is_delivered: bool,
-    /// Rows and their tickets. Those of one ticket follow each other.
+    /// Rows and their tickets. Items that go back are never joined, so they have one ticket.
     claims: Vec<(Bytes, Ticket)>,
     bytes: usize,
 }
@@ -203,30 +215,6 @@ impl ClaimReport {
             && self.claims.len() + next.claims.len() <= ELEMENTS_MAX
             && self.bytes + next.bytes <= NAMES_BYTES_MAX
     }
-
-    fn request(&self, alter: CollectionWrite) -> Request {
-        Request::Alter {
-            key: self.key.clone(),
-            kind: self.kind,
-            alter,
-        }
-    }
-
-    /// One request for all delivered items, or one for each ticket whose items go back.
-    fn requests(&self) -> Vec<Request> {
-        if self.is_delivered {
-            return vec![self.request(CollectionWrite::Delivered {
-                claims: self.claims.clone(),
-            })];
-        }
-        let settle = |claims: &[(Bytes, Ticket)]| CollectionWrite::Settle {
-            ticket: claims[0].1,
-            rows: claims.iter().map(|(row, _)| row.clone()).collect(),
-            is_delivered: self.is_delivered,
-        };
-        let of_each = self.claims.chunk_by(|one, next| one.1 == next.1);
-        of_each.map(|claims| self.request(settle(claims))).collect()
-    }
 }
 
 /// The reports that wait. The pops under way bound them.
@@ -234,14 +222,14 @@ impl ClaimReport {
 pub(super) struct WaitingReports {
     reports: Mutex<Vec<ClaimReport>>,
     /// Notified of the first one.
-    begun: tokio::sync::Notify,
+    begun: Notify,
 }
 
 impl WaitingReports {
     /// Waits until the first report has waited long enough.
     pub(super) async fn due(&self) {
         self.begun.notified().await;
-        tokio::time::sleep(REPORTS_WAIT).await;
+        sleep(REPORTS_WAIT).await;
     }
 
     fn add(&self, mut report: ClaimReport) {
@@ -261,9 +249,5 @@ impl WaitingReports {
             }
             None => reports.push(report),
         }
-    }
-
-    fn take(&self) -> Vec<ClaimReport> {
-        std::mem::take(&mut self.reports.lock())
     }
 }

@@ -99,8 +99,7 @@ impl Requests<'_> {
             })
         };
         let after = after.map(Bytes::copy_from_slice);
-        let all = keyspace.all();
-        let asked: Vec<_> = all.map(|id| (id, names(id, after.clone()))).collect();
+        let asked = Vec::from_iter(keyspace.all().map(|id| (id, names(id, after.clone()))));
         let (mut sources, mut heads) = (Vec::new(), BTreeSet::new());
         for (id, asked) in asked {
             let (found, next) = found(asked).await?;
@@ -127,8 +126,9 @@ impl Requests<'_> {
 
     /// Number of keys of a namespace that have a value.
     pub async fn key_count(self, namespace: Namespace) -> Result<u64, RequestError> {
-        let all = self.keyspace().all();
-        let asked: Vec<Submitted> = all
+        let asked: Vec<_> = self
+            .keyspace()
+            .all()
             .map(|partition| self.ask(NamespaceRequest::Count.at(partition, namespace)))
             .collect();
         let mut keys = 0_u64;
@@ -221,8 +221,10 @@ impl Requests<'_> {
             Reply::Object(object) => object,
             other => return Err(failure(other)),
         };
-        let before = read.versions.value_at(self.wall_ms());
-        let before = before.and_then(|version| DatabaseOrder::parse(&version.value));
+        let before = read
+            .versions
+            .value_at(self.wall_ms())
+            .and_then(|version| DatabaseOrder::parse(&version.value));
         let put = Request::Put {
             key,
             value: change(before.unwrap_or_default()).to_string().into(),

@@ -46,8 +46,7 @@ impl UnderWay {
 
     /// Whether the reply to the oldest step was there at once.
     pub fn is_ready(&self) -> bool {
-        let oldest = self.steps.front();
-        oldest.is_some_and(|(_, step)| matches!(step, Submitted::Ready(_)))
+        matches!(self.steps.front(), Some((_, Submitted::Ready(_))))
     }
 
     /// Waits for the reply to the oldest step; none if there is no step.
@@ -59,43 +58,20 @@ impl UnderWay {
 
     /// All steps, in their order.
     pub fn into_steps(self) -> Vec<Submitted> {
-        let steps = self.steps.into_iter();
-        steps.map(|(_, step)| step).collect()
+        self.steps.into_iter().map(|(_, step)| step).collect()
     }
 }
 
 /// The steps of a deletion. A step that replicas have not confirmed in time has taken effect and
 /// still spreads. So the other steps go on, and the final reply reports the missing confirmation.
 #[derive(Debug, Default)]
-pub struct Deletion {
+struct Deletion {
     steps: UnderWay,
     is_over: bool,
     unconfirmed: Option<RequestError>,
 }
 
 impl Deletion {
-    /// Adds a step that deletes about `rows` rows. Waits if too many rows are under way.
-    ///
-    /// # Errors
-    /// The reason why a step was not done.
-    pub async fn add(&mut self, rows: usize, step: Submitted) -> Result<(), RequestError> {
-        self.is_over |= matches!(step, Submitted::Ready(Reply::Cleared(false)));
-        self.steps.add(rows, step);
-        while self.steps.is_full() {
-            self.settle().await?;
-        }
-        Ok(())
-    }
-
-    /// Waits for all steps.
-    ///
-    /// # Errors
-    /// The reason why a step was not done, or that replicas have not confirmed all steps.
-    pub async fn end(mut self) -> Result<(), RequestError> {
-        while self.settle().await? {}
-        self.unconfirmed.map_or(Ok(()), Err)
-    }
-
     /// Waits for the oldest step. Returns whether there was one.
     async fn settle(&mut self) -> Result<bool, RequestError> {
         match self.steps.next().await {
@@ -111,20 +87,26 @@ impl Deletion {
 }
 
 impl Requests<'_> {
-    /// Deletes elements of the request's key until the rest can be deleted in one step.
+    /// Deletes elements of the request's key until the rest can be deleted in one step. Replicas that
+    /// have not confirmed a step will still receive it, so that error is returned as a result.
     async fn clear(
         self,
         session: Option<&Arc<CausalSession>>,
         consistency: Consistency,
         request: &Request,
-    ) -> Result<(), RequestError> {
+    ) -> Result<Option<RequestError>, RequestError> {
         let mut deletion = Deletion::default();
         while !deletion.is_over {
             let step = self.submit_step(session, consistency, request.clearing());
-            deletion.add(CLEARED_MAX, step).await?;
+            deletion.is_over = matches!(step, Submitted::Ready(Reply::Cleared(false)));
+            deletion.steps.add(CLEARED_MAX, step);
+            while deletion.steps.is_full() {
+                deletion.settle().await?;
+            }
             tokio::task::yield_now().await;
         }
-        deletion.end().await
+        while deletion.settle().await? {}
+        Ok(deletion.unconfirmed)
     }
 }
 
@@ -139,9 +121,7 @@ impl OwnedRequests {
         Submitted::Deferred(reply_of(async move {
             let session = session.as_ref();
             let unconfirmed = match self.get().clear(session, consistency, &request).await {
-                Ok(()) => None,
-                // Replicas that have not confirmed the deletion yet will still receive it.
-                Err(error @ RequestError::Unconfirmed { .. }) => Some(error),
+                Ok(unconfirmed) => unconfirmed,
                 Err(error) => return Reply::Failed(error),
             };
             // If other clients have added too many elements meanwhile, this clears the key again.

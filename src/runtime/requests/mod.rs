@@ -29,6 +29,7 @@ use netdb_node::request::{Consistency, ConsistencyLevel, Reply, Request, Request
 use netdb_node::transfer::{TransferError, TransferReply, TransferRequest};
 use tokio::sync::oneshot;
 
+use crate::base::BaseParts;
 use crate::counters::Counters;
 use crate::disk::store::Store;
 use crate::plane::DataPlane;
@@ -56,16 +57,18 @@ pub(crate) struct RequestPath {
 }
 
 impl RequestPath {
-    pub(crate) fn new(
-        plane: Arc<DataPlane>,
-        profile: Arc<NodeProfile>,
-        settings: Arc<LiveSettings>,
-        store: Arc<Store>,
-        counters: Arc<Counters>,
-        tasks: Tasks,
-    ) -> Self {
+    pub(crate) fn new(base: &BaseParts, plane: Arc<DataPlane>) -> Self {
+        let BaseParts {
+            node,
+            profile,
+            settings,
+            store,
+            counters,
+            tasks,
+            ..
+        } = base.clone();
         Self {
-            node: plane.node().clone(),
+            node,
             plane,
             profile,
             settings,

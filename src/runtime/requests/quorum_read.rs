@@ -51,8 +51,10 @@ impl Requests<'_> {
                 read: ConsistencyLevel::One,
                 ..consistency
             };
-            let submitted = requests.submit_step(session.as_ref(), consistency, request);
-            submitted.wait().await
+            requests
+                .submit_step(session.as_ref(), consistency, request)
+                .wait()
+                .await
         }))
     }
 
@@ -72,20 +74,19 @@ impl Requests<'_> {
             waited: since.elapsed(),
         };
         // The serving copy counts as one of the needed owners.
-        let mut asked: JoinSet<(NodeId, Reply)> = JoinSet::new();
+        let mut asked = JoinSet::new();
         for owner in reachable_owners {
             let answer = self.ask_progress(owner, partition).wait();
             asked.spawn(async move { (owner, answer.await) });
         }
-        let data = &self.path.node;
-        let is_served_here = data.copies().serves(partition);
+        let path = self.path;
+        let is_served_here = path.node.copies().serves(partition);
         let others = needed.saturating_sub(is_served_here.into());
         let (mut answered, mut dots) = (0, DotSet::new());
         while answered < others {
             match timeout_at(deadline, asked.join_next()).await {
                 Ok(Some(Ok((owner, Reply::Progress(clock))))) => {
                     if is_served_here {
-                        let path = self.path;
                         path.plane.act(|now, effects| {
                             path.node
                                 .anti_entropy()

@@ -87,7 +87,7 @@ impl Requests<'_> {
         let is_met = |reached: &Reached| {
             reached.others >= goal.others && (reached.accepted || !goal.accepted)
         };
-        self.follow_writes(session, (goal.on_disk, deadline), reached, is_met)
+        self.follow_writes(session, goal.on_disk, deadline, reached, is_met)
             .await
     }
 
@@ -101,7 +101,7 @@ impl Requests<'_> {
         goal: usize,
         deadline: Option<Instant>,
     ) -> Result<usize, ProgressError> {
-        self.follow_writes(session, (false, deadline), regions_reached, |count| {
+        self.follow_writes(session, false, deadline, regions_reached, |count| {
             *count >= goal
         })
         .await
@@ -110,7 +110,8 @@ impl Requests<'_> {
     async fn follow_writes<T>(
         self,
         session: &CausalSession,
-        (on_disk, deadline): (bool, Option<Instant>),
+        on_disk: bool,
+        deadline: Option<Instant>,
         reached: fn(&View, &Noted, &BTreeMap<Share, bool>) -> T,
         is_met: impl Fn(&T) -> bool,
     ) -> Result<T, ProgressError> {
@@ -118,51 +119,41 @@ impl Requests<'_> {
         if noted.is_cut {
             return Err(ProgressError::Cut);
         }
-        let mut asked = Owners::default();
-        loop {
-            let view = self.path.node.view();
-            self.begin_waits(&view, &noted, (on_disk, deadline), &mut asked)?;
-            let reached = reached(&view, &noted, &asked.have);
-            if is_met(&reached) || self.in_time(deadline, asked.hear()).await.is_none() {
-                return Ok(reached);
-            }
-        }
-    }
-
-    /// Begins to wait for the owners that have not been asked yet.
-    fn begin_waits(
-        self,
-        view: &View,
-        noted: &Noted,
-        (on_disk, deadline): (bool, Option<Instant>),
-        asked: &mut Owners,
-    ) -> Result<(), ProgressError> {
         let holder = if on_disk {
             Holder::DiskOf
         } else {
             Holder::Owner
         };
-        for (partition, last) in last_writes(noted) {
-            for owner in owners(view, partition) {
-                let share = (partition, last.actor, owner);
-                if asked.have.contains_key(&share) {
-                    continue;
+        let mut asked = Owners::default();
+        loop {
+            let view = self.path.node.view();
+            // The waits begin for the owners that have not been asked yet.
+            for (partition, last) in last_writes(&noted) {
+                for owner in owners(&view, partition) {
+                    let share = (partition, last.actor, owner);
+                    if asked.have.contains_key(&share) {
+                        continue;
+                    }
+                    let dots = DotSet::up_to(last);
+                    let has = match self.wait_for_writes((holder(owner), partition), dots, deadline)
+                    {
+                        Submitted::Ready(Reply::Failed(error @ RequestError::InMemory)) => {
+                            return Err(error.into());
+                        }
+                        Submitted::Ready(reply) => reply == Reply::Exists(true),
+                        Submitted::Waiting(wait) | Submitted::Deferred(wait) => {
+                            asked.waits.push((share, wait));
+                            false
+                        }
+                    };
+                    asked.have.insert(share, has);
                 }
-                let dots = DotSet::up_to(last);
-                let has = match self.wait_for_writes((holder(owner), partition), dots, deadline) {
-                    Submitted::Ready(Reply::Failed(error @ RequestError::InMemory)) => {
-                        return Err(error.into());
-                    }
-                    Submitted::Ready(reply) => reply == Reply::Exists(true),
-                    Submitted::Waiting(wait) | Submitted::Deferred(wait) => {
-                        asked.waits.push((share, wait));
-                        false
-                    }
-                };
-                asked.have.insert(share, has);
+            }
+            let reached = reached(&view, &noted, &asked.have);
+            if is_met(&reached) || self.in_time(deadline, asked.hear()).await.is_none() {
+                return Ok(reached);
             }
         }
-        Ok(())
     }
 
     /// Sends a request that changes nothing to one owner, which may be this node. The request is
@@ -207,10 +198,7 @@ impl Requests<'_> {
                     .wait_for_writes(now, copy, wanted, client, effects)
             });
         });
-        match receiver.try_recv() {
-            Ok(reply) => Submitted::Ready(reply),
-            Err(_) => Submitted::Waiting(receiver),
-        }
+        Submitted::of(receiver.try_recv().ok(), Some(receiver))
     }
 
     /// The result of `work`, unless the deadline passes or the node stops first. A question to a
@@ -268,8 +256,10 @@ fn owners(view: &View, partition: PartitionId) -> BTreeSet<NodeId> {
 
 /// The client's last write of each actor in each partition.
 fn last_writes(noted: &Noted) -> impl Iterator<Item = (PartitionId, Dot)> {
-    let all = noted.written.iter();
-    all.flat_map(|(id, vector)| vector.iter().map(|(actor, n)| (*id, Dot { actor, n })))
+    noted
+        .written
+        .iter()
+        .flat_map(|(id, vector)| vector.iter().map(|(actor, n)| (*id, Dot { actor, n })))
 }
 
 fn reached(view: &View, noted: &Noted, have: &BTreeMap<Share, bool>) -> Reached {
@@ -289,10 +279,12 @@ fn reached(view: &View, noted: &Noted, have: &BTreeMap<Share, bool>) -> Reached 
         let mut holders = owners(view, partition);
         holders.retain(|owner| have.get(&(partition, actor, *owner)) == Some(&true));
         // A decision of a group is of no node: it counts as accepted where its client is.
-        let acceptor = match view.members.contains(&actor.node) {
-            true => Some(actor.node),
-            false if actor.node == view.me || view.group(partition).is_owner => Some(view.me),
-            false => holders.first().copied(),
+        let acceptor = if view.members.contains(&actor.node) {
+            Some(actor.node)
+        } else if actor.node == view.me || view.group(partition).is_owner {
+            Some(view.me)
+        } else {
+            holders.first().copied()
         };
         reached.accepted &= acceptor.is_some_and(|node| holders.remove(&node));
         reached.others = reached.others.min(holders.len());
@@ -301,14 +293,15 @@ fn reached(view: &View, noted: &Noted, have: &BTreeMap<Share, bool>) -> Reached 
 }
 
 fn regions_reached(view: &View, noted: &Noted, have: &BTreeMap<Share, bool>) -> usize {
-    let mut regions = far_regions(view);
-    for id in view
-        .placement
-        .keyspace()
-        .all()
-        .filter(|_| noted.written.is_empty())
-    {
-        regions.retain(|region| has_majority(view, id, region, &owners(view, id)));
+    let Some(all) = view.placement.regions() else {
+        return 0;
+    };
+    let far = (0..all.names().len()).filter(|at| all.of(view.me) != Some(*at));
+    let mut regions: Vec<BTreeSet<_>> = far.map(|at| all.members(at).collect()).collect();
+    if noted.written.is_empty() {
+        for id in view.placement.keyspace().all() {
+            regions.retain(|region| has_majority(view, id, region, &owners(view, id)));
+        }
     }
     for (id, Dot { actor, .. }) in last_writes(noted) {
         let mut holders = owners(view, id);
@@ -316,15 +309,6 @@ fn regions_reached(view: &View, noted: &Noted, have: &BTreeMap<Share, bool>) -> 
         regions.retain(|region| has_majority(view, id, region, &holders));
     }
     regions.len()
-}
-
-/// The members of each other region.
-fn far_regions(view: &View) -> Vec<BTreeSet<NodeId>> {
-    let Some(regions) = view.placement.regions() else {
-        return Vec::new();
-    };
-    let far = (0..regions.names().len()).filter(|at| regions.of(view.me) != Some(*at));
-    far.map(|at| regions.members(at).collect()).collect()
 }
 
 /// Whether most of a partition's owners in a region are among `holders`.

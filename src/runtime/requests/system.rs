@@ -48,8 +48,7 @@ impl Requests<'_> {
     /// Where this node finds the cluster's own data.
     pub fn system_data(self) -> SystemData {
         let data = &self.path.node;
-        let view = data.view();
-        if view.group(SYSTEM).size() == 0 {
+        if data.view().group(SYSTEM).size() == 0 {
             return SystemData::Nowhere;
         }
         if data.copies().serves(SYSTEM) {

@@ -77,8 +77,8 @@ pub enum AfterError {
 }
 
 fn why(said: &Option<RequestError>) -> String {
-    let said = said.as_ref();
-    said.map_or_else(String::new, |error| format!(" ({error})"))
+    said.as_ref()
+        .map_or_else(String::new, |error| format!(" ({error})"))
 }
 
 impl Requests<'_> {
@@ -91,9 +91,8 @@ impl Requests<'_> {
         if noted.is_cut {
             return Err(ProgressError::Cut.into());
         }
-        let asked = noted.touched.iter().map(|id| (*id, self.ask_served(*id)));
-        let asked: Vec<_> = asked.collect();
-        let mut all: Vec<Seen> = Vec::with_capacity(asked.len());
+        let asked = Vec::from_iter(noted.touched.iter().map(|id| (*id, self.ask_served(*id))));
+        let mut all = Vec::<Seen>::new();
         for (id, asked) in asked {
             let clock = match asked.wait().await {
                 Reply::Progress(clock) => clock,
@@ -128,14 +127,12 @@ impl Requests<'_> {
         let token = from_hex(text).ok_or(AfterError::NoToken)?;
         let keys = &self.path.profile.keys;
         let content = open_token(keys, TokenSubject::Session, &token).ok_or(AfterError::NoToken)?;
-        let all = decode::<Vec<Seen>, SESSION_DECODED_MAX>(content);
-        let all = all.map_err(|_| AfterError::NoToken)?;
-        let partitions = all.len();
+        let all = decode::<Vec<Seen>, SESSION_DECODED_MAX>(content).or(Err(AfterError::NoToken))?;
         session.touch(all.iter().map(|(id, ..)| *id), &self.keyspace());
         let may_wait = deadline.is_none_or(|deadline| deadline > Instant::now());
         let begin = |seen: &Seen| {
-            let wait = || self.wait_for_writes((Holder::Serving, seen.0), dots_of(seen), deadline);
-            may_wait.then(wait)
+            may_wait
+                .then(|| self.wait_for_writes((Holder::Serving, seen.0), dots_of(seen), deadline))
         };
         let waits: Vec<_> = all.iter().map(begin).collect();
         let (mut behind, mut said) = (Vec::new(), None);
@@ -158,7 +155,7 @@ impl Requests<'_> {
         behind.first().map_or(Ok(()), |first| {
             Err(AfterError::Behind {
                 behind: behind.len(),
-                partitions,
+                partitions: all.len(),
                 first: first.0,
                 said,
             })

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::collections::hash_map::{Entry, HashMap};
 use std::future::poll_fn;
 use std::mem;
-use std::pin::Pin;
+
 use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
@@ -101,17 +101,11 @@ impl InQueue {
         let mut asked = Vec::new();
         for (at, seat) in self.seats.iter_mut().enumerate() {
             // What is on its way to this copy is for the clients that came before.
-            let is_empty = || {
-                requests
-                    .path
-                    .node
-                    .copies()
-                    .lacks_key(&seat.key.stored(requests), requests.wall_ms())
-            };
-            if seat.is_crowded && is_empty() {
+            let copies = requests.path.node.copies();
+            if seat.is_crowded && copies.lacks_key(&seat.key.stored(requests), requests.wall_ms()) {
                 seat.summons = Some(requests.share_place(&seat.key, place));
             } else {
-                asked.push((at, seat.own(requests, place).look()));
+                asked.push((at, seat.own(requests, place).ask(QueueStep::Look)));
             }
         }
         for (at, asked) in asked {
@@ -132,8 +126,9 @@ impl InQueue {
             .map(|seat| Box::pin(seat.called(requests, place)))
             .collect();
         poll_fn(|task| {
-            let mut calls = calls.iter_mut().map(Pin::as_mut);
-            let first = calls.position(|call| call.poll(task).is_ready());
+            let first = calls
+                .iter_mut()
+                .position(|call| call.as_mut().poll(task).is_ready());
             first.map_or(Poll::Pending, Poll::Ready)
         })
         .await
@@ -164,7 +159,10 @@ impl QueueSeat {
 impl Drop for InQueue {
     fn drop(&mut self) {
         for seat in &self.seats {
-            self.requests.path.crowds.leave(&seat.key, self.place);
+            self.requests.path.crowds.change(&seat.key, |crowd| {
+                crowd.clients -= 1;
+                crowd.sharing.remove(&self.place);
+            });
         }
     }
 }
@@ -199,21 +197,11 @@ struct HeldPlace {
 
 impl HeldPlace {
     fn new(requests: Requests<'_>, key: &AwaitedKey, place: QueuePlace) -> Self {
-        let (requests, key) = (requests.detach(), key.clone());
         Self {
-            requests,
-            key,
+            requests: requests.detach(),
+            key: key.clone(),
             place,
         }
-    }
-
-    fn place(&self) -> QueuePlace {
-        self.place
-    }
-
-    /// Asks whether an element is there for this place now.
-    fn look(&self) -> Submitted {
-        self.ask(QueueStep::Look)
     }
 
     /// Asks at once to be called. The future says whether it was; if not, ask again.
@@ -276,14 +264,6 @@ impl Crowds {
         crowd.clients > OWN_PLACES_MAX
     }
 
-    /// Forgets a client that has [entered](Self::enter).
-    fn leave(&self, key: &AwaitedKey, place: QueuePlace) {
-        self.change(key, |crowd| {
-            crowd.clients -= 1;
-            crowd.sharing.remove(&place);
-        });
-    }
-
     fn change<T>(&self, key: &AwaitedKey, change: impl FnOnce(&mut Crowd) -> T) -> Option<T> {
         let mut crowds = self.0.lock();
         let Entry::Occupied(mut crowd) = crowds.entry(key.clone()) else {
@@ -309,11 +289,10 @@ async fn keep_place(requests: OwnedRequests, key: AwaitedKey) {
     };
     let mut held: Option<HeldPlace> = None;
     while let Some(place) = crowds.change(&key, first).flatten() {
-        let (same, former) = match held.take() {
-            Some(held) if held.place() == place => (Some(held), None),
-            former => (None, former),
-        };
-        let shared = same.unwrap_or_else(|| HeldPlace::new(requests.get(), &key, place));
+        let former = held.take_if(|held| held.place != place);
+        let shared = held
+            .take()
+            .unwrap_or_else(|| HeldPlace::new(requests.get(), &key, place));
         // The former place goes only now, or clients of other nodes could pass in between.
         let call = shared.wait();
         drop(former);

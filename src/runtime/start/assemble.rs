@@ -101,33 +101,16 @@ fn parts(base: &BaseParts, ports: ClientPorts) -> Parts {
         settings,
         node,
         store,
-        members,
         links,
-        counters,
         tasks,
         ..
     } = base.clone();
     let messages = Arc::new(Messages::new(node.clone()));
     let surveys = Arc::new(Surveys::new(base));
-    let plane = Arc::new(DataPlane::new(
-        node.clone(),
-        members,
-        store.clone(),
-        links.clone(),
-        counters.clone(),
-        messages.clone(),
-        surveys.clone(),
-    ));
+    let plane = Arc::new(DataPlane::new(base, messages.clone(), surveys.clone()));
     Parts {
         prefetch: Arc::new(PrefetchPool::new(node, store.clone(), tasks.clone())),
-        requests: Arc::new(RequestPath::new(
-            plane.clone(),
-            profile.clone(),
-            settings.clone(),
-            store.clone(),
-            counters,
-            tasks.clone(),
-        )),
+        requests: Arc::new(RequestPath::new(base, plane.clone())),
         operator: Arc::new(Operator::new(base, plane.clone())),
         lifecycle: Arc::new(Lifecycle::new(base, plane.clone())),
         hooks: ServerHooks::default(),
@@ -164,17 +147,15 @@ fn start_gossip(
 /// Starts the tasks that work on the data and its disk.
 fn start_data(base: &BaseParts, parts: &Parts) -> io::Result<()> {
     let BaseParts {
-        settings,
         node,
         store,
-        members,
         links,
         tasks,
         ..
     } = base.clone();
     let (plane, requests) = (&parts.plane, parts.requests.clone());
     tasks.supervise("fsync", plane.spawn_fsync(&tasks)?);
-    tasks.spawn_vital("timer", plane.clone().run_timer(settings, members));
+    tasks.spawn_vital("timer", plane.clone().run_timer());
     tasks.spawn_vital("decisions", requests.clone().run_decisions());
     let waiting = move || requests.waiting();
     tasks.spawn_vital("flusher", links.run_flusher(node.clone(), waiting));

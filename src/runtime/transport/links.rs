@@ -115,8 +115,10 @@ impl Links {
 
     /// Whether more than one message waits for some peer.
     fn has_several_waiting(&self) -> bool {
-        let queued = self.queued.lock();
-        queued.iter().any(|outgoing| outgoing.queue.has_several())
+        self.queued
+            .lock()
+            .iter()
+            .any(|outgoing| outgoing.queue.has_several())
     }
 
     /// The links for which messages have been queued since the last call.
@@ -152,7 +154,7 @@ impl Links {
     pub(crate) async fn opened(&self, peer: NodeId) {
         loop {
             let opened = self.opened.notified();
-            if self.up.read().contains_key(&peer) {
+            if self.is_up(peer) {
                 return;
             }
             opened.await;
@@ -162,8 +164,10 @@ impl Links {
     /// Removes a link that is down, unless a newer one has replaced it.
     pub(crate) fn close(&self, peer: NodeId, outgoing: &Arc<Outgoing>) {
         let mut up = self.up.write();
-        let current = up.get(&peer);
-        if current.is_some_and(|current| Arc::ptr_eq(current, outgoing)) {
+        if up
+            .get(&peer)
+            .is_some_and(|current| Arc::ptr_eq(current, outgoing))
+        {
             up.remove(&peer);
         }
         drop(up);
@@ -249,19 +253,10 @@ impl Outgoing {
             failed: None,
         };
         Self {
-            stream: AsyncMutex::new(Some(writing)),
-            heard,
-            ..Self::closed()
-        }
-    }
-
-    /// A link that is down already.
-    fn closed() -> Self {
-        Self {
             queue: PeerQueue::default(),
-            stream: AsyncMutex::default(),
+            stream: AsyncMutex::new(Some(writing)),
             handed_over: Notify::new(),
-            heard: Arc::new(Mutex::new(Instant::now())),
+            heard,
         }
     }
 
@@ -336,8 +331,8 @@ impl LinkWriter {
         }
         persist();
         while self.pack() {
-            let frame = self.packer.frame().unwrap_or_default();
-            self.writer.put_whole(frame)?;
+            self.writer
+                .put_whole(self.packer.frame().unwrap_or_default())?;
         }
         self.writer.sink().try_flush()
     }
@@ -428,8 +423,18 @@ mod tests {
     use super::*;
     use crate::transport::queue::CROWDED_BYTES;
 
+    /// A link that is down already.
+    fn closed() -> Outgoing {
+        Outgoing {
+            queue: PeerQueue::default(),
+            stream: AsyncMutex::default(),
+            handed_over: Notify::new(),
+            heard: Arc::new(Mutex::new(Instant::now())),
+        }
+    }
+
     fn open(links: &Links, peer: NodeId) -> Arc<Outgoing> {
-        let outgoing = Arc::new(Outgoing::closed());
+        let outgoing = Arc::new(closed());
         links.open(peer, &outgoing);
         outgoing
     }
@@ -514,7 +519,7 @@ mod tests {
 
     #[tokio::test]
     async fn what_the_flusher_cannot_write_is_for_the_link() {
-        let outgoing = Outgoing::closed();
+        let outgoing = closed();
         outgoing.queue.put(PeerMessage::Root(1)).unwrap();
         outgoing.flush_or_hand_over(&|| ());
         outgoing.handed_over.notified().await;

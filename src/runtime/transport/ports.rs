@@ -113,8 +113,7 @@ pub async fn http_listener(config: &Config) -> Result<Option<TcpListener>, Start
         Listen::At(http) => bind_at("http", http).await.map(Some),
         Listen::Auto => {
             let is_wanted = |port: u16| {
-                let others = [&config.listen, &config.client];
-                others
+                [&config.listen, &config.client]
                     .iter()
                     .any(|at| matches!(at, Listen::At(at) if at.port == port))
             };
@@ -257,7 +256,7 @@ fn no_free_ports() -> StartError {
 }
 
 fn loopback(port: u16) -> SocketAddr {
-    SocketAddr::from((Ipv4Addr::LOCALHOST, port))
+    (Ipv4Addr::LOCALHOST, port).into()
 }
 
 /// The listeners for clients, and the certificates of the one with TLS.

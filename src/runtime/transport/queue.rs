@@ -7,8 +7,11 @@
 //! clients up nor displace other messages.
 
 use std::collections::VecDeque;
+use std::mem;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use bytes::Bytes;
+use netdb_core::object::Row;
 use netdb_node::replication::{PeerMessage, PrimaryMessage};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -171,16 +174,18 @@ impl PeerQueue {
             self.is_crowded.store(false, Ordering::SeqCst);
             self.eased.notify_waiters();
         }
-        (waiting.bytes, waiting.long_bytes) = (0, 0);
-        (waiting.published, waiting.published_bytes) = (0, 0);
-        (waiting.unawaited, waiting.unawaited_bytes) = (0, 0);
-        std::mem::swap(&mut waiting.messages, taken);
+        let emptied = QueuedMessages {
+            messages: mem::take(taken),
+            bulky_bytes: waiting.bulky_bytes,
+            ..QueuedMessages::default()
+        };
+        *taken = mem::replace(&mut *waiting, emptied).messages;
         true
     }
 
     /// The bytes of the bulky messages that were added since the last call.
     pub(crate) fn take_bulky_bytes(&self) -> usize {
-        std::mem::take(&mut self.waiting.lock().bulky_bytes)
+        mem::take(&mut self.waiting.lock().bulky_bytes)
     }
 
     /// Whether more than one message waits.
@@ -205,8 +210,8 @@ pub(crate) fn weight(message: &PeerMessage) -> usize {
         PeerMessage::Push { push, .. } => {
             push.key.len().saturating_add(push.versions.value_bytes())
         }
-        PeerMessage::Delta(delta) => rows_weight(delta.rows.iter()),
-        PeerMessage::FullRows(rows) => rows_weight(rows.rows.iter()),
+        PeerMessage::Delta(delta) => rows_weight(&delta.rows),
+        PeerMessage::FullRows(rows) => rows_weight(&rows.rows),
         PeerMessage::Hashes { partitions, .. } => partitions.len().saturating_mul(16),
         PeerMessage::Roster { records, .. } => records.len().saturating_mul(MESSAGE_BYTES),
         PeerMessage::Forward(forward) => forward.request.bytes(),
@@ -218,7 +223,7 @@ pub(crate) fn weight(message: &PeerMessage) -> usize {
         PeerMessage::Group(message) => message.bytes(),
         PeerMessage::Read { key, .. } => key.len(),
         PeerMessage::RangeDelete { deletion, .. } => {
-            deletion.range.after.len() + deletion.range.until.as_ref().map_or(0, bytes::Bytes::len)
+            deletion.range.after.len() + deletion.range.until.as_ref().map_or(0, Bytes::len)
         }
         PeerMessage::Known { object, .. } => object.versions.value_bytes(),
         _ => 0,
@@ -226,10 +231,9 @@ pub(crate) fn weight(message: &PeerMessage) -> usize {
     body.saturating_add(MESSAGE_BYTES)
 }
 
-fn rows_weight<'a>(
-    rows: impl Iterator<Item = &'a (bytes::Bytes, netdb_core::object::Row)>,
-) -> usize {
-    rows.map(|(key, row)| key.len() + row.versions.value_bytes() + MESSAGE_BYTES)
+fn rows_weight(rows: &[(Bytes, Row)]) -> usize {
+    rows.iter()
+        .map(|(key, row)| key.len() + row.versions.value_bytes() + MESSAGE_BYTES)
         .sum()
 }
 

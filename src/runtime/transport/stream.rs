@@ -5,12 +5,13 @@
 //! long as the other side accepts something, or still sends heartbeats: it may work on a large
 //! script for many seconds, and read nothing meanwhile.
 
-use std::io::ErrorKind;
+use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
+use netdb_core::clock::NodeId;
 use netdb_core::protocol::ReleaseTooOld;
 use netdb_gossip::membership::{Fingerprint, Identity, Mismatch};
 use netdb_gossip::wire::{
@@ -61,7 +62,7 @@ pub(crate) type Frame = netdb_gossip::wire::Frame<PeerMessage, Hello>;
 #[derive(Debug, Error)]
 pub(crate) enum StreamError {
     #[error("the stream failed: {0}")]
-    Io(#[from] std::io::Error),
+    Io(#[from] io::Error),
     #[error("the peer closed the stream")]
     Closed,
     #[error("the peer was silent for {SILENCE_MAX:?}")]
@@ -85,10 +86,7 @@ pub(crate) enum StreamError {
     #[error("{0}")]
     TooOld(#[from] ReleaseTooOld),
     #[error("{found} answered where {expected} was expected")]
-    OtherNode {
-        expected: netdb_core::clock::NodeId,
-        found: netdb_core::clock::NodeId,
-    },
+    OtherNode { expected: NodeId, found: NodeId },
     #[error("no member of this cluster is the process that answers there")]
     Stranger,
     #[error("this node answered itself")]
