@@ -2,7 +2,8 @@
 //! order.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::Bytes;
 use netdb_core::object::{Lapse, Namespace, user_key};
@@ -56,7 +57,7 @@ impl Messages {
 
     /// Passes everything that is published in the cluster to `listener`, until it is removed.
     pub fn listen(&self, listener: Listener) -> ListenerId {
-        let id = ListenerId(self.last_id.fetch_add(1, Ordering::Relaxed));
+        let id = ListenerId(self.last_id.fetch_add(1, Relaxed));
         self.listeners.write().push((id, listener));
         id
     }

@@ -5,7 +5,8 @@
 //! not noted.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, OnceLock, Weak};
 
 use hashbrown::HashTable;
@@ -83,21 +84,21 @@ impl Touched {
         });
         let (word, bit) = place(partition);
         if let Some(word) = words.get(word)
-            && word.load(Ordering::Relaxed) & bit == 0
+            && word.load(Relaxed) & bit == 0
         {
-            word.fetch_or(bit, Ordering::Relaxed);
+            word.fetch_or(bit, Relaxed);
         }
     }
 
     fn contains(&self, partition: PartitionId) -> bool {
         let (word, bit) = place(partition);
         let word = self.0.get().and_then(|words| words.get(word));
-        word.is_some_and(|word| word.load(Ordering::Relaxed) & bit != 0)
+        word.is_some_and(|word| word.load(Relaxed) & bit != 0)
     }
 
     fn all(&self) -> BTreeSet<PartitionId> {
         let words = self.0.get().into_iter().flatten();
-        let words = words.map(|word| word.load(Ordering::Relaxed));
+        let words = words.map(|word| word.load(Relaxed));
         let bits = words.flat_map(|word| (0..u64::BITS).map(move |bit| word & 1 << bit != 0));
         let set = (0..=u16::MAX).zip(bits).filter(|(_, is_set)| *is_set);
         set.map(|(id, _)| PartitionId(id)).collect()
@@ -108,7 +109,7 @@ impl CausalSession {
     /// Names the [author](netdb_store::Authorship) of the client's changes from now on: any number
     /// but 0.
     pub fn sign(&self, author: Option<u64>) {
-        self.author.store(author.unwrap_or(0), Ordering::Relaxed);
+        self.author.store(author.unwrap_or(0), Relaxed);
     }
 
     /// Who answers the client's additions, if the client has chosen that.
@@ -127,27 +128,27 @@ impl CausalSession {
     }
 
     pub(crate) fn author(&self) -> Option<u64> {
-        Some(self.author.load(Ordering::Relaxed)).filter(|author| *author != 0)
+        Some(self.author.load(Relaxed)).filter(|author| *author != 0)
     }
 
     pub(crate) fn note_pending_write(&self) {
-        self.has_pending_write.store(true, Ordering::Relaxed);
+        self.has_pending_write.store(true, Relaxed);
     }
 
     /// Whether a write may not be visible through every node yet.
     pub fn has_pending_write(&self) -> bool {
-        self.has_pending_write.load(Ordering::Relaxed)
+        self.has_pending_write.load(Relaxed)
     }
 
     /// Says that all requests so far have their replies.
     pub fn settled(&self) {
-        self.has_pending_write.store(false, Ordering::Relaxed);
+        self.has_pending_write.store(false, Relaxed);
     }
 
     /// A time by which the client's next command had arrived, if one is known. A node without a lease
     /// then asks the other owners once for a whole pipeline.
     pub(crate) fn arrival(&self) -> Option<Instant> {
-        let is_known = self.has_arrival.load(Ordering::Relaxed);
+        let is_known = self.has_arrival.load(Relaxed);
         is_known.then(|| *self.arrived.lock())?
     }
 
@@ -157,17 +158,17 @@ impl CausalSession {
         if is_write {
             self.note_pending_write();
         }
-        if let Some(since) = since.filter(|_| self.reads_input.load(Ordering::Relaxed)) {
+        if let Some(since) = since.filter(|_| self.reads_input.load(Relaxed)) {
             self.arrived.lock().get_or_insert(since);
-            self.has_arrival.store(true, Ordering::Relaxed);
+            self.has_arrival.store(true, Relaxed);
         }
     }
 
     /// Says that more of the client's input was read. A caller that says so once must always do so.
     pub fn note_input(&self) {
-        self.reads_input.store(true, Ordering::Relaxed);
-        if self.has_arrival.load(Ordering::Relaxed) {
-            self.has_arrival.store(false, Ordering::Relaxed);
+        self.reads_input.store(true, Relaxed);
+        if self.has_arrival.load(Relaxed) {
+            self.has_arrival.store(false, Relaxed);
             *self.arrived.lock() = None;
         }
     }
@@ -286,10 +287,7 @@ impl Waiters {
         request: &Request,
         partition: PartitionId,
     ) -> Option<Reply> {
-        if self.0.count.load(Ordering::Acquire) == 0
-            || request.is_write()
-            || request.key().is_none()
-        {
+        if self.0.count.load(Acquire) == 0 || request.is_write() || request.key().is_none() {
             return None;
         }
         let has_touched = |id| session.touched.contains(id);
@@ -388,7 +386,7 @@ impl Setbacks {
     /// Notes a loss. `caller` is the client that hears of it with this reply.
     fn note(&self, partition: PartitionId, caller: Option<&KnownLosses>) {
         let mut last = self.last.lock();
-        let count = self.count.fetch_add(1, Ordering::Release).wrapping_add(1);
+        let count = self.count.fetch_add(1, Release).wrapping_add(1);
         last.insert(partition, count);
         drop(last);
         if let Some(KnownLosses(heard)) = caller {
@@ -407,7 +405,7 @@ impl Setbacks {
         partition: PartitionId,
         has_touched: impl Fn(PartitionId) -> bool,
     ) -> bool {
-        let count = self.count.load(Ordering::Acquire);
+        let count = self.count.load(Acquire);
         let (known, untold) = &mut *heard.lock();
         if *known != count {
             let last = self.last.lock();

@@ -9,9 +9,11 @@ mod watermarks;
 
 use std::collections::BTreeMap;
 use std::iter;
+use std::mem;
 use std::num::NonZeroU64;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use netdb_core::clock::{Clock, NodeId};
@@ -91,7 +93,7 @@ impl AntiEntropy {
     }
 
     pub(crate) fn take_events(&self) -> Vec<SyncEvent> {
-        std::mem::take(&mut self.events.lock())
+        mem::take(&mut self.events.lock())
     }
 
     fn report(&self, event: SyncEvent) {
@@ -171,7 +173,7 @@ impl AntiEntropy {
         let sync_backlog = self.synchronizer.lock().backlog() as u64;
         DataStats {
             sync_backlog,
-            fetched_bytes: self.fetched_bytes.load(Ordering::Relaxed),
+            fetched_bytes: self.fetched_bytes.load(Relaxed),
             ..self.copies.stats()
         }
     }

@@ -1,6 +1,6 @@
 //! The messages of a pull: one node asks with its digest, and gets a delta or a full sync.
 
-use std::sync::atomic::Ordering;
+use std::sync::atomic::Ordering::Relaxed;
 
 use netdb_core::clock::{ActorId, NodeId};
 use netdb_core::invariant;
@@ -160,8 +160,7 @@ impl AntiEntropy {
             None => return,
         };
 
-        self.fetched_bytes
-            .fetch_add(brought.bytes, Ordering::Relaxed);
+        self.fetched_bytes.fetch_add(brought.bytes, Relaxed);
         let next = self
             .pacer
             .lock()

@@ -1,7 +1,7 @@
 //! What the copies need once a second, and when they are marked as complete or incomplete.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
 
 use netdb_core::machine::Now;
 use netdb_replication::{Call, Effect, Note, View};
@@ -24,17 +24,17 @@ impl Copies {
     ///
     /// Call it before [`Now`] jumps, so that nothing is removed because of a doubtful time.
     pub fn remove_expired_since(&self, since_ms: u64) {
-        self.expiries_since_ms.store(since_ms, Ordering::Release);
+        self.expiries_since_ms.store(since_ms, Release);
     }
 
     /// Tells clients that cache of the keys that have just expired. Their removal comes a second later.
     pub(crate) fn report_expired(&self, call: &mut Call<'_>) {
         let (now_ms, reported) = (call.now().wall_ms, &self.expiries_reported_ms);
-        let before_ms = reported.load(Ordering::Relaxed);
+        let before_ms = reported.load(Relaxed);
         if now_ms.abs_diff(before_ms) < REPORT_PAUSE_MS {
             return;
         }
-        reported.store(now_ms, Ordering::Relaxed);
+        reported.store(now_ms, Relaxed);
         for shard in self.shards.iter().filter(|_| self.changes.is_wanted()) {
             for (id, partition) in &mut shard.lock().partitions {
                 if let Err(error) = partition.report_expired(before_ms + 1, now_ms) {
@@ -66,7 +66,7 @@ impl Copies {
     pub(crate) fn sweep(&self, call: &mut Call<'_>, view: &View, on_duty: bool, is_in_step: bool) {
         let removal = ExpirySweep {
             wall_ms: call.now().wall_ms,
-            written_since_ms: self.expiries_since_ms.load(Ordering::Acquire),
+            written_since_ms: self.expiries_since_ms.load(Acquire),
         };
         for shard in &self.shards {
             let shard = &mut *shard.lock();

@@ -1,6 +1,7 @@
 //! When the next time slice of `install` is due, and with which shard it begins.
 
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
 
 use netdb_core::machine::Instant;
 use netdb_replication::{Call, Effect, Ordered, Rank};
@@ -39,12 +40,12 @@ impl InstallTimer {
 
     /// The places of so many shards, in their turn.
     pub(crate) fn round(&self, shards: usize) -> impl Iterator<Item = usize> + use<> {
-        let first = self.first_shard.load(Ordering::Relaxed);
+        let first = self.first_shard.load(Relaxed);
         (0..shards).map(move |n| (first + n) % shards)
     }
 
     /// The time slice has ended at this shard.
     pub(crate) fn stop_at(&self, shard: usize) {
-        self.first_shard.store(shard + 1, Ordering::Relaxed);
+        self.first_shard.store(shard + 1, Relaxed);
     }
 }

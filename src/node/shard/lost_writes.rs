@@ -5,6 +5,7 @@
 //! round of housekeeping has found no more of them.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::mem;
 
 use netdb_core::clock::NodeId;
 use netdb_core::placement::PartitionId;
@@ -46,7 +47,7 @@ impl Losses {
 
     /// A note for each loss that has not grown since the last call.
     pub(crate) fn take_settled(&mut self) -> Vec<Note> {
-        let is_settled = |_: &NodeId, loss: &mut Loss| !std::mem::take(&mut loss.is_news);
+        let is_settled = |_: &NodeId, loss: &mut Loss| !mem::take(&mut loss.is_news);
         let note = |(peer, loss): (NodeId, Loss)| Note::OwnWritesLost {
             peer,
             partitions: loss.partitions.len() as u64,

@@ -2,6 +2,7 @@
 //! (PROTOCOL 3.4), and full syncs when the dot log does not reach back far enough (PROTOCOL 3.6).
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::mem;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -148,7 +149,7 @@ impl ShardSync {
     }
 
     pub(crate) fn take_losses(&mut self) -> Losses {
-        std::mem::take(&mut self.losses)
+        mem::take(&mut self.losses)
     }
 
     pub(crate) fn take_restored(&mut self, id: PartitionId) -> Option<Restored> {

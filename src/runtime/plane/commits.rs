@@ -5,7 +5,8 @@
 //! other tasks on, and the node still sends heartbeats: it is busy, not gone.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::Ordering::{Relaxed, SeqCst};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
 use std::time::Duration;
 
 use netdb_node::replication::extra_time;
@@ -48,7 +49,7 @@ struct LongCommitState {
 
 impl LongCommit {
     pub(crate) fn is_under_way(&self) -> bool {
-        self.0.bytes.load(Ordering::Relaxed) > 0
+        self.0.bytes.load(Relaxed) > 0
     }
 
     /// Whether one is under way or expected. Between the steps of a large decision, its messages and
@@ -59,7 +60,7 @@ impl LongCommit {
 
     /// How long those that are under way or expected may take.
     pub(crate) fn time_max(&self) -> Duration {
-        let under_way = self.0.bytes.load(Ordering::Relaxed);
+        let under_way = self.0.bytes.load(Relaxed);
         COMMIT_COST * extra_time(under_way.max(self.expected()))
     }
 
@@ -69,14 +70,14 @@ impl LongCommit {
         if bytes < LONG_BYTES_MIN {
             return work();
         }
-        self.0.bytes.fetch_add(bytes, Ordering::SeqCst);
+        self.0.bytes.fetch_add(bytes, SeqCst);
         let began = Instant::now();
         let done = work();
         // One long step of a decision leads to the next, however long it took.
         if began.elapsed() >= LONG_STEP_MIN {
             self.expect(bytes);
         }
-        self.0.bytes.fetch_sub(bytes, Ordering::SeqCst);
+        self.0.bytes.fetch_sub(bytes, SeqCst);
         done
     }
 
@@ -113,16 +114,16 @@ impl CommandLock {
 
     /// Whether a long commit holds it. Those who try again at once would take the processors from that.
     pub fn is_held_long(&self) -> bool {
-        self.is_held_long.load(Ordering::Relaxed)
+        self.is_held_long.load(Relaxed)
     }
 
     /// Runs `work`, which commits so many rows, while no command runs, unless one takes long.
     fn exclude(&self, rows: usize, work: impl FnOnce()) {
         let alone = self.lock.try_write_for(COMMANDS_WAIT);
         let is_long = alone.is_some() && rows.saturating_mul(ROW_BYTES) >= LONG_BYTES_MIN;
-        self.is_held_long.fetch_or(is_long, Ordering::Relaxed);
+        self.is_held_long.fetch_or(is_long, Relaxed);
         work();
-        self.is_held_long.fetch_and(!is_long, Ordering::Relaxed);
+        self.is_held_long.fetch_and(!is_long, Relaxed);
     }
 }
 
@@ -140,7 +141,7 @@ pub struct WholeCommits {
 impl WholeCommits {
     /// Marks the present moment for [`has_committed_since`](Self::has_committed_since).
     pub fn mark(&self) -> u64 {
-        self.mark.load(Ordering::SeqCst)
+        self.mark.load(SeqCst)
     }
 
     /// Whether writes of a script or transaction may have appeared since that moment.
@@ -177,11 +178,11 @@ impl WholeCommits {
     /// Runs `work`, which may be such a commit of so many rows.
     pub(crate) fn count<T>(&self, rows: usize, work: impl FnOnce() -> T) -> T {
         let _alone = self.lock.write();
-        self.mark.fetch_add(1, Ordering::SeqCst);
+        self.mark.fetch_add(1, SeqCst);
         let bytes = rows.saturating_mul(ROW_BYTES);
         let done = self.long.during(bytes, work);
         self.long.expect(bytes);
-        self.mark.fetch_add(1, Ordering::SeqCst);
+        self.mark.fetch_add(1, SeqCst);
         done
     }
 }

@@ -1,12 +1,14 @@
 //! Fsync: at once if a request waits for it, otherwise once per [`FSYNC_INTERVAL`].
 
 use std::io;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::Ordering::{AcqRel, Acquire, Release};
+use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::sync::{Arc, OnceLock};
 use std::thread::{self, Thread};
 use std::time::{Duration, Instant};
 
 use tokio::sync::Notify;
+use tokio::task::yield_now;
 
 use super::DataPlane;
 use crate::system::background::own_thread;
@@ -129,13 +131,13 @@ impl FsyncNow {
     /// A request waits for its commit to reach the disk.
     pub(crate) fn notify_one(&self) {
         // Only the first request calls the thread. Otherwise it is awake, or looks again in `done`.
-        if self.waiting.fetch_add(1, Ordering::AcqRel) == 0 {
+        if self.waiting.fetch_add(1, AcqRel) == 0 {
             self.call();
         }
     }
 
     fn call(&self) {
-        if self.gathers.load(Ordering::Acquire) {
+        if self.gathers.load(Acquire) {
             self.gather.notify_one();
         } else {
             self.begin();
@@ -143,13 +145,13 @@ impl FsyncNow {
     }
 
     fn begin(&self) {
-        self.begin.store(true, Ordering::Release);
+        self.begin.store(true, Release);
         self.wake();
     }
 
     /// Ends the thread after a last fsync.
     fn end(&self) {
-        self.ending.store(true, Ordering::Release);
+        self.ending.store(true, Release);
         self.wake();
     }
 
@@ -164,34 +166,34 @@ impl FsyncNow {
     /// come later are noticed by [`done`](Self::done).
     fn wait(&self, until: Instant) -> Reason {
         let reason = loop {
-            if self.ending.load(Ordering::Acquire) {
+            if self.ending.load(Acquire) {
                 break Reason::Last;
             }
             let left = until.saturating_duration_since(Instant::now());
             if left.is_zero() {
                 break Reason::Tick;
             }
-            if self.begin.load(Ordering::Acquire) {
+            if self.begin.load(Acquire) {
                 break Reason::Asked;
             }
             thread::park_timeout(left);
         };
-        self.begin.store(false, Ordering::Release);
-        let waited = self.waiting.swap(BUSY, Ordering::AcqRel);
-        self.gathers.store(waited > 1, Ordering::Release);
+        self.begin.store(false, Release);
+        let waited = self.waiting.swap(BUSY, AcqRel);
+        self.gathers.store(waited > 1, Release);
         reason
     }
 
     /// Ends a round. Calls the thread again if requests have come meanwhile.
     fn done(&self) {
-        if self.waiting.fetch_and(!BUSY, Ordering::AcqRel) != BUSY {
+        if self.waiting.fetch_and(!BUSY, AcqRel) != BUSY {
             self.call();
         }
     }
 
     /// Waits until `until`, even if requests ask for an fsync.
     fn pause(&self, until: Instant) {
-        while !self.ending.load(Ordering::Acquire) {
+        while !self.ending.load(Acquire) {
             let left = until.saturating_duration_since(Instant::now());
             if left.is_zero() {
                 return;
@@ -206,7 +208,7 @@ impl FsyncNow {
         loop {
             self.gather.notified().await;
             for _ in 0..SLICES_GATHERED {
-                tokio::task::yield_now().await;
+                yield_now().await;
             }
             self.begin();
         }
@@ -272,16 +274,16 @@ mod tests {
         assert_eq!(fsync_now.wait(soon()), Reason::Asked);
         fsync_now.done();
         fsync_now.notify_one();
-        assert!(!fsync_now.begin.load(Ordering::Acquire));
+        assert!(!fsync_now.begin.load(Acquire));
         let gathering = fsync_now.clone();
         let gathering = tokio::spawn(async move { gathering.gather().await });
-        while !fsync_now.begin.load(Ordering::Acquire) {
-            tokio::task::yield_now().await;
+        while !fsync_now.begin.load(Acquire) {
+            yield_now().await;
         }
         gathering.abort();
         assert_eq!(fsync_now.wait(soon()), Reason::Asked);
         fsync_now.done();
         fsync_now.notify_one();
-        assert!(fsync_now.begin.load(Ordering::Acquire), "that was one");
+        assert!(fsync_now.begin.load(Acquire), "that was one");
     }
 }

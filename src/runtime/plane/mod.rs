@@ -6,6 +6,7 @@ mod fsync;
 mod notes;
 pub(crate) mod turn;
 
+use std::mem;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,7 +20,7 @@ use netdb_node::request::ConsistencyLevel;
 use netdb_node::{Ahead, Effect, Node};
 use parking_lot::RwLock;
 use tokio::sync::Notify;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, sleep_until, timeout_at};
 
 use crate::base::BaseParts;
 use crate::counters::Counters;
@@ -160,7 +161,7 @@ impl DataPlane {
                     | Effect::FsyncNow
                     | Effect::TakeIn
             );
-            if !stays_here && !std::mem::replace(&mut is_flushed, true) {
+            if !stays_here && !mem::replace(&mut is_flushed, true) {
                 self.node.copies().flush();
             }
             match effect {
@@ -262,7 +263,7 @@ impl DataPlane {
             biased;
             () = self.decide.notified() => {}
             () = also => {}
-            () = tokio::time::sleep_until(due) => {}
+            () = sleep_until(due) => {}
         }
     }
 

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use netdb_node::replication::CLEARED_MAX;
 use netdb_node::request::{Consistency, Reply, Request, RequestError};
+use tokio::task::yield_now;
 
 use super::{OwnedRequests, Requests, Submitted, reply_of};
 use crate::session::CausalSession;
@@ -103,7 +104,7 @@ impl Requests<'_> {
             while deletion.steps.is_full() {
                 deletion.settle().await?;
             }
-            tokio::task::yield_now().await;
+            yield_now().await;
         }
         while deletion.settle().await? {}
         Ok(deletion.unconfirmed)

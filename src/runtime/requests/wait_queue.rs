@@ -20,6 +20,7 @@ use netdb_core::object::CollectionKind;
 use netdb_node::request::{QueuePlace, QueueStep, Reply, Request, RequestError, StreamWait};
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
+use tokio::time::sleep;
 
 use super::{OwnedRequests, Requests, Submitted};
 
@@ -211,7 +212,7 @@ impl HeldPlace {
             if let Reply::Exists(is_called) = asked.wait().await {
                 return is_called;
             }
-            tokio::time::sleep(ASK_AGAIN).await;
+            sleep(ASK_AGAIN).await;
             false
         }
     }

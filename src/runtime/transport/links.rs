@@ -5,8 +5,10 @@
 //! wait.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::mem;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::time::Duration;
 
 use netdb_config::log::warn;
@@ -16,7 +18,7 @@ use netdb_node::Node;
 use netdb_node::replication::PeerMessage;
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::{Mutex as AsyncMutex, Notify};
-use tokio::task::spawn_blocking;
+use tokio::task::{spawn_blocking, yield_now};
 use tokio::time::{Instant, timeout};
 
 use super::queue::{BULKY_BYTES, LONG_BYTES, PeerQueue, room_after, weight};
@@ -55,7 +57,7 @@ impl Links {
         };
         let is_first = outgoing.queue.put(message)?;
         if outgoing.queue.is_crowded() {
-            self.may_be_crowded.store(true, Ordering::Relaxed);
+            self.may_be_crowded.store(true, Relaxed);
         }
         if is_first {
             let mut queued = self.queued.lock();
@@ -84,7 +86,7 @@ impl Links {
     /// Notes a frame of this length from a peer.
     pub(crate) fn note_received(&self, bytes: usize) {
         if bytes > BULKY_BYTES {
-            self.bulky_received.fetch_add(bytes, Ordering::Relaxed);
+            self.bulky_received.fetch_add(bytes, Relaxed);
         }
     }
 
@@ -92,11 +94,11 @@ impl Links {
     pub(crate) fn take_bulky_bytes(&self) -> usize {
         let up = self.up.read();
         let queued = up.values().map(|link| link.queue.take_bulky_bytes());
-        queued.sum::<usize>() + self.bulky_received.swap(0, Ordering::Relaxed)
+        queued.sum::<usize>() + self.bulky_received.swap(0, Relaxed)
     }
 
     fn crowded(&self) -> Option<Arc<Outgoing>> {
-        if !self.may_be_crowded.load(Ordering::Relaxed) {
+        if !self.may_be_crowded.load(Relaxed) {
             return None;
         }
         let find = |up: &BTreeMap<NodeId, Arc<Outgoing>>| {
@@ -107,8 +109,7 @@ impl Links {
             // Nothing is queued under this lock, so no link becomes crowded unnoticed.
             let up = self.up.write();
             let found = find(&up);
-            self.may_be_crowded
-                .store(found.is_some(), Ordering::Relaxed);
+            self.may_be_crowded.store(found.is_some(), Relaxed);
             found
         })
     }
@@ -123,7 +124,7 @@ impl Links {
 
     /// The links for which messages have been queued since the last call.
     fn take_queued(&self) -> Vec<Arc<Outgoing>> {
-        std::mem::take(&mut *self.queued.lock())
+        mem::take(&mut *self.queued.lock())
     }
 
     /// Registers a link that has come up. Its queue is empty: sync delivers what an earlier link
@@ -142,7 +143,7 @@ impl Links {
 
     /// The peers that have got a new stream since the last call.
     pub(crate) fn take_relinked(&self) -> BTreeSet<NodeId> {
-        std::mem::take(&mut *self.relinked.lock())
+        mem::take(&mut *self.relinked.lock())
     }
 
     /// When a peer was last heard on its link, if that is up.
@@ -202,7 +203,7 @@ impl Links {
         loop {
             self.first_queued.notified().await;
             if requests_waiting() > 1 || self.has_several_waiting() {
-                tokio::task::yield_now().await;
+                yield_now().await;
             }
             self.write_queued(&node);
         }
@@ -392,7 +393,7 @@ impl LinkWriter {
         let Some(message) = self.messages.pop_front() else {
             return Ok(());
         };
-        let mut packer = std::mem::replace(&mut self.packer, BatchPacker::new(0));
+        let mut packer = mem::replace(&mut self.packer, BatchPacker::new(0));
         let mut packing = spawn_blocking(move || {
             let error = packer.push(&message).err();
             (packer, error.map(|error| (message, error)))
@@ -472,9 +473,9 @@ mod tests {
         }
         let other = links.clone();
         let publisher = tokio::spawn(async move { other.eased().await });
-        tokio::task::yield_now().await;
+        yield_now().await;
         assert!(slow.queue.take(&mut std::collections::VecDeque::new()));
-        tokio::task::yield_now().await;
+        yield_now().await;
         assert!(links.are_crowded() && !publisher.is_finished());
         links.close(NodeId(2), &dead);
         assert_eq!(dead.close().await.len(), 2);
@@ -497,9 +498,9 @@ mod tests {
         let links = Arc::new(Links::default());
         let other = links.clone();
         let waiter = tokio::spawn(async move { other.opened(NodeId(1)).await });
-        tokio::task::yield_now().await;
+        yield_now().await;
         open(&links, NodeId(2));
-        tokio::task::yield_now().await;
+        yield_now().await;
         assert!(!waiter.is_finished());
         open(&links, NodeId(1));
         waiter.await.unwrap();

@@ -15,7 +15,7 @@ use netdb_config::{
 };
 use parking_lot::Mutex;
 use socket2::{Domain, Protocol, Socket, Type};
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, lookup_host};
 use tokio_util::sync::CancellationToken;
 
 use crate::StartError;
@@ -147,7 +147,7 @@ pub(crate) async fn resolve_one(
         value: at.to_string(),
         reason,
     };
-    let mut found = tokio::net::lookup_host((at.host.as_str(), at.port))
+    let mut found = lookup_host((at.host.as_str(), at.port))
         .await
         .map_err(|error| bad(error.to_string()))?;
     found

@@ -8,7 +8,8 @@
 
 use std::collections::VecDeque;
 use std::mem;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::SeqCst;
 
 use bytes::Bytes;
 use netdb_core::object::Row;
@@ -139,14 +140,14 @@ impl PeerQueue {
         }
         waiting.messages.push_back(message);
         if waiting.awaited_bytes() >= CROWDED_BYTES {
-            self.is_crowded.store(true, Ordering::SeqCst);
+            self.is_crowded.store(true, SeqCst);
         }
         Ok(waiting.messages.len() == 1)
     }
 
     /// Whether clients that send much should wait.
     pub(crate) fn is_crowded(&self) -> bool {
-        self.is_crowded.load(Ordering::SeqCst)
+        self.is_crowded.load(SeqCst)
     }
 
     /// Waits, if the queue is crowded, until its messages are taken. Cancel-safe.
@@ -171,7 +172,7 @@ impl PeerQueue {
             return false;
         }
         if self.is_crowded() {
-            self.is_crowded.store(false, Ordering::SeqCst);
+            self.is_crowded.store(false, SeqCst);
             self.eased.notify_waiters();
         }
         let emptied = QueuedMessages {
