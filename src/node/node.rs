@@ -147,7 +147,6 @@ impl Node {
         now: Now,
     ) -> Result<Self, StoreError> {
         let mut fork = || SmallRng::seed_from_u64(rng.next_u64());
-
         let memory = stored_state(&**engine)?;
         let is_new = memory.is_none();
         let member = LocalMember::new(
@@ -483,7 +482,6 @@ impl Node {
 
             // The pulls of both nodes.
             PeerMessage::Delta(delta) => incoming.receive_rows(call, from, EarlyRows::Delta(delta)),
-
             PeerMessage::FullEnd(end) => incoming.receive_rows(call, from, EarlyRows::FullEnd(end)),
             PeerMessage::Digest { .. }
             | PeerMessage::FullRequest(_)

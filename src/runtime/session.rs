@@ -77,19 +77,6 @@ fn place(partition: PartitionId) -> (usize, u64) {
 }
 
 impl Touched {
-    fn insert(&self, partition: PartitionId, keyspace: &Keyspace) {
-        let words = self.0.get_or_init(|| {
-            let count = u32::from(keyspace.partitions).div_ceil(u64::BITS);
-            (0..count).map(|_| AtomicU64::new(0)).collect()
-        });
-        let (word, bit) = place(partition);
-        if let Some(word) = words.get(word)
-            && word.load(Relaxed) & bit == 0
-        {
-            word.fetch_or(bit, Relaxed);
-        }
-    }
-
     fn contains(&self, partition: PartitionId) -> bool {
         let (word, bit) = place(partition);
         let word = self.0.get().and_then(|words| words.get(word));
@@ -193,8 +180,16 @@ impl CausalSession {
         partitions: impl IntoIterator<Item = PartitionId>,
         keyspace: &Keyspace,
     ) {
-        for partition in partitions {
-            self.touched.insert(partition, keyspace);
+        let words = self.touched.0.get_or_init(|| {
+            let count = u32::from(keyspace.partitions).div_ceil(u64::BITS);
+            (0..count).map(|_| AtomicU64::new(0)).collect()
+        });
+        for (word, bit) in partitions.into_iter().map(place) {
+            if let Some(word) = words.get(word)
+                && word.load(Relaxed) & bit == 0
+            {
+                word.fetch_or(bit, Relaxed);
+            }
         }
     }
 

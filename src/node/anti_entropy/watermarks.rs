@@ -145,7 +145,6 @@ impl AntiEntropy {
                 }
             }
         }
-
         late
     }
 

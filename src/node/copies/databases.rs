@@ -79,11 +79,7 @@ impl KnownOrder {
     /// Follows the changes of the `system` partition. To `clients`, a swap changes any key.
     pub(crate) fn following(system: &Changes, clients: &Arc<Changes>) -> Arc<Self> {
         let known = Arc::<Self>::default();
-        let (order, clients, own) = (
-            Arc::clone(&known),
-            Arc::clone(clients),
-            database_order_key(),
-        );
+        let (order, clients, own) = (known.clone(), clients.clone(), database_order_key());
         system.listen_too(Box::new(move |key| {
             order.current.set(None);
             if key == Some(&own) {

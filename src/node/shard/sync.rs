@@ -62,16 +62,6 @@ struct Fetch {
     tries: u32,
 }
 
-impl Fetch {
-    fn new(now: Now, peer: NodeId) -> Self {
-        Self {
-            peer,
-            asked: now.mono,
-            tries: 0,
-        }
-    }
-}
-
 /// The source of a copy that a partition is installing.
 #[derive(Clone, Copy)]
 struct Arriving {
@@ -335,7 +325,14 @@ impl ShardSync {
         }
         if self.fetches.get(&id).is_none_or(|fetch| fetch.peer != peer) {
             noting_end(&mut self.ended, partition, Partition::unstage);
-            self.fetches.insert(id, Fetch::new(now, peer));
+            self.fetches.insert(
+                id,
+                Fetch {
+                    peer,
+                    asked: now.mono,
+                    tries: 0,
+                },
+            );
         }
     }
 
@@ -486,7 +483,14 @@ impl ShardSync {
             call.refused(from, id, refusal);
             return None;
         }
-        self.fetches.insert(id, Fetch::new(call.now(), from));
+        self.fetches.insert(
+            id,
+            Fetch {
+                peer: from,
+                asked: call.now().mono,
+                tries: 0,
+            },
+        );
         Some(Pulled::More(brought))
     }
 

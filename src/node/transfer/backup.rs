@@ -35,14 +35,9 @@ impl Transfers {
         let now = call.now().mono;
         let mut catch_up = CatchUp::new(now, self.anti_entropy.new_id(), &view);
         self.catch_up(call, &mut catch_up);
-        self.backups.begin(
-            now,
-            client,
-            Backup {
-                catch_up,
-                sending: None,
-            },
-        )?;
+        let sending = None;
+        self.backups
+            .begin(now, client, Backup { catch_up, sending })?;
         Ok(TransferReply::Begun(Origin {
             partitions: self.copies.keyspace().partitions,
             hash_seed: self.copies.keyspace().hash_seed,
@@ -124,12 +119,8 @@ impl Transfers {
         if !self.gives(view, id) {
             return Err(TransferError::NotServed(id.0));
         }
-
-        let mut sending = match backup
-            .sending
-            .take()
-            .filter(|sending| sending.partition == id)
-        {
+        let running = backup.sending.take();
+        let mut sending = match running.filter(|sending| sending.partition == id) {
             Some(sending) => sending,
             // While a copy is being installed, its rows and its clock do not match.
             None if self.copies.copy_is(id, Partition::is_arriving) => {

@@ -74,7 +74,9 @@ impl CatchUp {
     ) -> Vec<(NodeId, Vec<PartitionId>)> {
         let (now, id, mut late) = (call.now().mono, self.id, Vec::new());
         let is_due = (self.asked).is_none_or(|at| now.since(at) >= ASK_AGAIN_AFTER);
-        self.asked = is_due.then_some(now).or(self.asked);
+        if is_due {
+            self.asked = Some(now);
+        }
         self.peers.retain(|peer, wait| {
             if wait.as_mut().is_some_and(|wait| wait.is_over(lacks)) {
                 return false;

@@ -18,7 +18,6 @@ use bytes::Bytes;
 use netdb_core::clock::NodeId;
 use netdb_core::machine::Instant;
 use netdb_core::placement::PartitionId;
-
 use netdb_store::{Refusal, Restored};
 use thiserror::Error;
 

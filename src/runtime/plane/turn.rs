@@ -65,13 +65,6 @@ impl Turn {
             .as_ref()
             .is_some_and(|output| !output.published.is_empty())
     }
-
-    /// Ends it. Returns the draft, and whether that has all of its messages.
-    fn end(&self) -> Option<(Draft, bool)> {
-        let mut output = self.output.lock().take()?;
-        output.draft.publish(output.published);
-        Some((output.draft, output.published_bytes <= PUBLISHED_BYTES_MAX))
-    }
 }
 
 /// Runs the program of a turn, which must [end](DataPlane::end_turn) it.
@@ -131,10 +124,12 @@ impl DataPlane {
         mut answer: Result<Bytes, RequestError>,
         needs_together: bool,
     ) {
-        let Some((draft, is_whole)) = turn.end() else {
+        let Some(output) = turn.output.lock().take() else {
             return;
         };
-        if !is_whole {
+        let mut draft = output.draft;
+        draft.publish(output.published);
+        if output.published_bytes > PUBLISHED_BYTES_MAX {
             answer = Err(RequestError::TurnTooLarge);
         }
         if needs_together && draft.is_spread() {

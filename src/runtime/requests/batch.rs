@@ -189,7 +189,7 @@ impl<'a> RequestBatch<'a> {
         let request = Request::Alter { key, kind, alter };
         let mut waiter = || {
             let recipient = Recipient::Joined(mem::take(&mut callers));
-            let session = Some((Arc::clone(&session), partition));
+            let session = Some((session.clone(), partition));
             path.waiters.waiter(recipient, session, false)
         };
         self.shards.admit_next();
@@ -239,7 +239,7 @@ impl<'a> RequestBatch<'a> {
         let waiter = || {
             let (sender, waiting) = oneshot::channel();
             receiver = Some(waiting);
-            let session = noted.map(|session| (Arc::clone(session), partition));
+            let session = noted.map(|session| (session.clone(), partition));
             path.waiters
                 .waiter(Recipient::One(sender), session, is_lookup)
         };

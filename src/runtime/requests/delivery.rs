@@ -130,7 +130,6 @@ impl ItemDelivery {
         if !is_late || self.rows.is_empty() || !path.node.decisions().keeps_order() {
             return Ok(false);
         }
-
         let request = Request::Alter {
             key: self.key.clone(),
             kind: self.kind,

@@ -10,7 +10,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use netdb_core::clock::{DotSet, NodeId};
+use netdb_core::clock::DotSet;
 use netdb_core::placement::PartitionId;
 use netdb_node::Holder;
 use netdb_node::request::{Consistency, ConsistencyLevel, Reply, Request, RequestError};
@@ -67,7 +67,23 @@ impl Requests<'_> {
     ) -> Result<(), RequestError> {
         let since = Instant::now();
         let deadline = since + self.path.settings.tuning().timeout;
-        let (reachable_owners, needed) = self.owners_met(partition, level, deadline).await?;
+        // After a start this node may not have met all owners yet, so it waits while too few are reachable.
+        let (reachable_owners, needed) = loop {
+            let view = self.path.node.view();
+            let group = view.group(partition).at(level);
+            if let Some(refused) = group.refused(level) {
+                return Err(refused);
+            }
+            let needed = group.needed(level);
+            if group.within_reach() >= needed
+                || self
+                    .in_time(Some(deadline), sleep(MEETING_PAUSE))
+                    .await
+                    .is_none()
+            {
+                break (group.reachable_owners.clone(), needed);
+            }
+        };
         let unanswered = |answered| RequestError::Unanswered {
             answered,
             needed,
@@ -104,32 +120,6 @@ impl Requests<'_> {
         match self.in_time(Some(deadline), served.wait()).await {
             Some(Reply::Exists(true)) => Ok(()),
             _ => Err(unanswered(1)),
-        }
-    }
-
-    /// The reachable owners, and how many owners must answer, this node included. Waits for a
-    /// moment if too few can be reached: after a start this node may not have met all of them yet.
-    async fn owners_met(
-        self,
-        partition: PartitionId,
-        level: ConsistencyLevel,
-        deadline: Instant,
-    ) -> Result<(Vec<NodeId>, usize), RequestError> {
-        loop {
-            let view = self.path.node.view();
-            let group = view.group(partition).at(level);
-            if let Some(refused) = group.refused(level) {
-                return Err(refused);
-            }
-            let needed = group.needed(level);
-            if group.within_reach() >= needed
-                || self
-                    .in_time(Some(deadline), sleep(MEETING_PAUSE))
-                    .await
-                    .is_none()
-            {
-                return Ok((group.reachable_owners.clone(), needed));
-            }
         }
     }
 }

@@ -308,7 +308,7 @@ async fn keep_place(requests: OwnedRequests, key: AwaitedKey) {
         let shared = Arc::new(shared);
         for summon in sharing.into_iter().flat_map(BTreeMap::into_values) {
             // A client that has gone needs no place.
-            let _ = summon.send(Arc::clone(&shared));
+            let _ = summon.send(shared.clone());
         }
         return;
     }

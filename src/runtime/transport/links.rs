@@ -61,7 +61,7 @@ impl Links {
         }
         if is_first {
             let mut queued = self.queued.lock();
-            queued.push(Arc::clone(outgoing));
+            queued.push(outgoing.clone());
             if queued.len() == 1 {
                 self.first_queued.notify_one();
             }
@@ -130,7 +130,7 @@ impl Links {
     /// Registers a link that has come up. Its queue is empty: sync delivers what an earlier link
     /// had not written.
     pub(crate) fn open(&self, peer: NodeId, outgoing: &Arc<Outgoing>) {
-        self.up.write().insert(peer, Arc::clone(outgoing));
+        self.up.write().insert(peer, outgoing.clone());
         self.note_relinked(peer);
         self.opened.notify_waiters();
     }

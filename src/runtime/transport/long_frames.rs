@@ -29,7 +29,7 @@ impl LongFrames {
     pub(crate) async fn grant(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
         let units = bytes.min(LONG_FRAMES_BYTES_MAX).div_ceil(UNIT_BYTES);
         let units = u32::try_from(units).unwrap_or(u32::MAX);
-        Arc::clone(&self.0).acquire_many_owned(units).await.ok()
+        self.0.clone().acquire_many_owned(units).await.ok()
     }
 }
 

@@ -332,7 +332,7 @@ pub(crate) fn halves(
         counters: counters.clone(),
         long: long.clone(),
         granted: None,
-        heard: Arc::clone(&heard),
+        heard: heard.clone(),
     };
     let writer = FrameWriter {
         encoder: established.encoder,
