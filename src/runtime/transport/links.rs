@@ -49,7 +49,6 @@ pub struct Links {
 
 impl Links {
     /// Queues a message for the peer. Returns the message if there is no link or no room.
-    #[expect(clippy::result_large_err, reason = "the message itself comes back")]
     pub(crate) fn send(&self, to: NodeId, message: PeerMessage) -> Result<(), PeerMessage> {
         let up = self.up.read();
         let Some(outgoing) = up.get(&to) else {

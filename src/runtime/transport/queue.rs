@@ -131,7 +131,6 @@ impl QueuedMessages {
 impl PeerQueue {
     /// Adds a message, or returns it if there is no room. On success, returns whether it is the
     /// first one: the flusher must be told then.
-    #[expect(clippy::result_large_err, reason = "the message itself comes back")]
     pub(crate) fn put(&self, message: PeerMessage) -> Result<bool, PeerMessage> {
         let weight = weight(&message);
         let mut waiting = self.waiting.lock();
