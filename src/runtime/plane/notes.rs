@@ -4,7 +4,6 @@
 //! notes are gathered for a moment, and those that say the same share a line.
 
 use std::collections::BTreeSet;
-
 use std::time::Duration;
 
 use netdb_config::log::{debug, info, warn};

@@ -10,7 +10,6 @@ use std::collections::BTreeMap;
 use std::collections::hash_map::{Entry, HashMap};
 use std::future::poll_fn;
 use std::mem;
-
 use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
