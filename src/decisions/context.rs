@@ -1,7 +1,7 @@
 //! All that a step of the group may use besides its own state.
 
-use std::cell::{RefCell, RefMut};
-use std::sync::Arc;
+use std::cell::RefCell;
+use std::ops::Deref;
 use std::time::Duration;
 
 use netdb_core::clock::{ActorId, Clock, DotSet, NodeId};
@@ -29,52 +29,20 @@ pub(crate) const DECISION_WAIT: Duration = Duration::from_secs(5);
 /// The pause between two heartbeats, reminders or questions, while an answer is awaited.
 const BEAT: Duration = Duration::from_millis(100);
 
-/// What all groups of a node share.
-pub(crate) struct GroupResources {
-    options: Options,
-    replica: Arc<dyn Replica>,
-    inbox: Arc<Inbox>,
-    rng: RefCell<SmallRng>,
-    returned: RefCell<ReturnedClaims>,
-}
-
-impl GroupResources {
-    pub(crate) fn new(
-        options: Options,
-        replica: Arc<dyn Replica>,
-        inbox: Arc<Inbox>,
-        rng: SmallRng,
-        now: Now,
-    ) -> Self {
-        Self {
-            options,
-            replica,
-            inbox,
-            rng: RefCell::new(rng),
-            returned: RefCell::new(ReturnedClaims::new(now.wall_ms)),
-        }
-    }
-
-    pub(crate) fn keyspace(&self) -> Keyspace {
-        self.options.keyspace
-    }
-
-    pub(crate) fn replica(&self) -> &dyn Replica {
-        &*self.replica
-    }
-
-    pub(crate) fn inbox(&self) -> &Inbox {
-        &self.inbox
-    }
-
-    pub(crate) fn random(&self) -> u64 {
-        self.rng.borrow_mut().next_u64()
-    }
-}
-
-/// What holds for all of a step of one group.
+/// What holds for all of a step of one group. A [`StepContext`] derefs to these facts.
 pub(crate) struct StepFacts<'a> {
-    pub(crate) resources: &'a GroupResources,
+    pub(crate) me: NodeId,
+    pub(crate) now: Now,
+    /// See [`Presence::awake`].
+    pub(crate) awake: Instant,
+    pub(crate) options: &'a Options,
+    pub(crate) keyspace: Keyspace,
+    pub(crate) replica: &'a dyn Replica,
+    pub(crate) gate: &'a Gate,
+    pub(crate) storage: &'a NodeStorage,
+    pub(crate) inbox: &'a Inbox,
+    pub(crate) rng: &'a RefCell<SmallRng>,
+    pub(crate) returned: &'a RefCell<ReturnedClaims>,
     pub(crate) view: &'a View,
     pub(crate) presence: &'a Presence,
     pub(crate) scope: GroupScope,
@@ -114,6 +82,14 @@ pub(crate) struct StepContext<'a> {
     output: StepOutput,
 }
 
+impl<'a> Deref for StepContext<'a> {
+    type Target = StepFacts<'a>;
+
+    fn deref(&self) -> &StepFacts<'a> {
+        &self.facts
+    }
+}
+
 impl<'a> StepContext<'a> {
     /// `own` has the messages to itself that earlier steps have left.
     pub(crate) fn new(
@@ -138,66 +114,13 @@ impl<'a> StepContext<'a> {
         self.output
     }
 
-    pub(crate) fn facts(&self) -> &StepFacts<'a> {
-        &self.facts
-    }
-
-    pub(crate) fn view(&self) -> &'a View {
-        self.facts.view
-    }
-
-    pub(crate) fn presence(&self) -> &'a Presence {
-        self.facts.presence
-    }
-
-    pub(crate) fn scope(&self) -> GroupScope {
-        self.facts.scope
-    }
-
-    pub(crate) fn slowness(&self) -> u32 {
-        self.facts.slowness
-    }
-
-    pub(crate) fn keyspace(&self) -> Keyspace {
-        self.facts.resources.keyspace()
-    }
-
-    pub(crate) fn replica(&self) -> &'a dyn Replica {
-        self.facts.resources.replica()
-    }
-
-    pub(crate) fn inbox(&self) -> &'a Inbox {
-        self.facts.resources.inbox()
-    }
-
-    pub(crate) fn gate(&self) -> &'a Gate {
-        self.replica().gate()
-    }
-
-    pub(crate) fn storage(&self) -> &'a NodeStorage {
-        self.replica().storage()
-    }
-
-    pub(crate) fn returned(&self) -> RefMut<'a, ReturnedClaims> {
-        self.facts.resources.returned.borrow_mut()
-    }
-
     pub(crate) fn random(&self) -> u64 {
-        self.facts.resources.random()
+        self.rng.borrow_mut().next_u64()
     }
 
     /// Lengthens a pause by up to a half, so that two nodes seldom end theirs at once.
     pub(crate) fn jitter(&self, pause: Duration) -> Duration {
-        pause.mul_f64(self.facts.resources.rng.borrow_mut().random_range(1.0..1.5))
-    }
-
-    pub(crate) fn now(&self) -> Now {
-        self.call.now()
-    }
-
-    /// See [`Presence::awake`].
-    pub(crate) fn awake(&self) -> Instant {
-        self.presence().awake()
+        pause.mul_f64(self.rng.borrow_mut().random_range(1.0..1.5))
     }
 
     pub(crate) fn call(&mut self) -> &mut Call<'a> {
@@ -240,10 +163,6 @@ impl<'a> StepContext<'a> {
         }
     }
 
-    pub(crate) fn me(&self) -> NodeId {
-        self.view().me
-    }
-
     /// Where and when a request runs on a draft in this step.
     pub(crate) fn run_on<'d>(&self, draft: &'d mut Partition, policy: WritePolicy) -> DraftRun<'d>
     where
@@ -252,19 +171,19 @@ impl<'a> StepContext<'a> {
         DraftRun {
             draft,
             policy,
-            view: self.view(),
-            now: self.now(),
+            view: self.view,
+            now: self.now,
         }
     }
 
     pub(crate) fn owners(&self) -> &'a ReplicaSet {
-        self.scope().owners(self.view())
+        self.scope.owners(self.view)
     }
 
     /// Whether the group fits the members: a group of one as long as there is no other member, and any
     /// other group as long as there is.
     pub(crate) fn is_wanted(&self) -> bool {
-        self.view().wants_group() != self.is_alone
+        self.view.wants_group() != self.is_alone
     }
 
     /// Whether a decision need not wait for this copy. Nobody completes the copy of a group of one, so
@@ -275,32 +194,32 @@ impl<'a> StepContext<'a> {
 
     /// Whether the group's copies have all writes that were acknowledged before a request `arrived`.
     pub(crate) fn is_current(&mut self, arrived: Instant) -> bool {
-        let id = match self.scope() {
+        let id = match self.scope {
             GroupScope::Whole => None,
             GroupScope::Part(id) => Some(id),
         };
-        self.replica().is_current(self.call(), id, arrived)
+        self.replica.is_current(self.call(), id, arrived)
     }
 
     /// Whether decisions of this level must wait for a seed.
     pub(crate) fn awaits_seeds(&self, level: ConsistencyLevel) -> bool {
-        self.inbox().seeds().holds_back(self.view(), level)
+        self.inbox.seeds().holds_back(self.view, level)
     }
 
     /// Whether this node is to get the log. Outsiders of a partition only ask its primary.
     pub(crate) fn is_insider(&self) -> bool {
-        self.scope().is_whole() || self.owners().should_hold
+        self.scope.is_whole() || self.owners().should_hold
     }
 
     /// Whether the placement prefers one node to another as the primary.
     pub(crate) fn prefers(&self, one: NodeId, other: NodeId) -> bool {
-        let order = match self.scope() {
+        let order = match self.scope {
             GroupScope::Whole => &[],
-            GroupScope::Part(id) => self.view().placement.current(id),
+            GroupScope::Part(id) => self.view.placement.current(id),
         };
         let rank = |id| {
             (
-                self.view().placement.is_abroad(id),
+                self.view.placement.is_abroad(id),
                 order.iter().take_while(|owner| **owner != id).count(),
                 id,
             )
@@ -310,37 +229,37 @@ impl<'a> StepContext<'a> {
 
     /// Whether a member is in the home region, and this node is not.
     pub(crate) fn is_way_home(&self, id: NodeId) -> bool {
-        let placement = &self.view().placement;
-        placement.is_abroad(self.me())
+        let placement = &self.view.placement;
+        placement.is_abroad(self.me)
             && !placement.is_abroad(id)
             && !self.breaks(InjectedFault::IgnoreHome)
     }
 
     /// Whether a test has broken this rule.
     pub(crate) fn breaks(&self, fault: InjectedFault) -> bool {
-        self.facts.resources.options.breaks(fault)
+        self.options.breaks(fault)
     }
 
     /// The pause before a message is repeated.
     pub(crate) fn beat(&self) -> Duration {
-        BEAT * self.slowness()
+        BEAT * self.slowness
     }
 
     pub(crate) fn has_passed(&self, time: Duration, since: Instant) -> bool {
-        self.awake().since(since) >= time
+        self.awake.since(since) >= time
     }
 
     /// Whether `time` has passed since `last`, which is then set to now.
     pub(crate) fn every(&self, time: Duration, last: &mut Instant) -> bool {
         let is_due = self.has_passed(time, *last);
         if is_due {
-            *last = self.awake();
+            *last = self.awake;
         }
         is_due
     }
 
     pub(crate) fn send(&mut self, to: NodeId, group: GroupId, message: WithinGroup) {
-        if to == self.me() {
+        if to == self.me {
             self.output.own.push(message)
         } else {
             self.transmit(to, PartitionMessage::Within(group, message))
@@ -353,7 +272,7 @@ impl<'a> StepContext<'a> {
 
     /// Sends a message, if the receiver can be reached.
     fn transmit(&mut self, to: NodeId, message: PartitionMessage) {
-        let message = match (self.scope(), self.facts.parent, message) {
+        let message = match (self.scope, self.parent, message) {
             (GroupScope::Part(partition), Some(parent), message) => GroupMessage::OfPartition {
                 partition,
                 parent,
@@ -362,16 +281,16 @@ impl<'a> StepContext<'a> {
             (.., PartitionMessage::Standing(standing)) => GroupMessage::Standing(standing),
             (.., PartitionMessage::Within(id, message)) => GroupMessage::Within(id, message),
         };
-        if self.view().reachable.contains(&to) {
+        if self.view.reachable.contains(&to) {
             self.call.send(to, PeerMessage::Group(Box::new(message)));
         }
     }
 
     pub(crate) fn note(&mut self, note: GroupNote) {
-        match self.scope() {
+        match self.scope {
             GroupScope::Whole if self.is_alone => {}
             GroupScope::Whole => self.call.note(Note::Group(note)),
-            GroupScope::Part(id) if self.is_insider() || self.inbox().votes_for(id) => {
+            GroupScope::Part(id) if self.is_insider() || self.inbox.votes_for(id) => {
                 self.call.note(Note::GroupOf(id, note));
             }
             GroupScope::Part(_) => {}
@@ -380,26 +299,24 @@ impl<'a> StepContext<'a> {
 
     /// This node goes on without the entries that were committed until now.
     pub(crate) fn miss_entries(&self) {
-        self.returned().miss(self.call.now().wall_ms);
+        self.returned.borrow_mut().miss(self.now.wall_ms);
     }
 
     /// The clocks of this node's copies of the group's partitions, without the empty ones.
     pub(crate) fn clocks(&self) -> Vec<(PartitionId, Clock)> {
         let clock = |id| {
-            self.replica().with_copy(id, |copy, _| {
+            self.replica.with_copy(id, |copy, _| {
                 (!copy.clock().is_empty()).then(|| (id, copy.clock().clone()))
             })?
         };
-        let all = self.scope().partitions(self.keyspace());
+        let all = self.scope.partitions(self.keyspace);
         all.filter_map(clock).collect()
     }
 
     /// Whether this node should have a partition, and its copy lacks some of these writes.
     pub(crate) fn lacks(&self, id: PartitionId, dots: &DotSet) -> bool {
-        self.view().group(id).should_hold
-            && self
-                .replica()
-                .copy_is(id, |copy| !copy.clock().covers(dots))
+        self.view.group(id).should_hold
+            && self.replica.copy_is(id, |copy| !copy.clock().covers(dots))
     }
 
     /// Whether the writes of a wait have come.
@@ -411,10 +328,10 @@ impl<'a> StepContext<'a> {
     /// copies are being fetched anyway.
     pub(crate) fn fetch_late(&mut self, wait: &mut WriteWait, patience: Duration, from: &[NodeId]) {
         let lacks = &|id, dots: &_| self.lacks(id, dots);
-        let mut late = wait.take_late(self.awake(), patience, self.beat(), lacks);
-        late.retain(|id| self.replica().copy_is(*id, Partition::is_whole));
+        let mut late = wait.take_late(self.awake, patience, self.beat(), lacks);
+        late.retain(|id| self.replica.copy_is(*id, Partition::is_whole));
         for peer in from.iter().filter(|_| !late.is_empty()) {
-            self.replica().fetch(&mut self.call, *peer, late.clone());
+            self.replica.fetch(&mut self.call, *peer, late.clone());
         }
     }
 }

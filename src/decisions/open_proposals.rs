@@ -145,8 +145,8 @@ impl OpenProposals {
         self.last_number += 1;
         let ask = OpenProposal {
             proposal,
-            came: context.awake(),
-            arrived: context.now().mono,
+            came: context.awake,
+            arrived: context.now.mono,
             exposure: 0,
             since: 0,
             decided: None,
@@ -170,7 +170,7 @@ impl OpenProposals {
                 }
                 // A request to a far primary names the writes of this region, so they must be here.
                 let names_writes = ask.proposal.consistency.write == ConsistencyLevel::LocalQuorum
-                    && context.view().is_far(to.primary);
+                    && context.view.is_far(to.primary);
                 self.awaits_region =
                     names_writes && ask.exposure == 0 && !context.is_current(ask.arrived);
                 if self.awaits_region {
@@ -294,14 +294,14 @@ impl OpenProposals {
             ProposalResult::Replied(reply) => {
                 if let Some(proposal) = self.withdraw(number) {
                     context
-                        .replica()
+                        .replica
                         .pass_reply_on(context.call(), Some(from), proposal, *reply);
                 }
             }
             _ if !is_awaited => return,
             ProposalResult::RunAlone => {
                 if let Some(proposal) = self.withdraw(number) {
-                    context.replica().run_alone(context.call(), proposal);
+                    context.replica.run_alone(context.call(), proposal);
                 }
             }
             ProposalResult::Refused(error) => {
@@ -318,7 +318,7 @@ impl OpenProposals {
             }
             ProposalResult::Unknown => self.finish(context, number, None),
         }
-        self.served = context.awake();
+        self.served = context.awake;
     }
 
     /// The client for which this node has asked under a number, if it has an [author].
@@ -358,7 +358,7 @@ impl OpenProposals {
 
     /// Fails the requests that have waited for `patience` without a sign of the primary.
     pub(crate) fn expire(&mut self, context: &mut StepContext<'_>, patience: Duration) {
-        let wait = DECISION_WAIT.max(patience) + context.facts().round_trip * FAILOVER_TRIPS;
+        let wait = DECISION_WAIT.max(patience) + context.round_trip * FAILOVER_TRIPS;
         while let Some((number, ask)) = self.open.first_key_value()
             && context.has_passed(wait, ask.came.max(self.served))
         {
@@ -374,7 +374,7 @@ impl OpenProposals {
         has_applied: bool,
     ) -> Vec<Proposal> {
         // Where each side decides, an entry may be applied that no majority of the owners has.
-        if !has_applied && !context.scope().needs_majority(context.view(), false) {
+        if !has_applied && !context.scope.needs_majority(context.view, false) {
             let unconfirmed = self.open.values_mut().filter(|ask| {
                 !ask.is_released && ask.proposal.consistency.write == ConsistencyLevel::StrictQuorum
             });
@@ -415,7 +415,7 @@ impl OpenProposals {
         refusal: Option<RequestError>,
     ) {
         let Some(ask) = self.take(number) else { return };
-        let waited = context.awake().since(ask.came);
+        let waited = context.awake.since(ask.came);
         let failure = || {
             if ask.exposure == 0 || !ask.proposal.request.is_write() {
                 Reply::Failed(RequestError::NoMajority { waited })
@@ -426,10 +426,10 @@ impl OpenProposals {
         // As a rule the primary has waited until every node shows the decision.
         let is_plain = ask.released_by.is_some()
             && ask.proposal.consistency.write != ConsistencyLevel::One
-            && !context.view().has_regions();
+            && !context.view.has_regions();
         let reply = match (refusal, ask.decided) {
             (None, Some(reply)) if !is_plain => {
-                let (replica, call) = (context.replica(), context.call());
+                let (replica, call) = (context.replica, context.call());
                 return replica.pass_reply_on(call, ask.released_by, ask.proposal, reply);
             }
             (refusal, decided) => (refusal.map(Reply::Failed).or(decided)).unwrap_or_else(failure),

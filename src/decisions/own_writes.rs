@@ -45,12 +45,12 @@ impl OwnWrites {
         primary: NodeId,
         last: u64,
     ) -> Frontier {
-        let (view, mut writes) = (context.view(), Vec::new());
+        let (view, mut writes) = (context.view, Vec::new());
         if !view.has_regions() || context.breaks(InjectedFault::DecideWithoutOwnWrites) {
             return writes;
         }
-        for id in context.scope().partitions(context.keyspace()) {
-            if let Some(writes) = context.replica().take_forwarded(id) {
+        for id in context.scope.partitions(context.keyspace) {
+            if let Some(writes) = context.replica.take_forwarded(id) {
                 self.forwarded.entry(id).or_default().join(&writes);
                 self.forwarded_before = last;
             }
@@ -70,8 +70,8 @@ impl OwnWrites {
             {
                 name(actor, n);
             }
-            if primary != context.me() {
-                context.replica().with_copy(id, |copy, _| {
+            if primary != context.me {
+                context.replica.with_copy(id, |copy, _| {
                     for (actor, n) in view.made_in_region(copy.clock()) {
                         // A near primary holds a lease, and so has the writes of the others.
                         if actor == copy.actor() || view.is_far(primary) {
@@ -99,7 +99,7 @@ impl OwnWrites {
     pub(crate) fn refused(&mut self, context: &StepContext<'_>) -> bool {
         if context.has_passed(
             FORWARDED_WAIT,
-            *self.refused_since.get_or_insert(context.awake()),
+            *self.refused_since.get_or_insert(context.awake),
         ) {
             self.forwarded.clear();
         }
@@ -151,7 +151,7 @@ impl Prerequisites {
 
     /// Forgets the writes that have come, and fetches late ones. Returns whether a wait has ended.
     pub(crate) fn go_on(&mut self, context: &mut StepContext<'_>) -> bool {
-        let (view, mut has_ended) = (context.view(), false);
+        let (view, mut has_ended) = (context.view, false);
         self.0.retain(|asker, waits| {
             // The writes are in the region of the node that has named them.
             let mut sources = context.owners().reachable_owners.clone();

@@ -30,7 +30,7 @@ impl RaftGroup {
 
     /// Becomes a group of one, and its primary.
     pub(crate) fn found_alone(&mut self, context: &mut StepContext<'_>) {
-        let mut raft = Raft::founding(context.me(), 0, false);
+        let mut raft = Raft::founding(context.me, 0, false);
         raft.campaign();
         let opening = raft.mark_written();
         raft.mark_stored(opening);
@@ -41,7 +41,7 @@ impl RaftGroup {
             epoch: 0,
             name: NodeId::default(),
         };
-        let seat = self.seat.insert(GroupSeat::new(id, context.scope(), raft));
+        let seat = self.seat.insert(GroupSeat::new(id, context.scope, raft));
         seat.is_alone = true;
         context.set_alone(true);
         context.stir();

@@ -77,13 +77,13 @@ impl ElectionTimer {
         since: Instant,
         bytes: usize,
     ) -> bool {
-        let way = context.view().round_trip(primary) * RESENDING_TRIPS;
+        let way = context.view.round_trip(primary) * RESENDING_TRIPS;
         context.has_passed(self.patience(bytes) + way, since.max(self.heard))
     }
 
     /// For how long no primary has been known.
     pub(crate) fn vacancy(&self, context: &StepContext<'_>) -> Option<Duration> {
-        self.vacant_since.map(|since| context.awake().since(since))
+        self.vacant_since.map(|since| context.awake.since(since))
     }
 
     /// Whether to answer the pre-vote of a candidate whose log ends at `last`.
@@ -95,23 +95,23 @@ impl ElectionTimer {
         insists: bool,
     ) -> bool {
         if let Some(primary) = raft.leader() {
-            return primary != context.me()
+            return primary != context.me
                 && insists
                 && self.is_silent(context, primary, Instant::ZERO, 0);
         }
         if self
             .vacancy(context)
-            .is_some_and(|time| time >= ORDERLY_FOR * context.slowness())
+            .is_some_and(|time| time >= ORDERLY_FOR * context.slowness)
         {
             return true;
         }
         let own = raft.log().last();
         let goes_first =
-            raft.is_pre_candidate() && last == own && context.prefers(context.me(), from);
+            raft.is_pre_candidate() && last == own && context.prefers(context.me, from);
         if !goes_first && last >= own {
             self.next = self
                 .next
-                .max(context.awake() + ELECTION_TIME * context.slowness() / 2);
+                .max(context.awake + ELECTION_TIME * context.slowness / 2);
         }
         !goes_first
     }
@@ -130,32 +130,32 @@ impl ElectionTimer {
             return;
         }
         if self.vacant_since.is_none() {
-            (self.vacant_since, self.is_busy) = (Some(context.awake()), false);
+            (self.vacant_since, self.is_busy) = (Some(context.awake), false);
             let voters = raft.log().voters().nodes.keys();
             let before = voters.filter(|id| {
-                context.prefers(**id, context.me()) && context.view().reachable.contains(id)
+                context.prefers(**id, context.me) && context.view.reachable.contains(id)
             });
             let reluctance = ELECTION_TIME * u32::from(fitness < Fitness::Fit);
             self.next = self.next.max(
-                context.awake()
-                    + (PRE_VOTE_PAUSE * before.count() as u32 + reluctance) * context.slowness(),
+                context.awake
+                    + (PRE_VOTE_PAUSE * before.count() as u32 + reluctance) * context.slowness,
             );
         }
 
         if has_changed && vote.is_some() {
-            self.next = context.awake()
-                + context.jitter(ELECTION_TIME * context.slowness() * (1 << self.elections));
+            self.next = context.awake
+                + context.jitter(ELECTION_TIME * context.slowness * (1 << self.elections));
             self.elections = (self.elections + 1).min(DOUBLINGS_MAX);
-        } else if self.next <= context.awake() && context.gate().why_refused(true).is_none() {
+        } else if self.next <= context.awake && context.gate.why_refused(true).is_none() {
             let is_orderly = self
                 .vacancy(context)
-                .is_some_and(|time| time < ORDERLY_FOR * context.slowness());
+                .is_some_and(|time| time < ORDERLY_FOR * context.slowness);
             let pause = if is_orderly {
                 PRE_VOTE_PAUSE
             } else {
                 ELECTION_TIME / 2
             };
-            self.next = context.awake() + context.jitter(pause * context.slowness());
+            self.next = context.awake + context.jitter(pause * context.slowness);
             raft.campaign();
         }
     }

@@ -111,12 +111,12 @@ impl HeldEntries {
             } else {
                 let had_fetched = wait.has_fetched();
                 if !is_refused {
-                    let patience = FETCH_AFTER + context.view().round_trip(primary) / 2;
+                    let patience = FETCH_AFTER + context.view.round_trip(primary) / 2;
                     context.fetch_late(wait, patience, &[primary]);
                 }
                 if is_snapshot && wait.has_fetched() != had_fetched {
                     context.note(GroupNote::CatchesUp);
-                    context.inbox().tears(context.scope()).tear(Some(primary));
+                    context.inbox.tears(context.scope).tear(Some(primary));
                 }
                 return;
             }
@@ -137,7 +137,7 @@ impl HeldBack {
 
     /// The wait for the writes that the copies must have before the message is stored.
     fn needs(&self, context: &StepContext<'_>, first_awaited: u64) -> WriteWait {
-        let mut wait = WriteWait::for_clocks(context.awake(), &self.clocks);
+        let mut wait = WriteWait::for_clocks(context.awake, &self.clocks);
         for (_, batch) in self.batches().filter(|(term, _)| *term >= first_awaited) {
             let preceding = batch.preceding.iter();
             wait.add(
@@ -151,11 +151,11 @@ impl HeldBack {
 
     /// Whether this node may store nothing of the message now.
     fn is_refused(&self, context: &StepContext<'_>) -> bool {
-        let (gate, adds) = (context.gate(), self.batches().any(|(_, batch)| batch.adds));
+        let (gate, adds) = (context.gate, self.batches().any(|(_, batch)| batch.adds));
         let is_full = gate.is_closed() && gate.why_refused(!adds).is_some();
         if is_full {
             gate.miss();
         }
-        is_full || context.view().is_departing
+        is_full || context.view.is_departing
     }
 }

@@ -33,26 +33,26 @@ const RETURN_WAIT: Duration = Duration::from_millis(300);
 impl RaftGroup {
     /// Leaves, joins or founds a group, if that is due.
     pub(crate) fn review_seat(&mut self, context: &mut StepContext<'_>) {
-        if context.facts().is_overtaken && !context.scope().is_whole() {
+        if context.is_overtaken && !context.scope.is_whole() {
             self.latest = self.latest.map(|(id, _)| (id, GroupFate::Ended));
         }
         let Some(seat) = &mut self.seat else {
             return self.seek_seat(context);
         };
         if seat.is_alone {
-            if !context.view().is_alone() {
+            if !context.view.is_alone() {
                 self.take_seat(context, None);
             }
             return;
         }
         let is_vacant = seat.raft.leader().is_none();
         // Nobody is left who could go on in the group, or who could end it.
-        let is_alone = context.view().members.is_empty() && is_vacant;
+        let is_alone = context.view.members.is_empty() && is_vacant;
         if is_alone || seat.has_ended && self.latest == Some((seat.id, GroupFate::Running)) {
             self.latest = self.latest.max(Some((seat.id, GroupFate::Ended)));
         }
         if self.latest != Some((seat.id, GroupFate::Running)) {
-            let since = *seat.superseded.get_or_insert(context.awake());
+            let since = *seat.superseded.get_or_insert(context.awake);
             let is_settled = seat.lead.is_some()
                 || !self.proposals.is_any_exposed()
                 || context.has_passed(RETURN_WAIT, since);
@@ -68,15 +68,15 @@ impl RaftGroup {
     fn seek_seat(&mut self, context: &mut StepContext<'_>) {
         match self.latest {
             Some((id, GroupFate::Divided(_))) if self.may_unite(context) => {
-                (self.latest, self.unseated) = (Some((id, GroupFate::Ended)), context.awake());
+                (self.latest, self.unseated) = (Some((id, GroupFate::Ended)), context.awake);
                 context.stir();
             }
             Some((_, GroupFate::Running)) if !self.is_held_up(context) => {
                 self.take_seat(context, None)
             }
-            _ if context.view().is_alone()
+            _ if context.view.is_alone()
                 && !self.is_held_up(context)
-                && context.scope().is_whole() =>
+                && context.scope.is_whole() =>
             {
                 self.found_alone(context)
             }
@@ -84,20 +84,20 @@ impl RaftGroup {
                 let is_free = |id: &NodeId| {
                     (self.standing_of(context, *id, FRESH)).is_some_and(|of| of.is_free)
                 };
-                if !context.presence().reachable().iter().all(is_free) || !self.is_best(context) {
+                if !context.presence.reachable().iter().all(is_free) || !self.is_best(context) {
                     return;
                 }
-                let has_looked = has_looked(context, context.awake().since(self.unseated));
+                let has_looked = has_looked(context, context.awake.since(self.unseated));
                 // The only owner has all decisions so far, and need not wait for members that join.
-                let is_only_owner = context.view().placement.current(SYSTEM) == [context.me()];
-                if context.presence().reaches_all() || is_only_owner {
+                let is_only_owner = context.view.placement.current(SYSTEM) == [context.me];
+                if context.presence.reaches_all() || is_only_owner {
                     self.found(context, FoundingReason::First);
-                } else if has_looked && !context.scope().needs_majority(context.view(), false) {
+                } else if has_looked && !context.scope.needs_majority(context.view, false) {
                     self.found(context, FoundingReason::Side);
                 }
             }
-            _ if self.is_held_up(context) && context.scope().is_whole() => {
-                self.unseated = context.awake()
+            _ if self.is_held_up(context) && context.scope.is_whole() => {
+                self.unseated = context.awake
             }
             _ if self.is_held_up(context) => self.pass_requests_on(context),
             _ => {}
@@ -106,20 +106,17 @@ impl RaftGroup {
 
     /// Whether this node enters no group for now, because the groups of partitions are in the way.
     pub(crate) fn is_held_up(&self, context: &StepContext<'_>) -> bool {
-        if context.scope().is_whole() {
-            context.facts().is_divided
+        if context.scope.is_whole() {
+            context.is_divided
         } else {
-            context.facts().is_uniting && self.latest.is_none_or(|of| of.1 != GroupFate::Running)
+            context.is_uniting && self.latest.is_none_or(|of| of.1 != GroupFate::Running)
         }
     }
 
     /// Whether there should be a group, and this node knows of none.
     pub(crate) fn lacks_group(&self, context: &StepContext<'_>) -> bool {
         let may_begin = self.latest.is_none_or(|(_, fate)| fate == GroupFate::Ended);
-        may_begin
-            && self.seat.is_none()
-            && context.view().wants_group()
-            && !self.is_held_up(context)
+        may_begin && self.seat.is_none() && context.view.wants_group() && !self.is_held_up(context)
     }
 
     /// Whether the groups of the partitions are to end. A group for all can only be founded while all
@@ -129,23 +126,23 @@ impl RaftGroup {
             let standing = self.standings.get(id);
             standing.is_some_and(|(of, _)| of.is_unsharded && !of.is_stopping)
         };
-        !context.view().wants_group()
-            || context.view().has_one_set_of_owners
-                && context.presence().reaches_all()
-                && context.view().members.iter().all(agrees)
+        !context.view.wants_group()
+            || context.view.has_one_set_of_owners
+                && context.presence.reaches_all()
+                && context.view.members.iter().all(agrees)
                 && !context
-                    .keyspace()
+                    .keyspace
                     .all()
-                    .any(|id| context.inbox().lacks_primary(id))
+                    .any(|id| context.inbox.lacks_primary(id))
     }
 
     /// Whether this node is the one to found a group for those that it reaches.
     fn is_best(&self, context: &StepContext<'_>) -> bool {
         // Not the order that begins with the last primary, on which members may differ.
         let order = context
-            .view()
+            .view
             .placement
-            .current(context.scope().model(context.view()));
+            .current(context.scope.model(context.view));
         let rank = |id: NodeId, of: &SelfReport| {
             let place = order.iter().take_while(|other| **other != id).count();
             (
@@ -155,11 +152,11 @@ impl RaftGroup {
                 Reverse(place),
             )
         };
-        let own = rank(context.me(), &self.standing(context, false));
+        let own = rank(context.me, &self.standing(context, false));
         let mut others = self.standings.iter();
         own.0
             && others.all(|(id, (of, _))| {
-                !context.presence().reachable().contains(id) || rank(*id, of) < own
+                !context.presence.reachable().contains(id) || rank(*id, of) < own
             })
     }
 
@@ -167,10 +164,10 @@ impl RaftGroup {
     pub(super) fn reaches_majority(&self, context: &StepContext<'_>, seat: &GroupSeat) -> bool {
         seat.raft.log().voters().agree(|id, incarnation| {
             let has_log = |(of, _): &(SelfReport, _)| of.seat == Some((seat.id, incarnation));
-            if id == context.me() {
+            if id == context.me {
                 seat.raft.is_voter()
             } else {
-                context.presence().reachable().contains(&id)
+                context.presence.reachable().contains(&id)
                     && self.standings.get(&id).is_none_or(has_log)
             }
         })
@@ -187,17 +184,16 @@ impl RaftGroup {
                 .is_some_and(|of| of.primary.is_none() && of.latest == self.latest)
         };
         if self.reaches_majority(context, seat)
-            || !context.presence().reachable().iter().all(seeks)
+            || !context.presence.reachable().iter().all(seeks)
             || !self.is_best(context)
         {
             return None;
         }
-        let is_there =
-            |id: &NodeId| *id == context.me() || context.presence().reachable().contains(id);
+        let is_there = |id: &NodeId| *id == context.me || context.presence.reachable().contains(id);
         let voters = &seat.raft.log().voters().nodes;
         // Those that seem to have forgotten may have handed a partition to its new owners.
-        let has_owners = context.scope().is_whole() || context.owners().owners.iter().all(is_there);
-        if context.view().members.iter().all(is_there) && voters.is_empty()
+        let has_owners = context.scope.is_whole() || context.owners().owners.iter().all(is_there);
+        if context.view.members.iter().all(is_there) && voters.is_empty()
             || voters.keys().all(is_there) && !voters.is_empty() && has_owners
         {
             return Some(FoundingReason::Forgotten);
@@ -210,9 +206,9 @@ impl RaftGroup {
         }
         // Not even most of the members may go on: they need not include a voter (R46).
         let usurps = context.breaks(InjectedFault::TakeOverUnasked)
-            && context.presence().reachable().len() >= context.presence().away().len();
+            && context.presence.reachable().len() >= context.presence.away().len();
         let may_go_on =
-            has_looked(context, vacancy) && (!seat.needs_majority(context.view()) || usurps);
+            has_looked(context, vacancy) && (!seat.needs_majority(context.view) || usurps);
         may_go_on.then_some(FoundingReason::Side)
     }
 
@@ -227,21 +223,21 @@ impl RaftGroup {
             (self.standing_of(context, *id, FRESH)).is_some_and(|of| of.primary.is_some())
         };
         match self.shared_seat() {
-            Some(seat) if seat.lead.is_some() && seat.has_too_few_voters(context.view()) => {
+            Some(seat) if seat.lead.is_some() && seat.has_too_few_voters(context.view) => {
                 self.found(context, FoundingReason::Operator);
             }
             Some(seat)
                 if seat.raft.has_majority()
                     || seat.is_outsider() && seat.raft.leader().is_some()
                     || self.reaches_majority(context, seat)
-                    || context.presence().reachable().iter().any(follows) =>
+                    || context.presence.reachable().iter().any(follows) =>
             {
                 return Err(RecoverError::HasMajority);
             }
             None if !self.lacks_group(context) => {
                 return Err(RecoverError::NoGroup);
             }
-            Some(_) if !context.scope().is_whole() => self.given_up = Some(context.awake()),
+            Some(_) if !context.scope.is_whole() => self.given_up = Some(context.awake),
             _ if self.fitness.0 == Fitness::Unable => return Err(RecoverError::Unable),
             _ => self.found(context, FoundingReason::Operator),
         }
@@ -250,8 +246,8 @@ impl RaftGroup {
     }
 
     fn found(&mut self, context: &mut StepContext<'_>, reason: FoundingReason) {
-        let mut is_pinned = reason == FoundingReason::First
-            && context.scope().needs_majority(context.view(), false);
+        let mut is_pinned =
+            reason == FoundingReason::First && context.scope.needs_majority(context.view, false);
         if let Some(seat) = &self.seat {
             let voters = seat.raft.log().voters();
             is_pinned = voters.is_pinned && reason == FoundingReason::Forgotten;
@@ -259,7 +255,7 @@ impl RaftGroup {
             // voters each log begins with the other, and with all voters there this one is the best.
             if reason == FoundingReason::Forgotten || voters.nodes.len() <= 2 {
                 // Where a majority must decide, no client hears of what only this disk may have.
-                let told = if seat.needs_majority(context.view()) {
+                let told = if seat.needs_majority(context.view) {
                     seat.raft.commit()
                 } else {
                     u64::MAX
@@ -286,7 +282,7 @@ impl RaftGroup {
         context.miss_entries();
         self.take_seat(
             context,
-            Some(Raft::founding(context.me(), incarnation, is_pinned)),
+            Some(Raft::founding(context.me, incarnation, is_pinned)),
         );
         if let Some(seat) = &mut self.seat {
             seat.raft.campaign();
@@ -314,15 +310,15 @@ impl RaftGroup {
         context.pass_on(strays);
         self.journal.begin_another_log();
         self.withheld.clear();
-        (self.unseated, self.given_up) = (context.awake(), None);
+        (self.unseated, self.given_up) = (context.awake, None);
         context.stir();
-        context.inbox().forget_primary(context.scope());
+        context.inbox.forget_primary(context.scope);
         if let Some((id, GroupFate::Running)) = self.latest.filter(|_| !self.is_held_up(context)) {
             let raft = founded.unwrap_or_else(|| {
                 context.note(GroupNote::Joined { epoch: id.epoch });
-                Raft::joining(context.me(), context.random())
+                Raft::joining(context.me, context.random())
             });
-            self.seat = Some(GroupSeat::new(id, context.scope(), raft));
+            self.seat = Some(GroupSeat::new(id, context.scope, raft));
             self.review_peers(context);
         }
     }
@@ -365,16 +361,16 @@ impl RaftGroup {
         id: PartitionId,
         split_state: Option<&SplitState>,
     ) {
-        let me = context.me();
+        let me = context.me;
         // Only a voter is sure to have applied the decisions of all partitions.
         let inherited = split_state.filter(|of| of.voters.has(me, of.incarnation));
         let raft = inherited.map(|of| Raft::beginning(me, of.incarnation, of.voters.clone()));
-        context.inbox().set_votes(context.scope(), raft.is_some());
+        context.inbox.set_votes(context.scope, raft.is_some());
         self.take_seat(context, raft);
         let primary = split_state.and_then(|of| of.primaries.get(usize::from(id.0)));
         if let Some((seat, primary)) = self.seat.as_mut().zip(primary) {
             seat.raft.appoint(*primary);
-            if *primary != me && !context.presence().reachable().contains(primary) {
+            if *primary != me && !context.presence.reachable().contains(primary) {
                 seat.raft.lose_leader();
             }
         }
@@ -383,5 +379,5 @@ impl RaftGroup {
 
 /// Whether a side that has had no primary for this time has looked for the others long enough.
 fn has_looked(context: &StepContext<'_>, vacancy: Duration) -> bool {
-    vacancy >= SIDE_WAIT && context.has_passed(WAKING_WAIT, context.presence().woke())
+    vacancy >= SIDE_WAIT && context.has_passed(WAKING_WAIT, context.presence.woke())
 }

@@ -52,7 +52,7 @@ impl GroupSeat {
 
     /// Begins or ends this node's term as Raft says.
     pub(crate) fn follow_raft(&mut self, context: &mut StepContext<'_>) {
-        let term = (self.raft.leader() == Some(context.me())).then(|| self.raft.hard().term);
+        let term = (self.raft.leader() == Some(context.me)).then(|| self.raft.hard().term);
         if let Some(lead) = self.lead.take_if(|lead| Some(lead.term()) != term) {
             lead.resign(context);
         }
@@ -69,8 +69,8 @@ impl GroupSeat {
             // A founder is its group's only voter, and must not go on as a minority of the owners.
             is_strict: self.is_first
                 && self.raft.hard().term <= 1
-                && self.needs_majority(context.view()),
-            has_voters: !self.has_too_few_voters(context.view()),
+                && self.needs_majority(context.view),
+            has_voters: !self.has_too_few_voters(context.view),
             is_leaving: self.duties.successor.is_some() || self.duties.ending.is_some(),
             goes_on: self.superseded.is_none() && !is_outdated(context),
         };
@@ -102,13 +102,13 @@ impl RaftGroup {
 
     /// Confirms the plain writes of a partition that overlap with no decision, and has the others settled.
     pub(crate) fn referee(&mut self, context: &mut StepContext<'_>, id: PartitionId) {
-        let overlaps = context.replica().take_overlaps(id, None);
+        let overlaps = context.replica.take_overlaps(id, None);
         match self.leadership() {
             Some((lead, raft)) => {
                 lead.hear_overlaps(context, raft, overlaps);
                 lead.confirm_overlaps(context);
             }
-            None => context.replica().confirm_overlaps(context.call(), overlaps),
+            None => context.replica.confirm_overlaps(context.call(), overlaps),
         }
     }
 
@@ -143,15 +143,15 @@ impl RaftGroup {
         let Some(seat) = self.seat.as_mut().filter(|seat| !seat.is_alone) else {
             return;
         };
-        let needs_majority = seat.needs_majority(context.view());
+        let needs_majority = seat.needs_majority(context.view);
         let GroupSeat { raft, duties, .. } = seat;
         let Some(lead) = &mut seat.lead else { return };
         duties.alone_since =
-            (!raft.has_majority()).then(|| duties.alone_since.unwrap_or(context.awake()));
+            (!raft.has_majority()).then(|| duties.alone_since.unwrap_or(context.awake));
         // Followers that work on a large entry confirm it late.
         let is_alone = |since| context.has_passed(ALONE_MAX + time_for_pending(raft), since);
         if lead.is_lost() || duties.alone_since.is_some_and(is_alone) {
-            let (node, reason) = (context.me(), LossReason::NoMajority);
+            let (node, reason) = (context.me, LossReason::NoMajority);
             context.note(GroupNote::PrimaryLost { node, reason });
             raft.lose_leader();
             return seat.follow_raft(context);
@@ -164,12 +164,12 @@ impl RaftGroup {
             !lead.has_turn() && (!lead.has_unanswered() || context.has_passed(DRAIN_MAX / 2, since))
         };
         let is_forming = seat.is_first
-            && context.scope().is_whole()
-            && context.view().wants_group()
-            && raft.log().voters().nodes.len() < voter_count(context.view(), context.scope())
+            && context.scope.is_whole()
+            && context.view.wants_group()
+            && raft.log().voters().nodes.len() < voter_count(context.view, context.scope)
             && !context.has_passed(FORMING_MAX, self.unseated);
         if seat.superseded.is_some() || is_outdated(context) && !is_forming {
-            let (since, is_appended) = duties.ending.get_or_insert((context.awake(), false));
+            let (since, is_appended) = duties.ending.get_or_insert((context.awake, false));
             if !*is_appended && is_drained(*since) {
                 let last = last_entry(context, raft, &self.standings, seat.superseded.is_some());
                 *is_appended = raft.propose(last).is_some();
@@ -182,12 +182,12 @@ impl RaftGroup {
         }
         if let Some((to, since, is_asked)) = &mut duties.successor {
             if lead.has_turn() {
-                *since = context.awake();
+                *since = context.awake;
             }
             *is_asked = *is_asked || is_drained(*since) && raft.hand_over(*to);
-            if context.has_passed(DRAIN_MAX * context.slowness(), *since) {
+            if context.has_passed(DRAIN_MAX * context.slowness, *since) {
                 (duties.successor, duties.no_handover_until) =
-                    (None, context.awake() + 2 * DRAIN_MAX);
+                    (None, context.awake + 2 * DRAIN_MAX);
             }
             return;
         }
@@ -208,10 +208,10 @@ impl RaftGroup {
         };
         if let Some((to, reason)) = successor.filter(may_take_over) {
             context.note(GroupNote::HandsOver { to, reason });
-            (duties.successor, duties.trial) = (Some((to, context.awake(), false)), None);
+            (duties.successor, duties.trial) = (Some((to, context.awake, false)), None);
         } else if raft.may_change_voters() {
             let nodes = prospects(context, raft, &self.standings);
-            let next = next_voters((context.me(), raft.log().voters()), &nodes, needs_majority);
+            let next = next_voters((context.me, raft.log().voters()), &nodes, needs_majority);
             if let Some((voters, node, change)) = next
                 && raft.change_voters(voters)
             {
@@ -229,7 +229,7 @@ fn last_entry(
     standings: &Standings,
     is_superseded: bool,
 ) -> EntryPayload {
-    if !is_superseded && context.view().wants_group() && context.scope().is_whole() {
+    if !is_superseded && context.view.wants_group() && context.scope.is_whole() {
         EntryPayload::Divide(first_primaries(context, raft, standings))
     } else {
         EntryPayload::End
@@ -239,10 +239,10 @@ fn last_entry(
 /// Whether the group is to end, or to divide.
 fn is_outdated(context: &StepContext<'_>) -> bool {
     !context.is_wanted()
-        || if context.scope().is_whole() {
-            !context.view().has_one_set_of_owners
+        || if context.scope.is_whole() {
+            !context.view.has_one_set_of_owners
         } else {
-            context.facts().is_uniting
+            context.is_uniting
         }
 }
 
@@ -254,11 +254,11 @@ fn first_primaries(
 ) -> Vec<NodeId> {
     let fit: Vec<_> = fit_voters(raft, standings).map(|(id, _)| id).collect();
     let first = |id| {
-        let mut owners = context.view().placement.current(id).iter().copied();
-        let first = owners.find(|owner| *owner == context.me() || fit.contains(owner));
-        first.unwrap_or(context.me())
+        let mut owners = context.view.placement.current(id).iter().copied();
+        let first = owners.find(|owner| *owner == context.me || fit.contains(owner));
+        first.unwrap_or(context.me)
     };
-    context.keyspace().all().map(first).collect()
+    context.keyspace.all().map(first).collect()
 }
 
 /// The voter that should take over now, and why.
@@ -268,25 +268,25 @@ fn successor(
     standings: &Standings,
     fitness: Fitness,
 ) -> Option<(NodeId, HandoverReason)> {
-    if context.awake() < duties.no_handover_until {
+    if context.awake < duties.no_handover_until {
         return None;
     }
     let stands = |(_, since, last): &(NodeId, Instant, Instant)| {
         // When a link of the primary has just closed, its member's decisions have waited long already.
         let is_recent = |lost: &Instant| since.since(*lost) < OFFER_STANDS;
-        let has_lost_link = context.presence().away().values().any(is_recent);
+        let has_lost_link = context.presence.away().values().any(is_recent);
         (has_lost_link || last.since(*since) >= OFFER_STANDS)
             && !context.has_passed(OFFER_STANDS / 2, *last)
     };
     let offered = duties.offer.filter(stands).map(|(from, ..)| from);
     let reaches_as_many = |id: &NodeId| {
         let reach = standings.get(id).map_or(0, |(of, _)| of.reach as usize);
-        reach >= context.presence().reachable().len()
+        reach >= context.presence.reachable().len()
     };
     let reason = |(id, stored): (NodeId, u64)| {
-        let is_preferred = (!context.scope().is_whole() || context.is_way_home(id))
-            && context.facts().may_rebalance
-            && context.prefers(id, context.me())
+        let is_preferred = (!context.scope.is_whole() || context.is_way_home(id))
+            && context.may_rebalance
+            && context.prefers(id, context.me)
             && reaches_as_many(&id)
             && raft.log().bytes_between(stored, raft.commit()) <= CURRENT_WITHIN_BYTES;
         let reason = match fitness == Fitness::Fit && raft.is_voter() {
@@ -330,21 +330,21 @@ fn prospects(
     raft: &Raft<EntryPayload>,
     standings: &Standings,
 ) -> BTreeMap<NodeId, Prospect> {
-    let (away, me) = (context.presence().away(), context.me());
+    let (away, me) = (context.presence.away(), context.me);
     let owners = context
-        .view()
+        .view
         .placement
-        .current(context.scope().model(context.view()));
-    let first = owners.first().filter(|_| !context.scope().is_whole());
+        .current(context.scope.model(context.view));
+    let first = owners.first().filter(|_| !context.scope.is_whole());
     let prospect = |id: NodeId| {
         let follower = raft.followers().and_then(|followers| followers.get(&id));
-        let is_leaving = context.view().leaving.contains(&id);
+        let is_leaving = context.view.leaving.contains(&id);
         Prospect {
             incarnation: follower.and_then(|follower| follower.incarnation()),
-            stays: context.scope().stays(context.view(), id),
+            stays: context.scope.stays(context.view, id),
             is_preferred: first == Some(&id),
             is_leaving,
-            is_reachable: id == me || context.view().reachable.contains(&id),
+            is_reachable: id == me || context.view.reachable.contains(&id),
             is_long_gone: away
                 .get(&id)
                 .is_some_and(|at| context.has_passed(LONG_GONE, *at)),
@@ -360,7 +360,7 @@ fn prospects(
     let peers = raft.followers().into_iter().flat_map(BTreeMap::keys);
     let all = peers.copied().chain([me]);
     let mut nodes = all.map(|id| (id, prospect(id))).collect();
-    if let Some(regions) = context.view().placement.regions() {
+    if let Some(regions) = context.view.placement.regions() {
         narrow(regions, (me, raft.log().voters()), &mut nodes);
     }
     nodes

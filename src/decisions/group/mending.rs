@@ -34,7 +34,7 @@ impl Mending {
         };
         if (self.had.as_ref()).is_some_and(|had| had.iter().all(is_there)) {
             (self.lacking)
-                .get_or_insert_with(|| WriteWait::new(context.awake(), decided(context, clocks)));
+                .get_or_insert_with(|| WriteWait::new(context.awake, decided(context, clocks)));
         }
     }
 
@@ -45,30 +45,30 @@ impl Mending {
         (group, primary): (GroupId, Option<NodeId>),
         lead: Option<&Leadership>,
     ) {
-        let tears = context.inbox().tears(context.scope());
+        let tears = context.inbox.tears(context.scope);
         if !context.is_insider() {
             return tears.tear(None);
         }
         let Some(tear) = tears.last() else { return };
         if tear != self.tear {
             *self = Self::default();
-            (self.tear, self.since) = (tear, context.awake());
+            (self.tear, self.since) = (tear, context.awake);
         }
         let is_mended = (self.lacking.as_mut()).is_some_and(|wait| context.has_reached(wait));
-        let source = (tears.source()).filter(|id| context.presence().reachable().contains(id));
+        let source = (tears.source()).filter(|id| context.presence.reachable().contains(id));
         // The primary has all committed decisions.
         let is_measure =
             lead.is_some_and(|lead| lead.has_all_decisions(context, self.since, source.is_some()));
         if is_measure || is_mended {
             return tears.mend(tear);
         }
-        let primary = primary.filter(|id| *id != context.me());
+        let primary = primary.filter(|id| *id != context.me);
         // Writes that were heard of and do not come may have been lost with their node.
         let pause = (self.lacking.as_ref()).map_or(2 * context.beat(), |_| DECISION_WAIT);
         if let Some(peer) = primary.or(source)
             && (self.asked).is_none_or(|at| context.has_passed(pause, at))
         {
-            (self.asked, self.lacking) = (Some(context.awake()), None);
+            (self.asked, self.lacking) = (Some(context.awake), None);
             (self.had).get_or_insert_with(|| decided(context, &context.clocks()));
             context.send(peer, group, WithinGroup::Compare);
         }
@@ -77,10 +77,10 @@ impl Mending {
 
 fn decided(context: &StepContext<'_>, clocks: &[(PartitionId, Clock)]) -> Frontier {
     let of_copy = |(id, clock): &(PartitionId, Clock)| {
-        let dots = decided_in(context.view(), clock.dots());
+        let dots = decided_in(context.view, clock.dots());
         (!dots.is_empty()).then_some((*id, dots))
     };
     let held = clocks.iter();
-    let held = held.filter(|(id, _)| context.view().group(*id).should_hold);
+    let held = held.filter(|(id, _)| context.view.group(*id).should_hold);
     held.filter_map(of_copy).collect()
 }

@@ -40,7 +40,7 @@ impl RaftGroup {
         message: PartitionMessage,
     ) {
         match message {
-            PartitionMessage::Standing(standing) if context.view().members.contains(&from) => {
+            PartitionMessage::Standing(standing) if context.view.members.contains(&from) => {
                 self.hear_standing(context, from, standing);
             }
             PartitionMessage::Standing(_) => {}
@@ -54,7 +54,7 @@ impl RaftGroup {
             return;
         }
         self.withheld.clear();
-        context.inbox().tears(context.scope()).tear(None);
+        context.inbox.tears(context.scope).tear(None);
         (self.fitness.1, self.split_state) = (None, None);
         if let Some(seat) = self.seat.as_mut().filter(|seat| !seat.is_alone) {
             let incarnation = context.random();
@@ -72,17 +72,16 @@ impl RaftGroup {
             return;
         };
         // By the present state, not by its changes: a late message may name a primary that has left.
-        let is_gone =
-            |id: &NodeId| *id != context.me() && !context.presence().reachable().contains(id);
+        let is_gone = |id: &NodeId| *id != context.me && !context.presence.reachable().contains(id);
         if let Some(node) = seat.raft.leader().filter(is_gone) {
             let reason = LossReason::Unreachable;
             context.note(GroupNote::PrimaryLost { node, reason });
             seat.raft.lose_leader();
             seat.held.clear();
         }
-        let (members, reachable) = (&context.view().members, context.presence().reachable());
+        let (members, reachable) = (&context.view.members, context.presence.reachable());
         let with_reach = |id: &NodeId| (*id, reachable.contains(id));
-        let peers: BTreeMap<NodeId, bool> = if context.scope().is_whole() {
+        let peers: BTreeMap<NodeId, bool> = if context.scope.is_whole() {
             if members
                 .iter()
                 .map(with_reach)
@@ -122,7 +121,7 @@ impl RaftGroup {
         if let Some(seat) = &mut self.seat {
             if let Some(trust) = found_trust
                 && trust != LogTrust::Always
-                && Some(trust) != context.presence().boot().map(LogTrust::InBoot)
+                && Some(trust) != context.presence.boot().map(LogTrust::InBoot)
                 && !context.breaks(InjectedFault::KeepVoteAfterLoss)
             {
                 seat.raft.forget(context.random());
@@ -137,7 +136,7 @@ impl RaftGroup {
                 // That of a partition tells all members.
                 None if peer_changes.has_stalled
                     && seat.held.is_empty()
-                    && context.scope().is_whole() =>
+                    && context.scope.is_whole() =>
                 {
                     seat.raft.lose_leader();
                 }
@@ -150,7 +149,7 @@ impl RaftGroup {
     pub(crate) fn hear_own_results(&mut self, context: &mut StepContext<'_>) {
         for message in context.take_own() {
             if let WithinGroup::Results(results) = message {
-                let me = context.me();
+                let me = context.me;
                 results
                     .into_iter()
                     .for_each(|result| self.proposals.rule(context, me, result));
@@ -165,7 +164,7 @@ impl RaftGroup {
             && !own.is_empty()
         {
             for message in own {
-                self.receive(context, (context.me(), id), message);
+                self.receive(context, (context.me, id), message);
             }
         }
     }
@@ -177,7 +176,7 @@ impl RaftGroup {
         message: WithinGroup,
     ) {
         // The last words of a primary whose link has closed must not make it the primary again.
-        if from != context.me() && !context.view().reachable.contains(&from) {
+        if from != context.me && !context.view.reachable.contains(&from) {
             return;
         }
         match message {
@@ -191,7 +190,7 @@ impl RaftGroup {
                 self.early.hear_entries(from, (id, last), batches);
             }
             WithinGroup::Unfetchable => self.early.hear_of_none(from),
-            WithinGroup::Compare if context.inbox().tears(context.scope()).last().is_some() => {}
+            WithinGroup::Compare if context.inbox.tears(context.scope).last().is_some() => {}
             WithinGroup::Compare => context.send(from, id, WithinGroup::Compared(context.clocks())),
             WithinGroup::Compared(clocks) => self.mending.hear(context, &clocks),
             other => self.receive_in_seat(context, (from, id), other),
@@ -209,7 +208,7 @@ impl RaftGroup {
             return turn_away(context, (from, id), &message, own);
         };
         if seat.raft.leader() == Some(from) {
-            seat.election_timer.heard(context.awake(), None);
+            seat.election_timer.heard(context.awake, None);
         }
         match (message, &mut seat.lead) {
             (
@@ -225,7 +224,7 @@ impl RaftGroup {
             (WithinGroup::Snapshot(message, clocks), _) => {
                 let is_present = |term: &u64| seat.raft.hear_leader(from, *term);
                 if let Some(term) = message.term().filter(is_present) {
-                    seat.election_timer.heard(context.awake(), None);
+                    seat.election_timer.heard(context.awake, None);
                     match context.is_insider() {
                         true => seat.held.add((from, term), message, clocks),
                         false if seat.has_log() => seat.give_up_log(context),
@@ -237,7 +236,7 @@ impl RaftGroup {
             }
             (WithinGroup::Gather(term), _) => {
                 if seat.raft.hear_leader(from, term) {
-                    seat.election_timer.heard(context.awake(), None);
+                    seat.election_timer.heard(context.awake, None);
                     seat.owes_clocks = Some((from, term));
                 }
                 seat.follow_raft(context);
@@ -263,7 +262,7 @@ impl RaftGroup {
             }
             (WithinGroup::Reminded(reminder, has_all, works), _) => {
                 self.proposals
-                    .reminded(context.awake(), reminder, has_all, works);
+                    .reminded(context.awake, reminder, has_all, works);
             }
             (WithinGroup::Results(results), _) => {
                 for result in results {
@@ -299,7 +298,7 @@ impl RaftGroup {
             }
             RaftMessage::Append(append) => {
                 if seat.raft.hear_leader(from, append.term) {
-                    seat.election_timer.heard(context.awake(), Some(is_busy));
+                    seat.election_timer.heard(context.awake, Some(is_busy));
                     seat.committed = seat.committed.max(append.commit);
                     if !self.has_failed_engine {
                         seat.held.add((from, append.term), message, Vec::new());
@@ -315,8 +314,8 @@ impl RaftGroup {
 
     /// Writes the log, and sends the messages of Raft that the disk allows.
     pub(crate) fn persist_and_send(&mut self, context: &mut StepContext<'_>) {
-        let pledges = self.pledges(context.storage(), context.presence());
-        if !self.has_failed_engine && context.gate().why_refused(true).is_none() {
+        let pledges = self.pledges(context.storage, context.presence);
+        if !self.has_failed_engine && context.gate.why_refused(true).is_none() {
             match self.write_log(pledges) {
                 Ok(written) => self.note_written(context, written, pledges.trust),
                 Err(error) => {
@@ -354,25 +353,25 @@ impl RaftGroup {
     fn note_written(&mut self, context: &mut StepContext<'_>, written: Journaled, trust: LogTrust) {
         let mut stored = self
             .journal
-            .take_synced(|number| context.storage().is_kept(number));
+            .take_synced(|number| context.storage.is_kept(number));
         if written != Journaled::Nothing {
             let last =
                 (self.seat.as_mut()).map_or(LogPosition::default(), |of| of.raft.mark_written());
             let needs_fsync = written != Journaled::Entries { is_forced: false }
                 || trust == LogTrust::Always
-                || context.storage().engine().is_behind();
+                || context.storage.engine().is_behind();
             // Later entries do not count before earlier ones.
             if !needs_fsync && self.journal.awaits_fsync() {
                 self.journal.add_to_last_fsync(last);
-                context.storage().note_commit();
+                context.storage.note_commit();
             } else if needs_fsync && self.journal.is_on_disk() {
-                context.inbox().set_awaits_fsync(true);
+                context.inbox.set_awaits_fsync(true);
                 self.journal
-                    .await_fsync(context.storage().next_fsync(), last, written);
-                context.storage().note_commit_at(Durability::Always);
+                    .await_fsync(context.storage.next_fsync(), last, written);
+                context.storage.note_commit_at(Durability::Always);
                 context.call().push(Effect::FsyncNow);
             } else {
-                context.storage().note_commit();
+                context.storage.note_commit();
                 stored = Some(last);
             }
         }

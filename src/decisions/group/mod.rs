@@ -346,7 +346,7 @@ impl RaftGroup {
         from: NodeId,
         rows: Box<EarlyRows>,
     ) {
-        self.early.add(from, rows, context.awake());
+        self.early.add(from, rows, context.awake);
     }
 
     /// Begins the log anew, in the engine that has replaced a failed one.
@@ -377,6 +377,6 @@ impl RaftGroup {
         within: Duration,
     ) -> Option<&SelfReport> {
         let (standing, at) = self.standings.get(&id)?;
-        (context.awake().since(*at) <= within).then_some(standing)
+        (context.awake.since(*at) <= within).then_some(standing)
     }
 }

@@ -93,7 +93,7 @@ impl OvertakingRows {
         applied: Option<(GroupId, u64)>,
         log_wait: Option<Duration>,
     ) -> bool {
-        let (replica, mut has_merged) = (context.replica(), false);
+        let (replica, mut has_merged) = (context.replica, false);
         let wait = log_wait.map_or(Duration::ZERO, |extra| LOG_WAIT + extra);
         let gives_up = context.breaks(InjectedFault::MergeAheadOfLog);
         for (from, sender) in &mut self.senders {
@@ -113,7 +113,7 @@ impl OvertakingRows {
                 && sender.rows.first().is_some_and(is_due)
                 && (sender.asked).is_none_or(|at| context.has_passed(2 * context.beat(), at))
             {
-                sender.asked = Some(context.awake());
+                sender.asked = Some(context.awake);
                 let last = self.last.filter(|(of, _)| *of == group);
                 let after = last.map_or(applied, |(_, last)| last.max(applied));
                 context.send(*from, group, WithinGroup::Fetch(after));

@@ -35,7 +35,7 @@ impl Retention {
         if context.every(KEPT_FOR_OUTSIDERS, &mut self.marked) {
             self.older = std::mem::replace(&mut self.newer, raft.applied());
         }
-        let (unneeded, least) = if context.scope().is_whole() {
+        let (unneeded, least) = if context.scope.is_whole() {
             (raft.applied_by_all(), DROPPED_BYTES_MIN)
         } else {
             (
@@ -45,7 +45,7 @@ impl Retention {
         };
         let log = raft.log();
         let mut dropped = unneeded.max(log.base().position.index);
-        while log.bytes_between(dropped + 1, raft.applied()) > context.facts().log_room {
+        while log.bytes_between(dropped + 1, raft.applied()) > context.log_room {
             dropped += 1;
         }
         if log.bytes_between(0, dropped) >= least {

@@ -41,13 +41,11 @@ impl RaftGroup {
             last: raft.map(|raft| raft.log().last()).unwrap_or_default(),
             committed: raft.map_or(0, Raft::commit),
             is_busy: seat.is_some_and(|seat| seat.lead.is_some() && seat.duties.is_busy),
-            is_free: self.seat.is_none()
-                && context.view().wants_group()
-                && !self.is_held_up(context),
-            is_unsharded: context.view().has_one_set_of_owners,
+            is_free: self.seat.is_none() && context.view.wants_group() && !self.is_held_up(context),
+            is_unsharded: context.view.has_one_set_of_owners,
             fitness: self.fitness.0,
-            is_stopping: context.presence().is_stopping(),
-            reach: context.presence().reachable().len() as u32,
+            is_stopping: context.presence.is_stopping(),
+            reach: context.presence.reachable().len() as u32,
             is_question,
         }
     }
@@ -56,40 +54,40 @@ impl RaftGroup {
         if (self.fitness.1).is_some_and(|at| !context.has_passed(FITNESS_KEPT, at)) {
             return;
         }
-        let view = context.view();
-        let stores = !self.has_failed_engine && context.gate().why_refused(true).is_none();
-        let (has_part, lacks_data) = match context.scope() {
+        let view = context.view;
+        let stores = !self.has_failed_engine && context.gate.why_refused(true).is_none();
+        let (has_part, lacks_data) = match context.scope {
             GroupScope::Whole => (
                 context.owners().is_owner,
                 view.wants_group()
                     && view.has_one_set_of_owners
-                    && context.replica().any_copy(Partition::is_rebuilding),
+                    && context.replica.any_copy(Partition::is_rebuilding),
             ),
             GroupScope::Part(id) => (
                 context.owners().is_owner || self.seat.as_ref().is_some_and(GroupSeat::is_needed),
-                context.is_insider() && context.replica().copy_is(id, Partition::is_rebuilding),
+                context.is_insider() && context.replica.copy_is(id, Partition::is_rebuilding),
             ),
         };
-        let is_going = context.presence().is_stopping() || !context.scope().stays(view, view.me);
-        let fitness = if !has_part || !stores && !context.gate().is_paused() {
+        let is_going = context.presence.is_stopping() || !context.scope.stays(view, view.me);
+        let fitness = if !has_part || !stores && !context.gate.is_paused() {
             Fitness::Unable
         } else if is_going
             || lacks_data
-            || context.replica().is_suspected(context.now().mono)
-            || context.gate().is_closed() && !context.gate().is_paused()
+            || context.replica.is_suspected(context.now.mono)
+            || context.gate.is_closed() && !context.gate.is_paused()
         {
             Fitness::Reluctant
         } else {
             Fitness::Fit
         };
-        self.fitness = (fitness, Some(context.awake()));
+        self.fitness = (fitness, Some(context.awake));
     }
 
     /// Tells members that can be reached again.
     pub(crate) fn greet(&self, context: &mut StepContext<'_>, came: &BTreeSet<NodeId>) {
         let standing = self.standing(context, true);
         for id in came {
-            if standing.primary == Some(context.me()) || is_near(self.seat.as_ref(), context, *id) {
+            if standing.primary == Some(context.me) || is_near(self.seat.as_ref(), context, *id) {
                 context.tell(*id, standing);
             }
         }
@@ -98,10 +96,10 @@ impl RaftGroup {
     /// Whether those who are near, and whether all members, are to be told of the present standing.
     fn is_news(&self, context: &StepContext<'_>, now: &SelfReport) -> (bool, bool) {
         let Some((told, at)) = &self.told else {
-            return (true, now.primary == Some(context.me()));
+            return (true, now.primary == Some(context.me));
         };
         let gist = |of: &SelfReport| {
-            let place = match context.scope() {
+            let place = match context.scope {
                 GroupScope::Whole => (of.is_free, of.is_unsharded, 0),
                 GroupScope::Part(_) if of.last.index > 0 => (true, false, of.reach),
                 GroupScope::Part(_) => (false, false, 0),
@@ -109,14 +107,14 @@ impl RaftGroup {
             (of.latest, of.seat, of.fitness, of.is_stopping, place)
         };
         let office = |of: &SelfReport| {
-            (of.primary == Some(context.me())).then_some((of.latest, of.term, of.is_busy))
+            (of.primary == Some(context.me)).then_some((of.latest, of.term, of.is_busy))
         };
         let has_advanced = self.seat.as_ref().is_some_and(|seat| {
             let bytes = seat.raft.log().bytes_between(told.committed, now.committed);
             let is_due = bytes >= PROGRESS_BYTES_MAX || context.has_passed(SLOW_BEAT, *at);
             seat.lead.is_some() && told.committed < now.committed && is_due
         });
-        let is_for_all = !context.scope().is_whole()
+        let is_for_all = !context.scope.is_whole()
             && (office(told) != office(now)
                 || has_advanced
                 || office(now).is_some() && gist(told) != gist(now));
@@ -128,13 +126,13 @@ impl RaftGroup {
         let mut standing = self.standing(context, false);
         let (is_news, is_for_all) = self.is_news(context, &standing);
         if is_news || is_for_all {
-            self.told = Some((standing, context.awake()));
+            self.told = Some((standing, context.awake));
         }
         let vacancy = (self.seat.as_ref()).map(|seat| seat.election_timer.vacancy(context));
         let seeks = match &self.seat {
             Some(seat) => seat.raft.leader().is_none(),
             None if self.divided().is_some() => {
-                context.view().has_one_set_of_owners && context.presence().reaches_all()
+                context.view.has_one_set_of_owners && context.presence.reaches_all()
             }
             None => self.lacks_group(context),
         };
@@ -143,14 +141,14 @@ impl RaftGroup {
         let is_urgent = self.proposals.len() > 0
             || self.is_given_up(context)
             || is_concerned && vacancy < DECISION_WAIT;
-        let pause = match context.scope() {
+        let pause = match context.scope {
             GroupScope::Whole => context.beat(),
             GroupScope::Part(_) if seeks && is_urgent => SLOW_BEAT.min(3 * context.beat()),
-            GroupScope::Part(_) => SLOW_BEAT * context.slowness(),
+            GroupScope::Part(_) => SLOW_BEAT * context.slowness,
         };
         // The next primary of a partition is about to tell all members by itself.
         let is_early =
-            !context.scope().is_whole() && self.seat.is_some() && seeks && vacancy < context.beat();
+            !context.scope.is_whole() && self.seat.is_some() && seeks && vacancy < context.beat();
         let is_due = !is_early && context.every(pause, &mut self.questioned);
         if !is_due && !is_news && !is_for_all {
             return;
@@ -159,9 +157,9 @@ impl RaftGroup {
         let is_lost = |seat: &GroupSeat| !self.reaches_majority(context, seat);
         let asks_all =
             vacancy >= FRESH / 2 && is_concerned && self.seat.as_ref().is_some_and(is_lost);
-        let leads = standing.primary == Some(context.me());
+        let leads = standing.primary == Some(context.me);
         let gathers = leads || self.divided().is_some();
-        let leads_part = leads && !context.scope().is_whole();
+        let leads_part = leads && !context.scope.is_whole();
         // One lost message must keep neither a primary in its office nor a former owner in the group.
         let is_going = if leads {
             standing.fitness < Fitness::Fit
@@ -171,14 +169,14 @@ impl RaftGroup {
         // Nor may it keep the primary from learning that a voter has forgotten.
         let has_forgotten = |seat: &GroupSeat| seat.is_needed() && !seat.raft.may_stand();
         let is_going = is_going || self.seat.as_ref().is_some_and(has_forgotten);
-        for id in context.presence().reachable() {
+        for id in context.presence.reachable() {
             let is_near = is_near(self.seat.as_ref(), context, *id);
             let may_know = is_near || asks_all || context.owners().replicas.contains(id);
             let is_unknown = match self.standings.get(id) {
                 // An outsider may have missed the news of this term, and this node the news that a
                 // preferred owner can serve.
                 Some((of, _)) => {
-                    leads_part && (of.term < standing.term || context.prefers(*id, context.me()))
+                    leads_part && (of.term < standing.term || context.prefers(*id, context.me))
                         || leads && context.is_way_home(*id)
                 }
                 None => gathers,
@@ -197,9 +195,9 @@ impl RaftGroup {
         from: NodeId,
         theirs: SelfReport,
     ) {
-        self.standings.insert(from, (theirs, context.awake()));
-        if context.scope().is_whole() {
-            context.inbox().set_stopping(from, theirs.is_stopping);
+        self.standings.insert(from, (theirs, context.awake));
+        if context.scope.is_whole() {
+            context.inbox.set_stopping(from, theirs.is_stopping);
         }
         let is_news = theirs.latest > self.latest;
         self.latest = self.latest.max(theirs.latest);
@@ -219,7 +217,7 @@ impl RaftGroup {
 
 /// Whether a member is told of all changes here.
 fn is_near(seat: Option<&GroupSeat>, context: &StepContext<'_>, id: NodeId) -> bool {
-    context.scope().is_whole() || seat.is_none_or(|seat| seat.is_peer(context, id))
+    context.scope.is_whole() || seat.is_none_or(|seat| seat.is_peer(context, id))
 }
 
 impl GroupSeat {
@@ -246,10 +244,10 @@ impl GroupSeat {
         }
         if is_ours && self.is_outsider() {
             self.committed = self.committed.max(theirs.committed);
-            let is_there = context.presence().reachable().contains(&from);
+            let is_there = context.presence.reachable().contains(&from);
             if leads && is_there && self.raft.hear_leader(from, theirs.term) {
                 self.election_timer
-                    .heard(context.awake(), Some(theirs.is_busy));
+                    .heard(context.awake, Some(theirs.is_busy));
             }
         }
         let primary = self.raft.leader()?;
@@ -260,12 +258,12 @@ impl GroupSeat {
                 context.note(GroupNote::PrimaryLost { node, reason });
                 self.raft.lose_leader();
             }
-        } else if primary == context.me() {
+        } else if primary == context.me {
             let admitted = self.raft.log().voters().nodes.get(&from).copied();
             let has_forgotten = admitted.is_some_and(|of| theirs.seat != Some((self.id, of)));
             (self.raft).beat(|id| id == from && is_ours && (seeks || has_forgotten));
             let (offer, votes) = (&mut self.duties.offer, admitted.is_some());
-            let reachable = context.presence().reachable();
+            let reachable = context.presence.reachable();
             if is_ours
                 && votes
                 && reachable.contains(&from)
@@ -274,10 +272,8 @@ impl GroupSeat {
                 let is_same = |(by, _, last): &(NodeId, Instant, Instant)| {
                     *by == from && !context.has_passed(FRESH, *last)
                 };
-                let since = offer
-                    .filter(is_same)
-                    .map_or(context.awake(), |offer| offer.1);
-                *offer = Some((from, since, context.awake()));
+                let since = offer.filter(is_same).map_or(context.awake, |offer| offer.1);
+                *offer = Some((from, since, context.awake));
             }
         } else if primary != from && (is_ours && seeks || is_news) {
             // The primary may not reach that member, and learns of it from this node.

@@ -70,7 +70,7 @@ impl RaftGroup {
                 seat.give_up_log(context);
             }
             seat.held.pass_on(context, &mut seat.raft);
-            if let Some(node) = seat.raft.leader().filter(|id| *id != context.me())
+            if let Some(node) = seat.raft.leader().filter(|id| *id != context.me)
                 && let Some((since, bytes)) = self.proposals.unanswered()
                 && (seat.election_timer).is_silent(
                     context,
@@ -129,11 +129,11 @@ impl RaftGroup {
                 || (context.is_insider() || seat.is_needed()) && seat.raft.leader().is_none()
         };
         let votes = self.shared_seat().is_some_and(is_needed);
-        context.inbox().set_votes(context.scope(), votes);
+        context.inbox.set_votes(context.scope, votes);
         context.stir_if(commit(self) != before);
         // Groups with the same pause wake up together.
         let pause = self.pause(context).as_micros().max(1);
-        let due = (context.now().mono.elapsed().as_micros() / pause + 1) * pause;
+        let due = (context.now.mono.elapsed().as_micros() / pause + 1) * pause;
         Instant::from_elapsed(Duration::from_micros(due as u64))
     }
 
@@ -142,8 +142,8 @@ impl RaftGroup {
         let Some(seat) = &self.seat else {
             return self.proposals.expire(context, Duration::ZERO);
         };
-        let is_there = |id: &NodeId| *id == context.me() || context.view().reachable.contains(id);
-        let is_ending = context.facts().is_uniting && !context.scope().is_whole();
+        let is_there = |id: &NodeId| *id == context.me || context.view.reachable.contains(id);
+        let is_ending = context.is_uniting && !context.scope.is_whole();
         let goes_on = context.is_wanted() && seat.superseded.is_none() && !is_ending;
         let Some(primary) = seat.raft.leader().filter(|id| goes_on && is_there(id)) else {
             // Requests that have waited long for a busy primary get the time of a failover too.
@@ -153,8 +153,8 @@ impl RaftGroup {
             return;
         };
         let cannot_store = self.has_failed_engine
-            || context.view().is_departing
-            || context.gate().has_missed() && !context.gate().is_paused();
+            || context.view.is_departing
+            || context.gate.has_missed() && !context.gate.is_paused();
         let to = Addressee {
             group: seat.id,
             primary,
@@ -174,7 +174,7 @@ impl RaftGroup {
     fn note_primary(&mut self, context: &mut StepContext<'_>) {
         let Some(seat) = &mut self.seat else { return };
         let (term, primary) = (seat.raft.hard().term, seat.raft.leader());
-        context.inbox().set_primary(context.scope(), primary);
+        context.inbox.set_primary(context.scope, primary);
         if let Some(node) = primary {
             let is_back = std::mem::take(&mut seat.has_noted_lack);
             let is_new = std::mem::replace(&mut seat.noted, (term, primary)) != (term, primary);
@@ -191,7 +191,7 @@ impl RaftGroup {
 
     /// Merges the writes of a committed entry into the copies. Returns whether the engine took them.
     pub(crate) fn merge_batch(&self, context: &mut StepContext<'_>, batch: &DecisionBatch) -> bool {
-        let (me, view) = (context.me(), context.view());
+        let (me, view) = (context.me, context.view);
         let votes = self.seat.as_ref().is_some_and(GroupSeat::is_needed);
         let author = |one: &LoggedDecision| {
             (one.ticket.node == me).then(|| self.proposals.author(one.ticket.number))?
@@ -208,17 +208,20 @@ impl RaftGroup {
             let pushes = run.iter().flat_map(|one| &one.pushes);
             let pushes = pushes.filter(|push| votes || view.group(push.partition).should_hold);
             // After another error the copy is damaged and is fetched again, with these writes.
-            let merged = context.replica().merge(context.call(), pushes.collect());
+            let merged = context.replica.merge(context.call(), pushes.collect());
             if matches!(merged, Err(StoreError::Engine(_) | StoreError::Poisoned(_))) {
                 return false;
             }
         }
         for decision in &batch.decisions {
             if let Some(Reply::GivenBack(ticket)) = decision.reply {
-                context.returned().note(ticket, context.now().wall_ms);
+                context
+                    .returned
+                    .borrow_mut()
+                    .note(ticket, context.now.wall_ms);
             }
         }
-        context.storage().note_commit();
+        context.storage.note_commit();
         true
     }
 
@@ -228,7 +231,7 @@ impl RaftGroup {
         context: &mut StepContext<'_>,
         batch: &DecisionBatch,
     ) -> bool {
-        let me = context.me();
+        let me = context.me;
         if !self.merge_batch(context, batch) {
             return false;
         }
@@ -242,7 +245,7 @@ impl RaftGroup {
         let first = self.seat.as_ref().map_or(0, |seat| seat.raft.applied());
         while let Some(seat) = self.seat.as_mut().filter(|seat| !seat.has_ended)
             && let Some((index, entry)) = seat.raft.next_to_apply()
-            && context.gate().why_refused(true).is_none()
+            && context.gate.why_refused(true).is_none()
         {
             if seat.raft.log().bytes_between(first, index - 1) >= APPLIED_BYTES_MAX {
                 context.stir();
@@ -262,7 +265,7 @@ impl RaftGroup {
             }
             if let Content::Data(EntryPayload::Retired(id, actors)) = &entry.content {
                 context
-                    .replica()
+                    .replica
                     .with_copy(*id, |copy, _| copy.note_retired(actors));
             }
             let batch = EntryPayload::batch_in(&entry.content).cloned();
@@ -270,7 +273,7 @@ impl RaftGroup {
                 lead.advance(context, seat.raft.commit(), batch.as_deref());
             }
             let is_forced = batch.as_ref().map(|batch| batch.is_forced);
-            self.proposals.applied(context.awake(), index);
+            self.proposals.applied(context.awake, index);
             if batch.is_some_and(|batch| !self.apply_batch(context, &batch)) {
                 self.proposals.miss_entry();
                 return self.lose_engine(context);
@@ -279,9 +282,9 @@ impl RaftGroup {
                 seat.raft.mark_applied();
                 // A side may found a group, for which all give up their logs. By then a loss of power
                 // may have taken the rows, and so may a kill while the disk is behind.
-                let must_outlast_log = !seat.needs_majority(context.view())
+                let must_outlast_log = !seat.needs_majority(context.view)
                     && self.journal.is_on_disk()
-                    && is_forced.is_some_and(|is| is || context.storage().engine().is_behind());
+                    && is_forced.is_some_and(|is| is || context.storage.engine().is_behind());
                 if let Some(lead) = seat.lead.as_mut().filter(|_| must_outlast_log) {
                     lead.await_fsync(context, index);
                 }
@@ -308,7 +311,7 @@ impl RaftGroup {
     /// fetched for an entry, these may be among them.
     fn release_early(&mut self, context: &mut StepContext<'_>) {
         for batch in self.early.take_fetched() {
-            let can_store = !self.has_failed_engine && !context.gate().is_closed();
+            let can_store = !self.has_failed_engine && !context.gate.is_closed();
             if can_store && !self.merge_batch(context, &batch) {
                 self.lose_engine(context);
             }
@@ -316,10 +319,12 @@ impl RaftGroup {
         // Reads go elsewhere while the data for a snapshot is fetched.
         let holds = |seat: &&GroupSeat| {
             let is_catching_up = seat.held.is_fetching() && seat.held.has_snapshot();
-            !is_catching_up && !seat.is_outsider() && context.view().wants_group()
+            !is_catching_up && !seat.is_outsider() && context.view.wants_group()
         };
         let seat = self.seat.as_ref().filter(holds);
-        (context.inbox()).set_awaited(context.scope(), seat.map(|seat| seat.id.name));
+        context
+            .inbox
+            .set_awaited(context.scope, seat.map(|seat| seat.id.name));
         if self.early.is_empty() {
             return;
         }
@@ -376,7 +381,7 @@ impl RaftGroup {
             || self.proposals.len() > 0
             || !self.early.is_empty()
         {
-            TICK * context.slowness()
+            TICK * context.slowness
         } else if seat.raft.leader().is_none() || lead.is_some() && seat.duties.awaits_followers {
             IDLE_TICK / 2
         } else {
@@ -387,7 +392,7 @@ impl RaftGroup {
 
 /// N50: merges each write in a commit of its own, unless the decision has begun to be applied.
 fn merge_singly(context: &mut StepContext<'_>, decisions: &[LoggedDecision]) {
-    let replica = context.replica();
+    let replica = context.replica;
     let is_here = |push: &Push| replica.copy_is(push.partition, |of| of.clock().contains(push.dot));
     for decision in decisions
         .iter()

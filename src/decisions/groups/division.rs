@@ -5,43 +5,56 @@
 //! groups or none. From there on a partition moves by changes of its voters. When all members have all
 //! data again, these groups commit their ends, and then a whole group is founded.
 
-use netdb_core::machine::Instant;
+use std::cell::RefCell;
+use std::sync::Arc;
+
+use netdb_core::machine::Now;
 use netdb_replication::{Call, Effect, GroupId, GroupNote, Note, RecoverError};
 use netdb_store::Partition;
 use netdb_store::engine::EngineError;
+use rand::Rng;
+use rand::rngs::SmallRng;
 
 use super::agenda::Agenda;
-use super::{Division, DivisionPhase, Groups};
-use crate::context::GroupResources;
+use super::{DecisionParams, Division, DivisionPhase, Groups};
 use crate::group::LogWriter;
 use crate::group::RaftGroup;
+use crate::inbox::Inbox;
 use crate::presence::Presence;
+use crate::replica::Replica;
+use crate::returns::ReturnedClaims;
 use crate::scope::GroupScope;
 
 impl Groups {
     pub(super) fn open(
-        resources: GroupResources,
-        generation: u64,
-        now: Instant,
+        params: DecisionParams,
+        replica: Arc<dyn Replica>,
+        inbox: Arc<Inbox>,
+        mut rng: SmallRng,
+        now: Now,
     ) -> Result<Self, EngineError> {
-        let (whole, division) = match Self::read(&resources, generation) {
+        let (whole, division) = match Self::read(params, &*replica, rng.next_u64()) {
             Err(error) if error.is_damage() => {
-                LogWriter::clear_all(&resources.replica().storage().engine())?;
-                Self::read(&resources, generation)?
+                LogWriter::clear_all(&replica.storage().engine())?;
+                Self::read(params, &*replica, rng.next_u64())?
             }
             read => read?,
         };
         let groups = Self {
-            resources,
-            presence: Presence::new(now),
+            options: params.options,
+            replica,
+            inbox,
+            rng: RefCell::new(rng),
+            returned: RefCell::new(ReturnedClaims::new(now.wall_ms)),
+            presence: Presence::new(now.mono),
             whole,
             division,
-            generation,
+            generation: params.generation,
             view: None,
             agenda: Agenda::default(),
             strays: Vec::new(),
         };
-        let inbox = groups.resources.inbox();
+        let inbox = &groups.inbox;
         inbox.set_has_group(groups.whole.seat().is_some() || groups.is_divided());
         inbox.set_divided(groups.is_divided());
         for (scope, group) in groups.all() {
@@ -52,23 +65,24 @@ impl Groups {
 
     /// Reads the logs. Incomplete copies lack what these say was applied.
     fn read(
-        resources: &GroupResources,
-        generation: u64,
+        params: DecisionParams,
+        replica: &dyn Replica,
+        random: u64,
     ) -> Result<(RaftGroup, Option<Division>), EngineError> {
-        let (replica, random) = (resources.replica(), resources.random());
         let (engine, me) = (replica.storage().engine(), replica.view().me);
         let read = |scope: GroupScope| {
             let has_lost_data = match scope {
                 GroupScope::Whole => replica.any_copy(Partition::is_rebuilding),
                 GroupScope::Part(id) => replica.copy_is(id, Partition::is_rebuilding),
             };
-            let mut group = RaftGroup::new(&engine, scope, random, generation);
+            let mut group = RaftGroup::new(&engine, scope, random, params.generation);
             group.recall(me, scope, has_lost_data.then(|| random.rotate_left(32)))?;
             Ok::<_, EngineError>(group)
         };
         let mut whole = read(GroupScope::Whole)?;
-        let parts = resources
-            .keyspace()
+        let parts = params
+            .options
+            .keyspace
             .all()
             .map(|id| read(GroupScope::Part(id)));
         let mut groups = parts.collect::<Result<Vec<_>, _>>()?;
@@ -95,17 +109,12 @@ impl Groups {
 
     /// Begins all logs anew, in the engine that has replaced a failed one.
     pub(super) fn take_engine(&mut self) {
-        let engine = self.resources.replica().storage().engine();
+        let engine = self.replica.storage().engine();
         if LogWriter::clear_all(&engine).is_err() {
             return;
         }
         let parts = self.division.iter_mut().flat_map(|of| &mut of.groups);
-        let parts = self
-            .resources
-            .keyspace()
-            .all()
-            .map(GroupScope::Part)
-            .zip(parts);
+        let parts = self.options.keyspace.all().map(GroupScope::Part).zip(parts);
         for (scope, group) in parts.chain([(GroupScope::Whole, &mut self.whole)]) {
             group.take_engine(&engine, scope);
         }
@@ -133,20 +142,18 @@ impl Groups {
             self.divide(call, parent);
         }
         if phase(self) != before || parent.is_some() {
-            self.resources.inbox().set_divided(self.is_divided());
+            self.inbox.set_divided(self.is_divided());
             self.view = None;
             call.push(Effect::Decide);
         }
     }
 
     pub(super) fn divide(&mut self, call: &mut Call<'_>, parent: GroupId) {
-        let (engine, random) = (
-            self.resources.replica().storage().engine(),
-            self.resources.random(),
-        );
+        let engine = self.replica.storage().engine();
+        let random = self.rng.get_mut().next_u64();
         let new = |id| RaftGroup::new(&engine, GroupScope::Part(id), random, self.generation);
         let mut groups = (self.division.take()).map_or_else(
-            || self.resources.keyspace().all().map(new).collect(),
+            || self.options.keyspace.all().map(new).collect(),
             |of| of.groups,
         );
         for group in &mut groups {
@@ -159,7 +166,7 @@ impl Groups {
             log_bytes: 0,
         });
         let split_state = self.whole.take_split_state(parent);
-        for id in self.resources.keyspace().all() {
+        for id in self.options.keyspace.all() {
             self.with(call, GroupScope::Part(id), |group, context| {
                 group.inherit(context, id, split_state.as_ref())
             });
@@ -169,7 +176,7 @@ impl Groups {
 
     /// Gives up the voters that cannot be reached, for all partitions that lack a majority.
     pub(super) fn recover_parts(&mut self, call: &mut Call<'_>) -> Result<(), RecoverError> {
-        let all = self.resources.keyspace().all();
+        let all = self.options.keyspace.all();
         let recover = |id| self.with(call, GroupScope::Part(id), RaftGroup::recover);
         let count = all.filter_map(recover).flatten().count();
         (count > 0).then_some(()).ok_or(RecoverError::HasMajority)

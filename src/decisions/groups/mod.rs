@@ -6,6 +6,7 @@ mod division;
 mod routing;
 mod turns;
 
+use std::cell::RefCell;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -22,10 +23,10 @@ use super::inbox::Proposal;
 use super::presence::Presence;
 use super::scope::GroupScope;
 use crate::claims::Claims;
-use crate::context::GroupResources;
 use crate::group::RaftGroup;
 use crate::inbox::{GroupInput, Inbox};
 use crate::replica::Replica;
+use crate::returns::ReturnedClaims;
 
 /// Settings of [`Decisions`].
 #[derive(Clone, Copy, Debug)]
@@ -58,19 +59,15 @@ impl Decisions {
         mut rng: SmallRng,
         now: Now,
     ) -> Result<Self, EngineError> {
-        let DecisionParams {
-            generation,
-            options,
-        } = params;
+        let options = params.options;
         let claims = Claims::new(options, replica.clone(), inbox.clone(), rng.next_u64());
-        let resources = GroupResources::new(options, replica.clone(), inbox.clone(), rng, now);
-        let groups = Ordered::new(Rank::Group, Groups::open(resources, generation, now.mono)?);
+        let groups = Groups::open(params, replica.clone(), inbox.clone(), rng, now)?;
         Ok(Self {
             keyspace: options.keyspace,
             replica,
             inbox,
             claims,
-            groups,
+            groups: Ordered::new(Rank::Group, groups),
         })
     }
 
@@ -130,7 +127,11 @@ impl Decisions {
 
 /// The whole group, and those into which it was divided.
 struct Groups {
-    resources: GroupResources,
+    options: Options,
+    replica: Arc<dyn Replica>,
+    inbox: Arc<Inbox>,
+    rng: RefCell<SmallRng>,
+    returned: RefCell<ReturnedClaims>,
     presence: Presence,
     whole: RaftGroup,
     division: Option<Division>,

@@ -36,11 +36,21 @@ impl Groups {
             (GroupScope::Part(_), None) => return None,
         };
         let of_others = log_bytes.saturating_sub(group.log_bytes());
-        let share = LOG_BYTES_MAX / u64::from(self.resources.keyspace().partitions.max(1));
-        let view = &self.resources.replica().view();
+        let share = LOG_BYTES_MAX / u64::from(self.options.keyspace.partitions.max(1));
+        let view = &self.replica.view();
         let round_trip = group.round_trip(view);
         let facts = StepFacts {
-            resources: &self.resources,
+            me: view.me,
+            now: call.now(),
+            awake: self.presence.awake(),
+            options: &self.options,
+            keyspace: self.options.keyspace,
+            replica: &*self.replica,
+            gate: self.replica.gate(),
+            storage: self.replica.storage(),
+            inbox: &self.inbox,
+            rng: &self.rng,
+            returned: &self.returned,
             view,
             presence: &self.presence,
             scope,
@@ -99,7 +109,7 @@ impl Groups {
         match input {
             GroupInput::Request(proposal) => {
                 let scope = if self.is_divided() {
-                    self.scope_of(proposal.request.partition(&self.resources.keyspace()))
+                    self.scope_of(proposal.request.partition(&self.options.keyspace))
                 } else {
                     GroupScope::Whole
                 };
@@ -191,10 +201,7 @@ impl Groups {
     }
 
     pub(super) fn step(&mut self, call: &mut Call<'_>) -> usize {
-        let (has_stalled, view) = (
-            self.presence.advance(call.now().mono),
-            self.resources.replica().view(),
-        );
+        let (has_stalled, view) = (self.presence.advance(call.now().mono), self.replica.view());
         self.agenda.begin_step(call.now().mono);
         if has_stalled
             || !self
@@ -210,8 +217,8 @@ impl Groups {
             }
         }
         self.view = Some(view);
-        self.resources.inbox().set_awaits_writes(true);
-        for input in self.resources.inbox().take() {
+        self.inbox.set_awaits_writes(true);
+        for input in self.inbox.take() {
             self.take_input(call, input);
         }
         let stepping = self.agenda.stepping();
@@ -239,8 +246,8 @@ impl Groups {
             }
         }
         let (writes, fsync) = self.agenda.awaits();
-        self.resources.inbox().set_awaits_writes(writes);
-        self.resources.inbox().set_awaits_fsync(fsync);
+        self.inbox.set_awaits_writes(writes);
+        self.inbox.set_awaits_fsync(fsync);
         self.settle(call);
     }
 
@@ -248,19 +255,18 @@ impl Groups {
     pub(super) fn settle(&mut self, call: &mut Call<'_>) {
         self.review_division(call);
         // Requests that were promised their order must not be overtaken under the shard lock.
-        let is_draining = self.resources.inbox().has_group()
+        let is_draining = self.inbox.has_group()
             && (self.whole.has_open_requests()
                 || !self.strays.is_empty()
-                || !self.resources.inbox().is_empty());
-        self.resources
-            .inbox()
-            .set_has_group(is_draining || self.has_group(&self.resources.replica().view()));
+                || !self.inbox.is_empty());
+        self.inbox
+            .set_has_group(is_draining || self.has_group(&self.replica.view()));
         let is_open = (self.division.as_ref()).is_some_and(|of| of.phase == DivisionPhase::Open);
         if is_open && self.whole.seat().is_none() && self.whole.has_open_requests() {
             self.with(call, GroupScope::Whole, RaftGroup::pass_requests_on);
         }
         for proposal in std::mem::take(&mut self.strays) {
-            let scope = self.scope_of(proposal.request.partition(&self.resources.keyspace()));
+            let scope = self.scope_of(proposal.request.partition(&self.options.keyspace));
             self.with(call, scope, |group, context| {
                 group.propose(context, proposal);
                 context.stir();

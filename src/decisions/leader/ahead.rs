@@ -68,16 +68,16 @@ impl DraftsAhead {
         id: PartitionId,
         pending: impl Iterator<Item = &'a Push>,
     ) -> Result<(Box<Partition>, WritePolicy), NoDraft> {
-        if !context.scope().has(id) {
+        if !context.scope.has(id) {
             return Err(NoDraft::NotNow);
         }
         let (kept, salt) = (self.drafts.remove(&id), context.random());
-        let taken = context.replica().with_copy(id, |copy, policy| {
+        let taken = context.replica.with_copy(id, |copy, policy| {
             if !context.allows_draft(copy) {
                 return Err(NoDraft::NotNow);
             }
             if !context.is_alone() && self.drafting.insert(id) {
-                context.inbox().set_drafting(id, true);
+                context.inbox.set_drafting(id, true);
             }
             let kept = kept.filter(|draft| copy.backs(draft) && draft.is_up_to_date());
             let is_new = kept.is_none();
@@ -101,7 +101,7 @@ impl DraftsAhead {
         let has_all = draft.clock().base(issued.actor) >= issued.last.0;
         let pending = (!has_all).then_some(pending).into_iter().flatten();
         let pending = Vec::from_iter(pending.filter(|push| push.partition == id));
-        (draft.go_ahead(issued.actor, &pending, context.now().wall_ms)).map_err(NoDraft::Store)?;
+        (draft.go_ahead(issued.actor, &pending, context.now.wall_ms)).map_err(NoDraft::Store)?;
         issued.bytes = 0;
         let is_whole = draft.clock().base(issued.actor) == issued.last.0;
         is_whole.then_some((draft, policy)).ok_or(NoDraft::Lost)
@@ -130,7 +130,7 @@ impl DraftsAhead {
     pub(crate) fn end_drafting(&mut self, context: &StepContext<'_>, applied: u64) {
         let is_over = |id: &PartitionId| self.issued.get(id).is_none_or(|of| of.last.1 <= applied);
         for id in self.drafting.extract_if(.., is_over) {
-            context.inbox().set_drafting(id, false);
+            context.inbox.set_drafting(id, false);
         }
     }
 

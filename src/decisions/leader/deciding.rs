@@ -112,19 +112,19 @@ impl Leadership {
         }
         let lacks_seed = |queued: &mut QueuedProposal| {
             context.awaits_seeds(queued.proposal.consistency.write)
-                && context.has_passed(context.replica().timeout(), queued.came)
+                && context.has_passed(context.replica.timeout(), queued.came)
         };
         for queued in Vec::from_iter(self.parked.extract_if(.., lacks_seed)) {
-            let waited = context.awake().since(queued.came);
+            let waited = context.awake.since(queued.came);
             self.refuse(&queued, RequestError::NoSeed { waited });
         }
         let is_old = |queued: &mut QueuedProposal| context.has_passed(QUEUED_MAX, queued.came);
         // The removal of a large key ends by itself, and Redis too lets clients wait for it.
         if !is_stuck
             && self.parked.iter_mut().any(is_old)
-            && context.replica().any_copy(Partition::is_removing)
+            && context.replica.any_copy(Partition::is_removing)
         {
-            (self.parked.iter_mut()).for_each(|queued| queued.came = context.awake());
+            (self.parked.iter_mut()).for_each(|queued| queued.came = context.awake);
         }
         let mut busy: Vec<_> = self.parked.extract_if(.., is_old).collect();
         let is_long = |of: &RunningTurn| context.has_passed(DECISION_WAIT + of.earned, of.began);
@@ -133,7 +133,7 @@ impl Leadership {
             && self.queue.front_mut().is_some_and(is_old)
             && let Some(queued) = self.queue.pop_front()
         {
-            let waited = context.awake().since(queued.came);
+            let waited = context.awake.since(queued.came);
             if has_long_turn {
                 busy.push(queued)
             } else {
@@ -142,7 +142,7 @@ impl Leadership {
         }
         self.awaits_lease.take_if(|_| self.parked.is_empty());
         for queued in busy {
-            let waited = context.awake().since(queued.came);
+            let waited = context.awake.since(queued.came);
             self.refuse(&queued, RequestError::PrimaryBusy { waited });
         }
     }
@@ -172,12 +172,12 @@ impl Leadership {
         let request = &queued.proposal.request;
         if let Request::Run { program, .. } = request {
             let (id, program) = (context.random(), program.clone());
-            let id = context.scope().name_turn(id);
+            let id = context.scope.name_turn(id);
             context.call().push(Effect::Run { turn: id, program });
             self.turn = Some(RunningTurn {
                 id,
                 queued,
-                began: context.awake(),
+                began: context.awake,
                 earned: Duration::ZERO,
             });
             return None;
@@ -187,11 +187,11 @@ impl Leadership {
                 .rule(queued.ticket, queued.round, ProposalResult::RunAlone);
             return None;
         }
-        if let Some(Err(error)) = request.is_write().then(|| context.replica().admit(request)) {
+        if let Some(Err(error)) = request.is_write().then(|| context.replica.admit(request)) {
             self.refuse(&queued, error);
             return None;
         }
-        let id = request.partition(&context.keyspace());
+        let id = request.partition(&context.keyspace);
         let (mut draft, policy) = match self.draft(context, raft, id) {
             Ok(draft) => draft,
             Err(NoDraft::NotNow | NoDraft::Lost) => return Some(queued),
@@ -200,7 +200,7 @@ impl Leadership {
                 return None;
             }
         };
-        let (replica, now) = (context.replica(), context.now());
+        let (replica, now) = (context.replica, context.now);
         // A later request may have to stay behind one that is parked.
         let later = self.queue.iter().take_while(|next| {
             self.parked.is_empty()
@@ -226,7 +226,10 @@ impl Leadership {
         }
         let pushes = draft.take_drafted();
         if ReturnedClaims::concerns(request) {
-            reply = context.returned().amend(request, reply, now.wall_ms);
+            reply = context
+                .returned
+                .borrow_mut()
+                .amend(request, reply, now.wall_ms);
         }
         let executed = Executed {
             reply,
@@ -245,15 +248,15 @@ fn lies_apart(context: &StepContext<'_>, queued: &QueuedProposal) -> bool {
     let Request::Run { keys, .. } = &queued.proposal.request else {
         return false;
     };
-    !context.view().is_unsharded
-        && (!keys.is_sorted_by(|one, next| context.keyspace().lie_together(one, next))
-            || queued.missed.iter().any(|id| !context.scope().has(*id)))
+    !context.view.is_unsharded
+        && (!keys.is_sorted_by(|one, next| context.keyspace.lie_together(one, next))
+            || queued.missed.iter().any(|id| !context.scope.has(*id)))
 }
 
 /// Whether a partition that the request is known to use can have no draft now, or shows elements
 /// that were deleted. One of another group waits until the groups are united.
 fn is_obstructed(context: &StepContext<'_>, queued: &QueuedProposal) -> bool {
-    let (request, keyspace) = (&queued.proposal.request, &context.keyspace());
+    let (request, keyspace) = (&queued.proposal.request, &context.keyspace);
     let keys = match request {
         Request::Run { keys, .. } => keys.as_slice(),
         _ => &[],
@@ -263,10 +266,10 @@ fn is_obstructed(context: &StepContext<'_>, queued: &QueuedProposal) -> bool {
         .chain([request.partition(keyspace)])
         .chain(queued.missed.iter().copied());
     used.any(|id| {
-        !context.scope().has(id)
+        !context.scope.has(id)
             || !context
-                .replica()
+                .replica
                 .copy_is(id, |copy| context.allows_draft(copy))
-            || context.replica().shows_deleted(context.view(), id, request)
+            || context.replica.shows_deleted(context.view, id, request)
     })
 }

@@ -33,7 +33,7 @@ impl Ungathered {
     /// Whether the member is known to have writes of decisions that the copies here lack.
     fn has_decisions(&self, context: &StepContext<'_>) -> bool {
         let mut lacking = self.wait.iter().flat_map(WriteWait::lacking);
-        lacking.any(|(id, dots)| context.lacks(*id, &decided_in(context.view(), dots.clone())))
+        lacking.any(|(id, dots)| context.lacks(*id, &decided_in(context.view, dots.clone())))
     }
 }
 
@@ -79,7 +79,7 @@ impl Gathering {
         for id in peers.keys().filter(|id| is_there(id)) {
             if !self.gathered.contains(id) {
                 self.open.entry(*id).or_insert(Ungathered {
-                    since: context.awake(),
+                    since: context.awake,
                     asked: None,
                     wait: None,
                 });
@@ -95,7 +95,7 @@ impl Gathering {
             } else if open.wait.is_none()
                 && (open.asked).is_none_or(|at| context.has_passed(context.beat(), at))
             {
-                open.asked = Some(context.awake());
+                open.asked = Some(context.awake);
                 context.send(*id, group, WithinGroup::Gather(term));
             }
         }
@@ -151,8 +151,8 @@ impl Gathering {
         level: ConsistencyLevel,
     ) -> bool {
         // An outsider's writes are on whichever owner it has reached.
-        let is_outsider = !context.scope().is_whole()
-            && asker != context.me()
+        let is_outsider = !context.scope.is_whole()
+            && asker != context.me
             && !context.owners().replicas.contains(&asker);
         let mut awaited = self
             .open

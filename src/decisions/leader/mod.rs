@@ -100,7 +100,7 @@ impl OpenEntry {
     pub(crate) fn new(context: &StepContext<'_>, used: Option<BTreeSet<PartitionId>>) -> Self {
         Self {
             batch: DecisionBatch::default(),
-            began: context.awake(),
+            began: context.awake,
             bytes: 0,
             used,
         }
@@ -146,7 +146,7 @@ impl Leadership {
             arrived: BTreeMap::new(),
             queue: VecDeque::new(),
             parked: Vec::new(),
-            unparked: context.awake(),
+            unparked: context.awake,
             awaits_lease: None,
             turn: None,
             open: None,
@@ -156,9 +156,9 @@ impl Leadership {
             told: ToldWrites::default(),
             gathering: Gathering::default(),
             prerequisites: Prerequisites::default(),
-            untold: context.scope().partitions(context.keyspace()).collect(),
-            advanced: context.awake(),
-            was_ready: context.awake(),
+            untold: context.scope.partitions(context.keyspace).collect(),
+            advanced: context.awake,
+            was_ready: context.awake,
             is_established: false,
             is_lost: false,
         }
@@ -264,17 +264,17 @@ impl Leadership {
         (self.gathering).go_on(context, (self.group, self.term), known, mandate.is_strict);
         let has_majority = raft.has_majority() || context.breaks(InjectedFault::AnswerBeforeCommit);
         // Plain writes do not reach a former owner for long.
-        let is_replica = context.scope().is_whole() || context.owners().is_replica;
+        let is_replica = context.scope.is_whole() || context.owners().is_replica;
         let has_data = is_replica && self.gathering.is_enough();
         let is_ready = raft.is_established() && has_data && mandate.has_voters && has_majority;
         if is_ready && raft.applied() == raft.log().last().index {
-            self.advanced = context.awake();
+            self.advanced = context.awake;
         }
         if is_ready {
-            self.was_ready = context.awake();
+            self.was_ready = context.awake;
         }
         let is_stuck = self.is_stuck(context, raft);
-        let gate = context.gate();
+        let gate = context.gate;
         if let Some(why) = gate
             .why_refused(true)
             .filter(|_| !gate.is_paused() && !mandate.is_leaving && !context.is_alone())
@@ -329,7 +329,7 @@ impl Leadership {
         batch: Option<&DecisionBatch>,
     ) {
         self.drafts.drop_up_to(commit);
-        self.advanced = context.awake();
+        self.advanced = context.awake;
         let pushes = batch
             .iter()
             .flat_map(|batch| &batch.decisions)
@@ -374,7 +374,7 @@ impl Leadership {
         (node, mut asked): (NodeId, SentProposals),
     ) {
         let follows = raft.followers().is_some_and(|all| all.contains_key(&node));
-        asked.is_behind |= !follows && node != context.me();
+        asked.is_behind |= !follows && node != context.me;
         let (round, is_behind) = (asked.round, asked.is_behind);
         let arrived = self.arrived.entry(node).or_default();
         let is_next = *arrived == (round, asked.after) || arrived.0 < round && asked.after == 0;
@@ -382,7 +382,7 @@ impl Leadership {
             return;
         };
         *arrived = (round, last.number);
-        self.prerequisites.add(context.awake(), node, &asked);
+        self.prerequisites.add(context.awake, node, &asked);
         if let Some(since) = asked.proposals.iter().filter_map(|one| one.since).min()
             && !context.breaks(InjectedFault::RepeatWithoutTicket)
         {
@@ -397,8 +397,8 @@ impl Leadership {
                 round,
                 proposal,
                 is_behind,
-                came: context.awake(),
-                arrived: context.now().mono,
+                came: context.awake,
+                arrived: context.now.mono,
                 attempts: 0,
                 missed: BTreeSet::new(),
             }));
@@ -479,7 +479,7 @@ impl Leadership {
         let messages = self.releases.take_messages();
         if !messages.is_empty() {
             // Their decisions may not be visible yet.
-            context.replica().announce_writes();
+            context.replica.announce_writes();
             context.call().push(Effect::Publish(messages));
         }
         self.send_results(context);
@@ -488,7 +488,9 @@ impl Leadership {
             .releases
             .take_overlaps()
             .chain(self.referee.into_overlaps());
-        (context.replica()).confirm_overlaps(context.call(), overlaps.collect());
+        context
+            .replica
+            .confirm_overlaps(context.call(), overlaps.collect());
     }
 }
 

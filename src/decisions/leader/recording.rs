@@ -52,7 +52,7 @@ impl Leadership {
         let mut pushes = Vec::new();
         for (draft, mut own) in executed.drafts {
             #[cfg(feature = "testing")]
-            context.inbox().observe(request, &draft, &own);
+            context.inbox.observe(request, &draft, &own);
             if let Some(used) = &mut open.used {
                 used.insert(draft.id());
             }
@@ -65,7 +65,7 @@ impl Leadership {
         }
         if context.breaks(InjectedFault::ApplyBeforeCommit) {
             let _ = context
-                .replica()
+                .replica
                 .merge(context.call(), pushes.iter().collect());
         }
         let has_writes = !pushes.is_empty();
@@ -152,9 +152,9 @@ impl Leadership {
             return;
         };
         let name = self.group.name;
-        match context.scope() {
+        match context.scope {
             GroupScope::Whole => {
-                let written = context.replica().take_written();
+                let written = context.replica.take_written();
                 self.told.note_written(written.iter().copied());
                 self.untold.extend(written);
             }
@@ -168,7 +168,7 @@ impl Leadership {
             None => std::mem::take(&mut self.untold),
         };
         for id in told {
-            let recent = context.replica().recent_writes(id);
+            let recent = context.replica.recent_writes(id);
             let plain = recent.of_actors(|actor| actor.node != name);
             (batch.preceding).extend((!plain.is_empty()).then_some((id, plain)));
         }

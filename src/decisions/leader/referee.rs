@@ -60,7 +60,7 @@ impl Leadership {
         let last = BTreeMap::from_iter(pending.map(|push| (&push.key, push)));
         for overlap in &mut overlaps {
             if let Some(decided) = last.get(&overlap.push().key) {
-                overlap.meet_decided(context.view(), decided, context.now().wall_ms);
+                overlap.meet_decided(context.view, decided, context.now.wall_ms);
             }
         }
         for overlap in overlaps {
@@ -68,7 +68,7 @@ impl Leadership {
                 self.referee.cleared.push(overlap);
             } else {
                 let conflicts = self.referee.conflicts.entry(overlap.push().partition);
-                conflicts.or_default().push((overlap, context.awake()));
+                conflicts.or_default().push((overlap, context.awake));
             }
         }
     }
@@ -82,7 +82,7 @@ impl Leadership {
             }
         }
         if !overlaps.is_empty() {
-            (context.replica()).confirm_overlaps(context.call(), overlaps);
+            context.replica.confirm_overlaps(context.call(), overlaps);
         }
     }
 
@@ -108,7 +108,7 @@ impl Leadership {
         draft: &mut Partition,
     ) {
         let id = draft.id();
-        let overlaps = context.replica().take_overlaps(id, Some(draft));
+        let overlaps = context.replica.take_overlaps(id, Some(draft));
         self.hear_overlaps(context, raft, overlaps);
         let Some(conflicts) = self.referee.conflicts.remove(&id) else {
             return;
@@ -118,14 +118,14 @@ impl Leadership {
             Vec::new(),
         );
         for overlap in &overlaps {
-            let (row, wall_ms) = (overlap.push().key.clone(), context.now().wall_ms);
+            let (row, wall_ms) = (overlap.push().key.clone(), context.now.wall_ms);
             // After an error the versions stay, and merge as in a failover.
             let Ok(Some(push)) = draft.remove_versions(row, overlap.losers(), wall_ms) else {
                 continue;
             };
             #[cfg(feature = "testing")]
             context
-                .inbox()
+                .inbox
                 .observe(&overlap.as_request(), draft, std::slice::from_ref(&push));
             pushes.push(push);
         }
@@ -139,7 +139,7 @@ impl Leadership {
         let decision = LoggedDecision {
             // No request has this number.
             ticket: Ticket {
-                node: context.me(),
+                node: context.me,
                 number: 0,
             },
             pushes,

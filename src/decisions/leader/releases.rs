@@ -88,11 +88,11 @@ impl Releases {
     /// Holds back the entry that was just applied, and later ones, until its writes are on the disk.
     pub(crate) fn await_fsync(&mut self, context: &mut StepContext<'_>, index: u64) {
         self.unsynced
-            .retain(|(of, _)| !context.storage().is_kept(*of));
+            .retain(|(of, _)| !context.storage.is_kept(*of));
         self.unsynced
-            .push_back((context.storage().next_fsync(), index));
-        context.inbox().set_awaits_fsync(true);
-        context.storage().note_commit_at(Durability::Always);
+            .push_back((context.storage.next_fsync(), index));
+        context.inbox.set_awaits_fsync(true);
+        context.storage.note_commit_at(Durability::Always);
         context.call().push(Effect::FsyncNow);
     }
 
@@ -116,31 +116,30 @@ impl Releases {
         raft: &Raft<EntryPayload>,
         told_writes: &mut ToldWrites,
     ) {
-        let storage = context.storage();
+        let storage = context.storage;
         self.unsynced.retain(|(of, _)| !storage.is_kept(*of));
         let end = self.unsynced.front().map_or(raft.applied() + 1, |of| of.1);
         let count = (self.waiting).partition_point(|one| one.index < end);
         if count == 0 {
             return;
         }
-        let (owners, awake) = (context.owners(), context.awake());
-        let timeout = context.replica().timeout()
-            + time_for_pending(raft)
-            + context.view().longest_round_trip();
+        let (owners, awake) = (context.owners(), context.awake);
+        let timeout =
+            context.replica.timeout() + time_for_pending(raft) + context.view.longest_round_trip();
         let followers = raft.followers().into_iter().flatten();
         // An owner that is about to depart has given up its log, and its successor stands for it.
         let has_quit = |(id, of): &(&NodeId, &Follower)| {
-            !context.scope().is_whole() && of.stored() == 0 && context.view().leaving.contains(id)
+            !context.scope.is_whole() && of.stored() == 0 && context.view.leaving.contains(id)
         };
         let is_succeeded = followers.clone().any(|one| has_quit(&one));
-        let counts = |id: NodeId| is_succeeded && context.scope().stays(context.view(), id);
-        let is_counted = owners.is_owner || counts(context.me());
+        let counts = |id: NodeId| is_succeeded && context.scope.stays(context.view, id);
+        let is_counted = owners.is_owner || counts(context.me);
         let others = followers.filter(|(id, _)| owners.owners.contains(id) || counts(**id));
         let others: Vec<_> = others
-            .map(|(id, of)| (*id, of.applied(), context.view().is_far(*id)))
+            .map(|(id, of)| (*id, of.applied(), context.view.is_far(*id)))
             .collect();
         let (applied, mut told): (Vec<_>, Vec<_>) = (self.waiting.drain(..count).collect(), vec![]);
-        let (replica, model) = (context.replica(), context.scope().model(context.view()));
+        let (replica, model) = (context.replica, context.scope.model(context.view));
         let (mut kept, mut last_fate) = (Vec::new(), None);
         for mut one in applied {
             let waited = awake.since(*one.applied.get_or_insert(awake));
@@ -159,7 +158,7 @@ impl Releases {
             one.confirmed.take_if(|(before, _)| *before != count);
             let decision = Confirmed {
                 by: &|id| others.iter().filter(has_it).any(|(of, ..)| *of == id),
-                at: one.confirmed.get_or_insert((count, context.now().mono)).1,
+                at: one.confirmed.get_or_insert((count, context.now.mono)).1,
                 is_overdue: waited >= LATE_AFTER + time_for_pending(raft),
             };
             // The decisions of one entry share their fate.
@@ -203,11 +202,13 @@ impl Releases {
         failure: Option<RequestError>,
     ) {
         if !one.overlaps.is_empty() {
-            return (context.replica()).confirm_overlaps(context.call(), one.overlaps);
+            return context
+                .replica
+                .confirm_overlaps(context.call(), one.overlaps);
         }
         if !one.messages.is_empty() {
-            if one.level == ConsistencyLevel::One || context.view().has_regions() {
-                context.replica().announce_writes();
+            if one.level == ConsistencyLevel::One || context.view.has_regions() {
+                context.replica.announce_writes();
             }
             context.call().push(Effect::Publish(one.messages));
         }

@@ -26,18 +26,18 @@ impl ToldWrites {
     }
 
     pub(crate) fn tell(&mut self, context: &mut StepContext<'_>, to: NodeId) {
-        if to == context.me() {
+        if to == context.me {
             return;
         }
-        let written = match context.scope() {
+        let written = match context.scope {
             GroupScope::Whole => self.0.insert(to, BTreeSet::new()),
             GroupScope::Part(_) => None,
         };
 
         let written =
-            written.unwrap_or_else(|| context.scope().partitions(context.keyspace()).collect());
+            written.unwrap_or_else(|| context.scope.partitions(context.keyspace).collect());
         let recent = |id| {
-            let dots = context.replica().recent_writes(id);
+            let dots = context.replica.recent_writes(id);
             (!dots.is_empty()).then_some((id, dots))
         };
         let writes: Vec<_> = written.into_iter().filter_map(recent).collect();

@@ -60,7 +60,7 @@ impl Leadership {
         mut draft: Draft,
         answer: Result<Bytes, RequestError>,
     ) -> bool {
-        let (turn, replica) = (draft.turn(), context.replica());
+        let (turn, replica) = (draft.turn(), context.replica);
         let Some(number) = self
             .running(turn)
             .map(|running| running.queued.ticket.number)
@@ -76,7 +76,7 @@ impl Leadership {
             }
             let redraft = |id| Ok(self.lend(context, raft, turn, id)?.map(|(fresh, _)| fresh));
             Ok(draft
-                .conclude(replica, context.now(), answer, redraft)?
+                .conclude(replica, context.now, answer, redraft)?
                 .map(EndedTurn::ForLog))
         });
         let Some(RunningTurn { mut queued, .. }) = self.turn.take() else {
@@ -99,7 +99,7 @@ impl Leadership {
                 self.queue.push_front(queued);
             }
             Ok(None) => {
-                let waited = context.awake().since(queued.came);
+                let waited = context.awake.since(queued.came);
                 self.refuse(&queued, RequestError::PrimaryBusy { waited });
             }
             Err(error) => self.refuse(&queued, error),
