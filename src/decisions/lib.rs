@@ -27,6 +27,7 @@ mod group;
 mod groups;
 mod inbox;
 mod leader;
+mod log;
 mod open_proposals;
 mod own_writes;
 mod presence;

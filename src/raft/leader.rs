@@ -126,6 +126,11 @@ impl<D: Weighed> Raft<D> {
         self.leading().map(|leading| &leading.followers)
     }
 
+    /// What this node knows of another one, if it leads.
+    pub fn follower(&self, id: NodeId) -> Option<&Follower> {
+        self.followers()?.get(&id)
+    }
+
     /// Whether this node leads, and has applied all entries of earlier terms that will ever be
     /// committed.
     pub fn is_established(&self) -> bool {

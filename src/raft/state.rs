@@ -96,6 +96,21 @@ impl<D: Weighed> Raft<D> {
         &self.log
     }
 
+    /// The present term.
+    pub fn term(&self) -> u64 {
+        self.hard.term
+    }
+
+    /// The voters by the last change in the log.
+    pub fn voters(&self) -> &Voters {
+        self.log.voters()
+    }
+
+    /// The index of the last entry.
+    pub fn last_index(&self) -> u64 {
+        self.log.last().index
+    }
+
     /// The last entry that is known to be committed.
     pub fn commit(&self) -> u64 {
         self.commit

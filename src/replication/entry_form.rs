@@ -64,7 +64,7 @@ fn next_dot(Dot { actor, n }: Dot) -> Dot {
 fn shortened(batch: &DecisionBatch) -> BorrowedBatch<'_> {
     let mut latest: BTreeMap<PartitionId, (&Push, u32)> = BTreeMap::new();
     let mut pushes = Vec::with_capacity(batch.decisions.len());
-    for push in batch.decisions.iter().flat_map(|one| &one.pushes) {
+    for push in batch.pushes() {
         let (last, count) = latest
             .entry(push.partition)
             .or_insert((push, FOLLOWING_MAX));

@@ -267,6 +267,11 @@ impl LoggedDecision {
 }
 
 impl DecisionBatch {
+    /// The writes of all decisions, in their order.
+    pub fn pushes(&self) -> impl Iterator<Item = &Push> + Clone {
+        self.decisions.iter().flat_map(|one| &one.pushes)
+    }
+
     fn bytes(&self) -> usize {
         let decisions = self.decisions.iter().map(LoggedDecision::bytes);
         self.preceding.len() * DOTS_BYTES + decisions.sum::<usize>()

@@ -7,10 +7,11 @@ use std::time::Duration;
 
 use netdb_core::clock::NodeId;
 use netdb_core::machine::Instant;
-use netdb_raft::{HardState, LogPosition, Raft};
-use netdb_replication::{EntryPayload, Fitness, RESENDING_TRIPS, extra_time};
+use netdb_raft::{HardState, LogPosition};
+use netdb_replication::{Fitness, RESENDING_TRIPS, extra_time};
 
 use crate::context::StepContext;
+use crate::log::GroupRaft;
 
 /// How long a primary may be silent while a request waits. It is reminded many times meanwhile.
 const PATIENCE: Duration = Duration::from_millis(1_500);
@@ -90,7 +91,7 @@ impl ElectionTimer {
     pub(crate) fn admits(
         &mut self,
         context: &StepContext<'_>,
-        raft: &Raft<EntryPayload>,
+        raft: &GroupRaft,
         (from, last): (NodeId, LogPosition),
         insists: bool,
     ) -> bool {
@@ -120,7 +121,7 @@ impl ElectionTimer {
     pub(crate) fn go_on(
         &mut self,
         context: &StepContext<'_>,
-        raft: &mut Raft<EntryPayload>,
+        raft: &mut GroupRaft,
         fitness: Fitness,
     ) {
         let HardState { term, vote, .. } = raft.hard();
@@ -131,7 +132,7 @@ impl ElectionTimer {
         }
         if self.vacant_since.is_none() {
             (self.vacant_since, self.is_busy) = (Some(context.awake), false);
-            let voters = raft.log().voters().nodes.keys();
+            let voters = raft.voters().nodes.keys();
             let before = voters.filter(|id| {
                 context.prefers(**id, context.me) && context.view.reachable.contains(id)
             });

@@ -9,10 +9,11 @@ use std::time::Duration;
 
 use netdb_core::clock::{Clock, NodeId};
 use netdb_core::placement::PartitionId;
-use netdb_raft::{Raft, RaftMessage};
+use netdb_raft::RaftMessage;
 use netdb_replication::{DecisionBatch, EntryPayload, GroupNote, WriteWait};
 
 use crate::context::{DECISION_WAIT, StepContext};
+use crate::log::GroupRaft;
 
 /// After this time a push that has not arrived is taken for lost, and its write is fetched.
 const FETCH_AFTER: Duration = Duration::from_millis(10);
@@ -79,9 +80,9 @@ impl HeldEntries {
     }
 
     /// Passes on what may be stored now, and fetches what the next message lacks.
-    pub(crate) fn pass_on(&mut self, context: &mut StepContext<'_>, raft: &mut Raft<EntryPayload>) {
+    pub(crate) fn pass_on(&mut self, context: &mut StepContext<'_>, raft: &mut GroupRaft) {
         let (primary, term) = self.of;
-        if term != raft.hard().term {
+        if term != raft.term() {
             return self.clear();
         }
         while let Some(first) = self.messages.front() {
@@ -90,7 +91,7 @@ impl HeldEntries {
                 return;
             }
             // An outsider stores nothing, and the primary must hear that it has no log.
-            let is_outsider = !context.is_insider() && raft.log().last().index == 0;
+            let is_outsider = !context.is_insider() && raft.last_index() == 0;
             let wait = (self.wait).get_or_insert_with(|| first.needs(context, self.first_awaited));
             let is_refused = first.is_refused(context);
             if is_outsider || !is_refused && context.has_reached(wait) {

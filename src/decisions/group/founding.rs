@@ -11,13 +11,14 @@ use netdb_core::clock::NodeId;
 use netdb_core::placement::{PartitionId, SYSTEM};
 use netdb_raft::{LogPosition, Raft};
 use netdb_replication::{
-    EntryPayload, Fitness, FoundingReason, GroupFate, GroupId, GroupNote, RecoverError, SelfReport,
+    Fitness, FoundingReason, GroupFate, GroupId, GroupNote, RecoverError, SelfReport,
 };
 use netdb_store::InjectedFault;
 
 use super::standings::FRESH;
 use super::{GroupSeat, RaftGroup, SplitState};
 use crate::context::{DECISION_WAIT, StepContext};
+use crate::log::{GroupRaft, batches_after};
 
 /// How long a side looks for the others before it decides by itself, and how long after this process
 /// has started or stood still: its links must come up first. Both end before requests do.
@@ -162,7 +163,7 @@ impl RaftGroup {
 
     /// Whether the voters that can be reached, and that have their logs, are a majority.
     pub(super) fn reaches_majority(&self, context: &StepContext<'_>, seat: &GroupSeat) -> bool {
-        seat.raft.log().voters().agree(|id, incarnation| {
+        seat.raft.voters().agree(|id, incarnation| {
             let has_log = |(of, _): &(SelfReport, _)| of.seat == Some((seat.id, incarnation));
             if id == context.me {
                 seat.raft.is_voter()
@@ -190,7 +191,7 @@ impl RaftGroup {
             return None;
         }
         let is_there = |id: &NodeId| *id == context.me || context.presence.reachable().contains(id);
-        let voters = &seat.raft.log().voters().nodes;
+        let voters = &seat.raft.voters().nodes;
         // Those that seem to have forgotten may have handed a partition to its new owners.
         let has_owners = context.scope.is_whole() || context.owners().owners.iter().all(is_there);
         if context.view.members.iter().all(is_there) && voters.is_empty()
@@ -249,7 +250,7 @@ impl RaftGroup {
         let mut is_pinned =
             reason == FoundingReason::First && context.scope.needs_majority(context.view, false);
         if let Some(seat) = &self.seat {
-            let voters = seat.raft.log().voters();
+            let voters = seat.raft.voters();
             is_pinned = voters.is_pinned && reason == FoundingReason::Forgotten;
             // The end of the log may be committed. It is kept if no other end can be: with two
             // voters each log begins with the other, and with all voters there this one is the best.
@@ -260,10 +261,8 @@ impl RaftGroup {
                 } else {
                     u64::MAX
                 };
-                let rest = seat.raft.log().after(seat.raft.applied());
-                let rest = rest.filter_map(|(index, entry)| {
-                    Some((index, EntryPayload::batch_in(&entry.content)?.clone()))
-                });
+                let rest = batches_after(&seat.raft, seat.raft.applied());
+                let rest = rest.map(|(index, batch)| (index, batch.clone()));
                 for (index, batch) in rest.collect::<Vec<_>>() {
                     if index <= told {
                         self.apply_batch(context, &batch)
@@ -294,7 +293,7 @@ impl RaftGroup {
 
     /// Leaves the present group, and enters the latest unless it has ended. Open requests go to
     /// whichever group decides them next.
-    fn take_seat(&mut self, context: &mut StepContext<'_>, founded: Option<Raft<EntryPayload>>) {
+    fn take_seat(&mut self, context: &mut StepContext<'_>, founded: Option<GroupRaft>) {
         let mut has_applied = false;
         if let Some(mut seat) = self.seat.take() {
             has_applied = seat.has_ended;

@@ -15,6 +15,7 @@ use netdb_store::LogStore;
 use netdb_store::engine::{Engine, EngineError};
 use serde::{Deserialize, Serialize};
 
+use crate::log::GroupRaft;
 use crate::scope::GroupScope;
 
 /// The number of the record with the state. Each entry has its index for a number.
@@ -45,7 +46,7 @@ type StateRecord = (u8, Pledges, LogBase, u64);
 /// What a node finds on its disk.
 pub(crate) struct Recalled {
     pub(crate) pledges: Pledges,
-    pub(crate) raft: Option<Raft<EntryPayload>>,
+    pub(crate) raft: Option<GroupRaft>,
 }
 
 /// What is written, and what of that waits for an fsync.
@@ -145,7 +146,7 @@ impl LogWriter {
     pub(crate) fn write(
         &mut self,
         pledges: Pledges,
-        raft: Option<&Raft<EntryPayload>>,
+        raft: Option<&GroupRaft>,
     ) -> Result<Journaled, EngineError> {
         let no_log = LogBase::default();
         let base = raft.map_or(&no_log, |raft| raft.log().base());
@@ -158,7 +159,7 @@ impl LogWriter {
         }
         let mut is_forced = false;
         if let Some(store) = &self.store {
-            let (last, applied) = raft.map_or((0, 0), |of| (of.log().last().index, of.applied()));
+            let (last, applied) = raft.map_or((0, 0), |of| (of.last_index(), of.applied()));
             let state = (DECISIONS.written as u8, pledges, base, applied);
             let state = match self.parent {
                 None => encoded(&state)?,

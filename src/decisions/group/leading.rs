@@ -8,7 +8,6 @@ use bytes::Bytes;
 use netdb_core::clock::{ActorId, NodeId};
 use netdb_core::machine::Instant;
 use netdb_core::placement::PartitionId;
-use netdb_raft::Raft;
 use netdb_replication::{
     EntryPayload, Fitness, GroupNote, HandoverReason, LossReason, RequestError, SelfReport,
 };
@@ -18,6 +17,7 @@ use crate::context::StepContext;
 use crate::draft::Draft;
 use crate::electorate::{narrow, voter_count};
 use crate::leader::{Leadership, Mandate, time_for_pending};
+use crate::log::GroupRaft;
 use crate::voters::{Prospect, next_voters};
 
 /// A primary that has reached no majority for so long steps down. A reset link is back by then.
@@ -52,7 +52,7 @@ impl GroupSeat {
 
     /// Begins or ends this node's term as Raft says.
     pub(crate) fn follow_raft(&mut self, context: &mut StepContext<'_>) {
-        let term = (self.raft.leader() == Some(context.me)).then(|| self.raft.hard().term);
+        let term = (self.raft.leader() == Some(context.me)).then(|| self.raft.term());
         if let Some(lead) = self.lead.take_if(|lead| Some(lead.term()) != term) {
             lead.resign(context);
         }
@@ -67,9 +67,7 @@ impl GroupSeat {
         let mandate = Mandate {
             peers: &self.peers,
             // A founder is its group's only voter, and must not go on as a minority of the owners.
-            is_strict: self.is_first
-                && self.raft.hard().term <= 1
-                && self.needs_majority(context.view),
+            is_strict: self.is_first && self.raft.term() <= 1 && self.needs_majority(context.view),
             has_voters: !self.has_too_few_voters(context.view),
             is_leaving: self.duties.successor.is_some() || self.duties.ending.is_some(),
             goes_on: self.superseded.is_none() && !is_outdated(context),
@@ -166,7 +164,7 @@ impl RaftGroup {
         let is_forming = seat.is_first
             && context.scope.is_whole()
             && context.view.wants_group()
-            && raft.log().voters().nodes.len() < voter_count(context.view, context.scope)
+            && raft.voters().nodes.len() < voter_count(context.view, context.scope)
             && !context.has_passed(FORMING_MAX, self.unseated);
         if seat.superseded.is_some() || is_outdated(context) && !is_forming {
             let (since, is_appended) = duties.ending.get_or_insert((context.awake, false));
@@ -202,7 +200,7 @@ impl RaftGroup {
                 let (_, index) = *duties
                     .trial
                     .get_or_insert_with(|| (*to, lead.append_trial(context, raft)));
-                let follower = raft.followers().and_then(|all| all.get(to));
+                let follower = raft.follower(*to);
                 follower.is_some_and(|follower| follower.stored() >= index)
             }
         };
@@ -211,7 +209,7 @@ impl RaftGroup {
             (duties.successor, duties.trial) = (Some((to, context.awake, false)), None);
         } else if raft.may_change_voters() {
             let nodes = prospects(context, raft, &self.standings);
-            let next = next_voters((context.me, raft.log().voters()), &nodes, needs_majority);
+            let next = next_voters((context.me, raft.voters()), &nodes, needs_majority);
             if let Some((voters, node, change)) = next
                 && raft.change_voters(voters)
             {
@@ -225,7 +223,7 @@ impl RaftGroup {
 /// has replaced this one.
 fn last_entry(
     context: &StepContext<'_>,
-    raft: &Raft<EntryPayload>,
+    raft: &GroupRaft,
     standings: &Standings,
     is_superseded: bool,
 ) -> EntryPayload {
@@ -249,7 +247,7 @@ fn is_outdated(context: &StepContext<'_>) -> bool {
 /// For each partition its first owner that could take over, or else this node.
 fn first_primaries(
     context: &StepContext<'_>,
-    raft: &Raft<EntryPayload>,
+    raft: &GroupRaft,
     standings: &Standings,
 ) -> Vec<NodeId> {
     let fit: Vec<_> = fit_voters(raft, standings).map(|(id, _)| id).collect();
@@ -264,7 +262,7 @@ fn first_primaries(
 /// The voter that should take over now, and why.
 fn successor(
     context: &StepContext<'_>,
-    (raft, duties): (&Raft<EntryPayload>, &PrimaryDuties),
+    (raft, duties): (&GroupRaft, &PrimaryDuties),
     standings: &Standings,
     fitness: Fitness,
 ) -> Option<(NodeId, HandoverReason)> {
@@ -314,20 +312,20 @@ type Standings = BTreeMap<NodeId, (SelfReport, Instant)>;
 
 /// The other voters that could take over, each with the last entry that it has stored.
 pub(crate) fn fit_voters<'a>(
-    raft: &'a Raft<EntryPayload>,
+    raft: &'a GroupRaft,
     standings: &'a Standings,
 ) -> impl Iterator<Item = (NodeId, u64)> + 'a {
     let followers = raft.followers().into_iter().flatten();
     followers.filter_map(|(id, follower)| {
         let is_fit = standings.get(id)?.0.fitness == Fitness::Fit;
-        (is_fit && raft.log().voters().has(*id, follower.incarnation()?))
+        (is_fit && raft.voters().has(*id, follower.incarnation()?))
             .then_some((*id, follower.stored()))
     })
 }
 
 fn prospects(
     context: &StepContext<'_>,
-    raft: &Raft<EntryPayload>,
+    raft: &GroupRaft,
     standings: &Standings,
 ) -> BTreeMap<NodeId, Prospect> {
     let (away, me) = (context.presence.away(), context.me);
@@ -337,7 +335,7 @@ fn prospects(
         .current(context.scope.model(context.view));
     let first = owners.first().filter(|_| !context.scope.is_whole());
     let prospect = |id: NodeId| {
-        let follower = raft.followers().and_then(|followers| followers.get(&id));
+        let follower = raft.follower(id);
         let is_leaving = context.view.leaving.contains(&id);
         Prospect {
             incarnation: follower.and_then(|follower| follower.incarnation()),
@@ -361,7 +359,7 @@ fn prospects(
     let all = peers.copied().chain([me]);
     let mut nodes = all.map(|id| (id, prospect(id))).collect();
     if let Some(regions) = context.view.placement.regions() {
-        narrow(regions, (me, raft.log().voters()), &mut nodes);
+        narrow(regions, (me, raft.voters()), &mut nodes);
     }
     nodes
 }

@@ -93,7 +93,7 @@ impl RaftGroup {
         } else {
             let has_log = |(_, (of, _)): &(_, &(SelfReport, _))| of.last.index > 0;
             let holders = self.standings.iter().filter(has_log).map(|(id, _)| id);
-            let voters = seat.raft.log().voters().nodes.keys();
+            let voters = seat.raft.voters().nodes.keys();
             let all = context
                 .owners()
                 .replicas

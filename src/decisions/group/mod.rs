@@ -27,10 +27,9 @@ use std::time::Duration;
 
 use netdb_core::clock::NodeId;
 use netdb_core::machine::Instant;
-use netdb_raft::{Raft, Voters};
+use netdb_raft::Voters;
 use netdb_replication::{
-    Call, EarlyRows, EntryPayload, Fitness, GroupFate, GroupId, NodeStorage, SelfReport, View,
-    WithinGroup,
+    Call, EarlyRows, Fitness, GroupFate, GroupId, NodeStorage, SelfReport, View, WithinGroup,
 };
 use netdb_store::engine::{Engine, EngineError};
 
@@ -48,6 +47,7 @@ use super::scope::GroupScope;
 use crate::context::{StepFacts, StepOutput};
 use crate::inbox::Proposal;
 use crate::leader::Leadership;
+use crate::log::GroupRaft;
 use crate::presence::Presence;
 
 pub(crate) use messages::returned;
@@ -97,7 +97,7 @@ pub(crate) struct SplitState {
 pub(crate) struct GroupSeat {
     id: GroupId,
     scope: GroupScope,
-    raft: Raft<EntryPayload>,
+    raft: GroupRaft,
     /// The other nodes that get the log, and whether each can be reached.
     peers: BTreeMap<NodeId, bool>,
     retention: Retention,
@@ -142,7 +142,7 @@ struct PrimaryDuties {
 }
 
 impl GroupSeat {
-    pub(crate) fn new(id: GroupId, scope: GroupScope, raft: Raft<EntryPayload>) -> Self {
+    pub(crate) fn new(id: GroupId, scope: GroupScope, raft: GroupRaft) -> Self {
         Self {
             id,
             scope,
@@ -166,13 +166,13 @@ impl GroupSeat {
 
     /// Whether no minority may go on.
     pub(crate) fn needs_majority(&self, view: &View) -> bool {
-        (self.scope).needs_majority(view, self.raft.log().voters().is_pinned)
+        (self.scope).needs_majority(view, self.raft.voters().is_pinned)
     }
 
     /// Whether it must admit voters before it decides: what a founder commits alone would be lost with
     /// its disk. A group that an operator has founded is not pinned, and goes on with any.
     fn has_too_few_voters(&self, view: &View) -> bool {
-        let (voters, owners) = (self.raft.log().voters(), self.scope.owners(view).size());
+        let (voters, owners) = (self.raft.voters(), self.scope.owners(view).size());
         voters.is_pinned
             && self.needs_majority(view)
             && voters.nodes.len() <= voter_count(view, self.scope) / 2
@@ -180,7 +180,7 @@ impl GroupSeat {
     }
 
     fn has_log(&self) -> bool {
-        self.raft.log().last().index > 0
+        self.raft.last_index() > 0
     }
 
     /// Whether this node may stand, or has a log in which it votes or did before it forgot. That log
@@ -294,7 +294,6 @@ impl RaftGroup {
     pub(crate) fn round_trip(&self, view: &View) -> Duration {
         let nodes = self.seat.iter().flat_map(|seat| {
             seat.raft
-                .log()
                 .voters()
                 .nodes
                 .keys()
@@ -308,7 +307,7 @@ impl RaftGroup {
     }
 
     /// The state of the primary, if this node is that.
-    pub(crate) fn leadership(&mut self) -> Option<(&mut Leadership, &mut Raft<EntryPayload>)> {
+    pub(crate) fn leadership(&mut self) -> Option<(&mut Leadership, &mut GroupRaft)> {
         let seat = self.seat.as_mut()?;
         Some((seat.lead.as_mut()?, &mut seat.raft))
     }

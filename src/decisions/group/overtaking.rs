@@ -10,11 +10,11 @@ use std::time::Duration;
 
 use netdb_core::clock::NodeId;
 use netdb_core::machine::Instant;
-use netdb_raft::Raft;
 use netdb_replication::{DecisionBatch, EarlyRows, EntryPayload, GroupId, WithinGroup};
 use netdb_store::InjectedFault;
 
 use crate::context::{DECISION_WAIT, StepContext};
+use crate::log::GroupRaft;
 
 /// How long rows wait for a log that is on its way, before their sender is asked.
 const LOG_WAIT: Duration = Duration::from_millis(500);
@@ -125,7 +125,7 @@ impl OvertakingRows {
 }
 
 /// The answer to a node that asks for the committed entries `after` one.
-pub(crate) fn answer_fetch(raft: Option<&Raft<EntryPayload>>, after: u64) -> WithinGroup {
+pub(crate) fn answer_fetch(raft: Option<&GroupRaft>, after: u64) -> WithinGroup {
     let (mut last, mut batches) = (after, Vec::new());
     if let Some(raft) = raft.filter(|raft| raft.log().base().position.index <= after) {
         for (index, entry) in raft.log().after(after) {

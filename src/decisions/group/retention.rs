@@ -3,10 +3,9 @@
 use std::time::Duration;
 
 use netdb_core::machine::Instant;
-use netdb_raft::Raft;
-use netdb_replication::EntryPayload;
 
 use crate::context::{DECISION_WAIT, StepContext};
+use crate::log::GroupRaft;
 
 /// Most bytes of applied entries that a node keeps for members that lack them: some seconds at the
 /// highest rate. Beyond them a member needs a snapshot.
@@ -31,7 +30,7 @@ pub(crate) struct Retention {
 
 impl Retention {
     /// Drops the entries that nobody needs, and those for which there is no room.
-    pub(crate) fn compact(&mut self, context: &StepContext<'_>, raft: &mut Raft<EntryPayload>) {
+    pub(crate) fn compact(&mut self, context: &StepContext<'_>, raft: &mut GroupRaft) {
         if context.every(KEPT_FOR_OUTSIDERS, &mut self.marked) {
             self.older = std::mem::replace(&mut self.newer, raft.applied());
         }

@@ -37,7 +37,7 @@ impl RaftGroup {
             latest: self.latest,
             seat: seat.map(|seat| (seat.id, seat.raft.hard().incarnation)),
             primary: raft.and_then(Raft::leader),
-            term: raft.map_or(0, |raft| raft.hard().term),
+            term: raft.map_or(0, |raft| raft.term()),
             last: raft.map(|raft| raft.log().last()).unwrap_or_default(),
             committed: raft.map_or(0, Raft::commit),
             is_busy: seat.is_some_and(|seat| seat.lead.is_some() && seat.duties.is_busy),
@@ -259,7 +259,7 @@ impl GroupSeat {
                 self.raft.lose_leader();
             }
         } else if primary == context.me {
-            let admitted = self.raft.log().voters().nodes.get(&from).copied();
+            let admitted = self.raft.voters().nodes.get(&from).copied();
             let has_forgotten = admitted.is_some_and(|of| theirs.seat != Some((self.id, of)));
             (self.raft).beat(|id| id == from && is_ours && (seeks || has_forgotten));
             let (offer, votes) = (&mut self.duties.offer, admitted.is_some());

@@ -17,7 +17,7 @@ impl RaftGroup {
             return false;
         };
         let owners = seat.scope.owners(view);
-        let voters = &seat.raft.log().voters().nodes;
+        let voters = &seat.raft.voters().nodes;
         let is_spare =
             voters.len() >= voter_count(view, seat.scope) && !voters.contains_key(&view.me);
         let is_outsider = !seat.scope.is_whole() && !owners.is_owner;
@@ -35,8 +35,7 @@ impl RaftGroup {
         if seat.raft.leader().is_none() {
             // Amid a handover the next primary may need this node's vote.
             let is_there = |id, _| id == view.me || runs(id);
-            let is_near =
-                seat.raft.log().voters().agree(is_there) && !presence.reachable().is_empty();
+            let is_near = seat.raft.voters().agree(is_there) && !presence.reachable().is_empty();
             return is_near.then_some(false);
         }
         let is_needed = match seat.lead {
@@ -45,7 +44,7 @@ impl RaftGroup {
                 seat.raft.may_stand()
                     && seat.raft.leader().is_some_and(runs)
                     && !seat.needs_majority(view)
-                    && !seat.raft.log().voters().agree(|id, _| runs(id))
+                    && !seat.raft.voters().agree(|id, _| runs(id))
             }
         };
         Some(!is_needed && self.proposals.len() == 0)
@@ -54,7 +53,7 @@ impl RaftGroup {
     pub(crate) fn status(&self, view: &View, inbox: &Inbox) -> Option<GroupStatus> {
         let seat = self.shared_seat()?;
         let (raft, committed) = (&seat.raft, seat.committed.max(seat.raft.commit()));
-        let voters = raft.log().voters();
+        let voters = raft.voters();
         let mut ids = match seat.scope {
             GroupScope::Whole => view.members.clone(),
             GroupScope::Part(id) => view.group(id).replicas.clone(),
@@ -62,8 +61,7 @@ impl RaftGroup {
         ids.extend(voters.nodes.keys().chain([&view.me]));
         ids.retain(|_| !seat.is_outsider());
         let member = |id: NodeId| {
-            let follower = raft.followers().and_then(|all| all.get(&id));
-            let applied = follower.map(|of| of.applied());
+            let applied = raft.follower(id).map(|of| of.applied());
             let applied = applied.or((id == view.me).then(|| raft.applied()));
             GroupMember {
                 id,
@@ -74,7 +72,7 @@ impl RaftGroup {
         Some(GroupStatus {
             epoch: seat.id.epoch,
             primary: raft.leader(),
-            term: raft.hard().term,
+            term: raft.term(),
             committed,
             applied: if seat.is_outsider() {
                 committed

@@ -18,6 +18,7 @@ use netdb_store::{Authorship, InjectedFault, StoreError};
 use super::{GroupSeat, RaftGroup, SplitState};
 use crate::context::{DECISION_WAIT, StepContext};
 use crate::leader::{ENTRY_TIME, Leadership, cost_of_pending, time_for_pending};
+use crate::log::batches_after;
 use crate::open_proposals::Addressee;
 
 /// The pause between two steps while something waits, and while nothing does.
@@ -50,7 +51,7 @@ impl GroupSeat {
     /// Goes on as an outsider. That is always safe, because the next log begins with a new incarnation.
     pub(crate) fn give_up_log(&mut self, context: &StepContext<'_>) {
         if self.has_log() {
-            let (primary, term) = (self.raft.leader(), self.raft.hard().term);
+            let (primary, term) = (self.raft.leader(), self.raft.term());
             self.raft.forget_all(context.random());
             primary.map(|primary| self.raft.hear_leader(primary, term));
         }
@@ -98,13 +99,12 @@ impl RaftGroup {
         self.persist_and_send(context);
         self.hear_itself(context);
         self.note_primary(context);
-        let raft = self.seat.as_ref().map(|seat| &seat.raft);
-        let entries = raft.into_iter().flat_map(|raft| {
-            let entries = raft.log().after(raft.applied());
-            entries.take_while(|(index, _)| *index <= raft.commit())
+        let committed = self.seat.iter().flat_map(|GroupSeat { raft, .. }| {
+            batches_after(raft, raft.applied()).take_while(|(index, _)| *index <= raft.commit())
         });
-        let batches = entries.filter_map(|(_, entry)| EntryPayload::batch_in(&entry.content));
-        let batches = batches.chain(self.early.fetched());
+        let batches = committed
+            .map(|(_, batch)| batch)
+            .chain(self.early.fetched());
         let decisions = batches.flat_map(|batch| &batch.decisions);
         decisions.map(|one| one.pushes.len()).max().unwrap_or(0)
     }
@@ -158,7 +158,7 @@ impl RaftGroup {
         let to = Addressee {
             group: seat.id,
             primary,
-            term: seat.raft.hard().term,
+            term: seat.raft.term(),
             committed: seat.committed.max(seat.raft.commit()),
             is_behind: cannot_store || seat.held.has_snapshot() || seat.is_outsider(),
         };
@@ -173,7 +173,7 @@ impl RaftGroup {
 
     fn note_primary(&mut self, context: &mut StepContext<'_>) {
         let Some(seat) = &mut self.seat else { return };
-        let (term, primary) = (seat.raft.hard().term, seat.raft.leader());
+        let (term, primary) = (seat.raft.term(), seat.raft.leader());
         context.inbox.set_primary(context.scope, primary);
         if let Some(node) = primary {
             let is_back = std::mem::take(&mut seat.has_noted_lack);

@@ -5,10 +5,8 @@ use std::time::Duration;
 
 use netdb_core::clock::NodeId;
 use netdb_core::placement::PartitionId;
-use netdb_raft::Raft;
 use netdb_replication::{
-    ConsistencyLevel, Effect, EntryPayload, ProposalResult, Request, RequestError, TURN_MAX,
-    WritePolicy,
+    ConsistencyLevel, Effect, ProposalResult, Request, RequestError, TURN_MAX, WritePolicy,
 };
 use netdb_store::Partition;
 
@@ -16,6 +14,7 @@ use super::ahead::NoDraft;
 use super::{Leadership, QueuedProposal, RunningTurn};
 use crate::context::{DECISION_WAIT, StepContext};
 use crate::draft::Executed;
+use crate::log::GroupRaft;
 use crate::returns::ReturnedClaims;
 
 /// Nothing more is decided while so many bytes of decisions are not applied: the requests wait, and
@@ -35,7 +34,7 @@ const QUEUED_MAX: Duration = DECISION_WAIT.saturating_sub(Duration::from_secs(1)
 
 impl Leadership {
     /// Runs requests until none is left, one is a script, or too much is pending.
-    pub(super) fn decide(&mut self, context: &mut StepContext<'_>, raft: &mut Raft<EntryPayload>) {
+    pub(super) fn decide(&mut self, context: &mut StepContext<'_>, raft: &mut GroupRaft) {
         if self.turn.is_none() {
             self.settle_all_conflicts(context, raft);
         }
@@ -151,7 +150,7 @@ impl Leadership {
     pub(super) fn draft(
         &mut self,
         context: &StepContext<'_>,
-        raft: &Raft<EntryPayload>,
+        raft: &GroupRaft,
         id: PartitionId,
     ) -> Result<(Box<Partition>, WritePolicy), NoDraft> {
         let mut draft = (self.drafts).take(context, id, super::pending(raft, self.open.as_ref()));
@@ -166,7 +165,7 @@ impl Leadership {
     fn run(
         &mut self,
         context: &mut StepContext<'_>,
-        raft: &mut Raft<EntryPayload>,
+        raft: &mut GroupRaft,
         queued: QueuedProposal,
     ) -> Option<QueuedProposal> {
         let request = &queued.proposal.request;

@@ -21,7 +21,6 @@ use netdb_core::clock::{ActorId, Clock, NodeId};
 use netdb_core::machine::Instant;
 use netdb_core::object::Ticket;
 use netdb_core::placement::PartitionId;
-use netdb_raft::Raft;
 use netdb_replication::{
     AskingRound, DecisionBatch, Effect, EntryPayload, GroupId, LoggedDecision, ProposalResult,
     Reminder, RequestError, SentProposal, SentProposals, extra_time,
@@ -37,6 +36,7 @@ use self::told::ToldWrites;
 use super::context::StepContext;
 use super::own_writes::Prerequisites;
 use crate::context::DECISION_WAIT;
+use crate::log::{GroupRaft, batches_after};
 
 pub(crate) use recording::ENTRY_TIME;
 
@@ -172,7 +172,7 @@ impl Leadership {
     }
 
     /// Whether nothing has been applied for so long that requests should fail.
-    pub(crate) fn is_stuck(&self, context: &StepContext<'_>, raft: &Raft<EntryPayload>) -> bool {
+    pub(crate) fn is_stuck(&self, context: &StepContext<'_>, raft: &GroupRaft) -> bool {
         context.has_passed(DECISION_WAIT + time_for_pending(raft), self.advanced)
     }
 
@@ -256,7 +256,7 @@ impl Leadership {
     pub(crate) fn go_on(
         &mut self,
         context: &mut StepContext<'_>,
-        raft: &mut Raft<EntryPayload>,
+        raft: &mut GroupRaft,
         mandate: &Mandate<'_>,
     ) -> bool {
         self.is_established = raft.is_established();
@@ -267,7 +267,7 @@ impl Leadership {
         let is_replica = context.scope.is_whole() || context.owners().is_replica;
         let has_data = is_replica && self.gathering.is_enough();
         let is_ready = raft.is_established() && has_data && mandate.has_voters && has_majority;
-        if is_ready && raft.applied() == raft.log().last().index {
+        if is_ready && raft.applied() == raft.last_index() {
             self.advanced = context.awake;
         }
         if is_ready {
@@ -296,21 +296,17 @@ impl Leadership {
     }
 
     /// Appends an entry that names all plain writes here. Returns its index.
-    pub(crate) fn append_trial(
-        &mut self,
-        context: &StepContext<'_>,
-        raft: &mut Raft<EntryPayload>,
-    ) -> u64 {
+    pub(crate) fn append_trial(&mut self, context: &StepContext<'_>, raft: &mut GroupRaft) -> u64 {
         self.open = Some(OpenEntry::new(context, None));
         self.propose(context, raft);
-        raft.log().last().index
+        raft.last_index()
     }
 
     /// Has the log say which of these actors are dead: all but that of this term.
     pub(crate) fn retire_actors(
         &mut self,
         context: &StepContext<'_>,
-        raft: &mut Raft<EntryPayload>,
+        raft: &mut GroupRaft,
         id: PartitionId,
         mut actors: BTreeSet<ActorId>,
     ) {
@@ -330,10 +326,7 @@ impl Leadership {
     ) {
         self.drafts.drop_up_to(commit);
         self.advanced = context.awake;
-        let pushes = batch
-            .iter()
-            .flat_map(|batch| &batch.decisions)
-            .flat_map(|one| &one.pushes);
+        let pushes = batch.into_iter().flat_map(DecisionBatch::pushes);
         self.told.note_written(pushes.map(|push| push.partition));
         context.stir_if(!self.queue.is_empty() || batch.is_none());
     }
@@ -344,7 +337,7 @@ impl Leadership {
     }
 
     /// Answers the decisions that enough owners have applied.
-    pub(crate) fn answer(&mut self, context: &mut StepContext<'_>, raft: &Raft<EntryPayload>) {
+    pub(crate) fn answer(&mut self, context: &mut StepContext<'_>, raft: &GroupRaft) {
         self.drafts.drop_up_to(raft.applied());
         if self.turn.is_none() {
             self.drafts.end_drafting(context, raft.applied());
@@ -370,10 +363,10 @@ impl Leadership {
     pub(crate) fn accept(
         &mut self,
         context: &StepContext<'_>,
-        raft: &Raft<EntryPayload>,
+        raft: &GroupRaft,
         (node, mut asked): (NodeId, SentProposals),
     ) {
-        let follows = raft.followers().is_some_and(|all| all.contains_key(&node));
+        let follows = raft.follower(node).is_some();
         asked.is_behind |= !follows && node != context.me;
         let (round, is_behind) = (asked.round, asked.is_behind);
         let arrived = self.arrived.entry(node).or_default();
@@ -409,7 +402,7 @@ impl Leadership {
     fn drop_known(
         &mut self,
         context: &StepContext<'_>,
-        raft: &Raft<EntryPayload>,
+        raft: &GroupRaft,
         (node, since): (NodeId, u64),
         asked: &mut SentProposals,
     ) {
@@ -420,10 +413,8 @@ impl Leadership {
             (queued.round, queued.is_behind) = (round, is_behind);
             known.insert(queued.ticket.number);
         }
-        let logged = raft.log().after(since);
-        let logged =
-            logged.filter_map(|(at, entry)| Some((at, &**EntryPayload::batch_in(&entry.content)?)));
-        let open = (self.open.as_ref()).map(|open| (raft.log().last().index + 1, &open.batch));
+        let logged = batches_after(raft, since).map(|(index, batch)| (index, &**batch));
+        let open = (self.open.as_ref()).map(|open| (raft.last_index() + 1, &open.batch));
         let mut decided: BTreeMap<u64, (u64, &LoggedDecision)> = BTreeMap::new();
         for (index, batch) in logged.chain(open) {
             let meant = batch.decisions.iter().filter(|one| is_meant(one.ticket));
@@ -495,25 +486,19 @@ impl Leadership {
 }
 
 /// The writes of the decisions that are not applied, in their order.
-fn pending<'a>(
-    raft: &'a Raft<EntryPayload>,
-    open: Option<&'a OpenEntry>,
-) -> impl Iterator<Item = &'a Push> {
-    let logged = raft.log().after(raft.applied());
-    let logged = logged.filter_map(|(_, entry)| Some(&**EntryPayload::batch_in(&entry.content)?));
+fn pending<'a>(raft: &'a GroupRaft, open: Option<&'a OpenEntry>) -> impl Iterator<Item = &'a Push> {
+    let logged = batches_after(raft, raft.applied()).map(|(_, batch)| &**batch);
     let batches = logged.chain(open.map(|open| &open.batch));
-    batches
-        .flat_map(|batch| &batch.decisions)
-        .flat_map(|one| &one.pushes)
+    batches.flat_map(DecisionBatch::pushes)
 }
 
 /// The time beyond the usual that the last applied entry and the later ones may take.
-pub(crate) fn time_for_pending(raft: &Raft<EntryPayload>) -> Duration {
+pub(crate) fn time_for_pending(raft: &GroupRaft) -> Duration {
     extra_time(cost_of_pending(raft))
 }
 
 /// The bytes that take that time on the slowest link.
-pub(crate) fn cost_of_pending(raft: &Raft<EntryPayload>) -> usize {
+pub(crate) fn cost_of_pending(raft: &GroupRaft) -> usize {
     let bytes = raft
         .log()
         .bytes_between(raft.applied().saturating_sub(1), u64::MAX);

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use netdb_raft::Raft;
 use netdb_replication::{Durability, EntryPayload, LoggedDecision, ProposalResult, Reply};
 use netdb_store::InjectedFault;
 use netdb_store::exchange::Push;
@@ -14,6 +13,7 @@ use super::releases::Release;
 use super::{Leadership, OpenEntry, QueuedProposal};
 use crate::context::StepContext;
 use crate::draft::Executed;
+use crate::log::GroupRaft;
 use crate::scope::GroupScope;
 use crate::turn_limits::TurnLimits;
 
@@ -37,12 +37,12 @@ impl Leadership {
     pub(super) fn record(
         &mut self,
         context: &mut StepContext<'_>,
-        raft: &mut Raft<EntryPayload>,
+        raft: &mut GroupRaft,
         queued: QueuedProposal,
         executed: Executed,
         joined: Vec<(QueuedProposal, Reply)>,
     ) {
-        let index = raft.log().last().index + 1;
+        let index = raft.last_index() + 1;
         let open = self
             .open
             .get_or_insert_with(|| OpenEntry::new(context, Some(BTreeSet::new())));
@@ -144,7 +144,7 @@ impl Leadership {
 
     /// Appends the open entry, with the plain writes that its decisions may have seen, or that their
     /// clients may look for next.
-    pub(super) fn propose(&mut self, context: &StepContext<'_>, raft: &mut Raft<EntryPayload>) {
+    pub(super) fn propose(&mut self, context: &StepContext<'_>, raft: &mut GroupRaft) {
         let Some(OpenEntry {
             mut batch, used, ..
         }) = self.open.take()

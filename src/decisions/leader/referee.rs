@@ -10,12 +10,12 @@ use bytes::Bytes;
 use netdb_core::machine::Instant;
 use netdb_core::object::Ticket;
 use netdb_core::placement::PartitionId;
-use netdb_raft::Raft;
-use netdb_replication::{EntryPayload, LoggedDecision, Overlap};
+use netdb_replication::{LoggedDecision, Overlap};
 use netdb_store::{InjectedFault, Partition};
 
 use super::{Leadership, OpenEntry};
 use crate::context::StepContext;
+use crate::log::GroupRaft;
 
 /// A write is confirmed after this time although a long script keeps its conflict from being settled.
 /// Its writer would otherwise take the primary for late.
@@ -47,7 +47,7 @@ impl Leadership {
     pub(crate) fn hear_overlaps(
         &mut self,
         context: &StepContext<'_>,
-        raft: &Raft<EntryPayload>,
+        raft: &GroupRaft,
         mut overlaps: Vec<Overlap>,
     ) {
         if overlaps.is_empty() {
@@ -87,11 +87,7 @@ impl Leadership {
     }
 
     /// Settles the conflicts of all partitions that can have a draft now.
-    pub(super) fn settle_all_conflicts(
-        &mut self,
-        context: &StepContext<'_>,
-        raft: &Raft<EntryPayload>,
-    ) {
+    pub(super) fn settle_all_conflicts(&mut self, context: &StepContext<'_>, raft: &GroupRaft) {
         for id in Vec::from_iter(self.referee.conflicts.keys().copied()) {
             if let Ok((draft, _)) = self.draft(context, raft, id) {
                 self.drafts.keep(draft, &[], 0);
@@ -104,7 +100,7 @@ impl Leadership {
     pub(super) fn settle_conflicts(
         &mut self,
         context: &StepContext<'_>,
-        raft: &Raft<EntryPayload>,
+        raft: &GroupRaft,
         draft: &mut Partition,
     ) {
         let id = draft.id();
@@ -129,7 +125,7 @@ impl Leadership {
                 .observe(&overlap.as_request(), draft, std::slice::from_ref(&push));
             pushes.push(push);
         }
-        let index = raft.log().last().index + 1;
+        let index = raft.last_index() + 1;
         self.drafts.note_written(id, &pushes, index);
         let open =
             (self.open).get_or_insert_with(|| OpenEntry::new(context, Some(BTreeSet::new())));

@@ -8,16 +8,17 @@ use bytes::Bytes;
 use netdb_core::clock::NodeId;
 use netdb_core::machine::Instant;
 use netdb_core::object::Ticket;
-use netdb_raft::{Follower, Raft};
+use netdb_raft::Follower;
 use netdb_replication::{
-    AskingRound, Confirmed, ConsistencyLevel, Durability, Effect, EntryPayload, GroupId,
-    LATE_AFTER, Overlap, ProposalResult, Reply, RequestError, WithinGroup,
+    AskingRound, Confirmed, ConsistencyLevel, Durability, Effect, GroupId, LATE_AFTER, Overlap,
+    ProposalResult, Reply, RequestError, WithinGroup,
 };
 use netdb_store::InjectedFault;
 
 use super::time_for_pending;
 use super::told::ToldWrites;
 use crate::context::StepContext;
+use crate::log::GroupRaft;
 
 /// Most results in one message; one that has a whole reply ends it earlier.
 const RESULTS_MAX: usize = 4_096;
@@ -113,7 +114,7 @@ impl Releases {
     pub(crate) fn release(
         &mut self,
         context: &mut StepContext<'_>,
-        raft: &Raft<EntryPayload>,
+        raft: &GroupRaft,
         told_writes: &mut ToldWrites,
     ) {
         let storage = context.storage;

@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use netdb_core::placement::PartitionId;
-use netdb_raft::Raft;
-use netdb_replication::{EntryPayload, Reply, RequestError, WritePolicy};
+use netdb_replication::{Reply, RequestError, WritePolicy};
 use netdb_store::{Authorship, Partition, StoreError};
 
 use super::ahead::NoDraft;
 use super::{Leadership, RunningTurn};
 use crate::context::StepContext;
 use crate::draft::{ATTEMPTS_MAX, Draft, Executed};
+use crate::log::GroupRaft;
 use crate::open_proposals::OpenProposals;
 
 impl Leadership {
@@ -37,7 +37,7 @@ impl Leadership {
     pub(crate) fn lend(
         &mut self,
         context: &StepContext<'_>,
-        raft: &Raft<EntryPayload>,
+        raft: &GroupRaft,
         turn: u64,
         id: PartitionId,
     ) -> Result<Option<(Box<Partition>, WritePolicy)>, StoreError> {
@@ -55,7 +55,7 @@ impl Leadership {
     pub(crate) fn end_turn(
         &mut self,
         context: &mut StepContext<'_>,
-        raft: &mut Raft<EntryPayload>,
+        raft: &mut GroupRaft,
         proposals: &mut OpenProposals,
         mut draft: Draft,
         answer: Result<Bytes, RequestError>,
