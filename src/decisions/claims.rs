@@ -63,7 +63,7 @@ impl Claims {
             replica,
             inbox,
             tickets: Ordered::new(Rank::Detail, tickets),
-            seen: Ordered::new(Rank::Detail, BTreeMap::new()),
+            seen: Ordered::default(),
         }
     }
 

@@ -8,9 +8,9 @@ use netdb_core::clock::{ActorId, Clock, DotSet, NodeId};
 use netdb_core::machine::{Instant, Now};
 use netdb_core::placement::{Keyspace, PartitionId};
 use netdb_replication::{
-    Call, ConsistencyLevel, Gate, GroupId, GroupMessage, GroupNote, NodeStorage, Note,
-    PartitionMessage, PeerMessage, ReplicaSet, SelfReport, View, WithinGroup, WritePolicy,
-    WriteWait,
+    Call, ConsistencyLevel, Durability, Effect, Gate, GroupId, GroupMessage, GroupNote, LossReason,
+    NodeStorage, Note, PartitionMessage, PeerMessage, ReplicaSet, SelfReport, View, WithinGroup,
+    WritePolicy, WriteWait,
 };
 use netdb_store::{InjectedFault, Options, Partition};
 use rand::rngs::SmallRng;
@@ -20,6 +20,7 @@ use super::inbox::Proposal;
 use super::presence::Presence;
 use super::scope::GroupScope;
 use crate::inbox::Inbox;
+use crate::log::GroupRaft;
 use crate::replica::{DraftRun, Replica};
 use crate::returns::ReturnedClaims;
 
@@ -46,6 +47,9 @@ pub(crate) struct StepFacts<'a> {
     pub(crate) view: &'a View,
     pub(crate) presence: &'a Presence,
     pub(crate) scope: GroupScope,
+    /// Whether the group decides for all partitions.
+    pub(crate) is_whole: bool,
+    pub(crate) owners: &'a ReplicaSet,
     /// The group that was divided, if this one is of a partition.
     pub(crate) parent: Option<GroupId>,
     /// Whether this node is in groups of partitions, and whether these are to end.
@@ -145,9 +149,9 @@ impl<'a> StepContext<'a> {
         self.output.is_stirred |= has_more;
     }
 
-    /// Leaves requests to another group.
-    pub(crate) fn pass_on(&mut self, strays: Vec<Proposal>) {
-        self.output.strays.extend(strays);
+    /// Leaves a request to another group.
+    pub(crate) fn pass_on(&mut self, stray: Option<Proposal>) {
+        self.output.strays.extend(stray);
     }
 
     /// The messages that this node has sent to itself since the last call.
@@ -176,8 +180,14 @@ impl<'a> StepContext<'a> {
         }
     }
 
-    pub(crate) fn owners(&self) -> &'a ReplicaSet {
-        self.scope.owners(self.view)
+    /// Whether a member was within reach when the members last changed.
+    pub(crate) fn reaches(&self, id: NodeId) -> bool {
+        self.presence.reachable().contains(&id)
+    }
+
+    /// Whether the engine takes deletions at least, and so the log.
+    pub(crate) fn can_store(&self) -> bool {
+        self.gate.why_refused(true).is_none()
     }
 
     /// Whether the group fits the members: a group of one as long as there is no other member, and any
@@ -208,7 +218,7 @@ impl<'a> StepContext<'a> {
 
     /// Whether this node is to get the log. Outsiders of a partition only ask its primary.
     pub(crate) fn is_insider(&self) -> bool {
-        self.scope.is_whole() || self.owners().should_hold
+        self.is_whole || self.owners.should_hold
     }
 
     /// Whether the placement prefers one node to another as the primary.
@@ -295,6 +305,26 @@ impl<'a> StepContext<'a> {
             }
             GroupScope::Part(_) => {}
         }
+    }
+
+    /// This node no longer counts on the primary, which may be this node.
+    pub(crate) fn give_up_primary(
+        &mut self,
+        raft: &mut GroupRaft,
+        node: NodeId,
+        reason: LossReason,
+    ) {
+        self.note(GroupNote::PrimaryLost { node, reason });
+        raft.lose_leader();
+    }
+
+    /// Asks for an fsync of all that is committed, which will wake the group. Returns its number.
+    pub(crate) fn request_fsync(&mut self) -> u64 {
+        self.inbox.set_awaits_fsync(true);
+        let number = self.storage.next_fsync();
+        self.storage.note_commit_at(Durability::Always);
+        self.call.push(Effect::FsyncNow);
+        number
     }
 
     /// This node goes on without the entries that were committed until now.

@@ -53,7 +53,8 @@ pub(crate) fn voter_count(view: &View, scope: GroupScope) -> usize {
 /// most. Those that are long gone come last, and the present voters are kept where possible.
 pub(crate) fn narrow(
     regions: &Regions,
-    (me, voters): (NodeId, &Voters),
+    me: NodeId,
+    voters: &Voters,
     nodes: &mut BTreeMap<NodeId, Prospect>,
 ) {
     let of = |id: &NodeId| nodes.get(id).copied().unwrap_or_default();

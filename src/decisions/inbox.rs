@@ -1,12 +1,13 @@
 //! What other threads leave for the task that works on decisions, and what they need to know of it.
 
 use std::collections::BTreeSet;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::Ordering::SeqCst;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 
 use netdb_core::clock::{ActorId, NodeId};
 use netdb_core::placement::{Keyspace, PartitionId};
 use netdb_replication::{
-    Call, Consistency, EarlyRows, Effect, GroupMessage, Ordered, Primaries, Rank, ReplyTo, Request,
+    Call, Consistency, EarlyRows, Effect, GroupMessage, Ordered, Primaries, ReplyTo, Request,
 };
 
 use super::scope::GroupScope;
@@ -45,6 +46,7 @@ pub enum GroupInput {
 }
 
 /// The inputs, and facts that are read without a lock.
+#[derive(Default)]
 pub struct Inbox {
     inputs: Ordered<Vec<GroupInput>>,
     has_group: AtomicBool,
@@ -77,38 +79,30 @@ struct GroupFlags {
 }
 
 /// Whether the copies of a group's partitions may show a part of a decision.
+#[derive(Default)]
 pub struct Tears {
+    /// The tears since the start, which is itself the tear with the number one.
     count: AtomicU64,
     mended: AtomicU64,
 
     source: AtomicU64,
 }
 
-impl Default for Tears {
-    fn default() -> Self {
-        Self {
-            count: AtomicU64::new(1),
-            mended: AtomicU64::new(0),
-            source: AtomicU64::new(0),
-        }
-    }
-}
-
 impl Tears {
     /// Marks the copies as torn, by the rows of this peer.
     pub fn tear(&self, source: Option<NodeId>) {
-        (self.source).store(source.unwrap_or_default().0, Ordering::SeqCst);
-        self.count.fetch_add(1, Ordering::SeqCst);
+        (self.source).store(source.unwrap_or_default().0, SeqCst);
+        self.count.fetch_add(1, SeqCst);
     }
 
     /// The number of the last tear, unless it is mended.
     pub fn last(&self) -> Option<u64> {
-        let count = self.count.load(Ordering::SeqCst);
-        (count != self.mended.load(Ordering::SeqCst)).then_some(count)
+        let last = self.count.load(SeqCst) + 1;
+        (last != self.mended.load(SeqCst)).then_some(last)
     }
 
     pub(crate) fn mend(&self, tear: u64) {
-        self.mended.store(tear, Ordering::SeqCst);
+        self.mended.store(tear, SeqCst);
     }
 
     /// The peer whose rows made the last tear.
@@ -118,25 +112,15 @@ impl Tears {
 }
 
 fn node_in(cell: &AtomicU64) -> Option<NodeId> {
-    Some(NodeId(cell.load(Ordering::SeqCst))).filter(|node| node.0 != 0)
+    Some(NodeId(cell.load(SeqCst))).filter(|node| node.0 != 0)
 }
 
 impl Inbox {
     /// An empty inbox of a node that is in no group yet.
     pub fn new(keyspace: Keyspace) -> Self {
         Self {
-            inputs: Ordered::new(Rank::Detail, Vec::new()),
-            has_group: AtomicBool::new(false),
-            is_divided: AtomicBool::new(false),
-            whole: GroupFlags::default(),
             parts: keyspace.all().map(|_| GroupFlags::default()).collect(),
-            stopping: Ordered::new(Rank::Detail, BTreeSet::new()),
-            has_new_primaries: AtomicBool::new(false),
-            awaits_writes: AtomicBool::new(false),
-            awaits_fsync: AtomicBool::new(false),
-            seeds: SeedWatch::default(),
-            #[cfg(feature = "testing")]
-            observed: Ordered::new(Rank::Detail, None),
+            ..Self::default()
         }
     }
 
@@ -170,50 +154,46 @@ impl Inbox {
 
     /// Writes have arrived. Wakes the task if a group waits for writes.
     pub fn note_writes(&self, call: &mut Call<'_>) {
-        call.extend(
-            self.awaits_writes
-                .load(Ordering::SeqCst)
-                .then_some(Effect::Decide),
-        );
+        if self.awaits_writes.load(SeqCst) {
+            call.push(Effect::Decide);
+        }
     }
 
     /// An fsync has ended. Wakes the task if a group waits for one.
     pub fn note_fsync(&self, call: &mut Call<'_>) {
-        call.extend(
-            self.awaits_fsync
-                .load(Ordering::SeqCst)
-                .then_some(Effect::Decide),
-        );
+        if self.awaits_fsync.load(SeqCst) {
+            call.push(Effect::Decide);
+        }
     }
 
     pub(crate) fn set_awaits_writes(&self, awaits: bool) {
-        self.awaits_writes.store(awaits, Ordering::SeqCst);
+        self.awaits_writes.store(awaits, SeqCst);
     }
 
     pub(crate) fn set_awaits_fsync(&self, awaits: bool) {
-        self.awaits_fsync.store(awaits, Ordering::SeqCst);
+        self.awaits_fsync.store(awaits, SeqCst);
     }
 
     /// Whether groups with other members make the decisions, and not a group of one.
     pub fn has_group(&self) -> bool {
-        self.has_group.load(Ordering::SeqCst)
+        self.has_group.load(SeqCst)
     }
 
     pub(crate) fn set_has_group(&self, has_group: bool) {
-        self.has_group.store(has_group, Ordering::SeqCst);
+        self.has_group.store(has_group, SeqCst);
     }
 
     /// Whether each partition has a group of its own.
     pub(crate) fn is_divided(&self) -> bool {
-        self.is_divided.load(Ordering::SeqCst)
+        self.is_divided.load(SeqCst)
     }
 
     pub(crate) fn set_divided(&self, is_divided: bool) {
         if self.is_divided() != is_divided {
             let all = self.parts.iter().chain([&self.whole]);
             all.for_each(|of| of.tears.tear(None));
-            self.is_divided.store(is_divided, Ordering::SeqCst);
-            self.has_new_primaries.store(true, Ordering::SeqCst);
+            self.is_divided.store(is_divided, SeqCst);
+            self.has_new_primaries.store(true, SeqCst);
         }
     }
 
@@ -239,7 +219,7 @@ impl Inbox {
 
     pub(crate) fn set_awaited(&self, scope: GroupScope, name: Option<NodeId>) {
         let name = name.unwrap_or_default().0;
-        self.of(scope).awaited.store(name, Ordering::SeqCst);
+        self.of(scope).awaited.store(name, SeqCst);
     }
 
     pub(crate) fn tears(&self, scope: GroupScope) -> &Tears {
@@ -254,39 +234,39 @@ impl Inbox {
     /// The primary that the group of a partition has now.
     pub fn primary_of(&self, id: PartitionId) -> Option<NodeId> {
         let of = self.of_partition(id);
-        node_in(&of.last_primary).filter(|_| of.has_primary.load(Ordering::SeqCst))
+        node_in(&of.last_primary).filter(|_| of.has_primary.load(SeqCst))
     }
 
     /// Whether this node, as the primary, may have decisions for a partition that its copy lacks. This
     /// becomes true only while the copy is locked.
     pub fn is_drafting(&self, id: PartitionId) -> bool {
         let flags = self.of(GroupScope::Part(id));
-        flags.is_drafting.load(Ordering::SeqCst)
+        flags.is_drafting.load(SeqCst)
     }
 
     pub(crate) fn set_drafting(&self, id: PartitionId, is_drafting: bool) {
         let flags = self.of(GroupScope::Part(id));
-        flags.is_drafting.store(is_drafting, Ordering::SeqCst);
+        flags.is_drafting.store(is_drafting, SeqCst);
     }
 
     /// Whether this node votes in the group of a partition, or may have to.
     pub fn votes_for(&self, id: PartitionId) -> bool {
-        let votes = |of: &GroupFlags| of.votes.load(Ordering::SeqCst);
+        let votes = |of: &GroupFlags| of.votes.load(SeqCst);
         votes(&self.whole) || votes(self.of(GroupScope::Part(id)))
     }
 
     pub(crate) fn set_votes(&self, scope: GroupScope, votes: bool) {
-        self.of(scope).votes.store(votes, Ordering::SeqCst);
+        self.of(scope).votes.store(votes, SeqCst);
     }
 
     /// Whether groups decide, and that of this partition has no primary.
     pub fn lacks_primary(&self, id: PartitionId) -> bool {
-        self.has_group() && !self.of_partition(id).has_primary.load(Ordering::SeqCst)
+        self.has_group() && !self.of_partition(id).has_primary.load(SeqCst)
     }
 
     pub(crate) fn set_primary(&self, scope: GroupScope, primary: Option<NodeId>) {
         let has_primary = &self.of(scope).has_primary;
-        has_primary.store(primary.is_some(), Ordering::SeqCst);
+        has_primary.store(primary.is_some(), SeqCst);
         if primary.is_some() {
             self.set_last_primary(scope, primary);
         }
@@ -300,8 +280,8 @@ impl Inbox {
 
     fn set_last_primary(&self, scope: GroupScope, primary: Option<NodeId>) {
         let id = primary.unwrap_or_default().0;
-        if self.of(scope).last_primary.swap(id, Ordering::SeqCst) != id {
-            self.has_new_primaries.store(true, Ordering::SeqCst);
+        if self.of(scope).last_primary.swap(id, SeqCst) != id {
+            self.has_new_primaries.store(true, SeqCst);
         }
     }
 
@@ -311,12 +291,12 @@ impl Inbox {
         } else {
             self.stopping.lock().remove(&id)
         };
-        self.has_new_primaries.fetch_or(is_news, Ordering::SeqCst);
+        self.has_new_primaries.fetch_or(is_news, SeqCst);
     }
 
     /// Whether [`primaries`](Self::primaries) has changed since the last call.
     pub fn take_news(&self) -> bool {
-        self.has_new_primaries.swap(false, Ordering::SeqCst)
+        self.has_new_primaries.swap(false, SeqCst)
     }
 
     /// The primaries that the groups have, or had last.

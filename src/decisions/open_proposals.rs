@@ -66,6 +66,7 @@ pub(crate) struct Addressee {
 }
 
 /// The open requests, by the numbers of their tickets.
+#[derive(Default)]
 pub(crate) struct OpenProposals {
     open: BTreeMap<u64, OpenProposal>,
     last_number: u64,
@@ -93,20 +94,9 @@ impl OpenProposals {
     /// `first` is random, so that no ticket of an earlier process recurs.
     pub(crate) fn new(first: u64, start: u64) -> Self {
         Self {
-            open: BTreeMap::new(),
             last_number: (first >> 1).max(1),
             round: AskingRound { start, number: 0 },
-            term: None,
-            sent: 0,
-            unanswered_bytes: 0,
-            seen: (0, 0),
-            served: Instant::ZERO,
-            reminded: Instant::ZERO,
-            applied: Instant::ZERO,
-            is_behind: false,
-            is_late: false,
-            own_writes: OwnWrites::default(),
-            awaits_region: false,
+            ..Self::default()
         }
     }
 
@@ -366,13 +356,9 @@ impl OpenProposals {
         }
     }
 
-    /// This node leaves the group, whose last entry it `has_applied` or not. Returns the requests that
-    /// are to be asked again elsewhere; those that may have taken effect fail.
-    pub(crate) fn leave(
-        &mut self,
-        context: &mut StepContext<'_>,
-        has_applied: bool,
-    ) -> Vec<Proposal> {
+    /// This node leaves the group, whose last entry it `has_applied` or not. Requests that may have
+    /// taken effect fail, and the others are left to another group.
+    pub(crate) fn leave(&mut self, context: &mut StepContext<'_>, has_applied: bool) {
         // Where each side decides, an entry may be applied that no majority of the owners has.
         if !has_applied && !context.scope.needs_majority(context.view, false) {
             let unconfirmed = self.open.values_mut().filter(|ask| {
@@ -381,17 +367,15 @@ impl OpenProposals {
             unconfirmed.for_each(|ask| ask.decided = None);
         }
         self.answer_decided(context);
-        let mut again = Vec::new();
         while let Some((number, ask)) = self.open.first_key_value() {
             let is_void = ask.exposure == 0 || has_applied && ask.since >= self.seen.0;
             if is_void || ask.proposal.request.may_repeat() {
-                again.extend(self.withdraw(*number))
+                context.pass_on(self.withdraw(*number))
             } else {
                 self.finish(context, *number, None)
             }
         }
         (self.term, self.sent, self.seen) = (None, 0, (0, 0));
-        again
     }
 
     /// Takes a request out, for a group of one that answers it by itself.

@@ -154,7 +154,7 @@ impl Prerequisites {
         let (view, mut has_ended) = (context.view, false);
         self.0.retain(|asker, waits| {
             // The writes are in the region of the node that has named them.
-            let mut sources = context.owners().reachable_owners.clone();
+            let mut sources = context.owners.reachable_owners.clone();
             sources.retain(|id| id != asker && !view.placement.are_apart(*id, *asker));
             sources.extend(view.reachable.get(asker));
             waits.retain_mut(|Prerequisite { wait, .. }| {

@@ -48,17 +48,6 @@ impl ReturnedClaims {
         earliest_ms < self.complete_from_ms || self.tickets.iter().any(|(of, _)| *of == ticket)
     }
 
-    /// Whether [`amend`](Self::amend) may change the reply to this request.
-    pub(crate) fn concerns(request: &Request) -> bool {
-        let Request::Alter { alter, .. } = request else {
-            return false;
-        };
-        match alter {
-            CollectionWrite::Settle { is_delivered, .. } => !is_delivered,
-            other => matches!(other, CollectionWrite::CountClaims { .. }),
-        }
-    }
-
     /// The reply that the log is to have, if the store has given this one.
     pub(crate) fn amend(&mut self, request: &Request, reply: Reply, now_ms: u64) -> Reply {
         let (Request::Alter { alter, .. }, Reply::Altered(claimed)) = (request, &reply) else {

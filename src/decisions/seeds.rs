@@ -4,7 +4,8 @@
 //! locks and numbers again. It cannot know which. If nothing runs at any seed, it takes itself for
 //! the first. If a seed is silent, a cluster may be deciding there right now, so its decisions wait.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::SeqCst;
 
 use netdb_core::placement::SplitRule;
 use netdb_replication::{ConsistencyLevel, View};
@@ -39,18 +40,18 @@ impl SeedWatch {
         view.is_provisional
             && view.members.is_empty()
             && view.split_rule == SplitRule::Majority
-            && cause.load(Ordering::SeqCst)
-            && !self.is_over.load(Ordering::SeqCst)
+            && cause.load(SeqCst)
+            && !self.is_over.load(SeqCst)
     }
 
     /// Replaces what is known.
     pub fn note(&self, missing: MissingSeeds) {
-        (self.is_missing).store(missing != MissingSeeds::None, Ordering::SeqCst);
-        (self.is_silent).store(missing == MissingSeeds::Silent, Ordering::SeqCst);
+        (self.is_missing).store(missing != MissingSeeds::None, SeqCst);
+        (self.is_silent).store(missing == MissingSeeds::Silent, SeqCst);
     }
 
     /// From now on no decision waits for a seed.
     pub fn end(&self) {
-        self.is_over.store(true, Ordering::SeqCst);
+        self.is_over.store(true, SeqCst);
     }
 }

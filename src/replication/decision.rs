@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::change::Change;
 use crate::elements::{CollectionRead, CollectionWrite};
+use crate::lengths::total_len;
 use crate::ordered::OrderedWrite;
 use crate::request::Request;
 use crate::write_wait::Frontier;
@@ -37,7 +38,7 @@ impl PrimaryMessage {
     /// About how many bytes of keys and values it has.
     pub fn bytes(&self) -> usize {
         match self {
-            Self::Overdue(_, rows) | Self::Abandoned(_, rows) => rows.iter().map(Bytes::len).sum(),
+            Self::Overdue(_, rows) | Self::Abandoned(_, rows) => total_len(rows),
             Self::Preceding(_) => 0,
         }
     }

@@ -215,7 +215,7 @@ impl ReplyTo {
     /// The author of the request's changes, if it is a client of this node that has one.
     pub fn author(&self) -> Option<u64> {
         match self {
-            Self::Here(waiter) => waiter.author(),
+            Self::Here(waiter) => waiter.requester().author(),
             Self::Peer(_) | Self::Wait(_) => None,
         }
     }
@@ -223,7 +223,7 @@ impl ReplyTo {
     /// The [lane](Requester::lane) of the request; zero if it has none.
     pub fn lane(&self) -> u64 {
         match self {
-            Self::Here(waiter) => waiter.lane(),
+            Self::Here(waiter) => waiter.requester().lane(),
             Self::Peer(_) | Self::Wait(_) => 0,
         }
     }

@@ -6,6 +6,7 @@ use netdb_core::object::{CollectionKind, Decimal, Ticket};
 use serde::{Deserialize, Serialize};
 
 use crate::fields::FieldWrite;
+use crate::lengths::{elements_len, total_len};
 use crate::ordered::{OrderedWrite, Side, Stretch};
 use crate::stream::{StreamRead, StreamWrite};
 
@@ -176,9 +177,7 @@ impl CollectionRead {
     /// Approximate size of the read in bytes.
     pub fn bytes(&self) -> usize {
         match self {
-            Self::Values { elements } | Self::Lives(elements) => {
-                elements.iter().map(Bytes::len).sum()
-            }
+            Self::Values { elements } | Self::Lives(elements) => total_len(elements),
             Self::Range { stretch, .. } | Self::CountIn(stretch) => stretch.bytes(),
             Self::Rank { member, .. } => member.len(),
             Self::Stream(read) | Self::StreamCopy(read) => read.bytes(),
@@ -239,17 +238,15 @@ impl CollectionWrite {
     /// Approximate size of the write in bytes.
     pub fn bytes(&self) -> usize {
         match self {
-            Self::Put { elements, .. } => elements.iter().map(|(e, v)| e.len() + v.len()).sum(),
-            Self::Remove { elements } => elements.iter().map(Bytes::len).sum(),
+            Self::Put { elements, .. } => elements_len(elements),
+            Self::Remove { elements } => total_len(elements),
             Self::Add { element, .. } => element.len(),
             Self::Pop { .. } | Self::Take { .. } => 0,
             Self::Ordered(write) => write.bytes(),
             Self::Stream(write) => write.bytes(),
             Self::Fields(write) => write.bytes(),
             Self::Delivered { claims } => claims.iter().map(|(row, _)| row.len()).sum(),
-            Self::Settle { rows, .. } | Self::CountClaims { rows, .. } => {
-                rows.iter().map(Bytes::len).sum()
-            }
+            Self::Settle { rows, .. } | Self::CountClaims { rows, .. } => total_len(rows),
         }
     }
 }

@@ -5,6 +5,7 @@ use netdb_core::clock::Dot;
 use serde::{Deserialize, Serialize};
 
 use crate::change::{ExpiryCondition, OnlyIf, SetExpiry};
+use crate::lengths::total_len;
 
 /// A change of at most [`ELEMENTS_MAX`](super::ELEMENTS_MAX) fields of a hash, one after the other.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -58,7 +59,7 @@ impl FieldWrite {
                 .iter()
                 .map(|(name, value, _)| name.len() + value.len())
                 .sum(),
-            Self::End { fields, .. } => fields.iter().map(Bytes::len).sum(),
+            Self::End { fields, .. } => total_len(fields),
         }
     }
 }

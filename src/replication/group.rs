@@ -20,7 +20,7 @@ use crate::write_wait::Frontier;
 const DOTS_BYTES: usize = 128;
 
 /// Names a group. Of two that meet, the greater goes on.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct GroupId {
     /// One more than that of any group which its founder knew.
     pub epoch: u64,
@@ -78,9 +78,10 @@ pub enum EntryPayload {
 }
 
 /// How well a node could serve as the primary.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Fitness {
     /// It is no owner, or stores nothing.
+    #[default]
     Unable,
     /// It stops or leaves, lacks data, keeps stalling, or takes only deletions.
     Reluctant,

@@ -23,6 +23,7 @@ mod fields;
 mod group;
 mod group_status;
 mod lease;
+mod lengths;
 mod lock_order;
 mod message;
 mod ordered;

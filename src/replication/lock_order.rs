@@ -65,6 +65,13 @@ pub struct Ordered<T> {
     lock: Mutex<T>,
 }
 
+/// A lock of the last rank, under which a thread takes no other.
+impl<T: Default> Default for Ordered<T> {
+    fn default() -> Self {
+        Self::new(Rank::Detail, T::default())
+    }
+}
+
 impl<T> Ordered<T> {
     /// A lock of this rank around a value.
     pub fn new(rank: Rank, value: T) -> Self {

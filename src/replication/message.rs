@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 use crate::decision::PrimaryMessage;
 use crate::group::GroupMessage;
 use crate::lease::LeaseMessage;
+use crate::lengths::total_len;
 use crate::reply::Reply;
 use crate::request::Request;
 use crate::waits::UNAWAITED;
@@ -286,7 +287,7 @@ impl SurveyMessage {
     pub fn bytes(&self) -> usize {
         match self {
             Self::Question { question, .. } => question.len(),
-            Self::Answer { answer, .. } => answer.as_ref().map_or(0, Bytes::len),
+            Self::Answer { answer, .. } => total_len(answer),
         }
     }
 }

@@ -18,6 +18,8 @@ use netdb_core::clock::Dot;
 use netdb_core::object::Score;
 use serde::{Deserialize, Serialize};
 
+use crate::lengths::total_len;
+
 /// An end of a list or a sorted set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Side {
@@ -178,7 +180,7 @@ impl OrderedWrite {
     /// Approximate size of the write in bytes.
     pub fn bytes(&self) -> usize {
         match self {
-            Self::Push { items, .. } => items.iter().map(Bytes::len).sum(),
+            Self::Push { items, .. } => total_len(items),
             Self::SetAt { item, .. } | Self::RemoveEqual { item, .. } => item.len(),
             Self::Insert { pivot, item, .. } => pivot.len() + item.len(),
             Self::RemoveIn(stretch) => stretch.bytes(),

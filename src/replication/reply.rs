@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::change::Changed;
 use crate::elements::{CollectionResult, KeySummary};
 use crate::fields::{FieldLife, FieldResult};
+use crate::lengths::{elements_len, total_len};
 use crate::ordered::OrderedResult;
 use crate::refusal::RequestError;
 use crate::stream::StreamResult;
@@ -140,25 +141,20 @@ impl Reply {
         match self {
             Self::Ran { answer, .. } => answer.len(),
             Self::Stream(result) => result.bytes(),
-            Self::Value(value) => value.as_ref().map_or(0, Bytes::len),
+            Self::Value(value) => total_len(value),
             Self::Version(version) => version.as_ref().map_or(0, |v| v.value.len()),
             Self::Object(object) => object.versions.value_bytes(),
-            Self::Changed(changed) => changed.before.as_ref().map_or(0, Bytes::len),
-            Self::Keys { keys, .. } => keys.iter().map(Bytes::len).sum(),
+            Self::Changed(changed) => total_len(&changed.before),
+            Self::Keys { keys, .. } => total_len(keys),
             Self::Lives(lives) => size_of_val(lives.as_slice()),
             Self::Values(values) | Self::Fields(FieldResult { values, .. }) => {
-                values.iter().flatten().map(Bytes::len).sum()
+                total_len(values.iter().flatten())
             }
-            Self::Elements { elements, .. } => {
-                elements.iter().map(|(e, v)| e.len() + v.len()).sum()
-            }
-            Self::Altered(altered) => altered.taken.iter().map(Bytes::len).sum(),
-            Self::Emptied { next, .. } => next.as_ref().map_or(0, Bytes::len),
+            Self::Elements { elements, .. } => elements_len(elements),
+            Self::Altered(altered) => total_len(&altered.taken),
+            Self::Emptied { next, .. } => total_len(next),
             Self::Progress(clock) => clock.entries().count().saturating_mul(ENTRY_BYTES),
-            Self::Taken { elements, rows, .. } => {
-                let elements = elements.iter().map(|(e, v)| e.len() + v.len());
-                elements.chain(rows.iter().map(Bytes::len)).sum()
-            }
+            Self::Taken { elements, rows, .. } => elements_len(elements) + total_len(rows),
             Self::Ordered(result) => result.rest.as_ref().map_or(0, |rest| rest.bytes()),
             Self::Exists(_)
             | Self::Ranked(_)

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::change::Change;
 use crate::elements::{CollectionRead, CollectionWrite};
+use crate::lengths::total_len;
 use crate::stream::StreamWait;
 use crate::wait_queue::{QueuePlace, QueueStep};
 
@@ -289,24 +290,20 @@ impl Request {
     /// Approximate size of the request in bytes.
     pub fn bytes(&self) -> usize {
         let value = match self {
-            Self::Run { keys, program } => {
-                program.len() + keys.iter().map(Bytes::len).sum::<usize>()
-            }
+            Self::Run { keys, program } => program.len() + total_len(keys),
             Self::Put { value, .. } | Self::Replace { value, .. } => value.len(),
             Self::Update { change, .. } => change.bytes(),
             Self::Ask { ask, .. } => ask.bytes(),
             Self::Alter { alter, .. } => alter.bytes(),
-            Self::Names { prefix, after, .. } => {
-                prefix.len() + after.as_ref().map_or(0, Bytes::len)
-            }
+            Self::Names { prefix, after, .. } => prefix.len() + total_len(after),
             Self::InNamespace {
                 what: NamespaceRequest::Empty { after },
                 ..
             }
-            | Self::Empty { after, .. } => after.as_ref().map_or(0, Bytes::len),
+            | Self::Empty { after, .. } => total_len(after),
             _ => 0,
         };
-        self.key().map_or(0, Bytes::len).saturating_add(value)
+        total_len(self.key()).saturating_add(value)
     }
 
     /// Approximate number of rows that the request writes.

@@ -1,7 +1,8 @@
 //! A node's storage engine, and how far its commits have come on their way to the disk.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering, fence};
+use std::sync::atomic::Ordering::{AcqRel, Acquire, Relaxed, Release, SeqCst};
+use std::sync::atomic::{AtomicBool, AtomicU64, fence};
 
 use crossbeam_utils::CachePadded;
 use netdb_core::consistency::Durability;
@@ -76,8 +77,8 @@ impl NodeStorage {
 
     /// A write that waits for replicas was staged.
     pub fn note_staged(&self) {
-        if !self.has_staged.load(Ordering::Acquire) {
-            self.has_staged.store(true, Ordering::Release);
+        if !self.has_staged.load(Acquire) {
+            self.has_staged.store(true, Release);
         }
     }
 
@@ -85,7 +86,7 @@ impl NodeStorage {
     /// may have been lost since it was last called.
     pub fn flush(&self, lost: impl FnOnce()) -> bool {
         let is_flushed = self.room.is_some() || self.engine.read().flush().is_ok();
-        if !is_flushed && self.has_staged.swap(false, Ordering::AcqRel) {
+        if !is_flushed && self.has_staged.swap(false, AcqRel) {
             lost();
         }
         is_flushed
@@ -99,9 +100,9 @@ impl NodeStorage {
         }
         // Nearly always it is set, and a store would take it away from the other cores. The fence
         // keeps the commit before the look, and so before the fsync that clears what was seen.
-        fence(Ordering::SeqCst);
-        if !self.is_dirty.load(Ordering::Relaxed) {
-            self.is_dirty.store(true, Ordering::Release);
+        fence(SeqCst);
+        if !self.is_dirty.load(Relaxed) {
+            self.is_dirty.store(true, Release);
         }
     }
 
@@ -112,32 +113,32 @@ impl NodeStorage {
 
     /// Whether commits were noted since the last call.
     pub fn take_commits(&self) -> bool {
-        let is_dirty = self.is_dirty.swap(false, Ordering::AcqRel);
-        fence(Ordering::SeqCst);
+        let is_dirty = self.is_dirty.swap(false, AcqRel);
+        fence(SeqCst);
         is_dirty
     }
 
     /// The number of the next fsync. It covers all commits noted before this call.
     pub fn next_fsync(&self) -> u64 {
-        self.begun.load(Ordering::Acquire) + 1
+        self.begun.load(Acquire) + 1
     }
 
     /// An fsync begins. Returns its number.
     pub fn begin_fsync(&self) -> u64 {
-        self.begun.fetch_add(1, Ordering::AcqRel) + 1
+        self.begun.fetch_add(1, AcqRel) + 1
     }
 
     /// An fsync has ended. If it failed, another one is needed.
     pub fn end_fsync(&self, number: u64, is_kept: bool) {
         if is_kept {
-            self.kept.fetch_max(number, Ordering::AcqRel);
+            self.kept.fetch_max(number, AcqRel);
         } else {
-            self.is_dirty.store(true, Ordering::Release);
+            self.is_dirty.store(true, Release);
         }
     }
 
     /// Whether fsync `number`, or a later one, has succeeded.
     pub fn is_kept(&self, number: u64) -> bool {
-        self.kept.load(Ordering::Acquire) >= number
+        self.kept.load(Acquire) >= number
     }
 }

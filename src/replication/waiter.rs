@@ -43,12 +43,8 @@ impl Waiter {
         self.0.has_gone()
     }
 
-    pub(crate) fn author(&self) -> Option<u64> {
-        self.0.author()
-    }
-
-    pub(crate) fn lane(&self) -> u64 {
-        self.0.lane()
+    pub(crate) fn requester(&self) -> &dyn Requester {
+        &*self.0
     }
 
     /// The client, if it is of this type.

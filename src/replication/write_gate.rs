@@ -7,7 +7,8 @@
 //! While a disk is nearly full, deletions are still accepted, because they free space.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 
 use parking_lot::RwLock;
 
@@ -47,7 +48,7 @@ impl Gate {
     /// Accepts all changes.
     pub fn open(&self) {
         self.set(None, false);
-        self.has_missed.store(false, Ordering::Relaxed);
+        self.has_missed.store(false, Relaxed);
     }
 
     fn set(&self, closed: Option<(&str, bool)>, is_pause: bool) {
@@ -79,11 +80,11 @@ impl Gate {
 
     /// Notes that data of a peer was dropped.
     pub fn miss(&self) {
-        self.has_missed.store(true, Ordering::Relaxed);
+        self.has_missed.store(true, Relaxed);
     }
 
     /// Whether other members have data that this node dropped, while the gate is still closed.
     pub fn has_missed(&self) -> bool {
-        self.has_missed.load(Ordering::Relaxed) && self.is_closed()
+        self.has_missed.load(Relaxed) && self.is_closed()
     }
 }

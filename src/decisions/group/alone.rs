@@ -9,7 +9,6 @@
 //! No other node ever hears of this group. It ends when a second member appears, and so it cannot
 //! displace the group of a cluster that this node finds later.
 
-use netdb_core::clock::NodeId;
 use netdb_raft::Raft;
 use netdb_replication::GroupId;
 
@@ -37,11 +36,9 @@ impl RaftGroup {
         while raft.next_to_apply().is_some() {
             raft.mark_applied();
         }
-        let id = GroupId {
-            epoch: 0,
-            name: NodeId::default(),
-        };
-        let seat = self.seat.insert(GroupSeat::new(id, context.scope, raft));
+        let seat = self
+            .seat
+            .insert(GroupSeat::new(GroupId::default(), context.scope, raft));
         seat.is_alone = true;
         context.set_alone(true);
         context.stir();

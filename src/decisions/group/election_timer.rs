@@ -92,7 +92,8 @@ impl ElectionTimer {
         &mut self,
         context: &StepContext<'_>,
         raft: &GroupRaft,
-        (from, last): (NodeId, LogPosition),
+        from: NodeId,
+        last: LogPosition,
         insists: bool,
     ) -> bool {
         if let Some(primary) = raft.leader() {
@@ -147,7 +148,7 @@ impl ElectionTimer {
             self.next = context.awake
                 + context.jitter(ELECTION_TIME * context.slowness * (1 << self.elections));
             self.elections = (self.elections + 1).min(DOUBLINGS_MAX);
-        } else if self.next <= context.awake && context.gate.why_refused(true).is_none() {
+        } else if self.next <= context.awake && context.can_store() {
             let is_orderly = self
                 .vacancy(context)
                 .is_some_and(|time| time < ORDERLY_FOR * context.slowness);

@@ -34,7 +34,7 @@ const RETURN_WAIT: Duration = Duration::from_millis(300);
 impl RaftGroup {
     /// Leaves, joins or founds a group, if that is due.
     pub(crate) fn review_seat(&mut self, context: &mut StepContext<'_>) {
-        if context.is_overtaken && !context.scope.is_whole() {
+        if context.is_overtaken && !context.is_whole {
             self.latest = self.latest.map(|(id, _)| (id, GroupFate::Ended));
         }
         let Some(seat) = &mut self.seat else {
@@ -75,10 +75,7 @@ impl RaftGroup {
             Some((_, GroupFate::Running)) if !self.is_held_up(context) => {
                 self.take_seat(context, None)
             }
-            _ if context.view.is_alone()
-                && !self.is_held_up(context)
-                && context.scope.is_whole() =>
-            {
+            _ if context.view.is_alone() && !self.is_held_up(context) && context.is_whole => {
                 self.found_alone(context)
             }
             _ if self.lacks_group(context) => {
@@ -97,9 +94,7 @@ impl RaftGroup {
                     self.found(context, FoundingReason::Side);
                 }
             }
-            _ if self.is_held_up(context) && context.scope.is_whole() => {
-                self.unseated = context.awake
-            }
+            _ if self.is_held_up(context) && context.is_whole => self.unseated = context.awake,
             _ if self.is_held_up(context) => self.pass_requests_on(context),
             _ => {}
         }
@@ -107,7 +102,7 @@ impl RaftGroup {
 
     /// Whether this node enters no group for now, because the groups of partitions are in the way.
     pub(crate) fn is_held_up(&self, context: &StepContext<'_>) -> bool {
-        if context.scope.is_whole() {
+        if context.is_whole {
             context.is_divided
         } else {
             context.is_uniting && self.latest.is_none_or(|of| of.1 != GroupFate::Running)
@@ -155,10 +150,7 @@ impl RaftGroup {
         };
         let own = rank(context.me, &self.standing(context, false));
         let mut others = self.standings.iter();
-        own.0
-            && others.all(|(id, (of, _))| {
-                !context.presence.reachable().contains(id) || rank(*id, of) < own
-            })
+        own.0 && others.all(|(id, (of, _))| !context.reaches(*id) || rank(*id, of) < own)
     }
 
     /// Whether the voters that can be reached, and that have their logs, are a majority.
@@ -168,8 +160,7 @@ impl RaftGroup {
             if id == context.me {
                 seat.raft.is_voter()
             } else {
-                context.presence.reachable().contains(&id)
-                    && self.standings.get(&id).is_none_or(has_log)
+                context.reaches(id) && self.standings.get(&id).is_none_or(has_log)
             }
         })
     }
@@ -190,16 +181,16 @@ impl RaftGroup {
         {
             return None;
         }
-        let is_there = |id: &NodeId| *id == context.me || context.presence.reachable().contains(id);
+        let is_there = |id: &NodeId| *id == context.me || context.reaches(*id);
         let voters = &seat.raft.voters().nodes;
         // Those that seem to have forgotten may have handed a partition to its new owners.
-        let has_owners = context.scope.is_whole() || context.owners().owners.iter().all(is_there);
+        let has_owners = context.is_whole || context.owners.owners.iter().all(is_there);
         if context.view.members.iter().all(is_there) && voters.is_empty()
             || voters.keys().all(is_there) && !voters.is_empty() && has_owners
         {
             return Some(FoundingReason::Forgotten);
         }
-        if context.owners().within_reach() == 0 {
+        if context.owners.within_reach() == 0 {
             return None;
         }
         if self.is_given_up(context) {
@@ -238,7 +229,7 @@ impl RaftGroup {
             None if !self.lacks_group(context) => {
                 return Err(RecoverError::NoGroup);
             }
-            Some(_) if !context.scope.is_whole() => self.given_up = Some(context.awake),
+            Some(_) if !context.is_whole => self.given_up = Some(context.awake),
             _ if self.fitness.0 == Fitness::Unable => return Err(RecoverError::Unable),
             _ => self.found(context, FoundingReason::Operator),
         }
@@ -305,8 +296,7 @@ impl RaftGroup {
             context.set_alone(false);
         }
         self.hear_own_results(context);
-        let strays = self.proposals.leave(context, has_applied);
-        context.pass_on(strays);
+        self.proposals.leave(context, has_applied);
         self.journal.begin_another_log();
         self.withheld.clear();
         (self.unseated, self.given_up) = (context.awake, None);
@@ -328,14 +318,14 @@ impl RaftGroup {
         let has_ended = self
             .latest
             .is_some_and(|(_, fate)| fate == GroupFate::Ended);
-        has_ended && self.seat.is_none() && self.proposals.len() == 0
+        has_ended && self.seat.is_none() && !self.has_open_requests()
     }
 
     /// Forgets the groups that a partition has had. Its next one has the name of the `parent`, so that
     /// it takes over the sums of its counters.
     pub(crate) fn adopt(&mut self, parent: GroupId, whole: &Self) {
         self.latest = Some((parent, GroupFate::Running));
-        self.journal.set_parent(Some(parent));
+        self.parent = Some(parent);
         (self.seat, self.told) = (None, None);
         self.standings.clear();
         (self.found_trust, self.has_failed_engine) = (None, whole.has_failed_engine);
@@ -369,7 +359,7 @@ impl RaftGroup {
         let primary = split_state.and_then(|of| of.primaries.get(usize::from(id.0)));
         if let Some((seat, primary)) = self.seat.as_mut().zip(primary) {
             seat.raft.appoint(*primary);
-            if *primary != me && !context.presence.reachable().contains(primary) {
+            if *primary != me && !context.reaches(*primary) {
                 seat.raft.lose_leader();
             }
         }

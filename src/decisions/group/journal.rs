@@ -44,17 +44,13 @@ pub(crate) struct Pledges {
 type StateRecord = (u8, Pledges, LogBase, u64);
 
 /// What a node finds on its disk.
-pub(crate) struct Recalled {
-    pub(crate) pledges: Pledges,
-    pub(crate) raft: Option<GroupRaft>,
-}
+type Recalled = (Pledges, Option<GroupRaft>, Option<GroupId>);
 
 /// What is written, and what of that waits for an fsync.
+#[derive(Default)]
 pub(crate) struct LogWriter {
     /// None for a node in memory.
     store: Option<LogStore>,
-    /// The group that was divided, in the log of a partition.
-    parent: Option<GroupId>,
     pledges: Option<Pledges>,
     base: LogPosition,
     /// The numbers of the entries on the disk.
@@ -82,12 +78,7 @@ impl LogWriter {
         };
         Self {
             store: engine.room().is_none().then(store),
-            parent: None,
-            pledges: None,
-            base: LogPosition::default(),
-            kept: 0..0,
-            unsynced: VecDeque::new(),
-            pledged_by: None,
+            ..Self::default()
         }
     }
 
@@ -97,7 +88,7 @@ impl LogWriter {
         store.map_or(Ok(()), |store| store.clear())
     }
 
-    /// Reads the log.
+    /// Reads the pledges, the log if they name a seat, and the group that was divided.
     pub(crate) fn read(
         &mut self,
         me: NodeId,
@@ -124,22 +115,13 @@ impl LogWriter {
             entries.push(decoded(&entry)?);
         }
         self.kept = first..first + entries.len() as u64;
-        (self.parent, self.pledges, self.base) = (parent, Some(pledges), base.position);
+        (self.pledges, self.base) = (Some(pledges), base.position);
         let raft = |(_, hard)| Raft::new(me, hard, RaftLog::of(base, entries), applied);
-        let raft = pledges.seat.map(raft);
-        Ok(Some(Recalled { pledges, raft }))
+        Ok(Some((pledges, pledges.seat.map(raft), parent)))
     }
 
     pub(crate) fn is_on_disk(&self) -> bool {
         self.store.is_some()
-    }
-
-    pub(crate) fn parent(&self) -> Option<GroupId> {
-        self.parent
-    }
-
-    pub(crate) fn set_parent(&mut self, parent: Option<GroupId>) {
-        self.parent = parent;
     }
 
     /// Writes what has changed, in one commit.
@@ -147,6 +129,7 @@ impl LogWriter {
         &mut self,
         pledges: Pledges,
         raft: Option<&GroupRaft>,
+        parent: Option<GroupId>,
     ) -> Result<Journaled, EngineError> {
         let no_log = LogBase::default();
         let base = raft.map_or(&no_log, |raft| raft.log().base());
@@ -161,7 +144,7 @@ impl LogWriter {
         if let Some(store) = &self.store {
             let (last, applied) = raft.map_or((0, 0), |of| (of.last_index(), of.applied()));
             let state = (DECISIONS.written as u8, pledges, base, applied);
-            let state = match self.parent {
+            let state = match parent {
                 None => encoded(&state)?,
                 parent => encoded(&(state, parent))?,
             };

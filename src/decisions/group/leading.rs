@@ -149,9 +149,7 @@ impl RaftGroup {
         // Followers that work on a large entry confirm it late.
         let is_alone = |since| context.has_passed(ALONE_MAX + time_for_pending(raft), since);
         if lead.is_lost() || duties.alone_since.is_some_and(is_alone) {
-            let (node, reason) = (context.me, LossReason::NoMajority);
-            context.note(GroupNote::PrimaryLost { node, reason });
-            raft.lose_leader();
+            context.give_up_primary(raft, context.me, LossReason::NoMajority);
             return seat.follow_raft(context);
         }
         // Its decisions count on being the next entry.
@@ -162,7 +160,7 @@ impl RaftGroup {
             !lead.has_turn() && (!lead.has_unanswered() || context.has_passed(DRAIN_MAX / 2, since))
         };
         let is_forming = seat.is_first
-            && context.scope.is_whole()
+            && context.is_whole
             && context.view.wants_group()
             && raft.voters().nodes.len() < voter_count(context.view, context.scope)
             && !context.has_passed(FORMING_MAX, self.unseated);
@@ -189,7 +187,7 @@ impl RaftGroup {
             }
             return;
         }
-        let successor = successor(context, (raft, duties), &self.standings, self.fitness.0);
+        let successor = successor(context, raft, duties, &self.standings, self.fitness.0);
         duties
             .trial
             .take_if(|(id, _)| successor != Some((*id, HandoverReason::Preferred)));
@@ -227,7 +225,7 @@ fn last_entry(
     standings: &Standings,
     is_superseded: bool,
 ) -> EntryPayload {
-    if !is_superseded && context.view.wants_group() && context.scope.is_whole() {
+    if !is_superseded && context.view.wants_group() && context.is_whole {
         EntryPayload::Divide(first_primaries(context, raft, standings))
     } else {
         EntryPayload::End
@@ -237,7 +235,7 @@ fn last_entry(
 /// Whether the group is to end, or to divide.
 fn is_outdated(context: &StepContext<'_>) -> bool {
     !context.is_wanted()
-        || if context.scope.is_whole() {
+        || if context.is_whole {
             !context.view.has_one_set_of_owners
         } else {
             context.is_uniting
@@ -262,7 +260,8 @@ fn first_primaries(
 /// The voter that should take over now, and why.
 fn successor(
     context: &StepContext<'_>,
-    (raft, duties): (&GroupRaft, &PrimaryDuties),
+    raft: &GroupRaft,
+    duties: &PrimaryDuties,
     standings: &Standings,
     fitness: Fitness,
 ) -> Option<(NodeId, HandoverReason)> {
@@ -282,7 +281,7 @@ fn successor(
         reach >= context.presence.reachable().len()
     };
     let reason = |(id, stored): (NodeId, u64)| {
-        let is_preferred = (!context.scope.is_whole() || context.is_way_home(id))
+        let is_preferred = (!context.is_whole || context.is_way_home(id))
             && context.may_rebalance
             && context.prefers(id, context.me)
             && reaches_as_many(&id)
@@ -333,7 +332,7 @@ fn prospects(
         .view
         .placement
         .current(context.scope.model(context.view));
-    let first = owners.first().filter(|_| !context.scope.is_whole());
+    let first = owners.first().filter(|_| !context.is_whole);
     let prospect = |id: NodeId| {
         let follower = raft.follower(id);
         let is_leaving = context.view.leaving.contains(&id);
@@ -359,7 +358,7 @@ fn prospects(
     let all = peers.copied().chain([me]);
     let mut nodes = all.map(|id| (id, prospect(id))).collect();
     if let Some(regions) = context.view.placement.regions() {
-        narrow(regions, (me, raft.voters()), &mut nodes);
+        narrow(regions, me, raft.voters(), &mut nodes);
     }
     nodes
 }

@@ -42,7 +42,8 @@ impl Mending {
     pub(crate) fn go_on(
         &mut self,
         context: &mut StepContext<'_>,
-        (group, primary): (GroupId, Option<NodeId>),
+        group: GroupId,
+        primary: Option<NodeId>,
         lead: Option<&Leadership>,
     ) {
         let tears = context.inbox.tears(context.scope);
@@ -55,7 +56,7 @@ impl Mending {
             (self.tear, self.since) = (tear, context.awake);
         }
         let is_mended = (self.lacking.as_mut()).is_some_and(|wait| context.has_reached(wait));
-        let source = (tears.source()).filter(|id| context.presence.reachable().contains(id));
+        let source = (tears.source()).filter(|id| context.reaches(*id));
         // The primary has all committed decisions.
         let is_measure =
             lead.is_some_and(|lead| lead.has_all_decisions(context, self.since, source.is_some()));

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use netdb_core::clock::NodeId;
 use netdb_raft::{LogPosition, RaftMessage};
 use netdb_replication::{
-    Durability, Effect, EntryPayload, GroupId, GroupNote, LossReason, NodeStorage,
-    PartitionMessage, ProposalResult, SelfReport, WithinGroup,
+    Durability, EntryPayload, GroupId, GroupNote, LossReason, NodeStorage, PartitionMessage,
+    ProposalResult, SelfReport, WithinGroup,
 };
 use netdb_store::{InjectedFault, LogStore};
 
@@ -44,7 +44,7 @@ impl RaftGroup {
                 self.hear_standing(context, from, standing);
             }
             PartitionMessage::Standing(_) => {}
-            PartitionMessage::Within(id, message) => self.receive(context, (from, id), message),
+            PartitionMessage::Within(id, message) => self.receive(context, from, id, message),
         }
     }
 
@@ -72,16 +72,14 @@ impl RaftGroup {
             return;
         };
         // By the present state, not by its changes: a late message may name a primary that has left.
-        let is_gone = |id: &NodeId| *id != context.me && !context.presence.reachable().contains(id);
+        let is_gone = |id: &NodeId| *id != context.me && !context.reaches(*id);
         if let Some(node) = seat.raft.leader().filter(is_gone) {
-            let reason = LossReason::Unreachable;
-            context.note(GroupNote::PrimaryLost { node, reason });
-            seat.raft.lose_leader();
+            context.give_up_primary(&mut seat.raft, node, LossReason::Unreachable);
             seat.held.clear();
         }
         let (members, reachable) = (&context.view.members, context.presence.reachable());
         let with_reach = |id: &NodeId| (*id, reachable.contains(id));
-        let peers: BTreeMap<NodeId, bool> = if context.scope.is_whole() {
+        let peers: BTreeMap<NodeId, bool> = if context.is_whole {
             if members
                 .iter()
                 .map(with_reach)
@@ -94,12 +92,7 @@ impl RaftGroup {
             let has_log = |(_, (of, _)): &(_, &(SelfReport, _))| of.last.index > 0;
             let holders = self.standings.iter().filter(has_log).map(|(id, _)| id);
             let voters = seat.raft.voters().nodes.keys();
-            let all = context
-                .owners()
-                .replicas
-                .iter()
-                .chain(voters)
-                .chain(holders);
+            let all = context.owners.replicas.iter().chain(voters).chain(holders);
             all.filter(|id| members.contains(id))
                 .map(with_reach)
                 .collect()
@@ -134,10 +127,7 @@ impl RaftGroup {
             match seat.lead {
                 Some(_) if peer_changes.has_stalled => seat.raft.doubt(),
                 // That of a partition tells all members.
-                None if peer_changes.has_stalled
-                    && seat.held.is_empty()
-                    && context.scope.is_whole() =>
-                {
+                None if peer_changes.has_stalled && seat.held.is_empty() && context.is_whole => {
                     seat.raft.lose_leader();
                 }
                 _ => {}
@@ -149,10 +139,9 @@ impl RaftGroup {
     pub(crate) fn hear_own_results(&mut self, context: &mut StepContext<'_>) {
         for message in context.take_own() {
             if let WithinGroup::Results(results) = message {
-                let me = context.me;
-                results
-                    .into_iter()
-                    .for_each(|result| self.proposals.rule(context, me, result));
+                for result in results {
+                    self.proposals.rule(context, context.me, result);
+                }
             }
         }
     }
@@ -164,7 +153,7 @@ impl RaftGroup {
             && !own.is_empty()
         {
             for message in own {
-                self.receive(context, (context.me, id), message);
+                self.receive(context, context.me, id, message);
             }
         }
     }
@@ -172,7 +161,8 @@ impl RaftGroup {
     fn receive(
         &mut self,
         context: &mut StepContext<'_>,
-        (from, id): (NodeId, GroupId),
+        from: NodeId,
+        id: GroupId,
         message: WithinGroup,
     ) {
         // The last words of a primary whose link has closed must not make it the primary again.
@@ -193,19 +183,20 @@ impl RaftGroup {
             WithinGroup::Compare if context.inbox.tears(context.scope).last().is_some() => {}
             WithinGroup::Compare => context.send(from, id, WithinGroup::Compared(context.clocks())),
             WithinGroup::Compared(clocks) => self.mending.hear(context, &clocks),
-            other => self.receive_in_seat(context, (from, id), other),
+            other => self.receive_in_seat(context, from, id, other),
         }
     }
 
     fn receive_in_seat(
         &mut self,
         context: &mut StepContext<'_>,
-        (from, id): (NodeId, GroupId),
+        from: NodeId,
+        id: GroupId,
         message: WithinGroup,
     ) {
         let own = self.standing(context, true);
         let Some(seat) = self.seat.as_mut().filter(|seat| seat.id == id) else {
-            return turn_away(context, (from, id), &message, own);
+            return turn_away(context, from, id, &message, own);
         };
         if seat.raft.leader() == Some(from) {
             seat.election_timer.heard(context.awake, None);
@@ -219,7 +210,7 @@ impl RaftGroup {
                 },
                 _,
             ) => {
-                self.receive_raft(context, from, message, (is_busy, insists));
+                self.receive_raft(context, from, message, is_busy, insists);
             }
             (WithinGroup::Snapshot(message, clocks), _) => {
                 let is_present = |term: &u64| seat.raft.hear_leader(from, *term);
@@ -245,11 +236,11 @@ impl RaftGroup {
                 lead.hear_clocks(from, &clocks);
             }
             (WithinGroup::Ask(asked), Some(lead)) if lead.term() == asked.term => {
-                lead.accept(context, &seat.raft, (from, asked));
+                lead.accept(context, &seat.raft, from, asked);
             }
             (message @ (WithinGroup::Ask(_) | WithinGroup::Remind(_)), None)
             | (message @ WithinGroup::Ask(_), Some(_)) => {
-                turn_away(context, (from, id), &message, own)
+                turn_away(context, from, id, &message, own)
             }
             (WithinGroup::Remind(reminder), Some(lead)) => {
                 // Results must not come after the news that their request is no longer in work.
@@ -281,7 +272,8 @@ impl RaftGroup {
         context: &mut StepContext<'_>,
         from: NodeId,
         message: RaftMessage<EntryPayload>,
-        (is_busy, insists): (bool, bool),
+        is_busy: bool,
+        insists: bool,
     ) {
         let Some(seat) = &mut self.seat else { return };
         match &message {
@@ -291,7 +283,7 @@ impl RaftGroup {
                 }
                 if seat
                     .election_timer
-                    .admits(context, &seat.raft, (from, *last), insists)
+                    .admits(context, &seat.raft, from, *last, insists)
                 {
                     seat.raft.receive(from, message);
                 }
@@ -315,7 +307,7 @@ impl RaftGroup {
     /// Writes the log, and sends the messages of Raft that the disk allows.
     pub(crate) fn persist_and_send(&mut self, context: &mut StepContext<'_>) {
         let pledges = self.pledges(context.storage, context.presence);
-        if !self.has_failed_engine && context.gate.why_refused(true).is_none() {
+        if !self.has_failed_engine && context.can_store() {
             match self.write_log(pledges) {
                 Ok(written) => self.note_written(context, written, pledges.trust),
                 Err(error) => {
@@ -365,11 +357,8 @@ impl RaftGroup {
                 self.journal.add_to_last_fsync(last);
                 context.storage.note_commit();
             } else if needs_fsync && self.journal.is_on_disk() {
-                context.inbox.set_awaits_fsync(true);
                 self.journal
-                    .await_fsync(context.storage.next_fsync(), last, written);
-                context.storage.note_commit_at(Durability::Always);
-                context.call().push(Effect::FsyncNow);
+                    .await_fsync(context.request_fsync(), last, written);
             } else {
                 context.storage.note_commit();
                 stored = Some(last);
@@ -384,7 +373,8 @@ impl RaftGroup {
 /// Answers a message for a group that this node is not in, or for a primary that it is not.
 fn turn_away(
     context: &mut StepContext<'_>,
-    (from, id): (NodeId, GroupId),
+    from: NodeId,
+    id: GroupId,
     message: &WithinGroup,
     own: SelfReport,
 ) {

@@ -54,8 +54,11 @@ pub(crate) use messages::returned;
 pub(crate) use retention::LOG_BYTES_MAX;
 
 /// A node's part in one log of decisions.
+#[derive(Default)]
 pub(crate) struct RaftGroup {
     journal: LogWriter,
+    /// The group that was divided, if this is the group of a partition.
+    parent: Option<GroupId>,
     /// Whether the log that the start has found is sure to be whole, until the first step has acted on that.
     found_trust: Option<LogTrust>,
     /// The greatest group that this node has heard of, and what has become of it.
@@ -205,25 +208,8 @@ impl RaftGroup {
     ) -> Self {
         Self {
             journal: LogWriter::above(engine, scope),
-            found_trust: None,
-            latest: None,
-
-            seat: None,
-            unseated: Instant::ZERO,
-            split_state: None,
-            given_up: None,
             proposals: OpenProposals::new(random, generation),
-            standings: BTreeMap::new(),
-            told: None,
-            questioned: Instant::ZERO,
-            fitness: (Fitness::Unable, None),
-            own: Vec::new(),
-            withheld: Vec::new(),
-            early: OvertakingRows::default(),
-            mending: Mending::default(),
-
-            primary_changes: 0,
-            has_failed_engine: false,
+            ..Self::default()
         }
     }
 
@@ -235,11 +221,12 @@ impl RaftGroup {
         scope: GroupScope,
         new_incarnation: Option<u64>,
     ) -> Result<(), EngineError> {
-        let Some(of) = self.journal.read(me, scope)? else {
+        let Some((pledges, raft, parent)) = self.journal.read(me, scope)? else {
             return Ok(());
         };
-        (self.found_trust, self.latest) = (Some(of.pledges.trust), of.pledges.latest);
-        let Some(((id, _), mut raft)) = of.pledges.seat.zip(of.raft) else {
+        self.parent = parent;
+        (self.found_trust, self.latest) = (Some(pledges.trust), pledges.latest);
+        let Some(((id, _), mut raft)) = pledges.seat.zip(raft) else {
             return Ok(());
         };
         if let Some(incarnation) = new_incarnation {
@@ -273,7 +260,7 @@ impl RaftGroup {
 
     /// The group that was divided, if this is the group of a partition.
     pub(crate) fn parent(&self) -> Option<GroupId> {
-        self.journal.parent()
+        self.parent
     }
 
     /// This node's seat in the group, be that a group of one.
@@ -334,8 +321,7 @@ impl RaftGroup {
 
     /// Leaves the requests of this node's clients to other groups.
     pub(crate) fn pass_requests_on(&mut self, context: &mut StepContext<'_>) {
-        let strays = self.proposals.leave(context, false);
-        context.pass_on(strays);
+        self.proposals.leave(context, false);
     }
 
     /// Holds rows of a peer until the log has brought their decisions.
@@ -350,9 +336,7 @@ impl RaftGroup {
 
     /// Begins the log anew, in the engine that has replaced a failed one.
     pub(crate) fn take_engine(&mut self, engine: &Arc<dyn Engine>, scope: GroupScope) {
-        let parent = self.parent();
         (self.journal, self.has_failed_engine) = (LogWriter::above(engine, scope), false);
-        self.journal.set_parent(parent);
     }
 
     /// Writes down that the node stops in order, so that the next start trusts the log.
@@ -365,7 +349,8 @@ impl RaftGroup {
 
     fn write_log(&mut self, pledges: Pledges) -> Result<Journaled, EngineError> {
         let seat = self.seat.as_ref().filter(|seat| !seat.is_alone);
-        self.journal.write(pledges, seat.map(|seat| &seat.raft))
+        self.journal
+            .write(pledges, seat.map(|seat| &seat.raft), self.parent)
     }
 
     /// What a member has said of itself within this time.

@@ -34,7 +34,7 @@ impl Retention {
         if context.every(KEPT_FOR_OUTSIDERS, &mut self.marked) {
             self.older = std::mem::replace(&mut self.newer, raft.applied());
         }
-        let (unneeded, least) = if context.scope.is_whole() {
+        let (unneeded, least) = if context.is_whole {
             (raft.applied_by_all(), DROPPED_BYTES_MIN)
         } else {
             (

@@ -9,7 +9,7 @@ use std::time::Duration;
 use netdb_core::clock::NodeId;
 use netdb_core::machine::Instant;
 use netdb_raft::Raft;
-use netdb_replication::{Fitness, GroupFate, GroupNote, LossReason, SelfReport};
+use netdb_replication::{Fitness, GroupFate, LossReason, SelfReport};
 use netdb_store::Partition;
 
 use super::{GroupSeat, RaftGroup};
@@ -55,16 +55,16 @@ impl RaftGroup {
             return;
         }
         let view = context.view;
-        let stores = !self.has_failed_engine && context.gate.why_refused(true).is_none();
+        let stores = !self.has_failed_engine && context.can_store();
         let (has_part, lacks_data) = match context.scope {
             GroupScope::Whole => (
-                context.owners().is_owner,
+                context.owners.is_owner,
                 view.wants_group()
                     && view.has_one_set_of_owners
                     && context.replica.any_copy(Partition::is_rebuilding),
             ),
             GroupScope::Part(id) => (
-                context.owners().is_owner || self.seat.as_ref().is_some_and(GroupSeat::is_needed),
+                context.owners.is_owner || self.seat.as_ref().is_some_and(GroupSeat::is_needed),
                 context.is_insider() && context.replica.copy_is(id, Partition::is_rebuilding),
             ),
         };
@@ -114,7 +114,7 @@ impl RaftGroup {
             let is_due = bytes >= PROGRESS_BYTES_MAX || context.has_passed(SLOW_BEAT, *at);
             seat.lead.is_some() && told.committed < now.committed && is_due
         });
-        let is_for_all = !context.scope.is_whole()
+        let is_for_all = !context.is_whole
             && (office(told) != office(now)
                 || has_advanced
                 || office(now).is_some() && gist(told) != gist(now));
@@ -137,8 +137,8 @@ impl RaftGroup {
             None => self.lacks_group(context),
         };
         let vacancy = vacancy.flatten().unwrap_or_default();
-        let is_concerned = self.proposals.len() > 0 || standing.fitness > Fitness::Unable;
-        let is_urgent = self.proposals.len() > 0
+        let is_concerned = self.has_open_requests() || standing.fitness > Fitness::Unable;
+        let is_urgent = self.has_open_requests()
             || self.is_given_up(context)
             || is_concerned && vacancy < DECISION_WAIT;
         let pause = match context.scope {
@@ -148,7 +148,7 @@ impl RaftGroup {
         };
         // The next primary of a partition is about to tell all members by itself.
         let is_early =
-            !context.scope.is_whole() && self.seat.is_some() && seeks && vacancy < context.beat();
+            !context.is_whole && self.seat.is_some() && seeks && vacancy < context.beat();
         let is_due = !is_early && context.every(pause, &mut self.questioned);
         if !is_due && !is_news && !is_for_all {
             return;
@@ -159,7 +159,7 @@ impl RaftGroup {
             vacancy >= FRESH / 2 && is_concerned && self.seat.as_ref().is_some_and(is_lost);
         let leads = standing.primary == Some(context.me);
         let gathers = leads || self.divided().is_some();
-        let leads_part = leads && !context.scope.is_whole();
+        let leads_part = leads && !context.is_whole;
         // One lost message must keep neither a primary in its office nor a former owner in the group.
         let is_going = if leads {
             standing.fitness < Fitness::Fit
@@ -171,7 +171,7 @@ impl RaftGroup {
         let is_going = is_going || self.seat.as_ref().is_some_and(has_forgotten);
         for id in context.presence.reachable() {
             let is_near = is_near(self.seat.as_ref(), context, *id);
-            let may_know = is_near || asks_all || context.owners().replicas.contains(id);
+            let may_know = is_near || asks_all || context.owners.replicas.contains(id);
             let is_unknown = match self.standings.get(id) {
                 // An outsider may have missed the news of this term, and this node the news that a
                 // preferred owner can serve.
@@ -196,14 +196,14 @@ impl RaftGroup {
         theirs: SelfReport,
     ) {
         self.standings.insert(from, (theirs, context.awake));
-        if context.scope.is_whole() {
+        if context.is_whole {
             context.inbox.set_stopping(from, theirs.is_stopping);
         }
         let is_news = theirs.latest > self.latest;
         self.latest = self.latest.max(theirs.latest);
         let is_outdated = theirs.latest < self.latest;
         let told = (self.seat.as_mut())
-            .and_then(|seat| seat.hear_standing(context, from, &theirs, (is_news, is_outdated)));
+            .and_then(|seat| seat.hear_standing(context, from, &theirs, is_news, is_outdated));
         if theirs.is_question || is_outdated {
             context.tell(from, self.standing(context, false));
         }
@@ -217,7 +217,7 @@ impl RaftGroup {
 
 /// Whether a member is told of all changes here.
 fn is_near(seat: Option<&GroupSeat>, context: &StepContext<'_>, id: NodeId) -> bool {
-    context.scope.is_whole() || seat.is_none_or(|seat| seat.is_peer(context, id))
+    context.is_whole || seat.is_none_or(|seat| seat.is_peer(context, id))
 }
 
 impl GroupSeat {
@@ -233,7 +233,8 @@ impl GroupSeat {
         context: &mut StepContext<'_>,
         from: NodeId,
         theirs: &SelfReport,
-        (is_news, is_outdated): (bool, bool),
+        is_news: bool,
+        is_outdated: bool,
     ) -> Option<NodeId> {
         let is_ours = theirs.seat.is_some_and(|(id, _)| id == self.id);
         let (leads, seeks) = (theirs.primary == Some(from), theirs.primary.is_none());
@@ -244,7 +245,7 @@ impl GroupSeat {
         }
         if is_ours && self.is_outsider() {
             self.committed = self.committed.max(theirs.committed);
-            let is_there = context.presence.reachable().contains(&from);
+            let is_there = context.reaches(from);
             if leads && is_there && self.raft.hear_leader(from, theirs.term) {
                 self.election_timer
                     .heard(context.awake, Some(theirs.is_busy));
@@ -254,9 +255,7 @@ impl GroupSeat {
         if primary == from && !(is_ours && leads) {
             // The entry that ends the group may be here, and is applied first.
             if is_ours || is_outdated || self.superseded.is_some() || self.is_outsider() {
-                let (node, reason) = (from, LossReason::SteppedDown);
-                context.note(GroupNote::PrimaryLost { node, reason });
-                self.raft.lose_leader();
+                context.give_up_primary(&mut self.raft, from, LossReason::SteppedDown);
             }
         } else if primary == context.me {
             let admitted = self.raft.voters().nodes.get(&from).copied();

@@ -47,7 +47,7 @@ impl RaftGroup {
                     && !seat.raft.voters().agree(|id, _| runs(id))
             }
         };
-        Some(!is_needed && self.proposals.len() == 0)
+        Some(!is_needed && !self.has_open_requests())
     }
 
     pub(crate) fn status(&self, view: &View, inbox: &Inbox) -> Option<GroupStatus> {

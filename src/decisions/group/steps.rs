@@ -80,9 +80,7 @@ impl RaftGroup {
                     bytes + cost_of_pending(&seat.raft),
                 )
             {
-                let reason = LossReason::Silent;
-                context.note(GroupNote::PrimaryLost { node, reason });
-                seat.raft.lose_leader();
+                context.give_up_primary(&mut seat.raft, node, LossReason::Silent);
                 seat.election_timer.insist();
             }
             seat.election_timer
@@ -118,7 +116,7 @@ impl RaftGroup {
         self.release_early(context);
         // A group of one knows nothing of the group whose writes have torn its copies.
         if let Some(seat) = self.seat.as_ref().filter(|seat| !seat.is_alone) {
-            (self.mending).go_on(context, (seat.id, seat.raft.leader()), seat.lead.as_ref());
+            (self.mending).go_on(context, seat.id, seat.raft.leader(), seat.lead.as_ref());
         }
         self.persist_and_send(context);
         self.review_seat(context);
@@ -143,7 +141,7 @@ impl RaftGroup {
             return self.proposals.expire(context, Duration::ZERO);
         };
         let is_there = |id: &NodeId| *id == context.me || context.view.reachable.contains(id);
-        let is_ending = context.is_uniting && !context.scope.is_whole();
+        let is_ending = context.is_uniting && !context.is_whole;
         let goes_on = context.is_wanted() && seat.superseded.is_none() && !is_ending;
         let Some(primary) = seat.raft.leader().filter(|id| goes_on && is_there(id)) else {
             // Requests that have waited long for a busy primary get the time of a failover too.
@@ -245,7 +243,7 @@ impl RaftGroup {
         let first = self.seat.as_ref().map_or(0, |seat| seat.raft.applied());
         while let Some(seat) = self.seat.as_mut().filter(|seat| !seat.has_ended)
             && let Some((index, entry)) = seat.raft.next_to_apply()
-            && context.gate.why_refused(true).is_none()
+            && context.can_store()
         {
             if seat.raft.log().bytes_between(first, index - 1) >= APPLIED_BYTES_MAX {
                 context.stir();
@@ -339,22 +337,21 @@ impl RaftGroup {
 
     /// Whether it goes on when writes have arrived.
     pub(crate) fn awaits_writes(&self) -> bool {
-        let seat = self.seat.as_ref();
-        let lead = seat.and_then(|seat| seat.lead.as_ref());
-        seat.is_some_and(|seat| !seat.held.is_empty())
-            || lead.is_some_and(|lead| lead.awaits_writes())
-            || self.proposals.awaits_region()
+        let awaits = |seat: &GroupSeat| {
+            !seat.held.is_empty() || seat.lead.as_ref().is_some_and(Leadership::awaits_writes)
+        };
+        self.seat.as_ref().is_some_and(awaits) || self.proposals.awaits_region()
     }
 
     /// Whether it goes on when an fsync has ended.
     pub(crate) fn awaits_fsync(&self) -> bool {
         let lead = self.seat.as_ref().and_then(|seat| seat.lead.as_ref());
-        self.journal.awaits_fsync() || lead.is_some_and(|lead| lead.awaits_fsync())
+        self.journal.awaits_fsync() || lead.is_some_and(Leadership::awaits_fsync)
     }
 
     fn pause(&self, context: &StepContext<'_>) -> Duration {
         let Some(seat) = &self.seat else {
-            return if self.proposals.len() > 0 {
+            return if self.has_open_requests() {
                 TICK
             } else {
                 IDLE_TICK
@@ -373,12 +370,12 @@ impl RaftGroup {
             .election_timer
             .vacancy(context)
             .is_some_and(|time| time < DECISION_WAIT && !seat.is_outsider());
-        if lead.is_some_and(|lead| lead.has_open_entry()) {
+        if lead.is_some_and(Leadership::has_open_entry) {
             ENTRY_TIME
         } else if awaits
             || is_busy
             || is_vacant
-            || self.proposals.len() > 0
+            || self.has_open_requests()
             || !self.early.is_empty()
         {
             TICK * context.slowness

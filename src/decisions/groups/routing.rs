@@ -6,7 +6,7 @@
 use netdb_core::clock::NodeId;
 use netdb_core::placement::PartitionId;
 use netdb_replication::{
-    Call, Effect, GroupFate, GroupId, GroupMessage, PartitionMessage, PeerMessage, View,
+    Call, Effect, GroupFate, GroupId, GroupMessage, PartitionMessage, PeerMessage,
 };
 
 use super::{Division, DivisionPhase, Groups};
@@ -54,6 +54,8 @@ impl Groups {
             view,
             presence: &self.presence,
             scope,
+            is_whole: scope.is_whole(),
+            owners: scope.owners(view),
             parent: group.parent(),
             is_divided,
             is_uniting,
@@ -85,11 +87,6 @@ impl Groups {
         if self.with(call, scope, work).is_some() {
             self.agenda.include(scope);
         }
-    }
-
-    /// Whether requests are for groups with other members, if only for one that is about to be founded.
-    fn has_group(&self, view: &View) -> bool {
-        self.whole.has_shared_seat() || self.is_divided() || view.wants_group()
     }
 
     /// The group that keeps the requests for a partition. Between two groups the whole one does.
@@ -158,7 +155,7 @@ impl Groups {
                 message,
             } => match (self.division.as_ref()).filter(|of| of.parent == parent) {
                 Some(_) => (GroupScope::Part(partition), message),
-                None => return self.turn_away(call, (from, partition, parent), &message),
+                None => return self.turn_away(call, from, partition, parent, &message),
             },
             GroupMessage::Recover if self.is_divided() => {
                 // The node that the operator has asked tells the result.
@@ -176,7 +173,9 @@ impl Groups {
     fn turn_away(
         &mut self,
         call: &mut Call<'_>,
-        (from, partition, parent): (NodeId, PartitionId, GroupId),
+        from: NodeId,
+        partition: PartitionId,
+        parent: GroupId,
         message: &PartitionMessage,
     ) {
         if let PartitionMessage::Within(id, message) = message
@@ -233,11 +232,10 @@ impl Groups {
     pub(super) fn conclude(&mut self, call: &mut Call<'_>) {
         for scope in self.agenda.end_step() {
             let due = self.with(call, scope, RaftGroup::conclude);
-            let is_divided = self.is_divided();
-            let group = match (scope, &mut self.division) {
-                (GroupScope::Whole, _) => Some(&mut self.whole),
-                (GroupScope::Part(id), Some(division)) if is_divided => {
-                    division.groups.get_mut(usize::from(id.0))
+            let group = match (scope, &self.division) {
+                (GroupScope::Whole, _) => Some(&self.whole),
+                (GroupScope::Part(id), Some(division)) if self.is_divided() => {
+                    division.groups.get(usize::from(id.0))
                 }
                 (GroupScope::Part(_), _) => None,
             };
@@ -259,8 +257,10 @@ impl Groups {
             && (self.whole.has_open_requests()
                 || !self.strays.is_empty()
                 || !self.inbox.is_empty());
-        self.inbox
-            .set_has_group(is_draining || self.has_group(&self.replica.view()));
+        // A group that is about to be founded counts too.
+        let has_group =
+            self.whole.has_shared_seat() || self.is_divided() || self.replica.view().wants_group();
+        self.inbox.set_has_group(is_draining || has_group);
         let is_open = (self.division.as_ref()).is_some_and(|of| of.phase == DivisionPhase::Open);
         if is_open && self.whole.seat().is_none() && self.whole.has_open_requests() {
             self.with(call, GroupScope::Whole, RaftGroup::pass_requests_on);

@@ -14,7 +14,7 @@ use netdb_core::machine::Now;
 use netdb_replication::{Call, Effect, Reply, Request, RequestError};
 
 use super::{Decisions, Groups};
-use crate::draft::{Draft, TurnStart};
+use crate::draft::Draft;
 use crate::leader::Leadership;
 use crate::scope::GroupScope;
 
@@ -23,14 +23,9 @@ impl Decisions {
     pub fn begin_turn(&self, now: Now, turn: u64) -> Draft {
         let mut groups = self.groups.lock();
         let is_alone = groups.whole.is_alone();
-        let described = groups
+        let start = groups
             .leader_of(turn)
-            .and_then(|lead| lead.describe_turn(turn));
-        let start = described.map(|(anchor, attempts)| TurnStart {
-            anchor,
-            attempts,
-            is_alone,
-        });
+            .and_then(|lead| lead.describe_turn(turn, is_alone));
         Draft::new(turn, start.unwrap_or_default(), self.replica.view(), now)
     }
 

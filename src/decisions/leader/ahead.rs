@@ -37,6 +37,7 @@ pub(crate) enum NoDraft {
 }
 
 /// The drafts.
+#[derive(Default)]
 pub(crate) struct DraftsAhead {
     group: NodeId,
     /// The drafts that no turn is using.
@@ -50,9 +51,7 @@ impl DraftsAhead {
     pub(crate) fn new(group: NodeId) -> Self {
         Self {
             group,
-            drafts: BTreeMap::new(),
-            issued: BTreeMap::new(),
-            drafting: BTreeSet::new(),
+            ..Self::default()
         }
     }
 

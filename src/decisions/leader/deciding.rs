@@ -15,7 +15,6 @@ use super::{Leadership, QueuedProposal, RunningTurn};
 use crate::context::{DECISION_WAIT, StepContext};
 use crate::draft::Executed;
 use crate::log::GroupRaft;
-use crate::returns::ReturnedClaims;
 
 /// Nothing more is decided while so many bytes of decisions are not applied: the requests wait, and
 /// memory, disks and links are not swamped.
@@ -64,7 +63,7 @@ impl Leadership {
         {
             let (lane, level) = (lane_of(&queued), queued.proposal.consistency.write);
             let apart = lies_apart(context, &queued).then_some(RequestError::Apart);
-            if let Some(refusal) = apart.or_else(|| context.owners().refused(level)) {
+            if let Some(refusal) = apart.or_else(|| context.owners.refused(level)) {
                 self.refuse(&queued, refusal);
                 continue;
             }
@@ -217,19 +216,17 @@ impl Leadership {
         let mut replies = replica
             .execute_joined(context.run_on(&mut draft, policy), request, later)
             .into_iter();
-        let mut reply = replies.next().unwrap_or_else(|| {
+        let reply = replies.next().unwrap_or_else(|| {
             replica.execute(context.run_on(&mut draft, policy), request.clone())
         });
         if !replica.copy_is(id, |copy| copy.backs(&draft)) {
             return Some(queued);
         }
         let pushes = draft.take_drafted();
-        if ReturnedClaims::concerns(request) {
-            reply = context
-                .returned
-                .borrow_mut()
-                .amend(request, reply, now.wall_ms);
-        }
+        let reply = context
+            .returned
+            .borrow_mut()
+            .amend(request, reply, now.wall_ms);
         let executed = Executed {
             reply,
             adds: request.adds() && !pushes.is_empty(),

@@ -9,6 +9,7 @@ use netdb_core::machine::Instant;
 use netdb_core::placement::PartitionId;
 use netdb_replication::{ConsistencyLevel, GroupId, WithinGroup, WriteWait};
 
+use super::Mandate;
 use crate::context::{StepContext, decided_in};
 
 /// How long the primary waits for all owners that it reaches, before a majority is enough.
@@ -69,10 +70,14 @@ impl Gathering {
     pub(crate) fn go_on(
         &mut self,
         context: &mut StepContext<'_>,
-        (group, term): (GroupId, u64),
-        (peers, is_applied): (&BTreeMap<NodeId, bool>, bool),
-        is_strict: bool,
+        group: GroupId,
+        term: u64,
+        mandate: &Mandate<'_>,
+        is_applied: bool,
     ) {
+        let Mandate {
+            peers, is_strict, ..
+        } = *mandate;
         let is_there = |id: &NodeId| peers.get(id) == Some(&true);
         self.open.retain(|id, _| is_there(id));
         self.gathered.retain(is_there);
@@ -119,7 +124,7 @@ impl Gathering {
         };
         self.is_enough = self.is_enough
             || self.has(context, level)
-                && context.owners().reachable_owners.iter().all(has_waited)
+                && context.owners.reachable_owners.iter().all(has_waited)
                 && !self.open.values().any(has_decisions);
         self.has_had_quorum =
             self.has_had_quorum || self.is_enough && self.has(context, ConsistencyLevel::Quorum);
@@ -127,7 +132,7 @@ impl Gathering {
 
     /// Whether it has had the writes of as many owners as a read of this level asks.
     fn has(&self, context: &StepContext<'_>, level: ConsistencyLevel) -> bool {
-        let owners = context.owners().at(level);
+        let owners = context.owners.at(level);
         let gathered = owners.owners.iter().filter(|id| self.ever.contains(id));
         let reached = owners.within_reach();
         let needed = match level {
@@ -151,9 +156,8 @@ impl Gathering {
         level: ConsistencyLevel,
     ) -> bool {
         // An outsider's writes are on whichever owner it has reached.
-        let is_outsider = !context.scope.is_whole()
-            && asker != context.me
-            && !context.owners().replicas.contains(&asker);
+        let is_outsider =
+            !context.is_whole && asker != context.me && !context.owners.replicas.contains(&asker);
         let mut awaited = self
             .open
             .iter()

@@ -108,6 +108,7 @@ impl OpenEntry {
 }
 
 /// The primary.
+#[derive(Default)]
 pub(crate) struct Leadership {
     group: GroupId,
     term: u64,
@@ -143,24 +144,12 @@ impl Leadership {
         Self {
             group,
             term,
-            arrived: BTreeMap::new(),
-            queue: VecDeque::new(),
-            parked: Vec::new(),
             unparked: context.awake,
-            awaits_lease: None,
-            turn: None,
-            open: None,
             drafts: DraftsAhead::new(group.name),
-            referee: Referee::default(),
-            releases: Releases::default(),
-            told: ToldWrites::default(),
-            gathering: Gathering::default(),
-            prerequisites: Prerequisites::default(),
             untold: context.scope.partitions(context.keyspace).collect(),
             advanced: context.awake,
             was_ready: context.awake,
-            is_established: false,
-            is_lost: false,
+            ..Self::default()
         }
     }
 
@@ -260,11 +249,11 @@ impl Leadership {
         mandate: &Mandate<'_>,
     ) -> bool {
         self.is_established = raft.is_established();
-        let known = (mandate.peers, raft.is_established());
-        (self.gathering).go_on(context, (self.group, self.term), known, mandate.is_strict);
+        self.gathering
+            .go_on(context, self.group, self.term, mandate, self.is_established);
         let has_majority = raft.has_majority() || context.breaks(InjectedFault::AnswerBeforeCommit);
         // Plain writes do not reach a former owner for long.
-        let is_replica = context.scope.is_whole() || context.owners().is_replica;
+        let is_replica = context.is_whole || context.owners.is_replica;
         let has_data = is_replica && self.gathering.is_enough();
         let is_ready = raft.is_established() && has_data && mandate.has_voters && has_majority;
         if is_ready && raft.applied() == raft.last_index() {
@@ -364,7 +353,8 @@ impl Leadership {
         &mut self,
         context: &StepContext<'_>,
         raft: &GroupRaft,
-        (node, mut asked): (NodeId, SentProposals),
+        node: NodeId,
+        mut asked: SentProposals,
     ) {
         let follows = raft.follower(node).is_some();
         asked.is_behind |= !follows && node != context.me;
@@ -379,7 +369,7 @@ impl Leadership {
         if let Some(since) = asked.proposals.iter().filter_map(|one| one.since).min()
             && !context.breaks(InjectedFault::RepeatWithoutTicket)
         {
-            self.drop_known(context, raft, (node, since), &mut asked);
+            self.drop_known(context, raft, node, since, &mut asked);
         }
         self.queue
             .extend(asked.proposals.into_iter().map(|proposal| QueuedProposal {
@@ -403,7 +393,8 @@ impl Leadership {
         &mut self,
         context: &StepContext<'_>,
         raft: &GroupRaft,
-        (node, since): (NodeId, u64),
+        node: NodeId,
+        since: u64,
         asked: &mut SentProposals,
     ) {
         let (round, is_behind, mut known) = (asked.round, asked.is_behind, BTreeSet::new());

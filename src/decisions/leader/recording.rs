@@ -75,8 +75,10 @@ impl Leadership {
         for (queued, reply) in [(queued, executed.reply)].into_iter().chain(joined) {
             self.enter(
                 context,
-                (index, has_writes),
-                (&queued, reply),
+                index,
+                has_writes,
+                &queued,
+                reply,
                 std::mem::take(&mut effects),
             );
         }
@@ -93,8 +95,10 @@ impl Leadership {
     fn enter(
         &mut self,
         context: &StepContext<'_>,
-        (index, has_writes): (u64, bool),
-        (queued, reply): (&QueuedProposal, Reply),
+        index: u64,
+        has_writes: bool,
+        queued: &QueuedProposal,
+        reply: Reply,
         (pushes, messages): (Vec<Push>, Vec<(Bytes, Bytes)>),
     ) {
         let Some(open) = &mut self.open else { return };

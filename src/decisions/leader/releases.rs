@@ -10,8 +10,8 @@ use netdb_core::machine::Instant;
 use netdb_core::object::Ticket;
 use netdb_raft::Follower;
 use netdb_replication::{
-    AskingRound, Confirmed, ConsistencyLevel, Durability, Effect, GroupId, LATE_AFTER, Overlap,
-    ProposalResult, Reply, RequestError, WithinGroup,
+    AskingRound, Confirmed, ConsistencyLevel, Effect, GroupId, LATE_AFTER, Overlap, ProposalResult,
+    Reply, RequestError, WithinGroup,
 };
 use netdb_store::InjectedFault;
 
@@ -90,11 +90,7 @@ impl Releases {
     pub(crate) fn await_fsync(&mut self, context: &mut StepContext<'_>, index: u64) {
         self.unsynced
             .retain(|(of, _)| !context.storage.is_kept(*of));
-        self.unsynced
-            .push_back((context.storage.next_fsync(), index));
-        context.inbox.set_awaits_fsync(true);
-        context.storage.note_commit_at(Durability::Always);
-        context.call().push(Effect::FsyncNow);
+        self.unsynced.push_back((context.request_fsync(), index));
     }
 
     pub(crate) fn awaits_fsync(&self) -> bool {
@@ -124,13 +120,13 @@ impl Releases {
         if count == 0 {
             return;
         }
-        let (owners, awake) = (context.owners(), context.awake);
+        let (owners, awake) = (context.owners, context.awake);
         let timeout =
             context.replica.timeout() + time_for_pending(raft) + context.view.longest_round_trip();
         let followers = raft.followers().into_iter().flatten();
         // An owner that is about to depart has given up its log, and its successor stands for it.
         let has_quit = |(id, of): &(&NodeId, &Follower)| {
-            !context.scope.is_whole() && of.stored() == 0 && context.view.leaving.contains(id)
+            !context.is_whole && of.stored() == 0 && context.view.leaving.contains(id)
         };
         let is_succeeded = followers.clone().any(|one| has_quit(&one));
         let counts = |id: NodeId| is_succeeded && context.scope.stays(context.view, id);

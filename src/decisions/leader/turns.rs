@@ -11,7 +11,7 @@ use netdb_store::{Authorship, Partition, StoreError};
 use super::ahead::NoDraft;
 use super::{Leadership, RunningTurn};
 use crate::context::StepContext;
-use crate::draft::{ATTEMPTS_MAX, Draft, Executed};
+use crate::draft::{ATTEMPTS_MAX, Draft, Executed, TurnStart};
 use crate::log::GroupRaft;
 use crate::open_proposals::OpenProposals;
 
@@ -20,10 +20,14 @@ impl Leadership {
         self.turn.as_mut().filter(|running| running.id == turn)
     }
 
-    /// The first key of a turn, and how many of its attempts were in vain; none if it does not run.
-    pub(crate) fn describe_turn(&mut self, turn: u64) -> Option<(Option<Bytes>, u32)> {
+    /// What a turn begins with; none if it does not run.
+    pub(crate) fn describe_turn(&mut self, turn: u64, is_alone: bool) -> Option<TurnStart> {
         let queued = &self.running(turn)?.queued;
-        Some((queued.proposal.request.key().cloned(), queued.attempts))
+        Some(TurnStart {
+            anchor: queued.proposal.request.key().cloned(),
+            attempts: queued.attempts,
+            is_alone,
+        })
     }
 
     /// Gives a turn more time, and the requests that wait for it.

@@ -4,6 +4,7 @@ use bytes::Bytes;
 use netdb_core::object::{StreamFields, StreamId};
 use serde::{Deserialize, Serialize};
 
+use crate::lengths::total_len;
 use crate::ordered::Side;
 
 /// The most entries that one write names or hands out. Each changes up to four rows, so a step
@@ -256,7 +257,7 @@ impl StreamRead {
             Self::Consumers { group, from } => group.len() + from.len(),
             Self::Pending {
                 group, consumer, ..
-            } => group.len() + consumer.as_ref().map_or(0, Bytes::len),
+            } => group.len() + total_len(consumer),
         }
     }
 }

@@ -170,7 +170,6 @@ pub(super) fn group(
     ReplicaSet {
         is_owner: all.contains(&me),
         is_replica: recipients.contains(&me),
-        should_hold: false,
         owners,
         replicas,
         reachable_owners,
@@ -183,9 +182,7 @@ pub(super) fn group(
             |_| true,
             |id| reachable.contains(id),
         ),
-        guest_primary: None,
-        near: None,
-        relays: Vec::new(),
+        ..ReplicaSet::default()
     }
 }
 
