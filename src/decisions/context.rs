@@ -18,7 +18,7 @@ use rand::{Rng, RngExt};
 
 use super::inbox::Proposal;
 use super::presence::Presence;
-use super::scope::GroupScope;
+use super::scope::GroupScope::{self, Part, Whole};
 use crate::inbox::Inbox;
 use crate::log::GroupRaft;
 use crate::replica::{DraftRun, Replica};
@@ -50,6 +50,8 @@ pub(crate) struct StepFacts<'a> {
     /// Whether the group decides for all partitions.
     pub(crate) is_whole: bool,
     pub(crate) owners: &'a ReplicaSet,
+    /// Whether this node is to get the log. Outsiders of a partition only ask its primary.
+    pub(crate) is_insider: bool,
     /// The group that was divided, if this one is of a partition.
     pub(crate) parent: Option<GroupId>,
     /// Whether this node is in groups of partitions, and whether these are to end.
@@ -180,7 +182,7 @@ impl<'a> StepContext<'a> {
         }
     }
 
-    /// Whether a member was within reach when the members last changed.
+    /// Whether this is another member that this process reaches.
     pub(crate) fn reaches(&self, id: NodeId) -> bool {
         self.presence.reachable().contains(&id)
     }
@@ -205,8 +207,8 @@ impl<'a> StepContext<'a> {
     /// Whether the group's copies have all writes that were acknowledged before a request `arrived`.
     pub(crate) fn is_current(&mut self, arrived: Instant) -> bool {
         let id = match self.scope {
-            GroupScope::Whole => None,
-            GroupScope::Part(id) => Some(id),
+            Whole => None,
+            Part(id) => Some(id),
         };
         self.replica.is_current(self.call(), id, arrived)
     }
@@ -216,16 +218,11 @@ impl<'a> StepContext<'a> {
         self.inbox.seeds().holds_back(self.view, level)
     }
 
-    /// Whether this node is to get the log. Outsiders of a partition only ask its primary.
-    pub(crate) fn is_insider(&self) -> bool {
-        self.is_whole || self.owners.should_hold
-    }
-
     /// Whether the placement prefers one node to another as the primary.
     pub(crate) fn prefers(&self, one: NodeId, other: NodeId) -> bool {
         let order = match self.scope {
-            GroupScope::Whole => &[],
-            GroupScope::Part(id) => self.view.placement.current(id),
+            Whole => &[],
+            Part(id) => self.view.placement.current(id),
         };
         let rank = |id| {
             (
@@ -283,7 +280,7 @@ impl<'a> StepContext<'a> {
     /// Sends a message, if the receiver can be reached.
     fn transmit(&mut self, to: NodeId, message: PartitionMessage) {
         let message = match (self.scope, self.parent, message) {
-            (GroupScope::Part(partition), Some(parent), message) => GroupMessage::OfPartition {
+            (Part(partition), Some(parent), message) => GroupMessage::OfPartition {
                 partition,
                 parent,
                 message,
@@ -298,12 +295,12 @@ impl<'a> StepContext<'a> {
 
     pub(crate) fn note(&mut self, note: GroupNote) {
         match self.scope {
-            GroupScope::Whole if self.is_alone => {}
-            GroupScope::Whole => self.call.note(Note::Group(note)),
-            GroupScope::Part(id) if self.is_insider() || self.inbox.votes_for(id) => {
+            Whole if self.is_alone => {}
+            Whole => self.call.note(Note::Group(note)),
+            Part(id) if self.is_insider || self.inbox.votes_for(id) => {
                 self.call.note(Note::GroupOf(id, note));
             }
-            GroupScope::Part(_) => {}
+            Part(_) => {}
         }
     }
 

@@ -1,6 +1,7 @@
 //! The private state of a turn: drafts of the partitions that its program uses.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::mem;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -284,7 +285,7 @@ impl Draft {
 
     /// The partitions that the program could not have.
     pub(crate) fn take_missed(&mut self) -> BTreeSet<PartitionId> {
-        std::mem::take(&mut self.missed)
+        mem::take(&mut self.missed)
     }
 
     /// The writes and the reply of the turn, for an entry of the log; none if the program must run again.
@@ -300,7 +301,7 @@ impl Draft {
             return Ok(None);
         }
         let mut drafts = Vec::new();
-        for (id, (mut own, _)) in std::mem::take(&mut self.partitions) {
+        for (id, (mut own, _)) in mem::take(&mut self.partitions) {
             let mut is_late = self.watched_in(id).any(|(key, _)| own.has_missed(key));
             let is_backed = replica.copy_is(id, |copy| {
                 is_late |= Self::is_late(copy, &own, now);
@@ -334,7 +335,7 @@ impl Draft {
             drafts,
             reply,
             adds: self.adds,
-            messages: std::mem::take(&mut self.messages),
+            messages: mem::take(&mut self.messages),
         }))
     }
 
@@ -374,7 +375,7 @@ impl Draft {
             return Ok(None);
         };
         if !self.messages.is_empty() {
-            call.push(Effect::Publish(std::mem::take(&mut self.messages)));
+            call.push(Effect::Publish(mem::take(&mut self.messages)));
         }
         Ok(Some(ran(answer, pushes.iter())))
     }

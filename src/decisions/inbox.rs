@@ -10,7 +10,7 @@ use netdb_replication::{
     Call, Consistency, EarlyRows, Effect, GroupMessage, Ordered, Primaries, ReplyTo, Request,
 };
 
-use super::scope::GroupScope;
+use super::scope::GroupScope::{self, Part, Whole};
 use crate::seeds::SeedWatch;
 
 /// Most inputs that wait; further messages are dropped, like those on a full link. Senders keep
@@ -91,7 +91,7 @@ pub struct Tears {
 impl Tears {
     /// Marks the copies as torn, by the rows of this peer.
     pub fn tear(&self, source: Option<NodeId>) {
-        (self.source).store(source.unwrap_or_default().0, SeqCst);
+        self.source.store(source.unwrap_or_default().0, SeqCst);
         self.count.fetch_add(1, SeqCst);
     }
 
@@ -199,14 +199,14 @@ impl Inbox {
 
     fn of(&self, scope: GroupScope) -> &GroupFlags {
         match scope {
-            GroupScope::Whole => &self.whole,
-            GroupScope::Part(id) => self.parts.get(usize::from(id.0)).unwrap_or(&self.whole),
+            Whole => &self.whole,
+            Part(id) => self.parts.get(usize::from(id.0)).unwrap_or(&self.whole),
         }
     }
 
     fn of_partition(&self, id: PartitionId) -> &GroupFlags {
         if self.is_divided() {
-            self.of(GroupScope::Part(id))
+            self.of(Part(id))
         } else {
             &self.whole
         }
@@ -240,19 +240,19 @@ impl Inbox {
     /// Whether this node, as the primary, may have decisions for a partition that its copy lacks. This
     /// becomes true only while the copy is locked.
     pub fn is_drafting(&self, id: PartitionId) -> bool {
-        let flags = self.of(GroupScope::Part(id));
+        let flags = self.of(Part(id));
         flags.is_drafting.load(SeqCst)
     }
 
     pub(crate) fn set_drafting(&self, id: PartitionId, is_drafting: bool) {
-        let flags = self.of(GroupScope::Part(id));
+        let flags = self.of(Part(id));
         flags.is_drafting.store(is_drafting, SeqCst);
     }
 
     /// Whether this node votes in the group of a partition, or may have to.
     pub fn votes_for(&self, id: PartitionId) -> bool {
         let votes = |of: &GroupFlags| of.votes.load(SeqCst);
-        votes(&self.whole) || votes(self.of(GroupScope::Part(id)))
+        votes(&self.whole) || votes(self.of(Part(id)))
     }
 
     pub(crate) fn set_votes(&self, scope: GroupScope, votes: bool) {

@@ -46,8 +46,9 @@ impl SeedWatch {
 
     /// Replaces what is known.
     pub fn note(&self, missing: MissingSeeds) {
-        (self.is_missing).store(missing != MissingSeeds::None, SeqCst);
-        (self.is_silent).store(missing == MissingSeeds::Silent, SeqCst);
+        self.is_missing.store(missing != MissingSeeds::None, SeqCst);
+        self.is_silent
+            .store(missing == MissingSeeds::Silent, SeqCst);
     }
 
     /// From now on no decision waits for a seed.

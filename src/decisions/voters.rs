@@ -87,7 +87,10 @@ pub(crate) fn next_voters(
     let surplus = absent.or(needless).filter(|_| count > wanted);
     // A newcomer may give its log up before it hears of its admission. Were the majority to need it
     // because another voter is absent, the group could never change again.
-    let running = (voters.nodes.iter()).filter(|(id, of_it)| runs(**id, **of_it));
+    let running = voters
+        .nodes
+        .iter()
+        .filter(|(id, of_it)| runs(**id, **of_it));
     let would_need_it = count > 2 && running.count() <= count.div_ceil(2);
     let newcomer = spare.filter(is_welcome);
     let arrival = if would_need_it {

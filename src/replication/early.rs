@@ -37,13 +37,16 @@ impl EarlyRows {
             // An incomplete copy shows nothing, and the log may be waiting for it.
             Self::FullEnd(end) => {
                 copy.is_whole()
-                    && (end.clock.entries())
+                    && end
+                        .clock
+                        .entries()
                         .any(|(actor, of)| is_group(actor.node) && of.top() > clock.base(actor))
             }
             // What only its context names was replaced by the write, and is never seen.
-            Self::Push(_, push, _) => {
-                (push.versions.dots()).any(|dot| is_group(dot.actor.node) && !clock.contains(dot))
-            }
+            Self::Push(_, push, _) => push
+                .versions
+                .dots()
+                .any(|dot| is_group(dot.actor.node) && !clock.contains(dot)),
         }
     }
 }

@@ -318,7 +318,9 @@ impl GroupMessage {
             WithinGroup::Raft {
                 message: RaftMessage::Append(append),
                 ..
-            } => (append.entries.iter())
+            } => append
+                .entries
+                .iter()
                 .map(|entry| match &entry.content {
                     Content::Data(payload) => payload.bytes(),
                     Content::Opening | Content::Voters(_) => 0,
@@ -328,10 +330,13 @@ impl GroupMessage {
             | WithinGroup::Clocks(_, clocks)
             | WithinGroup::Compared(clocks) => clocks.len() * DOTS_BYTES,
             WithinGroup::Fetched(_, batches) => batches.iter().map(|batch| batch.bytes()).sum(),
-            WithinGroup::Ask(asked) => (asked.proposals.iter())
+            WithinGroup::Ask(asked) => asked
+                .proposals
+                .iter()
                 .map(|proposal| size_of::<SentProposal>() + proposal.request.bytes())
                 .sum(),
-            WithinGroup::Results(results) => (results.iter())
+            WithinGroup::Results(results) => results
+                .iter()
                 .map(|(.., result)| match result {
                     ProposalResult::Replied(reply) => reply.bytes(),
                     _ => 0,

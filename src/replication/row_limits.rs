@@ -36,14 +36,11 @@ impl RowLimits {
 
     /// Refuses a row with this name and a value of this length.
     pub fn check_row(self, name: &[u8], value_bytes: usize) -> Result<(), RequestError> {
-        if name.len() > ROW_NAME_BYTES_MAX && Name::collection_of(name).is_some() {
-            return self.check_element(name.len(), value_bytes);
-        }
         let (length, limit) = (name.len(), ROW_NAME_BYTES_MAX);
-        if length > limit {
+        if length > limit && Name::collection_of(name).is_none() {
             Err(RequestError::KeyTooLong { length, limit })
         } else {
-            self.check_value_beside(length, value_bytes)
+            self.check_element(length, value_bytes)
         }
     }
 

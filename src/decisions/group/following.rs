@@ -87,12 +87,14 @@ impl HeldEntries {
         }
         while let Some(first) = self.messages.front() {
             let is_snapshot = self.has_snapshot();
-            if is_snapshot && !context.is_insider() {
+            if is_snapshot && !context.is_insider {
                 return;
             }
             // An outsider stores nothing, and the primary must hear that it has no log.
-            let is_outsider = !context.is_insider() && raft.last_index() == 0;
-            let wait = (self.wait).get_or_insert_with(|| first.needs(context, self.first_awaited));
+            let is_outsider = !context.is_insider && raft.last_index() == 0;
+            let wait = self
+                .wait
+                .get_or_insert_with(|| first.needs(context, self.first_awaited));
             let is_refused = first.is_refused(context);
             if is_outsider || !is_refused && context.has_reached(wait) {
                 if is_snapshot {
@@ -132,7 +134,8 @@ impl HeldBack {
             RaftMessage::Append(append) => &append.entries[..],
             _ => &[],
         };
-        (entries.iter())
+        entries
+            .iter()
             .filter_map(|entry| Some((entry.term, &**EntryPayload::batch_in(&entry.content)?)))
     }
 

@@ -10,9 +10,8 @@ use std::time::Duration;
 use netdb_core::clock::NodeId;
 use netdb_core::placement::{PartitionId, SYSTEM};
 use netdb_raft::{LogPosition, Raft};
-use netdb_replication::{
-    Fitness, FoundingReason, GroupFate, GroupId, GroupNote, RecoverError, SelfReport,
-};
+use netdb_replication::GroupFate::{Divided, Ended, Running};
+use netdb_replication::{Fitness, FoundingReason, GroupId, GroupNote, RecoverError, SelfReport};
 use netdb_store::InjectedFault;
 
 use super::standings::FRESH;
@@ -35,7 +34,7 @@ impl RaftGroup {
     /// Leaves, joins or founds a group, if that is due.
     pub(crate) fn review_seat(&mut self, context: &mut StepContext<'_>) {
         if context.is_overtaken && !context.is_whole {
-            self.latest = self.latest.map(|(id, _)| (id, GroupFate::Ended));
+            self.latest = self.latest.map(|(id, _)| (id, Ended));
         }
         let Some(seat) = &mut self.seat else {
             return self.seek_seat(context);
@@ -49,10 +48,10 @@ impl RaftGroup {
         let is_vacant = seat.raft.leader().is_none();
         // Nobody is left who could go on in the group, or who could end it.
         let is_alone = context.view.members.is_empty() && is_vacant;
-        if is_alone || seat.has_ended && self.latest == Some((seat.id, GroupFate::Running)) {
-            self.latest = self.latest.max(Some((seat.id, GroupFate::Ended)));
+        if is_alone || seat.has_ended && self.latest == Some((seat.id, Running)) {
+            self.latest = self.latest.max(Some((seat.id, Ended)));
         }
-        if self.latest != Some((seat.id, GroupFate::Running)) {
+        if self.latest != Some((seat.id, Running)) {
             let since = *seat.superseded.get_or_insert(context.awake);
             let is_settled = seat.lead.is_some()
                 || !self.proposals.is_any_exposed()
@@ -68,13 +67,11 @@ impl RaftGroup {
 
     fn seek_seat(&mut self, context: &mut StepContext<'_>) {
         match self.latest {
-            Some((id, GroupFate::Divided(_))) if self.may_unite(context) => {
-                (self.latest, self.unseated) = (Some((id, GroupFate::Ended)), context.awake);
+            Some((id, Divided(_))) if self.may_unite(context) => {
+                (self.latest, self.unseated) = (Some((id, Ended)), context.awake);
                 context.stir();
             }
-            Some((_, GroupFate::Running)) if !self.is_held_up(context) => {
-                self.take_seat(context, None)
-            }
+            Some((_, Running)) if !self.is_held_up(context) => self.take_seat(context, None),
             _ if context.view.is_alone() && !self.is_held_up(context) && context.is_whole => {
                 self.found_alone(context)
             }
@@ -105,13 +102,13 @@ impl RaftGroup {
         if context.is_whole {
             context.is_divided
         } else {
-            context.is_uniting && self.latest.is_none_or(|of| of.1 != GroupFate::Running)
+            context.is_uniting && self.latest.is_none_or(|of| of.1 != Running)
         }
     }
 
     /// Whether there should be a group, and this node knows of none.
     pub(crate) fn lacks_group(&self, context: &StepContext<'_>) -> bool {
-        let may_begin = self.latest.is_none_or(|(_, fate)| fate == GroupFate::Ended);
+        let may_begin = self.latest.is_none_or(|(_, fate)| fate == Ended);
         may_begin && self.seat.is_none() && context.view.wants_group() && !self.is_held_up(context)
     }
 
@@ -205,7 +202,8 @@ impl RaftGroup {
     }
 
     pub(crate) fn is_given_up(&self, context: &StepContext<'_>) -> bool {
-        (self.given_up).is_some_and(|at| !context.has_passed(DECISION_WAIT, at))
+        self.given_up
+            .is_some_and(|at| !context.has_passed(DECISION_WAIT, at))
     }
 
     /// An operator has given up the voters that cannot be reached. This node founds the whole group at
@@ -268,7 +266,7 @@ impl RaftGroup {
             epoch: self.latest.map_or(0, |(id, _)| id.epoch).saturating_add(1),
             name: NodeId((name >> 1).max(1)),
         };
-        self.latest = Some((id, GroupFate::Running));
+        self.latest = Some((id, Running));
         context.miss_entries();
         self.take_seat(
             context,
@@ -302,7 +300,7 @@ impl RaftGroup {
         (self.unseated, self.given_up) = (context.awake, None);
         context.stir();
         context.inbox.forget_primary(context.scope);
-        if let Some((id, GroupFate::Running)) = self.latest.filter(|_| !self.is_held_up(context)) {
+        if let Some((id, Running)) = self.latest.filter(|_| !self.is_held_up(context)) {
             let raft = founded.unwrap_or_else(|| {
                 context.note(GroupNote::Joined { epoch: id.epoch });
                 Raft::joining(context.me, context.random())
@@ -315,16 +313,14 @@ impl RaftGroup {
     /// Whether the group has committed its end. Until then its log may have decisions that a loss of
     /// power has taken from all copies.
     pub(crate) fn is_over(&self) -> bool {
-        let has_ended = self
-            .latest
-            .is_some_and(|(_, fate)| fate == GroupFate::Ended);
+        let has_ended = self.latest.is_some_and(|(_, fate)| fate == Ended);
         has_ended && self.seat.is_none() && !self.has_open_requests()
     }
 
     /// Forgets the groups that a partition has had. Its next one has the name of the `parent`, so that
     /// it takes over the sums of its counters.
     pub(crate) fn adopt(&mut self, parent: GroupId, whole: &Self) {
-        self.latest = Some((parent, GroupFate::Running));
+        self.latest = Some((parent, Running));
         self.parent = Some(parent);
         (self.seat, self.told) = (None, None);
         self.standings.clear();
@@ -335,7 +331,7 @@ impl RaftGroup {
     pub(crate) fn note_divided(&mut self, parent: GroupId) {
         self.latest = self
             .latest
-            .max(Some((parent, GroupFate::Divided(LogPosition::default()))));
+            .max(Some((parent, Divided(LogPosition::default()))));
     }
 
     /// What the groups of the partitions get from this group, if this node has seen it divide.

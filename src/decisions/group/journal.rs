@@ -16,7 +16,7 @@ use netdb_store::engine::{Engine, EngineError};
 use serde::{Deserialize, Serialize};
 
 use crate::log::GroupRaft;
-use crate::scope::GroupScope;
+use crate::scope::GroupScope::{self, Part, Whole};
 
 /// The number of the record with the state. Each entry has its index for a number.
 const STATE: u64 = 0;
@@ -73,8 +73,8 @@ impl LogWriter {
     /// A journal without records.
     pub(crate) fn above(engine: &Arc<dyn Engine>, scope: GroupScope) -> Self {
         let store = || match scope {
-            GroupScope::Whole => LogStore::above(engine.clone()),
-            GroupScope::Part(id) => LogStore::of_partition(engine.clone(), id),
+            Whole => LogStore::above(engine.clone()),
+            Part(id) => LogStore::of_partition(engine.clone(), id),
         };
         Self {
             store: engine.room().is_none().then(store),
@@ -84,7 +84,7 @@ impl LogWriter {
 
     /// Removes the records of all logs.
     pub(crate) fn clear_all(engine: &Arc<dyn Engine>) -> Result<(), EngineError> {
-        let store = Self::above(engine, GroupScope::Whole).store;
+        let store = Self::above(engine, Whole).store;
         store.map_or(Ok(()), |store| store.clear())
     }
 
@@ -103,8 +103,8 @@ impl LogWriter {
         let format = state.first().map_or(0, |format| u64::from(*format));
         DECISIONS.check(format).map_err(EngineError::Record)?;
         let ((_, pledges, base, applied), parent): (StateRecord, _) = match scope {
-            GroupScope::Whole => (decoded(&state)?, None),
-            GroupScope::Part(_) => decoded(&state)?,
+            Whole => (decoded(&state)?, None),
+            Part(_) => decoded(&state)?,
         };
         let first = base.position.index.saturating_add(1);
         let mut entries: Vec<LogEntry<EntryPayload>> = Vec::new();

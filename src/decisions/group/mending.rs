@@ -32,8 +32,12 @@ impl Mending {
             let theirs = at.ok().and_then(|at| clocks.get(at));
             theirs.is_some_and(|(_, clock)| clock.covers(dots))
         };
-        if (self.had.as_ref()).is_some_and(|had| had.iter().all(is_there)) {
-            (self.lacking)
+        if self
+            .had
+            .as_ref()
+            .is_some_and(|had| had.iter().all(is_there))
+        {
+            self.lacking
                 .get_or_insert_with(|| WriteWait::new(context.awake, decided(context, clocks)));
         }
     }
@@ -47,7 +51,7 @@ impl Mending {
         lead: Option<&Leadership>,
     ) {
         let tears = context.inbox.tears(context.scope);
-        if !context.is_insider() {
+        if !context.is_insider {
             return tears.tear(None);
         }
         let Some(tear) = tears.last() else { return };
@@ -55,8 +59,11 @@ impl Mending {
             *self = Self::default();
             (self.tear, self.since) = (tear, context.awake);
         }
-        let is_mended = (self.lacking.as_mut()).is_some_and(|wait| context.has_reached(wait));
-        let source = (tears.source()).filter(|id| context.reaches(*id));
+        let is_mended = self
+            .lacking
+            .as_mut()
+            .is_some_and(|wait| context.has_reached(wait));
+        let source = tears.source().filter(|id| context.reaches(*id));
         // The primary has all committed decisions.
         let is_measure =
             lead.is_some_and(|lead| lead.has_all_decisions(context, self.since, source.is_some()));
@@ -65,12 +72,16 @@ impl Mending {
         }
         let primary = primary.filter(|id| *id != context.me);
         // Writes that were heard of and do not come may have been lost with their node.
-        let pause = (self.lacking.as_ref()).map_or(2 * context.beat(), |_| DECISION_WAIT);
+        let pause = self
+            .lacking
+            .as_ref()
+            .map_or(2 * context.beat(), |_| DECISION_WAIT);
         if let Some(peer) = primary.or(source)
-            && (self.asked).is_none_or(|at| context.has_passed(pause, at))
+            && self.asked.is_none_or(|at| context.has_passed(pause, at))
         {
             (self.asked, self.lacking) = (Some(context.awake), None);
-            (self.had).get_or_insert_with(|| decided(context, &context.clocks()));
+            self.had
+                .get_or_insert_with(|| decided(context, &context.clocks()));
             context.send(peer, group, WithinGroup::Compare);
         }
     }

@@ -216,7 +216,7 @@ impl RaftGroup {
                 let is_present = |term: &u64| seat.raft.hear_leader(from, *term);
                 if let Some(term) = message.term().filter(is_present) {
                     seat.election_timer.heard(context.awake, None);
-                    match context.is_insider() {
+                    match context.is_insider {
                         true => seat.held.add((from, term), message, clocks),
                         false if seat.has_log() => seat.give_up_log(context),
                         // The primary takes this node for one that has the log.
@@ -347,8 +347,10 @@ impl RaftGroup {
             .journal
             .take_synced(|number| context.storage.is_kept(number));
         if written != Journaled::Nothing {
-            let last =
-                (self.seat.as_mut()).map_or(LogPosition::default(), |of| of.raft.mark_written());
+            let last = self
+                .seat
+                .as_mut()
+                .map_or(LogPosition::default(), |of| of.raft.mark_written());
             let needs_fsync = written != Journaled::Entries { is_forced: false }
                 || trust == LogTrust::Always
                 || context.storage.engine().is_behind();

@@ -22,6 +22,7 @@ mod status;
 mod steps;
 
 use std::collections::BTreeMap;
+use std::mem;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -169,7 +170,8 @@ impl GroupSeat {
 
     /// Whether no minority may go on.
     pub(crate) fn needs_majority(&self, view: &View) -> bool {
-        (self.scope).needs_majority(view, self.raft.voters().is_pinned)
+        self.scope
+            .needs_majority(view, self.raft.voters().is_pinned)
     }
 
     /// Whether it must admit voters before it decides: what a founder commits alone would be lost with
@@ -193,7 +195,7 @@ impl GroupSeat {
     }
 
     /// Whether this node only asks the primary of a partition.
-    pub(crate) fn is_outsider(&self) -> bool {
+    fn is_outsider(&self) -> bool {
         !self.scope.is_whole() && !self.has_log()
     }
 }
@@ -306,11 +308,10 @@ impl RaftGroup {
         call: Call<'a>,
         work: impl FnOnce(&mut Self, &mut StepContext<'a>) -> T,
     ) -> (T, StepOutput) {
-        let mut context =
-            StepContext::new(facts, call, self.is_alone(), std::mem::take(&mut self.own));
+        let mut context = StepContext::new(facts, call, self.is_alone(), mem::take(&mut self.own));
         let result = work(self, &mut context);
         let mut output = context.finish();
-        self.own = std::mem::take(&mut output.own);
+        self.own = mem::take(&mut output.own);
         (result, output)
     }
 

@@ -5,6 +5,7 @@
 //! first. If the sender's log lacks them too, the rows are merged and tear the copies.
 
 use std::collections::BTreeMap;
+use std::mem;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -59,7 +60,7 @@ impl OvertakingRows {
     }
 
     pub(crate) fn take_fetched(&mut self) -> Vec<Arc<DecisionBatch>> {
-        std::mem::take(&mut self.fetched)
+        mem::take(&mut self.fetched)
     }
 
     /// A sender has answered with the decisions of its entries up to `last`.
@@ -97,8 +98,8 @@ impl OvertakingRows {
         let wait = log_wait.map_or(Duration::ZERO, |extra| LOG_WAIT + extra);
         let gives_up = context.breaks(InjectedFault::MergeAheadOfLog);
         for (from, sender) in &mut self.senders {
-            let beyond_log = std::mem::take(&mut sender.beyond_log);
-            for (at, (rows, since)) in std::mem::take(&mut sender.rows).into_iter().enumerate() {
+            let beyond_log = mem::take(&mut sender.beyond_log);
+            for (at, (rows, since)) in mem::take(&mut sender.rows).into_iter().enumerate() {
                 if gives_up && context.has_passed(wait, since) {
                     replica.merge_rows(context.call(), *from, *rows, false);
                 } else if at < beyond_log || !replica.is_ahead_of_log(&rows) {
@@ -111,7 +112,9 @@ impl OvertakingRows {
             let is_due = |(_, since): &(_, Instant)| context.has_passed(wait, *since);
             if let Some((group, applied)) = applied
                 && sender.rows.first().is_some_and(is_due)
-                && (sender.asked).is_none_or(|at| context.has_passed(2 * context.beat(), at))
+                && sender
+                    .asked
+                    .is_none_or(|at| context.has_passed(2 * context.beat(), at))
             {
                 sender.asked = Some(context.awake);
                 let last = self.last.filter(|(of, _)| *of == group);

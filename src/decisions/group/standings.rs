@@ -14,7 +14,7 @@ use netdb_store::Partition;
 
 use super::{GroupSeat, RaftGroup};
 use crate::context::{DECISION_WAIT, StepContext};
-use crate::scope::GroupScope;
+use crate::scope::GroupScope::{Part, Whole};
 
 /// A founder goes by what members have said within this time. They are asked several times in it.
 pub(crate) const FRESH: Duration = Duration::from_millis(600);
@@ -51,21 +51,25 @@ impl RaftGroup {
     }
 
     pub(crate) fn review_fitness(&mut self, context: &StepContext<'_>) {
-        if (self.fitness.1).is_some_and(|at| !context.has_passed(FITNESS_KEPT, at)) {
+        if self
+            .fitness
+            .1
+            .is_some_and(|at| !context.has_passed(FITNESS_KEPT, at))
+        {
             return;
         }
         let view = context.view;
         let stores = !self.has_failed_engine && context.can_store();
         let (has_part, lacks_data) = match context.scope {
-            GroupScope::Whole => (
+            Whole => (
                 context.owners.is_owner,
                 view.wants_group()
                     && view.has_one_set_of_owners
                     && context.replica.any_copy(Partition::is_rebuilding),
             ),
-            GroupScope::Part(id) => (
+            Part(id) => (
                 context.owners.is_owner || self.seat.as_ref().is_some_and(GroupSeat::is_needed),
-                context.is_insider() && context.replica.copy_is(id, Partition::is_rebuilding),
+                context.is_insider && context.replica.copy_is(id, Partition::is_rebuilding),
             ),
         };
         let is_going = context.presence.is_stopping() || !context.scope.stays(view, view.me);
@@ -100,9 +104,9 @@ impl RaftGroup {
         };
         let gist = |of: &SelfReport| {
             let place = match context.scope {
-                GroupScope::Whole => (of.is_free, of.is_unsharded, 0),
-                GroupScope::Part(_) if of.last.index > 0 => (true, false, of.reach),
-                GroupScope::Part(_) => (false, false, 0),
+                Whole => (of.is_free, of.is_unsharded, 0),
+                Part(_) if of.last.index > 0 => (true, false, of.reach),
+                Part(_) => (false, false, 0),
             };
             (of.latest, of.seat, of.fitness, of.is_stopping, place)
         };
@@ -128,7 +132,10 @@ impl RaftGroup {
         if is_news || is_for_all {
             self.told = Some((standing, context.awake));
         }
-        let vacancy = (self.seat.as_ref()).map(|seat| seat.election_timer.vacancy(context));
+        let vacancy = self
+            .seat
+            .as_ref()
+            .map(|seat| seat.election_timer.vacancy(context));
         let seeks = match &self.seat {
             Some(seat) => seat.raft.leader().is_none(),
             None if self.divided().is_some() => {
@@ -142,9 +149,9 @@ impl RaftGroup {
             || self.is_given_up(context)
             || is_concerned && vacancy < DECISION_WAIT;
         let pause = match context.scope {
-            GroupScope::Whole => context.beat(),
-            GroupScope::Part(_) if seeks && is_urgent => SLOW_BEAT.min(3 * context.beat()),
-            GroupScope::Part(_) => SLOW_BEAT * context.slowness,
+            Whole => context.beat(),
+            Part(_) if seeks && is_urgent => SLOW_BEAT.min(3 * context.beat()),
+            Part(_) => SLOW_BEAT * context.slowness,
         };
         // The next primary of a partition is about to tell all members by itself.
         let is_early =
@@ -164,7 +171,7 @@ impl RaftGroup {
         let is_going = if leads {
             standing.fitness < Fitness::Fit
         } else {
-            standing.last.index > 0 && !context.is_insider()
+            standing.last.index > 0 && !context.is_insider
         };
         // Nor may it keep the primary from learning that a voter has forgotten.
         let has_forgotten = |seat: &GroupSeat| seat.is_needed() && !seat.raft.may_stand();
@@ -202,7 +209,9 @@ impl RaftGroup {
         let is_news = theirs.latest > self.latest;
         self.latest = self.latest.max(theirs.latest);
         let is_outdated = theirs.latest < self.latest;
-        let told = (self.seat.as_mut())
+        let told = self
+            .seat
+            .as_mut()
             .and_then(|seat| seat.hear_standing(context, from, &theirs, is_news, is_outdated));
         if theirs.is_question || is_outdated {
             context.tell(from, self.standing(context, false));
@@ -223,7 +232,7 @@ fn is_near(seat: Option<&GroupSeat>, context: &StepContext<'_>, id: NodeId) -> b
 impl GroupSeat {
     fn is_peer(&self, context: &StepContext<'_>, id: NodeId) -> bool {
         self.raft.leader() == Some(id)
-            || self.peers.contains_key(&id) && (self.has_log() || context.is_insider())
+            || self.peers.contains_key(&id) && (self.has_log() || context.is_insider)
     }
 
     /// Acts on what a member says, who may know of a later group, or only of an earlier one. Returns
@@ -260,7 +269,8 @@ impl GroupSeat {
         } else if primary == context.me {
             let admitted = self.raft.voters().nodes.get(&from).copied();
             let has_forgotten = admitted.is_some_and(|of| theirs.seat != Some((self.id, of)));
-            (self.raft).beat(|id| id == from && is_ours && (seeks || has_forgotten));
+            self.raft
+                .beat(|id| id == from && is_ours && (seeks || has_forgotten));
             let (offer, votes) = (&mut self.duties.offer, admitted.is_some());
             let reachable = context.presence.reachable();
             if is_ours

@@ -8,7 +8,7 @@ use super::leading::fit_voters;
 use crate::electorate::voter_count;
 use crate::inbox::Inbox;
 use crate::presence::Presence;
-use crate::scope::GroupScope;
+use crate::scope::GroupScope::{Part, Whole};
 
 impl RaftGroup {
     /// Whether this node knows the primary, and votes if it is to.
@@ -55,8 +55,8 @@ impl RaftGroup {
         let (raft, committed) = (&seat.raft, seat.committed.max(seat.raft.commit()));
         let voters = raft.voters();
         let mut ids = match seat.scope {
-            GroupScope::Whole => view.members.clone(),
-            GroupScope::Part(id) => view.group(id).replicas.clone(),
+            Whole => view.members.clone(),
+            Part(id) => view.group(id).replicas.clone(),
         };
         ids.extend(voters.nodes.keys().chain([&view.me]));
         ids.retain(|_| !seat.is_outsider());

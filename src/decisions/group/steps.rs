@@ -3,6 +3,7 @@
 //! The first step takes the inputs, decides, writes the log and sends it. The second applies what is
 //! committed and answers. Between them the driver can keep its clients from seeing half a script.
 
+use std::mem;
 use std::time::Duration;
 
 use netdb_core::clock::NodeId;
@@ -67,13 +68,13 @@ impl RaftGroup {
         if let Some(seat) = &mut self.seat {
             // A copy that this node should not hold is not fetched for a snapshot.
             let is_done = !seat.raft.may_stand() && seat.lead.is_none() && seat.has_log();
-            if !context.is_insider() && (is_done || seat.held.has_snapshot()) {
+            if !context.is_insider && (is_done || seat.held.has_snapshot()) {
                 seat.give_up_log(context);
             }
             seat.held.pass_on(context, &mut seat.raft);
             if let Some(node) = seat.raft.leader().filter(|id| *id != context.me)
                 && let Some((since, bytes)) = self.proposals.unanswered()
-                && (seat.election_timer).is_silent(
+                && seat.election_timer.is_silent(
                     context,
                     node,
                     since,
@@ -116,7 +117,8 @@ impl RaftGroup {
         self.release_early(context);
         // A group of one knows nothing of the group whose writes have torn its copies.
         if let Some(seat) = self.seat.as_ref().filter(|seat| !seat.is_alone) {
-            (self.mending).go_on(context, seat.id, seat.raft.leader(), seat.lead.as_ref());
+            self.mending
+                .go_on(context, seat.id, seat.raft.leader(), seat.lead.as_ref());
         }
         self.persist_and_send(context);
         self.review_seat(context);
@@ -124,7 +126,7 @@ impl RaftGroup {
         // A group without a primary may need even a voter that has forgotten, to begin again.
         let is_needed = |seat: &GroupSeat| {
             seat.raft.may_stand()
-                || (context.is_insider() || seat.is_needed()) && seat.raft.leader().is_none()
+                || (context.is_insider || seat.is_needed()) && seat.raft.leader().is_none()
         };
         let votes = self.shared_seat().is_some_and(is_needed);
         context.inbox.set_votes(context.scope, votes);
@@ -174,14 +176,14 @@ impl RaftGroup {
         let (term, primary) = (seat.raft.term(), seat.raft.leader());
         context.inbox.set_primary(context.scope, primary);
         if let Some(node) = primary {
-            let is_back = std::mem::take(&mut seat.has_noted_lack);
-            let is_new = std::mem::replace(&mut seat.noted, (term, primary)) != (term, primary);
+            let is_back = mem::take(&mut seat.has_noted_lack);
+            let is_new = mem::replace(&mut seat.noted, (term, primary)) != (term, primary);
             self.primary_changes += u64::from(is_new && !seat.is_alone);
             if is_new || is_back {
                 context.note(GroupNote::Primary { node, term });
             }
         } else if seat.election_timer.vacancy(context) >= Some(DECISION_WAIT)
-            && !std::mem::replace(&mut seat.has_noted_lack, true)
+            && !mem::replace(&mut seat.has_noted_lack, true)
         {
             context.note(GroupNote::NoMajority);
         }

@@ -97,8 +97,10 @@ impl Agenda {
             self.timers.remove(&(before, scope));
         }
         self.timers.insert((due, scope));
-        (self.awaits_writes).extend(group.awaits_writes().then_some(scope));
-        (self.awaits_fsync).extend(group.awaits_fsync().then_some(scope));
+        self.awaits_writes
+            .extend(group.awaits_writes().then_some(scope));
+        self.awaits_fsync
+            .extend(group.awaits_fsync().then_some(scope));
     }
 
     pub(crate) fn due(&self) -> Option<Instant> {

@@ -15,15 +15,16 @@ use netdb_store::engine::EngineError;
 use rand::Rng;
 use rand::rngs::SmallRng;
 
+use super::DivisionPhase::{Ending, Open, Over};
 use super::agenda::Agenda;
-use super::{DecisionParams, Division, DivisionPhase, Groups};
+use super::{DecisionParams, Division, Groups};
 use crate::group::LogWriter;
 use crate::group::RaftGroup;
 use crate::inbox::Inbox;
 use crate::presence::Presence;
 use crate::replica::Replica;
 use crate::returns::ReturnedClaims;
-use crate::scope::GroupScope;
+use crate::scope::GroupScope::{self, Part, Whole};
 
 impl Groups {
     pub(super) fn open(
@@ -72,30 +73,26 @@ impl Groups {
         let (engine, me) = (replica.storage().engine(), replica.view().me);
         let read = |scope: GroupScope| {
             let has_lost_data = match scope {
-                GroupScope::Whole => replica.any_copy(Partition::is_rebuilding),
-                GroupScope::Part(id) => replica.copy_is(id, Partition::is_rebuilding),
+                Whole => replica.any_copy(Partition::is_rebuilding),
+                Part(id) => replica.copy_is(id, Partition::is_rebuilding),
             };
             let mut group = RaftGroup::new(&engine, scope, random, params.generation);
             group.recall(me, scope, has_lost_data.then(|| random.rotate_left(32)))?;
             Ok::<_, EngineError>(group)
         };
-        let mut whole = read(GroupScope::Whole)?;
-        let parts = params
-            .options
-            .keyspace
-            .all()
-            .map(|id| read(GroupScope::Part(id)));
+        let mut whole = read(Whole)?;
+        let parts = params.options.keyspace.all().map(|id| read(Part(id)));
         let mut groups = parts.collect::<Result<Vec<_>, _>>()?;
         let parent = groups.iter().filter_map(|of| of.parent()).max();
         let division = parent.map(|parent| {
             whole.note_divided(parent);
-            for group in (groups.iter_mut()).filter(|of| of.parent() != Some(parent)) {
+            for group in groups.iter_mut().filter(|of| of.parent() != Some(parent)) {
                 group.adopt(parent, &whole);
             }
             let phase = match whole.divided() == Some(parent) {
-                true => DivisionPhase::Open,
-                false if !groups.iter().all(RaftGroup::is_over) => DivisionPhase::Ending,
-                false => DivisionPhase::Over,
+                true => Open,
+                false if !groups.iter().all(RaftGroup::is_over) => Ending,
+                false => Over,
             };
             Division {
                 parent,
@@ -114,8 +111,8 @@ impl Groups {
             return;
         }
         let parts = self.division.iter_mut().flat_map(|of| &mut of.groups);
-        let parts = self.options.keyspace.all().map(GroupScope::Part).zip(parts);
-        for (scope, group) in parts.chain([(GroupScope::Whole, &mut self.whole)]) {
+        let parts = self.options.keyspace.all().map(Part).zip(parts);
+        for (scope, group) in parts.chain([(Whole, &mut self.whole)]) {
             group.take_engine(&engine, scope);
         }
     }
@@ -128,12 +125,10 @@ impl Groups {
         let before = phase(self);
         if let Some(division) = &mut self.division {
             division.phase = match division.phase {
-                DivisionPhase::Open if parent == Some(division.parent) => DivisionPhase::Open,
-                DivisionPhase::Open => DivisionPhase::Ending,
-                DivisionPhase::Ending if !division.groups.iter().all(RaftGroup::is_over) => {
-                    DivisionPhase::Ending
-                }
-                DivisionPhase::Ending | DivisionPhase::Over => DivisionPhase::Over,
+                Open if parent == Some(division.parent) => Open,
+                Open => Ending,
+                Ending if !division.groups.iter().all(RaftGroup::is_over) => Ending,
+                Ending | Over => Over,
             };
         }
         let is_due = self.whole.seat().is_none() && !self.is_divided();
@@ -151,8 +146,8 @@ impl Groups {
     pub(super) fn divide(&mut self, call: &mut Call<'_>, parent: GroupId) {
         let engine = self.replica.storage().engine();
         let random = self.rng.get_mut().next_u64();
-        let new = |id| RaftGroup::new(&engine, GroupScope::Part(id), random, self.generation);
-        let mut groups = (self.division.take()).map_or_else(
+        let new = |id| RaftGroup::new(&engine, Part(id), random, self.generation);
+        let mut groups = self.division.take().map_or_else(
             || self.options.keyspace.all().map(new).collect(),
             |of| of.groups,
         );
@@ -161,13 +156,13 @@ impl Groups {
         }
         self.division = Some(Division {
             parent,
-            phase: DivisionPhase::Open,
+            phase: Open,
             groups,
             log_bytes: 0,
         });
         let split_state = self.whole.take_split_state(parent);
         for id in self.options.keyspace.all() {
-            self.with(call, GroupScope::Part(id), |group, context| {
+            self.with(call, Part(id), |group, context| {
                 group.inherit(context, id, split_state.as_ref())
             });
         }
@@ -177,7 +172,7 @@ impl Groups {
     /// Gives up the voters that cannot be reached, for all partitions that lack a majority.
     pub(super) fn recover_parts(&mut self, call: &mut Call<'_>) -> Result<(), RecoverError> {
         let all = self.options.keyspace.all();
-        let recover = |id| self.with(call, GroupScope::Part(id), RaftGroup::recover);
+        let recover = |id| self.with(call, Part(id), RaftGroup::recover);
         let count = all.filter_map(recover).flatten().count();
         (count > 0).then_some(()).ok_or(RecoverError::HasMajority)
     }

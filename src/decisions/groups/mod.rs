@@ -21,7 +21,7 @@ use rand::rngs::SmallRng;
 use self::agenda::Agenda;
 use super::inbox::Proposal;
 use super::presence::Presence;
-use super::scope::GroupScope;
+use super::scope::GroupScope::{self, Part, Whole};
 use crate::claims::Claims;
 use crate::group::RaftGroup;
 use crate::inbox::{GroupInput, Inbox};
@@ -86,7 +86,7 @@ impl Decisions {
         call.push(Effect::Queued);
         let groups = (!self.inbox.has_group()).then(|| self.groups.lock());
         match groups.filter(|of| of.whole.is_alone() && !of.presence.is_closed()) {
-            Some(mut groups) => drop(groups.with(call, GroupScope::Whole, |group, context| {
+            Some(mut groups) => drop(groups.with(call, Whole, |group, context| {
                 group.propose_alone(context, proposal)
             })),
             None => self.inbox.post(call, GroupInput::Request(proposal)),
@@ -163,21 +163,23 @@ enum DivisionPhase {
 
 impl Groups {
     fn is_divided(&self) -> bool {
-        (self.division.as_ref()).is_some_and(|of| of.phase != DivisionPhase::Over)
+        self.division
+            .as_ref()
+            .is_some_and(|of| of.phase != DivisionPhase::Over)
     }
 
     /// The groups that this node is in or looks for.
     fn all(&self) -> impl Iterator<Item = (GroupScope, &RaftGroup)> {
         let division = self.division.as_ref().filter(|_| self.is_divided());
         let parts = (0..).zip(division.into_iter().flat_map(|of| &of.groups));
-        let parts = parts.map(|(id, group)| (GroupScope::Part(PartitionId(id)), group));
-        [(GroupScope::Whole, &self.whole)].into_iter().chain(parts)
+        let parts = parts.map(|(id, group)| (Part(PartitionId(id)), group));
+        [(Whole, &self.whole)].into_iter().chain(parts)
     }
 
     fn get(&mut self, scope: GroupScope) -> Option<&mut RaftGroup> {
         match scope {
-            GroupScope::Whole => Some(&mut self.whole),
-            GroupScope::Part(id) => self.division.as_mut()?.groups.get_mut(usize::from(id.0)),
+            Whole => Some(&mut self.whole),
+            Part(id) => self.division.as_mut()?.groups.get_mut(usize::from(id.0)),
         }
     }
 

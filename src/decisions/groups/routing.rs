@@ -9,11 +9,12 @@ use netdb_replication::{
     Call, Effect, GroupFate, GroupId, GroupMessage, PartitionMessage, PeerMessage,
 };
 
-use super::{Division, DivisionPhase, Groups};
+use super::DivisionPhase::Open;
+use super::{Division, Groups};
 use crate::context::{StepContext, StepFacts};
 use crate::group::{LOG_BYTES_MAX, RaftGroup, returned};
 use crate::inbox::GroupInput;
-use crate::scope::GroupScope;
+use crate::scope::GroupScope::{self, Part, Whole};
 
 impl Groups {
     /// Lets one group work. None if there is no such group.
@@ -24,21 +25,24 @@ impl Groups {
         work: impl FnOnce(&mut RaftGroup, &mut StepContext<'_>) -> T,
     ) -> Option<T> {
         let is_divided = self.is_divided();
-        let is_uniting = (self.division.as_ref()).is_some_and(|of| of.phase != DivisionPhase::Open);
+        let is_uniting = self.division.as_ref().is_some_and(|of| of.phase != Open);
         let latest = self.whole.latest().map(|(id, _)| id);
-        let is_overtaken = (self.division.as_ref()).is_some_and(|of| latest > Some(of.parent));
+        let is_overtaken = self
+            .division
+            .as_ref()
+            .is_some_and(|of| latest > Some(of.parent));
         let (group, log_bytes) = match (scope, &mut self.division) {
-            (GroupScope::Whole, _) => (&mut self.whole, &mut 0),
-            (GroupScope::Part(id), Some(division)) => {
+            (Whole, _) => (&mut self.whole, &mut 0),
+            (Part(id), Some(division)) => {
                 let group = division.groups.get_mut(usize::from(id.0))?;
                 (group, &mut division.log_bytes)
             }
-            (GroupScope::Part(_), None) => return None,
+            (Part(_), None) => return None,
         };
         let of_others = log_bytes.saturating_sub(group.log_bytes());
         let share = LOG_BYTES_MAX / u64::from(self.options.keyspace.partitions.max(1));
         let view = &self.replica.view();
-        let round_trip = group.round_trip(view);
+        let (owners, round_trip) = (scope.owners(view), group.round_trip(view));
         let facts = StepFacts {
             me: view.me,
             now: call.now(),
@@ -55,7 +59,8 @@ impl Groups {
             presence: &self.presence,
             scope,
             is_whole: scope.is_whole(),
-            owners: scope.owners(view),
+            owners,
+            is_insider: scope.is_whole() || owners.should_hold,
             parent: group.parent(),
             is_divided,
             is_uniting,
@@ -93,12 +98,12 @@ impl Groups {
     fn scope_of(&self, id: PartitionId) -> GroupScope {
         let keeps = |division: &Division| {
             let group = division.groups.get(usize::from(id.0));
-            group.is_some_and(|of| of.seat().is_some() || division.phase == DivisionPhase::Open)
+            group.is_some_and(|of| of.seat().is_some() || division.phase == Open)
         };
         if self.division.as_ref().is_some_and(keeps) {
-            GroupScope::Part(id)
+            Part(id)
         } else {
-            GroupScope::Whole
+            Whole
         }
     }
 
@@ -108,7 +113,7 @@ impl Groups {
                 let scope = if self.is_divided() {
                     self.scope_of(proposal.request.partition(&self.options.keyspace))
                 } else {
-                    GroupScope::Whole
+                    Whole
                 };
                 self.hand_to(call, scope, |group, context| {
                     group.propose(context, proposal)
@@ -147,14 +152,14 @@ impl Groups {
 
     fn receive(&mut self, call: &mut Call<'_>, from: NodeId, message: GroupMessage) {
         let (scope, message) = match message {
-            GroupMessage::Standing(of) => (GroupScope::Whole, PartitionMessage::Standing(of)),
-            GroupMessage::Within(id, of) => (GroupScope::Whole, PartitionMessage::Within(id, of)),
+            GroupMessage::Standing(of) => (Whole, PartitionMessage::Standing(of)),
+            GroupMessage::Within(id, of) => (Whole, PartitionMessage::Within(id, of)),
             GroupMessage::OfPartition {
                 partition,
                 parent,
                 message,
-            } => match (self.division.as_ref()).filter(|of| of.parent == parent) {
-                Some(_) => (GroupScope::Part(partition), message),
+            } => match self.division.as_ref().filter(|of| of.parent == parent) {
+                Some(_) => (Part(partition), message),
                 None => return self.turn_away(call, from, partition, parent, &message),
             },
             GroupMessage::Recover if self.is_divided() => {
@@ -193,7 +198,7 @@ impl Groups {
             // This node has missed the division, and the sender's group may need it to end.
             self.divide(call, parent);
         } else if self.whole.divided() != Some(parent) {
-            self.hand_to(call, GroupScope::Whole, |whole, context| {
+            self.hand_to(call, Whole, |whole, context| {
                 context.tell(from, whole.standing(context, true));
             });
         }
@@ -233,11 +238,11 @@ impl Groups {
         for scope in self.agenda.end_step() {
             let due = self.with(call, scope, RaftGroup::conclude);
             let group = match (scope, &self.division) {
-                (GroupScope::Whole, _) => Some(&self.whole),
-                (GroupScope::Part(id), Some(division)) if self.is_divided() => {
+                (Whole, _) => Some(&self.whole),
+                (Part(id), Some(division)) if self.is_divided() => {
                     division.groups.get(usize::from(id.0))
                 }
-                (GroupScope::Part(_), _) => None,
+                (Part(_), _) => None,
             };
             if let Some((group, due)) = group.zip(due) {
                 self.agenda.plan(scope, group, due);
@@ -261,9 +266,9 @@ impl Groups {
         let has_group =
             self.whole.has_shared_seat() || self.is_divided() || self.replica.view().wants_group();
         self.inbox.set_has_group(is_draining || has_group);
-        let is_open = (self.division.as_ref()).is_some_and(|of| of.phase == DivisionPhase::Open);
+        let is_open = self.division.as_ref().is_some_and(|of| of.phase == Open);
         if is_open && self.whole.seat().is_none() && self.whole.has_open_requests() {
-            self.with(call, GroupScope::Whole, RaftGroup::pass_requests_on);
+            self.with(call, Whole, RaftGroup::pass_requests_on);
         }
         for proposal in std::mem::take(&mut self.strays) {
             let scope = self.scope_of(proposal.request.partition(&self.options.keyspace));

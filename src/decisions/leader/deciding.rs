@@ -122,7 +122,9 @@ impl Leadership {
             && self.parked.iter_mut().any(is_old)
             && context.replica.any_copy(Partition::is_removing)
         {
-            (self.parked.iter_mut()).for_each(|queued| queued.came = context.awake);
+            self.parked
+                .iter_mut()
+                .for_each(|queued| queued.came = context.awake);
         }
         let mut busy: Vec<_> = self.parked.extract_if(.., is_old).collect();
         let is_long = |of: &RunningTurn| context.has_passed(DECISION_WAIT + of.earned, of.began);
@@ -152,7 +154,9 @@ impl Leadership {
         raft: &GroupRaft,
         id: PartitionId,
     ) -> Result<(Box<Partition>, WritePolicy), NoDraft> {
-        let mut draft = (self.drafts).take(context, id, super::pending(raft, self.open.as_ref()));
+        let mut draft = self
+            .drafts
+            .take(context, id, super::pending(raft, self.open.as_ref()));
         self.is_lost |= matches!(draft, Err(NoDraft::Lost));
         if let Some((draft, _)) = draft.as_mut().ok().filter(|_| !context.is_alone()) {
             self.settle_conflicts(context, raft, draft);

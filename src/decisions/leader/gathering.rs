@@ -7,6 +7,7 @@ use std::time::Duration;
 use netdb_core::clock::{Clock, NodeId};
 use netdb_core::machine::Instant;
 use netdb_core::placement::PartitionId;
+use netdb_replication::ConsistencyLevel::{All, LocalQuorum, One, Quorum, StrictQuorum};
 use netdb_replication::{ConsistencyLevel, GroupId, WithinGroup, WriteWait};
 
 use super::Mandate;
@@ -62,7 +63,8 @@ impl Gathering {
 
     pub(crate) fn told(&mut self, from: NodeId, clocks: &[(PartitionId, Clock)]) {
         if let Some(open) = self.open.get_mut(&from) {
-            (open.wait).get_or_insert_with(|| WriteWait::for_clocks(open.since, clocks));
+            open.wait
+                .get_or_insert_with(|| WriteWait::for_clocks(open.since, clocks));
         }
     }
 
@@ -98,7 +100,9 @@ impl Gathering {
                 }
                 context.fetch_late(wait, Duration::ZERO, &[*id]);
             } else if open.wait.is_none()
-                && (open.asked).is_none_or(|at| context.has_passed(context.beat(), at))
+                && open
+                    .asked
+                    .is_none_or(|at| context.has_passed(context.beat(), at))
             {
                 open.asked = Some(context.awake);
                 context.send(*id, group, WithinGroup::Gather(term));
@@ -113,11 +117,7 @@ impl Gathering {
         };
         let has_waited =
             |id| (self.open.get(id)).is_none_or(|of| context.has_passed(patience, of.since));
-        let level = if is_strict {
-            ConsistencyLevel::StrictQuorum
-        } else {
-            ConsistencyLevel::LocalQuorum
-        };
+        let level = if is_strict { StrictQuorum } else { LocalQuorum };
         // An earlier group's decisions are in no log either, and a later term may still lack them.
         let has_decisions = |open: &Ungathered| {
             !context.has_passed(FOUNDER_WAIT, open.since) && open.has_decisions(context)
@@ -126,8 +126,7 @@ impl Gathering {
             || self.has(context, level)
                 && context.owners.reachable_owners.iter().all(has_waited)
                 && !self.open.values().any(has_decisions);
-        self.has_had_quorum =
-            self.has_had_quorum || self.is_enough && self.has(context, ConsistencyLevel::Quorum);
+        self.has_had_quorum = self.has_had_quorum || self.is_enough && self.has(context, Quorum);
     }
 
     /// Whether it has had the writes of as many owners as a read of this level asks.
@@ -136,7 +135,7 @@ impl Gathering {
         let gathered = owners.owners.iter().filter(|id| self.ever.contains(id));
         let reached = owners.within_reach();
         let needed = match level {
-            ConsistencyLevel::StrictQuorum => owners.size() / 2 + 1,
+            StrictQuorum => owners.size() / 2 + 1,
             _ => reached.min(owners.size() / 2 + 1),
         };
         gathered.count() + usize::from(owners.is_owner) >= needed
@@ -164,9 +163,9 @@ impl Gathering {
             .filter(|(id, _)| is_outsider || **id == asker);
         awaited.all(|(_, open)| context.has_passed(MEMBER_WAIT, open.since))
             && match level {
-                ConsistencyLevel::One | ConsistencyLevel::LocalQuorum => true,
-                ConsistencyLevel::Quorum | ConsistencyLevel::All => self.has_had_quorum,
-                ConsistencyLevel::StrictQuorum => self.has(context, level),
+                One | LocalQuorum => true,
+                Quorum | All => self.has_had_quorum,
+                StrictQuorum => self.has(context, level),
             }
     }
 }

@@ -405,7 +405,10 @@ impl Leadership {
             known.insert(queued.ticket.number);
         }
         let logged = batches_after(raft, since).map(|(index, batch)| (index, &**batch));
-        let open = (self.open.as_ref()).map(|open| (raft.last_index() + 1, &open.batch));
+        let open = self
+            .open
+            .as_ref()
+            .map(|open| (raft.last_index() + 1, &open.batch));
         let mut decided: BTreeMap<u64, (u64, &LoggedDecision)> = BTreeMap::new();
         for (index, batch) in logged.chain(open) {
             let meant = batch.decisions.iter().filter(|one| is_meant(one.ticket));

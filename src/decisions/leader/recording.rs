@@ -1,6 +1,7 @@
 //! The primary gathers the writes and replies of its decisions in entries.
 
 use std::collections::BTreeSet;
+use std::mem;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,7 +15,7 @@ use super::{Leadership, OpenEntry, QueuedProposal};
 use crate::context::StepContext;
 use crate::draft::Executed;
 use crate::log::GroupRaft;
-use crate::scope::GroupScope;
+use crate::scope::GroupScope::{Part, Whole};
 use crate::turn_limits::TurnLimits;
 
 /// An entry is ended when it has so many bytes.
@@ -79,7 +80,7 @@ impl Leadership {
                 has_writes,
                 &queued,
                 reply,
-                std::mem::take(&mut effects),
+                mem::take(&mut effects),
             );
         }
         if self
@@ -131,7 +132,9 @@ impl Leadership {
         });
         decision.reply = is_logged.then_some(reply);
         open.bytes += bytes + reply_bytes;
-        (open.batch.decisions).extend((has_writes || is_logged).then_some(decision));
+        open.batch
+            .decisions
+            .extend((has_writes || is_logged).then_some(decision));
     }
 
     /// Whether the open entry is to be appended now.
@@ -157,24 +160,26 @@ impl Leadership {
         };
         let name = self.group.name;
         match context.scope {
-            GroupScope::Whole => {
+            Whole => {
                 let written = context.replica.take_written();
                 self.told.note_written(written.iter().copied());
                 self.untold.extend(written);
             }
-            GroupScope::Part(id) => drop(self.untold.insert(id)),
+            Part(id) => drop(self.untold.insert(id)),
         }
         let told = match used {
             Some(used) => used
                 .into_iter()
                 .filter(|id| self.untold.remove(id))
                 .collect(),
-            None => std::mem::take(&mut self.untold),
+            None => mem::take(&mut self.untold),
         };
         for id in told {
             let recent = context.replica.recent_writes(id);
             let plain = recent.of_actors(|actor| actor.node != name);
-            (batch.preceding).extend((!plain.is_empty()).then_some((id, plain)));
+            batch
+                .preceding
+                .extend((!plain.is_empty()).then_some((id, plain)));
         }
         raft.propose(EntryPayload::Decided(Arc::new(batch)));
     }

@@ -38,7 +38,9 @@ impl Referee {
     /// All writes that have not been confirmed.
     pub(super) fn into_overlaps(self) -> impl Iterator<Item = Overlap> {
         let conflicts = self.conflicts.into_values().flatten();
-        (self.cleared.into_iter()).chain(conflicts.map(|(overlap, _)| overlap))
+        self.cleared
+            .into_iter()
+            .chain(conflicts.map(|(overlap, _)| overlap))
     }
 }
 
@@ -127,8 +129,9 @@ impl Leadership {
         }
         let index = raft.last_index() + 1;
         self.drafts.note_written(id, &pushes, index);
-        let open =
-            (self.open).get_or_insert_with(|| OpenEntry::new(context, Some(BTreeSet::new())));
+        let open = self
+            .open
+            .get_or_insert_with(|| OpenEntry::new(context, Some(BTreeSet::new())));
         if let Some(used) = &mut open.used {
             used.insert(id);
         }

@@ -2,6 +2,7 @@
 //! applied it as its level of writes asks, and it is visible through each owner in this region (R39).
 
 use std::collections::{BTreeMap, VecDeque};
+use std::mem;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -56,7 +57,9 @@ pub(crate) struct Releases {
 
 impl Releases {
     pub(crate) fn add(&mut self, release: Release) {
-        let at = (self.waiting).partition_point(|other| other.index <= release.index);
+        let at = self
+            .waiting
+            .partition_point(|other| other.index <= release.index);
         self.waiting.insert(at, release);
     }
 
@@ -79,7 +82,7 @@ impl Releases {
     pub(crate) fn take_overlaps(&mut self) -> impl Iterator<Item = Overlap> {
         self.waiting
             .iter_mut()
-            .flat_map(|one| std::mem::take(&mut one.overlaps))
+            .flat_map(|one| mem::take(&mut one.overlaps))
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -116,7 +119,7 @@ impl Releases {
         let storage = context.storage;
         self.unsynced.retain(|(of, _)| !storage.is_kept(*of));
         let end = self.unsynced.front().map_or(raft.applied() + 1, |of| of.1);
-        let count = (self.waiting).partition_point(|one| one.index < end);
+        let count = self.waiting.partition_point(|one| one.index < end);
         if count == 0 {
             return;
         }
@@ -143,7 +146,7 @@ impl Releases {
             if context.breaks(InjectedFault::PublishBeforeVisible) && !one.messages.is_empty() {
                 context
                     .call()
-                    .push(Effect::Publish(std::mem::take(&mut one.messages)));
+                    .push(Effect::Publish(mem::take(&mut one.messages)));
             }
             let is_local = one.level == ConsistencyLevel::LocalQuorum;
             let is_quorum = is_local || one.level == ConsistencyLevel::Quorum;
@@ -221,19 +224,19 @@ impl Releases {
     pub(crate) fn take_messages(&mut self) -> Vec<(Bytes, Bytes)> {
         let applied = self.waiting.iter_mut().filter(|one| one.applied.is_some());
         applied
-            .flat_map(|one| std::mem::take(&mut one.messages))
+            .flat_map(|one| mem::take(&mut one.messages))
             .collect()
     }
 
     pub(crate) fn send(&mut self, context: &mut StepContext<'_>, group: GroupId) {
-        for (to, results) in std::mem::take(&mut self.results) {
+        for (to, results) in mem::take(&mut self.results) {
             let mut message = Vec::new();
             let mut results = results.into_iter().peekable();
             while let Some(result) = results.next() {
                 let is_whole = matches!(result.2, ProposalResult::Replied(_));
                 message.push(result);
                 if is_whole || message.len() >= RESULTS_MAX || results.peek().is_none() {
-                    let results = WithinGroup::Results(std::mem::take(&mut message));
+                    let results = WithinGroup::Results(mem::take(&mut message));
                     context.send(to, group, results);
                 }
             }

@@ -8,7 +8,7 @@ use netdb_core::placement::PartitionId;
 use netdb_replication::PrimaryMessage;
 
 use crate::context::StepContext;
-use crate::scope::GroupScope;
+use crate::scope::GroupScope::{Part, Whole};
 
 /// For each node that the primary of the whole group has told, the partitions written since.
 #[derive(Default)]
@@ -30,8 +30,8 @@ impl ToldWrites {
             return;
         }
         let written = match context.scope {
-            GroupScope::Whole => self.0.insert(to, BTreeSet::new()),
-            GroupScope::Part(_) => None,
+            Whole => self.0.insert(to, BTreeSet::new()),
+            Part(_) => None,
         };
 
         let written =

@@ -114,7 +114,8 @@ impl View {
             primary: None,
 
             stopping: BTreeSet::new(),
-            leaving: (roster.members())
+            leaving: roster
+                .members()
                 .filter_map(|(id, claim)| (claim.phase == Phase::Leaving).then_some(id))
                 .collect(),
             unified: Vec::new(),
