@@ -135,18 +135,16 @@ impl Releases {
         let counts = |id: NodeId| is_succeeded && context.scope.stays(context.view, id);
         let is_counted = owners.is_owner || counts(context.me);
         let others = followers.filter(|(id, _)| owners.owners.contains(id) || counts(**id));
-        let others: Vec<_> = others
-            .map(|(id, of)| (*id, of.applied(), context.view.is_far(*id)))
-            .collect();
+        let others = others.map(|(id, of)| (*id, of.applied(), context.view.is_far(*id)));
+        let others: Vec<_> = others.collect();
         let (applied, mut told): (Vec<_>, Vec<_>) = (self.waiting.drain(..count).collect(), vec![]);
         let (replica, model) = (context.replica, context.scope.model(context.view));
         let (mut kept, mut last_fate) = (Vec::new(), None);
         for mut one in applied {
             let waited = awake.since(*one.applied.get_or_insert(awake));
             if context.breaks(InjectedFault::PublishBeforeVisible) && !one.messages.is_empty() {
-                context
-                    .call()
-                    .push(Effect::Publish(mem::take(&mut one.messages)));
+                let messages = mem::take(&mut one.messages);
+                context.call().push(Effect::Publish(messages));
             }
             let is_local = one.level == ConsistencyLevel::LocalQuorum;
             let is_quorum = is_local || one.level == ConsistencyLevel::Quorum;
@@ -169,9 +167,8 @@ impl Releases {
                 _ => replica.is_visible(context.call(), model, &decision),
             };
             last_fate = Some(((one.index, one.level), is_visible));
-            if confirmed < needed && waited < timeout
-                || !is_visible && waited < timeout + UNSEEN_MAX
-            {
+            let awaits_owners = confirmed < needed && waited < timeout;
+            if awaits_owners || !is_visible && waited < timeout + UNSEEN_MAX {
                 kept.push(one);
                 continue;
             }
