@@ -130,6 +130,13 @@ struct Watch {
     is_far: bool,
 }
 
+impl Watch {
+    /// Whether the key is known to have had this fingerprint when the watch began.
+    fn is_at(&self, now: Result<u64, RequestError>) -> bool {
+        now.is_ok_and(|now| self.before.get() == Some(&now))
+    }
+}
+
 impl Watches {
     /// How many keys there are.
     pub(super) fn len(&self) -> usize {
@@ -155,14 +162,21 @@ impl Watches {
                 continue;
             }
             let kept = self.kept.get_or_insert_with(|| client_memory.keep());
-            kept.grow(key.len().saturating_add(WATCH_BYTES))
-                .inspect_err(|_| self.change())?;
-            let before = match looks.ask(key.clone()) {
-                Some(reply) => fingerprint(reply).inspect_err(|_| self.change())?.into(),
-                None => OnceLock::new(),
+            if let Err(failure) = kept.grow(key.len().saturating_add(WATCH_BYTES)) {
+                self.change();
+                return Err(failure);
+            }
+            let (before, is_far) = match looks.ask(key.clone()) {
+                Some(reply) => {
+                    let before = fingerprint(reply).inspect_err(|_| self.change())?;
+                    (Arc::new(before.into()), false)
+                }
+                None => {
+                    let before: Arc<OnceLock<u64>> = Arc::default();
+                    far.push(Arc::clone(&before));
+                    (before, true)
+                }
             };
-            let (is_far, before) = (before.get().is_none(), Arc::new(before));
-            far.extend(is_far.then(|| Arc::clone(&before)));
             self.keys.insert(key, Watch { before, is_far });
         }
         let is_changed = Arc::clone(&self.is_changed);
@@ -207,23 +221,39 @@ impl Watches {
 
     /// Whether the database of a key has been swapped with another.
     fn is_swapped(&self, node: &Handle) -> bool {
-        let order = || node.requests().database_order();
-        self.databases
-            .iter()
-            .any(|(namespace, database)| order().namespace(*database) != *namespace)
+        let mut databases = self.databases.iter();
+        databases.any(|(namespace, database)| {
+            node.requests().database_order().namespace(*database) != *namespace
+        })
     }
 
     /// Asks owners whether far keys have changed, if there are any. They are asked only once.
     pub(super) fn check_far(&mut self, node: &Handle) -> Option<Work> {
-        let far = self.keys.extract_if(.., |_, watch| watch.is_far);
-        // A key without a fingerprint has marked the watches as changed already.
-        let far = Vec::from_iter(far.filter_map(|(key, watch)| Some((key, *watch.before.get()?))));
+        let is_far = |_: &Bytes, watch: &mut Watch| watch.is_far;
+        let far: Vec<_> = self.keys.extract_if(.., is_far).collect();
         if far.is_empty() {
             return None;
         }
-        let (node, is_changed) = (node.clone(), Arc::clone(&self.is_changed));
+        let (mut looks, mut awaited) = (FarLooks::new(node), Vec::new());
+        for (key, watch) in far {
+            match looks.ask(key) {
+                Some(reply) => {
+                    if !watch.is_at(fingerprint(reply)) {
+                        self.change();
+                    }
+                }
+                None => awaited.push(watch),
+            }
+        }
+        let is_changed = Arc::clone(&self.is_changed);
         Some(Box::pin(async move {
-            is_changed.fetch_or(!are_unchanged(&node, far).await, Ordering::Relaxed);
+            for watch in awaited {
+                let now = looks.next().await;
+                if !watch.is_at(now) {
+                    is_changed.store(true, Ordering::Relaxed);
+                    break;
+                }
+            }
             Ok(Value::Null.into())
         }))
     }
