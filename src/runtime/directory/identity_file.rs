@@ -13,6 +13,9 @@ use super::node_identity::{FILE_BYTES_MAX, IdentityFileError, NodeIdentity};
 
 const NAME: &str = "identity";
 
+/// How long a change waits for an earlier one. A disk that hangs must not gather threads.
+const CHANGE_WAIT: std::time::Duration = std::time::Duration::from_secs(1);
+
 /// Most members whose last addresses a node tries when it looks for its cluster. Each costs one
 /// datagram per attempt, and a few live members are enough.
 const CONTACTS_MAX: usize = 16;
@@ -58,9 +61,9 @@ impl IdentityFile {
     /// Changes the content, on the disk first. Returns whether there was a change. Blocks.
     ///
     /// # Errors
-    /// The disk fails, or still works on an earlier change: then no second thread waits for it.
+    /// The disk fails, or does not end an earlier change in time.
     pub(crate) fn update(&self, change: impl FnOnce(&mut NodeIdentity)) -> io::Result<bool> {
-        let Some(_one) = self.changing.try_lock() else {
+        let Some(_one) = self.changing.try_lock_for(CHANGE_WAIT) else {
             return Err(io::Error::other(
                 "the disk still works on an earlier change",
             ));
