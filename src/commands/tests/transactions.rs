@@ -235,8 +235,7 @@ async fn a_batch_is_on_its_way_before_its_guard_ends() {
         "+OK\r\n+QUEUED\r\n+QUEUED\r\n+QUEUED\r\n*3\r\n+OK\r\n+OK\r\n+OK\r\n",
     )
     .await;
-    // The node ends one batch of one request by itself: `WATCH` looks at the key.
-    assert_eq!(server.late.unreleased.load(Ordering::Relaxed), 1);
+    assert_eq!(server.late.unreleased.load(Ordering::Relaxed), 0);
 }
 
 #[tokio::test]

@@ -187,7 +187,10 @@ impl Requests<'_> {
 
     /// Runs `request` at the given consistency level: see [`submit`](Self::submit).
     pub fn submit_at(self, consistency: Consistency, request: Request) -> Submitted {
-        self.batch().submit(None, consistency, request)
+        let mut batch = self.batch();
+        let submitted = batch.submit(None, consistency, request);
+        batch.release();
+        submitted
     }
 
     /// Like [`submit_at`](Self::submit_at), and notes reads and writes in the client's session.
