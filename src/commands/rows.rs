@@ -46,6 +46,8 @@ pub(crate) const REPLACE: Arg = Arg::switch("REPLACE");
 pub(crate) const REQUIRED_COUNT: Arg = Arg::new("count", "integer");
 pub(crate) const COUNT: Arg = REQUIRED_COUNT.optional();
 pub(crate) const COUNT_OPTION: Arg = COUNT.token("COUNT");
+pub(crate) const CURSOR: Arg = Arg::new("cursor", "integer");
+pub(crate) const MATCH: Arg = Arg::option("pattern", "pattern", "MATCH");
 
 /// Flags of other commands.
 pub(crate) const ANY_TIME: CommandFlags = flags!(LOADING | STALE);

@@ -41,7 +41,7 @@ pub const ROOMS: &[(&str, &[&str])] = &[
         "core::object",
         &["core::clock", "core::machine", "core::protocol"],
     ),
-    ("core::eviction", &["core::object"]),
+    ("core::eviction", &["core::consistency", "core::object"]),
     (
         "core::placement",
         &[
@@ -51,11 +51,16 @@ pub const ROOMS: &[(&str, &[&str])] = &[
             "core::machine",
         ],
     ),
-    ("gossip::membership", &[]),
+    ("gossip::counters", &[]),
+    ("gossip::membership", &["gossip::counters"]),
     ("gossip::timekeeping", &[]),
     (
         "gossip::wire",
-        &["gossip::membership", "gossip::timekeeping"],
+        &[
+            "gossip::counters",
+            "gossip::membership",
+            "gossip::timekeeping",
+        ],
     ),
     ("node::backup", &[]),
 ];

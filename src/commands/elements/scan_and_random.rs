@@ -16,14 +16,12 @@ use super::{
 use crate::generic::keyspace::{read_cursor, scan_options, show_cursor};
 use crate::refusal::bail;
 use crate::report::array;
-use crate::rows::{COUNT_OPTION, CommandResult, KEY};
+use crate::rows::{COUNT_OPTION, CURSOR, CommandResult, KEY, MATCH};
 
 /// Most elements that a node chooses at random. It looks at the neighbours of each, so beyond this
 /// number all elements are read, and chosen here.
 const CHOSEN_THERE_MAX: usize = 64;
 
-pub(crate) const CURSOR: Arg = Arg::new("cursor", "integer");
-pub(crate) const MATCH: Arg = Arg::option("pattern", "pattern", "MATCH");
 const NOVALUES: Arg = Arg::switch("NOVALUES");
 
 /// The arguments of commands that return page by page.

@@ -11,13 +11,12 @@ use netdb_server::glob::{self, PATTERN_BYTES_MAX};
 use netdb_server::outcome::{count_yes, succeeded};
 use netdb_server::spec::{Arg, Args, Context, Keys, Outcome, Spec, Worker};
 
-use crate::elements::scan_and_random::{CURSOR, MATCH};
 use crate::options::OptionReader;
 use crate::refusal::bail;
 use crate::report::array;
 use crate::rows::{
-    COUNT_OPTION, CommandResult, DELETE, INSPECT, KEY, PATTERN, READ, READ_FAST, WRITE, WRITE_FAST,
-    flags,
+    COUNT_OPTION, CURSOR, CommandResult, DELETE, INSPECT, KEY, MATCH, PATTERN, READ, READ_FAST,
+    WRITE, WRITE_FAST, flags,
 };
 
 /// Keys per page of `SCAN` without `COUNT`, as in Redis.

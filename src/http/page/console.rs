@@ -16,7 +16,11 @@ struct TypedLine {
     line: String,
 }
 
-impl Node for &PageVisit {
+/// The REPL's way to the node of a visit.
+#[derive(Clone, Copy)]
+struct PageLink<'a>(&'a PageVisit);
+
+impl Node for PageLink<'_> {
     type Connection = Self;
 
     async fn connect(&self) -> Result<Self, CallError> {
@@ -24,7 +28,7 @@ impl Node for &PageVisit {
     }
 }
 
-impl ReplConnection for &PageVisit {
+impl ReplConnection for PageLink<'_> {
     async fn call(&mut self, args: &[Vec<u8>]) -> Result<Value, CallError> {
         let name = args.first().map_or(&[][..], Vec::as_slice);
         if OF_CONNECTIONS
@@ -34,7 +38,7 @@ impl ReplConnection for &PageVisit {
             return Ok(Value::Error("ERR each line runs by itself here: choose the database beside it, or use netdb repl".to_owned()));
         }
         let command = args.iter().cloned().map(Into::into).collect();
-        match self.ask([command]).await {
+        match self.0.ask([command]).await {
             Ok([reply]) => Ok(reply),
             Err(refusal) => Err(CallError::Failed(refusal.body.into_owned())),
         }
@@ -50,6 +54,10 @@ pub async fn run(visit: &PageVisit, body: &[u8]) -> Result<Json, Response> {
         .map_err(|_| Response::bad_query("a command looks like {\"line\": \"get key\"}\n"))?;
     // A refusal is known only after the commands have run, so the first call has none.
     visit.ask([]).await?;
-    let outcome = run_line(&mut ReplSession::new(visit, SHOWN_BYTES_MAX), &line).await;
+    let outcome = run_line(
+        &mut ReplSession::new(PageLink(visit), SHOWN_BYTES_MAX),
+        &line,
+    )
+    .await;
     Ok(json!({ "text": outcome.text, "is_error": outcome.kind.is_error() }))
 }

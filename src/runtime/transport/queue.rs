@@ -305,7 +305,6 @@ mod tests {
             epoch: None,
             partition: PartitionId(0),
             id: 0,
-            epoch: None,
             reply: Some(Box::new(Reply::Value(Some(vec![0; bytes].into())))),
         };
         assert!(queue.put(long(LONG_BYTES)).is_ok());

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use netdb_runtime::{Handle, Turn};
+use rand::RngExt;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
@@ -94,7 +95,7 @@ impl Scripts {
 }
 
 fn new_id() -> String {
-    format!("{:016x}", rand::random::<u64>())
+    format!("{:016x}", rand::rng().random::<u64>())
 }
 
 /// Keeps a record while the script runs, and stops the script when that is gone.

@@ -38,7 +38,7 @@ impl Spec {
         self.atomic.is_some_and(|is_atomic| is_atomic(args))
     }
 
-    /// Whether it does so now.
+    /// Whether a call runs as a program on this node, with its keys and at its level.
     pub(crate) fn is_program_in(&self, context: &Context<'_>, args: &Args) -> bool {
         let can_be_one = || {
             let keys = stored_keys(context, self, args);

@@ -362,9 +362,8 @@ impl LocalMember {
         let next = is_changing
             .then(|| self.roster_once_active().ok())
             .flatten();
-        let place = |roster| Arc::new(Placement::of(roster, self.keyspace, self.replicas));
-        self.placement = place(&self.roster);
-        self.ahead = next.as_ref().map(place);
+        let place = |roster: &Roster| Arc::new(Placement::of(roster, self.keyspace, self.replicas));
+        (self.placement, self.ahead) = (place(&self.roster), next.as_ref().map(place));
         self.told.clear();
     }
 }
