@@ -83,8 +83,10 @@ pub enum Fitness {
     /// It is no owner, or stores nothing.
     #[default]
     Unable,
-    /// It stops or leaves, lacks data, keeps stalling, or takes only deletions.
+    /// It stops or leaves, lacks data, or takes only deletions.
     Reluctant,
+    /// It keeps stalling. On a machine that is starved of processor time, all nodes do.
+    Stalling,
     /// Nothing speaks against it.
     Fit,
 }

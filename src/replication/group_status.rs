@@ -138,7 +138,7 @@ pub enum LossReason {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum HandoverReason {
     /// It should not go on.
-    #[error("this node stops, leaves, takes no writes, or lacks data")]
+    #[error("this node stops, leaves, stalls, takes no writes, or lacks data")]
     Unfit,
     /// Some member cannot reach it.
     #[error("that node reaches more members")]

@@ -286,6 +286,12 @@ fn successor(
             && context.prefers(id, context.me)
             && reaches_as_many(&id)
             && raft.log().bytes_between(stored, raft.commit()) <= CURRENT_WITHIN_BYTES;
+        if raft.is_voter()
+            && standings.get(&id)?.0.fitness == Fitness::Stalling
+            && fitness >= Fitness::Stalling
+        {
+            return None;
+        }
         let reason = match fitness == Fitness::Fit && raft.is_voter() {
             false => HandoverReason::Unfit,
             true if offered == Some(id) => HandoverReason::BetterLinked,
@@ -316,7 +322,7 @@ pub(crate) fn fit_voters<'a>(
 ) -> impl Iterator<Item = (NodeId, u64)> + 'a {
     let followers = raft.followers().into_iter().flatten();
     followers.filter_map(|(id, follower)| {
-        let is_fit = standings.get(id)?.0.fitness == Fitness::Fit;
+        let is_fit = standings.get(id)?.0.fitness >= Fitness::Stalling;
         (is_fit && raft.voters().has(*id, follower.incarnation()?))
             .then_some((*id, follower.stored()))
     })

@@ -60,7 +60,7 @@ fn owners_in(view: &View, id: PartitionId) -> BTreeSet<NodeId> {
     owners.owners.iter().copied().chain(me).collect()
 }
 
-/// So many meet every majority.
+/// Whether half of the owners count. Every majority then includes one of them.
 fn is_half(owners: &BTreeSet<NodeId>, counts: impl Fn(NodeId) -> bool) -> bool {
     owners.iter().filter(|id| counts(**id)).count() >= owners.len().div_ceil(2)
 }

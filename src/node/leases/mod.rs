@@ -273,7 +273,7 @@ impl Leases {
         !self.has_suspects.load(Ordering::Acquire) || self.state.lock().is_timely(id)
     }
 
-    /// Whether most owners have refused this node a promise for longer than one stall would cause.
+    /// Whether most owners have lately refused this node a promise for longer than one stall would cause.
     pub(crate) fn is_suspected(&self, now: Instant) -> bool {
         self.state.lock().is_suspected(now)
     }

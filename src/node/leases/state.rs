@@ -25,6 +25,10 @@ const IDLE_AFTER: Duration = Duration::from_secs(10);
 /// The pause between two requests to an owner while a client waits for its word, and for how long
 /// after the client's arrival that pace is kept.
 const HURRIED_PAUSE: Duration = Duration::from_millis(10);
+
+/// How long a node counts itself as stalling after the last sign of it. Otherwise nodes that stall by
+/// turns would pass the role of the primary around without end.
+const SUSPECTED_FOR: Duration = Duration::from_secs(15);
 const HURRIED_FOR: Duration = Duration::from_secs(1);
 
 /// Both sides of this node's leases.
@@ -43,6 +47,7 @@ pub(super) struct LeaseState {
     wanted: Option<Instant>,
     /// Whether the links reach no majority for some partition. Even an idle node then counts silence.
     lacks_links: bool,
+    suspected_until: Instant,
     is_stopping: bool,
     #[cfg(test)]
     is_off: bool,
@@ -61,6 +66,7 @@ impl LeaseState {
             used: None,
             wanted: None,
             lacks_links: false,
+            suspected_until: Instant::ZERO,
             is_stopping: false,
             #[cfg(test)]
             is_off: false,
@@ -370,19 +376,24 @@ impl LeaseState {
         if self.options.breaks(InjectedFault::RunWithdrawnWrites) {
             return Permit::Given;
         }
-        (self.givers.get(&from)).map_or(Permit::Unknown, |giver| giver.permit(now, epoch))
+        // Without a link, the report of the write would be lost.
+        (self
+            .givers
+            .get(&from)
+            .filter(|_| self.view.reachable.contains(&from)))
+        .map_or(Permit::Unknown, |giver| giver.permit(now, epoch))
     }
 
     pub(super) fn is_timely(&self, id: NodeId) -> bool {
         self.givers.get(&id).is_some_and(|giver| !giver.is_late())
     }
 
-    pub(super) fn is_suspected(&self, now: Instant) -> bool {
-        let refusing = self
-            .givers
-            .values()
-            .filter(|giver| giver.keeps_refusing(now));
-        refusing.count() > self.givers.len() / 2
+    pub(super) fn is_suspected(&mut self, now: Instant) -> bool {
+        let refusing = self.givers.values().filter(|of| of.keeps_refusing(now));
+        if refusing.count() > self.givers.len() / 2 {
+            self.suspected_until = now + SUSPECTED_FOR;
+        }
+        now < self.suspected_until
     }
 
     pub(super) fn has_suspects(&self, now: Instant) -> bool {
