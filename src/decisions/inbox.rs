@@ -317,7 +317,7 @@ type Observed = (Request, netdb_core::clock::Dot, netdb_core::clock::Clock);
 #[cfg(feature = "testing")]
 impl Inbox {
     /// Notes a decision, which may never be committed.
-    pub fn observe(
+    pub(crate) fn observe(
         &self,
         request: &Request,
         draft: &netdb_store::Partition,
@@ -327,6 +327,23 @@ impl Inbox {
             && !matches!(request, Request::Run { .. })
         {
             observed.push((request.clone(), last.dot, draft.clock_to_be()));
+        }
+    }
+
+    /// The same for the removal of losers, as the requests of a client that names the rows.
+    pub fn observe_removals(
+        &self,
+        overlap: &netdb_replication::Overlap,
+        copy: &netdb_store::Partition,
+        pushes: &[netdb_store::exchange::Push],
+    ) {
+        for push in pushes {
+            let (key, context) = (push.key.clone(), Some(overlap.losers().clone().into()));
+            self.observe(
+                &Request::Delete { key, context },
+                copy,
+                std::slice::from_ref(push),
+            );
         }
     }
 

@@ -18,7 +18,7 @@ use crate::anti_entropy::AntiEntropy;
 use crate::copies::Copies;
 use crate::shard::Shard;
 use crate::shard::removals::ReceivedRange;
-use crate::shard::task::Task;
+use crate::shard::task::{Task, conclude};
 
 /// Merges the rows of peers into the copies.
 pub(crate) struct IncomingRows {
@@ -198,7 +198,7 @@ impl IncomingRows {
             let mut shard = shard.lock();
             let is_referee = || {
                 let view = self.copies.current_view();
-                let referee = if view.decides_nearby() {
+                let referee = if view.decides_nearby(partition) {
                     self.inbox.primary_of(partition)
                 } else {
                     view.referee(partition)
@@ -271,7 +271,8 @@ impl IncomingRows {
         let applied = here.staging(true, |here| here.apply_pushes(writes, wall_ms));
         let is_behind = here.is_behind();
         let view = self.copies.current_view();
-        let is_drafting = is_referee && view.decides_nearby() && self.inbox.is_drafting(partition);
+        let is_drafting =
+            is_referee && view.decides_nearby(partition) && self.inbox.is_drafting(partition);
         let listed = shard.overlaps.len();
         for (at, ((id, push), applied)) in pushes.drain(..).zip(applied).enumerate() {
             let row = overlapped.pop_if(|(of, _)| *of == at);
@@ -293,7 +294,7 @@ impl IncomingRows {
             }
             if !is_judged || !is_drafting && overlap.losers().is_empty() {
                 shard.quorums.confirm_push(call, overlap, is_behind);
-            } else if view.decides_nearby() {
+            } else if view.decides_nearby(partition) {
                 shard.overlaps.push(overlap);
             } else {
                 self.remove_losers(shard, call, overlap, writer);
@@ -310,21 +311,20 @@ impl IncomingRows {
         &self,
         shard: &mut Shard,
         call: &mut Call<'_>,
-        overlap: Overlap,
+        mut overlap: Overlap,
         writer: WaitingWriter,
     ) {
-        let (view, push) = (self.copies.view(), overlap.push());
-        let Some(copy) = shard.partitions.get_mut(&push.partition) else {
+        let (view, id) = (self.copies.view(), overlap.push().partition);
+        let Some(copy) = shard.partitions.get_mut(&id) else {
             return;
         };
-        copy.meet(&view.group(push.partition).receivers(), false);
-        // After an error the versions stay, and merge as in a failover.
-        let removal = copy.remove_versions(push.key.clone(), overlap.losers(), call.now().wall_ms);
-        let Ok(Some(removal)) = removal else {
+        copy.meet(&view.group(id).receivers(), false);
+        let removals = (overlap.settle(&view, copy, call.now().wall_ms)).unwrap_or_default();
+        if removals.is_empty() {
             return shard.quorums.confirm_push(call, overlap, copy.is_behind());
-        };
+        }
         #[cfg(feature = "testing")]
-        (self.inbox).observe(&overlap.as_request(), copy, std::slice::from_ref(&removal));
+        self.inbox.observe_removals(&overlap, copy, &removals);
         let (to, message) = (writer.node, overlap.confirmation(writer.id));
         let mut client = Some(ReplyTo::Wait(Box::new(move |reply| match reply {
             Reply::Failed(_) => Effect::TakeIn,
@@ -336,9 +336,9 @@ impl IncomingRows {
             ..Consistency::default()
         };
         let client = &mut || client.take();
-        let task = &mut Task::new(call.again(), push.partition, consistency, &view, client);
+        let task = &mut Task::new(call.again(), id, consistency, &view, client);
         let needs = task.needs(0, copy.is_behind());
-        let reply = (shard.quorums).replicate(task, [removal], None, needs, Reply::Deleted(None));
-        task.conclude(Ok(reply));
+        let reply = (shard.quorums).replicate(task, removals, None, needs, Reply::Deleted(None));
+        conclude(task, Ok(reply));
     }
 }

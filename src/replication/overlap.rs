@@ -6,12 +6,14 @@
 
 use std::sync::Arc;
 
-use netdb_core::clock::{NodeId, VersionVector};
+use netdb_core::clock::{Dot, NodeId, VersionVector};
 use netdb_core::consistency::Durability;
 use netdb_core::object::{CollectionKind, Name, Version, VersionKind, Versions};
 use netdb_store::exchange::Push;
+use netdb_store::{Partition, StoreError};
 use serde::{Deserialize, Serialize};
 
+use crate::elements::ELEMENTS_MAX;
 use crate::message::PeerMessage;
 use crate::view::View;
 
@@ -24,6 +26,10 @@ pub enum Review {
     Write,
     /// The same for the removal of an element that the client has named, which takes all its versions.
     Removal,
+    /// The same for the deletion of a key, which then takes all of its elements.
+    Deletion,
+    /// It orders the write before them, because the write has only repeated the value that they replace.
+    Rewrite,
 }
 
 /// A plain write on the primary, until the primary has compared it with its decisions.
@@ -48,8 +54,8 @@ pub struct WaitingWriter {
 }
 
 impl Overlap {
-    /// Whether a push sets or deletes a value, a field or a member. Other writes merge by rules of their
-    /// own, or never share a row.
+    /// Whether a push sets or deletes a value, a field or a member, or gives a counter a new end. Other
+    /// writes merge by rules of their own, or never share a row.
     pub fn may_concern(push: &Push) -> bool {
         let is_plain = |(dot, version): (_, &Version)| dot == push.dot && version.part.is_none();
         let kinds = [
@@ -62,7 +68,9 @@ impl Overlap {
             Name::End | Name::Collection(_) => false,
             Name::Element { .. } => kinds.iter().any(|kind| kind.is_of(&push.key)),
         };
-        has_name && push.versions.iter().all(is_plain)
+        has_name
+            && (push.versions.iter().all(is_plain)
+                || push.versions.get(push.dot).is_some_and(is_base))
     }
 
     /// A write that has met no other yet.
@@ -91,13 +99,38 @@ impl Overlap {
         &self.losers
     }
 
-    /// The removal of the losers, as the request of a client that names the row.
-    #[cfg(feature = "testing")]
-    pub fn as_request(&self) -> crate::Request {
-        crate::Request::Delete {
-            key: self.push.key.clone(),
-            context: Some(Arc::new(self.losers.clone())),
+    /// The collection whose key the write deletes, if the write is of one of its elements.
+    fn deleted_collection(&self) -> Option<&[u8]> {
+        Name::collection_of(&self.push.key).filter(|_| self.review == Review::Deletion)
+    }
+
+    /// Removes the losers from a copy or draft, and returns the pushes of that.
+    ///
+    /// # Errors
+    /// The versions stay, and merge as in a failover.
+    pub fn settle(
+        &mut self,
+        view: &View,
+        copy: &mut Partition,
+        wall_ms: u64,
+    ) -> Result<Vec<Push>, StoreError> {
+        let mut rows = vec![self.push.key.clone()];
+        // A deletion that comes after one element of another command comes after all of them.
+        if let Some(collection) = self.deleted_collection() {
+            rows = copy.row_names(collection, Some(collection), ELEMENTS_MAX)?;
+            for row in &rows {
+                for dot in copy.versions(row)?.dots() {
+                    // The writer's own later writes may be here already.
+                    if dot.actor != self.push.dot.actor && !is_of_far_member(view, dot) {
+                        self.losers.add(dot);
+                    }
+                }
+            }
         }
+        let removals = rows
+            .into_iter()
+            .map(|row| copy.remove_versions(row, &self.losers, wall_ms));
+        removals.filter_map(Result::transpose).collect()
     }
 
     /// The message that confirms the write, which its writer has sent under this id.
@@ -138,35 +171,52 @@ impl Overlap {
         if versions.claims().next().is_some() {
             return;
         }
-        // Where decisions are far, the referee itself runs the commands that rewrite a value.
-        let may_rewrite =
-            |node| view.may_be_group(node) || node == view.me && !view.decides_nearby();
-        for (dot, version) in versions
-            .iter()
-            .filter(|(dot, _)| !push.context.contains(*dot))
-        {
+        let (is_rewrite, is_value) = (
+            self.review == Review::Rewrite,
+            Name::of(&push.key) == Name::Value,
+        );
+        if is_rewrite && self.was_there == Some(false) {
+            self.losers.add(push.dot);
+        }
+        // Where decisions are far, the unseen version of a value may be a rewrite.
+        let may_be_rewrite = is_value && !view.decides_nearby(push.partition);
+        let takes_all =
+            self.review == Review::Removal || self.deleted_collection().is_some() || may_be_rewrite;
+        for (dot, version) in versions.iter() {
+            // Writes of two regions merge.
+            if push.context.contains(dot) || is_of_far_member(view, dot) {
+                continue;
+            }
             let is_sum = matches!(
                 version.part.as_deref(),
                 Some(VersionKind::Sum { .. } | VersionKind::Increase { .. })
             );
-            if view.is_far(dot.actor.node) && !view.may_be_group(dot.actor.node) {
-                // Writes of two regions merge.
-            } else if self.review == Review::Removal && own.is_none() {
-                self.losers.add(dot);
-            } else if may_rewrite(dot.actor.node) {
-                // The deletion of a key must not take only some of the fields that a script has set.
-                if own.is_some() || is_sum || Name::of(&push.key) == Name::Value {
-                    self.losers.add(dot);
+            // Of the two writes, this one takes effect first.
+            let first = if is_rewrite { push.dot } else { dot };
+            match own {
+                None if takes_all => self.losers.add(dot),
+                Some(_) if is_rewrite && is_sum => {}
+                // A new value must not take only some of the fields that a script has set.
+                _ if view.may_be_group(dot.actor.node) && (own.is_some() || is_sum || is_value) => {
+                    self.losers.add(first);
                 }
-            } else if let Some(own) = own.filter(|_| version.part.is_none()) {
-                // Of two plain values the later one shows, and its end must not bring the other back.
-                let mut both = [(version, dot), (own, push.dot)];
-                both.sort_by_key(|(version, dot)| (version.hlc, *dot));
-                let [(earlier, loser), (later, _)] = both;
-                let end = |version: &Version| version.expire_at_ms.unwrap_or(u64::MAX);
-                if end(later) < end(earlier) {
-                    self.losers.add(loser);
+                // The new end of a counter gives way to a new value, and merges with another end.
+                Some(own) if is_base(own) && version.part.is_none() => self.losers.add(push.dot),
+                Some(own) if is_base(version) && own.part.is_none() => self.losers.add(dot),
+                Some(own) if version.part.is_none() => {
+                    let mut both = [(version, dot), (own, push.dot)];
+                    both.sort_by_key(|(version, dot)| (version.hlc, *dot));
+                    let [(hidden, hidden_dot), (shown, shown_dot)] = both;
+                    let end = |version: &Version| version.expire_at_ms.unwrap_or(u64::MAX);
+                    // Two referees must not remove one value each, so the hidden one stays as a rule.
+                    if may_be_rewrite && shown_dot == first {
+                        self.losers.add(shown_dot);
+                    } else if end(shown) < end(hidden) {
+                        // The end of the shown value must not bring the other back.
+                        self.losers.add(hidden_dot);
+                    }
                 }
+                _ => {}
             }
         }
     }
@@ -181,4 +231,13 @@ impl Overlap {
             self.meet(view, &decided.versions, wall_ms);
         }
     }
+}
+
+fn is_of_far_member(view: &View, dot: Dot) -> bool {
+    view.is_far(dot.actor.node) && !view.may_be_group(dot.actor.node)
+}
+
+/// Whether a version is the new end of a counter.
+fn is_base(version: &Version) -> bool {
+    matches!(version.part.as_deref(), Some(VersionKind::Base { .. }))
 }

@@ -111,21 +111,16 @@ impl Leadership {
         let Some(conflicts) = self.referee.conflicts.remove(&id) else {
             return;
         };
-        let (overlaps, mut pushes) = (
+        let (mut overlaps, mut pushes) = (
             Vec::from_iter(conflicts.into_iter().map(|of| of.0)),
             Vec::new(),
         );
-        for overlap in &overlaps {
-            let (row, wall_ms) = (overlap.push().key.clone(), context.now.wall_ms);
-            // After an error the versions stay, and merge as in a failover.
-            let Ok(Some(push)) = draft.remove_versions(row, overlap.losers(), wall_ms) else {
-                continue;
-            };
+        for overlap in &mut overlaps {
+            let mut removals =
+                (overlap.settle(context.view, draft, context.now.wall_ms)).unwrap_or_default();
             #[cfg(feature = "testing")]
-            context
-                .inbox
-                .observe(&overlap.as_request(), draft, std::slice::from_ref(&push));
-            pushes.push(push);
+            context.inbox.observe_removals(overlap, draft, &removals);
+            pushes.append(&mut removals);
         }
         let index = raft.last_index() + 1;
         self.drafts.note_written(id, &pushes, index);

@@ -20,10 +20,15 @@ impl View {
         self.placement.are_apart(self.me, id)
     }
 
-    /// Whether a decision that is asked here takes no far round trip, because the voters are near.
-    pub fn decides_nearby(&self) -> bool {
+    /// Whether a decision about a partition takes no far round trip, because its voters are near.
+    pub fn decides_nearby(&self, id: PartitionId) -> bool {
         self.placement.regions().is_none_or(|regions| {
-            regions.rule().voters() == VoterRegions::Home && !self.placement.is_abroad(self.me)
+            regions.rule().voters() == VoterRegions::Home
+                && !self.placement.is_abroad(self.me)
+                && self
+                    .preference(id)
+                    .first()
+                    .is_some_and(|primary| !self.is_far(*primary))
         })
     }
 

@@ -146,7 +146,7 @@ impl Partition {
         Ok(last)
     }
 
-    /// Removes the versions of a row that `losers` covers from a draft, and leaves the others.
+    /// Removes the versions of a row that `losers` covers, and leaves the others.
     pub fn remove_versions(
         &mut self,
         row: Bytes,
