@@ -213,6 +213,11 @@ impl<'a> StepContext<'a> {
         self.replica.is_current(self.call(), id, arrived)
     }
 
+    /// Whether a member owns none of the group's keys, and so holds no lease for them.
+    pub(crate) fn is_guest(&self, id: NodeId) -> bool {
+        !(self.owners.owners.contains(&id) || id == self.me && self.owners.is_owner)
+    }
+
     /// Whether decisions of this level must wait for a seed.
     pub(crate) fn awaits_seeds(&self, level: ConsistencyLevel) -> bool {
         self.inbox.seeds().holds_back(self.view, level)

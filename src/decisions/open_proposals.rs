@@ -158,9 +158,12 @@ impl OpenProposals {
                 if bytes >= MESSAGE_BYTES || self.unanswered_bytes >= UNANSWERED_BYTES_MAX {
                     break;
                 }
-                // A request to a far primary names the writes of this region, so they must be here.
-                let names_writes = ask.proposal.consistency.write == ConsistencyLevel::LocalQuorum
-                    && context.view.is_far(to.primary);
+                // A request to a primary without a lease here names the writes of this region.
+                let names_writes = match ask.proposal.consistency.write {
+                    ConsistencyLevel::One => false,
+                    ConsistencyLevel::LocalQuorum if context.view.is_far(to.primary) => true,
+                    _ => context.is_guest(to.primary),
+                };
                 self.awaits_region =
                     names_writes && ask.exposure == 0 && !context.is_current(ask.arrived);
                 if self.awaits_region {

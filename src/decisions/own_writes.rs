@@ -1,7 +1,8 @@
 //! A decision sees the earlier writes of its client's region (R47).
 //!
-//! With regions, a plain write does not wait for a far primary. So requests name the last writes of
-//! their region, as their node has them or has heard of them, and the primary runs them when it has those.
+//! A primary that is far, or no owner, holds no lease of that region's owners and may lack a plain write.
+//! So requests to such a primary name the last writes of their region, as their node has them or has
+//! heard of them, and the primary runs the requests when it has those writes.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -46,7 +47,9 @@ impl OwnWrites {
         last: u64,
     ) -> Frontier {
         let (view, mut writes) = (context.view, Vec::new());
-        if !view.has_regions() || context.breaks(InjectedFault::DecideWithoutOwnWrites) {
+        let is_guest = context.is_guest(primary);
+        if !view.has_regions() && !is_guest || context.breaks(InjectedFault::DecideWithoutOwnWrites)
+        {
             return writes;
         }
         for id in context.scope.partitions(context.keyspace) {
@@ -73,8 +76,8 @@ impl OwnWrites {
             if primary != context.me {
                 context.replica.with_copy(id, |copy, _| {
                     for (actor, n) in view.made_in_region(copy.clock()) {
-                        // A near primary holds a lease, and so has the writes of the others.
-                        if actor == copy.actor() || view.is_far(primary) {
+                        // A near owner holds a lease, and so has the writes of the others.
+                        if actor == copy.actor() || is_guest || view.is_far(primary) {
                             name(actor, n);
                         }
                     }

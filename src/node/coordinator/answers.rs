@@ -12,8 +12,8 @@ use netdb_store::{Partition, StoreError};
 use super::{Coordinator, route};
 use crate::shard::forward::WAITING_MAX;
 use crate::shard::quorum::{Awaited, AwaitedWrites};
-use crate::shard::route::{Answer, reads_key};
-use crate::shard::task::Task;
+use crate::shard::route::{Answer, lacked, reads_key};
+use crate::shard::task::{Task, conclude};
 
 impl Coordinator {
     /// The owner `from` has answered a forwarded request, or did not run it. Without `from`, the request
@@ -55,7 +55,7 @@ impl Coordinator {
                 .then(|| self.untorn_owner(group, partition))
                 .flatten();
             route.is_behind |=
-                self.is_stale(group, &request) || shard.lacks(partition, &request).is_some();
+                self.is_stale(group, &request) || lacked(&mut shard, partition, &request).is_some();
         }
         if let Some(waiting) = shard
             .forwards
@@ -66,7 +66,7 @@ impl Coordinator {
             let task = &mut Task::new(call.again(), partition, waiting.consistency, &view, client);
             (task.arrived, task.was_forwarded) = (waiting.arrived, true);
             let outcome = self.hold(&mut shard, task, waiting.request, DotSet::new());
-            task.conclude(outcome);
+            conclude(task, outcome);
         }
         drop(shard);
         self.note_own_writes(from, is_visible, written.map(|dot| (partition, dot)));

@@ -124,14 +124,8 @@ impl<'a> ShardBatch<'a> {
         } else {
             consistency.without_regions()
         };
-        let client = &mut ReplyTo::here(waiter);
-        let task = &mut Task::new(
-            Call::new(now, effects),
-            partition,
-            consistency,
-            &held.view,
-            client,
-        );
+        let (call, client) = (Call::new(now, effects), &mut ReplyTo::here(waiter));
+        let task = &mut Task::new(call, partition, consistency, &held.view, client);
         task.arrived = self.arrived.unwrap_or(now.mono);
         let role = Role::of(partition, &request, wants_primary);
         // In a group of one, a decision that no turn is in the way of runs like any other request.
@@ -151,12 +145,8 @@ impl<'a> ShardBatch<'a> {
             self.has_replied |= reply.is_some();
             return reply;
         }
-        if request.is_write()
-            && (has_regions
-                || !copies
-                    .leases()
-                    .concern(&held.view, partition, consistency.write))
-        {
+        let is_leased = || (copies.leases()).concern(&held.view, partition, consistency.write);
+        if request.is_write() && (has_regions || !is_leased()) {
             announcer.announce_writes_of(partition);
         }
         task.may_stage = request.is_write();

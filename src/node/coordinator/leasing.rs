@@ -10,7 +10,7 @@ use netdb_core::placement::{PartitionId, SplitRule};
 use netdb_decisions::{GroupInput, Proposal};
 use netdb_replication::{
     Call, Consistency, ConsistencyLevel, Effect, LeaseAnswer, LeaseMessage, LeaseRequest, Note,
-    Ordered, Rank, ReplyTo, Request, RequestError, View, WriteWait,
+    Ordered, Rank, Reply, ReplyTo, Request, RequestError, View, WriteWait,
 };
 use netdb_store::{Authorship, Partition};
 
@@ -19,8 +19,8 @@ use crate::leases::{BUSY_SILENCE, Permit};
 use crate::shard::Shard;
 use crate::shard::held::PASSED_ON_AFTER;
 use crate::shard::required::LACKING_MAX;
-use crate::shard::route::reads_key;
-use crate::shard::task::{Outcome, Task};
+use crate::shard::route::{lacked, reads_key};
+use crate::shard::task::{Outcome, Task, conclude};
 
 /// A request is held for so long at most. By then a node that hears no majority is isolated.
 pub(crate) const HELD_FOR_MAX: Duration = BUSY_SILENCE.saturating_add(Duration::from_secs(2));
@@ -122,9 +122,9 @@ impl Coordinator {
     ) -> bool {
         let (leases, view) = (self.copies.leases(), self.copies.view());
         let is_outsider = |id: &PartitionId| {
-            view.has_regions()
-                && !view.group(*id).is_owner
-                && self.inbox.primary_of(*id) != Some(view.me)
+            let (group, primary) = (view.group(*id), self.inbox.primary_of(*id));
+            let is_guest = primary.is_some_and(|primary| !group.owners.contains(&primary));
+            !group.is_owner && (is_guest || view.has_regions() && primary != Some(view.me))
         };
         if let Some(id) = id.filter(is_outsider) {
             return self.knows_region(call, id, arrived);
@@ -285,8 +285,7 @@ impl Coordinator {
         after: DotSet,
     ) -> Outcome {
         let (id, now) = (task.partition, task.call.now().mono);
-        let required = shard
-            .lacks(id, &request)
+        let required = lacked(shard, id, &request)
             .cloned()
             .into_iter()
             .chain([after]);
@@ -368,6 +367,7 @@ impl Coordinator {
         let untorn = may_pass_on
             .then(|| self.untorn_owner(task.group(), id))
             .flatten();
+        let is_lacking = !held.required.lacking().is_empty();
         let outcome = match (fate, asker) {
             (Fate::Runs, _) if self.is_decided(shard, task, &request) => {
                 let proposal = Proposal {
@@ -386,7 +386,8 @@ impl Coordinator {
                 self.pass_on(shard, task, request, self.copies.leases().source(id), None)
             }
             (Fate::PassesOn, Some(asker)) => {
-                task.call.push(asker.answer(None));
+                let lacking = Reply::Failed(RequestError::Lacking(id.0));
+                task.call.push(asker.answer(is_lacking.then_some(lacking)));
                 Ok(None)
             }
             (Fate::GivesUpWrites, _) => {
@@ -399,9 +400,9 @@ impl Coordinator {
             }
             (Fate::Fails, _) => Err(RequestError::Undecided(id.0)),
         };
-        task.conclude(outcome);
+        conclude(task, outcome);
         drop(locked);
-        if !held.required.lacking().is_empty() {
+        if is_lacking {
             // A node that has just ceased to be an owner may be the only one with its last writes.
             let sources = view
                 .group(id)

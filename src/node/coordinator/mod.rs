@@ -22,8 +22,8 @@ use netdb_core::machine::{Instant, Now};
 use netdb_core::placement::{PartitionId, SYSTEM};
 use netdb_decisions::{GroupInput, Inbox, Proposal};
 use netdb_replication::{
-    Asker, Call, Consistency, ConsistencyLevel, Effect, ForwardedRequest, Ordered, ReplicaSet,
-    Reply, ReplyTo, Request, RequestError, Requester, View,
+    Asker, Call, Consistency, ConsistencyLevel, Effect, ForwardedRequest, Ordered, PrimaryMessage,
+    ReplicaSet, Reply, ReplyTo, Request, RequestError, Requester, View,
 };
 use netdb_store::Partition;
 
@@ -37,8 +37,8 @@ use crate::eviction::Eviction;
 use crate::execution::Executor;
 use crate::leases::Permit;
 use crate::shard::Shard;
-use crate::shard::route::{Role, Route, reads_key, removes};
-use crate::shard::task::{Outcome, Task, replied};
+use crate::shard::route::{Role, Route, lacked, reads_key, removes};
+use crate::shard::task::{Outcome, Task, conclude, replied};
 
 /// Runs the requests of clients here, or forwards them.
 pub struct Coordinator {
@@ -183,7 +183,7 @@ impl Coordinator {
             .then(|| self.untorn_owner(task.group(), id))
             .flatten()
             .filter(may_ask);
-        let better = untorn.or_else(|| self.better_owner(shard, task, &request));
+        let better = untorn.or_else(|| self.source_for(shard, task, &request));
         if better.is_none() && shard.serves(task.view, id) && !self.is_stale(task.group(), &request)
         {
             return self.run(shard, task, request);
@@ -191,18 +191,12 @@ impl Coordinator {
         self.pass_on(shard, task, request, better, untorn)
     }
 
-    /// The owner that is to run a request in place of this node: because the copy here is far behind, or
-    /// because that owner orders the writes of a region, and the request rewrites a value.
-    fn better_owner(&self, shard: &Shard, task: &Task<'_>, request: &Request) -> Option<NodeId> {
-        let (leases, view, id) = (self.copies.leases(), task.view, task.partition);
-        let referee = || {
-            let is_other = |id: &NodeId| *id != view.me && leases.is_timely(*id);
-            let is_needed = request.rewrites() && !view.decides_nearby();
-            is_needed.then(|| view.referee(id))?.filter(is_other)
-        };
-        let owner = leases.source(id).or_else(referee)?;
+    /// The owner that is to run a request in place of this node, whose copy is far behind.
+    fn source_for(&self, shard: &Shard, task: &Task<'_>, request: &Request) -> Option<NodeId> {
+        let source = self.copies.leases().source(task.partition)?;
         // Held requests go first.
-        (self.needs_lease(task, request) && shard.held.first(id).is_none()).then_some(owner)
+        (self.needs_lease(task, request) && shard.held.first(task.partition).is_none())
+            .then_some(source)
     }
 
     /// Forwards a request, if possible to the `better` owner.
@@ -221,7 +215,7 @@ impl Coordinator {
         // The other owner must have what this node has written, and a far one what this region has.
         if let Some(copy) = shard.partitions.get(&id) {
             for (actor, n) in task.view.made_in_region(copy.clock()) {
-                if actor == copy.actor() || untorn.is_some_and(|owner| task.view.is_far(owner)) {
+                if actor == copy.actor() || task.view.has_regions() && task.group().is_owner {
                     (shard.forwards.required()).add(
                         id,
                         &DotSet::up_to(Dot { actor, n }),
@@ -295,7 +289,7 @@ impl Coordinator {
         // A decision must not overtake the pushes of earlier writes.
         if !is_current && self.needs_lease(task, &request)
             || self.is_decided(shard, task, &request)
-            || shard.lacks(task.partition, &request).is_some()
+            || lacked(shard, task.partition, &request).is_some()
         {
             return self.hold(shard, task, request, DotSet::new());
         }
@@ -322,7 +316,7 @@ impl Coordinator {
         let owners = view.group(id).near();
         id != SYSTEM
             && level != ConsistencyLevel::One
-            && view.decides_nearby()
+            && view.decides_nearby(id)
             && !owners.owners.is_empty()
             && owners.within_reach() > owners.size() / 2
             && self.inbox.has_group()
@@ -344,7 +338,9 @@ impl Coordinator {
         }
         self.eviction.admit(&request)?;
         let removed = request.key().filter(|_| removes(&request)).cloned();
-        task.is_drafting = self.inbox.is_drafting(task.partition) && task.view.decides_nearby();
+        task.is_drafting =
+            self.inbox.is_drafting(task.partition) && task.view.decides_nearby(task.partition);
+        task.is_rewrite = request.rewrites();
         let mut executor = Executor::of_copy(shard, task.partition)?;
         let mut outcome = executor.submit(task, request);
         let is_removing = executor.finish_write(&mut task.call);
@@ -402,6 +398,15 @@ impl Coordinator {
         }
         let is_ready = leases.permit(call.now().mono, asker) == Permit::Given
             && (shard.partition(id)).is_some_and(|copy| copy.clock().covers(&forward.after));
+        // The next owner that the asker reads from must have what this one shows.
+        if reads_key(&request)
+            && shard.quorums.has_unleased(call.now().mono)
+            && let Some((copy, key)) = shard.partition(id).zip(request.key())
+            && let dots = copy.unspread(key)
+            && !dots.is_empty()
+        {
+            call.send(from, PrimaryMessage::Preceding(vec![(id, dots)]).into());
+        }
         let (before, client) = (call.effects().len(), &mut || Some(ReplyTo::Peer(asker)));
         let task = &mut Task::new(call.again(), id, forward.consistency, &view, client);
         let outcome = if is_ready {
@@ -413,7 +418,7 @@ impl Coordinator {
             self.hold(&mut shard, task, request, forward.after)
         };
         drop(shard);
-        task.conclude(outcome);
+        conclude(task, outcome);
         // The asker must hear that its write has run before any other owner has the write.
         if let Some(new) = call.effects().get_mut(before..) {
             new.sort_by_key(|effect| !matches!(effect, Effect::Send { to, .. } if *to == from));
@@ -462,7 +467,7 @@ impl Coordinator {
             task,
             proposal.request,
         );
-        task.conclude(Ok(reply));
+        conclude(task, Ok(reply));
     }
 
     /// Whether data is stored on a disk; true if the engine cannot tell.

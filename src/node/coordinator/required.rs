@@ -9,7 +9,7 @@ use netdb_core::placement::PartitionId;
 use netdb_replication::{Call, Consistency, Effect, Ordered, Rank, Reply, ReplyTo, Request};
 
 use super::Coordinator;
-use crate::shard::task::Task;
+use crate::shard::task::{Task, conclude};
 
 /// What a node without a copy knows of the writes of its region, for a far primary (R47).
 #[derive(Default)]
@@ -121,7 +121,7 @@ impl Coordinator {
             on_disk: false,
         };
         let outcome = self.begin(&mut self.copies.shard_of(id).lock(), task, request);
-        task.conclude(outcome);
+        conclude(task, outcome);
         false
     }
 }

@@ -56,8 +56,8 @@ pub(crate) struct Forwards {
     again: BTreeMap<u64, Instant>,
     /// The number of the last withdrawal, from any owner.
     epoch: u64,
-    /// The partitions with withdrawn requests, which later ones must not overtake.
-    withdrawn: BTreeSet<PartitionId>,
+    /// The partitions that are changing their owner. Later requests wait for those that the last one has.
+    draining: BTreeSet<PartitionId>,
     /// When the late requests were last looked at.
     watched: Instant,
 }
@@ -74,7 +74,7 @@ impl Forwards {
             required: RequiredWrites::default(),
             again: BTreeMap::new(),
             epoch: 0,
-            withdrawn: BTreeSet::new(),
+            draining: BTreeSet::new(),
             watched: Instant::ZERO,
         }
     }
@@ -121,7 +121,13 @@ impl Forwards {
         if to.is_none() && !(route.serves && role == Role::Any) {
             return Err(route.no_owner(id));
         }
-        let to = to.filter(|_| role != Role::Any || !self.withdrawn.contains(&id));
+        // Only an owner in this region is sure to have the region's writes.
+        let is_near_one_back = to.is_some_and(|to| task.view.is_far(to))
+            && route.untorn != to
+            && !route.group.near().reachable_owners.is_empty();
+        self.draining
+            .extend((is_near_one_back && role == Role::Any).then_some(id));
+        let to = to.filter(|_| role != Role::Any || !self.draining.contains(&id));
         // The client's next request must not overtake one that may wait, run here, or become a decision.
         let may_be_overtaken = route.serves || self.required.of(id, &request, to).is_some();
         if to.is_none() || request.is_write() && may_be_overtaken || request.rewrites() {
@@ -160,6 +166,7 @@ impl Forwards {
                 arrived: task.arrived,
                 since: task.call.now().mono,
                 after: DotSet::new(),
+                is_lacked: false,
                 epoch: None,
                 is_withdrawn: false,
                 ran: None,
@@ -216,13 +223,17 @@ impl Forwards {
         let waiting = self.waiting.get_mut(&id)?;
         if from.is_none() {
             waiting.tried.clear();
-            if waiting.role == Role::Any && self.withdrawn.contains(&waiting.partition) {
+            if waiting.role == Role::Any && self.draining.contains(&waiting.partition) {
                 self.again.insert(id, call.now().mono + AGAIN);
                 return None;
             }
         }
         let reply = match answer {
             Err(why) => return self.next_owner(call, view, route, id, why),
+            Ok(Reply::Failed(RequestError::Lacking(_))) => {
+                waiting.is_lacked = true;
+                return self.next_owner(call, view, route, id, None);
+            }
             // That owner did nothing; another one may do it.
             Ok(Reply::Failed(
                 error @ (RequestError::WritesStopped(_)
@@ -294,7 +305,7 @@ impl Forwards {
         for one in self.waiting.values_mut() {
             if one.to == Some(owner) && one.is_for_any_owner() {
                 one.is_withdrawn = true;
-                self.withdrawn.insert(one.partition);
+                self.draining.insert(one.partition);
             }
         }
     }
@@ -307,23 +318,28 @@ impl Forwards {
         view: &View,
         may_begin_writes: impl Fn(NodeId) -> bool,
     ) -> Vec<PendingForward> {
-        if self.withdrawn.is_empty() {
+        if self.draining.is_empty() {
             return Vec::new();
         }
         // An owner that stands still between a write and its report has run the write all the same. So a
         // push waits for as long as its owner has a link.
         let must_stay = |one: &&PendingForward| {
-            let is_open = one.is_withdrawn && one.request.is_write() && one.ran.is_none();
-            one.to.filter(|_| is_open).is_some_and(|to| {
-                one.epoch.is_none()
+            let Some(to) = one.to else { return false };
+            if !one.is_withdrawn {
+                return view.is_far(to)
+                    && one.is_for_any_owner()
+                    && self.draining.contains(&one.partition);
+            }
+            one.request.is_write()
+                && one.ran.is_none()
+                && (one.epoch.is_none()
                     || may_begin_writes(to)
-                    || one.request.pushes() && view.reachable.contains(&to)
-            })
+                    || one.request.pushes() && view.reachable.contains(&to))
         };
         let staying = self.waiting.values().filter(must_stay);
-        self.withdrawn = staying.map(|one| one.partition).collect();
+        self.draining = staying.map(|one| one.partition).collect();
         let is_free =
-            |one: &PendingForward| one.is_withdrawn && !self.withdrawn.contains(&one.partition);
+            |one: &PendingForward| one.is_withdrawn && !self.draining.contains(&one.partition);
         for (id, one) in &mut self.waiting {
             if is_free(one) && one.ran.is_none() {
                 (one.to, one.is_withdrawn) = (None, false);
@@ -415,19 +431,29 @@ impl Forwards {
             } else {
                 self.choose(route, partition, waiting.role, &waiting.tried)
             };
+            // The near owners are fetching what they lack, and a far one may lack this region's writes.
+            let is_early = waiting.is_lacked
+                && !route.serves
+                && !route.group.near().reachable_owners.is_empty();
+            if waiting
+                .to
+                .take_if(|to| is_early && view.is_far(*to))
+                .is_some()
+            {
+                self.choice.chosen.remove(&partition);
+            }
             if waiting.to.is_none()
                 && route.serves
                 && !(route.is_behind && waiting.role.needs_primary())
             {
                 return Some(waiting);
             }
-            // The owners may have declined for want of required writes, which they fetch now.
-            let may_come = said.is_none() && !route.ahead().is_empty() && !waiting.after.is_empty();
+            let may_come = waiting.is_lacked && !route.ahead().is_empty();
             let is_overdue =
                 may_come && waiting.to.is_none() && now.since(waiting.arrived) >= LACKING_MAX;
             if is_overdue {
                 self.required.forget(partition);
-                waiting.after = DotSet::new();
+                (waiting.after, waiting.is_lacked) = (DotSet::new(), false);
             }
             if is_overdue && !waiting.request.is_write() {
                 RequestError::Lacking(partition.0)

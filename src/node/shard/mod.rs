@@ -20,9 +20,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use netdb_core::clock::DotSet;
 use netdb_core::placement::PartitionId;
-use netdb_replication::{Overlap, Request, View, WritePolicy};
+use netdb_replication::{Overlap, View, WritePolicy};
 use netdb_store::Partition;
 
 use self::forward::Forwards;
@@ -77,11 +76,6 @@ impl Shard {
 
     pub(crate) fn partitions(&self) -> impl Iterator<Item = &Partition> {
         self.partitions.values().map(Box::as_ref)
-    }
-
-    /// The required writes that the copy of a partition lacks for a request.
-    pub(crate) fn lacks(&mut self, id: PartitionId, request: &Request) -> Option<&DotSet> {
-        (self.forwards.required()).lacked_by(self.partitions.get(&id)?, request)
     }
 
     /// Whether this node serves client requests for a partition. It does not if it is no owner, or

@@ -38,6 +38,9 @@ const OWN_COPY_WAIT: Duration = Duration::from_secs(1);
 /// Awaited writes that have not come in this time are fetched, and again after each such time.
 const FETCH_AFTER: Duration = Duration::from_millis(100);
 
+/// Anti-entropy spreads a write well within this time, unless the network is split.
+const UNLEASED_FOR: Duration = Duration::from_secs(3_600);
+
 /// Writes that a peer or this node waits for, until the copy here has them too.
 pub(crate) struct AwaitedWrites {
     pub(crate) from: NodeId,
@@ -48,12 +51,9 @@ pub(crate) struct AwaitedWrites {
 }
 
 impl AwaitedWrites {
-    fn is_in(&mut self, copies: &Partitions) -> bool {
-        (self.wait).is_over(&|id, dots| {
-            !copies
-                .get(&id)
-                .is_some_and(|copy| copy.clock().covers(dots))
-        })
+    fn is_in(&self, copies: &Partitions) -> bool {
+        let has = |(id, dots)| copies.get(id).is_some_and(|copy| copy.clock().covers(dots));
+        self.wait.lacking().iter().all(has)
     }
 
     fn confirm(&self, call: &mut Call<'_>) {
@@ -366,6 +366,8 @@ pub(crate) struct Quorums {
     awaited: Vec<AwaitedWrites>,
     own_overlaps: Vec<Overlap>,
     unsynced: Vec<Confirmation>,
+    /// Until when other owners may lack a write that was acknowledged here without being visible.
+    unleased_until: Instant,
 }
 
 impl Quorums {
@@ -378,6 +380,7 @@ impl Quorums {
             awaited: Vec::new(),
             own_overlaps: Vec::new(),
             unsynced: Vec::new(),
+            unleased_until: Instant::ZERO,
         }
     }
 
@@ -473,6 +476,11 @@ impl Quorums {
         }
     }
 
+    /// Whether other owners may lack a write that was acknowledged here.
+    pub(crate) fn has_unleased(&self, now: Instant) -> bool {
+        now < self.unleased_until
+    }
+
     /// Fails if no further write may wait for replicas.
     pub(crate) fn check_room(&self) -> Result<(), RequestError> {
         check_room(&self.writes)
@@ -491,6 +499,9 @@ impl Quorums {
     ) -> Option<Reply> {
         let (count, view) = (pushes.as_ref().len(), task.view);
         let is_concerned = (self.leases).concern(view, task.partition, task.consistency.write);
+        if !is_concerned {
+            self.unleased_until = task.call.now().mono + UNLEASED_FOR;
+        }
         if count == 0 || needs.are_met_alone() && !is_concerned {
             (pushes.into_iter()).for_each(|push| drop(self.spread(task, push, Review::None)));
             return Some(done);
@@ -507,6 +518,8 @@ impl Quorums {
         let review = match &done {
             _ if !is_concerned || places.is_none() => Review::None,
             Reply::Altered(_) if places == Some(&[]) => Review::Removal,
+            Reply::Deleted(_) => Review::Deletion,
+            _ if task.is_rewrite => Review::Rewrite,
             _ => Review::Write,
         };
         let counted = |at, push: &Push| Counted::of(push, at, count, places.unwrap_or_default());
@@ -666,7 +679,7 @@ impl Quorums {
         &mut self,
         call: &mut Call<'_>,
         copies: &Partitions,
-        mut awaited: AwaitedWrites,
+        awaited: AwaitedWrites,
     ) {
         if awaited.is_in(copies) {
             awaited.confirm(call);
@@ -677,7 +690,7 @@ impl Quorums {
 
     /// Gives the confirmations whose writes have come.
     pub(crate) fn confirm_awaited(&mut self, call: &mut Call<'_>, copies: &Partitions) {
-        for mut awaited in std::mem::take(&mut self.awaited) {
+        for awaited in std::mem::take(&mut self.awaited) {
             let (waited, is_in) = (
                 call.now().mono.since(awaited.wait.since()),
                 awaited.is_in(copies),

@@ -10,6 +10,8 @@ use netdb_replication::{
     ReplyTo, Request, RequestError, View, extra_time,
 };
 
+use super::Shard;
+
 /// Which owner runs a request, and how.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Role {
@@ -56,6 +58,8 @@ pub(crate) struct PendingForward {
     pub(crate) since: Instant,
     /// The required writes that the request names.
     pub(crate) after: DotSet,
+    /// Whether an owner has lacked them, and is fetching them now.
+    pub(crate) is_lacked: bool,
     /// The epoch in which a write was sent to `to`, if the write can be withdrawn.
     pub(crate) epoch: Option<u64>,
     /// Whether `to` has failed, and must not run the request from now on.
@@ -93,7 +97,7 @@ impl PendingForward {
     pub(crate) fn can_be_withdrawn(&self, view: &View) -> bool {
         self.request.is_write()
             && !self.request.counts()
-            && (!view.group(self.partition).is_owner || self.request.rewrites())
+            && !view.group(self.partition).is_owner
             && self.is_for_any_owner()
             && self.consistency.write != ConsistencyLevel::One
             && self.to.is_some_and(|to| !view.is_far(to))
@@ -156,4 +160,13 @@ pub(crate) fn reads_key(request: &Request) -> bool {
 /// Whether a plain write removes something of a key.
 pub(crate) fn removes(request: &Request) -> bool {
     request.is_write() && !request.adds() && !request.needs_primary() && request.key().is_some()
+}
+
+/// The required writes that the copy of a partition lacks for a request.
+pub(crate) fn lacked<'a>(
+    shard: &'a mut Shard,
+    id: PartitionId,
+    request: &Request,
+) -> Option<&'a DotSet> {
+    (shard.forwards.required()).lacked_by(shard.partitions.get(&id)?, request)
 }

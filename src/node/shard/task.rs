@@ -22,6 +22,8 @@ pub(crate) struct Task<'a> {
     pub(crate) may_stage: bool,
     /// Whether this node is the primary, and may have decisions for the partition that its copy lacks.
     pub(crate) is_drafting: bool,
+    /// Whether the request writes the value again that it finds.
+    pub(crate) is_rewrite: bool,
     /// Whether other owners were asked in vain.
     pub(crate) was_forwarded: bool,
     /// Gives the client, once, if the reply comes later. It is a `dyn` type because each closure
@@ -46,16 +48,9 @@ impl<'a> Task<'a> {
             view,
             may_stage: false,
             is_drafting: false,
+            is_rewrite: false,
             was_forwarded: false,
             client,
-        }
-    }
-
-    /// Gives the client the reply of an outcome, if that has one.
-    pub(crate) fn conclude(&mut self, outcome: Outcome) {
-        if let Some(reply) = replied(outcome) {
-            self.call
-                .extend((self.client)().map(|client| client.reply(reply)));
         }
     }
 
@@ -82,4 +77,12 @@ impl<'a> Task<'a> {
 /// The reply to give now, if any.
 pub(crate) fn replied(outcome: Outcome) -> Option<Reply> {
     outcome.unwrap_or_else(|error| Some(Reply::Failed(error)))
+}
+
+/// Gives the client of a task the reply of an outcome, if that has one.
+pub(crate) fn conclude(task: &mut Task<'_>, outcome: Outcome) {
+    if let Some(reply) = replied(outcome) {
+        task.call
+            .extend((task.client)().map(|client| client.reply(reply)));
+    }
 }

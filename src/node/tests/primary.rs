@@ -37,12 +37,17 @@ impl Nodes {
 
     /// With fewer replicas than nodes, the first nodes are those without a copy.
     fn sharing(count: u64, replicas: u8) -> Self {
+        Self::opened(count, replicas, false)
+    }
+
+    fn opened(count: u64, replicas: u8, has_leases: bool) -> Self {
         let ids: Vec<NodeId> = (1..=count).map(NodeId).collect();
         let open = |id: &NodeId| {
             let engine = remembering(Memory::new(), &ids);
             let rng = SmallRng::seed_from_u64(id.0);
             let params = NodeParams {
                 replicas,
+                has_leases,
                 ..params(*id)
             };
             Node::open(&params, &engine, rng, at(0)).unwrap()
@@ -589,8 +594,19 @@ fn a_client_finds_its_write_at_the_next_owner() {
 #[test]
 fn a_push_whose_owner_is_killed_runs_once() {
     for has_run in [false, true] {
-        let mut nodes = Nodes::sharing(4, 3);
+        let mut nodes = Nodes::opened(4, 3, true);
         let (key, kind) = (Bytes::from("key"), CollectionKind::List);
+        let (count, all) = (
+            Request::Ask {
+                key: key.clone(),
+                kind,
+                ask: CollectionRead::Count,
+            },
+            Consistency::default(),
+        );
+        nodes.submit(0, count, all);
+        nodes.pass(1);
+        nodes.replies.clear();
         let alter = CollectionWrite::Ordered(OrderedWrite::Push {
             side: Side::Last,
             items: vec!["job".into()],
@@ -611,7 +627,7 @@ fn a_push_whose_owner_is_killed_runs_once() {
         nodes.pass(1);
         assert!(
             matches!(nodes.replies[..], [(0, Reply::Ordered(_))]),
-            "{:?}",
+            "{has_run}: {:?}",
             nodes.replies
         );
         let ask = CollectionRead::Count;
