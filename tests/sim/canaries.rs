@@ -159,7 +159,7 @@ fn a_thawed_primary_must_not_answer_without_a_commit() {
 #[test]
 fn a_stale_decision_must_not_undo_acknowledged_ones() {
     let profiles = with(InjectedFault::ApplyBeforeCommit, quiet());
-    notices("no_copy_shows_a_part_of_a_decision", profiles, |world| {
+    notices("decisions_happen_once_or_never", profiles, |world| {
         let [primary, second, third] = world.cast();
         // Its links seem to work, so it does not learn that another has taken over.
         world.net.leak = Some(Leak(Some(primary), |_| true));

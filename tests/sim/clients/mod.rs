@@ -178,6 +178,7 @@ impl World {
                 .data
                 .forwarded_for(to, forward.partition, forward.id, forward.epoch)
         });
+        op.inspect(|id| self.see_pool_forward(*id, forward.id));
         if let Some(op) = op.filter(|op| *op < self.history.records.len()) {
             self.submitting.take_if(|own| *own == op);
             self.underway.insert(forward.id, op);
@@ -198,20 +199,20 @@ impl World {
     }
 
     /// An owner's reply is about to arrive. A slow one may come after another has answered the client.
-    pub fn see_replied(&mut self, from: NodeId, message: &PeerMessage) {
+    pub fn see_replied(&mut self, node: usize, from: NodeId, message: &PeerMessage) {
         if let PeerMessage::Ran {
             partition,
             id,
             epoch,
             ..
         } = *message
-            && let Some(op) = self.underway.get(&id)
-            && let Some(process) = &self.nodes[self.history.records[*op].operation.node].process
+            && let Some(process) = &self.nodes[node].process
+            && let Some(op) = process.data.forwarded_for(from, partition, id, epoch)
         {
-            self.history.records[*op].is_reported |= process
-                .data
-                .forwarded_for(from, partition, id, epoch)
-                .is_some();
+            self.see_pool_report(id, true);
+            if let Some(record) = self.history.records.get_mut(op) {
+                record.is_reported = true;
+            }
         }
         if let PeerMessage::Forwarded {
             id,

@@ -148,6 +148,10 @@ struct Call {
     command: Command,
     /// None while it is open, and then none after a failure.
     reply: Option<Option<Option<i64>>>,
+    /// The id under which it was last forwarded.
+    forward: Option<u64>,
+    /// Whether an owner has run it, whose report has not arrived.
+    is_unreported: bool,
 }
 
 struct Client {
@@ -160,6 +164,7 @@ struct Client {
     calls: Vec<Call>,
     began: Duration,
     is_excused: bool,
+    has_met_failover: bool,
 }
 
 #[derive(Default)]
@@ -211,6 +216,7 @@ impl World {
             calls: Vec::new(),
             began: self.now,
             is_excused: false,
+            has_met_failover: false,
         });
         self.pool.clients.len() - 1
     }
@@ -233,7 +239,7 @@ impl World {
         for _ in 0..=usize::from(overlaps) {
             let value = 1_000 * self.rng.random_range(1..1_000);
             let commands = if has_set {
-                vec![IsMember, Add, Remove]
+                vec![IsMember, Add, Add, Remove, Del]
             } else {
                 vec![
                     Get,
@@ -253,7 +259,10 @@ impl World {
             calls.push((*nodes.choose(&mut self.rng).expect("some"), command));
         }
         // A plain write takes no far round trip, so it merges with a far decision beside it.
-        let is_far = |(node, _): &(usize, Command)| !self.data(*node).view().decides_nearby();
+        let is_far = |(node, _): &(usize, Command)| {
+            let view = self.data(*node).view();
+            !view.partitions().all(|id| view.decides_nearby(id))
+        };
         let is_plain_write = |(_, of): &(usize, Command)| *of != Get && !of.is_decision();
         if calls
             .iter()
@@ -268,6 +277,7 @@ impl World {
 
     /// A client sends these commands to these nodes at once. A paused node reads them when it wakes.
     pub fn send_to_pool(&mut self, client: usize, calls: &[(usize, Command)]) {
+        let has_one_primary = calls.len() > 1 && self.has_settled_primaries();
         for &(node, command) in calls {
             self.pool.next_id += 1;
             let id = IDS.start + self.pool.next_id;
@@ -277,8 +287,11 @@ impl World {
                 node,
                 command,
                 reply,
+                forward: None,
+                is_unreported: false,
             });
             of.began = self.now;
+            of.has_met_failover = !has_one_primary;
             let delay = THINKING * self.rng.random_range(1..=20 * calls.len() as u32 - 19);
             self.schedule(delay, Event::Pool { node, id });
         }
@@ -301,6 +314,7 @@ impl World {
             ..Consistency::default()
         };
         self.tell(|world| format!("{} reads {id}: {request:?}", world.nodes[node].id));
+        self.excuse_outsider(id);
         let mut reply = None;
         self.with_data(node, |data, now, effects| {
             let asked = (request, command == Command::Incr);
@@ -366,6 +380,41 @@ impl World {
         }
     }
 
+    /// Excuses a command whose node has no copy of the key, and has no links to a majority of the key's
+    /// owners in its region. Such a node announces nothing, because it serves nothing itself.
+    fn excuse_outsider(&mut self, id: usize) {
+        let Some((client, call)) = self.client_of(id) else {
+            return;
+        };
+        let of = &mut self.pool.clients[client];
+        if let Some(process) = &self.nodes[of.calls[call].node].process {
+            let (data, key) = (&process.data, format!("{PREFIX}{}", of.key));
+            let view = data.view();
+            let owners = view
+                .group(data.keyspace().partition_of(key.as_bytes()))
+                .near();
+            of.is_excused |= !owners.is_owner && owners.within_reach() <= owners.size() / 2;
+        }
+    }
+
+    /// A command is forwarded. A write runs twice if its owner has failed before its report (R58).
+    pub fn see_pool_forward(&mut self, id: usize, forward: u64) {
+        self.excuse_outsider(id);
+        if let Some((client, call)) = self.client_of(id) {
+            let of = &mut self.pool.clients[client];
+            of.calls[call].forward = Some(forward);
+            of.is_excused |= of.calls[call].is_unreported;
+        }
+    }
+
+    /// An owner has sent its report of a forwarded write, or the report has been taken.
+    pub fn see_pool_report(&mut self, forward: u64, is_taken: bool) {
+        let calls = self.pool.clients.iter_mut().flat_map(|of| &mut of.calls);
+        for call in calls.filter(|call| call.forward == Some(forward)) {
+            call.is_unreported = !is_taken;
+        }
+    }
+
     /// Excuses overlapping commands if anti-entropy brings their key to its primary before their pushes.
     pub fn see_delta(&mut self, node: usize, message: &PeerMessage) {
         let (PeerMessage::Delta(delta), Some(process)) = (message, &self.nodes[node].process)
@@ -390,6 +439,7 @@ impl World {
             return IDS.contains(&id);
         };
         self.tell(|_| format!("pool {id}: {reply:?}"));
+        self.excuse_outsider(id);
         let of = &mut self.pool.clients[client];
         // The step that announces an isolation first ends the waits.
         let process = self.nodes[of.calls[call].node].process.as_ref();
@@ -409,8 +459,8 @@ impl World {
         let replies: Option<Vec<_>> = (calls.iter())
             .map(|call| Some((call.command, call.reply??)))
             .collect();
-        let has_met_fault =
-            calls.len() > 1 && (self.now - of.began > OVERLAP_MAX || !has_one_primary);
+        let has_met_fault = calls.len() > 1
+            && (self.now - of.began > OVERLAP_MAX || !has_one_primary || of.has_met_failover);
         let is_excused = std::mem::take(&mut of.is_excused) || has_met_fault;
         let Some(replies) = replies.filter(|_| !is_excused) else {
             self.pool.next_id += 1;
@@ -442,7 +492,7 @@ impl World {
         }
     }
 
-    /// Whether all running nodes know the same primaries, and reach them.
+    /// Whether all running nodes know the same primaries, and reach them and their referees.
     pub fn has_settled_primaries(&self) -> bool {
         let ids = || self.plan.profile.keyspace().all();
         let mut known = self.running().map(|(_, process)| {
@@ -451,9 +501,8 @@ impl World {
             let is_there = |id: &_| *id == view.me || view.reachable.contains(id) && runs(id);
             let is_in_place = view.is_settled && self.net.cut.is_none();
             let primary = |id| {
-                inbox
-                    .primary_of(id)
-                    .filter(|id| is_in_place && is_there(id))
+                let has_referee = view.referee(id).is_none_or(|id| is_there(&id));
+                (inbox.primary_of(id)).filter(|id| is_in_place && has_referee && is_there(id))
             };
             ids().map(primary).collect::<Option<Vec<_>>>()
         });

@@ -84,6 +84,9 @@ impl World {
         if let PeerMessage::Forward(forward) = message {
             self.see_forward(node, to, forward);
         }
+        if let PeerMessage::Ran { id, .. } = message {
+            self.see_pool_report(*id, false);
+        }
         self.see_asked(node, message);
         match message {
             PeerMessage::Delta(delta) if delta.more => {

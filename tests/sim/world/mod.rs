@@ -607,7 +607,7 @@ impl World {
                 self.see_delta(to, &message);
                 self.excuse_overtaken_writes(to, &message);
                 let asked = self.see_forwarded(to, &message);
-                self.see_replied(from, &message);
+                self.see_replied(to, from, &message);
                 let frame = self.with_others(to, from, message);
                 let news: Vec<_> = frame.iter().map(|m| self.see_push(to, m)).collect();
                 self.act(to, |process, now| process.messages(now, from, frame));
