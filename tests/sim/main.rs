@@ -88,7 +88,10 @@ const MORE_SEEDS: u64 = 4;
 const RARE_SEEDS_MAX: u64 = 600;
 
 /// The rarest events, each with the first of the seeds that met it last. Those are tried first.
-const RARE_SEEDS: [(&str, u64); 1] = [("void dots that were passed on", 78)];
+const RARE_SEEDS: [(&str, u64); 2] = [
+    ("void dots that were passed on", 78),
+    ("script whose draft was thrown away", 19),
+];
 
 /// Rare events that the storms must have met; otherwise the seeds prove less than they seem to.
 /// Checked only for runs with enough seeds. Some events are too rare to demand, like a late dot

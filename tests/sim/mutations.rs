@@ -40,8 +40,8 @@ const CAUGHT: [(InjectedFault, u64); 27] = [
     (InjectedFault::FullSyncRowsBeforeEnd, 10),
     (InjectedFault::DeltaSplitsKey, 3),
     (InjectedFault::TakeOverSumsTooEarly, 5),
-    (InjectedFault::WriteMissesArrivingRows, 1),
-    (InjectedFault::DeleteClaimsUnseenWrites, 8),
+    (InjectedFault::WriteMissesArrivingRows, 7),
+    (InjectedFault::DeleteClaimsUnseenWrites, 67),
     (InjectedFault::DeleteRangeTooEarly, 74),
 ];
 
