@@ -272,6 +272,22 @@ fn an_owner_that_wakes_must_not_run_a_write_that_another_has_run() {
     });
 }
 
+/// The owner that woke once ran the write under a permit of its asker's next process.
+#[test]
+fn a_restart_permits_no_write_that_was_withdrawn() {
+    let story = |world: &mut World| {
+        let [owner, other, _, outsider] = world.warm_up_sharded()?;
+        world.nodes[owner].paused_until = world.now + Duration::from_secs(4);
+        world.command(outsider, Set(2))?;
+        world.command(other, Del)?;
+        world.crash(outsider, Disk::Kept);
+        world.step(Fault::Start { node: outsider });
+        world.pass(8_000)?;
+        world.command(other, Get).map(drop)
+    };
+    play("restarted-asker", sharded(), story).expect("it holds");
+}
+
 #[test]
 fn a_writer_must_name_a_late_owner_to_the_others() {
     let profiles = with(InjectedFault::KeepSuspicion, quiet());

@@ -8,7 +8,7 @@ use netdb_core::machine::Instant;
 use netdb_core::placement::PartitionId;
 use netdb_replication::{Grant, WriteWait};
 
-use super::{LATE_AFTER, LEASE, Permit, RENEWAL};
+use super::{EPOCH_BITS, LATE_AFTER, LEASE, Permit, RENEWAL};
 
 /// An owner without a link that has not answered for so long is silent.
 const SILENCE: Duration = Duration::from_secs(2);
@@ -119,7 +119,7 @@ impl Giver {
         let (until, withdrawn_below) = self.permit;
         if until <= now {
             Permit::Unknown
-        } else if epoch < withdrawn_below {
+        } else if epoch < withdrawn_below || (epoch ^ withdrawn_below) >> EPOCH_BITS != 0 {
             Permit::Withdrawn
         } else {
             Permit::Given

@@ -47,6 +47,10 @@ const LEASE_AS_GIVEN: Duration = Duration::from_millis(440);
 /// The pause between two requests. A lease outlasts two that are lost.
 const RENEWAL: Duration = Duration::from_millis(100);
 
+/// The bits of an epoch that count withdrawals. The others are random for each process, because a
+/// process must not permit the writes that an earlier one has withdrawn.
+const EPOCH_BITS: u32 = 32;
+
 const FOREVER: Instant = Instant::from_elapsed(Duration::from_micros(u64::MAX - 1));
 
 /// Whether an owner may begin a write that another node has forwarded.
@@ -415,6 +419,11 @@ impl Leases {
         (asker.epoch).map_or(Permit::Given, |epoch| {
             self.state.lock().permit(now, asker.node, epoch)
         })
+    }
+
+    /// The epoch of this process's forwarded writes before any withdrawal.
+    pub(crate) fn first_epoch(&self) -> u64 {
+        self.state.lock().promises().first_epoch()
     }
 
     /// Asks a member that has forwarded a write for its permit, from now on.

@@ -7,7 +7,7 @@ use netdb_core::machine::Instant;
 use netdb_replication::{Grant, LeaseRequest, LeaseRequestId};
 use netdb_store::{InjectedFault, Options};
 
-use super::LEASE_AS_GIVEN;
+use super::{EPOCH_BITS, LEASE_AS_GIVEN};
 
 /// An owner that has asked for promises, or that another has suspected.
 #[derive(Default)]
@@ -34,6 +34,7 @@ pub(super) struct Promises {
     /// Until then the promises and excuses of an earlier process may hold, and nobody knows whose.
     silent_until: Instant,
     next_snapshot: u64,
+    first_epoch: u64,
     last_epoch: u64,
 }
 
@@ -54,7 +55,8 @@ impl Promises {
             holders: BTreeMap::new(),
             silent_until: if forgets { now } else { now + LEASE_AS_GIVEN },
             next_snapshot: first_snapshot,
-            last_epoch: 0,
+            first_epoch: first_snapshot << EPOCH_BITS,
+            last_epoch: first_snapshot << EPOCH_BITS,
         }
     }
 
@@ -83,7 +85,11 @@ impl Promises {
     pub(super) fn permit(&mut self, now: Instant, id: NodeId) -> u64 {
         let holder = self.holders.entry(id).or_default();
         holder.permitted_until = now + LEASE_AS_GIVEN;
-        holder.withdrawal.0
+        holder.withdrawal.0.max(self.first_epoch)
+    }
+
+    pub(super) fn first_epoch(&self) -> u64 {
+        self.first_epoch
     }
 
     /// Withdraws all writes that were forwarded to a node. Returns the epoch of later ones.

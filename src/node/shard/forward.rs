@@ -65,7 +65,7 @@ pub(crate) struct Forwards {
 impl Forwards {
     /// `timeout` is how long an owner waits for its replicas; forwarded requests wait a little
     /// longer. `first_id` is random, so that late replies to an earlier process match no request.
-    pub(crate) fn new(timeout: Duration, first_id: u64) -> Self {
+    pub(crate) fn new(timeout: Duration, first_id: u64, epoch: u64) -> Self {
         Self {
             waiting: BTreeMap::new(),
             choice: OwnerChoice::default(),
@@ -73,7 +73,7 @@ impl Forwards {
             timeout: timeout + SLACK,
             required: RequiredWrites::default(),
             again: BTreeMap::new(),
-            epoch: 0,
+            epoch,
             draining: BTreeSet::new(),
             watched: Instant::ZERO,
         }

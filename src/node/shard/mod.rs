@@ -57,6 +57,7 @@ impl Shard {
         timeout: Duration,
         first_id: u64,
     ) -> Self {
+        let epoch = leases.first_epoch();
         Self {
             partitions,
             policy: WritePolicy::default(),
@@ -64,7 +65,7 @@ impl Shard {
             quorums: Quorums::new(timeout, leases),
             overlaps: Vec::new(),
             removals: RangeRemovals::default(),
-            forwards: Forwards::new(timeout, first_id),
+            forwards: Forwards::new(timeout, first_id, epoch),
             wait_queues: WaitQueues::new(),
             sync: ShardSync::new(first_id),
         }
