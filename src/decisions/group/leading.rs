@@ -286,6 +286,7 @@ fn successor(
             && context.prefers(id, context.me)
             && reaches_as_many(&id)
             && raft.log().bytes_between(stored, raft.commit()) <= CURRENT_WITHIN_BYTES;
+        // A node that keeps stalling takes over only from a primary that cannot stay.
         if raft.is_voter()
             && standings.get(&id)?.0.fitness == Fitness::Stalling
             && fitness >= Fitness::Stalling

@@ -38,7 +38,8 @@ const OWN_COPY_WAIT: Duration = Duration::from_secs(1);
 /// Awaited writes that have not come in this time are fetched, and again after each such time.
 const FETCH_AFTER: Duration = Duration::from_millis(100);
 
-/// Anti-entropy spreads a write well within this time, unless the network is split.
+/// For how long other owners may lack a write that was acknowledged without waiting for them. That is
+/// seconds as a rule; the rest is for a split of the network.
 const UNLEASED_FOR: Duration = Duration::from_secs(3_600);
 
 /// Writes that a peer or this node waits for, until the copy here has them too.
