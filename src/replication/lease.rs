@@ -63,6 +63,8 @@ pub struct Grant {
     pub clocks: Option<Vec<(PartitionId, Clock)>>,
     /// Whether the sender promises not to excuse the asker.
     pub is_promise: bool,
+    /// Whether the sender may lack writes that it has confirmed before its start.
+    pub is_recovering: bool,
     /// The suspects that have no promise of the sender, and will get none.
     pub excused: Vec<NodeId>,
 }

@@ -154,4 +154,8 @@ pub enum InjectedFault {
     ForgiveAtOnce,
     /// N80: a writer does not name a late owner to the other owners (R59).
     KeepSuspicion,
+    /// N81: a node that starts counts towards a majority at once (R60).
+    TrustCopiesAtStart,
+    /// N82: a promise leaves out the clocks of incomplete copies (R53).
+    HideIncompleteCopies,
 }

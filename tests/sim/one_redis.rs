@@ -207,6 +207,48 @@ fn a_node_must_keep_the_promises_of_its_last_process() {
 }
 
 #[test]
+fn a_node_that_may_have_lost_writes_must_not_count_itself() {
+    let profiles = with(InjectedFault::TrustCopiesAtStart, quiet());
+    notices(INVARIANT, profiles, |world| {
+        let [writer, node, reader] = world.warm_up()?;
+        world.sync(node);
+        world.lose_link(writer, reader)?;
+        world.net.leak = rows_are_lost(reader);
+        world.nodes[reader].paused_until = world.now + Duration::from_secs(1);
+        world.command(writer, Set(2))?;
+        world.crash(node, Disk::LostTail);
+        world.run_until(world.nodes[reader].paused_until)?;
+        // The only owner that has the write answers last.
+        world.nodes[writer].paused_until = world.now + Duration::from_millis(1_200);
+        world.net.leak = None;
+        world.step(Fault::Start { node });
+        world.command(node, Get).map(drop)
+    });
+}
+
+/// An owner that was still fetching its copy once confirmed a write and left it out of its promises.
+#[test]
+fn a_promise_must_bring_the_clocks_of_incomplete_copies() {
+    let profiles = with(InjectedFault::HideIncompleteCopies, quiet());
+    notices(INVARIANT, profiles, |world| {
+        let [writer, node, reader] = world.warm_up()?;
+        world.lose_link(writer, reader)?;
+        world.net.leak = Some(Leak(Some(node), |message| {
+            matches!(
+                message,
+                PeerMessage::Root(_) | PeerMessage::Digest { .. } | PeerMessage::FullRequest(_)
+            )
+        }));
+        world.data(node).presume_rebuilding();
+        world.command(writer, Set(2))?;
+        world.send_to_pool(0, &[(reader, Get)]);
+        world.pass(300)?;
+        world.net.leak = None;
+        world.pass(5_000)
+    });
+}
+
+#[test]
 fn a_decision_must_be_visible_before_its_reply() {
     let profiles = with(InjectedFault::AnswerBeforeVisible, quiet());
     notices(INVARIANT, profiles, |world| {

@@ -12,7 +12,7 @@ use netdb_replication::{
     Call, Consistency, ConsistencyLevel, Effect, LeaseAnswer, LeaseMessage, LeaseRequest, Note,
     Ordered, Rank, Reply, ReplyTo, Request, RequestError, View, WriteWait,
 };
-use netdb_store::{Authorship, Partition};
+use netdb_store::{Authorship, InjectedFault, Partition};
 
 use super::Coordinator;
 use crate::leases::{BUSY_SILENCE, Permit};
@@ -174,8 +174,8 @@ impl Coordinator {
             let group = view.group(copy.id());
             self.copies.keyspace().partitions > copy.id().0
                 && group.owners.contains(&holder)
-                // An incomplete copy sends no deltas.
-                && !copy.is_rebuilding()
+                // An incomplete copy confirms writes too, and may be the only giver that has them.
+                && !(copy.is_rebuilding() && self.copies.breaks(InjectedFault::HideIncompleteCopies))
         };
         for shard in self.copies.shards() {
             for copy in shard.lock().partitions().filter(is_shared) {

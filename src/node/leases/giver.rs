@@ -43,6 +43,7 @@ pub(super) struct Giver {
 /// What a giver has said under the present roster.
 #[derive(Default)]
 struct Word {
+    is_recovering: bool,
     agreed_until: Option<Instant>,
     /// Since when its answers have had no promise, without a pause between them.
     refused_since: Option<Instant>,
@@ -147,6 +148,10 @@ impl Giver {
             let until = word.excuses.entry(*id).or_default();
             *until = end.max(*until);
         }
+        // The clocks of a recovering giver may lack writes, and must not count after its recovery.
+        if std::mem::replace(&mut word.is_recovering, grant.is_recovering) && !grant.is_recovering {
+            (word.current_until, word.lacking_current_until) = (None, None);
+        }
         let until = Some(if grant.is_promise { end } else { start });
         if let Some((id, lacking)) = grant.snapshot.zip(lacking) {
             if word.wait.lacking().is_empty() {
@@ -174,6 +179,10 @@ impl Giver {
     pub(super) fn keeps_refusing(&self, now: Instant) -> bool {
         self.word.agreed_until > Some(now)
             && (self.word.refused_since).is_some_and(|since| now.since(since) >= REFUSED_ONCE_MAX)
+    }
+
+    pub(super) fn is_recovering(&self) -> bool {
+        self.word.is_recovering
     }
 
     pub(super) fn agreed_until(&self) -> Option<Instant> {

@@ -10,6 +10,9 @@
 //! An owner that may not promise still sends its clocks. They make the copy current for the requests
 //! that had arrived when it asked, so a slow or suspected node pays a round trip and goes on.
 //!
+//! A node that starts may have lost writes that it had confirmed. It is *recovering*, and counts
+//! towards no majority, until all its copies have been current once (R60).
+//!
 //! A node that hears no majority is *isolated*: it serves from its copy, and says so.
 //!
 //! Only the rates of the clocks must agree. Nothing here reads a copy or holds a request: see
@@ -118,12 +121,12 @@ impl Leases {
             due: AtomicU64::new(0),
             state: Ordered::new(Rank::Detail, LeaseState::new(options, view, now, random)),
         };
-        leases.publish(now, &leases.state.lock());
+        leases.publish(now, &mut leases.state.lock());
         leases
     }
 
     /// Lets requests see what has changed.
-    fn publish(&self, now: Instant, state: &LeaseState) {
+    fn publish(&self, now: Instant, state: &mut LeaseState) {
         let (mut all_until, mut is_isolated) = (Some(FOREVER), false);
         for (shared, standing) in self.partitions.iter().zip(state.standings(now)) {
             store(&shared.current_until, encoded(standing.current_until));
@@ -132,6 +135,9 @@ impl Leases {
             (shared.is_isolated).store(standing.is_isolated, Ordering::Release);
             all_until = all_until.min(standing.current_until);
             is_isolated |= standing.is_isolated;
+        }
+        if state.is_recovering() && all_until.is_some() && !is_isolated {
+            state.promises().set_recovering(false);
         }
         store(&self.all_current_until, encoded(all_until));
         store(

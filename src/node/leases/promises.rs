@@ -33,6 +33,8 @@ pub(super) struct Promises {
     holders: BTreeMap<NodeId, LeaseHolder>,
     /// Until then the promises and excuses of an earlier process may hold, and nobody knows whose.
     silent_until: Instant,
+    /// Whether the copies may lack writes that this node has confirmed (PROTOCOL R60).
+    is_recovering: bool,
     next_snapshot: u64,
     first_epoch: u64,
     last_epoch: u64,
@@ -54,9 +56,22 @@ impl Promises {
             options,
             holders: BTreeMap::new(),
             silent_until: if forgets { now } else { now + LEASE_AS_GIVEN },
+            is_recovering: !options.breaks(InjectedFault::TrustCopiesAtStart),
             next_snapshot: first_snapshot,
             first_epoch: first_snapshot << EPOCH_BITS,
             last_epoch: first_snapshot << EPOCH_BITS,
+        }
+    }
+
+    pub(super) fn is_recovering(&self) -> bool {
+        self.is_recovering
+    }
+
+    /// Begins or ends a recovery. Each holder then needs new clocks, which have the recovered writes.
+    pub(super) fn set_recovering(&mut self, is_recovering: bool) {
+        self.is_recovering = is_recovering;
+        for holder in self.holders.values_mut() {
+            holder.is_unbroken = false;
         }
     }
 
@@ -150,6 +165,7 @@ impl Promises {
             snapshot: holder.snapshot,
             clocks: None,
             is_promise,
+            is_recovering: self.is_recovering,
             excused,
         };
         Some(Granted {

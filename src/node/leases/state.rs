@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use netdb_core::clock::{DotSet, NodeId};
 use netdb_core::machine::Instant;
-use netdb_core::placement::PartitionId;
+use netdb_core::placement::{PartitionId, SYSTEM};
 use netdb_replication::{
     Call, Confirmed, LeaseAnswer, LeaseMessage, LeaseRequest, LeaseRequestId, ReplicaSet, View,
     WriteWait,
@@ -25,11 +25,11 @@ const IDLE_AFTER: Duration = Duration::from_secs(10);
 /// The pause between two requests to an owner while a client waits for its word, and for how long
 /// after the client's arrival that pace is kept.
 const HURRIED_PAUSE: Duration = Duration::from_millis(10);
+const HURRIED_FOR: Duration = Duration::from_secs(1);
 
 /// How long a node counts itself as stalling after the last sign of it. Otherwise nodes that stall by
 /// turns would pass the role of the primary around without end.
 const SUSPECTED_FOR: Duration = Duration::from_secs(15);
-const HURRIED_FOR: Duration = Duration::from_secs(1);
 
 /// Both sides of this node's leases.
 pub(super) struct LeaseState {
@@ -157,6 +157,7 @@ impl LeaseState {
     /// The copies may have lost writes, so nothing counts that was granted for them.
     pub(super) fn begin_anew(&mut self) {
         self.process = self.process.wrapping_add(1);
+        self.promises.set_recovering(true);
         self.givers.values_mut().for_each(Giver::forget);
     }
 
@@ -186,8 +187,14 @@ impl LeaseState {
         }
     }
 
+    /// Whether this node is an owner, and has yet to fetch the writes that it may have lost.
+    pub(super) fn is_recovering(&self) -> bool {
+        self.promises.is_recovering() && self.view.group(SYSTEM).is_owner
+    }
+
     pub(super) fn is_awake(&self, now: Instant) -> bool {
         self.lacks_links
+            || self.is_recovering()
             || self.awaits_former_owners()
             || self.used.is_some_and(|at| now.since(at) < IDLE_AFTER)
     }
@@ -430,9 +437,9 @@ impl LeaseState {
                 .get(&peer)
                 .is_none_or(|giver| is_heard(&(peer, giver)))
         };
-        let is_isolated = owners.is_owner
-            && (givers().filter(is_heard).count() < needed
-                || !self.former_owners.are_heard(id, may_answer));
+        let heard = givers().filter(is_heard).count();
+        let is_isolated =
+            owners.is_owner && (heard < needed || !self.former_owners.are_heard(id, may_answer));
         if !owners.is_owner || needed == 0 || is_isolated {
             return Standing {
                 current_until: Some(FOREVER),
@@ -441,23 +448,28 @@ impl LeaseState {
                 is_isolated,
             };
         }
-        let by_majority = |until: &dyn Fn(&Giver) -> Option<Instant>| {
+        let by = |count: usize, until: &dyn Fn(&Giver) -> Option<Instant>| {
             let all = || givers().map(|(_, giver)| until(giver));
-            let is_shared = |one: &Option<Instant>| all().filter(|of| of >= one).count() >= needed;
+            let is_shared = |one: &Option<Instant>| all().filter(|of| of >= one).count() >= count;
             all()
                 .filter(is_shared)
                 .max()
                 .flatten()
                 .filter(|_| !is_bound && !self.former_owners.has(id))
         };
-        let current_until = by_majority(&|giver| giver.current_until(id));
+        // A recovering owner is no part of a majority. If too few others are left, the copy needs
+        // the writes of all owners that answer (R60).
+        let by_majority = by(needed + usize::from(self.is_recovering()), &|giver| {
+            giver.current_until(id).filter(|_| !giver.is_recovering())
+        });
+        let current_until = by_majority.max(by(heard, &|giver| giver.current_until(id)));
         let is_source = |(peer, giver): &(NodeId, &Giver)| {
             giver.is_ahead_in(id, now) && !giver.is_late() && self.view.reachable.contains(peer)
         };
         let source = givers().find(is_source).map(|(peer, _)| peer);
         Standing {
             current_until,
-            agreed_until: by_majority(&Giver::agreed_until),
+            agreed_until: by(needed, &Giver::agreed_until),
             source: source.filter(|_| current_until < Some(now)),
             is_isolated,
         }

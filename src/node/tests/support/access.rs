@@ -80,6 +80,13 @@ impl Node {
         self.copies().leases().awaits_former_owners()
     }
 
+    /// Treats all copies as incomplete until a peer says otherwise.
+    pub fn presume_rebuilding(&self) {
+        for mut shard in self.copies().each_shard() {
+            (shard.partitions.values_mut()).for_each(|copy| copy.presume_rebuilding());
+        }
+    }
+
     /// Handles one message of a peer.
     pub fn receive(&self, now: Now, from: NodeId, message: PeerMessage, effects: &mut Vec<Effect>) {
         self.receive_all(now, from, [message], effects);

@@ -16,7 +16,7 @@ use crate::partition::DeltaAnswer;
 
 impl InjectedFault {
     /// Each fault with its counterexample on the protocol page and the rule that it breaks.
-    const CATALOGUE: [(Self, &'static str, &'static str); 70] = [
+    const CATALOGUE: [(Self, &'static str, &'static str); 72] = [
         (Self::ReuseActorAfterCrash, "N01", "R1"),
         (Self::ReuseActorAfterDiskLoss, "N01w", "R1"),
         (Self::PushClaimsItsContext, "N02", "R2"),
@@ -87,6 +87,8 @@ impl InjectedFault {
         (Self::PublishBeforeVisible, "N78", "R39"),
         (Self::ForgiveAtOnce, "N79", "R59"),
         (Self::KeepSuspicion, "N80", "R59"),
+        (Self::TrustCopiesAtStart, "N81", "R60"),
+        (Self::HideIncompleteCopies, "N82", "R53"),
     ];
 
     /// The faults of partitions that the simulator's keys can show, in the order of the catalogue.

@@ -66,6 +66,8 @@ fn story(mutation: InjectedFault) -> (&'static str, Story) {
         | InjectedFault::AnswerNeedlessDeletion
         | InjectedFault::CountStandIns
         | InjectedFault::PublishBeforeVisible
+        | InjectedFault::TrustCopiesAtStart
+        | InjectedFault::HideIncompleteCopies
         | InjectedFault::ForgiveAtOnce
         | InjectedFault::KeepSuspicion
         | InjectedFault::ExcuseUnreachable
