@@ -12,7 +12,7 @@ use netdb_replication::{
     ReplyTo, Review, UNAWAITED, WaitingWriter,
 };
 use netdb_store::exchange::Push;
-use netdb_store::{Applied, Partition};
+use netdb_store::{Applied, Partition, PushArrival};
 
 use crate::anti_entropy::AntiEntropy;
 use crate::copies::Copies;
@@ -252,20 +252,16 @@ impl IncomingRows {
         let Some(here) = shard.partitions.get_mut(&partition) else {
             return;
         };
-        let (wall_ms, mut overlapped) = (call.now().wall_ms, Vec::new());
+        let (wall_ms, mut arrivals) = (call.now().wall_ms, Vec::new());
         let is_referee = review != Review::None;
         for (at, (_, push)) in pushes.iter().enumerate().rev().filter(|_| is_referee) {
-            // The row is read before all these pushes, so it says nothing of a later one of its key.
-            let is_first = |_: &_| {
-                pushes[..at]
-                    .iter()
-                    .all(|(_, earlier)| earlier.key != push.key)
-            };
-            overlapped.extend(
-                here.overlapped_by(push)
-                    .filter(is_first)
-                    .map(|row| (at, row)),
-            );
+            let is_repeated = || pushes[..at].iter().any(|(_, of)| of.key == push.key);
+            match here.note_arrival(push) {
+                PushArrival::Alone => {}
+                // The row is read before all these pushes, so it says nothing of a later one of its key.
+                PushArrival::Overlapping(_) if is_repeated() => {}
+                arrival => arrivals.push((at, arrival)),
+            }
         }
         let writes = pushes.iter().map(|(_, push)| &**push);
         let applied = here.staging(true, |here| here.apply_pushes(writes, wall_ms));
@@ -275,7 +271,7 @@ impl IncomingRows {
             is_referee && view.decides_nearby(partition) && self.inbox.is_drafting(partition);
         let listed = shard.overlaps.len();
         for (at, ((id, push), applied)) in pushes.drain(..).zip(applied).enumerate() {
-            let row = overlapped.pop_if(|(of, _)| *of == at);
+            let arrival = arrivals.pop_if(|(of, _)| *of == at);
             // Only full syncs and backups are `Arriving`.
             let applied = call.applied(from, partition, applied);
             if id == UNAWAITED || !matches!(applied, Some(Applied::New | Applied::Duplicate)) {
@@ -286,12 +282,17 @@ impl IncomingRows {
                 id,
                 durability,
             };
-            let is_new = applied == Some(Applied::New);
-            let is_judged = (row.is_some() || is_drafting) && is_new && Overlap::may_concern(&push);
             let mut overlap = Overlap::new(push, review, writer);
-            if let Some((_, row)) = row.filter(|_| is_judged) {
-                overlap.meet(&view, &row.versions, wall_ms);
-            }
+            let is_judged = match arrival {
+                None => is_drafting && Overlap::may_concern(overlap.push()),
+                Some((_, PushArrival::Overlapping(row)))
+                    if Overlap::may_concern(overlap.push()) =>
+                {
+                    overlap.meet(&view, &row.versions, wall_ms);
+                    true
+                }
+                Some(_) => false,
+            };
             if !is_judged || !is_drafting && overlap.losers().is_empty() {
                 shard.quorums.confirm_push(call, overlap, is_behind);
             } else if view.decides_nearby(partition) {

@@ -156,11 +156,12 @@ impl Overlap {
         })
     }
 
-    /// The row had these versions before the write, and some of its writes overlap with it.
+    /// The row had these versions when the push came, and some of its writes overlap with the push.
     pub fn meet(&mut self, view: &View, versions: &Versions, wall_ms: u64) {
         let push = &*self.push;
         let own = push.versions.get(push.dot);
-        let shown = || versions.unclaimed().filter(|(_, of)| !of.expired(wall_ms));
+        let shown =
+            || (versions.unclaimed()).filter(|(dot, of)| *dot != push.dot && !of.expired(wall_ms));
         self.was_there = match shown().next() {
             None => Some(false),
             Some(_) => shown()

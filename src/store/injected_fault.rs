@@ -158,4 +158,6 @@ pub enum InjectedFault {
     TrustCopiesAtStart,
     /// N82: a promise leaves out the clocks of incomplete copies (R53).
     HideIncompleteCopies,
+    /// N83: the referee does not compare a write that a delta has brought first (R57).
+    SkipFetchedWrites,
 }

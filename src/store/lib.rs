@@ -46,7 +46,7 @@ pub use partition::replicas;
 pub use partition::{
     Applied, ApplyError, DeltaAnswer, EXPIRE_KEYS_MAX, ExpirySweep, FullChunk, FullSource,
     KnownRow, LOG_ROW_BYTES, NamespaceCensus, Options, OrderedView, Page, PageSize, Partition,
-    PartitionStats, Place, RangeApplied, Restore, RestoreEnd, Restored, TakenIn, VisibleKey, Write,
-    place_of,
+    PartitionStats, Place, PushArrival, RangeApplied, Restore, RestoreEnd, Restored, TakenIn,
+    VisibleKey, Write, place_of,
 };
 pub use verify::verify;

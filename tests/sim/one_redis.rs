@@ -277,6 +277,25 @@ fn a_deletion_must_take_what_a_decision_beside_it_has_left() {
 }
 
 #[test]
+fn the_referee_must_compare_a_write_that_a_delta_has_brought_first() {
+    let profiles = with(InjectedFault::SkipFetchedWrites, quiet());
+    notices(INVARIANT, profiles, |world| {
+        let [referee, one, other] = world.warm_up()?;
+        for value in 0..40 {
+            world.command(one, Set(value))?;
+            world.net.late_pushes_to = Some(referee);
+            world.send_to_pool(0, &[(one, Del), (other, Del)]);
+            world.pass(130)?;
+            world.net.late_pushes_to = None;
+            while world.is_pool_client_waiting(0) {
+                world.pass(1)?;
+            }
+        }
+        Ok(())
+    });
+}
+
+#[test]
 fn a_deletion_that_finds_nothing_must_wait_for_the_one_before_it() {
     let profiles = with(InjectedFault::AnswerNeedlessDeletion, quiet());
     notices(INVARIANT, profiles, |world| {

@@ -88,6 +88,7 @@ pub use self::range::RangeApplied;
 pub use self::read::census::NamespaceCensus;
 pub use self::read::collection::{Page, PageSize, VisibleKey};
 pub use self::read::ordered::OrderedView;
+pub use self::read::overlap::PushArrival;
 pub use self::read::stats::PartitionStats;
 pub use self::sync::arrival::TakenIn;
 pub(crate) use self::sync::arrival::arriving;

@@ -10,10 +10,10 @@ use std::ops::Range;
 use std::time::Duration;
 
 use bytes::Bytes;
-use netdb_core::object::{CollectionKind, key_of};
+use netdb_core::object::CollectionKind;
 use netdb_node::replication::{
-    Change, CollectionRead, CollectionWrite, Consistency, ExpiryCondition, OnlyIf, PeerMessage,
-    PutMode, Reply, Request, SetExpiry,
+    Change, CollectionRead, CollectionWrite, Consistency, ExpiryCondition, OnlyIf, PutMode, Reply,
+    Request, SetExpiry,
 };
 use rand::RngExt;
 use rand::seq::IndexedRandom;
@@ -412,24 +412,6 @@ impl World {
         let calls = self.pool.clients.iter_mut().flat_map(|of| &mut of.calls);
         for call in calls.filter(|call| call.forward == Some(forward)) {
             call.is_unreported = !is_taken;
-        }
-    }
-
-    /// Excuses overlapping commands if anti-entropy brings their key to its primary before their pushes.
-    pub fn see_delta(&mut self, node: usize, message: &PeerMessage) {
-        let (PeerMessage::Delta(delta), Some(process)) = (message, &self.nodes[node].process)
-        else {
-            return;
-        };
-        if process.data.decisions().inbox().primary_of(delta.partition) == Some(self.nodes[node].id)
-        {
-            for client in self.pool.clients.iter_mut().filter(|of| of.calls.len() > 1) {
-                let key = format!("{PREFIX}{}", client.key);
-                client.is_excused |= delta
-                    .rows
-                    .iter()
-                    .any(|(row, _)| *key_of(row) == *key.as_bytes());
-            }
         }
     }
 

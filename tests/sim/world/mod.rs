@@ -604,7 +604,6 @@ impl World {
                 if matches!(message, PeerMessage::Lease(_)) {
                     return self.deliver_lease(to, from, message);
                 }
-                self.see_delta(to, &message);
                 self.excuse_overtaken_writes(to, &message);
                 let asked = self.see_forwarded(to, &message);
                 self.see_replied(to, from, &message);

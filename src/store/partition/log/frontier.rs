@@ -43,6 +43,8 @@
 use netdb_core::clock::Dot;
 
 use super::DotLog;
+use super::line::LoggedWrite;
+use crate::exchange::Push;
 
 impl DotLog {
     /// Logs the key of `dot`. `is_included` says which other dots of that key its write includes.
@@ -67,10 +69,32 @@ impl DotLog {
         })
     }
 
+    /// Whether the frontier of a push's key has a write that the push does not include. A write whose
+    /// own push is still awaited comes later, and does not count.
+    pub(crate) fn has_unseen_by(&self, push: &Push) -> bool {
+        self.rows.iter().any(|(&actor, line)| {
+            let is_unseen = |n| !push.context.contains(Dot { actor, n });
+            // Looking a key up indexes all rows of the actor, which most pushes can be spared.
+            is_unseen(line.last())
+                && line.of_key(&push.key).next().is_some_and(|last| {
+                    is_unseen(last.dot(actor).n) && !last.is_included() && !last.awaits_push().get()
+                })
+        })
+    }
+
+    /// Says whether the push of a logged write is awaited. Returns whether it was.
+    pub(crate) fn set_awaits_push(&self, dot: Dot, awaits: bool) -> bool {
+        self.row(dot)
+            .is_some_and(|row| row.awaits_push().replace(awaits))
+    }
+
+    fn row(&self, dot: Dot) -> Option<&LoggedWrite> {
+        self.rows.get(&dot.actor)?.get(dot.n)
+    }
+
     /// Marks each of `dots` as included in another write that is in the clock.
     pub(crate) fn include(&mut self, dots: impl IntoIterator<Item = Dot>) {
-        let row = |dot: Dot| self.rows.get(&dot.actor)?.get(dot.n);
-        (dots.into_iter().filter_map(row)).for_each(|row| row.set_included(true));
+        (dots.into_iter().filter_map(|dot| self.row(dot))).for_each(|row| row.set_included(true));
     }
 
     /// Undoes all such marks.

@@ -30,6 +30,8 @@ pub(super) struct LoggedWrite {
     key: Option<PackedName>,
     /// Whether another write is known to include it. Later rows of its key do so in any case.
     is_included: Cell<bool>,
+    /// Whether a delta has brought the write, and its push has not come yet.
+    awaits_push: Cell<bool>,
     /// The counter of the row before it whose key has the same hash, once it is linked.
     earlier: Cell<u64>,
 }
@@ -49,6 +51,10 @@ impl LoggedWrite {
 
     pub(super) fn is_included(&self) -> bool {
         self.is_included.get()
+    }
+
+    pub(super) fn awaits_push(&self) -> &Cell<bool> {
+        &self.awaits_push
     }
 
     pub(super) fn set_included(&self, is_included: bool) {
@@ -191,6 +197,7 @@ impl ActorLog {
             n,
             key: key.map(PackedName::new),
             is_included: Cell::new(false),
+            awaits_push: Cell::new(false),
             earlier: Cell::new(0),
         };
         if n <= self.chains.get_mut().linked_to && self.link_late(&row).is_none() {

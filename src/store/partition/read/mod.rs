@@ -7,7 +7,7 @@ mod fields;
 mod listing;
 mod namespaces;
 pub(super) mod ordered;
-mod overlap;
+pub(super) mod overlap;
 mod row;
 pub(super) mod stats;
 mod unspread;

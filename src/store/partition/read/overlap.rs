@@ -2,18 +2,40 @@
 
 use netdb_core::object::Row;
 
-use crate::Partition;
 use crate::exchange::Push;
+use crate::{InjectedFault, Partition};
+
+/// What the referee finds when a push arrives. Writes count in the order of their pushes, also if a
+/// delta has brought one earlier.
+pub enum PushArrival {
+    /// The write has its place already: its push came before, or a later write includes it.
+    Ordered,
+    /// The writer had seen all writes of the row.
+    Alone,
+    /// This row has had writes that the writer had not seen, and that had not seen the push.
+    Overlapping(Row),
+}
 
 impl Partition {
-    /// The row of a push that is not applied yet, if it has had writes that overlap with the push: the
-    /// writer had not seen them, and they had not seen the push. As a rule that takes no read.
-    pub fn overlapped_by(&self, push: &Push) -> Option<Row> {
-        let mut last_writes = self.log.frontier(&push.key);
-        if last_writes.all(|dot| push.context.contains(dot)) || self.clock.contains(push.dot) {
-            return None;
+    /// Notes the arrival of a push that is about to be applied. As a rule that takes no read.
+    pub fn note_arrival(&mut self, push: &Push) -> PushArrival {
+        let is_known = self.clock.contains(push.dot);
+        if is_known {
+            let mut frontier = Vec::from_iter(self.log.frontier(&push.key));
+            if !self.log.set_awaits_push(push.dot, false)
+                || !frontier.contains(&push.dot)
+                || self.options.breaks(InjectedFault::SkipFetchedWrites)
+            {
+                return PushArrival::Ordered;
+            }
+            frontier.retain(|dot| *dot != push.dot && push.context.contains(*dot));
+            self.log.include(frontier);
         }
-        let row = self.row(&push.key).ok()?;
-        (row.known(push.dot.actor) < push.dot.n).then_some(row)
+        match self.log.has_unseen_by(push).then(|| self.row(&push.key)) {
+            Some(Ok(row)) if is_known || row.known(push.dot.actor) < push.dot.n => {
+                PushArrival::Overlapping(row)
+            }
+            _ => PushArrival::Alone,
+        }
     }
 }

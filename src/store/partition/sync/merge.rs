@@ -72,8 +72,12 @@ impl Partition {
             .collect();
         let batch = self.step(rows, &[], advance)?;
         self.commit(batch)?;
+        let fetched = Vec::from_iter(logged.iter().map(|(dot, _)| *dot));
         self.log_dots(logged);
         self.log.include(included);
+        for dot in fetched {
+            self.log.set_awaits_push(dot, true);
+        }
         let versions = delta.rows.iter().map(|(_, row)| &row.versions);
         self.learn(versions, conflicts, wall_ms);
         Ok(Applied::New)

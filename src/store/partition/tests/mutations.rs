@@ -68,6 +68,7 @@ fn story(mutation: InjectedFault) -> (&'static str, Story) {
         | InjectedFault::PublishBeforeVisible
         | InjectedFault::TrustCopiesAtStart
         | InjectedFault::HideIncompleteCopies
+        | InjectedFault::SkipFetchedWrites
         | InjectedFault::ForgiveAtOnce
         | InjectedFault::KeepSuspicion
         | InjectedFault::ExcuseUnreachable
