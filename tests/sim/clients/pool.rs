@@ -483,7 +483,15 @@ impl World {
             let is_there = |id: &_| *id == view.me || view.reachable.contains(id) && runs(id);
             let is_in_place = view.is_settled && self.net.cut.is_none();
             let primary = |id| {
-                let has_referee = view.referee(id).is_none_or(|id| is_there(&id));
+                // The failover of a referee lasts until the other owners have heard from it again.
+                let is_heard = |referee| {
+                    referee == view.me
+                        || !view.group(id).is_owner
+                        || process.data.takes_for_timely(referee)
+                };
+                let has_referee = view
+                    .referee(id)
+                    .is_none_or(|id| is_there(&id) && is_heard(id));
                 (inbox.primary_of(id)).filter(|id| is_in_place && has_referee && is_there(id))
             };
             ids().map(primary).collect::<Option<Vec<_>>>()

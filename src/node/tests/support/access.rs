@@ -80,6 +80,11 @@ impl Node {
         self.copies().leases().awaits_former_owners()
     }
 
+    /// Whether this node's writes wait for a referee, because that answers in time.
+    pub fn takes_for_timely(&self, referee: NodeId) -> bool {
+        self.copies().leases().is_timely(referee)
+    }
+
     /// Treats all copies as incomplete until a peer says otherwise.
     pub fn presume_rebuilding(&self) {
         for mut shard in self.copies().each_shard() {
