@@ -14,6 +14,13 @@ pub enum LeaseMessage {
     Answer(LeaseAnswer),
 }
 
+impl LeaseMessage {
+    /// Whether the message names writes that the receiver must have.
+    pub fn has_clocks(&self) -> bool {
+        matches!(self, Self::Answer(LeaseAnswer { grant: Some(grant), .. }) if grant.clocks.is_some())
+    }
+}
+
 /// Names a request. Its answer echoes this, so the asker keeps no table of requests.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LeaseRequestId {

@@ -6,6 +6,7 @@ use netdb_node::Node;
 
 use crate::counters::Counters;
 use crate::disk::store::Store;
+use crate::gossip::lease_datagrams::LeaseDatagrams;
 use crate::gossip::members::Members;
 use crate::gossip::seeds::Seeds;
 use crate::profile::NodeProfile;
@@ -23,6 +24,7 @@ pub(crate) struct BaseParts {
     pub members: Arc<Members>,
     pub seeds: Arc<Seeds>,
     pub links: Arc<Links>,
+    pub lease_datagrams: Arc<LeaseDatagrams>,
     pub counters: Arc<Counters>,
     pub tasks: Tasks,
 }

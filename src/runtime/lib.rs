@@ -41,6 +41,7 @@
 //! | timer (vital) | `DataPlane::run_timer` | the data's next timeout, 100 ms at most |
 //! | decisions (vital) | `RequestPath::run_decisions` | work for the log of decisions, reports of deliveries, the log's next timeout |
 //! | flusher (vital) | `Links::run_flusher` | messages for peers; never a stream, for then the dialler takes over |
+//! | leases | `DataPlane::receive_leases` | the datagrams about leases that membership has authenticated |
 //! | disk (vital) | `Store::watch` | a tick, a failure or much that was written, then the disk |
 //! | room (vital) | `Store::give_back` | a tick, then the disk |
 //! | peers (vital) | `Peers::follow` | the members, links coming up and going down |

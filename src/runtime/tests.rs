@@ -3,15 +3,19 @@
 //! Every wait is for a condition, with a limit that only a broken node reaches.
 
 use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::SeqCst;
 use std::time::Duration;
 
 use bytes::Bytes;
 use netdb_config::{ClusterConfig, Config, HostPort, Listen, Network, Storage};
-use tokio::io::AsyncWriteExt;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpStream, UdpSocket};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::{Handle, StartError, start};
+use crate::transport::ports::{Sockets, bind};
 
 /// The limit of every wait. Only an overloaded machine takes longer.
 const BOUND: Duration = Duration::from_secs(20);
@@ -457,4 +461,84 @@ async fn strangers_do_not_keep_peers_out() {
     .await;
     drop(held);
     shut_down(vec![first, second]).await;
+}
+
+/// What a relay in front of a node does to the traffic.
+#[derive(Default)]
+struct RelayFaults {
+    slows_streams: AtomicBool,
+    drops_datagrams: AtomicBool,
+}
+
+/// Passes the streams and datagrams of one peer on to the node at `target`.
+async fn relay(sockets: Sockets, target: SocketAddr, faults: Arc<RelayFaults>) {
+    let udp = UdpSocket::from_std(sockets.udp).unwrap();
+    let (mut datagram, mut peer) = ([0; 2_048], target);
+    loop {
+        tokio::select! {
+            Ok((length, from)) = udp.recv_from(&mut datagram) => {
+                let to = if from == target { peer } else { peer = from; target };
+                if !faults.drops_datagrams.load(SeqCst) {
+                    let _ = udp.send_to(&datagram[..length], to).await;
+                }
+            }
+            Ok((stream, _)) = sockets.peers.accept() => {
+                tokio::spawn(relay_stream(stream, target, faults.clone()));
+            }
+        }
+    }
+}
+
+async fn relay_stream(
+    stream: TcpStream,
+    target: SocketAddr,
+    faults: Arc<RelayFaults>,
+) -> std::io::Result<()> {
+    let (mut from_peer, mut to_peer) = stream.into_split();
+    let (mut from_target, mut to_target) = TcpStream::connect(target).await?.into_split();
+    tokio::spawn(async move { tokio::io::copy(&mut from_target, &mut to_peer).await });
+    let mut bytes = vec![0; 64 * 1024];
+    while let length @ 1.. = from_peer.read(&mut bytes).await? {
+        to_target.write_all(&bytes[..length]).await?;
+        if faults.slows_streams.load(SeqCst) {
+            sleep(Duration::from_millis(100)).await;
+        }
+    }
+    Ok(())
+}
+
+/// Renewals once waited behind a long value, and the node answered no read until that had passed.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_long_value_on_a_slow_stream_costs_no_lease() {
+    const SEVERAL_LEASES: Duration = Duration::from_secs(1);
+    let writer = node("writer", &[]).await;
+    let mut relayed = config("relayed", &[addr(&writer)]);
+    let sockets = bind(&relayed).await.unwrap();
+    let target = bind(&relayed).await.unwrap().cluster_addr;
+    relayed.listen = loopback(target.port());
+    relayed.advertise = Some(host_port(&sockets.cluster_addr));
+    let faults = Arc::new(RelayFaults::default());
+    tokio::spawn(relay(sockets, target, faults.clone()));
+    let relayed = start(relayed).await.unwrap();
+    relayed.lifecycle().ready().await.unwrap();
+    writer.put("short", "value").await.unwrap();
+    sleep(SEVERAL_LEASES).await;
+
+    faults.slows_streams.store(true, SeqCst);
+    let client = writer.clone();
+    let long = tokio::spawn(async move { client.put("long", vec![0; 60 << 20]).await });
+    let read_under_lease = async || {
+        assert!(writer.get("short").await.unwrap().is_some());
+        counter(&writer, "isolated") == 0
+    };
+    sleep(SEVERAL_LEASES).await;
+    assert!(read_under_lease().await && !long.is_finished());
+
+    // The canary: with the stream alone, the lease ends.
+    faults.drops_datagrams.store(true, SeqCst);
+    sleep(SEVERAL_LEASES).await;
+    assert_ne!(
+        timeout(SEVERAL_LEASES / 4, read_under_lease()).await,
+        Ok(true)
+    );
 }

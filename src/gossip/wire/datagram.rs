@@ -18,6 +18,7 @@ const KIND_FACTS: u8 = 2;
 const KIND_FACTS_PART: u8 = 3;
 const KIND_TIME: u8 = 4;
 const KIND_CONTROL: u8 = 5;
+const KIND_LEASE: u8 = 6;
 const KIND_BYTES: usize = 1;
 const PART_HEADER_BYTES: usize = 4 + 1 + 1;
 
@@ -40,6 +41,8 @@ pub enum Datagram<P> {
     FactsPart(Fragment),
     /// A message of the clock synchronization.
     Time(TimeMessage),
+    /// A message about read leases. Its bytes are opaque here, like those of facts.
+    Lease(Vec<u8>),
 }
 
 /// One of `count` parts of a message.
@@ -75,6 +78,10 @@ impl<P: Serialize> Datagram<P> {
                 out.push(KIND_FACTS);
                 out.extend_from_slice(message);
             }
+            Self::Lease(message) => {
+                out.push(KIND_LEASE);
+                out.extend_from_slice(message);
+            }
             Self::FactsPart(part) => {
                 out.push(KIND_FACTS_PART);
                 out.extend_from_slice(&part.message.to_be_bytes());
@@ -105,6 +112,7 @@ impl<P: DeserializeOwned> Datagram<P> {
             KIND_CONTROL => Ok(Self::Control(codec::decode_message(body)?)),
             KIND_OLDER_CONTROL => Ok(Self::OlderControl(body.to_vec())),
             KIND_FACTS => Ok(Self::Facts(body.to_vec())),
+            KIND_LEASE => Ok(Self::Lease(body.to_vec())),
             KIND_FACTS_PART => read_part(body)
                 .map(Self::FactsPart)
                 .ok_or(WireError::Truncated { what: WHAT }),
@@ -140,6 +148,7 @@ mod tests {
             time_ms,
         };
         prop_oneof![
+            any::<Vec<u8>>().prop_map(Datagram::Lease),
             any::<u64>().prop_map(|token| Datagram::Time(TimeMessage::Ask { token })),
             any::<(u64, u64, Option<u64>)>().prop_map(move |all| Datagram::Time(answer(all))),
             any::<u64>().prop_map(|n| Datagram::Control((n, n.to_string()))),
@@ -180,7 +189,7 @@ mod tests {
             Sample::decode(&[KIND_FACTS_PART, 0, 0, 0, 1, 0]),
             Err(WireError::Truncated { what: WHAT })
         );
-        for kind in [0, 6, 255] {
+        for kind in [0, 7, 255] {
             assert_eq!(
                 Sample::decode(&[kind, 1, 2]),
                 Err(WireError::UnknownKind { what: WHAT, kind })

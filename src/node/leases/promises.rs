@@ -128,15 +128,17 @@ impl Promises {
         request: &LeaseRequest,
     ) -> Option<Granted> {
         let holder = self.holders.entry(from).or_default();
+        let is_same_process = holder.last_request.process == request.id.process;
+        // A request that a later one has overtaken names an old snapshot, and would break the lease.
+        if is_same_process && request.id.sent_us < holder.last_request.sent_us {
+            return None;
+        }
+        holder.last_request = request.id;
+        if is_same_process && request.is_stopping {
+            holder.promised_until = now;
+        }
         // A node drops its leases when it learns of another roster.
         holder.agreement.take_if(|(of, _)| *of != request.roster);
-        let (last, id) = (holder.last_request, request.id);
-        if last.process != id.process || last.sent_us <= id.sent_us {
-            holder.last_request = id;
-            if request.is_stopping && last.process == id.process {
-                holder.promised_until = now;
-            }
-        }
         if self.is_bound_to_other_than(request.roster, now) {
             return None;
         }

@@ -22,6 +22,7 @@ use tokio::net::UdpSocket;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, timeout};
 
+use super::lease_datagrams::LeaseDatagrams;
 use super::members::{FactsTable, MemberSnapshot, Members};
 use super::node_facts::Arrival;
 use super::timekeeping::Timekeeping;
@@ -59,6 +60,7 @@ pub(crate) struct MembershipTask {
     limiter: Limiter,
     tasks: Tasks,
     outbox: Arc<Outbox>,
+    lease_datagrams: Arc<LeaseDatagrams>,
     /// The way of node facts to their own task.
     inbox: mpsc::Sender<Arrival>,
 
@@ -118,6 +120,7 @@ impl MembershipTask {
             opener: DatagramOpener::new(profile.keys.clone(), profile.id, session),
             time: Timekeeping::new(base, outbox.clone()),
             clock: members.clock().clone(),
+            lease_datagrams: base.lease_datagrams.clone(),
             counters,
             limiter: Limiter::default(),
             members,
@@ -213,11 +216,12 @@ impl MembershipTask {
                 });
             }
             Ok(Datagram::OlderControl(packet)) => self.hear_older(from, &packet),
-            // Node facts and clock messages count only from processes that were admitted.
+            // All other messages count only from processes that were admitted.
             Ok(_) if !self.membership.knows(sender) => {
                 self.counters.facts_dropped_stranger.one();
             }
             Ok(Datagram::Time(message)) => self.time.receive(opened.sender, from, message),
+            Ok(Datagram::Lease(bytes)) => self.lease_datagrams.receive(opened.sender, &bytes),
             Ok(facts) => {
                 if self.inbox.try_send((opened.sender, from, facts)).is_err() {
                     self.counters.facts_dropped_full.one();

@@ -3,6 +3,7 @@
 pub(crate) mod advertise;
 pub(crate) mod contacts;
 pub(crate) mod formation;
+pub(crate) mod lease_datagrams;
 pub(crate) mod members;
 pub(crate) mod membership;
 pub(crate) mod name_conflicts;

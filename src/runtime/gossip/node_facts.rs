@@ -143,7 +143,7 @@ impl FactsTask {
                 .push(self.members.clock().now().mono, sender, part)
                 .ok()
                 .context("an invalid part of a message")?,
-            Datagram::Control(_) | Datagram::OlderControl(_) | Datagram::Time(_) => None,
+            _ => None,
         };
         match message {
             Some(bytes) => gossip.receive((sender, from), &bytes).await,

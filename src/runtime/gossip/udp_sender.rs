@@ -1,4 +1,4 @@
-//! The sending side of the UDP socket, shared by membership and node facts.
+//! The sending side of the UDP socket, shared by membership, node facts and leases.
 
 use std::net::{SocketAddr, UdpSocket};
 use std::sync::Arc;
@@ -40,7 +40,7 @@ impl Outbox {
     }
 
     /// Encodes, seals and sends one datagram.
-    pub(super) fn send(&self, to: SocketAddr, datagram: &Datagram<impl Serialize>) {
+    pub(crate) fn send(&self, to: SocketAddr, datagram: &Datagram<impl Serialize>) {
         match datagram.encode() {
             Ok(payload) => self.send_payload(to, &payload),
             Err(_) => self.counters.udp_send_failed.one(),

@@ -25,6 +25,7 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 use crate::base::BaseParts;
 use crate::counters::Counters;
 use crate::disk::store::Store;
+use crate::gossip::lease_datagrams::{LeaseArrivals, LeaseDatagrams};
 use crate::gossip::members::Members;
 use crate::messages::Messages;
 use crate::session::ReplyWaiter;
@@ -53,6 +54,7 @@ pub(crate) struct DataPlane {
     clock: TimeSource,
     store: Arc<Store>,
     links: Arc<Links>,
+    lease_datagrams: Arc<LeaseDatagrams>,
     counters: Arc<Counters>,
     messages: Arc<Messages>,
     surveys: Arc<Surveys>,
@@ -85,6 +87,7 @@ impl DataPlane {
         } = base.clone();
         Self {
             clock: members.clock().clone(),
+            lease_datagrams: base.lease_datagrams.clone(),
             members,
             settings,
             limiter: Limiter::default(),
@@ -138,6 +141,13 @@ impl DataPlane {
         self.execute(effects.drain(..));
         messages.shrink_to(kept);
         effects.shrink_to(kept);
+    }
+
+    /// Passes on the messages about leases that come as datagrams.
+    pub(crate) async fn receive_leases(self: Arc<Self>, mut arrivals: LeaseArrivals) {
+        while let Some((from, message)) = arrivals.recv().await {
+            self.receive(from, &mut vec![message.into()], &mut Vec::new());
+        }
     }
 
     /// Calls the data plane through `call` at the present time, and carries out the effects.
@@ -212,6 +222,9 @@ impl DataPlane {
     /// peer then lacks a write or a client its answer. This recursion ends: the data plane sends no
     /// push in response, and sends a request to each owner only once.
     fn send(&self, to: NodeId, message: PeerMessage) {
+        if let PeerMessage::Lease(message) = &message {
+            self.lease_datagrams.send_copy(to, message);
+        }
         if let Err(message) = self.links.send(to, message) {
             self.counters.dropped(&message);
             self.act(|now, effects| self.node.coordinator().dropped(now, to, &message, effects));
@@ -304,6 +317,7 @@ impl DataPlane {
             self.act(|now, effects| {
                 let commit = self.commits.long().time_max();
                 if let Some(extra) = traffic.add(now.mono, self.links.take_bulky_bytes(), commit) {
+                    self.lease_datagrams.set_streams_busy(!extra.is_zero());
                     self.near_disk(|| self.node.copies().allow_extra_time(extra));
                 }
                 let work = || self.near_disk(|| self.node.handle_timeout(now, effects));

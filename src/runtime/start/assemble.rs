@@ -15,6 +15,7 @@ use tokio::sync::mpsc;
 use super::open::Opened;
 use crate::base::BaseParts;
 use crate::disk::prefetch::PrefetchPool;
+use crate::gossip::lease_datagrams::LeaseDatagrams;
 use crate::gossip::members::Members;
 use crate::gossip::membership::{self, COMMANDS_MAX, MembershipTask};
 use crate::gossip::node_facts::{FactsTask, INBOX_MAX};
@@ -76,12 +77,17 @@ pub(super) fn assemble(
         &swim,
         ask,
     ));
+    let counters = Arc::default();
+    let sealer = DatagramSealer::new(&profile.keys, me.id, me.generation);
+    let outbox = Arc::new(Outbox::new(udp, sealer, Arc::clone(&counters)));
+    let (lease_datagrams, leases) = LeaseDatagrams::new(members.clone(), outbox.clone());
     let base = BaseParts {
         settings: Arc::new(LiveSettings::of(config)),
         seeds: Arc::new(Seeds::new(config, members.clone(), node.clone())),
         store: Arc::new(store),
         links: Arc::default(),
-        counters: Arc::default(),
+        counters,
+        lease_datagrams,
         tasks: Tasks::new(),
         profile,
         node,
@@ -89,7 +95,8 @@ pub(super) fn assemble(
     };
     let parts = parts(&base, ports);
     announce(&base.profile, &parts.plane, strays);
-    start_gossip(&base, swim, commands, udp)?;
+    start_gossip(&base, swim, commands, outbox)?;
+    (base.tasks).spawn_until_stopped(parts.plane.clone().receive_leases(leases));
     start_data(&base, &parts)?;
     start_cluster(&base, &parts, peers);
     Ok(Handle::new(parts))
@@ -131,11 +138,8 @@ fn start_gossip(
     base: &BaseParts,
     swim: Membership,
     commands: mpsc::Receiver<Input>,
-    udp: UdpSocket,
+    outbox: Arc<Outbox>,
 ) -> io::Result<()> {
-    let (profile, generation) = (&base.profile, base.members.opening().generation);
-    let sealer = DatagramSealer::new(&profile.keys, profile.id, generation);
-    let outbox = Arc::new(Outbox::new(udp, sealer, base.counters.clone()));
     let (inbox, arrivals) = mpsc::channel(INBOX_MAX);
     let task = MembershipTask::new(base, outbox.clone(), swim, commands, inbox);
     base.tasks.supervise("membership", membership::spawn(task)?);

@@ -116,7 +116,7 @@ proptest! {
             whole = match Datagram::<u8>::decode(&payload).unwrap() {
                 Datagram::FactsPart(part) => reassembler.push(at(0), NODE, part).unwrap(),
                 Datagram::Facts(bytes) => Some(bytes),
-                Datagram::Control(_) | Datagram::OlderControl(_) | Datagram::Time(_) => None,
+                _ => None,
             };
         }
         prop_assert_eq!(whole, Some(message));
