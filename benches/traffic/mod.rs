@@ -259,7 +259,7 @@ fn rows_of(message: &PeerMessage) -> impl Iterator<Item = (&bytes::Bytes, &Row)>
 fn kind(message: &PeerMessage) -> &'static str {
     match message {
         PeerMessage::Push { .. } => "push",
-        PeerMessage::Pushed { .. } => "pushed",
+        PeerMessage::Pushed(..) => "pushed",
         PeerMessage::Root(_) => "root",
         PeerMessage::Same(_) => "same",
         PeerMessage::Hashes { .. } => "hashes",

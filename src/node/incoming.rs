@@ -231,7 +231,7 @@ impl IncomingRows {
                 !matches!(
                     effect,
                     Effect::Send {
-                        message: PeerMessage::Pushed { .. },
+                        message: PeerMessage::Pushed(..),
                         ..
                     }
                 )

@@ -12,7 +12,7 @@ use netdb_decisions::{DecisionParams, Decisions, GroupInput, Inbox};
 use netdb_replication::{
     Call, Consistency, Durability, EarlyRows, Effect, Gate, LeaseMessage, Ordered, PeerMessage,
     Primaries, PrimaryMessage, Rank, RecoverError, Reply, Request, Requester, Review, SyncParams,
-    View, WatermarkMessage, WriteWait,
+    View, WatermarkMessage,
 };
 use netdb_store::engine::Engine;
 use netdb_store::{InjectedFault, Options, StoreError};
@@ -33,7 +33,6 @@ use crate::copies::{Copies, CopyParams};
 use crate::eviction::Eviction;
 use crate::incoming::IncomingRows;
 use crate::replica::LocalReplica;
-use crate::shard::quorum::AwaitedWrites;
 use crate::shard::removals::ReceivedRange;
 use crate::transfer::Transfers;
 
@@ -353,12 +352,9 @@ impl Node {
         match message {
             // Requests of clients.
             PeerMessage::Push { .. } => invariant!(false, "`receive_all` takes the pushes"),
-            PeerMessage::Pushed {
-                partition,
-                id,
-                to,
-                was_there,
-            } => coordinator.push_confirmed(call, from, partition, id, to, was_there),
+            PeerMessage::Pushed(question, was_there) => {
+                coordinator.push_confirmed(call, from, question, was_there)
+            }
             PeerMessage::RangeDelete {
                 id,
                 deletion,
@@ -372,52 +368,18 @@ impl Node {
                     deletion,
                 },
             ),
-            PeerMessage::Read {
-                partition,
-                id,
-                asker,
-                key,
-            } => coordinator.answer_read(call, from, partition, id, asker, &key),
-            PeerMessage::Known {
-                partition,
-                id,
-                to,
-                object,
-            } => coordinator.receive_known(call, from, partition, id, to, &object),
-            PeerMessage::Forward(forward) => coordinator.forwarded(call, from, *forward),
-            PeerMessage::Ran {
-                partition,
-                id,
-                epoch,
-                reply,
-            } => coordinator.owner_ran(from, partition, id, epoch, *reply),
-            PeerMessage::Forwarded {
-                partition,
-                id,
-                epoch,
-                reply,
-            } => {
-                let answer = reply.map(|reply| *reply).ok_or(None);
-                coordinator.owner_answered(call, Some(from), partition, id, epoch, answer);
+            PeerMessage::Read(question, key) => coordinator.answer_read(call, from, question, &key),
+            PeerMessage::Known(question, object) => {
+                coordinator.receive_known(call, from, question, &object)
             }
-            PeerMessage::Await {
-                partition,
-                id,
-                asker,
-                dots,
-            } => {
-                let wait =
-                    WriteWait::new(call.now().mono, [(partition, Arc::unwrap_or_clone(dots))]);
-                coordinator.confirm_when_here(
-                    call,
-                    AwaitedWrites {
-                        from,
-                        partition,
-                        id,
-                        asker,
-                        wait,
-                    },
-                );
+            PeerMessage::Forward(forward) => coordinator.forwarded(call, from, *forward),
+            PeerMessage::Ran(forward, reply) => coordinator.owner_ran(from, forward, *reply),
+            PeerMessage::Forwarded(forward, reply) => {
+                let answer = reply.map(|reply| *reply).ok_or(None);
+                coordinator.owner_answered(call, Some(from), forward, answer);
+            }
+            PeerMessage::Await(question, dots) => {
+                coordinator.confirm_when_here(call, from, question, &dots)
             }
             PeerMessage::Lease(message) => {
                 // Leases hold only between nodes with the same roster.
@@ -468,15 +430,12 @@ impl Node {
             PeerMessage::Closing { closing, mutual } => {
                 sync.receive_closing(call, from, closing, mutual)
             }
-            PeerMessage::HandoffQuery {
-                partition,
-                id,
-                asker,
-                clock,
-            } => cluster.answer_handoff_query(call, from, partition, id, asker, &clock),
-            PeerMessage::HandoffAck { partition, id, to } => {
-                if self.copies.of_opening(partition, to).is_some() {
-                    cluster.held(call, from, partition, id);
+            PeerMessage::HandoffQuery(question, clock) => {
+                cluster.answer_handoff_query(call, from, question, &clock)
+            }
+            PeerMessage::HandoffAck(question) => {
+                if self.copies.of_opening(question).is_some() {
+                    cluster.held(call, from, question.partition, question.id);
                 }
             }
 

@@ -12,7 +12,7 @@ use netdb_store::exchange::Push;
 use netdb_store::{Applied, Refusal, StoreError};
 
 use crate::group_status::GroupNote;
-use crate::message::{PeerMessage, SurveyMessage};
+use crate::message::{ForwardId, PeerMessage, SurveyMessage};
 use crate::reply::Reply;
 use crate::sync::FetchTotals;
 use crate::view::ReplicaSet;
@@ -243,38 +243,16 @@ impl ReplyTo {
 pub struct Asker {
     /// The node.
     pub node: NodeId,
-    /// The partition of the request.
-    pub partition: PartitionId,
-    /// The request's id at that node.
-    pub id: u64,
-    /// See [`ForwardedRequest::epoch`](crate::ForwardedRequest::epoch).
-    pub epoch: Option<u64>,
+    /// Its name for the request.
+    pub forward: ForwardId,
 }
 
 impl Asker {
-    /// Tells the node that its write has run, and which reply it gets when the write is visible.
-    pub fn report(self, reply: Reply) -> Effect {
-        Effect::Send {
-            to: self.node,
-            message: PeerMessage::Ran {
-                partition: self.partition,
-                id: self.id,
-                epoch: self.epoch,
-                reply: Box::new(reply),
-            },
-        }
-    }
-
     /// The answer to a forwarded request; no reply if this node does not serve the partition.
     pub fn answer(self, reply: Option<Reply>) -> Effect {
         Effect::Send {
             to: self.node,
-            message: PeerMessage::Forwarded {
-                partition: self.partition,
-                id: self.id,
-                epoch: self.epoch,
-                reply: reply.map(Box::new),
-            },
+            message: PeerMessage::Forwarded(self.forward, reply.map(Box::new)),
         }
     }
 }

@@ -57,7 +57,10 @@ pub use group::{
     SentProposals, WithinGroup,
 };
 pub use lease::{Confirmed, Grant, LeaseAnswer, LeaseMessage, LeaseRequest, LeaseRequestId};
-pub use message::{ForwardedRequest, PartitionHash, PeerMessage, SurveyMessage, WatermarkMessage};
+pub use message::{
+    ForwardId, ForwardedRequest, PartitionHash, PeerMessage, QuestionId, SurveyMessage,
+    WatermarkMessage,
+};
 pub use netdb_core::consistency::{Consistency, ConsistencyLevel, Durability};
 pub use ordered::{OrderedResult, OrderedWrite, ScoreCondition, Side, Stretch};
 pub use overlap::{Overlap, Review, WaitingWriter};

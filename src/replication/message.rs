@@ -31,6 +31,30 @@ pub struct PartitionHash {
     pub hash: u64,
 }
 
+/// Names a question that a copy asks other copies. Their answers echo it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct QuestionId {
+    /// The partition of the copy.
+    pub partition: PartitionId,
+    /// Chosen by the asker.
+    pub id: u64,
+    /// The actor of the copy. Its other incarnations ignore the answers (as R17 for deltas).
+    pub asker: ActorId,
+}
+
+/// Names one attempt to forward a request. A withdrawn request may come to the same owner again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ForwardId {
+    /// The partition of the request.
+    pub partition: PartitionId,
+    /// Chosen by the sender. The first id after a start is random, so that late answers to an earlier
+    /// incarnation match no request.
+    pub id: u64,
+    /// If the sender may withdraw the request: a write runs only while this number is no lower than the
+    /// sender's [`withdrawn_below`](crate::LeaseAnswer::withdrawn_below).
+    pub epoch: Option<u64>,
+}
+
 /// One message between peers. Any message may be lost, repeated or late.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum PeerMessage {
@@ -46,38 +70,12 @@ pub enum PeerMessage {
         review: crate::Review,
     },
     /// The push is applied, now or by an earlier message.
-    Pushed {
-        /// The partition of the push.
-        partition: PartitionId,
-        /// The push's `id`.
-        id: u64,
-        /// The actor that sent the push. Other incarnations ignore this answer (as R17 for deltas).
-        to: ActorId,
-        /// From the referee, if another write of the row came first: whether the row had a value then.
-        was_there: Option<bool>,
-    },
+    /// If another write of the row came first, the referee adds whether the row had a value then.
+    Pushed(QuestionId, Option<bool>),
     /// Asks for the state of one key (PROTOCOL 3.7).
-    Read {
-        /// The key's partition.
-        partition: PartitionId,
-        /// Chosen by the sender, echoed in [`PeerMessage::Known`].
-        id: u64,
-        /// The asker's actor, echoed too.
-        asker: ActorId,
-        /// The key.
-        key: Bytes,
-    },
+    Read(QuestionId, Bytes),
     /// The answer to [`PeerMessage::Read`].
-    Known {
-        /// The key's partition.
-        partition: PartitionId,
-        /// The read's `id`.
-        id: u64,
-        /// The read's `asker`. Answers to an earlier incarnation are ignored.
-        to: ActorId,
-        /// The answerer's state of the key.
-        object: Object,
-    },
+    Known(QuestionId, Object),
     /// The hash of the sender's roster and of all partitions that both nodes replicate. Asks
     /// whether the receiver has the same hash.
     Root(#[serde(with = "fixed")] u64),
@@ -106,51 +104,17 @@ pub enum PeerMessage {
     /// A client's request for a key that the sender does not serve.
     Forward(Box<ForwardedRequest>),
     /// The sender has run a forwarded write, and now waits for the other owners. If the sender fails,
-    /// the receiver waits for them in its place.
-    Ran {
-        /// The partition of the request.
-        partition: PartitionId,
-        /// The request's `id`.
-        id: u64,
-        /// The request's `epoch`.
-        epoch: Option<u64>,
-        /// The reply that the client gets when the write is visible.
-        reply: Box<Reply>,
-    },
-    /// The answer to [`PeerMessage::Forward`].
-    Forwarded {
-        /// The partition of the request.
-        partition: PartitionId,
-        /// The request's `id`.
-        id: u64,
-        /// The request's `epoch`. A request that was withdrawn may come to the same owner again.
-        epoch: Option<u64>,
-        /// The reply; none if the answerer does not serve the partition.
-        reply: Option<Box<Reply>>,
-    },
+    /// the receiver waits for them in its place, and then gives its client this reply.
+    Ran(ForwardId, Box<Reply>),
+    /// The answer to [`PeerMessage::Forward`]; no reply if the sender does not serve the partition.
+    Forwarded(ForwardId, Option<Box<Reply>>),
     /// The asker does not own this partition, or is about to give it up. Asks whether the receiver
-    /// has all of this copy on disk (PROTOCOL 3.11).
-    HandoffQuery {
-        /// The partition.
-        partition: PartitionId,
-        /// Chosen by the asker; echoed in [`PeerMessage::HandoffAck`]. The asker takes a new id when
-        /// its roster or its copy has changed.
-        id: u64,
-        /// The asker's actor, echoed too.
-        asker: ActorId,
-        /// The clock of the asker's copy.
-        clock: Clock,
-    },
+    /// has all of this clock on disk (PROTOCOL 3.11). The asker takes a new id when its roster or its
+    /// copy has changed.
+    HandoffQuery(QuestionId, Clock),
     /// By the sender's roster, the sender gets the writes of this partition; and it has all of the
     /// asker's copy on disk.
-    HandoffAck {
-        /// The partition.
-        partition: PartitionId,
-        /// The query's `id`.
-        id: u64,
-        /// The query's `asker`. Answers to an earlier incarnation are ignored.
-        to: ActorId,
-    },
+    HandoffAck(QuestionId),
     /// The clock of the asker's copy. Asks for the writes that it lacks (PROTOCOL 3.4).
     Digest {
         /// The asker's clock.
@@ -237,16 +201,7 @@ pub enum PeerMessage {
     /// A request for a read lease, or its answer.
     Lease(Box<LeaseMessage>),
     /// Asks for a [`PeerMessage::Pushed`] as soon as the receiver's copy has certain writes.
-    Await {
-        /// Their partition.
-        partition: PartitionId,
-        /// Chosen by the sender, and echoed.
-        id: u64,
-        /// The sender's actor, echoed too.
-        asker: ActorId,
-        /// The dots of the writes.
-        dots: Arc<DotSet>,
-    },
+    Await(QuestionId, Arc<DotSet>),
 }
 
 /// How a node learns which writes a member has: for the lag behind a region, and before a backup.
@@ -307,14 +262,8 @@ impl From<PrimaryMessage> for PeerMessage {
 /// A client's request on its way to an owner of its key.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ForwardedRequest {
-    /// The key's partition.
-    pub partition: PartitionId,
-    /// Chosen by the sender, echoed in [`PeerMessage::Forwarded`]. The first id after a start is
-    /// random, so that late answers to an earlier incarnation match no request.
-    pub id: u64,
-    /// If the sender may withdraw the request: a write runs only while this number is no lower than the
-    /// sender's [`withdrawn_below`](crate::LeaseAnswer::withdrawn_below).
-    pub epoch: Option<u64>,
+    /// Echoed in the answers.
+    pub id: ForwardId,
     /// Writes that the request must find.
     pub after: DotSet,
     /// The consistency of the request.
@@ -327,14 +276,6 @@ impl PeerMessage {
     /// Whether it is a push for which no client waits.
     pub fn is_unawaited(&self) -> bool {
         matches!(self, Self::Push { id: UNAWAITED, .. })
-    }
-
-    /// The partition and id of the request, if this message forwards one.
-    pub fn forwards(&self) -> Option<(PartitionId, u64)> {
-        match self {
-            Self::Forward(forward) => Some((forward.partition, forward.id)),
-            _ => None,
-        }
     }
 
     /// Whether the message can add data to the receiver's store. A range deletion only removes

@@ -14,7 +14,7 @@ use netdb_store::{Partition, StoreError};
 use serde::{Deserialize, Serialize};
 
 use crate::elements::ELEMENTS_MAX;
-use crate::message::PeerMessage;
+use crate::message::{PeerMessage, QuestionId};
 use crate::view::View;
 
 /// What the primary does about the writes that overlap with a plain write.
@@ -135,12 +135,12 @@ impl Overlap {
 
     /// The message that confirms the write, which its writer has sent under this id.
     pub fn confirmation(&self, id: u64) -> PeerMessage {
-        PeerMessage::Pushed {
+        let question = QuestionId {
             partition: self.push.partition,
             id,
-            to: self.push.dot.actor,
-            was_there: self.was_there,
-        }
+            asker: self.push.dot.actor,
+        };
+        PeerMessage::Pushed(question, self.was_there)
     }
 
     /// Takes the writer, who is confirmed once.

@@ -13,7 +13,7 @@ use std::time::Duration;
 use netdb_core::clock::{ActorId, Clock, NodeId};
 use netdb_core::machine::Instant;
 use netdb_core::placement::{PartitionId, SYSTEM};
-use netdb_replication::{Call, Note, PeerMessage, View};
+use netdb_replication::{Call, Note, PeerMessage, QuestionId, View};
 use netdb_store::InjectedFault;
 
 use super::Cluster;
@@ -140,13 +140,15 @@ impl Cluster {
                 continue;
             };
             for successor in silent.intersection(&view.reachable) {
-                let query = PeerMessage::HandoffQuery {
+                let question = QuestionId {
                     partition: id,
                     id: question,
                     asker: actor,
-                    clock: clock.clone(),
                 };
-                call.send(*successor, query);
+                call.send(
+                    *successor,
+                    PeerMessage::HandoffQuery(question, clock.clone()),
+                );
             }
             // The copy may have been needed when the last successor confirmed: try again.
             if !self.local_member.lock().hands_off() {
@@ -165,12 +167,10 @@ impl Cluster {
         &self,
         call: &mut Call<'_>,
         from: NodeId,
-        id: PartitionId,
-        question: u64,
-        asker: ActorId,
+        question: QuestionId,
         clock: &Clock,
     ) {
-        let view = self.copies.view();
+        let (view, id) = (self.copies.view(), question.partition);
         let Some(shard) = self.copies.known(id).filter(|_| view.group(id).should_hold) else {
             return;
         };
@@ -180,11 +180,7 @@ impl Cluster {
         };
         let has_all = !partition.is_rebuilding() && partition.clock().dominates(clock);
         if has_all && view.group(id).is_replica {
-            let ack = PeerMessage::HandoffAck {
-                partition: id,
-                id: question,
-                to: asker,
-            };
+            let ack = PeerMessage::HandoffAck(question);
             shard
                 .quorums
                 .confirm_after_fsync(call, Confirmation::Peer(from, ack));

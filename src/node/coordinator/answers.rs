@@ -1,11 +1,12 @@
 //! What becomes of a forwarded request when its owner answers, or when it could not be sent.
 
-use netdb_core::clock::{ActorId, Dot, DotSet, NodeId};
+use netdb_core::clock::{Dot, DotSet, NodeId};
 use netdb_core::machine::Now;
 use netdb_core::object::Object;
 use netdb_core::placement::PartitionId;
 use netdb_replication::{
-    Call, ConsistencyLevel, Effect, Input, PeerMessage, Reply, ReplyTo, RequestError,
+    Call, ConsistencyLevel, Effect, ForwardId, Input, PeerMessage, QuestionId, Reply, ReplyTo,
+    RequestError,
 };
 use netdb_store::{Partition, StoreError};
 
@@ -22,12 +23,10 @@ impl Coordinator {
         &self,
         call: &mut Call<'_>,
         from: Option<NodeId>,
-        partition: PartitionId,
-        id: u64,
-        epoch: Option<u64>,
+        forward: ForwardId,
         answer: Answer,
     ) {
-        let view = self.copies.view();
+        let (view, partition) = (self.copies.view(), forward.partition);
         let Some(shard) = self.copies.known(partition) else {
             return;
         };
@@ -41,7 +40,7 @@ impl Coordinator {
             .and_then(Reply::dot)
             .filter(|_| is_done);
         let mut shard = shard.lock();
-        let Some(asked) = shard.forwards.asked(id, from, epoch) else {
+        let Some(asked) = shard.forwards.asked(from, forward) else {
             return;
         };
         // Only an owner that waits until a write is visible reports that it has run.
@@ -59,7 +58,7 @@ impl Coordinator {
         }
         if let Some(waiting) = shard
             .forwards
-            .answered(call, &view, route, from, id, answer)
+            .answered(call, &view, route, from, forward.id, answer)
         {
             let mut client = Some(waiting.client);
             let client = &mut || client.take();
@@ -83,14 +82,7 @@ impl Coordinator {
         let call = &mut Call::new(now, effects);
         if let PeerMessage::Forward(forward) = message {
             let busy = RequestError::Busy { limit: WAITING_MAX };
-            return self.owner_answered(
-                call,
-                Some(peer),
-                forward.partition,
-                forward.id,
-                forward.epoch,
-                Err(Some(busy)),
-            );
+            return self.owner_answered(call, Some(peer), forward.id, Err(Some(busy)));
         }
         if matches!(
             message,
@@ -100,48 +92,39 @@ impl Coordinator {
         }
     }
 
-    /// A peer has applied a push that the actor `to` sent.
+    /// A peer has applied a push.
     pub(crate) fn push_confirmed(
         &self,
         call: &mut Call<'_>,
         from: NodeId,
-        partition: PartitionId,
-        id: u64,
-        to: ActorId,
+        question: QuestionId,
         was_there: Option<bool>,
     ) {
-        if let Some(mut shard) = self.copies.of_opening(partition, to) {
-            if let Some(was_there) = was_there {
-                shard.quorums.recount(id, was_there);
-            }
-            shard
-                .quorums
-                .pushed(call, &self.copies.current_view(), from, partition, id);
+        if let Some(mut shard) = self.copies.of_opening(question) {
+            shard.quorums.recount(question.id, was_there);
+            shard.quorums.pushed(
+                call,
+                &self.copies.current_view(),
+                from,
+                question.partition,
+                question.id,
+            );
         }
     }
 
-    /// Answers the read with this id, which the actor `asker` of a peer has begun.
+    /// Answers a peer's read of several replicas.
     pub(crate) fn answer_read(
         &self,
         call: &mut Call<'_>,
         from: NodeId,
-        partition: PartitionId,
-        id: u64,
-        asker: ActorId,
+        question: QuestionId,
         key: &[u8],
     ) {
+        let partition = question.partition;
         let shard = self.copies.known(partition);
         let row = shard.and_then(|shard| Some(shard.lock().partition(partition)?.object(key)));
         match row {
-            Some(Ok(object)) => {
-                let known = PeerMessage::Known {
-                    partition,
-                    id,
-                    to: asker,
-                    object,
-                };
-                call.send(from, known);
-            }
+            Some(Ok(object)) => call.send(from, PeerMessage::Known(question, object)),
             // A row that cannot be read is no answer: the peer counts the answers.
             None | Some(Err(StoreError::Rebuilding(_))) => {}
             Some(Err(error)) => call.storage_failed(partition, &error),
@@ -149,8 +132,15 @@ impl Coordinator {
     }
 
     /// A peer asks for a confirmation once the copy here has certain writes.
-    pub(crate) fn confirm_when_here(&self, call: &mut Call<'_>, awaited: AwaitedWrites) {
-        if let Some(shard) = self.copies.known(awaited.partition) {
+    pub(crate) fn confirm_when_here(
+        &self,
+        call: &mut Call<'_>,
+        from: NodeId,
+        question: QuestionId,
+        dots: &DotSet,
+    ) {
+        if let Some(shard) = self.copies.known(question.partition) {
+            let awaited = AwaitedWrites::new(call.now().mono, from, question, dots);
             let shard = &mut *shard.lock();
             shard.quorums.add_awaited(call, &shard.partitions, awaited);
         }
@@ -186,19 +176,18 @@ impl Coordinator {
         }
     }
 
-    /// A peer has answered a read that the actor `to` began. A row that differs is repaired.
+    /// A peer has answered a read. A row that differs is repaired.
     pub(crate) fn receive_known(
         &self,
         call: &mut Call<'_>,
         from: NodeId,
-        partition: PartitionId,
-        id: u64,
-        to: ActorId,
+        question: QuestionId,
         object: &Object,
     ) {
-        let shard = self.copies.of_opening(partition, to);
-        if shard.is_some_and(|mut shard| shard.quorums.known(call, from, id, object)) {
-            self.anti_entropy.differ(call, from, vec![partition], true);
+        let shard = self.copies.of_opening(question);
+        if shard.is_some_and(|mut shard| shard.quorums.known(call, from, question.id, object)) {
+            self.anti_entropy
+                .differ(call, from, vec![question.partition], true);
         }
     }
 }

@@ -3,23 +3,15 @@
 use std::collections::BTreeSet;
 
 use netdb_core::clock::NodeId;
-use netdb_core::placement::PartitionId;
-use netdb_replication::{Call, Ordered, Reply, View};
+use netdb_replication::{Call, ForwardId, Ordered, Reply, View};
 
 use super::Coordinator;
 
 impl Coordinator {
     /// An owner has run a forwarded write, which is not visible yet.
-    pub(crate) fn owner_ran(
-        &self,
-        from: NodeId,
-        partition: PartitionId,
-        id: u64,
-        epoch: Option<u64>,
-        reply: Reply,
-    ) {
-        if let Some(mut shard) = self.copies.known(partition).map(Ordered::lock)
-            && let Some(asked) = shard.forwards.asked(id, Some(from), epoch)
+    pub(crate) fn owner_ran(&self, from: NodeId, forward: ForwardId, reply: Reply) {
+        if let Some(mut shard) = self.copies.known(forward.partition).map(Ordered::lock)
+            && let Some(asked) = shard.forwards.asked(Some(from), forward)
             // A step of a deletion can simply run again.
             && !asked.is_clearing
         {

@@ -101,8 +101,8 @@ impl Coordinator {
             let due = forwards.due(call.now().mono);
             let late = quorums.take_late(call.now().mono);
             drop(locked);
-            for (id, partition) in due {
-                self.owner_answered(call, None, partition, id, None, Err(None));
+            for forward in due {
+                self.owner_answered(call, None, forward, Err(None));
             }
             for id in late {
                 self.fetch_from(call, id, &view.group(id).near().reachable_owners);
@@ -366,12 +366,10 @@ impl Coordinator {
 
     /// A peer forwards a client's request.
     pub(crate) fn forwarded(&self, call: &mut Call<'_>, from: NodeId, forward: ForwardedRequest) {
-        let (id, request) = (forward.partition, forward.request);
+        let (id, request) = (forward.id.partition, forward.request);
         let asker = Asker {
             node: from,
-            partition: id,
-            id: forward.id,
-            epoch: forward.epoch,
+            forward: forward.id,
         };
         let role = Role::of(id, &request, false);
         if request.partition(&self.copies.keyspace()) != id || role == Role::Decision {
@@ -412,7 +410,7 @@ impl Coordinator {
         let outcome = if is_ready {
             self.run(&mut shard, task, request)
         } else {
-            if asker.epoch.is_some() {
+            if forward.id.epoch.is_some() {
                 leases.listen_to(&mut task.call, from);
             }
             self.hold(&mut shard, task, request, forward.after)

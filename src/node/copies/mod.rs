@@ -22,8 +22,8 @@ use netdb_core::object::{VALUE_BYTES_CEILING, VALUE_BYTES_MAX};
 use netdb_core::placement::{Keyspace, PartitionId, SYSTEM};
 use netdb_decisions::Draft;
 use netdb_replication::{
-    Call, Durability, Gate, NodeStorage, Ordered, OrderedGuard, RESENDING_TRIPS, Reply, Request,
-    RowLimits, View,
+    Call, Durability, Gate, NodeStorage, Ordered, OrderedGuard, QuestionId, RESENDING_TRIPS, Reply,
+    Request, RowLimits, View,
 };
 use netdb_store::exchange::Push;
 use netdb_store::{Changes, InjectedFault, Options, Partition, StoreError};
@@ -243,13 +243,9 @@ impl Copies {
 
     /// The shard of a partition, if `asker` is this node's current actor there. Otherwise the
     /// message answers a question that was asked before the partition was opened again.
-    pub(crate) fn of_opening(
-        &self,
-        partition: PartitionId,
-        asker: ActorId,
-    ) -> Option<OrderedGuard<'_, Shard>> {
-        let shard = self.known(partition)?.lock();
-        let is_it = shard.partition(partition)?.actor() == asker;
+    pub(crate) fn of_opening(&self, question: QuestionId) -> Option<OrderedGuard<'_, Shard>> {
+        let shard = self.known(question.partition)?.lock();
+        let is_it = shard.partition(question.partition)?.actor() == question.asker;
         is_it.then_some(shard)
     }
 

@@ -264,8 +264,8 @@ impl Copies {
                 PeerMessage::Push { push, .. } => {
                     reads.push(Ahead::rows(push.partition, RowNames::One(push.key.clone())));
                 }
-                PeerMessage::Read { partition, key, .. } => {
-                    reads.push(Ahead::rows(*partition, RowNames::One(key.clone())));
+                PeerMessage::Read(question, key) => {
+                    reads.push(Ahead::rows(question.partition, RowNames::One(key.clone())));
                 }
                 PeerMessage::Forward(forward) => {
                     reads.extend(read_by(&forward.request, &self.keyspace()))

@@ -422,7 +422,7 @@ impl Leases {
 
     /// Whether this node may begin a request that another has forwarded (PROTOCOL R58).
     pub(crate) fn permit(&self, now: Instant, asker: Asker) -> Permit {
-        (asker.epoch).map_or(Permit::Given, |epoch| {
+        (asker.forward.epoch).map_or(Permit::Given, |epoch| {
             self.state.lock().permit(now, asker.node, epoch)
         })
     }

@@ -16,7 +16,7 @@ use std::time::Duration;
 use netdb_core::clock::{DotSet, NodeId};
 use netdb_core::machine::Instant;
 use netdb_core::placement::PartitionId;
-use netdb_replication::{Call, Effect, Reply, Request, RequestError, View};
+use netdb_replication::{Call, Effect, ForwardId, Reply, Request, RequestError, View};
 
 use super::required::{LACKING_MAX, RequiredWrites};
 use super::route::{Answer, PendingForward, Role, Route};
@@ -179,12 +179,10 @@ impl Forwards {
     /// The request with this id, if it was last sent to this owner and in this epoch.
     pub(crate) fn asked(
         &mut self,
-        id: u64,
         to: Option<NodeId>,
-        epoch: Option<u64>,
+        forward: ForwardId,
     ) -> Option<&mut PendingForward> {
-        (self.waiting.get_mut(&id))
-            .filter(|one| one.to == to && (to.is_none() || one.epoch == epoch))
+        (self.waiting.get_mut(&forward.id)).filter(|one| one.to == to && one.epoch == forward.epoch)
     }
 
     fn ask(&mut self, call: &mut Call<'_>, view: &View, waiting: PendingForward) {
@@ -382,10 +380,9 @@ impl Forwards {
     }
 
     /// The requests for which to ask owners again now.
-    pub(crate) fn due(&mut self, now: Instant) -> Vec<(u64, PartitionId)> {
-        let due: Vec<_> = self.again.extract_if(.., |_, at| *at <= now).collect();
-        let due = due.into_iter().map(|(id, _)| id);
-        due.filter_map(|id| Some((id, self.waiting.get(&id)?.partition)))
+    pub(crate) fn due(&mut self, now: Instant) -> Vec<ForwardId> {
+        let due = self.again.extract_if(.., |_, at| *at <= now);
+        due.filter_map(|(id, _)| Some(self.waiting.get(&id)?.attempt(id)))
             .collect()
     }
 

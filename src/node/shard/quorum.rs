@@ -5,14 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use netdb_core::clock::{ActorId, DotSet, NodeId};
+use netdb_core::clock::{DotSet, NodeId};
 use netdb_core::machine::{Instant, Now};
 use netdb_core::object::{Object, Version};
 use netdb_core::placement::{PartitionId, SYSTEM};
 use netdb_replication::{
     Call, Confirmed, ConsistencyLevel, Durability, Effect, KeySummary, Overlap, PeerMessage,
-    QuorumGoal, QuorumResult, QuorumTracker, QuorumWait, ReplicaSet, Reply, ReplyTo, RequestError,
-    Review, View, WaitingWriter, Within, WriteWait,
+    QuestionId, QuorumGoal, QuorumResult, QuorumTracker, QuorumWait, ReplicaSet, Reply, ReplyTo,
+    RequestError, Review, View, WaitingWriter, Within, WriteWait,
 };
 use netdb_store::engine::long_bytes;
 use netdb_store::exchange::{Push, RangeDelete};
@@ -44,30 +44,31 @@ const UNLEASED_FOR: Duration = Duration::from_secs(3_600);
 
 /// Writes that a peer or this node waits for, until the copy here has them too.
 pub(crate) struct AwaitedWrites {
-    pub(crate) from: NodeId,
-    pub(crate) partition: PartitionId,
-    pub(crate) id: u64,
-    pub(crate) asker: ActorId,
-    pub(crate) wait: WriteWait,
+    from: NodeId,
+    question: QuestionId,
+    wait: WriteWait,
 }
 
 impl AwaitedWrites {
-    fn is_in(&self, copies: &Partitions) -> bool {
-        let has = |(id, dots)| copies.get(id).is_some_and(|copy| copy.clock().covers(dots));
-        self.wait.lacking().iter().all(has)
+    pub(crate) fn new(now: Instant, from: NodeId, question: QuestionId, dots: &DotSet) -> Self {
+        let wait = WriteWait::new(now, [(question.partition, dots.clone())]);
+        Self {
+            from,
+            question,
+            wait,
+        }
+    }
+
+    fn is_in(&mut self, copies: &Partitions) -> bool {
+        (self.wait).is_over(&|id, dots| {
+            copies
+                .get(&id)
+                .is_none_or(|copy| !copy.clock().covers(dots))
+        })
     }
 
     fn confirm(&self, call: &mut Call<'_>) {
-        let (partition, id, to, was_there) = (self.partition, self.id, self.asker, None);
-        call.send(
-            self.from,
-            PeerMessage::Pushed {
-                partition,
-                id,
-                to,
-                was_there,
-            },
-        );
+        call.send(self.from, PeerMessage::Pushed(self.question, None));
     }
 }
 
@@ -139,8 +140,8 @@ impl PendingWrite {
 pub(crate) enum KeptWrite {
     Push(Arc<Push>, Durability, Review),
     Range(Arc<RangeDelete>, Durability),
-    /// Writes that reach the owners by other ways, and the actor of this node's copy.
-    Dots(PartitionId, ActorId, Arc<DotSet>),
+    /// Writes that reach the owners by other ways.
+    Dots(QuestionId, Arc<DotSet>),
 }
 
 impl KeptWrite {
@@ -158,12 +159,7 @@ impl KeptWrite {
                 deletion,
                 durability,
             },
-            Self::Dots(partition, asker, dots) => PeerMessage::Await {
-                partition,
-                id,
-                asker,
-                dots,
-            },
+            Self::Dots(question, dots) => PeerMessage::Await(question, dots),
         }
     }
 }
@@ -503,18 +499,20 @@ impl Quorums {
         if !is_concerned {
             self.unleased_until = task.call.now().mono + UNLEASED_FOR;
         }
-        if count == 0 || needs.are_met_alone() && !is_concerned {
-            (pushes.into_iter()).for_each(|push| drop(self.spread(task, push, Review::None)));
-            return Some(done);
-        }
-        let Some(client) = (task.client)() else {
-            (pushes.into_iter()).for_each(|push| drop(self.spread(task, push, Review::None)));
-            return None;
+        let is_done = count == 0 || needs.are_met_alone() && !is_concerned;
+        let Some(client) = (!is_done).then(&mut task.client).flatten() else {
+            for push in pushes {
+                self.spread(task, push, Review::None);
+            }
+            return is_done.then_some(done);
         };
         if let ReplyTo::Peer(asker) = &client
-            && asker.epoch.is_some()
+            && asker.forward.epoch.is_some()
         {
-            task.call.push(asker.report(done.clone()));
+            task.call.send(
+                asker.node,
+                PeerMessage::Ran(asker.forward, done.clone().into()),
+            );
         }
         let review = match &done {
             _ if !is_concerned || places.is_none() => Review::None,
@@ -549,13 +547,9 @@ impl Quorums {
                 awaits_referee = true;
             }
             let writing = PendingWrite {
-                partition: task.partition,
-                level: task.consistency.write,
-                part_of,
-                kept,
                 counted,
                 awaits_referee,
-                awaits_own_copy: false,
+                ..PendingWrite::new(task.partition, task.consistency.write, part_of, kept)
             };
             self.wait(task, id, writing, needs);
         }
@@ -585,9 +579,7 @@ impl Quorums {
             return;
         };
         if node == self.me {
-            if let Some(was_there) = overlap.was_there() {
-                self.recount(id, was_there);
-            }
+            self.recount(id, overlap.was_there());
             if let Some(writing) = self.writes.payload_mut(id) {
                 writing.awaits_referee = false;
             }
@@ -601,9 +593,11 @@ impl Quorums {
         }
     }
 
-    /// The primary has said whether the row of a write was there.
-    pub(crate) fn recount(&mut self, id: u64, was_there: bool) {
-        if let Some(writing) = self.writes.payload_mut(id) {
+    /// The referee may have said whether the row of a write was there.
+    pub(crate) fn recount(&mut self, id: u64, was_there: Option<bool>) {
+        if let Some(was_there) = was_there
+            && let Some(writing) = self.writes.payload_mut(id)
+        {
             let counted = std::mem::replace(&mut writing.counted, Counted::Not);
             if counted.is_wrong(was_there) {
                 writing.part_of.correct(counted);
@@ -642,19 +636,22 @@ impl Quorums {
         part_of: Awaited,
     ) {
         let (id, partition) = (self.writes.next_id(), copy.id());
-        let (asker, dots) = (copy.actor(), Arc::new(dots));
+        let question = QuestionId {
+            partition,
+            id,
+            asker: copy.actor(),
+        };
         // The reply of a far primary may come before the writes.
         let awaits_own_copy = view.group(partition).is_owner && !copy.clock().covers(&dots);
         if awaits_own_copy {
-            self.awaited.push(AwaitedWrites {
-                from: self.me,
-                partition,
-                id,
-                asker,
-                wait: WriteWait::new(call.now().mono, [(partition, DotSet::clone(&dots))]),
-            });
+            self.awaited.push(AwaitedWrites::new(
+                call.now().mono,
+                self.me,
+                question,
+                &dots,
+            ));
         }
-        let kept = KeptWrite::Dots(partition, asker, dots);
+        let kept = KeptWrite::Dots(question, dots.into());
         for peer in &view.group(partition).near().reachable_owners {
             call.send(*peer, kept.message(id));
         }
@@ -680,7 +677,7 @@ impl Quorums {
         &mut self,
         call: &mut Call<'_>,
         copies: &Partitions,
-        awaited: AwaitedWrites,
+        mut awaited: AwaitedWrites,
     ) {
         if awaited.is_in(copies) {
             awaited.confirm(call);
@@ -691,16 +688,16 @@ impl Quorums {
 
     /// Gives the confirmations whose writes have come.
     pub(crate) fn confirm_awaited(&mut self, call: &mut Call<'_>, copies: &Partitions) {
-        for awaited in std::mem::take(&mut self.awaited) {
+        for mut awaited in std::mem::take(&mut self.awaited) {
             let (waited, is_in) = (
                 call.now().mono.since(awaited.wait.since()),
                 awaited.is_in(copies),
             );
             if awaited.from == self.me && (is_in || waited >= OWN_COPY_WAIT) {
-                if let Some(writing) = self.writes.payload_mut(awaited.id) {
+                if let Some(writing) = self.writes.payload_mut(awaited.question.id) {
                     writing.awaits_own_copy = false;
                 }
-                self.review_write(call, &self.leases.view(), awaited.id);
+                self.review_write(call, &self.leases.view(), awaited.question.id);
             } else if is_in {
                 awaited.confirm(call);
             } else if waited < BUSY_SILENCE {
@@ -879,12 +876,14 @@ impl Quorums {
             return Ok(None);
         };
         let (id, key_bytes) = (self.reads.next_id(), long_bytes(key.len()));
-        let message = PeerMessage::Read {
-            partition: task.partition,
-            id,
-            asker,
+        let message = PeerMessage::Read(
+            QuestionId {
+                partition: task.partition,
+                id,
+                asker,
+            },
             key,
-        };
+        );
         let needs = QuorumGoal {
             replicas: needed,
             copies: needed,

@@ -10,7 +10,7 @@ use netdb_core::clock::{Dot, NodeId};
 use netdb_core::object::behind_elements;
 use netdb_core::placement::PartitionId;
 use netdb_replication::{
-    Call, Durability, PeerMessage, Reply, Request, RequestError, UNAWAITED, View,
+    Call, Durability, PeerMessage, QuestionId, Reply, Request, RequestError, UNAWAITED, View,
 };
 use netdb_store::exchange::{NameRange, RangeDelete};
 use netdb_store::{Partition, RangeApplied};
@@ -146,12 +146,12 @@ impl RangeRemovals {
     ) -> bool {
         let (from, id, durability) = (range.from, range.deletion.partition, range.durability);
 
-        let confirmed = PeerMessage::Pushed {
-            was_there: None,
+        let question = QuestionId {
             partition: id,
             id: range.id,
-            to: range.deletion.dot.actor,
+            asker: range.deletion.dot.actor,
         };
+        let confirmed = PeerMessage::Pushed(question, None);
         match partition.apply_range((*range.deletion).clone()) {
             Ok(RangeApplied::Duplicate) if !partition.is_removing() => call.send(from, confirmed),
             Ok(applied @ (RangeApplied::Removing | RangeApplied::Duplicate)) => {

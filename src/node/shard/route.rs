@@ -6,8 +6,8 @@ use netdb_core::clock::{DotSet, NodeId};
 use netdb_core::machine::Instant;
 use netdb_core::placement::{PartitionId, SYSTEM};
 use netdb_replication::{
-    Consistency, ConsistencyLevel, ForwardedRequest, PeerMessage, QUEUE_WAIT, ReplicaSet, Reply,
-    ReplyTo, Request, RequestError, View, extra_time,
+    Consistency, ConsistencyLevel, ForwardId, ForwardedRequest, PeerMessage, QUEUE_WAIT,
+    ReplicaSet, Reply, ReplyTo, Request, RequestError, View, extra_time,
 };
 
 use super::Shard;
@@ -69,6 +69,15 @@ pub(crate) struct PendingForward {
 }
 
 impl PendingForward {
+    /// Names the last attempt of the request with this id.
+    pub(crate) fn attempt(&self, id: u64) -> ForwardId {
+        ForwardId {
+            partition: self.partition,
+            id,
+            epoch: self.epoch,
+        }
+    }
+
     /// The message that asks an owner, under this id.
     pub(crate) fn message(&self, id: u64) -> PeerMessage {
         let request = if self.is_clearing {
@@ -77,9 +86,7 @@ impl PendingForward {
             self.request.clone()
         };
         PeerMessage::Forward(Box::new(ForwardedRequest {
-            partition: self.partition,
-            id,
-            epoch: self.epoch,
+            id: self.attempt(id),
             after: self.after.clone(),
             consistency: self.consistency,
             request,

@@ -9,7 +9,7 @@ use rand::rngs::SmallRng;
 use super::support::{at, params, remembering};
 use crate::request::{Consistency, Reply, Request};
 use crate::{Effect, Node, Waiter};
-use netdb_replication::{ConsistencyLevel, PeerMessage};
+use netdb_replication::{ConsistencyLevel, PeerMessage, QuestionId};
 
 const ME: NodeId = NodeId(1);
 const PEER: NodeId = NodeId(2);
@@ -84,12 +84,14 @@ fn a_write_that_waits_is_answered_after_the_streak() {
         _ => None,
     });
     let (id, partition, to) = id.unwrap();
-    let pushed = PeerMessage::Pushed {
-        was_there: None,
-        partition,
-        id,
-        to,
-    };
+    let pushed = PeerMessage::Pushed(
+        QuestionId {
+            partition,
+            id,
+            asker: to,
+        },
+        None,
+    );
     effects.clear();
     node.receive(at(2), PEER, pushed, &mut effects);
     let waits = Waiter::new("waits");

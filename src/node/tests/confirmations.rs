@@ -195,7 +195,7 @@ fn a_replica_confirms_once_its_disk_has_the_write() {
     let [Effect::Send { to: ME, message }] = &confirmed[..] else {
         panic!("{confirmed:?}");
     };
-    assert!(matches!(message, PeerMessage::Pushed { .. }));
+    assert!(matches!(message, PeerMessage::Pushed(..)));
     let mut ended = Vec::new();
     coordinator.receive(at(2), PEER, message.clone(), &mut ended);
     assert_eq!(ended, [stored(&coordinator, 1)]);
@@ -223,7 +223,7 @@ fn an_answer_to_an_earlier_life_is_none() {
         let mut effects = Vec::new();
         replica.receive(at(1), ME, push, &mut effects);
         let pushed = sent(effects, |message| {
-            matches!(message, PeerMessage::Pushed { .. })
+            matches!(message, PeerMessage::Pushed(..))
         });
         let mut effects = Vec::new();
         let consistency = Consistency {
@@ -235,14 +235,10 @@ fn an_answer_to_an_earlier_life_is_none() {
         };
         let read = coordinator.submit(at(1), request, consistency, || "reader", &mut effects);
         assert_eq!(read, None);
-        let question = sent(effects, |message| {
-            matches!(message, PeerMessage::Read { .. })
-        });
+        let question = sent(effects, |message| matches!(message, PeerMessage::Read(..)));
         let mut effects = Vec::new();
         replica.receive(at(1), ME, question, &mut effects);
-        let known = sent(effects, |message| {
-            matches!(message, PeerMessage::Known { .. })
-        });
+        let known = sent(effects, |message| matches!(message, PeerMessage::Known(..)));
         answers.push((coordinator, [pushed, known]));
     }
     let (_, late) = answers.remove(0);

@@ -14,7 +14,7 @@ use rand::rngs::SmallRng;
 use super::support::{ALONE, TestCluster, id, params};
 use crate::request::{Consistency, Reply, Request, RequestError};
 use crate::{Node, NodeParams, Note, settled};
-use netdb_replication::PeerMessage;
+use netdb_replication::{PeerMessage, QuestionId};
 
 /// Nodes with one partition each.
 type Nodes = TestCluster<OnePartition>;
@@ -176,15 +176,15 @@ fn what_no_member_has_whole_is_taken_for_whole_when_all_are_there() {
 #[test]
 fn a_damaged_partition_does_not_answer_the_reads_of_peers() {
     let mut nodes = Nodes::on(&[damaged(), whole()]);
-    let read = PeerMessage::Read {
+    let question = QuestionId {
         partition: PartitionId(0),
         id: 1,
         asker: netdb_core::clock::ActorId {
             node: id(1),
             incarnation: 1,
         },
-        key: Bytes::from_static(b"a"),
     };
+    let read = PeerMessage::Read(question, Bytes::from_static(b"a"));
     let mut effects = Vec::new();
     nodes
         .node(0)

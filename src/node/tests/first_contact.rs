@@ -16,7 +16,7 @@ use rand::rngs::SmallRng;
 use super::support::{at, params, remembering};
 use crate::request::{Consistency, Reply, Request, RequestError};
 use crate::{Effect, Node};
-use netdb_replication::{ConsistencyLevel, PeerMessage};
+use netdb_replication::{ConsistencyLevel, PeerMessage, QuestionId};
 
 const ME: NodeId = NodeId(1);
 const OTHERS: [NodeId; 2] = [NodeId(2), NodeId(3)];
@@ -91,12 +91,14 @@ fn a_write_right_after_a_start_waits_for_the_first_member_that_is_met() {
     let [id] = pushes(&effects, OTHERS[0])[..] else {
         panic!("{effects:?}");
     };
-    let pushed = PeerMessage::Pushed {
-        was_there: None,
-        partition: PARTITION,
-        id,
-        to: opening(&node),
-    };
+    let pushed = PeerMessage::Pushed(
+        QuestionId {
+            partition: PARTITION,
+            id,
+            asker: opening(&node),
+        },
+        None,
+    );
     node.receive(at(40), OTHERS[0], pushed, &mut effects);
     assert!(
         matches!(reply(&effects), Some(Reply::Stored(_))),
@@ -124,16 +126,18 @@ fn a_read_right_after_a_start_asks_the_first_member_that_is_met() {
     let asked = effects.iter().find_map(|effect| match effect {
         Effect::Send {
             to,
-            message: PeerMessage::Read { id, .. },
+            message: PeerMessage::Read(QuestionId { id, .. }, _),
         } if *to == OTHERS[0] => Some(*id),
         _ => None,
     });
-    let known = PeerMessage::Known {
-        partition: PARTITION,
-        id: asked.unwrap(),
-        to: opening(&node),
-        object: Object::default(),
-    };
+    let known = PeerMessage::Known(
+        QuestionId {
+            partition: PARTITION,
+            id: asked.unwrap(),
+            asker: opening(&node),
+        },
+        Object::default(),
+    );
     assert_eq!(reply(&effects), None);
     node.receive(at(40), OTHERS[0], known, &mut effects);
     assert_eq!(reply(&effects), Some(&Reply::Value(None)));
@@ -158,12 +162,14 @@ fn a_member_whose_link_was_reset_gets_the_requests_that_wait_for_it() {
     let submitted = node.submit(at(10), read, consistency, || "client", &mut lost);
     assert_eq!(submitted, None);
     let id = pushes(&lost, OTHERS[0])[0];
-    let pushed = PeerMessage::Pushed {
-        was_there: None,
-        partition: PARTITION,
-        id,
-        to: opening(&node),
-    };
+    let pushed = PeerMessage::Pushed(
+        QuestionId {
+            partition: PARTITION,
+            id,
+            asker: opening(&node),
+        },
+        None,
+    );
     node.receive(at(20), OTHERS[0], pushed.clone(), &mut lost);
 
     for peer in OTHERS {

@@ -189,8 +189,8 @@ fn told(message: &PeerMessage) -> Option<String> {
         _ => "c1.1",
     };
     Some(match message {
-        PeerMessage::HandoffQuery { clock, .. } => format!("have you {} on disk?", writes(clock)),
-        PeerMessage::HandoffAck { .. } => "yes, all of it".to_owned(),
+        PeerMessage::HandoffQuery(_, clock) => format!("have you {} on disk?", writes(clock)),
+        PeerMessage::HandoffAck(..) => "yes, all of it".to_owned(),
         PeerMessage::Digest { digest, .. } => format!("I have {}", writes(&digest.clock)),
         PeerMessage::Delta(delta) => {
             let keys = delta

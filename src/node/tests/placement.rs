@@ -465,10 +465,7 @@ fn what_the_only_owner_acknowledges_outlives_it_once_others_join() {
         assert_eq!(reply, None, "not alone");
         nodes.carry_out(0, effects);
         nodes.deliver_if(|message| {
-            matches!(
-                message,
-                PeerMessage::Push { .. } | PeerMessage::Pushed { .. }
-            )
+            matches!(message, PeerMessage::Push { .. } | PeerMessage::Pushed(..))
         });
         let (waiter, reply) = nodes.replies.pop().expect("an answer");
         assert!(waiter == 99 && is_stored(&Some(reply)));

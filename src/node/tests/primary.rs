@@ -213,7 +213,7 @@ fn claim(value: &'static str) -> Change {
 }
 
 fn is_forward(message: &PeerMessage) -> bool {
-    message.forwards().is_some()
+    matches!(message, PeerMessage::Forward(_))
 }
 
 fn is_push(message: &PeerMessage) -> bool {
@@ -222,13 +222,10 @@ fn is_push(message: &PeerMessage) -> bool {
 
 /// The answer of an owner that does not serve.
 fn declined(forward: &PeerMessage) -> PeerMessage {
-    let (partition, id) = forward.forwards().expect("a request");
-    PeerMessage::Forwarded {
-        partition,
-        id,
-        epoch: None,
-        reply: None,
-    }
+    let PeerMessage::Forward(forward) = forward else {
+        panic!("{forward:?} is no request")
+    };
+    PeerMessage::Forwarded(forward.id, None)
 }
 
 #[test]
@@ -618,7 +615,7 @@ fn a_push_whose_owner_is_killed_runs_once() {
             alter,
         };
         nodes.submit(0, push, Consistency::default());
-        nodes.deliver_if(|message| has_run && !matches!(message, PeerMessage::Pushed { .. }));
+        nodes.deliver_if(|message| has_run && !matches!(message, PeerMessage::Pushed(..)));
         assert_eq!(nodes.replies, []);
         nodes.nodes[1] = None;
         for at in [0, 2, 3] {

@@ -237,7 +237,7 @@ fn a_lookup_asks_as_many_replicas_as_a_read() {
         matches!(
             effect,
             Effect::Send {
-                message: PeerMessage::Known { .. },
+                message: PeerMessage::Known(..),
                 ..
             }
         )

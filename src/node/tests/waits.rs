@@ -74,7 +74,7 @@ fn pass_without_sync(nodes: &mut TestCluster, ms: u64) -> usize {
         nodes.tick(1);
         nodes.deliver_if(|message| {
             questions += usize::from(is_question(message));
-            is_question(message) || matches!(message, PeerMessage::Forwarded { .. })
+            is_question(message) || matches!(message, PeerMessage::Forwarded(..))
         });
     }
     questions

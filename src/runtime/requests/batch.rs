@@ -18,7 +18,7 @@ use netdb_config::CounterMode;
 use netdb_core::machine::Now;
 use netdb_core::object::CollectionKind;
 use netdb_core::placement::PartitionId;
-use netdb_node::replication::PutMode;
+use netdb_node::replication::{PeerMessage, PutMode};
 use netdb_node::request::{
     CollectionWrite, Consistency, OrderedWrite, Reply, Request, RequestError, ScoreCondition,
 };
@@ -363,7 +363,7 @@ impl Drop for RequestBatch<'_> {
 /// Whether a request with this effect has not changed the data here yet.
 fn defers(effect: &Effect) -> bool {
     match effect {
-        Effect::Send { message, .. } => message.forwards().is_some(),
+        Effect::Send { message, .. } => matches!(message, PeerMessage::Forward(_)),
         other => matches!(other, Effect::Queued | Effect::Run { .. }),
     }
 }

@@ -215,17 +215,17 @@ pub(crate) fn weight(message: &PeerMessage) -> usize {
         PeerMessage::Hashes { partitions, .. } => partitions.len().saturating_mul(16),
         PeerMessage::Roster { records, .. } => records.len().saturating_mul(MESSAGE_BYTES),
         PeerMessage::Forward(forward) => forward.request.bytes(),
-        PeerMessage::Ran { reply, .. } => reply.bytes(),
-        PeerMessage::Forwarded { reply, .. } => reply.as_ref().map_or(0, |reply| reply.bytes()),
+        PeerMessage::Ran(_, reply) => reply.bytes(),
+        PeerMessage::Forwarded(_, reply) => reply.as_ref().map_or(0, |reply| reply.bytes()),
         PeerMessage::Published { channel, payload } => channel.len().saturating_add(payload.len()),
         PeerMessage::Primary(message) => message.bytes(),
         PeerMessage::Survey(message) => message.bytes(),
         PeerMessage::Group(message) => message.bytes(),
-        PeerMessage::Read { key, .. } => key.len(),
+        PeerMessage::Read(_, key) => key.len(),
         PeerMessage::RangeDelete { deletion, .. } => {
             deletion.range.after.len() + deletion.range.until.as_ref().map_or(0, Bytes::len)
         }
-        PeerMessage::Known { object, .. } => object.versions.value_bytes(),
+        PeerMessage::Known(_, object) => object.versions.value_bytes(),
         _ => 0,
     };
     body.saturating_add(MESSAGE_BYTES)
@@ -301,11 +301,14 @@ mod tests {
     #[test]
     fn long_messages_crowd_nothing_out() {
         let queue = PeerQueue::default();
-        let long = |bytes: usize| PeerMessage::Forwarded {
+        let forward = netdb_node::replication::ForwardId {
             epoch: None,
             partition: PartitionId(0),
             id: 0,
-            reply: Some(Box::new(Reply::Value(Some(vec![0; bytes].into())))),
+        };
+        let long = |bytes: usize| {
+            let reply = Reply::Value(Some(vec![0; bytes].into()));
+            PeerMessage::Forwarded(forward, Some(reply.into()))
         };
         assert!(queue.put(long(LONG_BYTES)).is_ok());
         assert!(queue.put(long(QUEUE_LONG_BYTES_MAX)).is_ok());

@@ -25,9 +25,7 @@ use netdb_core::object::{self, element_row};
 use netdb_core::placement::{PartitionId, SYSTEM_KEY};
 use netdb_gossip::membership::Params;
 use netdb_node::change::{Change, OnlyIf, SetExpiry};
-use netdb_node::replication::{
-    CollectionWrite, ConsistencyLevel, ForwardedRequest, PeerMessage, PutMode,
-};
+use netdb_node::replication::{CollectionWrite, ConsistencyLevel, ForwardId, PeerMessage, PutMode};
 use netdb_node::request::{Consistency, Durability, Reply, Request, RequestError};
 
 use crate::clients::ghost::Dots;
@@ -171,13 +169,9 @@ impl World {
     }
 
     /// A node forwards a request to an owner of its key.
-    pub fn see_forward(&mut self, node: usize, to: NodeId, forward: &ForwardedRequest) {
+    pub fn see_forward(&mut self, node: usize, to: NodeId, forward: ForwardId) {
         let process = self.nodes[node].process.as_ref();
-        let op = process.and_then(|process| {
-            process
-                .data
-                .forwarded_for(to, forward.partition, forward.id, forward.epoch)
-        });
+        let op = process.and_then(|process| process.data.forwarded_for(to, forward));
         op.inspect(|id| self.see_pool_forward(*id, forward.id));
         if let Some(op) = op.filter(|op| *op < self.history.records.len()) {
             self.submitting.take_if(|own| *own == op);
@@ -191,36 +185,29 @@ impl World {
         node: usize,
         message: &PeerMessage,
     ) -> Option<(usize, Coordinator)> {
-        let (_, id) = message.forwards()?;
+        let PeerMessage::Forward(forward) = message else {
+            return None;
+        };
         self.nodes[node].process.as_ref()?;
-        let op = *self.underway.get(&id)?;
+        let op = *self.underway.get(&forward.id.id)?;
         let key = self.history.records[op].operation.key;
         Some((op, self.coordinator(node, key)))
     }
 
     /// An owner's reply is about to arrive. A slow one may come after another has answered the client.
     pub fn see_replied(&mut self, node: usize, from: NodeId, message: &PeerMessage) {
-        if let PeerMessage::Ran {
-            partition,
-            id,
-            epoch,
-            ..
-        } = *message
+        if let PeerMessage::Ran(forward, _) = *message
             && let Some(process) = &self.nodes[node].process
-            && let Some(op) = process.data.forwarded_for(from, partition, id, epoch)
+            && let Some(op) = process.data.forwarded_for(from, forward)
         {
-            self.see_pool_report(id, true);
+            self.see_pool_report(forward.id, true);
             if let Some(record) = self.history.records.get_mut(op) {
                 record.is_reported = true;
             }
         }
-        if let PeerMessage::Forwarded {
-            id,
-            reply: Some(reply),
-            ..
-        } = message
+        if let PeerMessage::Forwarded(forward, Some(reply)) = message
             && !matches!(**reply, Reply::Failed(_))
-            && let Some(op) = self.underway.get(id)
+            && let Some(op) = self.underway.get(&forward.id)
         {
             let record = &mut self.history.records[*op];
             let opening = record

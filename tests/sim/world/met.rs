@@ -82,10 +82,10 @@ impl World {
     /// A node is about to send a message.
     pub fn see_sent(&mut self, node: usize, to: NodeId, message: &PeerMessage) {
         if let PeerMessage::Forward(forward) = message {
-            self.see_forward(node, to, forward);
+            self.see_forward(node, to, forward.id);
         }
-        if let PeerMessage::Ran { id, .. } = message {
-            self.see_pool_report(*id, false);
+        if let PeerMessage::Ran(forward, _) = message {
+            self.see_pool_report(forward.id, false);
         }
         self.see_asked(node, message);
         match message {
@@ -110,7 +110,7 @@ impl World {
             PeerMessage::Primary(message) if matches!(**message, PrimaryMessage::Abandoned(..)) => {
                 self.met.insert("claim that its node gave up");
             }
-            PeerMessage::Forwarded { reply: None, .. } => {
+            PeerMessage::Forwarded(_, None) => {
                 self.met.insert("forward that was refused");
             }
             _ => {}

@@ -5,7 +5,7 @@ use std::error::Error;
 use netdb_core::clock::{Clock, Dot, NodeId};
 use netdb_core::machine::Now;
 use netdb_core::placement::{Founding, PartitionId, Phase, Profile, RegionRule, Roster, SYSTEM};
-use netdb_replication::{PeerMessage, ReplyTo, Request};
+use netdb_replication::{ForwardId, PeerMessage, ReplyTo, Request};
 use netdb_store::Partition;
 
 use crate::cluster::member::persisted_state::encode_state;
@@ -55,21 +55,15 @@ impl Node {
         let shard = self.copies().shard_of(id).lock();
         match &shard.held.first(id)?.client {
             ReplyTo::Here(waiter) => waiter.client().copied().map(Ok),
-            ReplyTo::Peer(asker) => Some(Err(asker.id)),
+            ReplyTo::Peer(asker) => Some(Err(asker.forward.id)),
             ReplyTo::Wait(_) => None,
         }
     }
 
     /// The number of the client for which this node has forwarded a request.
-    pub fn forwarded_for(
-        &self,
-        to: NodeId,
-        partition: PartitionId,
-        id: u64,
-        epoch: Option<u64>,
-    ) -> Option<usize> {
-        let mut shard = self.copies().shard_of(partition).lock();
-        match &shard.forwards.asked(id, Some(to), epoch)?.client {
+    pub fn forwarded_for(&self, to: NodeId, forward: ForwardId) -> Option<usize> {
+        let mut shard = self.copies().shard_of(forward.partition).lock();
+        match &shard.forwards.asked(Some(to), forward)?.client {
             ReplyTo::Here(waiter) => waiter.client().copied(),
             ReplyTo::Peer(_) | ReplyTo::Wait(_) => None,
         }
