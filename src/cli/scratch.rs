@@ -6,6 +6,7 @@ use std::path::Path;
 use netdb_config::{
     ARGUMENT_BYTES_CEILING, Config, Durability, Endpoint, HostPort, Password, Storage,
 };
+use netdb_core::object::DATABASES;
 use netdb_runtime::Handle;
 use tempfile::TempDir;
 
@@ -33,6 +34,7 @@ pub async fn with_scratch_node<T>(
     config.client_access.password = Some(Password::hashed(&key::random()));
     (config.memory_budget, config.argument_max) = (Some(MEMORY_BUDGET), ARGUMENT_BYTES_CEILING);
     (config.name, config.durability) = (Some("scratch".to_owned()), Durability::Os);
+    config.server.databases = DATABASES;
     let node = netdb_commands::start(config)
         .await
         .map_err(ExitError::broken)?;

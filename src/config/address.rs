@@ -56,7 +56,7 @@ pub enum AddressError {
     #[error("has a user that is not valid UTF-8")]
     BadUser,
     /// The path of a URL is not the number of a database.
-    #[error("has a database that is not a number from 0 to 15")]
+    #[error("has a database that is not a number from 0 to 127")]
     BadDatabase,
     /// The host name has invalid characters or is too long.
     #[error(

@@ -12,7 +12,6 @@ const WAYS: &[(&[&str], &str)] = &[
     (&["logfile"], "give the file as --log-file"),
     (&["maxclients"], "it is called --clients-max"),
     (&["timeout"], "it is called --client-timeout"),
-    (&["databases"], "there are always 16 databases"),
     (&["replicaof", "slaveof"], "nodes join by --seed; netdb import redis://HOST copies a Redis"),
     (&["masterauth", "primaryauth"], "nodes share the key of --cluster-key-file"),
     (&["rename-command"], "--disable-command takes a command away; ACL SETUSER does so for one user"),

@@ -1,6 +1,7 @@
 //! The settings of the client port that have the names and meanings of Redis's.
 
 use netdb_core::eviction::{DataLimits, DatabaseLimits, EvictionPolicy};
+use netdb_core::object::DATABASES_DEFAULT;
 
 use super::value::{ValueError, number};
 use crate::parsers::{choice, listed};
@@ -67,6 +68,8 @@ pub struct ServerConfig {
     pub counters: CounterMode,
     /// The limits of data, and which keys go when one is reached. They hold for the whole cluster.
     pub limits: DataLimits,
+    /// How many databases this node's clients can select.
+    pub databases: u8,
     /// The names under which `SENTINEL MASTERS` lists the cluster.
     pub sentinel_names: Vec<String>,
     /// The commands that this node's clients cannot run.
@@ -96,6 +99,7 @@ impl Default for ServerConfig {
             answer_per_node: false,
             counters: CounterMode::Primary,
             limits: DataLimits::default(),
+            databases: DATABASES_DEFAULT,
             sentinel_names: vec!["mymaster".to_owned()],
             disabled_commands: Vec::new(),
             http_console: false,

@@ -3,7 +3,7 @@
 use std::fmt;
 
 use crate::consistency::named;
-use crate::object::DATABASES;
+use crate::object::DATABASES_DEFAULT;
 
 /// Which of the keys that may be evicted go first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -70,9 +70,9 @@ impl EvictionPolicy {
     }
 }
 
-/// For each database that has them, its own limit in bytes (0 for none) and its own policy.
+/// For each of the first databases that has them, its own limit in bytes (0 for none) and its own policy.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct DatabaseLimits(pub [Option<(u64, EvictionPolicy)>; DATABASES as usize]);
+pub struct DatabaseLimits(pub [Option<(u64, EvictionPolicy)>; DATABASES_DEFAULT as usize]);
 
 impl fmt::Display for DatabaseLimits {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -40,9 +40,10 @@ pub const DIRECTORY_SLOTS_EARLIER: [u64; 3] = [7, 9, 11];
 
 /// A record in the database of a data directory, or in a file beside it. The totals of a partition
 /// have format 2 while the partition receives a large copy, and format 3 while it removes the rows
-/// of a range deletion. They have format 4 while it has keys of numbered databases.
+/// of a range deletion. They have format 4 while it has keys of numbered databases, and format 5
+/// while it has keys beyond the first 16 databases.
 pub const RECORD: Format = Format {
-    newest: 4,
+    newest: 5,
     ..only("record in a data directory", 1)
 };
 

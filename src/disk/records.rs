@@ -2,6 +2,7 @@
 
 use netdb_core::codec;
 use netdb_core::formats::RECORD;
+use netdb_core::object::DATABASES_DEFAULT;
 use netdb_store::Counts;
 use netdb_store::derived::Summary;
 use netdb_store::engine::{EngineError, Unfinished};
@@ -27,6 +28,9 @@ const RANGE: u8 = 3;
 /// The format of the sums of a partition with keys of other namespaces than the plain one. It
 /// includes the format that they would have otherwise.
 const PREFIXED: u8 = 4;
+
+/// The same form with a namespace beyond the first 16, which releases before 0.3 do not have.
+const PREFIXED_WIDE: u8 = 5;
 
 /// The number that means that the partition removes its old rows.
 const CLEARING: u64 = 0;
@@ -71,10 +75,14 @@ pub(super) fn encode_sums(
         Some(Unfinished::Range(number)) => (RANGE, number),
     };
     let prefixed = &summary.totals.prefixed;
+    let outer = match prefixed.iter().next_back() {
+        Some((last, _)) if u8::from(last) >= DATABASES_DEFAULT => PREFIXED_WIDE,
+        _ => PREFIXED,
+    };
     match (prefixed.is_empty(), format) {
         (true, FORMAT) => encode(format, out, &(batch, summary)),
         (true, _) => encode(format, out, &(batch, summary, number)),
-        (false, _) => encode(PREFIXED, out, &(batch, summary, number, format, prefixed)),
+        (false, _) => encode(outer, out, &(batch, summary, number, format, prefixed)),
     }
 }
 
@@ -82,7 +90,7 @@ pub(super) fn encode_sums(
 pub(super) fn open_sums(place: &[u8], record: &[u8]) -> Result<StoredSums, EngineError> {
     let (batch, mut summary, number, format, prefixed): (_, Summary, _, _, _) =
         match record.first().copied() {
-            Some(PREFIXED) => open_record(place, record)?,
+            Some(PREFIXED | PREFIXED_WIDE) => open_record(place, record)?,
             Some(format @ (ARRIVING | RANGE)) => {
                 let (batch, summary, number) = open_record(place, record)?;
                 (batch, summary, number, format, Counts::default())

@@ -8,7 +8,7 @@
 //! once, so a miss and the write that follows it are one use.
 
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::atomic::{AtomicU16, AtomicU32, AtomicU64};
+use std::sync::atomic::{AtomicU32, AtomicU64};
 
 use netdb_core::eviction::VictimOrder;
 use netdb_core::object::Namespace;
@@ -72,12 +72,27 @@ impl HistoryCell {
     }
 }
 
+/// A bit for each namespace. A reader needs only one bit, so the halves may change apart.
+#[derive(Debug, Default)]
+struct SharedNamespaces([AtomicU64; 2]);
+
+impl SharedNamespaces {
+    fn get(&self) -> u128 {
+        u128::from(self.0[1].load(Relaxed)) << 64 | u128::from(self.0[0].load(Relaxed))
+    }
+
+    fn set(&self, bits: u128) {
+        self.0[0].store(bits as u64, Relaxed);
+        self.0[1].store((bits >> 64) as u64, Relaxed);
+    }
+}
+
 /// The uses of keys. While nothing can be evicted, it takes no memory and notes nothing.
 #[derive(Debug, Default)]
 pub struct KeyHistory {
     /// The namespaces whose writes count, and those whose reads do.
-    written: AtomicU16,
-    read: AtomicU16,
+    written: SharedNamespaces,
+    read: SharedNamespaces,
     buckets: RwLock<Vec<[AtomicU32; WAYS]>>,
     epoch: AtomicU32,
     /// The keys that were used in this epoch, and the number that ends it.
@@ -87,9 +102,9 @@ pub struct KeyHistory {
 
 impl KeyHistory {
     /// From now on notes the writes and the reads of these namespaces, which have so many keys.
-    pub fn follow(&self, (written, read): (u16, u16), keys: u64) {
-        self.written.store(written, Relaxed);
-        self.read.store(read, Relaxed);
+    pub fn follow(&self, (written, read): (u128, u128), keys: u64) {
+        self.written.set(written);
+        self.read.set(read);
         self.used_max.store(keys / EPOCHS_PER_LAP, Relaxed);
         let needed =
             (keys.saturating_mul(CELLS_PER_KEY) / WAYS as u64).clamp(BUCKETS_MIN, BUCKETS_MAX);
@@ -109,14 +124,14 @@ impl KeyHistory {
 
     /// Notes that a client has read a stored key, or has missed it.
     pub fn note_read(&self, key: &[u8]) {
-        self.note(self.read.load(Relaxed), key);
+        self.note(self.read.get(), key);
     }
 
     pub(crate) fn note_write(&self, key: &[u8]) {
-        self.note(self.written.load(Relaxed), key);
+        self.note(self.written.get(), key);
     }
 
-    fn note(&self, namespaces: u16, key: &[u8]) {
+    fn note(&self, namespaces: u128, key: &[u8]) {
         if namespaces == 0 || namespaces & Namespace::of(key).bit() == 0 {
             return;
         }

@@ -70,7 +70,7 @@ pub struct RestoreArgs {
     #[arg(long = "match", value_name = "PATTERN", requires = "overwrite")]
     pub pattern: Option<OsString>,
     /// Only the keys of this database
-    #[arg(long, value_name = "N", requires = "overwrite", value_parser = clap::value_parser!(u64).range(..16))]
+    #[arg(long, value_name = "N", requires = "overwrite", value_parser = clap::value_parser!(u64).range(..u64::from(netdb_core::object::DATABASES)))]
     pub database: Option<u64>,
     /// Do not ask for confirmation
     #[arg(long)]

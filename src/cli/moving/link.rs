@@ -19,8 +19,8 @@ pub const KEYS_AT_ONCE: usize = 256;
 /// The weight of values from which no further keys are read at the same time.
 pub const WEIGHT_AT_ONCE: usize = 32 << 20;
 
-/// The databases of a cluster.
-const DATABASES: u64 = 16;
+/// The most databases of a cluster.
+const DATABASES: u64 = netdb_core::object::DATABASES as u64;
 
 /// Errors that pass when a cluster has noticed a failed member, or has caught up.
 const PASSING: [&str; 6] = [
@@ -187,6 +187,19 @@ fn failure(words: impl Display, endpoint: &Endpoint) -> ExitError {
     failure.of(&endpoint.to_string())
 }
 
+/// The `INFO` of a node without other members, which lists all databases that have keys.
+async fn info_of_lone_node(link: &mut DataLink) -> Result<Option<String>> {
+    let replies = link.ask_all(&[command("INFO everything", [])]).await?;
+    let text = replies
+        .first()
+        .and_then(Value::as_bytes)
+        .unwrap_or_default();
+    let text = String::from_utf8_lossy(text);
+    Ok(text
+        .contains("members_total:1\r")
+        .then(|| text.into_owned()))
+}
+
 /// A walk through the keys of all databases.
 pub struct KeyTour {
     /// The databases that are left, the current one last.
@@ -200,12 +213,23 @@ pub struct KeyTour {
 impl KeyTour {
     pub async fn begin(link: &mut DataLink) -> Result<Self> {
         let (mut databases, mut total) = (Vec::new(), 0);
+        let mut info = None::<String>;
         for database in 0..DATABASES {
+            if info
+                .as_ref()
+                .is_some_and(|info| !info.contains(&format!("\ndb{database}:")))
+            {
+                continue;
+            }
             match link.ask_all(&[select(database)]).await?.first() {
                 // The server has fewer databases.
                 Some(Value::Error(words)) if database > 0 && words.starts_with("ERR") => break,
                 Some(Value::Error(words)) => return Err(link.failure(words)),
                 _ => link.0.note_database(database),
+            }
+            // A `DBSIZE` asks every partition, and most further databases are empty.
+            if database == u64::from(netdb_core::object::DATABASES_DEFAULT) {
+                info = info_of_lone_node(link).await?;
             }
             if let Value::Integer(size @ 1..) = link.ask(command("DBSIZE", [])).await? {
                 databases.insert(0, database);

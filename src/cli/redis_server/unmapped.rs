@@ -1,7 +1,6 @@
 //! The directives of Redis and Valkey for which netdb has no setting.
 
 use netdb_config::{KNOBS, nearest, netdb_way};
-use netdb_core::object::DATABASES;
 use netdb_server::glob;
 
 use super::directives::Directive;
@@ -50,7 +49,6 @@ pub fn note(directive: &Directive) -> Result<String> {
             .any(|one| glob::matches(one.as_bytes(), directive.name.as_bytes()))
     };
     let why = match (&*directive.name, &*value) {
-        ("databases", _) => &format!("there are {DATABASES} databases"),
         ("replicaof" | "slaveof", "no one")
         | ("acl-pubsub-default", "resetchannels")
         | ("tls-auth-clients-user", "off") => "netdb does so anyway",

@@ -1,6 +1,5 @@
 //! Choosing a database, and exchanging two.
 
-use netdb_core::object::DATABASES;
 use netdb_node::request::RequestError;
 use netdb_resp::Value;
 use netdb_server::failure::Failure;
@@ -18,7 +17,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .args(&[Arg::new("index", "integer")])
         .summary("Changes the selected database.")
         .run(|context, args| {
-            context.session.database = database(args.integer(1)?)?;
+            context.session.database = database(context, args.integer(1)?)?;
             context.session.show_database();
             Ok(Outcome::OK)
         }),
@@ -32,9 +31,9 @@ pub(super) const COMMANDS: &[Spec] = &[
 ];
 
 /// The database with this number.
-pub(super) fn database(number: i64) -> Result<u8, Failure> {
+pub(super) fn database(context: &Context<'_>, number: i64) -> Result<u8, Failure> {
     match u8::try_from(number) {
-        Ok(database @ 0..DATABASES) => Ok(database),
+        Ok(database) if database < context.databases() => Ok(database),
         _ => bail!("ERR DB index is out of range"),
     }
 }
@@ -48,7 +47,7 @@ fn swapdb(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
         number.ok_or_else(|| Failure::err(format!("invalid {which} DB index")))
     };
     let (one, other) = (number(1, "first")?, number(2, "second")?);
-    let (one, other) = (database(one)?, database(other)?);
+    let (one, other) = (database(context, one)?, database(context, other)?);
     if context.session.is_loading {
         return Err(RequestError::NotJoined.into());
     }

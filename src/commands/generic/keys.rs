@@ -199,7 +199,7 @@ async fn remove_source(worker: &Worker, from: &Bytes, carried: Carried) -> Resul
 }
 
 fn move_key(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
-    let target = database(args.integer(2)?)?;
+    let target = database(context, args.integer(2)?)?;
     if target == context.session.database {
         return Err(Failure::new(SAME_OBJECT));
     }
@@ -222,7 +222,7 @@ fn copy(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     while options.next() {
         match options.name() {
             b"replace" => only_if = OnlyIf::Always,
-            b"db" => target = database(options.integer()?)?,
+            b"db" => target = database(context, options.integer()?)?,
             _ => return Err(Failure::SYNTAX),
         }
     }

@@ -33,6 +33,7 @@ use Shape::{List, Secret, Switch, Value};
 use generate::{dashed, settings};
 pub use knob::Knob;
 use netdb_core::eviction::{DatabaseLimits, EvictionPolicy};
+use netdb_core::object::{DATABASES, DATABASES_DEFAULT};
 pub use netdb_core::placement::REPLICAS_MAX;
 use netdb_core::placement::WEIGHT_MAX;
 pub use settings::SettingError;
@@ -133,6 +134,10 @@ settings! {
     /// policies, such as allkeys-lru or volatile-ttl. It holds for all members.
     maxmemory_policy: Value("POLICY"), "noeviction";
     maxmemory_policy = eviction_policy() as EvictionPolicy => config.server.limits.policy;
+
+    /// How many databases the clients of this node can select, from 16 to 128. Give all nodes the same.
+    databases: Value("N"), "16";
+    databases = count(DATABASES_DEFAULT.into(), DATABASES.into()) as u8 => config.server.databases;
 
     /// The limit and the policy of one database, such as 1:256MB:allkeys-lru or 0:noeviction; repeat
     /// it for several. They hold for all members.

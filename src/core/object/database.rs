@@ -5,21 +5,25 @@
 //!
 //! ```text
 //! namespace 0        KEY                      or PREFIX 00 KEY, if KEY begins with PREFIX
-//! namespace 1 to 15  PREFIX NUMBER KEY        NUMBER: one byte
+//! namespace 1 to 127 PREFIX NUMBER KEY        NUMBER: one byte
 //! ```
 //!
 //! Each database has the namespace of its own number, until `SWAPDB` exchanges two.
 
 use std::fmt;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{PoisonError, RwLock};
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::name::key_of;
 
-/// The number of databases, as in a Redis with default settings.
-pub const DATABASES: u8 = 16;
+/// The most databases: a set of namespaces is one number, with a bit for each.
+pub const DATABASES: u8 = 128;
+
+/// The number of databases that clients can select by default, as in Redis.
+pub const DATABASES_DEFAULT: u8 = 16;
 
 /// No text begins with the first byte, and the others are arbitrary, so no key that a client has
 /// stored earlier begins like this. There is no NUL, which row names escape, and no brace, which
@@ -43,8 +47,17 @@ impl Namespace {
         (0..DATABASES).map(Self)
     }
 
+    /// The namespaces whose [bits](Self::bit) are set, in the order of their numbers.
+    pub fn among(mut bits: u128) -> impl Iterator<Item = Self> {
+        std::iter::from_fn(move || {
+            let first = Self(bits.trailing_zeros() as u8);
+            bits &= bits.checked_sub(1)?;
+            Some(first)
+        })
+    }
+
     /// Its bit in a set of namespaces.
-    pub fn bit(self) -> u16 {
+    pub fn bit(self) -> u128 {
         1 << self.0
     }
 
@@ -114,28 +127,48 @@ impl From<Namespace> for u8 {
     }
 }
 
-/// Which namespace each database has: a hexadecimal digit for each, that of database 0 first. No
-/// digit occurs twice.
+/// Which namespace each database has. No namespace occurs twice.
+///
+/// Its text has a hexadecimal digit for each of the first 16 databases. If a later database is
+/// swapped, the text has two digits for each of all databases.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct DatabaseOrder(u64);
+pub struct DatabaseOrder([u8; DATABASES as usize]);
 
 impl Default for DatabaseOrder {
     fn default() -> Self {
-        Self(0x0123_4567_89ab_cdef)
+        Self::UNSWAPPED
     }
 }
 
 impl DatabaseOrder {
+    const UNSWAPPED: Self = {
+        let (mut numbers, mut database) = ([0; DATABASES as usize], 0);
+        while database < DATABASES {
+            numbers[database as usize] = database;
+            database += 1;
+        }
+        Self(numbers)
+    };
+
     /// Reads the displayed form.
     pub fn parse(text: &[u8]) -> Option<Self> {
-        let order = Self(u64::from_str_radix(str::from_utf8(text).ok()?, 16).ok()?);
-        let is_used = |namespace| order.namespace(order.database(namespace)) == namespace;
+        let width = match text.len() {
+            length if length == usize::from(DATABASES_DEFAULT) => 1,
+            length if length == 2 * usize::from(DATABASES) => 2,
+            _ => return None,
+        };
+        let mut order = Self::UNSWAPPED;
+        for (number, digits) in order.0.iter_mut().zip(text.chunks(width)) {
+            *number = u8::from_str_radix(str::from_utf8(digits).ok()?, 16).ok()?;
+        }
+        let is_used = |namespace: Namespace| order.0.contains(&namespace.0);
         Namespace::all().all(is_used).then_some(order)
     }
 
     /// The namespace of a database.
+    #[inline]
     pub fn namespace(self, database: u8) -> Namespace {
-        Namespace((self.0 >> shift(database) & 0xf) as u8)
+        Namespace(self.0[place(database)])
     }
 
     /// The database that has a namespace.
@@ -151,39 +184,54 @@ impl DatabaseOrder {
     }
 
     /// The order in which two databases have each other's keys.
-    pub fn swapped(self, one: u8, other: u8) -> Self {
-        let difference = u64::from(self.namespace(one).0 ^ self.namespace(other).0);
-        Self(self.0 ^ (difference << shift(one)) ^ (difference << shift(other)))
+    pub fn swapped(mut self, one: u8, other: u8) -> Self {
+        self.0.swap(place(one), place(other));
+        self
     }
 }
 
 impl fmt::Display for DatabaseOrder {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:016x}", self.0)
+        let (first, later) = self.0.split_at(DATABASES_DEFAULT.into());
+        if Self::UNSWAPPED.0.ends_with(later) {
+            first.iter().try_for_each(|number| write!(f, "{number:x}"))
+        } else {
+            self.0
+                .iter()
+                .try_for_each(|number| write!(f, "{number:02x}"))
+        }
     }
 }
 
-/// An order or none, which threads read without a lock.
+/// An order or none. Every request reads it, and takes no lock unless databases are swapped.
 #[derive(Debug, Default)]
-pub struct SharedOrder(AtomicU64);
+pub struct SharedOrder {
+    is_unswapped: AtomicBool,
+    order: RwLock<Option<DatabaseOrder>>,
+}
 
 impl SharedOrder {
     /// The order that was set last.
+    #[inline]
     pub fn get(&self) -> Option<DatabaseOrder> {
-        let digits = self.0.load(Ordering::Acquire);
-        (digits != 0).then_some(DatabaseOrder(digits))
+        if self.is_unswapped.load(Ordering::Acquire) {
+            return Some(DatabaseOrder::UNSWAPPED);
+        }
+        *self.order.read().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Replaces the order.
     pub fn set(&self, order: Option<DatabaseOrder>) {
-        self.0
-            .store(order.map_or(0, |order| order.0), Ordering::Release);
+        let mut kept = self.order.write().unwrap_or_else(PoisonError::into_inner);
+        *kept = order;
+        self.is_unswapped
+            .store(order == Some(DatabaseOrder::UNSWAPPED), Ordering::Release);
     }
 }
 
-/// The bits below the digit of a database.
-fn shift(database: u8) -> u8 {
-    4 * (DATABASES - 1).saturating_sub(database)
+/// The place of a database in an order. A number from another node may be too high.
+fn place(database: u8) -> usize {
+    database.min(DATABASES - 1).into()
 }
 
 /// The bytes of a row's name that say what kind of row it is, and the rest.
@@ -221,7 +269,11 @@ mod tests {
             0..4,
         );
         let begin = prop_oneof![Just(&b""[..]), Just(&PREFIX[..])];
-        (prop_oneof![0..3_u8, Just(15)], begin, bytes)
+        (
+            prop_oneof![0..3_u8, Just(15), Just(DATABASES - 1)],
+            begin,
+            bytes,
+        )
             .prop_map(|(number, begin, rest)| (Namespace(number), [begin, &rest].concat().into()))
     }
 
@@ -262,6 +314,14 @@ mod tests {
             }
             prop_assert_eq!(DatabaseOrder::parse(order.to_string().as_bytes()), Some(order));
         }
+    }
+
+    #[test]
+    fn an_order_of_the_first_databases_has_the_text_of_earlier_releases() {
+        let order = DatabaseOrder::default().swapped(0, 15);
+        assert_eq!(order.to_string(), "f123456789abcde0");
+        assert_eq!(DatabaseOrder::parse(b"f123456789abcde0"), Some(order));
+        assert!(order.swapped(1, 127).to_string().starts_with("0f7f0203"));
     }
 
     #[test]

@@ -34,7 +34,7 @@ mod tests;
 pub use amount::Decimal;
 pub use bits::{BitAction, BitField, BitOverflow, BitStep};
 pub use counter::{Amendment, Current};
-pub use database::{DATABASES, DatabaseOrder, Namespace, SharedOrder, user_key};
+pub use database::{DATABASES, DATABASES_DEFAULT, DatabaseOrder, Namespace, SharedOrder, user_key};
 pub use expiry::{Expiry, Lapse};
 pub use insertion::{IN_ORDER_MAX, is_field_or_member};
 pub use name::{

@@ -10,6 +10,7 @@ use super::limits::{FRAME_BYTES_MAX, LIBRARIES_MAX, USERS_MAX};
 
 /// A checked part of a backup.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[allow(clippy::large_enum_variant, reason = "parts are read one at a time")]
 pub enum BackupPart {
     /// The origin of the backup; always the first part.
     Header(Header),

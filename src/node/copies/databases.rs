@@ -46,13 +46,12 @@ impl Copies {
 
     /// What this node holds of each namespace that has keys here.
     pub fn namespace_sizes(&self) -> BTreeMap<Namespace, KeyCounts> {
-        let mut sums: BTreeMap<_, _> = Namespace::all()
-            .map(|one| (one, KeyCounts::default()))
-            .collect();
+        let mut sums = BTreeMap::<Namespace, KeyCounts>::new();
         for shard in self.each_shard() {
             for partition in shard.partitions().filter(|one| one.id() != SYSTEM) {
-                for (namespace, sum) in &mut sums {
-                    *sum = sum.with(partition.share(*namespace), u64::saturating_add);
+                for (namespace, share) in partition.shares() {
+                    let sum = sums.entry(namespace).or_default();
+                    *sum = sum.with(share, u64::saturating_add);
                 }
             }
         }

@@ -10,7 +10,7 @@ use netdb_core::placement::PartitionId;
 use netdb_store::{Partition, StoreError};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::{DataUsage, EvictionHand, among};
+use super::{DataUsage, EvictionHand};
 use crate::copies::Copies;
 
 /// The keys that are compared at a time.
@@ -40,7 +40,7 @@ impl EvictionHand {
         &mut self,
         copies: &Copies,
         usage: &DataUsage,
-        namespaces: u16,
+        namespaces: u128,
         count: usize,
         wall_ms: u64,
     ) -> Vec<(PartitionId, Bytes)> {
@@ -51,7 +51,7 @@ impl EvictionHand {
             let copy = shard
                 .partition(self.partition)
                 .filter(|copy| copy.is_whole() && view.group(copy.id()).is_owner);
-            let mut rest = among(namespaces).filter(|one| *one >= self.namespace);
+            let mut rest = Namespace::among(namespaces).filter(|one| *one >= self.namespace);
             let Some((copy, namespace)) =
                 copy.and_then(|copy| Some((copy, rest.find(|one| copy.share(*one).keys > 0)?)))
             else {

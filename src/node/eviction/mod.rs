@@ -52,7 +52,7 @@ struct Evictor {
     /// A key that is too large for one step, and is partly deleted.
     unfinished: Option<Bytes>,
     /// The namespaces in which a whole lap has found nothing to evict, until the next housekeeping.
-    barren: u16,
+    barren: u128,
 }
 
 /// Where the search for keys goes on. It goes round all keys, as the hand of a clock.
@@ -68,14 +68,13 @@ struct EvictionHand {
 /// One limit, and how much of it is used.
 struct Pressure {
     /// The namespaces that count towards it.
-    namespaces: u16,
+    namespaces: u128,
     room: NoRoom,
     /// From so many bytes on writes are refused, although keys can still be evicted.
     bytes_ceiling: u64,
 }
 
 /// What a node holds now.
-#[derive(Default)]
 struct DataUsage {
     pressures: Vec<Pressure>,
     policies: [EvictionPolicy; DATABASES as usize],
@@ -86,9 +85,17 @@ struct DataUsage {
     is_partial: bool,
 }
 
-/// The namespaces whose bits are set.
-fn among(namespaces: u16) -> impl Iterator<Item = Namespace> {
-    Namespace::all().filter(move |one| namespaces & one.bit() != 0)
+impl Default for DataUsage {
+    fn default() -> Self {
+        Self {
+            pressures: Vec::new(),
+            policies: [EvictionPolicy::default(); DATABASES as usize],
+            counts: [KeyCounts::default(); DATABASES as usize],
+            weights: [0; DATABASES as usize],
+            weight: 0,
+            is_partial: false,
+        }
+    }
 }
 
 impl Eviction {
@@ -103,7 +110,7 @@ impl Eviction {
             wait_at: AtomicU64::new(0),
             has_work: AtomicBool::new(false),
             is_any_full: AtomicBool::new(false),
-            full: Ordered::new(Rank::Detail, FullNamespaces::default()),
+            full: Ordered::new(Rank::Detail, [None; DATABASES as usize]),
         }
     }
 

@@ -9,7 +9,7 @@ use netdb_replication::{Call, Effect, RequestError, View};
 use netdb_store::{InjectedFault, NoRoom, Partition};
 
 use super::victims::evict;
-use super::{DataUsage, Eviction, Evictor, FullNamespaces, Pressure, among};
+use super::{DataUsage, Eviction, Evictor, Pressure};
 use crate::copies::Copies;
 
 /// Most samples in one look. They evict more keys than one burst of a client adds.
@@ -138,7 +138,7 @@ impl Eviction {
         }
         let has_work = samples >= SAMPLES_MAX || usage.is_partial;
         let (mut full, mut slack, mut left) =
-            (FullNamespaces::default(), UNSEEN_BYTES_MAX, u64::MAX);
+            ([None; DATABASES as usize], UNSEEN_BYTES_MAX, u64::MAX);
         for one in &usage.pressures {
             let NoRoom { bytes, bytes_max } = one.room;
             let can_evict = one.namespaces & usage.evictable() & !evictor.barren != 0;
@@ -148,7 +148,7 @@ impl Eviction {
                 bytes_max
             };
             if bytes >= refused_from {
-                for its in among(one.namespaces) {
+                for its in Namespace::among(one.namespaces) {
                     full[its.index()] = Some(one.room);
                 }
             }

@@ -5,7 +5,7 @@ use netdb_core::object::{DATABASES, Namespace};
 use netdb_core::placement::SYSTEM;
 use netdb_store::{KeyCounts, NoRoom, Partition};
 
-use super::{DataUsage, Evictor, Pressure, among};
+use super::{DataUsage, Evictor, Pressure};
 use crate::copies::Copies;
 
 /// Keys go in steps of a hundredth of their limit, but of no more bytes than this: enough to share the
@@ -30,7 +30,7 @@ impl Pressure {
 }
 
 impl DataUsage {
-    fn those(&self, holds: impl Fn(EvictionPolicy, KeyCounts) -> bool) -> u16 {
+    fn those(&self, holds: impl Fn(EvictionPolicy, KeyCounts) -> bool) -> u128 {
         Namespace::all()
             .filter(|one| holds(self.policies[one.index()], self.counts[one.index()]))
             .map(Namespace::bit)
@@ -38,7 +38,7 @@ impl DataUsage {
     }
 
     /// The namespaces with keys that may be evicted.
-    pub(super) fn evictable(&self) -> u16 {
+    pub(super) fn evictable(&self) -> u128 {
         self.those(|policy, counts| match policy {
             EvictionPolicy::NoEviction => false,
             EvictionPolicy::AllKeys(_) => counts.keys > 0,
@@ -46,8 +46,8 @@ impl DataUsage {
         })
     }
 
-    pub(super) fn keys(&self, namespaces: u16) -> u64 {
-        among(namespaces)
+    pub(super) fn keys(&self, namespaces: u128) -> u64 {
+        Namespace::among(namespaces)
             .map(|one| self.counts[one.index()].keys)
             .sum()
     }
@@ -56,22 +56,21 @@ impl DataUsage {
 impl Evictor {
     pub(super) fn measure(&mut self, copies: &Copies) -> DataUsage {
         let (order, mut usage) = (copies.database_order(|| ()), DataUsage::default());
-        let (mut limited, mut evicting) = (Vec::new(), Vec::new());
+        let mut limited = Vec::new();
         for database in 0..DATABASES {
             let (namespace, (bytes_max, policy)) =
                 (order.namespace(database), self.limits.of(database));
             usage.policies[namespace.index()] = policy;
             limited.extend(bytes_max.map(|bytes_max| (namespace, bytes_max)));
-            evicting.extend(policy.order().map(|_| namespace));
         }
         let mut pieces = 0;
         for shard in copies.shards() {
             self.count_on(&mut pieces);
             for copy in shard.lock().partitions().filter(|copy| copy.id() != SYSTEM) {
                 usage.weight += copy.weight();
-                for namespace in &evicting {
+                for (namespace, share) in copy.shares() {
                     let sum = &mut usage.counts[namespace.index()];
-                    *sum = sum.with(copy.share(*namespace), u64::saturating_add);
+                    *sum = sum.with(share, u64::saturating_add);
                 }
                 if limited.is_empty() {
                     continue;
@@ -97,10 +96,10 @@ impl Evictor {
         let all = self
             .limits
             .of_all()
-            .map(|most| pressure(u16::MAX, usage.weight, most));
+            .map(|most| pressure(u128::MAX, usage.weight, most));
         let memory = copies.storage().room().map(|room| Pressure {
             bytes_ceiling: room.bytes_max().saturating_add(room.bytes_max() / 2),
-            ..pressure(u16::MAX, room.bytes(), room.bytes_max())
+            ..pressure(u128::MAX, room.bytes(), room.bytes_max())
         });
         usage.pressures = own.chain(all).chain(memory).collect();
         let read = usage

@@ -36,6 +36,8 @@ pub struct Session {
     pub protocol: Protocol,
     /// The database that the client has selected.
     pub database: u8,
+    /// How many databases it can select, if not as many as the clients of this node.
+    pub databases: Option<u8>,
     /// Whether it wants replies.
     pub replies: ReplyMode,
     /// Whether the node had not joined when the client's last pipeline began. Then the whole
@@ -112,6 +114,7 @@ impl Session {
             notifier: Arc::default(),
             protocol: Protocol::Resp2,
             database: 0,
+            databases: None,
             replies: ReplyMode::On,
             is_loading: false,
             identity: None,
@@ -160,6 +163,7 @@ impl Session {
             outbox: Arc::clone(&self.outbox),
             events: self.events.clone(),
             database: self.database,
+            databases: self.databases,
             identity: self.identity.clone(),
             rights_version: self.rights_version,
             refusals: self.refusals.clone(),

@@ -23,6 +23,8 @@ pub(crate) struct TurnProgram {
     /// None for a client that may do everything.
     pub(crate) user: Option<Bytes>,
     pub(crate) database: u8,
+    /// How many databases the client's node offers: a `SELECT` must not fail on the primary alone.
+    pub(crate) databases: u8,
     pub(crate) speaks_resp3: bool,
     /// The keyspace events that the client's node publishes.
     pub(crate) events: u16,
@@ -54,6 +56,7 @@ impl TurnProgram {
             client: session.record.addr(),
             user: session.limited_user(),
             database: session.database,
+            databases: context.databases(),
             speaks_resp3: session.protocol == Protocol::Resp3,
             events: context.events().bits(),
             needs_together,

@@ -65,6 +65,7 @@ async fn answer(
         .access
         .act_as(node, &mut session, program.user.as_ref())?;
     session.database = program.database;
+    session.databases = Some(program.databases);
     if program.speaks_resp3 {
         session.protocol = Protocol::Resp3;
     }

@@ -239,6 +239,12 @@ impl<'a> Context<'a> {
             .database_order_in_batch(|| self.release())
     }
 
+    /// How many databases the client can select.
+    pub fn databases(&self) -> u8 {
+        let own = self.session.databases;
+        own.unwrap_or_else(|| self.node.profile().server.databases)
+    }
+
     /// The namespace of the selected database.
     pub fn namespace(&self) -> Namespace {
         self.database_order().namespace(self.session.database)

@@ -9,7 +9,7 @@ use std::mem::take;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use netdb_core::object::{DATABASES, user_key};
+use netdb_core::object::user_key;
 use netdb_node::request::RequestError;
 use netdb_resp::{Value, parse_i64};
 
@@ -100,7 +100,7 @@ impl Needs {
                         .get(1)
                         .and_then(|text| u8::try_from(parse_i64(text)?).ok());
                     database = number
-                        .filter(|number| *number < DATABASES)
+                        .filter(|number| *number < context.databases())
                         .unwrap_or(database);
                 }
                 RunsOn::Primary => {

@@ -267,3 +267,18 @@ fn lists_and_sorted_sets_move_and_are_named_without_a_prefix() {
     assert_eq!(items(ask(&mut two, "LMPOP 1 l LEFT"))[0], Value::bulk("l"));
     assert_eq!(ask(&mut two, "ZRANK z b"), Value::Integer(1));
 }
+
+#[test]
+fn a_transaction_has_the_databases_of_its_own_node_on_the_primary() {
+    let mut cluster = crate::support::Cluster::start(1);
+    cluster.add_with(&["--databases", "128"]);
+    cluster.await_whole();
+    let (primary, node) = (&cluster.nodes[0], &cluster.nodes[1]);
+    for line in ["MULTI", "SELECT 127", "INCR k", "EXEC"] {
+        call(node, line);
+    }
+    assert_eq!(call(node, "GET k"), Value::bulk("1"));
+    assert_eq!(call(primary, "GET k"), Value::Null);
+    assert_eq!(call(node, "SWAPDB 0 127"), Value::ok());
+    assert_eq!(call(primary, "GET k"), Value::bulk("1"));
+}

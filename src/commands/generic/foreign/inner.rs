@@ -21,6 +21,8 @@ impl InnerClient {
     /// The caller's rights to the outer command and its keys cover the steps.
     pub(super) fn of(context: &Context<'_>) -> Self {
         let mut driver = Driver::within(context);
+        // Another member may offer more databases than this one.
+        driver.session_mut().databases = Some(netdb_core::object::DATABASES);
         let identity = &mut driver.session_mut().identity;
         *identity = identity.take().map(|user| user.for_steps());
         Self {

@@ -4,7 +4,6 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use netdb_config::{AuthClients, Knob};
-use netdb_core::object::DATABASES;
 use netdb_runtime::Handle;
 use netdb_server::state::ServerState;
 
@@ -84,7 +83,7 @@ pub(super) fn parameters(node: &Handle, shared: &ServerState) -> Vec<Parameter> 
             yes_or_no(shared.settings.is_cluster_enabled()),
         )
         .sets("cluster_enabled", switch),
-        shown("databases", DATABASES),
+        shown("databases", node.profile().server.databases),
         shown("evict-after", ms(tuning.evict_after)).sets("evict_after", own),
         shown("latency-monitor-threshold", monitor.latency().threshold())
             .sets("latency_monitor_threshold", count),

@@ -75,6 +75,7 @@ fn example(knob: &Knob) -> &'static str {
         "client_memory" | "maxmemory" => "777MB",
         "maxmemory_policy" => "allkeys-lru",
         "database_limits" => "1:7MB:allkeys-lru",
+        "databases" => "32",
         "unixsocketperm" => "770",
         "argument_max" => "7MB",
         "dot_log_age" | "evict_after" | "max_lag" => "77m",

@@ -18,7 +18,8 @@ let used = [];
 
 /** Offers the databases, with the keys that this node has of each. */
 export function showDatabases(info) {
-  const keys = Array.from({ length: DATABASES }, (_, n) => /keys=(\d+)/.exec(info[`db${n}`] ?? "")?.[1]);
+  const length = Math.max(DATABASES, ...Object.keys(info).map((name) => Number(/^db(\d+)$/.exec(name)?.[1] ?? 0) + 1));
+  const keys = Array.from({ length }, (_, n) => /keys=(\d+)/.exec(info[`db${n}`] ?? "")?.[1]);
   used = [...keys.keys()].filter((n) => keys[n]);
   for (const select of [at("database"), at("console-database")]) {
     keys.forEach((number, n) => {

@@ -82,14 +82,14 @@ impl Partition {
         let totals = self.table.totals();
         let mut census = NamespaceCensus {
             of: (self.id, self.actor),
-            weights: Default::default(),
+            weights: [0; DATABASES as usize],
             rest: None,
         };
         for (namespace, growth) in totals.growth.iter() {
             census.add(namespace, growth.wrapping_neg());
         }
-        match Namespace::all().find(|one| self.share(*one).keys == totals.keys) {
-            Some(only) => census.add(only, self.weight()),
+        match self.shares().find(|(_, share)| share.keys == totals.keys) {
+            Some((only, _)) => census.add(only, self.weight()),
             None => census.rest = Some((self.table.told(self.engine.snapshot(self.id))?, None)),
         }
         Ok(census)

@@ -21,6 +21,12 @@ impl Partition {
         self.table.totals().share(namespace)
     }
 
+    /// The shares of the first namespace and of all others that hold something.
+    pub fn shares(&self) -> impl Iterator<Item = (Namespace, KeyCounts)> {
+        let plain = (Namespace::PLAIN, self.share(Namespace::PLAIN));
+        std::iter::once(plain).chain(self.table.totals().prefixed.iter())
+    }
+
     /// The value in a row, even if this copy is incomplete.
     ///
     /// # Errors
