@@ -83,9 +83,10 @@ pub const LIMITS: Format = only("choice of limits", 1);
 pub const PASSWORD: Format = only("password of the last start", 1);
 
 /// A node's log of decisions: the first byte of its record 0. In format 2, a write of an entry
-/// leaves out what follows from the one before it.
+/// leaves out what follows from the one before it. A log has format 3 while it is forced to a certain disk.
 pub const DECISIONS: Format = Format {
     oldest: 1,
+    newest: 3,
     ..only("log of decisions", 2)
 };
 

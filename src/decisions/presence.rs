@@ -14,6 +14,7 @@ const STALL: Duration = Duration::from_secs(1);
 #[derive(Default)]
 pub(crate) struct Presence {
     boot: Option<u64>,
+    disk: Option<u64>,
     awake: Instant,
     /// When `awake` was last advanced.
     stepped: Instant,
@@ -48,6 +49,15 @@ impl Presence {
 
     pub(crate) fn boot(&self) -> Option<u64> {
         self.boot
+    }
+
+    pub(crate) fn set_disk(&mut self, disk: u64) {
+        self.disk = Some(disk);
+    }
+
+    /// Names the place of the data across boots. A copy of the data has another name.
+    pub(crate) fn disk(&self) -> Option<u64> {
+        self.disk
     }
 
     /// Counts only the time in which this process ran, so that it blames no other for its own pause.

@@ -102,6 +102,10 @@ pub enum InjectedFault {
     RepeatBeyondLog,
     /// N54: a voter that may have lost entries keeps its vote (R38).
     KeepVoteAfterLoss,
+    /// N85: a voter that has recorded that it forces its log confirms before the fsync (R64).
+    ConfirmUnforced,
+    /// N86: a copy of a forced log counts as whole (R64).
+    TrustCopiedLog,
     /// N55: a decision is answered before each owner has applied it or is excused (R39).
     AnswerBeforeVisible,
     /// N56: rows of a decision that the log has not brought in time are merged without the rest (R40).

@@ -42,6 +42,7 @@ mod invariants;
 mod mutations;
 mod one_redis;
 mod plan;
+mod reboots;
 mod regions;
 mod room;
 mod search;

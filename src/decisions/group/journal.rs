@@ -29,6 +29,8 @@ pub(crate) enum LogTrust {
     /// If the machine has not lost its power since.
     InBoot(u64),
     Never,
+    /// If the log is still on this disk, and no copy: each entry is forced, since a voter is missing.
+    OnDisk(u64),
 }
 
 /// What must be on the disk before the node speaks.
@@ -115,7 +117,9 @@ impl LogWriter {
             entries.push(decoded(&entry)?);
         }
         self.kept = first..first + entries.len() as u64;
-        (self.pledges, self.base) = (Some(pledges), base.position);
+        // A killed process may have left entries before their fsync. Pledging anew forces them.
+        let is_pledged = !matches!(pledges.trust, LogTrust::OnDisk(_));
+        (self.pledges, self.base) = (is_pledged.then_some(pledges), base.position);
         let raft = |(_, hard)| Raft::new(me, hard, RaftLog::of(base, entries), applied);
         Ok(Some((pledges, pledges.seat.map(raft), parent)))
     }
@@ -143,7 +147,11 @@ impl LogWriter {
         let mut is_forced = false;
         if let Some(store) = &self.store {
             let (last, applied) = raft.map_or((0, 0), |of| (of.last_index(), of.applied()));
-            let state = (DECISIONS.written as u8, pledges, base, applied);
+            let format = match pledges.trust {
+                LogTrust::OnDisk(_) => DECISIONS.newest,
+                _ => DECISIONS.written,
+            };
+            let state = (format as u8, pledges, base, applied);
             let state = match parent {
                 None => encoded(&state)?,
                 parent => encoded(&(state, parent))?,
@@ -219,4 +227,19 @@ fn encoded(value: &impl Serialize) -> Result<Bytes, EngineError> {
 fn decoded<T: serde::de::DeserializeOwned>(record: &[u8]) -> Result<T, EngineError> {
     codec::decode::<T, { codec::DECODED_BYTES_MAX }>(record)
         .map_err(|_| EngineError::Damaged("a record of the log of decisions"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_state_of_format_3_is_read() {
+        let sample = [3, 0, 0, 3, 77, 2, 9, 1, 5, 6, 1, 11];
+        let (format, pledges, base, applied): StateRecord = decoded(&sample).unwrap();
+        assert_eq!(DECISIONS.check(format.into()), Ok(()));
+        assert_eq!(pledges.trust, LogTrust::OnDisk(77));
+        assert_eq!((base.position.index, applied), (9, 11));
+        assert!(base.voters.has(NodeId(5), 6));
+    }
 }

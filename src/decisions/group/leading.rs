@@ -314,7 +314,7 @@ fn successor(
     best.map(|(id, _, reason)| (id, reason))
 }
 
-type Standings = BTreeMap<NodeId, (SelfReport, Instant)>;
+pub(super) type Standings = BTreeMap<NodeId, (SelfReport, Instant)>;
 
 /// The other voters that could take over, each with the last entry that it has stored.
 pub(crate) fn fit_voters<'a>(

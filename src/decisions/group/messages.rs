@@ -8,7 +8,7 @@ use netdb_replication::{
     Durability, EntryPayload, GroupId, GroupNote, LossReason, NodeStorage, PartitionMessage,
     ProposalResult, SelfReport, WithinGroup,
 };
-use netdb_store::{InjectedFault, LogStore};
+use netdb_store::LogStore;
 
 use super::RaftGroup;
 use super::journal::{Journaled, LogTrust, Pledges};
@@ -21,15 +21,17 @@ const WITHHELD_MAX: usize = 4_096;
 
 impl RaftGroup {
     pub(super) fn pledges(&self, storage: &NodeStorage, presence: &Presence) -> Pledges {
-        let is_forced = presence.is_closed() || storage.durability() == Durability::Always;
+        let trust = if presence.is_closed() || storage.durability() == Durability::Always {
+            LogTrust::Always
+        } else if let Some(disk) = presence.disk().filter(|_| self.is_indispensable) {
+            LogTrust::OnDisk(disk)
+        } else {
+            presence.boot().map_or(LogTrust::Never, LogTrust::InBoot)
+        };
         Pledges {
             latest: self.latest,
             seat: self.shared_seat().map(|seat| (seat.id, seat.raft.hard())),
-            trust: if is_forced {
-                LogTrust::Always
-            } else {
-                presence.boot().map_or(LogTrust::Never, LogTrust::InBoot)
-            },
+            trust,
         }
     }
 
@@ -112,11 +114,7 @@ impl RaftGroup {
         self.review_fitness(context);
         self.review_peers(context);
         if let Some(seat) = &mut self.seat {
-            if let Some(trust) = found_trust
-                && trust != LogTrust::Always
-                && Some(trust) != context.presence.boot().map(LogTrust::InBoot)
-                && !context.breaks(InjectedFault::KeepVoteAfterLoss)
-            {
+            if found_trust.is_some_and(|trust| !trust.holds(context)) {
                 seat.raft.forget(context.random());
                 context.note(GroupNote::Forgot);
             }
@@ -306,6 +304,9 @@ impl RaftGroup {
 
     /// Writes the log, and sends the messages of Raft that the disk allows.
     pub(crate) fn persist_and_send(&mut self, context: &mut StepContext<'_>) {
+        self.is_indispensable = self
+            .shared_seat()
+            .is_some_and(|seat| seat.is_indispensable(context, &self.standings));
         let pledges = self.pledges(context.storage, context.presence);
         if !self.has_failed_engine && context.can_store() {
             match self.write_log(pledges) {
@@ -352,7 +353,7 @@ impl RaftGroup {
                 .as_mut()
                 .map_or(LogPosition::default(), |of| of.raft.mark_written());
             let needs_fsync = written != Journaled::Entries { is_forced: false }
-                || trust == LogTrust::Always
+                || trust.needs_fsync(context)
                 || context.storage.engine().is_behind();
             // Later entries do not count before earlier ones.
             if !needs_fsync && self.journal.awaits_fsync() {

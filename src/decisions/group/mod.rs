@@ -20,6 +20,7 @@ mod retention;
 mod standings;
 mod status;
 mod steps;
+mod trust;
 
 use std::collections::BTreeMap;
 use std::mem;
@@ -62,6 +63,8 @@ pub(crate) struct RaftGroup {
     parent: Option<GroupId>,
     /// Whether the log that the start has found is sure to be whole, until the first step has acted on that.
     found_trust: Option<LogTrust>,
+    /// Whether this node is a voter of a bare majority, and so [forces its log](trust).
+    is_indispensable: bool,
     /// The greatest group that this node has heard of, and what has become of it.
     latest: Option<(GroupId, GroupFate)>,
 

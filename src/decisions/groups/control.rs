@@ -14,6 +14,12 @@ impl Decisions {
         self.groups.lock().presence.set_boot(boot);
     }
 
+    /// Names the place of the data across boots. A log that was forced there is whole, and a copy of it
+    /// may not be.
+    pub fn set_disk(&self, disk: u64) {
+        self.groups.lock().presence.set_disk(disk);
+    }
+
     /// Whether the requests for one primary that one caller submits are decided in their order.
     pub fn keeps_order(&self) -> bool {
         self.inbox.has_group()

@@ -3,6 +3,7 @@
 //! | file | what |
 //! |---|---|
 //! | `world` | the nodes, their messages, and the steps that can happen |
+//! | `power` | what a reboot or a restored snapshot leaves of a voter |
 //! | `history` | the true history, kept outside the nodes, and the rules that it must fulfil |
 //! | `model` | every schedule of small worlds, and the mistakes that these must show |
 //! | `random` | long schedules of five nodes, which must heal and fall silent |
@@ -15,6 +16,7 @@
 
 mod history;
 mod model;
+mod power;
 mod random;
 mod stories;
 mod transcripts;

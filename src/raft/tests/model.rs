@@ -11,6 +11,7 @@ use stateright::{Checker, HasDiscoveries, Model, Property};
 
 use super::history::Rule;
 use super::is_large;
+use super::power::RebootRule;
 use super::world::{A, B, C, D, HEAVY, Letter, Loss, Pace, Step, Witness, World};
 use crate::{RaftFault, RaftMessage};
 
@@ -39,6 +40,9 @@ enum Event {
     Restart(usize),
     /// A crash that loses entries, the log or the disk.
     Amnesia(usize),
+    ToggleForcing(usize),
+    Reboot(usize),
+    Restore(usize),
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -80,6 +84,9 @@ struct Scenario {
     witnesses: &'static [Witness],
     /// The mistakes that must break a rule here.
     shows: &'static [RaftFault],
+    reboot_rule: RebootRule,
+    /// The rules for reboots that must fail here.
+    refutes: &'static [RebootRule],
 }
 
 struct Search {
@@ -119,6 +126,9 @@ impl Search {
                 .collect(),
             Event::Compaction(node) => vec![Action::Step(node, Step::Compact)],
             Event::Restart(node) => vec![Action::Step(node, Step::Crash(Loss::Nothing))],
+            Event::ToggleForcing(node) => vec![Action::Step(node, Step::ToggleForcing)],
+            Event::Reboot(node) => vec![Action::Step(node, Step::Reboot)],
+            Event::Restore(node) => vec![Action::Step(node, Step::Restore)],
             Event::Amnesia(node) => [Loss::Entries(1), Loss::RaftLog, Loss::Disk]
                 .map(|loss| Action::Step(node, Step::Crash(loss)))
                 .into(),
@@ -213,6 +223,7 @@ impl Model for Search {
 /// Searches breadth first. Returns a schedule that breaks a rule.
 fn explore(scenario: Scenario, fault: Option<RaftFault>) -> Option<String> {
     let mut start = World::settled(scenario.nodes, scenario.voters, fault);
+    start.add_volumes(scenario.reboot_rule);
     (scenario.story)(&mut start);
     assert_eq!(start.broken, None, "{}: in the story", scenario.name);
     start.seen = 0;
@@ -263,6 +274,14 @@ fn alone(world: &mut World, step: Step) {
     world.lose(|_| true);
 }
 
+/// After a snapshot of `B`, `C` is elected and commits with `B`. `A` still takes itself for the leader.
+fn depose_unnoticed(world: &mut World) {
+    world.step(B, Step::SnapshotVolume);
+    assert!(world.elect(&[C, B]));
+    world.settle(|letter| letter.is_within(&[B, C]));
+    world.lose(|_| true);
+}
+
 const THREE: Scenario = Scenario {
     name: "",
     nodes: 3,
@@ -272,6 +291,8 @@ const THREE: Scenario = Scenario {
     loses: |_| false,
     witnesses: &[],
     shows: &[],
+    reboot_rule: RebootRule::Forced,
+    refutes: &[],
 };
 
 const SCENARIOS: &[Scenario] = &[
@@ -430,6 +451,63 @@ const SCENARIOS: &[Scenario] = &[
         witnesses: &[Witness::Installed],
         ..THREE
     },
+    Scenario {
+        name: "two of three reboot while they force",
+        story: |world| {
+            for node in [A, B] {
+                world.step(node, Step::ToggleForcing);
+            }
+            world.step(A, Step::Propose(0));
+            world.step(A, Step::Reboot);
+        },
+        budget: &[Event::Reboot(B), Event::Election(A), Event::Election(B)],
+        loses: |letter| letter.to == C,
+        witnesses: &[Witness::Elected, Witness::FollowerCommitsFirst],
+        ..THREE
+    },
+    Scenario {
+        name: "forcing begins and ends",
+        story: |world| world.step(A, Step::Propose(0)),
+        budget: &[
+            Event::ToggleForcing(B),
+            Event::ToggleForcing(B),
+            Event::Reboot(B),
+            Event::Election(C),
+        ],
+        loses: |letter| !letter.is_within(&[A, B]),
+        witnesses: &[Witness::Elected, Witness::FollowerCommitsFirst],
+        refutes: &[RebootRule::RecordLate],
+        ..THREE
+    },
+    Scenario {
+        name: "a stale leader and a restored snapshot",
+        story: depose_unnoticed,
+        budget: &[
+            Event::Restore(B),
+            Event::Reboot(B),
+            Event::Proposal,
+            Event::Election(A),
+        ],
+        loses: |letter| !letter.is_within(&[A, B]),
+        refutes: &[RebootRule::CatchUp],
+        ..THREE
+    },
+    Scenario {
+        name: "a stale leader and a restored snapshot of a forced log",
+        story: |world| {
+            world.step(B, Step::ToggleForcing);
+            depose_unnoticed(world);
+        },
+        budget: &[
+            Event::Restore(B),
+            Event::Reboot(B),
+            Event::Proposal,
+            Event::Election(A),
+        ],
+        loses: |letter| !letter.is_within(&[A, B]),
+        refutes: &[RebootRule::TrustCopies],
+        ..THREE
+    },
 ];
 
 #[test]
@@ -447,6 +525,25 @@ fn every_mistake_is_found() {
         for fault in scenario.shows {
             let schedule = explore(*scenario, Some(*fault));
             println!("{}", schedule.unwrap_or_else(|| panic!("{fault:?} passes")));
+        }
+    }
+}
+
+#[test]
+fn every_other_rule_for_reboots_fails() {
+    for scenario in SCENARIOS {
+        for &reboot_rule in scenario.refutes {
+            let schedule = explore(
+                Scenario {
+                    reboot_rule,
+                    ..*scenario
+                },
+                None,
+            );
+            println!(
+                "{reboot_rule:?}, {}",
+                schedule.unwrap_or_else(|| panic!("{reboot_rule:?} passes"))
+            );
         }
     }
 }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use netdb_core::clock::NodeId;
 
 use super::history::{History, Item, Rule};
+use super::power::{RebootRule, Volume};
 use crate::{HardState, Raft, RaftFault, RaftLog, RaftMessage, Voters};
 
 pub const A: usize = 0;
@@ -95,6 +96,12 @@ pub enum Step {
     Reach(usize, bool),
     Compact,
     Crash(Loss),
+    /// Begins or ends forcing the log to its [`Volume`].
+    ToggleForcing,
+    SnapshotVolume,
+    Reboot,
+    /// A reboot with the snapshot of the volume.
+    Restore,
     Write,
     /// The oldest write reaches the disk.
     Store,
@@ -117,7 +124,7 @@ pub enum Witness {
 }
 
 /// A log, and how far it is applied.
-type Image = (RaftLog<Item>, u64);
+pub type Image = (RaftLog<Item>, u64);
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Node {
@@ -126,6 +133,9 @@ pub struct Node {
     hard: HardState,
     disk: Arc<Image>,
     writes: VecDeque<Arc<Image>>,
+    volume: Option<Volume>,
+    /// The incarnation that [`RebootRule::CatchUp`] gives back.
+    former: Option<u64>,
 }
 
 /// Nodes and letters are shared between worlds, and hashed once.
@@ -156,6 +166,8 @@ impl World {
                 hard: raft.hard(),
                 disk: Arc::new((raft.log().clone(), raft.applied())),
                 writes: VecDeque::new(),
+                volume: None,
+                former: None,
                 raft,
             };
             (Arc::new(node), None)
@@ -183,6 +195,14 @@ impl World {
         assert_eq!(world.raft(A).log().voters().nodes.len(), voters);
         world.seen = 0;
         world
+    }
+
+    /// From now on, a stored entry is safe from a reboot only if it was forced.
+    pub fn add_volumes(&mut self, rule: RebootRule) {
+        for node in self.nodes() {
+            let node = self.node_mut(node);
+            node.volume = Some(Volume::new(rule, node.disk.clone()));
+        }
     }
 
     pub fn nodes(&self) -> std::ops::Range<usize> {
@@ -278,6 +298,7 @@ impl World {
                 self.run(node, Step::Store);
             }
         }
+        self.count_if_caught_up(node);
         if pace != Pace::Idle {
             while self.raft(node).next_to_apply().is_some() {
                 self.run(node, Step::Apply);
@@ -286,6 +307,19 @@ impl World {
         }
         let all = self.nodes.iter().map(|(node, _)| &node.raft);
         self.broken = (self.broken).or_else(|| self.history.judge(self.raft(node), all));
+    }
+
+    /// [`RebootRule::CatchUp`] at its best: the node knows the leader's log as of this moment.
+    fn count_if_caught_up(&mut self, at: usize) {
+        let Node {
+            raft, former, disk, ..
+        } = self.node(at);
+        if let Some((former, leader)) = former.zip(raft.leader())
+            && self.raft(leader.0 as usize).log().last() == disk.0.last()
+        {
+            let node = self.node_mut(at);
+            (node.raft.hard.incarnation, node.former) = (former, None);
+        }
     }
 
     fn run(&mut self, at: usize, step: Step) {
@@ -315,6 +349,9 @@ impl World {
             }
             Step::Compact => raft.compact(u64::MAX),
             Step::Crash(loss) => node.crash(loss, fault),
+            Step::ToggleForcing => node.volume.as_mut().unwrap().toggle_forcing(&node.disk),
+            Step::SnapshotVolume => node.volume.as_mut().unwrap().take_snapshot(node.hard),
+            Step::Reboot | Step::Restore => node.reboot(step == Step::Restore, fault),
             Step::Write => {
                 let is_whole = node.write();
                 self.require(Rule::WrittenLog, is_whole);
@@ -430,7 +467,25 @@ impl Node {
     fn store(&mut self) {
         if let Some(image) = self.writes.pop_front() {
             self.raft.mark_stored(image.0.last());
+            if let Some(volume) = &mut self.volume {
+                volume.store(&image);
+            }
             self.disk = image;
+        }
+    }
+
+    fn reboot(&mut self, is_restored: bool, fault: Option<RaftFault>) {
+        let (volume, unused) = (self.volume.as_mut().unwrap(), self.hard.incarnation + 1);
+        if is_restored {
+            self.hard = volume.restore().unwrap_or(self.hard);
+        }
+        let ((image, is_whole), rule) = (volume.boot(), volume.rule());
+        self.disk = image;
+        self.crash(Loss::Nothing, fault);
+        if !is_whole {
+            self.former = (rule == RebootRule::CatchUp).then_some(self.hard.incarnation);
+            self.raft.forget(unused);
+            self.hard = self.raft.hard();
         }
     }
 

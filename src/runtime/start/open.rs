@@ -23,7 +23,7 @@ use crate::error::StartError;
 use crate::profile::NodeProfile;
 use crate::settings::value_bytes_within;
 use crate::system::background::aside;
-use crate::system::boot::boot_of;
+use crate::system::boot::{boot_of, disk_of};
 use crate::system::clock::{TimeSource, wall_ms, whole_ms};
 use crate::system::memory;
 
@@ -70,6 +70,9 @@ pub(super) fn open_store(
     let stored = directory.as_deref().map(engine_directory);
     if let Some(boot) = stored.as_deref().and_then(boot_of) {
         data.decisions().set_boot(boot);
+    }
+    if let Some(disk) = stored.as_deref().and_then(disk_of) {
+        data.decisions().set_disk(disk);
     }
     let quarantine = stored.as_deref().and_then(quarantine_of);
     if quarantine.is_some() {

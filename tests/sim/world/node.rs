@@ -73,6 +73,8 @@ pub struct Host {
     pub life: u64,
     /// Counts the crashes that were more than the end of a process.
     boot: u64,
+    /// Counts the disks that have replaced the first.
+    disk: u64,
     pub process: Option<Process>,
     /// The error of the node's wall clock.
     pub skew_ms: i64,
@@ -126,6 +128,7 @@ impl Host {
             backup: None,
             life: 0,
             boot: 0,
+            disk: 0,
             process: None,
             skew_ms: 0,
             clock_rate: 1_000,
@@ -199,6 +202,7 @@ impl Host {
         }
         data.cluster().await_members(wait_max);
         data.decisions().set_boot(self.boot);
+        data.decisions().set_disk(self.disk);
         self.process = Some(Process {
             membership,
             data,
@@ -257,6 +261,7 @@ impl Host {
         self.process = None;
         self.paused_until = Duration::ZERO;
         self.replaced |= matches!(disk, Disk::Wiped | Disk::Restored);
+        self.disk += u64::from(matches!(disk, Disk::Wiped | Disk::Restored));
         self.boot += u64::from(disk != Disk::Kept);
         self.interrupted &= disk != Disk::Wiped;
         if let Some(files) = &mut self.files {

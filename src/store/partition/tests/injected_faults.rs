@@ -16,7 +16,7 @@ use crate::partition::DeltaAnswer;
 
 impl InjectedFault {
     /// Each fault with its counterexample on the protocol page and the rule that it breaks.
-    const CATALOGUE: [(Self, &'static str, &'static str); 73] = [
+    const CATALOGUE: [(Self, &'static str, &'static str); 75] = [
         (Self::ReuseActorAfterCrash, "N01", "R1"),
         (Self::ReuseActorAfterDiskLoss, "N01w", "R1"),
         (Self::PushClaimsItsContext, "N02", "R2"),
@@ -61,6 +61,8 @@ impl InjectedFault {
         (Self::RepeatWithoutTicket, "N52", "R37"),
         (Self::RepeatBeyondLog, "N53", "R37"),
         (Self::KeepVoteAfterLoss, "N54", "R38"),
+        (Self::ConfirmUnforced, "N85", "R64"),
+        (Self::TrustCopiedLog, "N86", "R64"),
         (Self::AnswerBeforeVisible, "N55", "R39"),
         (Self::MergeAheadOfLog, "N56", "R40"),
         (Self::NeverFlush, "N57", "R41"),

@@ -84,6 +84,8 @@ fn story(mutation: InjectedFault) -> (&'static str, Story) {
         | InjectedFault::RepeatWithoutTicket
         | InjectedFault::RepeatBeyondLog
         | InjectedFault::KeepVoteAfterLoss
+        | InjectedFault::ConfirmUnforced
+        | InjectedFault::TrustCopiedLog
         | InjectedFault::GiveBackWithoutAsking => unreachable!("it breaks a rule of nodes"),
         InjectedFault::ReuseActorAfterDrop => {
             story!(stories::n16_a_partition_that_comes_back_issues_no_dot_twice)
