@@ -39,6 +39,7 @@ mod cluster {
         mod power;
     }
     mod members {
+        mod absence;
         mod clocks;
         mod data;
         mod membership;

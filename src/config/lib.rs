@@ -215,7 +215,8 @@ pub struct Config {
     pub sync_interval_ms: u64,
     /// The most bytes per second that this node fetches to catch up with others.
     pub sync_rate: NonZeroU64,
-    /// The most bytes that the dot logs of all partitions may take together.
+    /// The most bytes that the dot logs of all partitions may take together; 0 for a share of the memory
+    /// budget.
     pub dot_log_bytes: u64,
     /// How long the dot logs remember writes for an unreachable replica, in milliseconds.
     pub dot_log_age_ms: u64,
@@ -287,7 +288,7 @@ impl Default for Config {
             write_timeout_ms: 2_000,
             sync_interval_ms: 1_000,
             sync_rate: const { NonZeroU64::new(100_000_000).unwrap() },
-            dot_log_bytes: 1_000_000_000,
+            dot_log_bytes: 0,
             dot_log_age_ms: 24 * 3_600_000,
             clients_max: 10_000,
             client_memory: 0,

@@ -547,7 +547,8 @@ impl Node {
             }
             self.copies.storage().note_commit();
         }
-        self.eviction.keep_house_within_limits(&view);
+        let log_bytes_max = self.eviction.keep_house_within_limits(&view);
+        self.copies.bound_dot_logs(&view, log_bytes_max);
         self.anti_entropy.keep_house(call, &view);
         self.cluster.check_place_by(now.mono);
     }

@@ -43,6 +43,51 @@ const TABLES_OPEN_MAX: usize = 900;
 /// The fewest open tables that the engine accepts.
 const TABLES_OPEN_MIN: usize = 10;
 
+/// For absent members, the dot logs may take one part in eight of the budget, and the logs of
+/// decisions another.
+const LOGS_PART: u64 = 8;
+
+/// While all members are there, logs may take so many times as much. They then hold only the last
+/// moments, and a burst of writes should not cost a full sync.
+const LOGS_BURST: u64 = 4;
+
+/// The most bytes of dot logs: five million writes.
+pub const DOT_LOGS_BYTES_MAX: u64 = 1_000_000_000;
+
+/// The most bytes of applied decisions: some seconds at the highest rate.
+const DECISION_LOGS_BYTES_MAX: u64 = 64 * 1024 * 1024;
+
+/// How much a node keeps in memory for members that lack writes. Beyond that they get a full sync.
+#[derive(Clone, Copy, Debug)]
+pub struct LogBudget {
+    share: u64,
+    is_dot_log_chosen: bool,
+}
+
+impl LogBudget {
+    /// The share of a memory budget. It leaves the dot logs alone if an operator has chosen their size.
+    pub const fn within(memory_budget: u64, is_dot_log_chosen: bool) -> Self {
+        Self {
+            share: memory_budget / LOGS_PART,
+            is_dot_log_chosen,
+        }
+    }
+
+    /// The bytes of all dot logs; none if only the limit of each partition holds.
+    pub fn of_dots(self, reaches_all: bool) -> Option<u64> {
+        (!self.is_dot_log_chosen).then(|| self.bytes(reaches_all))
+    }
+
+    /// The bytes of the applied entries in all logs of decisions.
+    pub fn of_decisions(self, reaches_all: bool) -> u64 {
+        self.bytes(reaches_all).min(DECISION_LOGS_BYTES_MAX)
+    }
+
+    fn bytes(self, reaches_all: bool) -> u64 {
+        self.share * if reaches_all { LOGS_BURST } else { 1 }
+    }
+}
+
 /// How much memory the data of a node may take, and how many tables may stay open.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MemoryBudget {

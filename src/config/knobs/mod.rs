@@ -185,7 +185,7 @@ settings! {
     /// How much memory the node may use to remember which keys an unreachable replica has missed.
     /// A replica that missed more is compared key by key when it comes back. Bytes, or with a unit:
     /// 500MB.
-    dot_log_bytes: Value("BYTES"), "1GB";
+    dot_log_bytes: Value("BYTES"), "an eighth of --memory-budget, 1GB at most";
     dot_log_bytes = bytes(DOT_LOG_BYTES_MIN, DOT_LOG_BYTES_MAX) as u64 => config.dot_log_bytes;
 
     /// How long the node remembers which keys an unreachable replica has missed. A replica that

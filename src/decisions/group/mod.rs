@@ -53,7 +53,6 @@ use crate::log::GroupRaft;
 use crate::presence::Presence;
 
 pub(crate) use messages::returned;
-pub(crate) use retention::LOG_BYTES_MAX;
 
 /// A node's part in one log of decisions.
 #[derive(Default)]

@@ -7,10 +7,6 @@ use netdb_core::machine::Instant;
 use crate::context::{DECISION_WAIT, StepContext};
 use crate::log::GroupRaft;
 
-/// Most bytes of applied entries that a node keeps for members that lack them: some seconds at the
-/// highest rate. Beyond them a member needs a snapshot.
-pub(crate) const LOG_BYTES_MAX: u64 = 64 * 1024 * 1024;
-
 /// Entries are dropped when so many bytes of them are not needed, to spare writes to the disk. The
 /// logs of partitions are many, and each gets less.
 const DROPPED_BYTES_MIN: u64 = 64 * 1024;

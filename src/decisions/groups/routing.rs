@@ -12,7 +12,7 @@ use netdb_replication::{
 use super::DivisionPhase::Open;
 use super::{Division, Groups};
 use crate::context::{StepContext, StepFacts};
-use crate::group::{LOG_BYTES_MAX, RaftGroup, returned};
+use crate::group::{RaftGroup, returned};
 use crate::inbox::GroupInput;
 use crate::scope::GroupScope::{self, Part, Whole};
 
@@ -40,7 +40,11 @@ impl Groups {
             (Part(_), None) => return None,
         };
         let of_others = log_bytes.saturating_sub(group.log_bytes());
-        let share = LOG_BYTES_MAX / u64::from(self.options.keyspace.partitions.max(1));
+        let room = self
+            .options
+            .log_budget
+            .of_decisions(self.presence.reaches_all());
+        let share = room / u64::from(self.options.keyspace.partitions.max(1));
         let view = &self.replica.view();
         let (owners, round_trip) = (scope.owners(view), group.round_trip(view));
         let facts = StepFacts {
@@ -65,7 +69,7 @@ impl Groups {
             is_divided,
             is_uniting,
             is_overtaken,
-            log_room: LOG_BYTES_MAX.saturating_sub(of_others).max(share),
+            log_room: room.saturating_sub(of_others).max(share),
             slowness: self.agenda.slowness(round_trip),
             round_trip,
             may_rebalance: self.agenda.may_rebalance(scope),

@@ -2,6 +2,7 @@
 //! that says which other replicas each has. All other parts of a node are built on these.
 
 pub(crate) mod databases;
+mod dot_logs;
 pub(crate) mod durability;
 mod housekeeping;
 mod install_timer;

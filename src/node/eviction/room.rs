@@ -79,32 +79,14 @@ impl Eviction {
         }
     }
 
-    /// A full cache makes two dots for each write, which the logs would keep for a member that is away.
-    /// Beyond a bound that member gets a full sync instead.
-    pub(crate) fn keep_house_within_limits(&self, view: &View) {
-        if self.written().is_none() {
-            return;
-        }
+    /// Has the limits looked at again. Returns the bytes that they leave the dot logs while a member is
+    /// away: a full cache makes two dots for each write.
+    pub(crate) fn keep_house_within_limits(&self, view: &View) -> Option<u64> {
+        self.written()?;
         let mut evictor = self.evictor.lock();
         evictor.barren = 0;
         self.look_at.store(0, Relaxed);
-        if view.is_whole() {
-            return;
-        }
-        let usage = evictor.measure(&self.copies);
-        let mut logged = 0;
-        for shard in self.copies.shards() {
-            for copy in shard.lock().partitions() {
-                logged += copy.stats().log_bytes as u64;
-            }
-        }
-        if logged > LOG_BYTES_MIN.max(usage.weight / 4) {
-            for shard in self.copies.shards() {
-                for (id, copy) in &mut shard.lock().partitions {
-                    copy.collect(&(&view.group(*id).replicas & &view.reachable));
-                }
-            }
-        }
+        (!view.is_whole()).then(|| LOG_BYTES_MIN.max(evictor.measure(&self.copies).weight / 4))
     }
 
     /// The weight of all writes so far; none without a limit.

@@ -11,6 +11,7 @@ use netdb_disk::quarantine_of;
 use netdb_node::replication::SyncParams;
 use netdb_node::{MemberParams, Node, NodeParams};
 use netdb_store::Options;
+use netdb_store::budget::{DOT_LOGS_BYTES_MAX, LogBudget};
 use netdb_store::engine::Engine;
 
 use crate::directory::generation::GenerationFile;
@@ -50,7 +51,7 @@ pub(super) fn open_store(
     );
     let budget = config.memory_budget;
     let memory_budget = budget.unwrap_or_else(|| memory::default_budget(directory.is_none()));
-    let mut params = data_params(config, profile);
+    let mut params = data_params(config, profile, memory_budget);
     let engine = storage::open(directory.as_deref(), memory_budget, params.keyspace)?;
     home.describe(&mut params.member);
     let identity = home.move_in()?.map(Arc::new);
@@ -99,13 +100,17 @@ pub(super) fn open_store(
     })
 }
 
-fn data_params(config: &Config, profile: &NodeProfile) -> NodeParams {
+fn data_params(config: &Config, profile: &NodeProfile, memory_budget: u64) -> NodeParams {
     let keyspace = Keyspace {
         partitions: config.cluster.partitions,
         hash_seed: config.cluster.hash_seed,
         key_placement: profile.fingerprint.key_placement(),
     };
     let partitions = u64::from(config.cluster.partitions).max(1);
+    let dot_log_bytes = match config.dot_log_bytes {
+        0 => DOT_LOGS_BYTES_MAX,
+        chosen => chosen,
+    };
     NodeParams {
         me: profile.id,
         member: MemberParams {
@@ -133,7 +138,8 @@ fn data_params(config: &Config, profile: &NodeProfile) -> NodeParams {
         sync_rate: config.sync_rate,
         options: Options {
             keyspace,
-            log_bytes_max: usize::try_from(config.dot_log_bytes / partitions).unwrap_or(usize::MAX),
+            log_bytes_max: usize::try_from(dot_log_bytes / partitions).unwrap_or(usize::MAX),
+            log_budget: LogBudget::within(memory_budget, config.dot_log_bytes > 0),
             log_age_max: Duration::from_millis(config.dot_log_age_ms),
             ..Options::default()
         },

@@ -5,6 +5,7 @@ use std::time::Duration;
 use netdb_core::clock::RUNS_MAX;
 use netdb_core::placement::Keyspace;
 
+use crate::budget::LogBudget;
 use crate::injected_fault::InjectedFault;
 
 /// Limits and settings of one partition.
@@ -20,6 +21,8 @@ pub struct Options {
     /// this times the number of its partitions, and only while a replica is away; when all replicas
     /// are equal the logs are empty.
     pub log_bytes_max: usize,
+    /// The limits of the logs of all partitions together.
+    pub log_budget: LogBudget,
     /// The maximum age of rows in the dot log. A replica that was away for longer needs a full sync
     /// of the partitions that changed.
     pub log_age_max: Duration,
@@ -44,6 +47,7 @@ impl Default for Options {
             keyspace: Keyspace::default(),
             log_rows_max: RUNS_MAX,
             log_bytes_max: 4 * 1024 * 1024,
+            log_budget: LogBudget::within(u64::MAX, false),
             log_age_max: Duration::from_secs(24 * 3600),
             delta_bytes: 256 * 1024,
             stage_memory_max: 1024 * 1024,

@@ -108,6 +108,11 @@ impl Partition {
         self.log.drop_known(&clocks)
     }
 
+    /// Drops the oldest log rows beyond `bytes_max`, even if a replica lacks them.
+    pub fn shorten_log(&mut self, bytes_max: usize) {
+        self.log.bound(usize::MAX, bytes_max);
+    }
+
     /// Drops log rows older than the maximum age, even if a replica lacks them.
     pub fn forget(&mut self, now: Instant) {
         self.log.age(now, self.options.log_age_max);

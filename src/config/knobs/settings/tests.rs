@@ -130,7 +130,6 @@ fn defaults_in_the_help_are_the_defaults() {
         "write_timeout",
         "sync_interval",
         "sync_rate",
-        "dot_log_bytes",
         "dot_log_age",
         "network",
         "clients_max",
