@@ -65,6 +65,7 @@ mod cluster {
         mod files;
         mod keys;
         mod live;
+        mod moment;
         mod source;
         mod undoing;
     }

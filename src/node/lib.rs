@@ -11,7 +11,7 @@
 //! | [`Eviction`] | keeps the data within its limits |
 //! | [`AntiEntropy`] | compares the copies with those of peers, and fetches what lost pushes have left out |
 //! | [`Cluster`] | the roster: joining, leaving, and moving partitions to their new owners |
-//! | [`Transfers`](transfer::Transfers) | backups and restores, partition by partition |
+//! | [`Transfers`](transfer::Transfers) | backups and restores, and [snapshots](snapshot) of one moment |
 //! | [`Announcer`] | sends published messages, and names the writes that they may overtake |
 //! | `IncomingRows` | merges the pushes and deltas of peers |
 //! | [`Coordinator`] | runs a plain request here (`execution`, `collections`), or forwards it to an owner |
@@ -41,6 +41,7 @@ pub mod long_traffic;
 mod node;
 mod replica;
 mod shard;
+pub mod snapshot;
 #[cfg(test)]
 mod tests;
 pub mod transfer;

@@ -204,7 +204,7 @@ impl Node {
                 fork().next_u64(),
                 now,
             ),
-            transfers: Transfers::new(copies.clone(), anti_entropy.clone()),
+            transfers: Transfers::new(copies.clone(), anti_entropy.clone(), inbox.clone()),
             decisions: Decisions::open(of_decisions, replica, inbox, fork(), now)?,
             housekeeping_due: Ordered::new(Rank::Detail, now.mono + HOUSEKEEPING_INTERVAL),
             copies,

@@ -90,6 +90,7 @@ mod operator;
 mod plane;
 mod profile;
 mod requests;
+pub mod saving;
 mod session;
 mod settings;
 mod start;

@@ -9,6 +9,7 @@ use netdb_config::{ARGUMENT_BYTES_CEILING, ARGUMENT_BYTES_MAX, Config, DataLimit
 use netdb_node::request::RequestError;
 use netdb_resp::{BULK_BYTES_CEILING, BULK_BYTES_MAX_DEFAULT, RequestLimits};
 use netdb_runtime::{Limiter, client_memory, script_memory};
+use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
 use super::access::Access;
@@ -29,6 +30,10 @@ use crate::settings::size;
 
 pub use super::client_record::{ClientList, ClientProfile, ClientRecord};
 pub use super::settings::ServerSettings;
+
+/// RDB files that are sent at the same time; further clients wait. Each takes a thread, and makes the
+/// engine keep replaced data.
+const DOWNLOADS_MAX: usize = 2;
 
 /// How much of a node clients may use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -120,6 +125,8 @@ pub struct ServerState {
     pub settings: ServerSettings,
     /// The connected clients.
     pub clients: ClientList,
+    /// The turns of the clients that download an RDB file.
+    pub downloads: Semaphore,
     /// Bounds the warnings about transactions.
     pub warnings: Limiter,
 }
@@ -180,6 +187,7 @@ impl ServerState {
             exec_lock: ExecLock::default(),
             settings: ServerSettings::new(&limits),
             clients: ClientList::default(),
+            downloads: Semaphore::new(DOWNLOADS_MAX),
             warnings: Limiter::default(),
         }
     }

@@ -12,6 +12,7 @@ pub mod cuttable;
 pub mod faulty_disk;
 pub mod ports;
 pub mod preload;
+pub mod rdb;
 pub mod reshard;
 pub mod wrong_clock;
 

@@ -16,6 +16,7 @@ use super::{listed, origin};
 use crate::cli::args::BackupArgs;
 use crate::cli::failure::{ExitError, Result};
 use crate::cli::progress::ProgressBar;
+use crate::cli::remote::say;
 use crate::cli::users;
 
 /// Backs up the cluster of `node`.
@@ -41,36 +42,8 @@ async fn take(node: &Endpoint, mut target: Target, has_users: bool) -> Result {
     } else {
         Vec::new()
     };
-    nodes.cover(0..header.partitions, &mut progress).await?;
-    let (mut writer, first) = BackupWriter::begin(&header).map_err(unusable)?;
-    target.write(&first)?;
-    let mut unheard = BTreeSet::<String>::new();
-    let mut partition = 0;
-    while partition < header.partitions {
-        match piece(&mut nodes, partition, &mut writer, &mut progress).await {
-            Ok(None) => tokio::time::sleep(ASK_AGAIN).await,
-            Ok(Some((frame, end))) => {
-                target.write(&frame)?;
-                if let Some(members) = end {
-                    unheard.extend(members);
-                    nodes.done();
-                    partition += 1;
-                }
-            }
-            Err(failure) => {
-                // The incomplete partition begins anew.
-                target.cut(writer.restart())?;
-                let rest = partition..header.partitions;
-                nodes.go_on(failure, rest, &mut progress).await?;
-            }
-        }
-        progress.tell(
-            "backing up",
-            partition.into(),
-            header.partitions.into(),
-            &bytes(writer.length()),
-        );
-    }
+    let (mut writer, unheard, is_one_moment) =
+        write_partitions(&mut nodes, &header, &mut target, &mut progress).await?;
     progress.clear();
     target.write(&writer.libraries(&libraries).map_err(unusable)?)?;
     target.write(&writer.users(&users).map_err(unusable)?)?;
@@ -86,6 +59,15 @@ async fn take(node: &Endpoint, mut target: Target, has_users: bool) -> Result {
         bytes(length + last.len() as u64),
         begun.elapsed().as_secs_f64()
     )?;
+    say(if is_one_moment {
+        "It is of one moment, with each script, transaction and move whole."
+    } else if nodes.is_sharded(header.partitions) {
+        "It is not of one moment, because the cluster is sharded: each partition has a moment of its \
+         own, and what moved between partitions meanwhile may be missing or there twice."
+    } else {
+        "It is not of one moment, because the node was not in step with a primary, or was fetching or \
+         removing data: it may have a part of a script, transaction or move."
+    })?;
     let all = "It holds every write that was acknowledged before it began";
     // The newest writes of members that could not be reached may be missing.
     if unheard.is_empty() {
@@ -96,6 +78,57 @@ async fn take(node: &Endpoint, mut target: Target, has_users: bool) -> Result {
         listed(&unheard),
         if unheard.len() == 1 { "it" } else { "they" }
     )
+}
+
+/// Writes the header and all partitions. Also returns the members that could not be reached, and
+/// whether the partitions are of one moment.
+async fn write_partitions(
+    nodes: &mut Nodes,
+    header: &Header,
+    target: &mut Target,
+    progress: &mut ProgressBar,
+) -> Result<(BackupWriter, BTreeSet<String>, bool)> {
+    let (count, mut furthest) = (header.partitions, 0);
+    nodes.cover(0..count, progress).await?;
+    'file: loop {
+        let is_one_moment = nodes.keep_one_moment();
+        let (mut writer, first) = BackupWriter::begin(header).map_err(unusable)?;
+        target.cut(0)?;
+        target.write(&first)?;
+        let (mut unheard, mut partition) = (BTreeSet::new(), 0);
+        while partition < count {
+            match piece(nodes, partition, &mut writer, progress).await {
+                Ok(None) => tokio::time::sleep(ASK_AGAIN).await,
+                Ok(Some((frame, end))) => {
+                    target.write(&frame)?;
+                    partition += u16::from(end.is_some());
+                    unheard.extend(end.unwrap_or_default());
+                }
+                // Another node has another moment, so the whole file begins anew.
+                Err(failure) if is_one_moment => {
+                    nodes.go_on(failure, 0..count, progress).await?;
+                    continue 'file;
+                }
+                Err(failure) => {
+                    // The incomplete partition begins anew.
+                    target.cut(writer.restart())?;
+                    nodes.go_on(failure, partition..count, progress).await?;
+                }
+            }
+            // Only new partitions end a time of failures, or one that always fails would be tried for ever.
+            if partition > furthest {
+                furthest = partition;
+                nodes.done();
+            }
+            progress.tell(
+                "backing up",
+                partition.into(),
+                count.into(),
+                &bytes(writer.length()),
+            );
+        }
+        return Ok((writer, unheard, is_one_moment));
+    }
 }
 
 /// A frame. The last one of a partition comes with the members that could not be reached.

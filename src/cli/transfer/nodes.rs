@@ -44,6 +44,8 @@ struct Taking {
     steps: Steps,
     /// The partitions that it serves.
     here: Ranges,
+    /// Whether it gives all partitions as they were at one moment.
+    is_one_moment: bool,
     used: Instant,
 }
 
@@ -105,6 +107,7 @@ impl Nodes {
             Taking {
                 steps,
                 here: Ranges::default(),
+                is_one_moment: false,
                 used: Instant::now(),
             },
         );
@@ -170,6 +173,21 @@ impl Nodes {
             .call_with(&words, payload)
             .await
             .map_err(|failure| self.note_failure(&name, failure))
+    }
+
+    /// Keeps only a node that gives all partitions of one moment. Returns whether there is one.
+    pub fn keep_one_moment(&mut self) -> bool {
+        let found = self.taking.iter().find(|(_, taking)| taking.is_one_moment);
+        let name = found.map(|(name, _)| name.clone());
+        name.inspect(|name| self.taking.retain(|other, _| other == name))
+            .is_some()
+    }
+
+    /// Whether no member owns all of so many partitions.
+    pub fn is_sharded(&self, partitions: u16) -> bool {
+        self.owners
+            .values()
+            .all(|owner| owner.owns.0.len() < partitions.into())
     }
 
     /// Records a completed partition: nodes that failed before may work now.
@@ -242,6 +260,7 @@ impl Nodes {
             let Some(members) = awaited(&reply) else {
                 let layout = Named::of(&reply)?;
                 taking.here = layout.partitions("here")?;
+                taking.is_one_moment = layout.is("one_moment");
                 self.owners = layout
                     .maps("owned")?
                     .into_iter()

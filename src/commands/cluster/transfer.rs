@@ -266,7 +266,11 @@ fn whereabouts(context: &Context<'_>, layout: &Layout) -> Value {
             ("partitions", &partitions.to_string()),
         ])
     });
-    record([("here", &layout.here.to_string()), ("owned", &owned)])
+    record([
+        ("here", &layout.here.to_string()),
+        ("owned", &owned),
+        ("one_moment", &layout.is_one_moment),
+    ])
 }
 
 /// The name of a member, or its id if the name is not known yet.

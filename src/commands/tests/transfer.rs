@@ -25,6 +25,7 @@ pub(super) fn reply(
         TransferRequest::LayoutOfBackup => TransferReply::CatchingUp(vec![NodeId(8)]),
         TransferRequest::LayoutOfRestore => TransferReply::Layout(Layout {
             here: (0..64).collect(),
+            is_one_moment: false,
             owned: [me, NodeId(8)]
                 .map(|id| (id, [3, 4, 7].into_iter().collect()))
                 .into(),

@@ -13,6 +13,7 @@ use rand::SeedableRng;
 use rand::rngs::SmallRng;
 
 use super::support::{ALONE, START_MS, TestCluster, at, id, params};
+use crate::snapshot::{NodeSnapshot, SnapshotError};
 use crate::{Draft, Node, settled};
 use netdb_replication::{
     Change, CollectionRead, CollectionWrite, Consistency, ExpiryCondition, PeerMessage,
@@ -174,6 +175,17 @@ impl Nodes {
         })
     }
 
+    fn snapshot(&mut self, at: usize) -> Result<NodeSnapshot, SnapshotError> {
+        loop {
+            match self.call(at, |node, now, effects| {
+                node.transfers().poll_snapshot(now, 1, effects)
+            })? {
+                Some(snapshot) => return Ok(snapshot),
+                None => self.pass(1),
+            }
+        }
+    }
+
     fn all_keys_are(&mut self, at: usize, expected: &Reply) {
         for key in KEYS {
             assert_eq!(self.submit(at, get(key), ALONE).as_ref(), Some(expected));
@@ -199,6 +211,39 @@ fn the_next_primary_answers_a_retry_without_doing_it_again() {
         nodes.deliver();
         assert_eq!(nodes.sums(), [1, 2, 3]);
     }
+}
+
+#[test]
+fn a_snapshot_has_the_decisions_before_it_and_no_later_one() {
+    for mut nodes in Nodes::of_both_sizes() {
+        let decide = |nodes: &mut Nodes| {
+            nodes.ask_for_turn();
+            let draft = nodes.drafted();
+            nodes.end(draft);
+            nodes.deliver();
+        };
+        decide(&mut nodes);
+        let last = nodes.nodes.len() - 1;
+        let snapshot = nodes.snapshot(last).unwrap();
+        decide(&mut nodes);
+        nodes.all_keys_are(0, &value("2"));
+        for key in KEYS.map(str::as_bytes) {
+            let copy = snapshot.copy(nodes.node(last).keyspace().partition_of(key));
+            let shown = copy.unwrap().value_of(key, START_MS).unwrap();
+            assert_eq!(shown.unwrap().value, "1");
+        }
+    }
+}
+
+#[test]
+fn torn_copies_give_no_snapshot_until_they_are_mended() {
+    let mut nodes = Nodes::new();
+    nodes.reach(2, &[]);
+    let inbox = nodes.node(2).decisions().inbox();
+    inbox.tears_of(PartitionId(0)).tear(None);
+    assert_eq!(nodes.snapshot(2).err(), Some(SnapshotError::Torn));
+    nodes.connect(&[0, 1, 2]);
+    assert_eq!(nodes.snapshot(2).err(), None);
 }
 
 #[test]

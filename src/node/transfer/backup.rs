@@ -1,9 +1,9 @@
 //! Serves a backup. First this node fetches everything that the other members have. Then it sends
-//! one partition after another, as the client asks for them: one snapshot each, cut into pieces.
+//! one partition after another, as the client asks for them, cut into pieces.
 //!
-//! A snapshot is taken when the backup reaches its partition. So it has every write that was acknowledged
-//! before the backup began, and some later ones. Each key is as it was at one moment during the
-//! backup.
+//! A node that has all partitions reads them from one [snapshot](crate::snapshot). Any other takes a
+//! snapshot of each partition when the backup reaches it, and so does a node whose copies stay torn:
+//! a cluster without a primary needs its backup most. The layout tells the client which it gets.
 //!
 //! A node gives only partitions that it owns and has completely. An acknowledged write is at an
 //! owner, or at a recent owner that keeps it until the current owners have it. So all reachable
@@ -15,10 +15,10 @@ use netdb_core::object::is_large_row;
 use netdb_core::placement::PartitionId;
 use netdb_replication::{Call, Frontier, View};
 use netdb_store::exchange::FullRequest;
-use netdb_store::{FullChunk, FullSource, Partition, StoreError};
+use netdb_store::{FullChunk, Partition, StoreError};
 
 use super::catch_up::CatchUp;
-use super::sessions::{Backup, Sending};
+use super::sessions::{Backup, BackupSource, Sending};
 use super::{Layout, Origin, Step, TransferError, TransferReply, Transfers};
 use crate::backup::{FRAME_BYTES_MAX, Tail, encode_rows, encode_tail};
 
@@ -35,9 +35,12 @@ impl Transfers {
         let now = call.now().mono;
         let mut catch_up = CatchUp::new(now, self.anti_entropy.new_id(), &view);
         self.catch_up(call, &mut catch_up);
-        let sending = None;
-        self.backups
-            .begin(now, client, Backup { catch_up, sending })?;
+        let backup = Backup {
+            catch_up,
+            source: BackupSource::Awaited,
+            sending: None,
+        };
+        self.backups.begin(now, client, backup)?;
         Ok(TransferReply::Begun(Origin {
             partitions: self.copies.keyspace().partitions,
             hash_seed: self.copies.keyspace().hash_seed,
@@ -57,17 +60,23 @@ impl Transfers {
         let view = self.copies.view();
         self.backups.step(call.now().mono, client, |backup| {
             self.catch_up(call, &mut backup.catch_up);
-            let waiting = backup.catch_up.waiting();
-            if waiting.is_empty() {
-                step(&view, backup)
-            } else {
-                Ok(TransferReply::CatchingUp(waiting))
+            let Some(since) = backup.catch_up.ended() else {
+                return Ok(TransferReply::CatchingUp(backup.catch_up.waiting()));
+            };
+            if matches!(backup.source, BackupSource::Awaited) {
+                // A backup has rows and clocks, which match only in whole copies.
+                backup.source = match self.moment(call.now(), since, Partition::is_whole) {
+                    Ok(None) => return Ok(TransferReply::CatchingUp(Vec::new())),
+                    Ok(Some(snapshot)) => BackupSource::OneMoment(snapshot),
+                    Err(_) => BackupSource::EachPartition,
+                };
             }
+            step(&view, backup)
         })
     }
 
     /// Asks the peers of a backup for their writes, and fetches those that this node lacks.
-    fn catch_up(&self, call: &mut Call<'_>, catch_up: &mut CatchUp) {
+    pub(super) fn catch_up(&self, call: &mut Call<'_>, catch_up: &mut CatchUp) {
         let view = self.copies.view();
         let lacks = |id, dots: &_| {
             self.gives(&view, id) && self.copies.copy_is(id, |copy| !copy.clock().covers(dots))
@@ -81,22 +90,22 @@ impl Transfers {
 
     /// A peer has named its writes, in answer to the question with this id.
     pub(crate) fn hear_writes(&self, now: Instant, peer: NodeId, id: u64, writes: &Frontier) {
+        self.snapshots
+            .for_each(|catch_up| catch_up.hear(now, peer, id, writes));
         self.backups
             .for_each(|backup| backup.catch_up.hear(now, peer, id, writes));
     }
 
     /// A pull has brought rows.
     pub(crate) fn note_progress(&self, now: Instant) {
+        self.snapshots
+            .for_each(|catch_up| catch_up.note_progress(now));
         self.backups
             .for_each(|backup| backup.catch_up.note_progress(now));
     }
 
     /// Which members serve which partitions. This node serves those for which `serves` is true.
-    pub(crate) fn layout(
-        &self,
-        view: &View,
-        serves: impl Fn(PartitionId) -> bool,
-    ) -> TransferReply {
+    pub(crate) fn layout(&self, view: &View, serves: impl Fn(PartitionId) -> bool) -> Layout {
         let mut layout = Layout::default();
         for id in self.copies.keyspace().all() {
             if serves(id) {
@@ -106,7 +115,16 @@ impl Transfers {
                 layout.owned.entry(*owner).or_default().0.insert(id.0);
             }
         }
-        TransferReply::Layout(layout)
+        layout
+    }
+
+    /// Which partitions this node gives to a backup, and which members own which.
+    pub(crate) fn layout_of_backup(&self, view: &View, backup: &Backup) -> Layout {
+        let is_one_moment = matches!(backup.source, BackupSource::OneMoment(_));
+        Layout {
+            is_one_moment,
+            ..self.layout(view, |id| is_one_moment || self.gives(view, id))
+        }
     }
 
     /// Whether this node gives a partition to backups.
@@ -116,21 +134,19 @@ impl Transfers {
 
     /// The next piece of a partition.
     pub(crate) fn piece(&self, view: &View, backup: &mut Backup, id: PartitionId) -> Step {
-        if !self.gives(view, id) {
+        let frozen = match &backup.source {
+            BackupSource::OneMoment(snapshot) => snapshot.copy(id),
+            BackupSource::Awaited | BackupSource::EachPartition => None,
+        };
+        if frozen.is_none() && !self.gives(view, id) {
             return Err(TransferError::NotServed(id.0));
         }
         let running = backup.sending.take();
         let mut sending = match running.filter(|sending| sending.partition == id) {
             Some(sending) => sending,
-            // While a copy is being installed, its rows and its clock do not match.
-            None if self.copies.copy_is(id, Partition::is_arriving) => {
-                return Ok(TransferReply::CatchingUp(Vec::new()));
-            }
-            None => Sending {
-                partition: id,
-                source: self.snapshot(id)?,
-                sequence: 0,
-            },
+            None => (frozen.map(begin_sending))
+                .or_else(|| self.copies.with_copy(id, |copy| begin_sending(copy)))
+                .ok_or(TransferError::NoPartition(id.0))??,
         };
         loop {
             let chunk = sending.source.chunk(sending.sequence).map_err(unreadable)?;
@@ -173,21 +189,25 @@ impl Transfers {
             }
         }
     }
+}
 
-    /// The full sync that an asker without any data would get.
-    fn snapshot(&self, id: PartitionId) -> Result<FullSource, TransferError> {
-        let source = self.copies.with_copy(id, |copy| {
-            let request = FullRequest {
-                partition: id,
-                asker: copy.actor(),
-                clock: Clock::new(),
-            };
-            copy.full_source(&request, 0)
-        });
-        source
-            .ok_or(TransferError::NoPartition(id.0))?
-            .map_err(unreadable)
+/// The full sync that an asker without any data would get.
+fn begin_sending(copy: &Partition) -> Result<Sending, TransferError> {
+    let partition = copy.id();
+    if !copy.is_whole() {
+        return Err(TransferError::NotServed(partition.0));
     }
+    let request = FullRequest {
+        partition,
+        asker: copy.actor(),
+        clock: Clock::new(),
+    };
+    let source = copy.full_source(&request, 0).map_err(unreadable)?;
+    Ok(Sending {
+        partition,
+        source,
+        sequence: 0,
+    })
 }
 
 fn unreadable(error: StoreError) -> TransferError {

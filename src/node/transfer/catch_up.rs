@@ -31,6 +31,7 @@ pub(crate) struct CatchUp {
     /// When an answer or rows last came, and when the question was last asked.
     moved: Instant,
     asked: Option<Instant>,
+    ended: Option<Instant>,
 }
 
 impl CatchUp {
@@ -41,12 +42,18 @@ impl CatchUp {
             unheard: &view.members - &view.reachable,
             moved: now,
             asked: None,
+            ended: None,
         }
     }
 
     /// The peers that are not done.
     pub(crate) fn waiting(&self) -> Vec<NodeId> {
         self.peers.keys().copied().collect()
+    }
+
+    /// Since when no peer is waited for.
+    pub(crate) fn ended(&self) -> Option<Instant> {
+        self.ended
     }
 
     /// The peers that may have data which this node lacks.
@@ -96,6 +103,7 @@ impl CatchUp {
             }
             true
         });
+        self.ended = self.ended.or(self.peers.is_empty().then_some(now));
         late
     }
 }

@@ -8,6 +8,7 @@
 
 mod backup;
 mod catch_up;
+mod moment;
 mod restore;
 mod sessions;
 
@@ -18,10 +19,14 @@ use bytes::Bytes;
 use netdb_core::clock::NodeId;
 use netdb_core::machine::Instant;
 use netdb_core::placement::PartitionId;
+use netdb_decisions::Inbox;
 use netdb_store::{Refusal, Restored};
 use thiserror::Error;
 
-use self::sessions::{BACKUPS_MAX, Backup, IDLE_MAX, RESTORES_MAX, Restoring, Running};
+use self::catch_up::CatchUp;
+use self::sessions::{
+    BACKUPS_MAX, Backup, IDLE_MAX, RESTORES_MAX, Restoring, Running, SNAPSHOTS_MAX,
+};
 use crate::anti_entropy::AntiEntropy;
 use crate::backup::Ranges;
 use crate::copies::Copies;
@@ -30,15 +35,25 @@ use crate::copies::Copies;
 pub struct Transfers {
     copies: Arc<Copies>,
     anti_entropy: Arc<AntiEntropy>,
+    /// Says which copies are torn.
+    inbox: Arc<Inbox>,
+    /// The snapshots that wait for their moment, by ticket.
+    snapshots: Running<CatchUp>,
     backups: Running<Backup>,
     restores: Running<Restoring>,
 }
 
 impl Transfers {
-    pub(crate) fn new(copies: Arc<Copies>, anti_entropy: Arc<AntiEntropy>) -> Self {
+    pub(crate) fn new(
+        copies: Arc<Copies>,
+        anti_entropy: Arc<AntiEntropy>,
+        inbox: Arc<Inbox>,
+    ) -> Self {
         Self {
             copies,
             anti_entropy,
+            inbox,
+            snapshots: Running::new("snapshot", SNAPSHOTS_MAX),
             backups: Running::new("backup", BACKUPS_MAX),
             restores: Running::new("restore", RESTORES_MAX),
         }
@@ -51,7 +66,9 @@ impl Transfers {
 
     /// Forgets clients that have fallen silent.
     pub(crate) fn forget_idle(&self, now: Instant) {
-        self.forget(|_, used| now.since(used) >= IDLE_MAX);
+        let is_idle = |_, used| now.since(used) >= IDLE_MAX;
+        self.snapshots.forget(is_idle);
+        self.forget(is_idle);
     }
 
     /// Ends the backups and restores that `is_gone` names, given their clients and last steps.
@@ -173,6 +190,8 @@ type Step = Result<TransferReply, TransferError>;
 pub struct Layout {
     /// The partitions that this node gives or accepts now.
     pub here: Ranges,
+    /// Whether this node gives all partitions as they were at one moment, with whole decisions.
+    pub is_one_moment: bool,
     /// The partitions that each member owns, this node included.
     pub owned: BTreeMap<NodeId, Ranges>,
 }

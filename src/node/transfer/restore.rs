@@ -49,8 +49,8 @@ impl Transfers {
         }
         match request {
             TransferRequest::BeginBackup => self.begin_backup(call, client),
-            TransferRequest::LayoutOfBackup => self.with_backup(call, client, |view, _| {
-                Ok(self.layout(view, |id| self.gives(view, id)))
+            TransferRequest::LayoutOfBackup => self.with_backup(call, client, |view, backup| {
+                Ok(TransferReply::Layout(self.layout_of_backup(view, backup)))
             }),
             TransferRequest::NextPiece { partition } => {
                 self.with_backup(call, client, |view, backup| {
@@ -98,7 +98,9 @@ impl Transfers {
             // `LayoutOfRestore`: the others do not come here.
             _ => {
                 let view = self.copies.view();
-                Ok(self.layout(&view, |id| self.takes(&view, id)))
+                Ok(TransferReply::Layout(
+                    self.layout(&view, |id| self.takes(&view, id)),
+                ))
             }
         }
     }

@@ -9,11 +9,15 @@ use netdb_core::placement::PartitionId;
 use netdb_replication::{Ordered, Rank};
 use netdb_store::{FullSource, Restore, RestoreEnd};
 
+use super::TransferError;
 use super::catch_up::CatchUp;
-use super::{Step, TransferError};
+use crate::snapshot::NodeSnapshot;
 
-/// Backups that run at the same time. Each holds a snapshot of one partition.
+/// Backups that run at the same time. The engine keeps replaced data for each.
 pub(super) const BACKUPS_MAX: usize = 2;
+
+/// Snapshots that wait for their moment: far more than a server's saves and downloads.
+pub(super) const SNAPSHOTS_MAX: usize = 64;
 
 /// Restores that run at the same time. Each stages one partition after another.
 pub(super) const RESTORES_MAX: usize = 1;
@@ -23,10 +27,20 @@ pub(super) const RESTORES_MAX: usize = 1;
 pub(super) const IDLE_MAX: Duration = Duration::from_secs(60);
 
 /// A running backup.
-#[derive(Debug)]
 pub(crate) struct Backup {
     pub(crate) catch_up: CatchUp,
+    pub(crate) source: BackupSource,
     pub(crate) sending: Option<Sending>,
+}
+
+/// What the partitions of a backup are read from.
+pub(crate) enum BackupSource {
+    /// The backup waits for its moment.
+    Awaited,
+    /// One snapshot of all partitions.
+    OneMoment(NodeSnapshot),
+    /// A snapshot of each partition, taken when the backup reaches it.
+    EachPartition,
 }
 
 /// The partition that is being sent.
@@ -91,13 +105,17 @@ impl<T> Running<T> {
         Ok(())
     }
 
+    pub(crate) fn has(&self, client: u64) -> bool {
+        self.slots.lock().contains_key(&client)
+    }
+
     /// Runs a step on the client's state, without a lock. A failed step ends the transfer.
-    pub(crate) fn step(
+    pub(crate) fn step<R>(
         &self,
         now: Instant,
         client: u64,
-        step: impl FnOnce(&mut T) -> Step,
-    ) -> Step {
+        step: impl FnOnce(&mut T) -> Result<R, TransferError>,
+    ) -> Result<R, TransferError> {
         let state = self
             .slots
             .lock()

@@ -13,6 +13,7 @@
 
 mod commands;
 mod decoder;
+mod encoder;
 mod format;
 mod input;
 mod packed;
@@ -29,9 +30,10 @@ mod tests;
 
 pub use commands::{CommandWords, ValueCommands, command, field_expiry};
 pub use decoder::{RdbDecoder, RdbRecord};
+pub use encoder::RdbOutline;
 pub use format::RdbError;
 pub use parts::{RdbGroup, RdbId, RdbPart, RdbPending, RdbValue};
 pub use payload::{RdbPayload, library_payload, payload_of, whole_payload_of};
 pub use query::ValueQuery;
 pub use replies::{library_sources, named, scan_page, words_in};
-pub use writer::RdbWriter;
+pub use writer::{RdbDialect, RdbSummary, RdbWriter};

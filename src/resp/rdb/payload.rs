@@ -2,11 +2,11 @@
 
 use bytes::{BufMut, Bytes};
 
+use super::encoder::{put_string, put_value, type_of};
 use super::format::{self as tag, CRC, RdbError};
 use super::input::RdbInput;
 use super::parts::{RdbPart, RdbValue};
 use super::values::RdbCursor;
-use super::writer::{put_string, put_value, type_of};
 use crate::BULK_BYTES_MAX_DEFAULT;
 
 /// Most that a payload may unfold to. Compression and the shared fields of streams would let a short

@@ -105,14 +105,19 @@ fn the_encodings_of_old_releases_are_read() {
 
 #[test]
 fn what_is_written_is_read_again() {
-    for (has_field_expiry, like, left_out) in [(true, SAMPLES[1], 0), (false, SAMPLES[0], 2)] {
-        let mut writer = RdbWriter::new(has_field_expiry);
-        let keys = read(SAMPLES[1], 64).unwrap();
-        let counts = keys.iter().map(|(key, value)| writer.key(key, value));
-        assert_eq!(counts.sum::<usize>(), left_out);
+    for (dialect, like, left_out) in [
+        (RdbDialect::Redis7, SAMPLES[0], 2),
+        (RdbDialect::Redis74, SAMPLES[1], 0),
+        (RdbDialect::Valkey9, SAMPLES[2], 0),
+    ] {
+        let mut writer = RdbWriter::new(dialect);
+        for (key, value) in read(SAMPLES[1], 64).unwrap() {
+            writer.key(&key, value.ends_at_ms(), value.parts());
+        }
+        let (file, summary) = writer.finish();
         assert_eq!(
-            lines(&[writer.take(), writer.finish()].concat()),
-            lines(like)
+            (lines(&file), summary.lost_expiries),
+            (lines(like), left_out)
         );
     }
     for (_, value) in read(SAMPLES[0], 64).unwrap() {
@@ -124,6 +129,26 @@ fn what_is_written_is_read_again() {
         assert_eq!(parts, value.parts());
         assert!(RdbPayload::open(&bytes[..bytes.len() - 1]).is_none());
     }
+}
+
+#[test]
+fn a_stream_of_many_blocks_is_written_without_its_twins() {
+    let entry = |ms| RdbPart::Entry((ms, 0), vec!["f".into(), vec![b'v'; 5_000].into()]);
+    let state = RdbPart::Stream {
+        last: (20, 0),
+        deleted: (0, 0),
+        added: 40,
+    };
+    let mut parts = Vec::from_iter((2..42).map(|n| entry(n / 2)).chain([state]));
+    let mut writer = RdbWriter::new(RdbDialect::Redis7);
+    writer.key(b"log", None, &parts);
+    let (first, (last, summary)) = (writer.piece().unwrap(), writer.finish());
+    parts.dedup();
+    assert_eq!(
+        read(&[first, last].concat(), 4_096).unwrap()[0].1.parts(),
+        parts
+    );
+    assert!(String::from_iter(summary.warnings()).contains("\"log\" has entries with the same id"));
 }
 
 #[test]

@@ -1,36 +1,105 @@
-//! Writes files. Values get the plain encodings: Redis packs them when it loads them.
-
-use std::collections::BTreeMap;
+//! Writes files, and notes what a file could not hold.
 
 use bytes::{BufMut, Bytes};
 
+use super::encoder::{RdbOutline, ValueEncoder, put_length, put_string};
 use super::format::{self as tag, CRC, RdbChecksum};
-use super::packed::Listpack;
-use super::parts::{RdbGroup, RdbId, RdbPart, RdbValue};
-use super::streams::SAME_FIELDS;
+use super::parts::RdbPart;
 
-/// The weight of the entries in one block of a stream, which Redis keeps as it is: near its own.
-const BLOCK_WEIGHT: usize = 16 * 1024;
+/// A file is handed on in pieces of at least this length: few system calls, and little memory.
+const PIECE_BYTES: usize = 64 * 1024;
+
+/// Lengths of words in a stream that releases of Redis store differently, and cannot read from each
+/// other. There is no encoding that all of them load.
+const DISPUTED_LENGTHS: [usize; 2] = [16_378, 2_097_146];
+
+/// The oldest server that is to load a file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RdbDialect {
+    /// For data without streams and functions. The expiries of fields are left out.
+    Redis5,
+    /// The expiries of fields are left out.
+    Redis7,
+    /// With the expiries of fields as Redis stores them.
+    Redis74,
+    /// With the expiries of fields as Valkey stores them.
+    Valkey9,
+}
+
+impl RdbDialect {
+    /// The servers that load such a file, in words.
+    pub fn readers(self) -> &'static str {
+        match self {
+            Self::Redis5 => "Redis 5 and later and in Valkey",
+            Self::Redis7 => "Redis 7.0 and later and in Valkey",
+            Self::Redis74 => "Redis 7.4 and later but not in earlier releases or Valkey",
+            Self::Valkey9 => "Valkey 9 and later but not in earlier releases or Redis",
+        }
+    }
+
+    fn header(self) -> String {
+        match self {
+            Self::Redis5 => format!("REDIS{:04}", tag::VERSION_REDIS_5),
+            Self::Redis7 => format!("REDIS{:04}", tag::VERSION_REDIS_7),
+            Self::Redis74 => format!("REDIS{:04}", tag::VERSION_REDIS_7_4),
+            Self::Valkey9 => format!("VALKEY{:03}", tag::VERSION_VALKEY),
+        }
+    }
+}
+
+/// What a file has, and what it lacks.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct RdbSummary {
+    /// The number of keys.
+    pub keys: u64,
+    /// The number of fields whose expiry was left out.
+    pub lost_expiries: u64,
+    /// A stream with a word of a length for which some releases refuse the file.
+    pub disputed: Option<Bytes>,
+    /// A stream with several entries of one id, of which the file has only the first.
+    pub with_twins: Option<Bytes>,
+}
+
+impl RdbSummary {
+    /// What the operator must know of the file's streams, in sentences.
+    pub fn warnings(&self) -> impl Iterator<Item = String> {
+        /// Enough of a key to find it.
+        const SHOWN_BYTES_MAX: usize = 100;
+        let disputed = "has a value of a length that newer releases of Redis and Valkey store \
+                        differently: they may refuse the file, which Redis 7.0 loads";
+        let twins = "has entries with the same id from a split of the network: the file has one \
+                     entry for each id";
+        [(&self.disputed, disputed), (&self.with_twins, twins)]
+            .into_iter()
+            .filter_map(|(key, what)| {
+                let key = key.as_ref()?;
+                let shown = key.get(..SHOWN_BYTES_MAX).unwrap_or(key).escape_ascii();
+                Some(format!("The stream \"{shown}\" {what}."))
+            })
+    }
+}
 
 /// A file that is being written.
 pub struct RdbWriter {
     bytes: Vec<u8>,
     checksum: RdbChecksum,
-    has_field_expiry: bool,
+    dialect: RdbDialect,
+    /// The key that was begun last, and the state of its value.
+    key: Vec<u8>,
+    value: ValueEncoder,
+    summary: RdbSummary,
 }
 
 impl RdbWriter {
-    /// A file for Redis 7.0 and Valkey, or with the expiries of fields one for Redis 7.4.
-    pub fn new(has_field_expiry: bool) -> Self {
-        let version = if has_field_expiry {
-            tag::VERSION_REDIS_7_4
-        } else {
-            tag::VERSION_REDIS_7
-        };
+    /// A file without keys.
+    pub fn new(dialect: RdbDialect) -> Self {
         Self {
-            bytes: format!("REDIS{version:04}").into_bytes(),
+            bytes: dialect.header().into_bytes(),
             checksum: CRC.digest(),
-            has_field_expiry,
+            dialect,
+            key: Vec::new(),
+            value: ValueEncoder::default(),
+            summary: RdbSummary::default(),
         }
     }
 
@@ -46,212 +115,62 @@ impl RdbWriter {
         put_length(&mut self.bytes, number);
     }
 
-    /// Adds a key, if it has a value. Returns the number of fields whose expiry was left out.
-    pub fn key(&mut self, key: &[u8], value: &RdbValue) -> usize {
-        let Some(first) = value.parts().first() else {
-            return 0;
-        };
-        if let Some(end) = value.ends_at_ms() {
+    /// Adds a key with all its parts, if it has any.
+    pub fn key(&mut self, key: &[u8], ends_at_ms: Option<u64>, parts: &[RdbPart]) {
+        self.begin_key(key, ends_at_ms, RdbOutline::of(parts));
+        parts.iter().for_each(|part| self.part(part));
+    }
+
+    /// Begins a key, if it has any parts. Exactly the [parts](Self::part) of the outline must follow.
+    pub fn begin_key(&mut self, key: &[u8], ends_at_ms: Option<u64>, outline: RdbOutline) {
+        let Some(plain) = outline.tag() else { return };
+        if let Some(end) = ends_at_ms {
             self.bytes.push(tag::EXPIRY_MS);
             self.bytes.put_u64_le(end);
         }
-        let (tag, left_out) = match field_ends(value.parts()).count() {
-            1.. if self.has_field_expiry => (tag::HASH_EXPIRY, 0),
-            count => (type_of(first), count),
+        let tag = match (outline.expiring_fields(), self.dialect) {
+            (1.., RdbDialect::Redis74) => tag::HASH_EXPIRY,
+            (1.., RdbDialect::Valkey9) => tag::HASH_EXPIRY_VALKEY,
+            (count, _) => {
+                self.summary.lost_expiries += count;
+                plain
+            }
         };
+        self.summary.keys += 1;
+        if outline.has_twins() {
+            self.summary.with_twins = Some(Bytes::copy_from_slice(key));
+        }
+        key.clone_into(&mut self.key);
         self.bytes.push(tag);
         put_string(&mut self.bytes, key);
-        put_value(&mut self.bytes, tag, value.parts());
-        left_out
+        self.value = ValueEncoder::begin(&mut self.bytes, tag, outline);
     }
 
-    /// The bytes since the last call.
-    pub fn take(&mut self) -> Vec<u8> {
-        self.checksum.update(&self.bytes);
-        std::mem::take(&mut self.bytes)
+    /// Adds the next part of the key that was begun.
+    pub fn part(&mut self, part: &RdbPart) {
+        if let RdbPart::Entry(_, words) = part
+            && words
+                .iter()
+                .any(|word| DISPUTED_LENGTHS.contains(&word.len()))
+        {
+            self.summary.disputed = Some(self.key.clone().into());
+        }
+        self.value.put(&mut self.bytes, part);
     }
 
-    /// The last bytes.
-    pub fn finish(mut self) -> Vec<u8> {
+    /// The bytes since the last piece, once they are worth handing on.
+    pub fn piece(&mut self) -> Option<Vec<u8>> {
+        (self.bytes.len() >= PIECE_BYTES).then(|| {
+            self.checksum.update(&self.bytes);
+            std::mem::take(&mut self.bytes)
+        })
+    }
+
+    /// The last bytes, and what the whole file has.
+    pub fn finish(mut self) -> (Vec<u8>, RdbSummary) {
         self.bytes.push(tag::END);
-        let mut bytes = self.take();
-        bytes.put_u64_le(self.checksum.finalize());
-        bytes
+        self.checksum.update(&self.bytes);
+        self.bytes.put_u64_le(self.checksum.finalize());
+        (self.bytes, self.summary)
     }
-}
-
-pub(super) fn type_of(part: &RdbPart) -> u8 {
-    match part {
-        RdbPart::Text(_) => tag::STRING,
-        RdbPart::Item(_) => tag::LIST,
-        RdbPart::Member(_) => tag::SET,
-        RdbPart::Scored(..) => tag::ZSET,
-        RdbPart::Field(..) => tag::HASH,
-        RdbPart::Entry(..) | RdbPart::Stream { .. } | RdbPart::Group(_) => tag::STREAM_COUNTED,
-    }
-}
-
-fn field_ends(parts: &[RdbPart]) -> impl Iterator<Item = u64> {
-    parts.iter().filter_map(|part| match part {
-        RdbPart::Field(.., end) => *end,
-        _ => None,
-    })
-}
-
-pub(super) fn put_value(out: &mut Vec<u8>, tag: u8, parts: &[RdbPart]) {
-    let first_end = field_ends(parts).min().filter(|_| tag == tag::HASH_EXPIRY);
-    if let Some(end) = first_end {
-        out.put_u64_le(end);
-    }
-    let (mut length, mut first) = (0, (0, 0));
-    match tag {
-        tag::STRING => {}
-        tag::STREAM | tag::STREAM_COUNTED | tag::STREAM_ACTIVE => {
-            (length, first) = put_entries(out, parts)
-        }
-        _ => put_length(out, parts.len() as u64),
-    }
-    for part in parts {
-        match part {
-            RdbPart::Text(word) | RdbPart::Item(word) | RdbPart::Member(word) => {
-                put_string(out, word)
-            }
-            RdbPart::Scored(member, score) => {
-                put_string(out, member);
-                match *score {
-                    _ if tag == tag::ZSET => out.put_f64_le(*score),
-                    f64::INFINITY => out.put_u8(254),
-                    f64::NEG_INFINITY => out.put_u8(255),
-                    _ => put_string(out, format!("{score:?}").as_bytes()),
-                }
-            }
-            RdbPart::Field(name, value, end) => {
-                if let Some(first) = first_end {
-                    put_length(out, end.map_or(0, |end| end - first + 1));
-                }
-                put_string(out, name);
-                put_string(out, value);
-            }
-            RdbPart::Entry(..) => {}
-            RdbPart::Stream {
-                last,
-                deleted,
-                added,
-            } => {
-                put_length(out, length);
-                put_id(out, *last);
-                if tag >= tag::STREAM_COUNTED {
-                    put_id(out, first);
-                    put_id(out, *deleted);
-                    put_length(out, length.max(*added));
-                }
-                put_length(out, parts.len() as u64 - length - 1);
-            }
-            RdbPart::Group(group) => put_group(out, group, tag),
-        }
-    }
-}
-
-/// Returns the number of entries, and the first id.
-fn put_entries(out: &mut Vec<u8>, parts: &[RdbPart]) -> (u64, RdbId) {
-    let (mut entries, mut weight) = (Vec::new(), 0);
-    for part in parts {
-        if let RdbPart::Entry(id, words) = part {
-            entries.push((weight / BLOCK_WEIGHT, *id, words));
-            weight += part.weight();
-        }
-    }
-    let blocks = entries.chunk_by(|a, b| a.0 == b.0);
-    put_length(out, blocks.clone().count() as u64);
-    for block in blocks {
-        let (_, base, first) = block[0];
-        let fields = first.iter().step_by(2);
-        let mut pack = Listpack::default();
-        [block.len(), 0, fields.len()]
-            .into_iter()
-            .for_each(|count| pack.number(count as u64));
-        fields.clone().for_each(|field| pack.text(field));
-        pack.number(0);
-        for (_, id, words) in block {
-            let is_same = words.iter().step_by(2).eq(fields.clone());
-            let pairs = words.len() as u64 / 2;
-            pack.number(if is_same { SAME_FIELDS } else { 0 });
-            pack.number(id.0.wrapping_sub(base.0));
-            pack.number(id.1.wrapping_sub(base.1));
-            // An entry ends with the number of its words, for reading backwards.
-            if is_same {
-                words
-                    .iter()
-                    .skip(1)
-                    .step_by(2)
-                    .for_each(|value| pack.text(value));
-                pack.number(3 + pairs);
-            } else {
-                pack.number(pairs);
-                words.iter().for_each(|word| pack.text(word));
-                pack.number(4 + 2 * pairs);
-            }
-        }
-        put_string(out, &raw(base));
-        put_string(out, &pack.finish());
-    }
-    (
-        entries.len() as u64,
-        entries.first().map_or((0, 0), |entry| entry.1),
-    )
-}
-
-fn put_group(out: &mut Vec<u8>, group: &RdbGroup, tag: u8) {
-    put_string(out, &group.name);
-    put_id(out, group.last);
-    put_length(out, group.read.unwrap_or(u64::MAX));
-    let mut owned: BTreeMap<&Bytes, Vec<RdbId>> = group
-        .consumers
-        .keys()
-        .map(|name| (name, Vec::new()))
-        .collect();
-    put_length(out, group.pending.len() as u64);
-    for (id, pending) in &group.pending {
-        out.put_slice(&raw(*id));
-        out.put_u64_le(pending.delivered_ms);
-        put_length(out, pending.deliveries);
-        owned.entry(&pending.consumer).or_default().push(*id);
-    }
-    put_length(out, owned.len() as u64);
-    for (name, ids) in owned {
-        put_string(out, name);
-        let (seen_ms, active_ms) = *group.consumers.get(name).unwrap_or(&(0, Some(0)));
-        out.put_u64_le(seen_ms);
-        if tag >= tag::STREAM_ACTIVE {
-            out.put_u64_le(active_ms.unwrap_or(u64::MAX));
-        }
-        put_length(out, ids.len() as u64);
-        out.extend(ids.into_iter().flat_map(raw));
-    }
-}
-
-fn raw(id: RdbId) -> [u8; 16] {
-    (u128::from(id.0) << 64 | u128::from(id.1)).to_be_bytes()
-}
-
-fn put_id(out: &mut Vec<u8>, id: RdbId) {
-    put_length(out, id.0);
-    put_length(out, id.1);
-}
-
-fn put_length(out: &mut Vec<u8>, length: u64) {
-    match length {
-        ..0x40 => out.put_u8(length as u8),
-        0x40..0x4000 => out.put_u16(0x4000 | length as u16),
-        0x4000..0x1_0000_0000 => out.put_uint(0x80 << 32 | length, 5),
-        _ => {
-            out.put_u8(0x81);
-            out.put_u64(length);
-        }
-    }
-}
-
-pub(super) fn put_string(out: &mut Vec<u8>, string: &[u8]) {
-    put_length(out, string.len() as u64);
-    out.put_slice(string);
 }

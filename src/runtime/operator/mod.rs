@@ -7,6 +7,7 @@ pub(crate) mod merge;
 mod plan;
 pub(crate) mod regions;
 pub(crate) mod replica_count;
+mod snapshots;
 mod status;
 
 use std::net::SocketAddr;

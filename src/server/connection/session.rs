@@ -78,6 +78,8 @@ pub struct Session {
     pub transfers: bool,
     /// What `REPLCONF` has asked of a snapshot: that nothing follows it, and that it has no keys.
     pub snapshot_wishes: (bool, bool),
+    /// Set if `netdb export` asks for the snapshot: the dialect for the expiries of fields.
+    pub export_dialect: Option<netdb_resp::rdb::RdbDialect>,
     /// The pieces of a file that the client gets before its connection ends.
     pub download: Option<tokio::sync::mpsc::Receiver<Bytes>>,
     /// The channels and patterns to which it listens.
@@ -134,6 +136,7 @@ impl Session {
             consistency: None,
             transfers: false,
             snapshot_wishes: (false, false),
+            export_dialect: None,
             download: None,
             transaction: Transaction::default(),
             outbox: Arc::default(),

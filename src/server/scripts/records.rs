@@ -7,6 +7,7 @@ use bytes::{Bytes, BytesMut};
 use netdb_core::formats;
 use netdb_lua::{FunctionEntry, Script, ScriptFlags};
 use netdb_node::request::{Durability, Reply, RequestError};
+use netdb_node::snapshot::{NodeSnapshot, SnapshotError};
 use netdb_resp::{Decoded, Protocol, RequestDecoder, Value, encode};
 use netdb_runtime::{Handle, failure};
 
@@ -54,6 +55,13 @@ pub async fn write_records<R: ValueRecord>(
         }
     }
     Ok(())
+}
+
+/// The sources of the libraries in a snapshot.
+pub fn libraries_in(snapshot: &NodeSnapshot) -> Result<Vec<Bytes>, SnapshotError> {
+    let records = snapshot.system_values(&SystemMirror::<FunctionLibrary>::key_of(&[]))?;
+    let source = |record: &Bytes| unpack(record)?.into_iter().next();
+    Ok(records.iter().filter_map(source).collect())
 }
 
 /// Words behind the number of their format.

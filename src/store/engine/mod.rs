@@ -19,6 +19,7 @@
 
 mod batch;
 mod error;
+mod frozen;
 mod long_names;
 mod masks;
 mod memory;
@@ -40,6 +41,7 @@ use bytes::Bytes;
 
 pub use self::batch::{Batch, Unfinished};
 pub use self::error::{EngineError, NOTE_BYTES_MAX, check_note};
+pub(crate) use self::frozen::FrozenEngine;
 pub(crate) use self::long_names::until_filled;
 pub use self::long_names::{LONG_NAMES_BYTES_MAX, fill_a_read, long_bytes};
 pub use self::memory::Memory;

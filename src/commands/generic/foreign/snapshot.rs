@@ -2,28 +2,30 @@
 //!
 //! The file is sent while the keys are read, so a mark tells its end. After a failure the connection
 //! ends without that mark.
+//!
+//! After `REPLCONF netdb-export`, the file is of one moment or refused, and comes as replies: the
+//! servers that load it, its pieces, and then its summary or an error.
 
-use std::collections::HashSet;
-
-use crate::rows::{CommandResult, flags};
-use bytes::Bytes;
-use netdb_config::log::warn;
-use netdb_core::object::DATABASES;
-
-use netdb_resp::rdb::{RdbWriter, command, library_sources, scan_page};
+use bytes::{Bytes, BytesMut};
+use netdb_config::log::{info, warn};
+use netdb_node::snapshot::SnapshotError;
+use netdb_resp::rdb::{RdbDialect, RdbSummary};
+use netdb_resp::{Protocol, Value, encode};
 use netdb_runtime::own_task;
+use netdb_runtime::saving::{RdbSource, blocking};
 use netdb_server::failure::Failure;
+use netdb_server::scripts::records::libraries_in;
 use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
 use rand::RngExt;
 use tokio::sync::mpsc;
-use xxhash_rust::xxh3::xxh3_128;
 
-use super::inner::InnerClient;
-use super::translation::refusal;
+use super::content::RdbContent;
 use crate::refusal::bail;
+use crate::report::array;
+use crate::rows::{CommandResult, flags};
 
-/// The file goes to the connection in pieces of about this length, of which one waits.
-const PIECE_BYTES: usize = 64 * 1024;
+/// A long value goes to the connection in pieces of this length, of which one waits.
+const PIECE_BYTES_MAX: usize = 1024 * 1024;
 
 pub(crate) const COMMANDS: &[Spec] = &[
     Spec::NONE
@@ -52,6 +54,14 @@ fn configure(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     for at in (1..args.len()).step_by(2) {
         *is_all |= args.is(at, "rdb-only") && args.is(at + 1, "1");
         *has_no_keys |= args.is(at, "rdb-filter-only");
+        if args.is(at, "netdb-export") {
+            let dialect = if args.is(at + 1, "field-expiry") {
+                RdbDialect::Redis74
+            } else {
+                RdbDialect::Redis7
+            };
+            (*is_all, context.session.export_dialect) = (true, Some(dialect));
+        }
     }
     Ok(Outcome::OK)
 }
@@ -65,83 +75,79 @@ fn sync(context: &mut Context<'_>, _: &mut Args) -> CommandResult {
     };
     let (pieces, download) = mpsc::channel(1);
     (context.session.download, context.session.closing) = (Some(download), true);
-    let mut snapshot = RdbSnapshot {
-        here: InnerClient::of(context),
-        writer: RdbWriter::new(context.node.operator().has_expiring_fields()),
-        unsent: Vec::new(),
-        weight_max: context.shared.client_memory.bytes_max(),
-        pieces,
-    };
+    let (content, export) = (RdbContent::of(context), context.session.export_dialect);
+    let (node, shared) = context.detached();
     tokio::spawn(own_task(async move {
-        let mark = format!("{:040x}", rand::rng().random::<u128>());
-        snapshot.unsent.extend(format!("$EOF:{mark}\r\n").bytes());
-        match snapshot.write(has_no_keys).await {
-            Ok(()) => {
-                let last = [snapshot.unsent, snapshot.writer.finish(), mark.into_bytes()].concat();
-                // A client that has gone needs no more.
-                let _ = snapshot.pieces.send(last.into()).await;
-            }
-            Err(failure) => warn!(why = failure.line(), "a snapshot for a client has failed"),
+        let _turn = shared.downloads.acquire().await;
+        let source = match export {
+            Some(dialect) => RdbSource::of_moment(&node, libraries_in, dialect).await,
+            None if has_no_keys => content.functions().await,
+            None => content.all().await,
+        };
+        let download = Download(pieces);
+        let sent = blocking(move || match source {
+            Err(refusal) => download.reply(Failure::err(refusal).into()),
+            Ok(source) if export.is_some() => download.as_replies(source),
+            Ok(source) => download.with_mark(source),
+        });
+        if let Err(why) = sent.await {
+            warn!(%why, "a snapshot for a client has failed");
         }
     }));
     Ok(Outcome::SILENT)
 }
 
-struct RdbSnapshot {
-    here: InnerClient,
-    writer: RdbWriter,
-    unsent: Vec<u8>,
-    /// Most memory for one value.
-    weight_max: usize,
-    pieces: mpsc::Sender<Bytes>,
+/// The way to a client's connection. Every method blocks until the client reads.
+struct Download(mpsc::Sender<Bytes>);
+
+impl Download {
+    fn with_mark(&self, source: RdbSource) -> Result<(), SnapshotError> {
+        info!(
+            "a client gets an RDB file, which loads in {}",
+            source.dialect().readers()
+        );
+        let mark = format!("{:040x}", rand::rng().random::<u128>());
+        self.send(format!("$EOF:{mark}\r\n").into())?;
+        let summary = write_pieces(source, |piece| self.send(piece))?;
+        summary.warnings().for_each(|warning| warn!("{warning}"));
+        self.send(mark.into())
+    }
+
+    fn as_replies(&self, source: RdbSource) -> Result<(), SnapshotError> {
+        self.reply(Value::bulk(source.dialect().readers()))?;
+        self.reply(
+            match write_pieces(source, |piece| self.reply(Value::Bulk(piece))) {
+                Ok(summary) => array([
+                    Value::number(summary.keys),
+                    Value::number(summary.lost_expiries),
+                    summary.disputed.map_or(Value::Null, Value::Bulk),
+                    summary.with_twins.map_or(Value::Null, Value::Bulk),
+                ]),
+                Err(why) => Failure::err(why).into(),
+            },
+        )
+    }
+
+    fn reply(&self, value: Value) -> Result<(), SnapshotError> {
+        let mut bytes = BytesMut::new();
+        encode(&value, Protocol::Resp2, &mut bytes);
+        self.send(bytes.freeze())
+    }
+
+    fn send(&self, bytes: Bytes) -> Result<(), SnapshotError> {
+        (self.0.blocking_send(bytes))
+            .map_err(|_| SnapshotError::Failed("the client has gone".to_owned()))
+    }
 }
 
-impl RdbSnapshot {
-    async fn write(&mut self, has_no_keys: bool) -> Result<(), Failure> {
-        let libraries = self
-            .here
-            .call(command("FUNCTION LIST WITHCODE", []))
-            .await?;
-        for source in library_sources(&libraries).map_err(refusal)? {
-            self.writer.library(&source);
-        }
-        for database in (0..DATABASES).filter(|_| !has_no_keys) {
-            self.write_database(database).await?;
-        }
-        Ok(())
-    }
-
-    async fn write_database(&mut self, database: u8) -> Result<(), Failure> {
-        self.here
-            .call(command("SELECT", [&database.to_string().into()]))
-            .await?;
-        let (mut cursor, mut seen) = (Some(Bytes::from("0")), HashSet::new());
-        while let Some(from) = cursor {
-            let page = self.here.call(command("SCAN ? COUNT 256", [&from])).await?;
-            let keys;
-            (cursor, keys) = scan_page(&page).map_err(refusal)?;
-            if seen.is_empty() && !keys.is_empty() {
-                self.writer.database(database.into());
-            }
-            // A scan may repeat a key, and Redis refuses a file that does.
-            for key in keys.iter().filter(|key| seen.insert(xxh3_128(key))) {
-                let value = self.here.read(key, self.weight_max).await?;
-                if self.writer.key(key, &value) > 0 {
-                    bail!(
-                        "ERR fields expire that this node did not have at the beginning; use \
-                         netdb export --field-expiry"
-                    );
-                }
-                self.unsent.append(&mut self.writer.take());
-                if self.unsent.len() >= PIECE_BYTES {
-                    let sent = self
-                        .pieces
-                        .send(std::mem::take(&mut self.unsent).into())
-                        .await;
-                    sent.map_err(|_| Failure::err("the client has gone"))?;
-                }
-            }
-        }
-        Ok(())
-    }
+fn write_pieces(
+    source: RdbSource,
+    send: impl Fn(Bytes) -> Result<(), SnapshotError>,
+) -> Result<RdbSummary, SnapshotError> {
+    source.write(&mut |bytes| {
+        let bytes = Bytes::from(bytes);
+        bytes
+            .chunks(PIECE_BYTES_MAX)
+            .try_for_each(|piece| send(bytes.slice_ref(piece)))
+    })
 }

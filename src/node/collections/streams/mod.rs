@@ -11,6 +11,7 @@
 //!   behind its last id (`late`).
 
 mod change;
+mod export;
 mod image;
 mod late;
 mod names;

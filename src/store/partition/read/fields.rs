@@ -8,7 +8,7 @@ use crate::partition::Partition;
 impl Partition {
     /// Whether a field of any hash has an expiry time.
     pub fn has_expiring_fields(&self) -> Result<bool, StoreError> {
-        self.table.look_for_field_ends()
+        Ok(self.table.has_field_ends()? && self.table.look_for_field_ends()?)
     }
 
     /// How many elements of `key` have expired by themselves and still have their rows. Costs

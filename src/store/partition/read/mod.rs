@@ -4,6 +4,7 @@ pub(super) mod census;
 pub(super) mod collection;
 mod element_walk;
 mod fields;
+mod frozen;
 mod listing;
 mod namespaces;
 pub(super) mod ordered;

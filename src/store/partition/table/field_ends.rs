@@ -21,7 +21,7 @@ impl RowTable {
         Ok(self.totals.ending > 0 || self.has_field_ends()?)
     }
 
-    fn has_field_ends(&self) -> Result<bool, StoreError> {
+    pub(crate) fn has_field_ends(&self) -> Result<bool, StoreError> {
         if let Some(is_used) = self.field_ends.is_used() {
             return Ok(is_used);
         }

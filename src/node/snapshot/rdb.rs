@@ -1,0 +1,175 @@
+//! Writes a snapshot as an RDB file, in memory that does not grow with the size of a collection.
+
+use bytes::Bytes;
+use netdb_core::object::{CollectionKind, DATABASES, Expiry, Score, user_key};
+use netdb_core::placement::SYSTEM;
+use netdb_resp::rdb::{RdbOutline, RdbPart, RdbWriter};
+use netdb_store::{PageSize, Partition};
+
+use super::{NodeSnapshot, SnapshotError, for_each_key};
+use crate::collections::streams::StreamView;
+
+/// The elements that are read at once. A small hash or set fits, and so keeps its order.
+const PAGE: PageSize = PageSize {
+    elements: 1024,
+    bytes: 1024 * 1024,
+};
+
+/// The file has the size of a collection before its elements. A heavier collection than this is
+/// read twice instead of being held in memory.
+const HELD_WEIGHT_MAX: usize = 4 * 1024 * 1024;
+
+/// Takes the next bytes of a file. An error ends the file.
+pub type RdbSink<'a> = &'a mut dyn FnMut(Vec<u8>) -> Result<(), SnapshotError>;
+
+type PartSink<'a> = &'a mut dyn FnMut(RdbPart) -> Result<(), SnapshotError>;
+
+impl NodeSnapshot {
+    /// Adds all keys to a file, whose full pieces go to `sink`.
+    pub fn write_keys(
+        mut self,
+        writer: &mut RdbWriter,
+        sink: RdbSink<'_>,
+    ) -> Result<(), SnapshotError> {
+        self.copies.remove(&SYSTEM);
+        let has_keys =
+            |copy: &Partition, database| copy.share(self.order.namespace(database)).keys > 0;
+        let mut copies = Vec::from_iter(self.copies.into_values());
+        for database in 0..DATABASES {
+            if !copies.iter().any(|copy| has_keys(copy, database)) {
+                continue;
+            }
+            writer.database(database.into());
+            let prefix = self.order.namespace(database).stored_key(Bytes::new());
+            for copy in std::mem::take(&mut copies) {
+                for_each_key(&copy, &prefix, |key| {
+                    write_key(&copy, key, self.wall_ms, writer, sink)
+                })?;
+                // The engine keeps replaced data for a frozen copy, so each goes as early as it can.
+                if (database + 1..DATABASES).any(|later| has_keys(&copy, later)) {
+                    copies.push(copy);
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Writes what clients see under a stored key: its value, or else its first kind of elements.
+fn write_key(
+    copy: &Partition,
+    key: &Bytes,
+    wall_ms: u64,
+    writer: &mut RdbWriter,
+    sink: RdbSink<'_>,
+) -> Result<(), SnapshotError> {
+    if let Some(shown) = copy.value_of(key, wall_ms)? {
+        writer.key(
+            user_key(key),
+            shown.expire_at_ms,
+            &[RdbPart::Text(shown.value)],
+        );
+        return writer.piece().map_or(Ok(()), sink);
+    }
+    let expiry = copy.expiry(key, wall_ms)?;
+    for kind in CollectionKind::ALL {
+        let collection = FrozenCollection {
+            copy,
+            key,
+            kind,
+            expiry,
+        };
+        if copy.has_elements(kind, key, &expiry)? && collection.write(writer, sink)? {
+            break;
+        }
+    }
+    Ok(())
+}
+
+struct FrozenCollection<'a> {
+    copy: &'a Partition,
+    key: &'a Bytes,
+    kind: CollectionKind,
+    expiry: Expiry,
+}
+
+impl FrozenCollection<'_> {
+    /// Returns false if a large deletion has left no element.
+    fn write(&self, writer: &mut RdbWriter, sink: RdbSink<'_>) -> Result<bool, SnapshotError> {
+        let (mut outline, mut held, mut weight) = (RdbOutline::default(), Vec::new(), 0_usize);
+        self.read(&mut |part| {
+            outline.add(&part);
+            weight = weight.saturating_add(part.weight());
+            held.extend((weight <= HELD_WEIGHT_MAX).then_some(part));
+            Ok(())
+        })?;
+        writer.begin_key(user_key(self.key), self.expiry.ends_at_ms, outline);
+        let mut write = |part| {
+            writer.part(&part);
+            writer.piece().map_or(Ok(()), &mut *sink)
+        };
+        if weight <= HELD_WEIGHT_MAX {
+            held.into_iter().try_for_each(write)?;
+        } else {
+            self.read(&mut write)?;
+        }
+        Ok(weight > 0)
+    }
+
+    fn read(&self, each: PartSink<'_>) -> Result<(), SnapshotError> {
+        let Self {
+            copy,
+            key,
+            kind,
+            expiry,
+        } = *self;
+        match kind {
+            CollectionKind::Hash | CollectionKind::Set => self.read_by_hash(each),
+            CollectionKind::List | CollectionKind::SortedSet => self.read_in_order(each),
+            CollectionKind::Stream => {
+                StreamView::open(copy, kind, key, expiry, expiry.fields_at_ms)?.for_each_part(each)
+            }
+        }
+    }
+
+    fn read_by_hash(&self, each: PartSink<'_>) -> Result<(), SnapshotError> {
+        let (collection, mut next) = (self.kind.collection(self.key), Some(0));
+        while let Some(from) = next {
+            let page = self.copy.page(&collection, from, PAGE, &self.expiry)?;
+            for (name, shown) in page.elements {
+                each(match self.kind {
+                    CollectionKind::Hash => RdbPart::Field(name, shown.value, shown.expire_at_ms),
+                    _ => RdbPart::Member(name),
+                })?;
+            }
+            next = page.next;
+        }
+        Ok(())
+    }
+
+    fn read_in_order(&self, each: PartSink<'_>) -> Result<(), SnapshotError> {
+        let view = self.copy.ordered(self.kind, self.key, &self.expiry)?;
+        let damaged = || SnapshotError::Failed("a sorted set or list is damaged".to_owned());
+        let (count, mut rank) = (view.count()?, 0);
+        while rank < count {
+            let places = view.some_keys(false, rank, PAGE.elements, PAGE.bytes)?;
+            if places.is_empty() {
+                return Err(damaged());
+            }
+            for place in &places {
+                match view.element(place)? {
+                    None => {}
+                    Some((_, item)) if self.kind == CollectionKind::List => {
+                        each(RdbPart::Item(item))?
+                    }
+                    Some((member, score)) => {
+                        let score = Score::of_value(&score).ok_or_else(damaged)?;
+                        each(RdbPart::Scored(member, score.get()))?;
+                    }
+                }
+            }
+            rank += places.len() as u64;
+        }
+        Ok(())
+    }
+}

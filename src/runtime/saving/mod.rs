@@ -1,0 +1,5 @@
+//! The content of RDB files.
+
+mod source;
+
+pub use source::{LibraryReader, RdbSource, blocking};

@@ -1,0 +1,108 @@
+//! The content of an RDB file, before it is written to a disk or to a client.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use bytes::Bytes;
+use netdb_node::snapshot::{NodeSnapshot, RdbSink, SnapshotError};
+use netdb_resp::rdb::{RdbDialect, RdbSummary, RdbWriter};
+use tokio::time::sleep;
+
+use crate::Handle;
+use crate::lifecycle::LOOK_AGAIN;
+
+/// Finds the sources of the libraries of functions in a snapshot. Only the server knows their records.
+pub type LibraryReader = fn(&NodeSnapshot) -> Result<Vec<Bytes>, SnapshotError>;
+
+/// Adds all keys to a file. Blocks.
+type KeyWriter = Box<dyn FnOnce(&mut RdbWriter, RdbSink<'_>) -> Result<(), SnapshotError> + Send>;
+
+/// Functions and keys, and the dialect that they need.
+pub struct RdbSource {
+    dialect: RdbDialect,
+    libraries: Vec<Bytes>,
+    keys: KeyWriter,
+}
+
+impl RdbSource {
+    /// The data of a node at one moment after this call, in the oldest dialect that holds it. If fields
+    /// of hashes expire, that dialect is `for_expiries`.
+    pub async fn of_moment(
+        node: &Handle,
+        libraries: LibraryReader,
+        for_expiries: RdbDialect,
+    ) -> Result<Self, SnapshotError> {
+        static TICKETS: AtomicU64 = AtomicU64::new(0);
+        let ticket = TICKETS.fetch_add(1, Ordering::Relaxed);
+        // The node bounds each of its waits, and then answers with an error.
+        loop {
+            let node = node.clone();
+            let poll = move || {
+                let snapshot = node.operator().poll_snapshot(ticket)?;
+                snapshot
+                    .map(|it| Self::of_snapshot(it, libraries, for_expiries))
+                    .transpose()
+            };
+            match blocking(poll).await? {
+                Some(source) => return Ok(source),
+                None => sleep(LOOK_AGAIN).await,
+            }
+        }
+    }
+
+    fn of_snapshot(
+        snapshot: NodeSnapshot,
+        libraries: LibraryReader,
+        for_expiries: RdbDialect,
+    ) -> Result<Self, SnapshotError> {
+        let libraries = libraries(&snapshot)?;
+        let dialect = if snapshot.has_expiring_fields()? {
+            for_expiries
+        } else if !libraries.is_empty() || snapshot.has_streams()? {
+            RdbDialect::Redis7
+        } else {
+            RdbDialect::Redis5
+        };
+        Ok(Self {
+            dialect,
+            libraries,
+            keys: Box::new(|writer, sink| snapshot.write_keys(writer, sink)),
+        })
+    }
+
+    /// A file to which `keys` adds one key after another, each as it is then.
+    pub fn key_by_key(
+        dialect: RdbDialect,
+        libraries: Vec<Bytes>,
+        keys: impl FnOnce(&mut RdbWriter, RdbSink<'_>) -> Result<(), SnapshotError> + Send + 'static,
+    ) -> Self {
+        Self {
+            dialect,
+            libraries,
+            keys: Box::new(keys),
+        }
+    }
+
+    /// The oldest server that loads the file.
+    pub fn dialect(&self) -> RdbDialect {
+        self.dialect
+    }
+
+    /// Passes the whole file to `sink`. Blocks.
+    pub fn write(self, sink: RdbSink<'_>) -> Result<RdbSummary, SnapshotError> {
+        let mut writer = RdbWriter::new(self.dialect);
+        self.libraries
+            .iter()
+            .for_each(|source| writer.library(source));
+        (self.keys)(&mut writer, sink)?;
+        let (last, summary) = writer.finish();
+        sink(last).map(|()| summary)
+    }
+}
+
+/// Runs `work` on a thread that may wait for the disk.
+pub async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, SnapshotError> + Send + 'static,
+) -> Result<T, SnapshotError> {
+    let done = tokio::task::spawn_blocking(work).await;
+    done.map_err(|error| SnapshotError::Failed(error.to_string()))?
+}
