@@ -80,6 +80,7 @@ mod cluster {
         mod program;
         mod redis_server;
         mod repl;
+        mod saving;
         mod settings;
         mod signals;
         mod supervisor;

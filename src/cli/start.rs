@@ -22,7 +22,7 @@ use super::scratch::endpoint_of;
 use super::settings::StartSettings;
 use super::settings::last_password::PasswordRecord;
 use super::settings::live::NodeProcess;
-use super::stopping::{STOP_TIME_MAX, end, stop};
+use super::stopping::{STOP_TIME_MAX, end, save_for_redis, stop};
 use super::supervisor;
 use super::terminal::signals::Signals;
 use super::terminal::{self, say, tty};
@@ -130,6 +130,9 @@ async fn run(
         if let Some(import) = import {
             import.run(&handle).await?;
         }
+        if let Some(saver) = &plan.saver {
+            saver.activate(&handle).await;
+        }
         process.end_import();
         if plan.is_redis {
             // Test containers and scripts wait for these words of Redis.
@@ -147,7 +150,8 @@ async fn run(
         }
         () = handle.operator().met_older_member() => Err(begin_again(&handle, repl, log, false).await),
         ended = serve(&handle, plan, signals, ready, &bar, repl, beside.then_some(log)) => ended,
-    }
+    }?;
+    save_for_redis(&handle).await
 }
 
 /// Starts the node, once no member of its cluster runs an older release.

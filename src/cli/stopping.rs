@@ -88,3 +88,16 @@ pub async fn stop(handle: &Handle, signals: &mut Signals, reason: &str) -> Resul
         )),
     }
 }
+
+/// Leaves the data of a node that has stopped to a Redis, however long that takes, unless a signal ends it.
+pub async fn save_for_redis(handle: &Handle) -> Result {
+    let Some(saver) = handle.settings().saver() else {
+        return Ok(());
+    };
+    let left = "; the files for a Redis are out of date, and the data of netdb is whole";
+    let mut signals = Signals::new()?;
+    tokio::select! {
+        saved = saver.save_after_stop(handle) => saved.map_err(|error| broken!("{error}{left}")),
+        signal = signals.insisted() => Err(broken!("ended at once by {signal}{left}")),
+    }
+}

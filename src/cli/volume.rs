@@ -1,4 +1,4 @@
-//! The data of a Redis on whose volume a node starts. Its files are only read.
+//! The data of a Redis on whose volume a node starts. The import only reads its files.
 //!
 //! A folder beside the data directory exists from before the node's first start until the import is on
 //! its disk. So an import that was interrupted is made again, and a complete one never is.
@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 
 use netdb_config::{Listen, Storage};
 use netdb_runtime::Handle;
+use netdb_runtime::saving::Saver;
 
 use super::failure::{ExitContext, ExitError, Result};
 use super::moving::import_files;
@@ -33,6 +34,14 @@ impl VolumeImport {
             ),
             Storage::DefaultDirectory | Storage::Memory => (None, true),
         };
+        let saver = plan.saver.as_deref();
+        saver
+            .map_or(Ok(()), Saver::check_files)
+            .map_err(ExitError::usage)?;
+        // The files are then the node's own, and older than its data.
+        if saver.is_some_and(Saver::has_taken_over) {
+            return Ok(None);
+        }
         let is_due =
             plan.is_redis && (is_new || folder.as_ref().is_some_and(|folder| folder.exists()));
         plan.data_of_redis

@@ -82,6 +82,9 @@ pub const LIMITS: Format = only("choice of limits", 1);
 /// The password of a node's last start: `last-password`.
 pub const PASSWORD: Format = only("password of the last start", 1);
 
+/// The files of a Redis that a node in its place has imported or written: `redis-files`.
+pub const REDIS_FILES: Format = only("record of the files of a Redis", 1);
+
 /// A node's log of decisions: the first byte of its record 0. In format 2, a write of an entry
 /// leaves out what follows from the one before it. A log has format 3 while it is forced to a certain disk.
 pub const DECISIONS: Format = Format {
@@ -91,9 +94,20 @@ pub const DECISIONS: Format = Format {
 };
 
 /// All formats.
-pub const ALL: [Format; 12] = [
-    DIRECTORY, RECORD, ROSTER, IDENTITY, BACKUP, DUMP, USER, SCRIPT, EVENTS, DECISIONS, LIMITS,
+pub const ALL: [Format; 13] = [
+    DIRECTORY,
+    RECORD,
+    ROSTER,
+    IDENTITY,
+    BACKUP,
+    DUMP,
+    USER,
+    SCRIPT,
+    EVENTS,
+    DECISIONS,
+    LIMITS,
     PASSWORD,
+    REDIS_FILES,
 ];
 
 const fn only(name: &'static str, number: u64) -> Format {

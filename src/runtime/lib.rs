@@ -54,6 +54,7 @@
 //! | lookout (ends when the cluster has formed) | `Lookout::run` | a tick, the TCP ports of seeds and members |
 //! | seeds (ends early without names to resolve and without a directory) | `Seeds::run` | name lookups |
 //! | seed report (ends when the node has joined) | `Seeds::report` | a tick, the seeds' TCP ports |
+//! | save rules (only as `redis-server`; ends when the node begins to stop) | `Saver::follow_rules` | a tick, then the disk on a blocking thread |
 //! | equal names | `name_conflicts::run` | a tick |
 //! | turn, one per script or transaction | the function given to [`Handle::serve_turns`] | its commands |
 //! | shared place, one per crowded key (ends with its crowd) | `wait_queue::keep_place` | the primary |

@@ -12,6 +12,8 @@ use netdb_node::Tuning;
 use netdb_node::replication::{Consistency, ConsistencyLevel, Durability};
 use parking_lot::Mutex;
 
+use crate::saving::Saver;
+
 /// The program around a node, which owns the log and the configuration file.
 pub trait Program: Send + Sync {
     /// What is logged now.
@@ -28,6 +30,11 @@ pub trait Program: Send + Sync {
 
     /// The file of users, if there is one.
     fn users_file(&self) -> Option<Arc<dyn UsersFile>> {
+        None
+    }
+
+    /// What writes the files of a Redis, if the node runs in the place of one.
+    fn saver(&self) -> Option<&Arc<Saver>> {
         None
     }
 
@@ -133,6 +140,11 @@ impl LiveSettings {
     /// The program around the node, if it has made itself known.
     pub fn program(&self) -> Option<&Arc<dyn Program>> {
         self.program.get()
+    }
+
+    /// The [saver](Program::saver) of that program.
+    pub fn saver(&self) -> Option<&Arc<Saver>> {
+        self.program()?.saver()
     }
 
     /// Whether that program [imports](Program::is_importing) data.

@@ -36,7 +36,7 @@ def try_service(network, image, name, service, files, snapshot):
         for line, part in service.get("expect", {}).items():
             assert part in (answer := ask(line)), answer
         server.stop()
-    assert (data / "dump.rdb").read_bytes() == snapshot.read_bytes()
+    assert (data / "dump.rdb.before-netdb").read_bytes() == snapshot.read_bytes()
     assert "-c" in command or (data / "netdb").stat().st_uid != 0
     shutil.rmtree(data)
 

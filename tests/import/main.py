@@ -7,7 +7,6 @@ a Redis from 7.0 on, or a Valkey (default: redis-server)."""
 
 import argparse
 import concurrent.futures
-import os
 import pathlib
 import random
 import signal
@@ -155,13 +154,7 @@ def main():
     parser = argparse.ArgumentParser(prog="scripts/test-import.sh", description=__doc__)
     parser.add_argument("keys", metavar="KEYS", type=int, nargs="?", default=1_000_000, help="default: a million")
     keys = parser.parse_args().keys
-    program = os.environ.get("NETDB_BIN")
-    if not program:
-        root = pathlib.Path(__file__).resolve().parents[2]
-        subprocess.run(["cargo", "build", "--quiet", "--release"], cwd=root, check=True)
-        program = root / os.environ.get("CARGO_TARGET_DIR", "target") / "release/netdb"
-    for name in [name for name in os.environ if name.startswith("NETDB_")]:
-        del os.environ[name]
+    program = servers.program()
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     with tempfile.TemporaryDirectory() as directory:
         run(program, keys, pathlib.Path(directory))

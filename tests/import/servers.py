@@ -2,6 +2,8 @@
 
 import contextlib
 import os
+import pathlib
+import shutil
 import socket
 import subprocess
 import time
@@ -51,6 +53,18 @@ class Client:
 
     def knows(self, command):
         return self("COMMAND", "INFO", command) != [None]
+
+
+def program():
+    """The netdb to test. It will find none of its variables."""
+    path = os.environ.get("NETDB_BIN")
+    if not path:
+        root = pathlib.Path(__file__).resolve().parents[2]
+        subprocess.run(["cargo", "build", "--quiet", "--release"], cwd=root, check=True)
+        path = root / os.environ.get("CARGO_TARGET_DIR", "target") / "release/netdb"
+    for name in [name for name in os.environ if name.startswith("NETDB_")]:
+        del os.environ[name]
+    return os.path.abspath(shutil.which(path) or path)
 
 
 def free_port():

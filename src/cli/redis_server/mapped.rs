@@ -1,12 +1,13 @@
 //! Makes the settings of a node of the directives of a Redis.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
 use netdb_commands::spelling::{Spelling, bytes, fsync, log_filter, own, seconds};
 use netdb_config::{AuthClients, Knob, Settings, Shape, Storage};
 
 use super::directives::{Directive, Directives};
+use super::persistence::Persistence;
 use super::ports::RedisPorts;
 use super::unmapped;
 use crate::cli::failure::{ExitError, Result};
@@ -66,10 +67,8 @@ pub fn settings(mut directives: Directives, environment: &Environment) -> Result
         directives.take_all("user"),
     );
     let is_append_only = directives.is_on("appendonly")?.unwrap_or(false);
-    let found = data_of_redis(&mut directives, is_append_only)?;
-    let last_save = directives.all().iter().rfind(|one| one.name == "save");
-    let wants_no_disk =
-        !is_append_only && last_save.is_some_and(|save| save.values.concat().is_empty());
+    let persistence = Persistence::take(&mut directives, is_append_only)?;
+    let (found, wants_no_disk) = (persistence.found(), persistence.wants_no_disk());
     let (mut given, mut notes) = (Settings::default(), Vec::new());
     while let Some(name) = directives.all().first().map(|first| first.name.clone()) {
         let same = directives.take_all(&name);
@@ -121,6 +120,7 @@ pub fn settings(mut directives: Directives, environment: &Environment) -> Result
         further_clients,
         data_of_redis: found,
         is_redis: true,
+        saver: Some(persistence.into_saver(&plan.config.storage)),
         ..plan
     })
 }
@@ -161,23 +161,4 @@ fn layer_of(same: &[Directive]) -> Result<Option<Settings>> {
         }
     }
     Ok(Some(layer))
-}
-
-/// The files of a Redis that are there, first the one that it would load.
-fn data_of_redis(directives: &mut Directives, is_append_only: bool) -> Result<Vec<PathBuf>> {
-    let mut named = |name, default: &str| {
-        Ok::<_, ExitError>(directives.word(name)?.unwrap_or(default.to_owned()))
-    };
-    let log = named("appendfilename", "appendonly.aof")?;
-    let manifest = format!(
-        "{}/{log}.manifest",
-        named("appenddirname", "appendonlydir")?
-    );
-    let mut all = [named("dbfilename", "dump.rdb")?, manifest, log];
-    all.rotate_left(is_append_only.into());
-    Ok(all
-        .into_iter()
-        .filter_map(|path| std::path::absolute(path).ok())
-        .filter(|path| !matches!(path.try_exists(), Ok(false)))
-        .collect())
 }

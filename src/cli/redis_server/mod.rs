@@ -7,6 +7,7 @@
 mod daemon;
 mod directives;
 mod mapped;
+mod persistence;
 mod ports;
 mod unmapped;
 mod variables;

@@ -9,9 +9,9 @@ use crate::cli::failure::Result;
 /// Patterns of names, and why such directives have no effect. None of them keeps a client out.
 const WITHOUT_EFFECT: [(&str, &str); 5] = [
     (
-        "save aof-* auto-aof-* rdb* no-appendfsync-on-rewrite stop-writes-on-bgsave-error shutdown-* \
+        "aof-* auto-aof-* rdb* no-appendfsync-on-rewrite stop-writes-on-bgsave-error shutdown-* \
          key-load-delay loading-* backupdirname",
-        "every write goes to netdb's own journal",
+        "every write goes to netdb's own journal, and only save and appendonly govern the files of a Redis",
     ),
     (
         "repl-* replica-* slave-* masterauth masteruser primaryauth primaryuser min-replicas-max-lag \

@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use netdb_commands::check_users;
 use netdb_config::{Knob, Place, Secret, Settings, Sources};
+use netdb_runtime::saving::Saver;
 use netdb_runtime::{Program, UsersFile};
 use parking_lot::Mutex;
 
@@ -21,6 +22,7 @@ pub struct NodeProcess {
     /// The file of `--config`.
     file: Option<PathBuf>,
     aclfile: Option<Arc<AclFile>>,
+    saver: Option<Arc<Saver>>,
     /// Where the settings of this start came from.
     sources: Sources,
     filter: FilterHandle,
@@ -44,6 +46,7 @@ impl NodeProcess {
         Self {
             file: plan.file.clone(),
             aclfile: plan.aclfile.clone(),
+            saver: plan.saver.clone(),
             sources: plan.settings.sources.clone(),
             filter,
             filter_text: filter_text.to_owned().into(),
@@ -96,6 +99,10 @@ impl Program for NodeProcess {
 
     fn users_file(&self) -> Option<Arc<dyn UsersFile>> {
         Some(self.aclfile.clone()?)
+    }
+
+    fn saver(&self) -> Option<&Arc<Saver>> {
+        self.saver.as_ref()
     }
 
     fn take_listeners(&self) -> Vec<OwnedFd> {

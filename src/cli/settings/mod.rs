@@ -21,6 +21,7 @@ use super::key::is_guessable;
 use environment::Environment;
 use live::AclFile;
 use netdb_commands::has_command;
+use netdb_runtime::saving::Saver;
 
 /// The settings of `netdb start`.
 #[derive(Debug)]
@@ -47,6 +48,8 @@ pub struct StartSettings {
     pub data_of_redis: Vec<PathBuf>,
     /// Whether the node was started as `redis-server`, and so loads the first of them.
     pub is_redis: bool,
+    /// What writes those files, if the node was started so.
+    pub saver: Option<Arc<Saver>>,
 }
 
 /// Combines all sources.
@@ -146,6 +149,7 @@ pub fn complete(
         sentinel_password: sentinel_password.map(|secret| Password::hashed(&secret.0)),
         data_of_redis: data_of_redis(&config.storage),
         is_redis: false,
+        saver: None,
         config,
         settings,
         file,

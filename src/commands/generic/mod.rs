@@ -12,6 +12,7 @@ pub(super) mod object;
 mod payload;
 mod sort;
 
+pub(crate) use foreign::content::{RdbContent, dialect_for_expiries};
 use netdb_server::spec::Spec;
 
 /// The rows of these commands.

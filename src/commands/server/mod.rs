@@ -11,6 +11,7 @@ mod latency;
 mod memory;
 mod process;
 mod redis_cluster;
+mod saving;
 mod sentinel;
 mod slow_log;
 mod time;
@@ -28,6 +29,7 @@ pub(super) const COMMANDS: &[&[Spec]] = &[
     memory::COMMANDS,
     process::COMMANDS,
     redis_cluster::COMMANDS,
+    saving::COMMANDS,
     sentinel::COMMANDS,
     slow_log::COMMANDS,
     time::COMMANDS,

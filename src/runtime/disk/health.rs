@@ -284,7 +284,7 @@ fn least(space: Space) -> u64 {
 }
 
 /// How many more bytes are for deletes only.
-fn deletes(space: Space) -> u64 {
+pub(super) fn deletes(space: Space) -> u64 {
     (space.total_bytes / DELETES_PART).min(DELETES_MAX)
 }
 

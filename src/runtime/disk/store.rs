@@ -15,7 +15,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::fail_stop::FailStopEngine;
-use super::health::DiskHealth;
+use super::health::{DiskHealth, deletes, reserve};
 use crate::directory::IdentityFile;
 use crate::directory::generation::GenerationFile;
 use crate::system::descriptors;
@@ -94,6 +94,12 @@ impl Store {
     /// Whether so many writes wait for the disk that clients should wait before they write more.
     pub fn is_crowded(&self) -> bool {
         !self.is_in_memory && self.engine().is_crowded()
+    }
+
+    /// The free bytes below which the node refuses writes. Blocks.
+    pub(crate) fn reserved_bytes(&self) -> u64 {
+        let space = self.engine().space().ok().flatten();
+        space.map_or(0, |space| reserve(space).saturating_add(deletes(space)))
     }
 
     /// Forces everything that was written on this node to disk.

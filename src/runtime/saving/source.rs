@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
-use netdb_node::snapshot::{NodeSnapshot, RdbSink, SnapshotError};
+use netdb_node::snapshot::{ChangeMark, NodeSnapshot, RdbSink, SnapshotError};
 use netdb_resp::rdb::{RdbDialect, RdbSummary, RdbWriter};
 use tokio::time::sleep;
 
@@ -19,6 +19,8 @@ type KeyWriter = Box<dyn FnOnce(&mut RdbWriter, RdbSink<'_>) -> Result<(), Snaps
 /// Functions and keys, and the dialect that they need.
 pub struct RdbSource {
     dialect: RdbDialect,
+    /// None if the keys are not of one moment.
+    mark: Option<ChangeMark>,
     libraries: Vec<Bytes>,
     keys: KeyWriter,
 }
@@ -64,6 +66,7 @@ impl RdbSource {
         };
         Ok(Self {
             dialect,
+            mark: Some(snapshot.mark()),
             libraries,
             keys: Box::new(|writer, sink| snapshot.write_keys(writer, sink)),
         })
@@ -77,6 +80,7 @@ impl RdbSource {
     ) -> Self {
         Self {
             dialect,
+            mark: None,
             libraries,
             keys: Box::new(keys),
         }
@@ -85,6 +89,10 @@ impl RdbSource {
     /// The oldest server that loads the file.
     pub fn dialect(&self) -> RdbDialect {
         self.dialect
+    }
+
+    pub(super) fn mark(&self) -> Option<ChangeMark> {
+        self.mark
     }
 
     /// Passes the whole file to `sink`. Blocks.

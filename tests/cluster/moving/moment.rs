@@ -90,6 +90,7 @@ fn a_sharded_cluster_gives_all_keys_and_promises_no_moment() {
     assert_eq!(keys_in(&file).len(), 20);
     download(node, &file);
     assert_eq!(keys_in(&file).len(), 20);
+    assert!(format!("{:?}", call(node, "INFO persistence")).contains("rdb_of_one_moment:0"));
 }
 
 #[test]

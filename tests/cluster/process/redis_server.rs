@@ -64,7 +64,7 @@ fn answers(volume: &Path, line: &str, dialogue: &[(&str, &str)]) -> (RedisServer
 
 #[test]
 fn a_file_works_however_it_was_saved() {
-    let plain = "requirepass secret\n# it's a cache\nmaxmemory 2mb\nsave 60 1\nrename-command KEYS \"\"\nunixsocket s\n";
+    let plain = "requirepass secret\n# it's a cache\nmaxmemory 2mb\nhz 20\nrename-command KEYS \"\"\nunixsocket s\n";
     for text in [
         &format!("\u{feff}{}", plain.replace('\n', "\r\n")),
         &plain.replace("requirepass secret", "\tRequirePass  \"s\\x65cret\" "),
@@ -148,12 +148,11 @@ fn the_data_of_the_volume_is_imported_once() {
         "--requirepass p",
         &[("AUTH p", "OK"), ("GETDEL k", "old")],
     );
-    let (_, log) = answers(
+    answers(
         volume,
         "--requirepass p",
         &[("AUTH p", "OK"), ("GET k", "Null")],
     );
-    assert!(log.contains("dump.rdb"), "{log}");
     assert_eq!(fs::read(volume.join("dump.rdb")).unwrap(), snapshot);
 }
 

@@ -39,7 +39,7 @@ impl RdbContent {
 
     /// All functions and keys.
     pub(crate) async fn all(mut self) -> Result<RdbSource, SnapshotError> {
-        let for_expiries = RdbDialect::Redis74;
+        let for_expiries = dialect_for_expiries(&self.node);
         match RdbSource::of_moment(&self.node, libraries_in, for_expiries).await {
             Err(why @ SnapshotError::NotHeld) => warn!(
                 "{why}, so its RDB file is not of one moment: it may have a part of a script, \
@@ -110,6 +110,11 @@ impl RdbContent {
         }
         Ok(())
     }
+}
+
+/// The dialect of a node's files while fields of hashes expire.
+pub(crate) fn dialect_for_expiries(node: &Handle) -> RdbDialect {
+    (node.settings().saver()).map_or(RdbDialect::Redis74, |saver| saver.dialect_for_expiries())
 }
 
 async fn libraries(node: &Handle, shared: &ServerState) -> Result<Vec<Bytes>, SnapshotError> {

@@ -11,6 +11,7 @@ use std::sync::Arc;
 
 use netdb_config::{DataLimits, Knob, Password, Settings};
 use netdb_resp::Value;
+use netdb_runtime::saving::SaveRules;
 use netdb_runtime::{Handle, clients_within_limit};
 use netdb_server::access;
 use netdb_server::failure::{Failure, quoted};
@@ -79,6 +80,9 @@ struct NewValues {
     texts: Vec<(&'static Knob, String)>,
     /// The new values of settings without effect.
     inert: Vec<(&'static str, String)>,
+    /// `save` and `appendonly`, in the place of a Redis.
+    save_rules: Option<SaveRules>,
+    is_append_only: Option<bool>,
     /// The new password; within it none, if everybody may come in.
     password: Option<Option<Password>>,
 }
@@ -100,7 +104,20 @@ fn set(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
             return Err(refused(parameter.name, "duplicate parameter"));
         }
         named.push(parameter.name);
-        new.add(parameter, value)?;
+        let (text, has_files) = (
+            || quoted(value, VALUE_BYTES_MAX),
+            context.node.settings().saver().is_some(),
+        );
+        match parameter.name {
+            name @ "save" if has_files => {
+                new.save_rules = Some(text().parse().map_err(|why| refused(name, why))?)
+            }
+            name @ "appendonly" if has_files => {
+                spelling::switch(&text()).map_err(|why| refused(name, &why))?;
+                new.is_append_only = Some(value.eq_ignore_ascii_case(b"yes"));
+            }
+            _ => new.add(parameter, value)?,
+        }
     }
     let (node, shared) = context.detached();
     Ok(Outcome::begin(
@@ -192,6 +209,9 @@ impl NewValues {
         if self.settings.data_limits() != DataLimits::default() {
             let limits = self.settings.data_limits().over(shared.data_limits.value());
             shared.data_limits.choose(node, limits).await;
+        }
+        if let Some(saver) = node.settings().saver() {
+            saver.change_policy(self.save_rules, self.is_append_only);
         }
         shared.settings.set_inert(self.inert);
         for (knob, text) in self.texts {

@@ -76,7 +76,6 @@ pub(super) fn parameters(node: &Handle, shared: &ServerState) -> Vec<Parameter> 
         )
         .sets("answer_per_node", switch),
         shown("appendfsync", fsync_word(levels.durability)).sets("durability", fsync),
-        shown("appendonly", yes_or_no(status.data != "memory")),
         shown("bind", status.client_addr.ip()),
         shown(
             "cluster-enabled",
@@ -96,7 +95,6 @@ pub(super) fn parameters(node: &Handle, shared: &ServerState) -> Vec<Parameter> 
         shown("proto-max-bulk-len", argument_max).sets("argument_max", bytes),
         shown("read", levels.read.word()).sets("read", own),
         shown(PASSWORD, if access.has_password() { HIDDEN } else { "" }),
-        shown("save", ""),
         shown("script-timeout", ms(shared.scripts.time_max())).sets("script_timeout", own),
         shown("slowlog-log-slower-than", monitor.slow_log().slower_than())
             .sets("slowlog_log_slower_than", count_or_off),
@@ -121,10 +119,28 @@ pub(super) fn parameters(node: &Handle, shared: &ServerState) -> Vec<Parameter> 
     {
         all.push(shown("loglevel", spelling::log_word(&filter)).sets("log", spelling::log_filter));
     }
+    all.extend(file_parameters(node, status.data != "memory"));
     all.extend(inert_parameters(shared));
     all.extend(limit_parameters(shared, status.memory_budget()));
     all.sort_by_key(|parameter| parameter.name);
     all
+}
+
+/// Backup scripts ask where the files are. Only a node in the place of a Redis has such files.
+fn file_parameters(node: &Handle, has_journal: bool) -> Vec<Parameter> {
+    let append_only = |yes| shown("appendonly", if yes { "yes" } else { "no" });
+    let Some(saver) = node.settings().saver() else {
+        return vec![append_only(has_journal), shown("save", "")];
+    };
+    let (files, policy) = (saver.files(), saver.policy());
+    vec![
+        shown("appenddirname", &files.appenddirname),
+        shown("appendfilename", &files.appendfilename),
+        append_only(policy.is_append_only),
+        shown("dbfilename", &files.dbfilename),
+        shown("dir", files.dir.display()),
+        shown("save", policy.rules),
+    ]
 }
 
 fn inert_parameters(shared: &ServerState) -> Vec<Parameter> {

@@ -1,5 +1,6 @@
 //! `INFO`: the text that monitoring tools read.
 
+mod persistence;
 mod report;
 mod sections;
 mod statistics;
@@ -29,7 +30,7 @@ const SECTIONS: &[Section] = &[
     ("Server", sections::server),
     ("Clients", sections::clients),
     ("Memory", sections::memory),
-    ("Persistence", sections::persistence),
+    ("Persistence", persistence::persistence),
     ("Stats", statistics::stats),
     ("Replication", sections::replication),
     ("CPU", statistics::cpu),

@@ -77,34 +77,6 @@ pub(super) fn memory(context: &Context<'_>, status: &Status) -> String {
     ])
 }
 
-/// Data is written to a journal at once, and an fsync follows. There are no snapshots: what Redis
-/// says of them is said of the fsync. Clients wait for `loading:0` before they send anything.
-pub(super) fn persistence(context: &Context<'_>, status: &Status) -> String {
-    let disk = &status.disk;
-    let state = match disk.state {
-        "healthy" | "none" => "ok",
-        _ => "err",
-    };
-    lines(&[
-        ("loading", &u8::from(context.node.requests().is_loading())),
-        ("async_loading", &0),
-        ("rdb_changes_since_last_save", &disk.unsaved),
-        ("rdb_bgsave_in_progress", &0),
-        ("rdb_last_save_time", &(disk.saved_ms / 1_000)),
-        ("rdb_last_bgsave_status", &state),
-        ("rdb_last_bgsave_time_sec", &-1),
-        ("rdb_current_bgsave_time_sec", &-1),
-        ("aof_enabled", &u8::from(disk.state != "none")),
-        ("aof_rewrite_in_progress", &0),
-        ("aof_rewrite_scheduled", &0),
-        ("aof_last_rewrite_time_sec", &-1),
-        ("aof_current_rewrite_time_sec", &-1),
-        ("aof_last_bgrewrite_status", &"ok"),
-        ("aof_last_write_status", &state),
-        ("data", &status.data),
-    ])
-}
-
 /// There are no replicas in Redis's sense: every node takes writes, and no stream of commands has
 /// an offset.
 pub(super) fn replication(_: &Context<'_>, _: &Status) -> String {

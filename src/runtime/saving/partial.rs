@@ -1,0 +1,112 @@
+//! A file that gets its name only when it is whole and on the disk.
+
+use std::ffi::OsString;
+use std::fs::{self, File, Metadata};
+use std::io::{self, Write};
+use std::os::unix::fs::{MetadataExt, chown};
+use std::path::{Path, PathBuf};
+
+/// Begins the name of such a file. Redis and backup scripts pass over names with `temp-`.
+const PREFIX: &str = "temp-netdb-";
+
+/// After so many bytes the file is forced to disk, as in Redis. One large flush would delay the journal.
+const UNSYNCED_BYTES_MAX: usize = 4 * 1024 * 1024;
+
+/// The next content of a file. It is removed if it is dropped.
+pub(super) struct PartialFile {
+    target: PathBuf,
+    path: PathBuf,
+    file: File,
+    unsynced: usize,
+}
+
+impl PartialFile {
+    pub(super) fn create(target: &Path) -> io::Result<Self> {
+        Self::made_by(target, |path| File::create_new(path))
+    }
+
+    pub(super) fn with_text(target: &Path, text: &str) -> io::Result<Self> {
+        let mut partial = Self::create(target)?;
+        partial.write(text.as_bytes()).map(|()| partial)
+    }
+
+    /// A file with the content of `source`. An operator who copies a backup over `source` would change
+    /// a hard link too, so that is used only where a copy would leave too little more than `kept_free`.
+    pub(super) fn like(target: &Path, source: &Path, kept_free: u64) -> io::Result<Self> {
+        let original = File::open(source)?;
+        // The next save needs as much again.
+        let is_tight =
+            free_bytes(&original)?.saturating_sub(kept_free) / 2 < original.metadata()?.len();
+        Self::made_by(target, |path| {
+            if !is_tight || fs::hard_link(source, path).is_err() {
+                fs::copy(source, path)?;
+            }
+            File::open(path)
+        })
+    }
+
+    fn made_by(target: &Path, make: impl FnOnce(&Path) -> io::Result<File>) -> io::Result<Self> {
+        let path = Self::clear(target);
+        let file = make(&path).inspect_err(|_| drop(Self::clear(target)))?;
+        Ok(Self {
+            target: target.to_owned(),
+            path,
+            file,
+            unsynced: 0,
+        })
+    }
+
+    /// Removes what a killed process has left of the next content of `target`. Returns its path.
+    pub(super) fn clear(target: &Path) -> PathBuf {
+        let mut name = OsString::from(PREFIX);
+        name.push(target.file_name().unwrap_or_default());
+        let path = target.with_file_name(name);
+        // A file that stays makes the next creation fail, with the reason.
+        let _ = fs::remove_file(&path);
+        path
+    }
+
+    pub(super) fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// The bytes that its file system has left.
+    pub(super) fn free_bytes(&self) -> io::Result<u64> {
+        free_bytes(&self.file)
+    }
+
+    pub(super) fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
+        self.file.write_all(bytes)?;
+        self.unsynced += bytes.len();
+        if self.unsynced >= UNSYNCED_BYTES_MAX {
+            self.unsynced = 0;
+            self.file.sync_data()?;
+        }
+        Ok(())
+    }
+
+    /// Takes the owner and the mode of a file of the Redis, so that those who read that file read this one.
+    pub(super) fn resemble(&self, old: &Metadata) {
+        // Only root may give a file away, and some file systems have no modes.
+        let _ = chown(&self.path, Some(old.uid()), Some(old.gid()));
+        let _ = self.file.set_permissions(old.permissions());
+    }
+
+    /// Replaces the target in one step, which survives a loss of power.
+    pub(super) fn install(self) -> io::Result<()> {
+        self.file.sync_all()?;
+        fs::rename(&self.path, &self.target)?;
+        File::open(self.target.with_file_name("."))?.sync_all()
+    }
+}
+
+impl Drop for PartialFile {
+    fn drop(&mut self) {
+        Self::clear(&self.target);
+    }
+}
+
+fn free_bytes(beside: &File) -> io::Result<u64> {
+    let space = rustix::fs::fstatvfs(beside)?;
+    Ok(space.f_bavail.saturating_mul(space.f_frsize))
+}
