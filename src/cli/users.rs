@@ -1,5 +1,7 @@
 //! Users on their way from one server to another, as the lines of `ACL LIST`.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use bytes::Bytes;
 use netdb_client::Client;
 use netdb_repl::counted;
@@ -39,23 +41,67 @@ pub fn is_open_default(line: &[u8]) -> bool {
             .all(|rule| words(line).any(|word| word == *rule))
 }
 
-/// Gives a cluster these users, in place of those with their names. The user of the client comes last.
-pub async fn give(client: &mut Client, lines: &[Bytes]) -> Result {
+fn is_password(rule: &[u8]) -> bool {
+    rule.starts_with(b"#") || rule == b"nopass"
+}
+
+/// The rules of a line that say with which passwords its user logs in.
+fn passwords_in(line: &[u8]) -> BTreeSet<&[u8]> {
+    words(line)
+        .skip(1)
+        .filter(|rule| is_password(rule))
+        .collect()
+}
+
+/// Gives a cluster these users, in place of those with their names, and names the users who had
+/// another password. The user of the client comes last.
+pub async fn give(client: &mut Client, lines: &[Bytes], keeps_passwords: bool) -> Result {
     let me = client.call(&["ACL", "WHOAMI"]).await?;
+    let present = match read(client).await {
+        Err(failure) if !keeps_passwords => {
+            say!("Any of the passwords may be replaced; {}", failure.words)?;
+            Vec::new()
+        }
+        present => present?,
+    };
+    // An open cluster has no password to keep.
+    let present = present
+        .iter()
+        .filter(|line| !(keeps_passwords && is_open_default(line)));
+    let present = BTreeMap::from_iter(present.map(|line| (name_in(line), passwords_in(line))));
     let mut lines = Vec::from_iter(lines.iter().filter(|line| !is_open_default(line)));
     lines.sort_by_key(|line| words(line).next() == me.as_bytes());
     for line in &lines {
-        let mut command = Vec::from_iter([&b"ACL"[..], b"SETUSER"].into_iter().chain(words(line)));
-        command.insert(command.len().min(3), b"reset");
-        // Valkey has this rule in every line, and here it holds anyway.
-        command.retain(|word| *word != b"alldbs");
+        let (name, copied) = (name_in(line), passwords_in(line));
+        let other = present.get(&name).filter(|own| **own != copied);
+        let mut command = vec![&b"ACL"[..], b"SETUSER"];
+        command.extend(words(line).take(1).chain([&b"reset"[..]]));
+        command.extend(other.filter(|_| keeps_passwords).unwrap_or(&copied));
+        // Valkey has `alldbs` in every line, and here it holds anyway.
+        command.extend(
+            words(line)
+                .skip(1)
+                .filter(|rule| !is_password(rule) && *rule != b"alldbs"),
+        );
         if let Value::Error(why) = client.call(&command).await? {
-            return Err(broken!("the user {} was refused: {why}", name_in(line)));
+            return Err(broken!("the user {name} was refused: {why}"));
+        }
+        match other {
+            Some(_) if keeps_passwords => say!("The user {name} keeps the present password.")?,
+            Some(_) => say!(
+                "The password of the user {name} is replaced: its clients need the copied one now."
+            )?,
+            None => {}
         }
     }
     let names = Vec::from_iter(lines.iter().map(|line| name_in(line))).join(", ");
+    let how = if keeps_passwords {
+        ""
+    } else {
+        ", with their passwords"
+    };
     say!(
-        "{} copied, with their passwords: {names}",
+        "{} copied{how}: {names}",
         counted(lines.len() as u64, "user")
     )
 }

@@ -57,12 +57,18 @@ pub const IDENTITY: Format = only("identity of a node", 1);
 /// the key placement.
 pub const BACKUP: Format = Format {
     oldest: 1,
-    newest: BACKUP_SLOTS,
+    newest: BACKUP_SETTINGS_SLOTS,
     ..only("backup", 6)
 };
 
 /// The format that is written if keys are placed by slots. Formats 3 and 5 have slots too.
 pub const BACKUP_SLOTS: u64 = 7;
+
+/// The format that is written if the cluster has chosen settings.
+pub const BACKUP_SETTINGS: u64 = 8;
+
+/// The format with both settings and slots.
+pub const BACKUP_SETTINGS_SLOTS: u64 = 9;
 
 /// The payloads of `DUMP` that are not in the format of Redis.
 pub const DUMP: Format = only("payload of DUMP", 1);

@@ -1,13 +1,14 @@
 //! What operators are told about formats, and the errors for formats that are too new.
 
 use std::fs;
+use std::process::Command;
 
 use netdb_core::formats::{ALL, BACKUP, DIRECTORY, DUMP};
 use netdb_resp::Value;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::samples::sample;
-use crate::support::{Cluster, SOON, call, finish, netdb, succeeds};
+use crate::support::{Cluster, Node, SOON, call, eventually, finish, netdb, same, succeeds};
 
 #[test]
 fn the_manual_lists_every_format() {
@@ -85,5 +86,51 @@ fn backups_with_users_are_restored() {
         );
         assert_eq!(call(node, "AUTH app secret"), Value::ok());
         assert_eq!(call(node, "GET k"), Value::bulk("v"));
+    }
+}
+
+/// The samples have a key that was written to database 20, which was then swapped with 127.
+#[test]
+fn backups_with_settings_and_a_directory_with_many_databases_are_read() {
+    let samples = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/samples/settings");
+    for (file, placement) in [
+        ("hash.backup", "hash"),
+        ("slots.backup", "slots"),
+        ("data.tar.gz", "slots"),
+    ] {
+        let (cluster, sample) = (Cluster::new(), format!("{samples}/{file}"));
+        let mut node = Node::new("n1", "settings", cluster.directory());
+        node.more = [
+            "--partitions",
+            "8",
+            "--databases",
+            "128",
+            "--key-placement",
+            placement,
+        ]
+        .map(str::to_owned)
+        .to_vec();
+        if file.ends_with(".backup") {
+            node.start_first();
+            let client = node.ports.client.to_string();
+            succeeds(&mut netdb(["restore", "--node", &client, &sample]), SOON);
+        } else {
+            fs::create_dir_all(node.data()).unwrap();
+            succeeds(
+                Command::new("tar")
+                    .args(["-xzf", &sample, "-C"])
+                    .arg(node.data()),
+                SOON,
+            );
+            node.start_first();
+        }
+        assert_eq!(call(&node, "SELECT 127"), Value::ok());
+        assert_eq!(call(&node, "GET k"), Value::bulk("v"));
+        eventually("the limit holds", SOON, || {
+            same(
+                call(&node, "CONFIG GET maxmemory"),
+                Value::bulks(["maxmemory", "1000000"]),
+            )
+        });
     }
 }

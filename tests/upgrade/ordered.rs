@@ -66,6 +66,7 @@ fn fill(directory: &Path) {
     let rows = engine.reader().rows(PARTITION, None, Piece::SCAN).unwrap();
     let header = Header {
         databases: Default::default(),
+        settings: String::new(),
         cluster: "sample".to_owned(),
         node: "n1".to_owned(),
         program: "0.1.0".to_owned(),

@@ -12,7 +12,8 @@ pub struct ImportArgs {
     /// Cluster, only the named primary is copied
     #[arg(long)]
     pub merge: bool,
-    /// Also copy the users, maxmemory with its policy, and the keyspace events
+    /// Also copy the users, maxmemory with its policy, and the keyspace events. The password of the
+    /// source replaces that of the cluster
     #[arg(long)]
     pub with_settings: bool,
     /// Do not wait for Ctrl-C: finish as soon as the source gets no writes for a second
@@ -78,6 +79,9 @@ pub struct RestoreArgs {
     /// Also give the cluster the users of the backup
     #[arg(long)]
     pub users: bool,
+    /// Users whom the cluster has already keep their present passwords
+    #[arg(long, requires = "users")]
+    pub keep_passwords: bool,
     /// The backup, or - for standard input
     pub file: PathBuf,
 }

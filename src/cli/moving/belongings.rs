@@ -79,6 +79,14 @@ impl SourceBelongings {
             };
             say!("The source also has {all}. {fate}.")?;
         }
+        if are_wanted
+            && self
+                .users
+                .iter()
+                .any(|line| users::name_in(line) == "default")
+        {
+            say!("The password of the source then replaces that of the cluster.")?;
+        }
         if !self.hidden.is_empty() {
             say!(
                 "The source does not show its {}; set here what programs need of them.",
@@ -101,7 +109,7 @@ impl SourceBelongings {
         if self.users.is_empty() {
             Ok(())
         } else {
-            users::give(link.client(), &self.users).await
+            users::give(link.client(), &self.users, false).await
         }
     }
 }

@@ -174,6 +174,8 @@ fn header(named: Named) -> Result<Header> {
         taken_ms: named.number("taken_ms")?,
         keys: named.number("keys")?,
         databases: named.databases()?,
+        // Earlier releases, which are backed up before an upgrade, name none.
+        settings: named.text("settings").unwrap_or_default(),
     })
 }
 

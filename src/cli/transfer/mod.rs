@@ -10,6 +10,7 @@ mod libraries;
 mod nodes;
 mod regrouped;
 mod restore;
+mod settings;
 mod source;
 pub mod steps;
 pub mod target;

@@ -11,6 +11,7 @@ use super::databases::offer_order;
 use super::libraries::load_libraries;
 use super::nodes::Nodes;
 use super::regrouped::RegroupedBackup;
+use super::settings::restore_settings;
 use super::source::BackupFile;
 use super::steps::{Named, Steps};
 use super::verify::{BackupOutline, check};
@@ -117,16 +118,18 @@ impl CheckedBackup {
         Ok((nodes, lines))
     }
 
-    /// Loads its functions unless only some keys are wanted, and its users if they are.
+    /// Loads its settings and functions unless only some keys are wanted, and its users if they are.
     pub async fn restore_rest(&self, node: &Endpoint, args: &RestoreArgs) -> Result {
         let late = "all keys are restored";
         if args.pattern.is_none() && args.database.is_none() {
-            load_libraries(node, &self.outline.libraries)
-                .await
-                .after(late)?;
+            // The functions come first: at its limit, a cluster loads none.
+            let loaded = load_libraries(node, &self.outline.libraries).await;
+            let set = restore_settings(node, &self.outline.header.settings).await;
+            loaded.and(set).after(late)?;
         }
         if args.users {
-            users::give(Steps::connect(node).await?.client(), &self.outline.users)
+            let mut steps = Steps::connect(node).await?;
+            users::give(steps.client(), &self.outline.users, args.keep_passwords)
                 .await
                 .after(late)?;
         } else if !self.outline.users.is_empty() {

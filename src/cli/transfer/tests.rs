@@ -105,8 +105,8 @@ fn what_is_no_backup_is_refused_in_words() {
         ("PK", "is damaged at byte 0, frame 0: not a netdb backup"),
         ("", "is damaged at byte 0, frame 0: file ends in the middle"),
         (
-            "netdb backup\r\n\x09\0",
-            "cannot be read: backup has format 9, which is too new: it was written by a later release",
+            "netdb backup\r\n\x63\0",
+            "cannot be read: backup has format 99, which is too new: it was written by a later release",
         ),
     ] {
         fs::write(&path, content).unwrap();

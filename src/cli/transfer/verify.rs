@@ -40,6 +40,9 @@ pub fn verify(path: &Path) -> Result<u8> {
     if !libraries.is_empty() {
         say!("Libraries of functions: {}.", libraries.len())?;
     }
+    if !header.settings.is_empty() {
+        say!("Settings: {}.", header.settings.escape_debug())?;
+    }
     if !users.is_empty() {
         say!("Users: {}.", users.len())?;
     }

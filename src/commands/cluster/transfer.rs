@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use netdb_core::clock::NodeId;
-use netdb_core::object::DatabaseOrder;
+use netdb_core::object::{DATABASES_DEFAULT, DatabaseOrder};
 use netdb_node::request::ConsistencyLevel;
 use netdb_node::transfer::{Layout, Origin, TransferError, TransferReply, TransferRequest};
 use netdb_resp::Value;
@@ -53,6 +53,7 @@ const RESTORE_STEP: &[Arg] = &[Arg::one_of(
         Arg::new("order", "string").token("DATABASES"),
         Arg::block("rows", PIECE).token("ROWS"),
         Arg::block("end", PIECE).token("END"),
+        Arg::word("settings", "SETTINGS"),
         Arg::word("status", "STATUS"),
     ],
 )];
@@ -95,6 +96,9 @@ fn restore(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     let request = match args.len() {
         3 if args.is(2, "status") => TransferRequest::RestoreStatus,
         3 if args.is(2, "layout") => TransferRequest::LayoutOfRestore,
+        3 if args.is(2, "settings") => {
+            return Ok(record([("settings", &chosen_settings(context))]).into());
+        }
         4 if args.is(2, "databases") => return restore_databases(context, args.bytes(3)),
         5 if args.is(2, "begin") => TransferRequest::BeginRestore {
             partitions: small(args, 3)?,
@@ -111,8 +115,8 @@ fn restore(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
         _ => {
             bail!(
                 "ERR write RESTORE BEGIN partitions hash-seed, RESTORE LAYOUT, RESTORE ROWS \
-                 partition piece, RESTORE END partition piece, RESTORE DATABASES order, or \
-                 RESTORE STATUS"
+                 partition piece, RESTORE END partition piece, RESTORE DATABASES order, \
+                 RESTORE SETTINGS, or RESTORE STATUS"
             );
         }
     };
@@ -158,7 +162,11 @@ fn answer(context: &mut Context<'_>, request: TransferRequest) -> CommandResult 
     Ok(match reply {
         TransferReply::TakingIn => go_on(context, TransferRequest::RestoreRest),
         TransferReply::NotYet(request) => go_on(context, request),
-        TransferReply::Begun(origin) => Outcome::work(begun(context.node.clone(), origin)),
+        TransferReply::Begun(origin) => Outcome::work(begun(
+            context.node.clone(),
+            origin,
+            chosen_settings(context),
+        )),
         TransferReply::CatchingUp(peers) => {
             Value::Array([vec![Value::bulk("wait")], names(context, &peers)].concat()).into()
         }
@@ -207,7 +215,28 @@ fn go_on(context: &Context<'_>, mut request: TransferRequest) -> Outcome {
     })
 }
 
-async fn begun(node: Handle, origin: Origin) -> Result<Value, Failure> {
+/// The settings that belong with the data, as far as somebody has chosen them: `NAME=VALUE …`, with
+/// the names of `CONFIG`.
+fn chosen_settings(context: &Context<'_>) -> String {
+    let (shared, databases) = (context.shared, context.databases());
+    let limits = shared.data_limits.value();
+    let events = shared
+        .event_setting
+        .is_chosen()
+        .then(|| shared.events.letters());
+    let chosen = [
+        limits.maxmemory.map(|bytes| format!("maxmemory={bytes}")),
+        limits
+            .policy
+            .map(|policy| format!("maxmemory-policy={}", policy.word())),
+        limits.databases.map(|all| format!("database-limits={all}")),
+        events.map(|letters| format!("notify-keyspace-events={letters}")),
+        (databases != DATABASES_DEFAULT).then(|| format!("databases={databases}")),
+    ];
+    Vec::from_iter(chosen.into_iter().flatten()).join(" ")
+}
+
+async fn begun(node: Handle, origin: Origin, settings: String) -> Result<Value, Failure> {
     // This node may have missed a swap. A backup does not depend on other members, though.
     let asked = node
         .requests()
@@ -229,6 +258,7 @@ async fn begun(node: Handle, origin: Origin) -> Result<Value, Failure> {
         ("taken_ms", &origin.taken_ms.to_string()),
         ("keys", &origin.keys.to_string()),
         ("databases", &databases.to_string()),
+        ("settings", &settings),
     ]))
 }
 

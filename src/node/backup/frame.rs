@@ -1,7 +1,7 @@
 //! Frames of a backup file, and the contents of its header and trailer.
 
 use bytes::{Buf, BufMut};
-use netdb_core::formats::{BACKUP, BACKUP_SLOTS};
+use netdb_core::formats::{BACKUP, BACKUP_SETTINGS, BACKUP_SETTINGS_SLOTS, BACKUP_SLOTS};
 use netdb_core::object::DatabaseOrder;
 use netdb_core::placement::{KeyPlacement, Keyspace};
 
@@ -99,6 +99,8 @@ pub struct Header {
     pub keys: u64,
     /// Which namespace each database had at the start.
     pub databases: DatabaseOrder,
+    /// The settings that the cluster had chosen, as `NAME=VALUE` with spaces between them.
+    pub settings: String,
 }
 
 impl Header {
@@ -109,9 +111,11 @@ impl Header {
 
     /// The format of a file with this header.
     pub(super) fn format(&self) -> u64 {
-        match self.key_placement {
-            KeyPlacement::Hash => BACKUP.written,
-            KeyPlacement::Slots => BACKUP_SLOTS,
+        match (self.key_placement, self.settings.is_empty()) {
+            (KeyPlacement::Hash, true) => BACKUP.written,
+            (KeyPlacement::Slots, true) => BACKUP_SLOTS,
+            (KeyPlacement::Hash, false) => BACKUP_SETTINGS,
+            (KeyPlacement::Slots, false) => BACKUP_SETTINGS_SLOTS,
         }
     }
 
@@ -119,6 +123,9 @@ impl Header {
         let mut out = Vec::new();
         for text in [&self.cluster, &self.node, &self.program] {
             put_bytes(&mut out, text.as_bytes());
+        }
+        if !self.settings.is_empty() {
+            put_bytes(&mut out, self.settings.as_bytes());
         }
         out.put_u16_le(self.partitions);
         for word in [self.hash_seed, self.taken_ms, self.keys] {
@@ -143,12 +150,17 @@ impl Header {
             cluster: text()?,
             node: text()?,
             program: text()?,
+            settings: if format >= BACKUP_SETTINGS {
+                text()?
+            } else {
+                String::new()
+            },
             partitions: fields.try_get_u16_le()?,
             hash_seed: fields.try_get_u64_le()?,
             taken_ms: fields.try_get_u64_le()?,
             keys: fields.try_get_u64_le()?,
             key_placement: match format {
-                1 | 2 | 4 | 6 => KeyPlacement::Hash,
+                1 | 2 | 4 | 6 | 8 => KeyPlacement::Hash,
                 _ if fields.try_get_u8()? == BY_SLOTS => KeyPlacement::Slots,
                 _ => return Err(Flaw::Number),
             },

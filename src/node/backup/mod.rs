@@ -10,9 +10,11 @@
 //! ```text
 //! file     = "netdb backup\r\n" | version u16 | header | partition* | functions? | users? | trailer
 //! frame    = kind u8 | length u32 | body (length bytes) | checksum u32
-//! header   = frame 1: cluster | node | program version | partitions u16 | hash seed u64
+//! header   = frame 1: cluster | node | program version
+//!                     | text, from version 8 on: the settings that the cluster has chosen
+//!                     | partitions u16 | hash seed u64
 //!                     | taken at u64 (ms since the Unix epoch) | keys u64 (about as many)
-//!                     | 01, in versions 3, 5 and 7: keys are placed by slots
+//!                     | 01, in versions 3, 5, 7 and 9: keys are placed by slots
 //!                     | text, from version 2 on if databases are swapped: their order
 //! partition= rows* end                  for each partition, ascending
 //! rows     = frame 2: partition u16 | actors | rows
@@ -41,7 +43,8 @@
 //! ```
 //!
 //! Versions 4 and 5 are versions 2 and 3 with long names or values, or with the order of elements.
-//! Versions 6 and 7 are versions 4 and 5 with users. Only these two are written.
+//! Versions 6 and 7 are versions 4 and 5 with users. Versions 8 and 9 are versions 6 and 7 with
+//! settings. Only these four are written.
 //!
 //! Everything else is little endian. A frame's checksum is CRC-32C over the header's checksum, the
 //! frame's number in the file, and the preceding bytes of the frame. So a missing, moved or foreign

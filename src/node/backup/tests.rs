@@ -24,6 +24,7 @@ fn header() -> Header {
         taken_ms: 1_700_000_000_000,
         keys: 3,
         databases: Default::default(),
+        settings: String::new(),
     }
 }
 

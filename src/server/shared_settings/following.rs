@@ -52,6 +52,12 @@ impl<V: SharedValue> SharedSetting<V> {
         self.choices.lock().value()
     }
 
+    /// Whether a flag or a `CONFIG SET` has given the value, which may still be the default.
+    pub fn is_chosen(&self) -> bool {
+        let choices = self.choices.lock();
+        choices.chosen.at_ms > 0 || choices.value() != V::default()
+    }
+
     /// Takes over the node's flag, and learns of the changes that come from now on.
     pub(crate) fn begin(&self, node: &Handle, value: V, apply: Box<Apply<V>>) {
         self.apply.get_or_init(|| apply);

@@ -69,3 +69,33 @@ fn keys_and_users_go_through_a_pipe_to_new_nodes() {
     assert_eq!(call(node, "GET k"), Value::bulk("v"));
     assert!(!node.log().contains("ERROR"), "{}", node.log());
 }
+
+#[test]
+fn a_restore_brings_the_settings_that_are_not_chosen_and_names_passwords() {
+    let (old, new) = (Cluster::start(1), Cluster::start(1));
+    let (file, old, new) = (old.directory().join("backup"), &old.nodes[0], &new.nodes[0]);
+    call(
+        old,
+        "CONFIG SET maxmemory 1gb maxmemory-policy allkeys-lru notify-keyspace-events Ex",
+    );
+    call(old, "ACL SETUSER app on >leaked ~* +@all");
+    run("backup --users", old, &file, 0);
+    call(new, "CONFIG SET maxmemory-policy noeviction");
+    call(new, "ACL SETUSER app on >fresh");
+    let said = run("restore --users --keep-passwords", new, &file, 0);
+    assert!(said.contains("Not restored: maxmemory-policy"), "{said}");
+    assert_eq!(call(new, "AUTH app fresh"), Value::ok());
+    for (name, value) in [
+        ("maxmemory", "1073741824"),
+        ("maxmemory-policy", "noeviction"),
+        ("notify-keyspace-events", "xE"),
+    ] {
+        assert_eq!(
+            new.call(&["CONFIG", "GET", name]),
+            Value::bulks([name, value])
+        );
+    }
+    let said = run("restore --users", new, &file, 0);
+    assert!(said.contains("the user app is replaced"), "{said}");
+    assert_eq!(call(new, "AUTH app leaked"), Value::ok());
+}
