@@ -20,7 +20,6 @@ use super::progress::ProgressBar;
 use super::ready::say_ready;
 use super::scratch::endpoint_of;
 use super::settings::StartSettings;
-use super::settings::last_password::PasswordRecord;
 use super::settings::live::NodeProcess;
 use super::stopping::{STOP_TIME_MAX, end, save_for_redis, stop};
 use super::supervisor;
@@ -98,16 +97,14 @@ async fn run(
     };
     // Not earlier: a start that is refused prints only one line.
     tell_of_key(config);
-    let password = config.client_access.password;
-    let changed = || PasswordRecord::if_changed(handle.operator().status().data.into(), password);
-    let new_password = (config.storage != Storage::Memory).then(changed).flatten();
+    let data = handle.operator().status().data;
     let process = Arc::new(NodeProcess::new(
         plan,
         filter,
         filter_text,
         listeners.take_clients(),
         import.is_some(),
-        new_password,
+        (config.storage != Storage::Memory).then_some(data.as_ref()),
     ));
     handle.settings().runs_in(process.clone());
     if let Some(listener) = listeners.take_sentinel() {
@@ -126,7 +123,7 @@ async fn run(
         bar.during(Some(&handle), handle.lifecycle().ready())
             .await
             .map_err(ExitError::usage)?;
-        process.password_adopted().await;
+        process.edits_adopted().await;
         if let Some(import) = import {
             import.run(&handle).await?;
         }

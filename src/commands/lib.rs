@@ -56,12 +56,12 @@ static TABLE: LazyLock<CommandTable> = LazyLock::new(|| {
     CommandTable::new(&groups.concat())
 });
 
-/// Checks the text of a file of users.
+/// Checks the text of a file of users. Returns it in one spelling, with hashes for passwords.
 ///
 /// # Errors
 /// The number of the first wrong line, and what is wrong with it.
-pub fn check_users(text: &[u8]) -> Result<(), String> {
-    FileUsers::parse(&TABLE, text).map(drop)
+pub fn check_users(text: &[u8]) -> Result<Vec<u8>, String> {
+    FileUsers::parse(&TABLE, text).map(|users| users.text())
 }
 
 /// Whether there is a command of that name.

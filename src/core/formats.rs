@@ -76,6 +76,9 @@ pub const DUMP: Format = only("payload of DUMP", 1);
 /// A user of the cluster: a key in its system partition.
 pub const USER: Format = only("user", 1);
 
+/// The users in the configuration of a node's last start: `last-users`.
+pub const LAST_USERS: Format = only("users of the last start", 1);
+
 /// A script or a library in the system partition, and the reply to `FUNCTION DUMP`.
 pub const SCRIPT: Format = only("script or library", 1);
 
@@ -100,7 +103,7 @@ pub const DECISIONS: Format = Format {
 };
 
 /// All formats.
-pub const ALL: [Format; 13] = [
+pub const ALL: [Format; 14] = [
     DIRECTORY,
     RECORD,
     ROSTER,
@@ -114,6 +117,7 @@ pub const ALL: [Format; 13] = [
     LIMITS,
     PASSWORD,
     REDIS_FILES,
+    LAST_USERS,
 ];
 
 const fn only(name: &'static str, number: u64) -> Format {

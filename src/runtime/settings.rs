@@ -55,6 +55,14 @@ pub trait Program: Send + Sync {
 
     /// The cluster has that password now. Blocks.
     fn record_password(&self) {}
+
+    /// The users that the configuration had at the last start, as a file, if it has others now.
+    fn users_before_edits(&self) -> Option<&[u8]> {
+        None
+    }
+
+    /// The cluster has the edits that made this file of users, which has only hashes of passwords. Blocks.
+    fn record_users(&self, _text: &[u8]) {}
 }
 
 /// A file of users, in the form of Redis's `aclfile`.

@@ -1,7 +1,6 @@
 //! Makes the settings of a node of the directives of a Redis.
 
 use std::path::Path;
-use std::sync::Arc;
 
 use netdb_commands::spelling::{Spelling, bytes, fsync, log_filter, own, seconds};
 use netdb_config::{AuthClients, Knob, Settings, Shape, Storage};
@@ -9,10 +8,9 @@ use netdb_config::{AuthClients, Knob, Settings, Shape, Storage};
 use super::directives::{Directive, Directives};
 use super::persistence::Persistence;
 use super::ports::RedisPorts;
-use super::unmapped;
+use super::{access, unmapped};
 use crate::cli::failure::{ExitError, Result};
 use crate::cli::settings::environment::Environment;
-use crate::cli::settings::live::AclFile;
 use crate::cli::settings::{self, StartSettings};
 
 /// The folder for netdb's data, beside the files of a Redis.
@@ -105,16 +103,7 @@ pub fn settings(mut directives: Directives, environment: &Environment) -> Result
     settings.protected_mode.get_or_insert(true);
     settings.no_repl = Some(true);
     let mut plan = settings::complete(settings, file, environment)?;
-    if let Some(first) = users.first() {
-        let lines = users
-            .iter()
-            .map(|user| format!("user {}\n", user.values.join(" ")));
-        let file = AclFile::of_lines(String::from_iter(lines))
-            .map_err(|why| first.refused(format!("user {why}")))?;
-        if plan.aclfile.replace(Arc::new(file)).is_some() {
-            return Err(first.refused("users are either here or in an aclfile"));
-        }
-    }
+    access::add_users(&mut plan, &users)?;
     Ok(StartSettings {
         notes,
         further_clients,

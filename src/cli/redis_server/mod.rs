@@ -4,6 +4,7 @@
 //! `mapped` to a setting, has no effect and gets a line in the log, or is refused with netdb's way to do
 //! it (`unmapped`). Names of netdb's own settings are directives too.
 
+mod access;
 mod daemon;
 mod directives;
 mod mapped;

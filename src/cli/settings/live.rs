@@ -12,7 +12,7 @@ use netdb_runtime::saving::Saver;
 use netdb_runtime::{Program, UsersFile};
 use parking_lot::Mutex;
 
-use super::last_password::PasswordRecord;
+use super::last_start::StartRecord;
 use super::{StartSettings, files};
 use crate::cli::failure::Result;
 use crate::cli::log::{self, FilterHandle};
@@ -30,8 +30,9 @@ pub struct NodeProcess {
     /// Further sockets for clients, until the server takes them.
     listeners: Mutex<Vec<OwnedFd>>,
     is_importing: AtomicBool,
-    /// The password of this start, if it has changed.
-    new_password: Option<PasswordRecord>,
+    /// The records of the last start; none for a node in memory.
+    password: Option<StartRecord>,
+    users: Option<StartRecord>,
 }
 
 impl NodeProcess {
@@ -41,8 +42,12 @@ impl NodeProcess {
         filter_text: &str,
         listeners: Vec<OwnedFd>,
         is_importing: bool,
-        new_password: Option<PasswordRecord>,
+        directory: Option<&Path>,
     ) -> Self {
+        // A `redis.conf` from which the last user was removed still says who the users are.
+        let users = plan.aclfile.as_ref().map(|file| file.first_text());
+        let users = users.or(plan.is_redis.then_some(&[]));
+        let password = plan.config.client_access.password;
         Self {
             file: plan.file.clone(),
             aclfile: plan.aclfile.clone(),
@@ -52,14 +57,15 @@ impl NodeProcess {
             filter_text: filter_text.to_owned().into(),
             listeners: listeners.into(),
             is_importing: is_importing.into(),
-            new_password,
+            password: directory.map(|directory| StartRecord::of_password(directory, password)),
+            users: directory.map(|directory| StartRecord::of_users(directory, users)),
         }
     }
 
-    /// Waits until the cluster has the password of this start, if that has changed.
-    pub async fn password_adopted(&self) {
-        if let Some(password) = &self.new_password {
-            password.adopted().await;
+    /// Waits until the cluster has the password and the users of this start, if those have changed.
+    pub async fn edits_adopted(&self) {
+        for record in self.password.iter().chain(&self.users) {
+            record.adopted().await;
         }
     }
 
@@ -114,11 +120,22 @@ impl Program for NodeProcess {
     }
 
     fn has_new_password(&self) -> bool {
-        self.new_password.is_some()
+        self.password
+            .as_ref()
+            .and_then(StartRecord::before)
+            .is_some()
     }
 
     fn record_password(&self) {
-        self.new_password.iter().for_each(PasswordRecord::write);
+        self.password.iter().for_each(StartRecord::write_own);
+    }
+
+    fn users_before_edits(&self) -> Option<&[u8]> {
+        self.users.as_ref()?.before()
+    }
+
+    fn record_users(&self, text: &[u8]) {
+        self.users.iter().for_each(|record| record.write(text));
     }
 }
 
@@ -126,7 +143,7 @@ impl Program for NodeProcess {
 #[derive(Debug)]
 pub struct AclFile {
     path: PathBuf,
-    /// The text may have passwords.
+    /// The text has the hashes of passwords.
     first_text: Secret,
 }
 
@@ -136,8 +153,8 @@ impl AclFile {
     /// # Errors
     /// A usage error: it cannot be read, or has a mistake.
     pub fn open(path: &Path) -> Result<Self> {
-        let first_text = files::users(path)?;
-        check_users(&first_text).map_err(|why| usage!("{}:{why}", path.display()))?;
+        let first_text =
+            check_users(&files::users(path)?).map_err(|why| usage!("{}:{why}", path.display()))?;
         Ok(Self {
             path: path.to_owned(),
             first_text: Secret(first_text),
@@ -146,10 +163,9 @@ impl AclFile {
 
     /// The users in a `redis.conf`. They have no file to be read from again.
     pub fn of_lines(lines: String) -> Result<Self, String> {
-        check_users(lines.as_bytes())?;
         Ok(Self {
             path: PathBuf::new(),
-            first_text: Secret(lines.into()),
+            first_text: Secret(check_users(lines.as_bytes())?),
         })
     }
 }

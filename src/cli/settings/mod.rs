@@ -3,7 +3,7 @@
 pub mod check;
 pub mod environment;
 pub mod files;
-pub mod last_password;
+mod last_start;
 pub mod live;
 
 use std::path::{Path, PathBuf};

@@ -265,8 +265,9 @@ settings! {
     password: Secret, "none";
     password = inline_password();
 
-    /// A file of users, as Redis's aclfile. It gives a new cluster its users. Later, ACL LOAD makes
-    /// them the cluster's, and ACL SAVE writes the cluster's to it.
+    /// A file of users, as Redis's aclfile. It gives a new cluster its users. Later, a restart applies
+    /// the edits since the last start, ACL LOAD makes all of them the cluster's,
+    /// and ACL SAVE writes the cluster's to it.
     aclfile: Value("FILE"), "none";
     aclfile = path() as PathBuf;
 

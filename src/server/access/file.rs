@@ -2,7 +2,8 @@
 //!
 //! Users belong to the cluster, a file to one node. So a start only *founds* users, as it does a
 //! password: a node with an old file must not bring back a replaced password or a deleted user.
-//! After that, only `ACL LOAD` makes a file count.
+//! After that, a start applies only the *edits*: the users whose lines have changed since the node's
+//! last start, `ACL LOAD` or `ACL SAVE`.
 //!
 //! The file is like Redis's `aclfile`: `user NAME RULE …` in each line.
 
@@ -12,11 +13,13 @@ use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use netdb_config::USER_DEFAULT;
-use netdb_config::log::warn;
+use netdb_config::log::{debug, info, warn};
 use netdb_node::request::RequestError;
-use netdb_runtime::{Handle, UsersFile};
+use netdb_runtime::{Handle, UsersFile, aside};
+use parking_lot::Mutex;
 use tokio::task::spawn_blocking;
 
+use super::following::catch_up;
 use super::table::{Users, change_all, check_size};
 use super::user::User;
 use super::{Access, records};
@@ -37,7 +40,30 @@ impl Access {
                 .set(FileUsers::parse(self.table, file.first_text())?);
             self.use_settings();
         }
+        let program = node.settings().program();
+        if let Some(before) = program.and_then(|program| program.users_before_edits()) {
+            let before = FileUsers::parse(self.table, before)?;
+            *self.file.edits.lock() = Some(self.edits_since(&before));
+        }
         Ok(())
+    }
+
+    fn edits_since(&self, before: &FileUsers) -> UserChanges {
+        let now = self.file.first.get_or_init(FileUsers::default);
+        let mut edits = now.changes(before.0.iter().map(|(name, user)| (name, &**user)));
+        if before.has(USER_DEFAULT.as_bytes()) && !now.has(USER_DEFAULT.as_bytes()) {
+            match self.settings.read().password {
+                None => warn!(
+                    "the user default is gone from the configuration, and stays as it is: a start \
+                     without a password opens no cluster; ACL SETUSER default changes that user"
+                ),
+                password => edits.push((
+                    USER_DEFAULT.into(),
+                    Some(User::unlimited(self.table, password)),
+                )),
+            }
+        }
+        edits
     }
 
     /// Gives a cluster without a user `default` the users of the file that it lacks. Returns false
@@ -66,13 +92,50 @@ impl Access {
         // From here on the table is made without the file, so the mirror must have its users.
         self.mirror.read_stale(node).await?;
         self.file.is_settled.store(true, Ordering::Relaxed);
-        if !first.changes(&self.users()).is_empty() {
+        let changes = first.changes(self.users().iter());
+        if let Some((name, _)) = changes.iter().find(|(_, user)| user.is_some()) {
             warn!(
-                "the users in this node's aclfile are not the cluster's, which count; ACL LOAD \
-                 gives the cluster those of the file, ACL SAVE the file those of the cluster"
+                user = %name.escape_ascii(),
+                "a user in this node's configuration differs from the cluster's, which counts; \
+                 edit that line and restart, or use ACL SETUSER, or with an aclfile ACL LOAD"
             );
         }
         Ok(())
+    }
+}
+
+/// Tries to give the cluster the edits since this node's last start. Returns whether there were any.
+pub(super) async fn adopt_edits(node: &Handle, shared: &ServerState) -> bool {
+    let file = &shared.access.file;
+    if !file.has_edits() {
+        return false;
+    }
+    let _alone = file.in_use.lock().await;
+    let (Some(edits), Some(first)) = (file.edits.lock().clone(), file.first.get()) else {
+        return false;
+    };
+    let users = Vec::from_iter(edits.iter().map(|(name, _)| quoted(name, 128))).join(", ");
+    match change_all(node, shared, edits).await {
+        Ok(()) => {
+            *file.edits.lock() = None;
+            info!(
+                users,
+                "the users that were edited since the last start are now the cluster's"
+            );
+            record(node, &first.text());
+        }
+        Err(failure) => debug!(
+            why = failure.line(),
+            "the edited users are not on all members yet"
+        ),
+    }
+    true
+}
+
+/// Makes `text` what the next start compares the file with.
+fn record(node: &Handle, text: &[u8]) {
+    if let Some(program) = node.settings().program() {
+        aside(true, || program.record_users(text));
     }
 }
 
@@ -91,8 +154,14 @@ pub async fn load(node: &Handle, shared: &ServerState) -> Result<(), Failure> {
     });
     let unchanged = |why: String| Failure::err(format!("{why}. No user was changed"));
     let users = read.await.map_err(Failure::err)?.map_err(unchanged)?;
-    let changes = users.changes(&shared.access.users());
-    change_all(node, shared, changes).await
+    if shared.access.file.edits.lock().take().is_some() {
+        // The table must show what the cluster has.
+        catch_up(node, shared).await?;
+    }
+    let changes = users.changes(shared.access.users().iter());
+    change_all(node, shared, changes).await?;
+    record(node, &users.text());
+    Ok(())
 }
 
 /// `ACL SAVE`: replaces this node's file, if it has one, by the users of the cluster.
@@ -102,8 +171,15 @@ pub async fn save(node: &Handle, shared: &ServerState) -> Result<(), Failure> {
     };
     let _alone = shared.access.file.in_use.lock().await;
     let (table, users) = (shared.table, shared.access.users());
-    let saved = spawn_blocking(move || file.replace(&text(table, &users)?));
-    saved.await.map_err(Failure::err)?.map_err(Failure::err)
+    let saved = spawn_blocking(move || {
+        text(table, &users).and_then(|text| file.replace(&text).map(|()| text))
+    });
+    let text = saved.await.map_err(Failure::err)?.map_err(Failure::err)?;
+    // Edits that the cluster lacks must still be edits at the next start.
+    if !shared.access.file.has_edits() {
+        record(node, &text);
+    }
+    Ok(())
 }
 
 /// A user as a line of a file, and of `ACL LIST`.
@@ -138,6 +214,9 @@ fn file_of(node: &Handle) -> Option<Arc<dyn UsersFile>> {
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct FileUsers(BTreeMap<Bytes, Arc<User>>);
 
+/// The new user of each name, or none to delete that user.
+type UserChanges = Vec<(Bytes, Option<User>)>;
+
 /// What a node keeps of its file.
 #[derive(Debug, Default)]
 pub(super) struct FileOfNode {
@@ -145,6 +224,9 @@ pub(super) struct FileOfNode {
     first: OnceLock<FileUsers>,
     /// Whether they were founded, or the cluster turned out to have its own.
     is_settled: AtomicBool,
+    /// The edits since the last start. They hold on this node from its first client on, and are kept
+    /// until the cluster has them.
+    edits: Mutex<Option<UserChanges>>,
     /// Held by `ACL LOAD` and `ACL SAVE`: half of a load must not be saved.
     in_use: tokio::sync::Mutex<()>,
 }
@@ -192,6 +274,14 @@ impl FileUsers {
         }
     }
 
+    /// A file with these users and the hashes of their passwords. Equal users give equal texts.
+    pub fn text(&self) -> Vec<u8> {
+        let lines = self.0.iter().map(|(name, user)| line(name, user));
+        lines
+            .flat_map(|line| line.into_iter().chain(*b"\n"))
+            .collect()
+    }
+
     /// Whether the file has a user of that name.
     fn has(&self, name: &[u8]) -> bool {
         self.0.contains_key(name)
@@ -204,14 +294,15 @@ impl FileUsers {
         all
     }
 
-    /// What makes `users` those of the file: the new user of each name, or none to delete him.
-    fn changes(&self, users: &Users) -> Vec<(Bytes, Option<User>)> {
+    /// What makes `users` those of the file.
+    fn changes<'a>(&self, users: impl Iterator<Item = (&'a Bytes, &'a User)>) -> UserChanges {
+        let users = BTreeMap::from_iter(users);
         let gone = users
-            .iter()
-            .filter(|(name, _)| *name != USER_DEFAULT && !self.has(name));
-        let mut changes = Vec::from_iter(gone.map(|(name, _)| (name.clone(), None)));
+            .keys()
+            .filter(|name| **name != USER_DEFAULT && !self.has(name));
+        let mut changes = Vec::from_iter(gone.map(|name| (Bytes::clone(name), None)));
         for (name, user) in self.in_order() {
-            if users.get(name) != Some(user) {
+            if users.get(name) != Some(&&**user) {
                 changes.push((name.clone(), Some(User::clone(user))));
             }
         }
@@ -220,6 +311,24 @@ impl FileUsers {
 }
 
 impl FileOfNode {
+    fn has_edits(&self) -> bool {
+        self.edits.lock().is_some()
+    }
+
+    /// These users after the edits that the cluster may still lack.
+    pub(super) fn edited(
+        &self,
+        mut users: BTreeMap<Bytes, Arc<User>>,
+    ) -> BTreeMap<Bytes, Arc<User>> {
+        for (name, user) in self.edits.lock().iter().flatten() {
+            match user {
+                Some(user) => users.insert(name.clone(), Arc::new(user.clone())),
+                None => users.remove(name),
+            };
+        }
+        users
+    }
+
     fn unsettled(&self) -> Option<&FileUsers> {
         self.first
             .get()

@@ -13,6 +13,7 @@ use netdb_node::request::RequestError;
 use netdb_runtime::{Handle, aside};
 use tokio::time::timeout;
 
+use super::file::adopt_edits;
 use super::identity::UserSource;
 use super::records;
 use super::sessions::end_sessions;
@@ -72,6 +73,9 @@ async fn refresh(node: &Handle, shared: &ServerState) -> Result<bool, RequestErr
     let new_password = *access.new_password.lock();
     if is_founded && new_password.is_some() {
         adopt_password(node, shared, new_password).await;
+        return Ok(false);
+    }
+    if is_founded && adopt_edits(node, shared).await {
         return Ok(false);
     }
     if is_founded {

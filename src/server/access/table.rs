@@ -179,7 +179,12 @@ impl Access {
             remade_ms: remade
                 .map(|(name, stored)| (name.clone(), stored.remade_ms))
                 .collect(),
-            ..Users::with_default(self.table, users.collect(), password, source)
+            ..Users::with_default(
+                self.table,
+                self.file.edited(users.collect()),
+                password,
+                source,
+            )
         });
         all
     }

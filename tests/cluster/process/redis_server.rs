@@ -187,3 +187,38 @@ fn only_a_password_that_is_news_takes_effect() {
         &[closed, ("AUTH three", "OK")],
     );
 }
+
+#[test]
+fn only_the_edits_of_users_take_effect() {
+    let volume = TempDir::new().unwrap();
+    let start = |users: &str, dialogue: &[_]| {
+        fs::write(volume.path().join("redis.conf"), users).unwrap();
+        answers(volume.path(), "redis.conf", dialogue);
+    };
+    start(
+        "user app on >leaked\nuser former on >p\nuser same on nopass",
+        &[
+            ("ACL SETUSER made on >p", "OK"),
+            ("ACL SETUSER same off", "OK"),
+        ],
+    );
+    start(
+        "user same nopass on\nuser app on \">two\\twords\"",
+        &[
+            ("AUTH app leaked", "WRONGPASS"),
+            ("AUTH former p", "WRONGPASS"),
+            ("AUTH same p", "WRONGPASS"),
+            ("AUTH app two\twords", "OK"),
+        ],
+    );
+    let record = fs::read_to_string(volume.path().join("netdb/last-users")).unwrap();
+    assert!(
+        record.starts_with("1 user app on #")
+            && record.ends_with("\nuser same on nopass resetchannels -@all\n"),
+        "{record}"
+    );
+    start(
+        "",
+        &[("AUTH app two\twords", "WRONGPASS"), ("AUTH made p", "OK")],
+    );
+}

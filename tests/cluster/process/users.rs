@@ -131,13 +131,21 @@ fn a_file_founds_the_users_and_is_loaded_whole_or_not_at_all() {
     assert_eq!(ask(&mut admin, "ACL LIST"), before);
     assert!(!fs::read_to_string(&file).unwrap().contains(">pw"));
 
-    // A start with an old file brings nobody back.
-    write("user gone on >pw\r\nuser other on >pw");
+    // A start applies the edits since `ACL LOAD`, and no line that is as it was.
+    assert_eq!(
+        admin.call(&["ACL", "DELUSER", "new"]).unwrap(),
+        Value::Integer(1)
+    );
+    let saved = fs::read_to_string(&file).unwrap();
+    fs::write(&file, saved + "user other on >pw").unwrap();
     let one = &mut cluster.nodes[0];
     one.stop();
     one.start();
     eventually("bob is known", SOON, || check_bob(one));
-    assert!(login(one, "gone").is_err() && login(one, "other").is_err());
+    assert!(login(one, "new").is_err() && login(one, "other").is_ok());
+    eventually("the edit spreads", SOON, || {
+        login(&cluster.nodes[1], "other")
+    });
 }
 
 #[test]
