@@ -17,6 +17,7 @@ x-node: &node
     NETDB_CLUSTER_KEY: ${NETDB_CLUSTER_KEY:?choose a key for the nodes, of 16 bytes or more}
     NETDB_LISTEN: 0.0.0.0:7979
     NETDB_SEED: n1:7979,n2:7979,n3:7979
+    NETDB_BOOTSTRAP_EXPECT: "3"
   restart: unless-stopped
   stop_grace_period: 30s
   ulimits:

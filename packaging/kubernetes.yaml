@@ -43,6 +43,15 @@ spec:
   selector:
     matchLabels: { app: netdb }
 ---
+# Keep this number equal to `replicas`: pods without data found a cluster only when so many have met.
+# It is not in the pods' template, so changing it restarts no pod.
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: netdb-nodes
+data:
+  bootstrap-expect: "3"
+---
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -90,6 +99,8 @@ spec:
             - { name: NETDB_LISTEN, value: "0.0.0.0:7979" }
             - { name: NETDB_ADVERTISE, value: "$(POD_IP):7979" }
             - { name: NETDB_SEED, value: "netdb-nodes:7979" }
+            - name: NETDB_BOOTSTRAP_EXPECT
+              valueFrom: { configMapKeyRef: { name: netdb-nodes, key: bootstrap-expect } }
             # A directory of the node's own: that of the volume is open to its group.
             - { name: NETDB_DATA, value: /data/node }
             - name: NETDB_PASSWORD

@@ -24,7 +24,7 @@ usage() {
     cat <<'TEXT'
 usage: scripts/cluster.sh [--dir DIR] [--base-port PORT] [--wait SECONDS] COMMAND
 
-  up [N]       start nodes 1..N (default 3) from one seed, wait until every one sees
+  up [N]       start nodes 1..N (default 3), wait until every one sees
                all of them alive, say how to connect; starts only what does not run
   up [N] --regions R [--round-trip MS] [--loss PERCENT]
                the same with N nodes (default 3 for each) in the regions r1..rR, in turn;
@@ -199,9 +199,13 @@ start_relay() {
 
 # Starts the process of node $1 on its ports. Says nothing about whether it gets ready.
 launch() {
-    local i=$1 name seed variable pid place=''
+    local i=$1 name seeds='' count=0 other variable pid place=''
     name=$(cat "$dir/cluster")
-    seed=$(advertised_addr 1)
+    for other in $(all_nodes); do
+        [ -r "$dir/n$other/ports" ] || continue
+        count=$((count + 1))
+        [ "$count" -gt 3 ] || seeds="$seeds --seed $(advertised_addr "$other")"
+    done
     if [ -r "$dir/regions" ]; then
         start_relay
         place="--region $(cat "$dir/n$i/region") --advertise $(advertised_addr "$i")"
@@ -214,7 +218,7 @@ launch() {
             case $variable in (NETDB_LOG* | NETDB_HTTP_*) ;; (*) unset "$variable" ;; esac
         done
         set -m
-        nohup "$bin" start --name "n$i" --cluster "$name" --seed "$seed" $place \
+        nohup "$bin" start --name "n$i" --cluster "$name" $seeds --bootstrap-expect "$count" $place \
             --listen "$(cluster_addr "$i")" --client "$(client_addr "$i")" \
             --data "$dir/n$i/data" --no-repl >>"$dir/n$i/log" 2>&1 </dev/null &
         printf '%s' "$!"

@@ -217,6 +217,7 @@ for machine in 1 2 3; do
     fi
     on "$machine" sed -i "s/^client = .*/client = \"$NET.$machine:7379\"/
         s/^listen = .*/listen = \"$NET.$machine:7979\"/
+        s/^#bootstrap_expect/bootstrap_expect/
         s/^#seed = .*/seed = [\"$NET.1:7979\", \"$NET.2:7979\", \"$NET.3:7979\"]/" /etc/netdb/netdb.toml
     on "$machine" systemctl enable --quiet netdb
     on "$machine" systemctl restart netdb

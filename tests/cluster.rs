@@ -42,6 +42,7 @@ mod cluster {
         mod absence;
         mod clocks;
         mod data;
+        mod founding;
         mod membership;
         mod names;
         mod places;
@@ -73,7 +74,7 @@ mod cluster {
         mod backup;
         mod clients;
         mod hostile;
-        mod http;
+        pub mod http;
         mod logs;
         mod monitoring;
         mod passwords;

@@ -21,6 +21,7 @@ mod progress;
 mod ready;
 mod redis_server;
 mod remote;
+mod restart;
 mod scratch;
 mod settings;
 mod start;

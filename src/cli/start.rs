@@ -1,11 +1,9 @@
 //! `netdb start`: runs a node from its start to its end.
 
-use std::os::unix::process::CommandExt;
-use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 
-use netdb_config::{Config, KeyPlacement, Listen, Storage};
+use netdb_config::{Config, Listen, Storage};
 use netdb_http::Monitor;
 use netdb_repl::{History, Node, RemoteNode};
 use netdb_runtime::{self as runtime, Handle, StartError, Starting};
@@ -18,6 +16,7 @@ use super::listeners::FurtherListeners;
 use super::log::{self, FilterHandle, Log};
 use super::progress::ProgressBar;
 use super::ready::say_ready;
+use super::restart;
 use super::scratch::endpoint_of;
 use super::settings::StartSettings;
 use super::settings::live::NodeProcess;
@@ -35,7 +34,8 @@ const IDLE_THREAD_MAX: Duration = Duration::from_millis(500);
 ///
 /// # Errors
 /// A usage error if the node cannot be started with these settings, a failure if it fails later.
-pub fn start(plan: StartSettings) -> Result<u8> {
+pub fn start(mut plan: StartSettings) -> Result<u8> {
+    restart::follow_caller(&mut plan.config);
     let settings = &plan.settings;
     let log_file = settings.log_file.as_deref();
     // The prompt is a client without TLS.
@@ -141,11 +141,7 @@ async fn run(
     tokio::select! {
         // Before the refusal can end the node.
         biased;
-        () = handle.operator().misplaced(), if config.key_placement.is_none() => {
-            tracing::warn!("the seeds place keys by hash; this node has no keys, and starts again to join");
-            Err(begin_again(&handle, repl, log, true).await)
-        }
-        () = handle.operator().met_older_member() => Err(begin_again(&handle, repl, log, false).await),
+        cause = restart::cause(&handle, config) => Err(restart::begin_again(&handle, cause, repl, log).await),
         ended = serve(&handle, plan, signals, ready, &bar, repl, beside.then_some(log)) => ended,
     }?;
     save_for_redis(&handle).await
@@ -166,37 +162,6 @@ async fn open(
         monitor.set_waiting(false);
     }
     bar.during(None, starting.open()).await
-}
-
-/// Replaces this process by one with the same arguments. If it `is_misplaced`, that one gets the key
-/// placement of the seeds: every part of a node relies on the placement, so it cannot change in a
-/// running one. Returns only if that fails.
-async fn begin_again(handle: &Handle, repl: bool, log: &Log, is_misplaced: bool) -> ExitError {
-    if repl {
-        tty::restore();
-    }
-    let _ = tokio::time::timeout(STOP_TIME_MAX, handle.lifecycle().shutdown()).await;
-    // A client may have written the first key just now.
-    let placement = if handle.operator().is_blank() {
-        KeyPlacement::Hash
-    } else {
-        KeyPlacement::Slots
-    };
-    log.flush(say::READER_WAIT);
-    let error = match std::env::current_exe() {
-        Ok(program) => Command::new(program)
-            .arg0(std::env::args_os().next().unwrap_or_default())
-            .args(std::env::args_os().skip(1))
-            .envs(is_misplaced.then_some(("NETDB_KEY_PLACEMENT", placement.word())))
-            .exec(),
-        Err(error) => error,
-    };
-    let remedy = if is_misplaced {
-        "; start with --key-placement hash"
-    } else {
-        ""
-    };
-    broken!("cannot start again: {error}{remedy}")
 }
 
 /// Waits until a node is ready, and then until it ends. With `repl`, the prompt runs meanwhile,

@@ -69,6 +69,12 @@ pub fn has_command(name: &str) -> bool {
     TABLE.find(name.as_bytes()).is_some()
 }
 
+/// Whether clients have stored users or functions on this node, or that cannot be told.
+pub async fn may_have_definitions(node: &Handle) -> bool {
+    let found = netdb_server::access::definitions::has_definitions(&TABLE, node).await;
+    found.unwrap_or(true)
+}
+
 /// Starts a node that serves its own client port, and waits until the node is ready.
 ///
 /// # Errors

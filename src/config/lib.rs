@@ -184,6 +184,8 @@ pub struct Config {
     pub leave: bool,
     /// Addresses of some nodes of the cluster. They may be down, unresolvable, or this node itself.
     pub seeds: Vec<HostPort>,
+    /// How many nodes without data must have met before they found a cluster.
+    pub bootstrap_expect: Option<usize>,
     /// Client address (RESP).
     pub client: Listen,
     /// HTTP address for monitoring. `netdb::start` does not open it; `netdb::http::Monitor` does.
@@ -273,6 +275,7 @@ impl Default for Config {
             listen: Listen::Auto,
             advertise: None,
             seeds: Vec::new(),
+            bootstrap_expect: None,
             client: Listen::Auto,
             http: Listen::Auto,
             http_write: false,

@@ -3,6 +3,7 @@
 //! Such a node is the first of a new cluster, or a member that has lost its data and would give
 //! locks and numbers again. It cannot know which. If nothing runs at any seed, it takes itself for
 //! the first. If a seed is silent, a cluster may be deciding there right now, so its decisions wait.
+//! They also wait once another cluster has *summoned* the node: called it as one of its members.
 
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::SeqCst;
@@ -26,6 +27,7 @@ pub enum MissingSeeds {
 pub struct SeedWatch {
     is_missing: AtomicBool,
     is_silent: AtomicBool,
+    is_summoned: AtomicBool,
     /// This node has had another member, or an operator has let it go on.
     is_over: AtomicBool,
 }
@@ -37,11 +39,23 @@ impl SeedWatch {
             ConsistencyLevel::StrictQuorum => &self.is_missing,
             _ => &self.is_silent,
         };
-        view.is_provisional
-            && view.members.is_empty()
-            && view.split_rule == SplitRule::Majority
-            && cause.load(SeqCst)
-            && !self.is_over.load(SeqCst)
+        let awaits_seed =
+            view.is_provisional && view.split_rule == SplitRule::Majority && cause.load(SeqCst);
+        awaits_seed && self.applies(view) || self.is_summoned(view)
+    }
+
+    /// Whether all decisions wait because another cluster has called this node as its member.
+    pub fn is_summoned(&self, view: &View) -> bool {
+        self.is_summoned.load(SeqCst) && self.applies(view)
+    }
+
+    fn applies(&self, view: &View) -> bool {
+        view.members.is_empty() && !self.is_over.load(SeqCst)
+    }
+
+    /// Sets whether another cluster calls this node as its member.
+    pub fn note_summons(&self, is_summoned: bool) {
+        self.is_summoned.store(is_summoned, SeqCst);
     }
 
     /// Replaces what is known.

@@ -4,6 +4,7 @@
 //! The crate is pure, and does not know that there is storage.
 
 mod counters;
+pub mod founding;
 pub mod membership;
 pub mod timekeeping;
 pub mod wire;

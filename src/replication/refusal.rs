@@ -239,9 +239,9 @@ pub enum RequestError {
     },
     /// This node has joined none of its seeds, where others may decide. Nothing was changed.
     #[error(
-        "this node has joined none of its seeds, where its cluster may be running, so after \
-         {waited:.0?} this never happens; plain reads and writes still work. Start a seed or mend the \
-         network, or to go on alone, run NETDB DECISIONS RECOVER"
+        "this node has joined nobody, and its cluster may be running elsewhere, so after \
+         {waited:.0?} this never happens; plain reads and writes still work. netdb status says what \
+         to do; to go on alone, run NETDB DECISIONS RECOVER"
     )]
     NoSeed {
         /// How long the request waited.

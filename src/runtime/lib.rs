@@ -52,7 +52,10 @@
 //! | founding (ends when the node stops or has left) | `Operator::run_founding` | a tick |
 //! | contacts (ends at once for a node in memory) | `contacts::keep` | a tick, then the disk |
 //! | lookout (ends when the cluster has formed) | `Lookout::run` | a tick, the TCP ports of seeds and members |
-//! | seeds (ends early without names to resolve and without a directory) | `Seeds::run` | name lookups |
+//! | callers (ends when the node has had another member) | `Operator::heed_callers` | the members, the TCP ports of callers |
+//! | first primary (ends when the node can decide) | `Lifecycle::await_decisions` | a tick |
+//! | lookup, one per seed (ends at once for an address) | `Seeds::look_up` | a tick, the name server |
+//! | seeds | `Seeds::run` | a tick, the lookups |
 //! | seed report (ends when the node has joined) | `Seeds::report` | a tick, the seeds' TCP ports |
 //! | save rules (only as `redis-server`; ends when the node begins to stop) | `Saver::follow_rules` | a tick, then the disk on a blocking thread |
 //! | equal names | `name_conflicts::run` | a tick |

@@ -1,14 +1,14 @@
 //! When a node is ready, and how it stops.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use netdb_config::log::{info, warn};
 use netdb_core::placement::{PartitionId, Phase, Regions};
 use netdb_gossip::membership::{Input, Member, State};
 use netdb_gossip::timekeeping::Agreement;
-use netdb_node::Node;
+use netdb_node::{GroupStatus, Node};
 use thiserror::Error;
 use tokio::sync::OnceCell;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
@@ -17,7 +17,7 @@ use tokio_util::sync::CancellationToken;
 use crate::base::BaseParts;
 use crate::disk::store::Store;
 use crate::error::StartError;
-use crate::gossip::members::Members;
+use crate::gossip::members::{MemberSnapshot, Members};
 use crate::gossip::seeds::{JOIN_WAIT, Seeds};
 use crate::plane::DataPlane;
 use crate::settings::LiveSettings;
@@ -43,8 +43,12 @@ const LEAVE_WAIT: Duration = Duration::from_millis(900);
 /// How long a node that stops may take to answer what it has begun, and to hand over as the primary.
 const RETIRE_WAIT: Duration = Duration::from_secs(2);
 
-/// How long a node that starts waits for its place in the group that decides.
+/// How long a node that starts waits for a primary while members are out of reach.
 const GROUP_WAIT: Duration = Duration::from_secs(2);
+
+/// How long a node that starts waits for its vote, and for the nodes that start with it. A full disk
+/// may keep a node from voting, and another node may have much to fetch.
+const SEAT_WAIT: Duration = Duration::from_secs(10);
 
 /// Why clients should use another node for now. The texts have no names and no addresses: anyone may
 /// read them.
@@ -65,6 +69,15 @@ pub enum NotReady {
     /// The node is new, and has not met its cluster.
     #[error("no seed of this new node has answered yet")]
     Alone,
+    /// The node has no data, and may not found a cluster.
+    #[error("this node has no data and waits for other nodes; netdb status says for which")]
+    Waiting,
+    /// The node has founded a cluster, and is a member of another.
+    #[error("another cluster has a member of this node's name; netdb status says what to do")]
+    Summoned,
+    /// The node has not been able to decide since its start.
+    #[error("this node has found no primary yet")]
+    NoPrimary,
     /// The node's disk has failed.
     #[error("the disk of this node has failed; netdb status says what to do")]
     DiskFailed,
@@ -84,6 +97,9 @@ pub struct Lifecycle {
     links: Arc<Links>,
     tasks: Tasks,
     is_stopped_by_client: AtomicBool,
+    /// When this process first knew a primary.
+    led_since: OnceLock<Instant>,
+    could_decide: AtomicBool,
     /// Set once the shutdown is complete.
     ended: OnceCell<()>,
 }
@@ -110,14 +126,20 @@ impl Lifecycle {
             links,
             tasks,
             is_stopped_by_client: AtomicBool::new(false),
+            led_since: OnceLock::new(),
+            could_decide: AtomicBool::new(false),
             ended: OnceCell::new(),
         }
     }
 
     /// Waits until the node is useful to clients, or the cluster refuses it.
     pub async fn ready(&self) -> Result<(), StartError> {
-        let has_joined = self.joined().await?;
+        let mut has_joined = self.joined().await?;
         loop {
+            // A node without data may meet its cluster much later.
+            if !has_joined {
+                has_joined = self.has_company(&self.members.snapshot())?;
+            }
             if let Some(reason) = self.node.cluster().join_error() {
                 return Err(StartError::NotJoined { reason });
             }
@@ -135,8 +157,10 @@ impl Lifecycle {
             if !holds_within(SYNC_WAIT, || self.node.anti_entropy().is_caught_up()).await {
                 warn!("not caught up with any member after {SYNC_WAIT:?}; ready nevertheless");
             }
-            // Whoever restarts nodes one by one must not stop the next voter too early.
-            holds_within(GROUP_WAIT, || self.node.decisions().is_seated()).await;
+            let view = self.node.view();
+            let is_whole = view.members.is_subset(&view.reachable);
+            let wait = if is_whole { SEAT_WAIT } else { GROUP_WAIT };
+            holds_within(wait, || self.could_decide() || self.tasks.is_stopping()).await;
             // Clients are about to choose expiries by this time.
             if !holds_within(TIME_WAIT, || self.knows_time()).await {
                 warn!("no majority of the members has said what time it is; ready nevertheless");
@@ -151,13 +175,7 @@ impl Lifecycle {
         let mut roster = self.members.changes();
         while !self.tasks.is_stopping() {
             let now = roster.borrow_and_update().clone();
-            if let Some(holder) = &now.name_conflict {
-                return Err(self.members.identity_taken(holder.addr));
-            }
-            if let Some((addr, reason)) = now.refused.clone() {
-                return Err(StartError::Refused { addr, reason });
-            }
-            if !now.is_alone() {
+            if self.has_company(&now)? {
                 return Ok(true);
             }
             let wait = if now.heard {
@@ -173,6 +191,68 @@ impl Lifecycle {
             self.tasks.stopping().run_until_cancelled(changed).await;
         }
         Ok(false)
+    }
+
+    /// Whether another node is live, unless the cluster refuses this one.
+    fn has_company(&self, now: &MemberSnapshot) -> Result<bool, StartError> {
+        if let Some(holder) = &now.name_conflict {
+            return Err(self.members.identity_taken(holder.addr));
+        }
+        if let Some((addr, reason)) = now.refused.clone() {
+            return Err(StartError::Refused { addr, reason });
+        }
+        Ok(!now.is_alone())
+    }
+
+    /// Notes when this node can first decide, so that its readiness does not depend on when it is asked.
+    pub(crate) async fn await_decisions(self: Arc<Self>) {
+        while !self.could_decide() {
+            sleep(LOOK_AGAIN * 5).await;
+        }
+    }
+
+    /// Whether this node has been able to answer a decision at some time since its start.
+    fn could_decide(&self) -> bool {
+        if self.could_decide.load(Ordering::Relaxed) {
+            return true;
+        }
+        // While partitions move, some of their groups always lack a vote.
+        let wait = if self.node.view().is_unsharded {
+            SEAT_WAIT
+        } else {
+            GROUP_WAIT
+        };
+        let is_due = |since: &Instant| since.elapsed() >= wait || self.is_settled();
+        let can_decide = self.plane.near_disk(|| {
+            self.node.cluster().is_in_place()
+                && self.led_since.get().is_none_or(is_due)
+                && self.knows_primaries()
+                && is_due(self.led_since.get_or_init(Instant::now))
+        });
+        self.could_decide.fetch_or(can_decide, Ordering::Relaxed) || can_decide
+    }
+
+    /// Whether most keys have a primary that decides. In a sharded cluster some may have lost their owners.
+    fn knows_primaries(&self) -> bool {
+        let decisions = self.node.decisions();
+        let mut groups = Vec::from_iter(decisions.partition_groups().into_iter().map(|it| it.1));
+        if groups.is_empty() {
+            groups.extend(decisions.group_status());
+        }
+        let is_led = |group: &&GroupStatus| group.primary.is_some();
+        2 * groups.iter().filter(is_led).count() > groups.len() || self.node.view().is_alone()
+    }
+
+    /// Whether this node votes if it is to: whoever restarts nodes one by one must not stop the next voter
+    /// earlier. A founder also waits for the nodes that it has met, whose arrival interrupts decisions.
+    fn is_settled(&self) -> bool {
+        let (cluster, snapshot) = (self.node.cluster(), self.members.snapshot());
+        let (roster, founding) = (cluster.roster(), cluster.founding().0);
+        let has_founded =
+            self.seeds.has_started_empty() && founding.is_some_and(|it| it.by == snapshot.me.id);
+        let owns =
+            |it: &Member| (roster.member(it.identity.id)).is_some_and(|it| it.phase.is_current());
+        self.node.decisions().is_seated() && (!has_founded || snapshot.active_others().all(owns))
     }
 
     /// Tells the members that this node stops, and stops it.
@@ -226,15 +306,20 @@ impl Lifecycle {
         // One seed may have refused a node that joined by another.
         let has_failed_to_join =
             || members.refused.is_some() || self.node.cluster().join_error().is_some();
+        let (view, watch) = (self.node.view(), self.node.decisions().inbox().seeds());
         let reason = match self.node.cluster().phase() {
             _ if self.tasks.is_stopping() => NotReady::Stopping,
             Some(Phase::Leaving) => NotReady::Leaving,
             _ if members.name_conflict.is_some() => NotReady::Refused,
             _ if !is_in_place && has_failed_to_join() => NotReady::Refused,
+            None if self.seeds.has_started_empty() => NotReady::Waiting,
             _ if !is_in_place || self.settings.is_importing() => NotReady::Joining,
+            _ if watch.is_summoned(&view) => NotReady::Summoned,
+            _ if watch.holds_back(&view, self.settings.consistency().write) => NotReady::Alone,
             _ if self.seeds.are_awaited() => NotReady::Alone,
             _ if self.store.health().has_failed() => NotReady::DiskFailed,
             _ if self.is_lagging() => NotReady::Lagging,
+            _ if !self.could_decide() => NotReady::NoPrimary,
             _ => return Ok(()),
         };
         Err(reason)

@@ -77,9 +77,10 @@ class Nodes:
         self.lines, self.running = dict(zip("abc", block("README", "--name a").splitlines())), {}
         self.start("abc")
 
-    def launch(self, name, seed="10.0.0.1"):
-        further = self.lines["c"].replace("--name c", f"--name {name}").replace("10.0.0.3", self.host(name))
-        line = self.lines.get(name, further.replace("10.0.0.1", seed))
+    def launch(self, name, is_alone=False):
+        own, seeds = self.lines["c"].split("--seed")
+        further = own.replace("--name c", f"--name {name}").replace("10.0.0.3", self.host(name))
+        line = self.lines.get(name, further if is_alone else f"{further}--seed{seeds}")
         # On one machine, a node would take the unused directory of another.
         self.running[name] = start(f"env NETDB_DATA=netdb-data/{name} {line}")
 

@@ -145,7 +145,7 @@ def members():
     paste("members", "replicas")
     paste("members", "leave")
     assert nodes.running["d"].wait(30) == 0
-    nodes.launch("e", seed=nodes.host("e"))
+    nodes.launch("e", is_alone=True)
     until("netdb set --node 10.0.0.5:7379 e 2")
     paste("membership", "merge")
     until("netdb get a && netdb get e", "Value: 2")

@@ -6,8 +6,8 @@ Three nodes on this machine, each in its own terminal; the second and third join
   netdb start
   netdb start
 
-A node on another machine that joins a cluster:
-  netdb start --listen 10.0.0.2:7979 --seed 10.0.0.1:7979 --cluster-key-file key
+One of three nodes on machines of their own:
+  netdb start --listen 10.0.0.2:7979 --seed 10.0.0.1:7979,10.0.0.3:7979 --bootstrap-expect 3 --cluster-key-file key
 
 Any command of the REPL or of Redis, from a script:
   netdb set mykey myvalue

@@ -109,6 +109,7 @@ fn status(context: &mut Context<'_>, _: &mut Args) -> CommandResult {
         partitions
     ));
     all.extend(fields([
+        ("waits_for", &operator.waits_for()),
         ("key_placement", &placement.word()),
         ("full_copies", &copies.keeps_full_copies()),
         (

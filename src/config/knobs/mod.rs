@@ -54,6 +54,11 @@ settings! {
     seed: List("HOST:PORT"), "the node that has the default port, if this one found it taken";
     seeds += add_seeds() as Vec<HostPort> => config.seeds;
 
+    /// How many nodes without data must have met before they found a cluster. Give the number of all
+    /// nodes: then one that has lost its disk waits for its cluster. A node with data ignores it.
+    bootstrap_expect: Value("N"), "none";
+    bootstrap_expect = count(1, 1_000) as usize => config.bootstrap_expect;
+
     /// The address for clients, which use the Redis protocol, or off: then --tls-client is the only
     /// one.
     client: Value("HOST:PORT|off"), "127.0.0.1:7379, or the next free port";

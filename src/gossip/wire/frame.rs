@@ -73,6 +73,9 @@ pub struct NodeAnswer {
     /// The id for a new node with the asker's name; none if the sender knows no members. A member
     /// keeps its id when it is renamed, so only the members can say which ids are free.
     pub first_id: Option<NodeId>,
+    /// Whether the sender's cluster is established, and has a member with the asker's name that runs
+    /// at no other address.
+    pub has_namesake: bool,
     /// The sender's cluster, if a majority of its members have run release 0.3 or later together.
     pub formed: Option<ClusterCard>,
     /// The members that the sender waits for before it starts.

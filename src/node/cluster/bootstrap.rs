@@ -79,10 +79,13 @@ impl Cluster {
 
     /// Whether this node is in no established cluster, and has never held a client's key.
     pub fn is_blank(&self) -> bool {
-        self.founding().0.is_none_or(Founding::is_provisional)
-            && !self
-                .copies
-                .any(|partition| partition.id() != SYSTEM && !partition.clock().is_empty())
+        self.founding().0.is_none_or(Founding::is_provisional) && !self.has_held_keys()
+    }
+
+    /// Whether this node has ever held a client's key.
+    pub fn has_held_keys(&self) -> bool {
+        self.copies
+            .any(|partition| partition.id() != SYSTEM && !partition.clock().is_empty())
     }
 
     /// When this node's cluster began, and the other ids by which its members may know it.

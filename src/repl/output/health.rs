@@ -71,6 +71,7 @@ impl Health {
             Fields::list(members).unwrap_or_default(),
         );
         let (name, problems) = (status.cell("name"), problems(&status, &members, now_ms));
+        let is_waiting = status.cell("waits_for") != "-";
         Some(Self {
             verdict: match problems.len() {
                 0 => format!("{name} is well."),
@@ -83,7 +84,7 @@ impl Health {
                 &members,
                 &Rebalancing::of(change).unwrap_or_default(),
             ),
-            decisions: who_decides(&status, &members),
+            decisions: who_decides(&status, &members).filter(|_| !is_waiting),
             regions: regions::summary(&status),
             open: (status.cell("client_access") == "open").then_some(OPEN),
         })
@@ -162,6 +163,7 @@ fn behind(status: &Fields, members: &[Fields], change: &Rebalancing) -> Finding 
     match change.phase.as_str() {
         _ if !parts.is_empty() => Finding::new(is_usual, format!("Behind: {}.", parts.join(", "))),
         phase @ ("joining" | "leaving") => Finding::new(false, format!("This node is {phase}.")),
+        _ if status.cell("waits_for") != "-" => Finding::new(false, "This node has not joined."),
         _ => Finding::new(true, "Nothing is behind."),
     }
 }
@@ -195,6 +197,12 @@ fn problems(status: &Fields, members: &[Fields], now_ms: u64) -> Vec<String> {
     let mut all = Vec::from_iter(disk(status));
     if status.number("storage_reads_failed") > Some(0) {
         all.push("It could not read some of its data. Stop it, and run: netdb verify DIR".into());
+    }
+    let awaited = status.cell("waits_for");
+    if awaited != "-" {
+        // The other problems of such a node follow from this one, and their remedies would mislead.
+        all.push(format!("It waits for {awaited}"));
+        return all;
     }
     if status.number("partitions_unserved") > Some(0) {
         all.push("It reaches no owner of some keys. Start the members that are down.".into());

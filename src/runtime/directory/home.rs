@@ -158,6 +158,18 @@ impl Home {
     }
 }
 
+/// Removes the data and the identity from a directory. The store goes in one step, so that a crash
+/// leaves no half of it. Blocks.
+pub(crate) fn discard(directory: &Path) -> std::io::Result<()> {
+    let discarded = directory.join("store.discarded");
+    if discarded.exists() {
+        std::fs::remove_dir_all(&discarded)?;
+    }
+    std::fs::rename(engine_directory(directory), &discarded)?;
+    std::fs::remove_file(directory.join(identity_file::NAME))?;
+    std::fs::remove_dir_all(discarded)
+}
+
 /// Logs changes that the operator may not expect.
 fn tell_of_changes(directory: Option<&Path>, config: &Config, identity: &NodeIdentity, name: &str) {
     let replicas = identity.cluster.replicas;

@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 
 use super::node_identity::{FILE_BYTES_MAX, IdentityFileError, NodeIdentity};
 
-const NAME: &str = "identity";
+pub(super) const NAME: &str = "identity";
 
 /// How long a change waits for an earlier one. A disk that hangs must not gather threads.
 const CHANGE_WAIT: std::time::Duration = std::time::Duration::from_secs(1);

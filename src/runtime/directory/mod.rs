@@ -19,7 +19,7 @@ pub(super) mod node_identity;
 mod private;
 mod undeclared;
 
-pub(super) use home::{Home, engine_directory};
+pub(super) use home::{Home, discard, engine_directory};
 pub(super) use identity_file::IdentityFile;
 pub(super) use private::make;
 pub use private::{is_open_to_others, keep_files_private};

@@ -39,6 +39,9 @@ use crate::views::{MemberView, SeatProgress, SeatView};
 /// Stands for an address that is unknown or does not apply.
 pub(crate) const NOWHERE: SocketAddr = SocketAddr::V4(SocketAddrV4::new(Ipv4Addr::UNSPECIFIED, 0));
 
+/// Most callers that are remembered. Each is asked once a second, and one answer is enough.
+const CALLERS_MAX: usize = 4;
+
 /// The word for a node's state, from its process state in membership, if known, and from the
 /// roster: `place` says whether it keeps its place there, if it ever had one. A node that is awaited
 /// has not had the time to answer yet.
@@ -75,6 +78,8 @@ pub(crate) struct Members {
     clocks: Mutex<Clocks>,
     commands: mpsc::Sender<Input>,
     formation: Formation,
+    /// Members of other clusters that have called this node, the latest last.
+    callers: Mutex<Vec<SocketAddr>>,
 }
 
 impl Members {
@@ -96,6 +101,7 @@ impl Members {
             parted: Mutex::default(),
             facts: watch::Sender::default(),
             clocks: Mutex::default(),
+            callers: Mutex::default(),
             commands,
         }
     }
@@ -147,6 +153,24 @@ impl Members {
 
     pub(super) fn publish_clocks(&self, clocks: Clocks) {
         *self.clocks.lock() = clocks;
+    }
+
+    /// Notes a member of another established cluster with this node's key.
+    pub(super) fn note_caller(&self, addr: SocketAddr) {
+        let mut callers = self.callers.lock();
+        callers.retain(|known| *known != addr);
+        callers.push(addr);
+        if callers.len() > CALLERS_MAX {
+            callers.remove(0);
+        }
+    }
+
+    pub(crate) fn callers(&self) -> BTreeSet<SocketAddr> {
+        self.callers.lock().iter().copied().collect()
+    }
+
+    pub(crate) fn forget_caller(&self, addr: SocketAddr) {
+        self.callers.lock().retain(|known| *known != addr);
     }
 
     /// The way of requests to the membership task.

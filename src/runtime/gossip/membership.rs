@@ -337,6 +337,11 @@ impl MembershipTask {
                 reason,
                 is_final: true,
             } => self.refused = Some((from, reason)),
+            Event::Refused {
+                from,
+                reason: RefusedReason::OtherCluster { .. },
+                ..
+            } => self.members.note_caller(from),
             Event::Renewed(identity) => self.remember(identity.generation),
             _ => {}
         }

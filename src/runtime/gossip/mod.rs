@@ -9,6 +9,7 @@ pub(crate) mod membership;
 pub(crate) mod name_conflicts;
 pub(crate) mod node_facts;
 mod scuttlebutt;
+mod seed_probe;
 pub(crate) mod seeds;
 pub(crate) mod timekeeping;
 pub(crate) mod udp_sender;

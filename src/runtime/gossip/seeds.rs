@@ -3,43 +3,49 @@
 //! A name may not resolve yet, or resolve to other addresses later, so names are resolved again and
 //! again. That is a task of its own because a lookup can take seconds.
 //!
-//! A node that has seeds and joined none of them serves alone. That is right for the first node and
-//! a mistake otherwise, so the node logs it, with the reason as far as it can be known. The reason also
-//! says whether the node may decide alone ([`MissingSeeds`]).
+//! A node that has seeds and has joined none of them logs that, with the reason as far as it can be
+//! known. The reason also says whether the node may [found a cluster](netdb_gossip::founding), and
+//! whether it may decide alone ([`MissingSeeds`]).
 
-use std::io::ErrorKind::{HostUnreachable, NetworkDown, NetworkUnreachable, TimedOut};
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
 use netdb_config::log::{debug, warn};
 use netdb_config::{Config, HostPort};
-use netdb_gossip::membership::{Input, SeedState};
-use netdb_gossip::wire::{Handshake, PEERS};
+use netdb_core::placement::Founding;
+use netdb_gossip::founding::{Occupant, SeedFinding, Surroundings};
+use netdb_gossip::membership::{Input, SEEDS_MAX, SeedState};
 use netdb_node::{MissingSeeds, Node};
 use parking_lot::Mutex;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
+use tokio::sync::Notify;
+use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::members::Members;
+use super::members::{MemberSnapshot, Members};
+use super::seed_probe::{LOOK_WAIT, NO_ANSWER, probe};
 use crate::system::limiter::{Limiter, log_limited};
-use crate::transport::introduction::entropy;
 use crate::transport::ports;
 
-/// How often names are resolved while every one has an address.
+/// How often a name is resolved while nothing is missing.
 const REFRESH: Duration = Duration::from_secs(30);
 
-/// How often names are resolved while some name has no address, or a new node is alone.
-const RETRY: Duration = Duration::from_secs(1);
+/// How often a name is resolved while it has no address, or the node misses members. With an election
+/// after it, decisions go on within three seconds of the right answer.
+const RETRY: Duration = Duration::from_millis(500);
+
+/// First and longest pause between two warnings; the pause doubles in between. Mistakes happen at
+/// the start, but the log may be read an hour later.
+const WARN_PAUSE: (Duration, Duration) = (Duration::from_secs(10), Duration::from_secs(1_800));
 
 /// How long one lookup may take.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Most addresses taken from one name. A name for a whole cluster may have as many addresses as the
-/// cluster has members; a few of them are enough.
-const ADDRESSES_PER_NAME_MAX: usize = 16;
+/// Most addresses taken from one name, which may list a thousand members. The other half of
+/// membership's list is for further seeds and remembered members.
+const ADDRESSES_PER_NAME_MAX: usize = SEEDS_MAX / 2;
 
 /// How long seeds may stay silent before a node is ready alone.
 pub(crate) const SILENT_SEEDS_WAIT: Duration = Duration::from_secs(2);
@@ -59,6 +65,12 @@ pub(crate) struct Seeds {
     members: Arc<Members>,
     node: Arc<Node>,
     named: Mutex<Vec<NamedSeed>>,
+    resolved: Notify,
+    /// What the TCP ports of the seeds that were not met showed last.
+    probed: Mutex<BTreeMap<SocketAddr, (&'static str, Occupant)>>,
+    /// How many nodes must meet before they found a cluster; none for a node that started with data.
+    expected: Option<usize>,
+    has_started_empty: bool,
     /// Addresses on its own machine that a node without seeds tries.
     guessed: Vec<SocketAddr>,
     ready_wait: Duration,
@@ -69,17 +81,24 @@ impl Seeds {
         let unknown = || Err("its address is being looked up".to_owned());
         let named = config.seeds.iter().map(|seed| (seed.clone(), unknown()));
         let guessed = ports::automatic_seeds(config, members.profile().cluster_addr);
-        let ready_wait = if !config.seeds.is_empty() || !members.contacts().is_empty() {
-            SILENT_SEEDS_WAIT
-        } else if guessed.is_empty() {
-            Duration::ZERO
-        } else {
-            GUESSED_SEEDS_WAIT
-        };
+        let has_started_empty = node.cluster().founding().0.is_none() && node.cluster().is_blank();
+        let expected = config.bootstrap_expect.filter(|_| has_started_empty);
+        let ready_wait =
+            if !config.seeds.is_empty() || expected > Some(1) || !members.contacts().is_empty() {
+                SILENT_SEEDS_WAIT
+            } else if guessed.is_empty() {
+                Duration::ZERO
+            } else {
+                GUESSED_SEEDS_WAIT
+            };
         Self {
             members,
             node,
             named: Mutex::new(named.collect()),
+            resolved: Notify::new(),
+            probed: Mutex::default(),
+            expected,
+            has_started_empty,
             guessed,
             ready_wait,
         }
@@ -90,57 +109,77 @@ impl Seeds {
         self.ready_wait
     }
 
+    /// Whether this process began without a cluster and without keys.
+    pub(crate) fn has_started_empty(&self) -> bool {
+        self.has_started_empty
+    }
+
     /// Keeps membership's list of seed addresses up to date: those of the configured seeds, the guessed
     /// ones, and the last known addresses of other members.
     pub(crate) async fn run(self: Arc<Self>) {
-        let mut told = Vec::new();
-        let (mut named, limiter) = (self.named.lock().clone(), Limiter::default());
+        let mut told = BTreeSet::new();
         loop {
-            for (seed, found) in &mut named {
-                *found = resolve(seed, self.members.profile().cluster_addr).await;
-                if let Err(reason) = found {
-                    log_limited!(limiter, "seed" => warn, %seed, reason,
-                        "a seed has no address yet; trying again"
-                    );
-                }
-            }
-            self.named.lock().clone_from(&named);
-            let found = named.iter().flat_map(|(_, found)| found).flatten();
-            let mut addrs: Vec<SocketAddr> = found.chain(&self.guessed).copied().collect();
-            addrs.extend(self.members.contacts());
-            addrs.sort_unstable();
-            addrs.dedup();
+            let all = [
+                self.members.contacts(),
+                self.guessed.clone(),
+                self.named_addrs(),
+            ];
+            let addrs = BTreeSet::from_iter(all.into_iter().flatten());
             if addrs != told {
                 debug!(?addrs, "seeds");
                 told.clone_from(&addrs);
-                if self
-                    .members
-                    .commands()
-                    .send(Input::Seeds(addrs))
-                    .await
-                    .is_err()
-                {
+                let seeds = Input::Seeds(addrs.into_iter().collect());
+                if self.members.commands().send(seeds).await.is_err() {
                     return;
                 }
             }
-            if named.is_empty() && self.members.opening().identity.is_none() {
+            tokio::select! {
+                () = self.resolved.notified() => {}
+                () = self.pause() => {}
+            }
+        }
+    }
+
+    /// One task for each seed, so that a lookup that hangs delays no other.
+    pub(crate) fn lookups(
+        self: &Arc<Self>,
+    ) -> impl Iterator<Item = impl Future<Output = ()> + use<>> {
+        let count = self.named.lock().len();
+        (0..count).map(|index| self.clone().look_up(index))
+    }
+
+    async fn look_up(self: Arc<Self>, index: usize) {
+        let (seed, limiter) = (self.named.lock()[index].0.clone(), Limiter::default());
+        loop {
+            let found = resolve(&seed, self.members.profile().cluster_addr).await;
+            // A name server that fails does not show that the nodes are gone.
+            if found.is_ok() || self.named.lock()[index].1.is_err() {
+                self.named.lock()[index].1.clone_from(&found);
+            }
+            self.resolved.notify_one();
+            match found {
+                Ok(_) if !is_name(&seed) => return,
+                Ok(_) => self.pause().await,
+                Err(reason) => {
+                    log_limited!(limiter, "seed" => warn, %seed, reason,
+                        "a seed has no address yet; trying again"
+                    );
+                    sleep(RETRY).await;
+                }
+            }
+        }
+    }
+
+    /// Waits until addresses are due again, which is at once when members are missing.
+    async fn pause(&self) {
+        let due = Instant::now() + REFRESH;
+        loop {
+            sleep(RETRY).await;
+            let (view, founding) = (self.node.view(), self.node.cluster().founding().0);
+            let is_whole = view.members.is_subset(&view.reachable);
+            if !is_whole || founding.is_none_or(Founding::is_provisional) || Instant::now() >= due {
                 return;
             }
-            let is_complete = named.iter().all(|(_, found)| found.is_ok());
-            // A name for the whole cluster may have had only the address of this node.
-            let is_alone = self.members.snapshot().is_alone()
-                && self
-                    .node
-                    .cluster()
-                    .founding()
-                    .0
-                    .is_none_or(|one| one.is_provisional());
-            sleep(if is_complete && !is_alone {
-                REFRESH
-            } else {
-                RETRY
-            })
-            .await;
         }
     }
 
@@ -148,136 +187,149 @@ impl Seeds {
     /// Ends when it has joined.
     pub(crate) async fn report(self: Arc<Self>, stopping: CancellationToken) {
         let (mut pause, mut warning_due) = (WARN_PAUSE.0, Instant::now());
-        if !self.missing().is_empty() {
-            self.node.cluster().note_seeds(MissingSeeds::Silent);
+        let cluster = self.node.cluster();
+        if !self.named.lock().is_empty() {
+            cluster.note_seeds(MissingSeeds::Silent);
         }
         sleep(LOOK_WAIT).await;
-        while !stopping.is_cancelled() && self.members.snapshot().is_alone() {
-            let (mut worst, warns) = (MissingSeeds::None, warning_due <= Instant::now());
-            for (seed, addrs, mut reason) in self.missing() {
-                let mut missing = MissingSeeds::Absent;
-                let is_unexplained = reason == NO_ANSWER;
-                for addr in addrs.into_iter().filter(|_| is_unexplained) {
-                    let (why, there) = self.look(addr).await;
-                    why.clone_into(&mut reason);
-                    missing = there;
-                    if missing == MissingSeeds::Silent {
-                        break;
-                    }
-                }
-                worst = worst.max(missing);
-                if warns {
-                    warn!(seed, reason, "joined nobody: this node serves alone");
-                }
-            }
-            self.node.cluster().note_seeds(worst);
-            if warns {
+        let is_looking = || self.members.snapshot().is_alone() || cluster.phase().is_none();
+        while !stopping.is_cancelled() && is_looking() {
+            self.probe_unmet().await;
+            let seeds = self.surroundings().seeds;
+            cluster.note_seeds(if seeds.iter().any(SeedFinding::may_hide_cluster) {
+                MissingSeeds::Silent
+            } else if seeds.iter().any(SeedFinding::is_missing) {
+                MissingSeeds::Absent
+            } else {
+                MissingSeeds::None
+            });
+            if warning_due <= Instant::now() {
+                self.warn();
                 (warning_due, pause) = (Instant::now() + pause, (pause * 2).min(WARN_PAUSE.1));
             }
-            // Decisions may wait for what the seeds show, so they are looked at more often than logged.
-            if self.node.view().is_provisional {
-                sleep(WARN_PAUSE.0).await;
-            } else {
-                sleep_until(warning_due).await;
+            // The founding and decisions may wait for what the seeds show.
+            match cluster.founding().0 {
+                None => sleep(LOOK_WAIT).await,
+                Some(founding) if founding.is_provisional() => sleep(WARN_PAUSE.0).await,
+                Some(_) => sleep_until(warning_due).await,
             }
         }
     }
 
-    /// Finds out from the TCP port of a seed why it does not answer datagrams, and whether a node of this
-    /// cluster may run there.
-    async fn look(&self, addr: SocketAddr) -> (&'static str, MissingSeeds) {
-        use MissingSeeds::{Absent, Silent};
-        let unreachable = [HostUnreachable, NetworkDown, NetworkUnreachable, TimedOut];
-        let stream = match timeout(LOOK_WAIT, TcpStream::connect(addr)).await {
-            Ok(Ok(stream)) => stream,
-            Ok(Err(error)) if !unreachable.contains(&error.kind()) => {
-                return ("nothing listens there", Absent);
+    fn warn(&self) {
+        let has_joined_nobody = self.has_joined_nobody();
+        for (seed, reason) in self.missing() {
+            if has_joined_nobody {
+                warn!(seed, reason, "joined nobody");
+            } else {
+                warn!(seed, reason, "a seed does not answer");
             }
-            _ => return ("it cannot be reached", Silent),
-        };
-        let Ok((_, greeting)) =
-            Handshake::initiator(&self.members.profile().keys, PEERS, entropy())
-        else {
-            return (NO_ANSWER, Silent);
-        };
-        match answer(stream, &greeting).await {
-            Some(0) => (
-                "it does not open what this node says: another cluster name or key",
-                Absent,
-            ),
-            Some(_) => (
-                "it answers by TCP and not by UDP: does a firewall drop datagrams?",
-                Silent,
-            ),
-            None if pings(addr).await => (
-                "that is a client port; give the node's cluster port",
-                Absent,
-            ),
-            None => (NO_ANSWER, Silent),
+        }
+    }
+
+    async fn probe_unmet(&self) {
+        let (seeds, snapshot) = (self.surroundings().seeds, self.members.snapshot());
+        let is_unexplained =
+            |addr: &SocketAddr| !matches!(snapshot.seeds.get(addr), Some(SeedState::Refused(_)));
+        let unmet = seeds.iter().flat_map(SeedFinding::unmet);
+        let mut probes = JoinSet::new();
+        for addr in unmet.filter(is_unexplained).take(SEEDS_MAX) {
+            let keys = self.members.profile().keys.clone();
+            probes.spawn(async move { (addr, probe(&keys, addr).await) });
+        }
+        let mut probed = BTreeMap::new();
+        while let Some(found) = probes.join_next().await {
+            probed.extend(found.ok());
+        }
+        *self.probed.lock() = probed;
+    }
+
+    /// What is at an address, and the reason if no node was met there.
+    fn occupant(&self, snapshot: &MemberSnapshot, addr: SocketAddr) -> (Occupant, Option<String>) {
+        let is_met = snapshot.active_others().any(|it| it.identity.addr == addr);
+        match snapshot.seeds.get(&addr) {
+            _ if addr == snapshot.me.addr => (Occupant::Myself, None),
+            _ if is_met => (Occupant::Met, None),
+            Some(SeedState::Myself) => (Occupant::Myself, None),
+            Some(SeedState::Member) => (Occupant::Met, None),
+            Some(SeedState::Refused(reason)) => (Occupant::Absent, Some(reason.to_string())),
+            Some(SeedState::Silent) | None => {
+                let probed = self.probed.lock().get(&addr).copied();
+                let (reason, occupant) = probed.unwrap_or((NO_ANSWER, Occupant::Silent));
+                (occupant, Some(reason.to_owned()))
+            }
+        }
+    }
+
+    /// What is known of the seeds and the live nodes. None of these has been asked for its cluster.
+    pub(crate) fn surroundings(&self) -> Surroundings {
+        let (named, snapshot) = (self.named.lock(), self.members.snapshot());
+        let occupant = |addr: &SocketAddr| (*addr, self.occupant(&snapshot, *addr).0);
+        let seeds = named.iter().map(|(seed, addrs)| SeedFinding {
+            is_name: is_name(seed),
+            occupants: addrs.iter().flatten().map(occupant).collect(),
+        });
+        let met = snapshot.active_others().map(|it| (it.identity.addr, false));
+        Surroundings {
+            expected: self.expected,
+            seeds: seeds.collect(),
+            met: met.collect(),
         }
     }
 
     /// Whether every seed of this node is a member of its cluster.
     pub(crate) fn are_found(&self) -> bool {
-        let (named, roster) = (self.named.lock(), self.members.snapshot());
-        let state = |addr: &SocketAddr| roster.seeds.get(addr).cloned().unwrap_or_default();
-        if named.is_empty() {
-            let mut guessed = self.guessed.iter();
-            return guessed.any(|addr| state(addr) == SeedState::Member);
-        }
-        let mut found = 0;
-        for (seed, addrs) in named.iter() {
-            let states: Vec<SeedState> = addrs.iter().flatten().map(state).collect();
-            let is_self = states.contains(&SeedState::Myself);
-            // A host name may stand for the whole cluster, and soon resolve to other members too.
-            let is_address = seed.host.parse::<IpAddr>().is_ok();
-            if states.contains(&SeedState::Member) || is_self && is_address {
-                found += 1;
-            } else if !is_self {
-                return false;
-            }
-        }
-        found > 0
+        let (around, snapshot) = (self.surroundings(), self.members.snapshot());
+        let is_member = |addr| snapshot.seeds.get(addr) == Some(&SeedState::Member);
+        // A node that was only just met may be of an older cluster, which must not meet an established one.
+        let mut met = snapshot.active_others();
+        met.all(|it| self.node.cluster().is_member(it.identity.id))
+            && (around.has_found_seeds() || self.guessed.iter().any(is_member))
     }
 
     /// Whether this node is new and alone, and is none of its seeds: its clients would miss the cluster's data.
     pub(crate) fn are_awaited(&self) -> bool {
-        let named = self.named.lock().len();
-        self.node
-            .cluster()
-            .founding()
-            .0
-            .is_some_and(|one| one.is_provisional())
-            && !self.lonely_words().is_empty()
-            && self.missing().len() == named
+        let seeds = self.surroundings().seeds;
+        self.node.view().is_provisional
+            && self.has_joined_nobody()
+            && !seeds.is_empty()
+            && seeds.iter().all(SeedFinding::is_missing)
     }
 
-    /// The seeds that are not members, each with its addresses and the reason.
-    fn missing(&self) -> Vec<(String, Vec<SocketAddr>, String)> {
-        let (named, roster) = (self.named.lock(), self.members.snapshot());
+    /// Whether this node knows of no other, live or dead, present or former.
+    fn has_joined_nobody(&self) -> bool {
+        let (snapshot, roster) = (self.members.snapshot(), self.node.cluster().roster());
+        snapshot.is_alone() && roster.nodes().all(|id| id == snapshot.me.id)
+    }
+
+    /// The seeds that have not been met, each with the reason.
+    fn missing(&self) -> Vec<(String, String)> {
+        let (named, snapshot) = (self.named.lock(), self.members.snapshot());
+        let why = |addr: &SocketAddr| self.occupant(&snapshot, *addr).1;
         let missing = named.iter().filter_map(|(seed, addrs)| {
-            let mut why = match addrs {
-                Ok(_) => NO_ANSWER.to_owned(),
+            let reason = match addrs.as_deref() {
                 Err(reason) => reason.clone(),
+                Ok([addr]) => why(addr)?,
+                Ok(addrs) => (addrs.iter()).find_map(|at| Some(format!("{} ({at})", why(at)?)))?,
             };
-            for addr in addrs.iter().flatten() {
-                match roster.seeds.get(addr) {
-                    Some(SeedState::Member | SeedState::Myself) => return None,
-                    Some(SeedState::Refused(reason)) => why = reason.to_string(),
-                    Some(SeedState::Silent) | None => {}
-                }
-            }
-            Some((seed.to_string(), addrs.clone().unwrap_or_default(), why))
+            Some((seed.to_string(), reason))
         });
         missing.collect()
     }
 
-    /// The seeds that have not been joined, as text, if this node is alone; otherwise empty.
+    /// The seeds that have not been met, as text.
+    pub(crate) fn missing_words(&self) -> String {
+        let missing = self.missing().into_iter();
+        Vec::from_iter(missing.map(|(seed, reason)| format!("{seed}: {reason}"))).join("; ")
+    }
+
+    /// The same if this node has joined nobody; otherwise empty.
     pub(crate) fn lonely_words(&self) -> String {
-        let is_alone = self.members.snapshot().is_alone();
-        let missing = self.missing().into_iter().filter(|_| is_alone);
-        let words = missing.map(|(seed, _, reason)| format!("{seed}: {reason}"));
-        words.collect::<Vec<_>>().join("; ")
+        if self.has_joined_nobody() {
+            self.missing_words()
+        } else {
+            String::new()
+        }
     }
 
     /// The addresses of the configured seeds, as far as they are known.
@@ -292,17 +344,27 @@ impl Seeds {
     }
 }
 
+fn is_name(seed: &HostPort) -> bool {
+    seed.host.parse::<IpAddr>().is_err()
+}
+
 /// The addresses of one seed to which a node at `own` can send.
 pub(crate) async fn resolve(seed: &HostPort, own: SocketAddr) -> Result<Vec<SocketAddr>, String> {
+    #[cfg(feature = "testing")]
+    if let Some(addrs) = given_addresses(seed) {
+        return Ok(addrs);
+    }
     let lookup = tokio::net::lookup_host((seed.host.as_str(), seed.port));
     let found = timeout(LOOKUP_TIMEOUT, lookup)
         .await
         .map_err(|_| format!("the lookup took more than {LOOKUP_TIMEOUT:?}"))?
         .map_err(|error| error.to_string())?;
-    let addrs: Vec<SocketAddr> = found
+    let mut addrs: Vec<SocketAddr> = found
         .filter(|addr| addr.is_ipv4() == own.is_ipv4())
         .take(ADDRESSES_PER_NAME_MAX)
         .collect();
+    // Name servers rotate their answers.
+    addrs.sort_unstable();
     if addrs.is_empty() {
         let family = if own.is_ipv4() { "IPv4" } else { "IPv6" };
         return Err(format!("it has no {family} address"));
@@ -310,29 +372,11 @@ pub(crate) async fn resolve(seed: &HostPort, own: SocketAddr) -> Result<Vec<Sock
     Ok(addrs)
 }
 
-/// How long a seed may take to answer before its TCP port is examined.
-const LOOK_WAIT: Duration = Duration::from_secs(1);
-
-/// First and longest pause between two warnings; the pause doubles in between. Mistakes happen at
-/// the start, but the log may be read an hour later.
-const WARN_PAUSE: (Duration, Duration) = (Duration::from_secs(10), Duration::from_secs(1_800));
-
-/// The reason for a seed that does not answer datagrams, unless its TCP port says more.
-const NO_ANSWER: &str = "no answer";
-
-/// Whether the address answers like a client port.
-async fn pings(addr: SocketAddr) -> bool {
-    let Ok(stream) = TcpStream::connect(addr).await else {
-        return false;
-    };
-    let read = answer(stream, b"PING\r\n").await;
-    read.is_some_and(|read| read > 0)
-}
-
-/// How many bytes come back in response to `question`; none if nothing arrives in time.
-async fn answer(mut stream: TcpStream, question: &[u8]) -> Option<usize> {
-    stream.write_all(question).await.ok()?;
-    let mut buffer = [0; 64];
-    let read = timeout(LOOK_WAIT, stream.read(&mut buffer)).await.ok()?;
-    Some(read.unwrap_or(0))
+/// The addresses that a test has given a name: the lines of the file of that name in the directory
+/// `NETDB_CHAOS_NAMES`.
+#[cfg(feature = "testing")]
+fn given_addresses(seed: &HostPort) -> Option<Vec<SocketAddr>> {
+    let folder = std::path::PathBuf::from(std::env::var_os("NETDB_CHAOS_NAMES")?);
+    let text = std::fs::read_to_string(folder.join(&seed.host)).ok()?;
+    Some(text.lines().filter_map(|line| line.parse().ok()).collect())
 }

@@ -1,24 +1,25 @@
 //! When a node founds a cluster of its own, because there is none to join, and when a cluster is
 //! established.
 //!
-//! Two nodes that found clusters and meet later lose nothing: the copies of the older cluster are
-//! complete, and the other cluster's data is merged into them. But until then each node knows only
-//! half of the data, and clusters that are not meant for each other must never merge. So a cluster
-//! is provisional only while its nodes look for their seeds.
+//! [`netdb_gossip::founding`] says what a node without data waits for. Where that cannot rule out a
+//! second cluster, the two merge when they meet. Clusters that are not meant for each other must
+//! never merge, so a cluster is provisional only while its nodes look for their seeds.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use netdb_config::log::{error, info};
+use netdb_gossip::founding::Obstacle;
 use netdb_gossip::membership::{ClusterCard, Input};
 use netdb_node::Cluster;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
-use super::Operator;
+use super::{Operator, summons};
 use crate::gossip::seeds::JOIN_WAIT;
 use crate::lifecycle::LOOK_AGAIN;
 use crate::system::limiter::{Limiter, log_limited};
+use crate::upgrade::inquiry::answers;
 
 /// How often a member checks whether it is still a member.
 const MEMBER_LOOK: Duration = Duration::from_millis(500);
@@ -39,17 +40,31 @@ impl Operator {
     pub(crate) async fn run_founding(self: Arc<Self>, stopping: CancellationToken) {
         let limiter = Limiter::default();
         let began = Instant::now();
-        let mut alone_since = began;
+        let (mut alone_since, mut unhindered_since) = (began, began);
         let mut told = ClusterCard::default();
         let mut full_copies = None;
         while !self.node.cluster().is_gone() && !stopping.is_cancelled() {
             self.tell_cluster(&mut told).await;
             if self.node.cluster().phase().is_none() {
-                if self.is_time(alone_since.elapsed(), &limiter) {
-                    self.found(true);
-                } else {
-                    sleep(LOOK_AGAIN).await;
+                if self
+                    .obstacle()
+                    .is_some_and(|it| it != Obstacle::Unconfirmed)
+                {
+                    unhindered_since = Instant::now();
+                    if began.elapsed() >= self.seeds.ready_wait() {
+                        log_limited!(limiter, "founding" => warn,
+                            "this node waits for {}", self.waits_for().unwrap_or_default()
+                        );
+                    }
+                } else if self.is_time(alone_since.elapsed(), unhindered_since.elapsed(), &limiter)
+                {
+                    if self.are_all_empty().await {
+                        self.found(true);
+                        continue;
+                    }
+                    sleep(MEMBER_LOOK).await;
                 }
+                sleep(LOOK_AGAIN).await;
                 continue;
             }
             if let Some(holder) = self.members.snapshot().name_conflict {
@@ -71,8 +86,48 @@ impl Operator {
                 continue;
             }
             sleep(MEMBER_LOOK).await;
-            alone_since = Instant::now();
+            (alone_since, unhindered_since) = (Instant::now(), Instant::now());
         }
+    }
+
+    /// Whether this node started without data, and has been in no cluster since.
+    fn is_new(&self) -> bool {
+        self.seeds.has_started_empty() && self.node.cluster().roster().nodes().next().is_none()
+    }
+
+    /// Why this node, which has no data, founds no cluster now.
+    pub(super) fn obstacle(&self) -> Option<Obstacle> {
+        self.is_new()
+            .then(|| self.seeds.surroundings().obstacle())?
+    }
+
+    /// Asks the nodes that a new node has met whether they are in a cluster.
+    async fn are_all_empty(&self) -> bool {
+        if !self.is_new() {
+            return self.node.cluster().roster().is_empty();
+        }
+        let met = self.seeds.surroundings().met.into_keys().collect();
+        let answers = answers(self.members.profile(), met).await;
+        // Further nodes may have appeared meanwhile.
+        let mut around = self.seeds.surroundings();
+        for (addr, answer) in answers {
+            around.met.insert(addr, answer.first_id.is_none());
+        }
+        around.obstacle().is_none()
+    }
+
+    /// What this node waits for before it is in a cluster that may decide, and what to do about that.
+    pub fn waits_for(&self) -> Option<String> {
+        if (self.node.decisions().inbox().seeds()).is_summoned(&self.node.view()) {
+            return self.summoner.borrow().map(summons::remedy);
+        }
+        let (obstacle, missing) = (self.obstacle()?, self.seeds.missing_words());
+        let missing = (!missing.is_empty()).then(|| format!(" Not met: {missing}."));
+        Some(format!(
+            "its cluster, or for {obstacle}.{} Start or reconnect the other nodes, or if no node \
+             has data: netdb decisions --recover",
+            missing.unwrap_or_default()
+        ))
     }
 
     /// Founds a cluster, unless this node knows of one.
@@ -106,7 +161,8 @@ impl Operator {
         }
     }
 
-    fn is_time(&self, elapsed: Duration, limiter: &Limiter) -> bool {
+    /// Whether it is the turn of this node, which has had no cluster and no obstacle for these times.
+    fn is_time(&self, elapsed: Duration, unhindered: Duration, limiter: &Limiter) -> bool {
         let roster = self.members.snapshot();
         if roster.name_conflict.is_some() || roster.refused.is_some() {
             return false;
@@ -126,7 +182,13 @@ impl Operator {
             Some(first) if self.members.profile().id < first => {
                 elapsed >= self.seeds.ready_wait().max(ROSTER_WAIT)
             }
-            Some(_) => elapsed >= JOIN_WAIT,
+            // The first may wait for more than this node does. The others step in one after the other.
+            Some(_) => {
+                let before = roster
+                    .active_others()
+                    .filter(|it| it.identity.id < roster.me.id);
+                unhindered >= JOIN_WAIT * before.count() as u32
+            }
         }
     }
 }

@@ -238,6 +238,12 @@ impl Operator {
     /// # Errors
     /// See [`RecoverError`].
     pub fn recover_decisions(&self) -> Result<(), RecoverError> {
+        if self.obstacle().is_some() {
+            warn!("founding a cluster without the awaited nodes, as told");
+            self.node.decisions().inbox().seeds().end();
+            self.found(true);
+            return Ok(());
+        }
         if self.node.cluster().go_on_without_seeds() {
             warn!("deciding alone from now on, although no seed was joined");
             return Ok(());

@@ -9,6 +9,7 @@ pub(crate) mod regions;
 pub(crate) mod replica_count;
 mod snapshots;
 mod status;
+mod summons;
 
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
@@ -18,6 +19,7 @@ use netdb_core::eviction::DataLimits;
 use netdb_core::machine::Now;
 use netdb_core::object::DATABASES;
 use netdb_node::{Cluster, Effect, Node};
+use tokio::sync::watch;
 
 use crate::base::BaseParts;
 use crate::counters::Counters;
@@ -40,6 +42,8 @@ pub struct Operator {
     counters: Arc<Counters>,
     /// The HTTP address for monitoring, if there is one.
     http_addr: OnceLock<SocketAddr>,
+    /// The member of another cluster that has called this node as one of its own.
+    summoner: watch::Sender<Option<SocketAddr>>,
 }
 
 impl Operator {
@@ -64,6 +68,7 @@ impl Operator {
             links,
             counters,
             http_addr: OnceLock::new(),
+            summoner: watch::Sender::default(),
         }
     }
 

@@ -314,7 +314,8 @@ impl Requests<'_> {
         let (node, view) = (&self.path.node, self.path.node.view());
         let can_decide = |key: &Bytes| {
             let id = self.keyspace().partition_of(key);
-            view.is_single() || node.coordinator().can_decide(&view, id, level)
+            view.is_single() && !node.decisions().inbox().seeds().is_summoned(&view)
+                || node.coordinator().can_decide(&view, id, level)
         };
         keys.first().is_some_and(can_decide) && !self.lie_apart(keys)
     }

@@ -201,6 +201,11 @@ fn start_cluster(base: &BaseParts, parts: &Parts, listener: TcpListener) {
         tasks.stopped().clone(),
     ));
     tasks.spawn_until_stopped(lookout.run());
+    tasks.spawn_until_stopped(parts.operator.clone().heed_callers());
+    tasks.spawn_until_stopped(parts.lifecycle.clone().await_decisions());
+    for lookup in seeds.lookups() {
+        tasks.spawn_until_stopped(lookup);
+    }
     tasks.spawn_until_stopped(seeds.clone().run());
     tasks.spawn_until_stopped(seeds.report(stopping()));
     tasks.spawn_until_stopped(name_conflicts::run(members));

@@ -80,6 +80,20 @@ pub(super) async fn inquire(
     let _ = timeout(SILENT_SEEDS_WAIT, gathering).await;
 }
 
+/// What the nodes at `addrs` say, as far as they answer in time.
+pub(crate) async fn answers(
+    asker: &NodeProfile,
+    addrs: BTreeSet<SocketAddr>,
+) -> Vec<(SocketAddr, NodeAnswer)> {
+    let mut answers = Vec::new();
+    inquire(asker, &[], addrs, |reply| {
+        answers.extend(reply.answer.map(|answer| (reply.addr, answer)));
+        false
+    })
+    .await;
+    answers
+}
+
 async fn ask_one(asker: &NodeProfile, addr: SocketAddr) -> Result<InquiryReply, StreamError> {
     let mut hello = hello_before_start(asker);
     hello.identity.id = NOBODY;

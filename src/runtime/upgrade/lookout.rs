@@ -57,7 +57,15 @@ impl Lookout {
     pub(crate) async fn answer(&self, mut asker: Introduced) -> StreamError {
         let (roster, card) = (self.node.cluster().roster(), self.members.card());
         let is_established = card.founding.is_some_and(|one| !one.is_provisional());
+        let snapshot = self.members.snapshot();
+        let runs_elsewhere = |id| {
+            let process = snapshot.members.get(&id).filter(|it| it.state.is_active());
+            process.is_some_and(|it| it.identity.addr != asker.peer.identity.addr)
+        };
+        let has_namesake = (roster.members())
+            .any(|(id, claim)| claim.profile.name == asker.peer.name && !runs_elsewhere(id));
         let answer = NodeAnswer {
+            has_namesake: is_established && has_namesake,
             first_id: (!roster.is_empty())
                 .then(|| self.members.first_id(&roster, &asker.peer.name)),
             formed: (is_established && self.has_formed()).then_some(card),

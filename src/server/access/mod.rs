@@ -7,6 +7,7 @@
 
 mod absent;
 mod commands;
+pub mod definitions;
 mod doubt;
 pub mod file;
 mod following;

@@ -8,7 +8,7 @@ use crate::support::ports::Ports;
 use crate::support::{Cluster, LATER, Node, SOON, call, eventually, finish, netdb, same};
 
 /// The status code and the body of a page.
-fn get(node: &Node, page: &str) -> Result<(String, String), String> {
+pub fn get(node: &Node, page: &str) -> Result<(String, String), String> {
     let addr = node.status()?["http_addr"].clone();
     ask(&addr, page)
 }

@@ -79,7 +79,7 @@ fn example(knob: &Knob) -> &'static str {
         "unixsocketperm" => "770",
         "argument_max" => "7MB",
         "dot_log_age" | "evict_after" | "max_lag" => "77m",
-        "replicas" => "7",
+        "replicas" | "bootstrap_expect" => "7",
         "network" => "wan",
         "key_placement" => "hash",
         "clients_max" | "partitions" | "hash_seed" | "weight" => "77",
