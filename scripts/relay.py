@@ -11,21 +11,29 @@ these files below DIR, and ends when `network` is gone:
   nI/process   begins with its pid, which tells whose a stream is
 
 It writes `traffic`: the bytes from each region to each other so far, as JSON.
+
+Datagrams have a process of their own. Behind the work for streams, the probes of a busy machine would
+wait so long that healthy nodes declare each other failed.
 """
 
 import asyncio
 import json
 import os
 import random
+import socket
 import subprocess
 import sys
 from collections import Counter, deque
 from contextlib import suppress
+from glob import glob
 from pathlib import Path
 
 HOST = "127.0.0.1"
 LOOK_SECONDS = 0.1
 PACKET_BYTES = 1400
+DATAGRAM_BYTES_MAX = 2048
+# Where the process for datagrams leaves its counts.
+DATAGRAM_TRAFFIC = "n-relay/datagrams"
 # What Linux adds to the round trip before it sends a packet again.
 RESEND_SECONDS = 0.2
 
@@ -37,12 +45,16 @@ def words(path):
 
 
 class Network:
-    def __init__(self, folder):
-        self.folder, self.loop = folder, asyncio.get_running_loop()
+    """The streams, or in the child of the process `parent` the datagrams."""
+
+    def __init__(self, folder, parent):
+        self.folder, self.parent, self.loop = folder, parent, asyncio.get_running_loop()
         self.nodes, self.streams, self.traffic = {}, set(), Counter()
+        self.callers = None
+        self.reporting = asyncio.create_task(self.report())
 
     async def follow(self):
-        while (self.folder / "network").exists():
+        while (self.folder / "network").exists() and self.parent in (None, os.getppid()):
             if told := words(self.folder / "network"):
                 self.trip, self.loss = float(told[0]) / 1000, float(told[1]) / 100
             self.cut = set(words(self.folder / "cut"))
@@ -52,8 +64,19 @@ class Network:
                     self.nodes[ports[0]] = await Node(self, folder, ports[0]).listen(ports[2])
             for stream in list(self.streams):
                 stream.deliver()
-            (self.folder / "traffic.new").write_text(json.dumps(self.traffic))
-            (self.folder / "traffic.new").replace(self.folder / "traffic")
+            await asyncio.sleep(LOOK_SECONDS)
+
+    async def report(self):
+        def write(traffic):
+            path = self.folder / (DATAGRAM_TRAFFIC if self.parent else "traffic")
+            if not self.parent:
+                traffic.update(json.loads("".join(words(self.folder / DATAGRAM_TRAFFIC)) or "{}"))
+            with suppress(FileNotFoundError):
+                path.with_suffix(".new").write_text(json.dumps(traffic))
+                path.with_suffix(".new").replace(path)
+
+        while True:
+            await asyncio.to_thread(write, self.traffic.copy())
             await asyncio.sleep(LOOK_SECONDS)
 
     def is_cut(self, way):
@@ -73,17 +96,19 @@ class Network:
         if not os.path.exists("/proc/net/tcp"):
             found = subprocess.run(["lsof", "-t", f"-iTCP@{HOST}:{port}"], capture_output=True, text=True)
             return next(filter(None, map(pids.get, found.stdout.split())), None)
-        ends = f":{port:04X} 0100007F:{called:04X} "
-        sockets = {f"socket:[{line.split()[9]}]" for line in open("/proc/net/tcp") if ends in line}
-        for pid, node in pids.items():
-            for descriptor in Path(f"/proc/{pid}/fd").glob("*"):
-                with suppress(OSError):
-                    if os.readlink(descriptor) in sockets:
-                        return node
-        return None
+        # One search serves all streams that came together: a region that is cut off calls again and again.
+        if self.callers is None:
+            owners = {}
+            for pid, node in pids.items():
+                for descriptor in glob(f"/proc/{pid}/fd/*"):
+                    with suppress(OSError):
+                        owners[os.readlink(descriptor)] = node
+            rows = map(str.split, Path("/proc/net/tcp").read_text().splitlines())
+            self.callers = {(row[1][-4:], row[2][-4:]): owners.get(f"socket:[{row[9]}]") for row in rows}
+        return self.callers.get((f"{port:04X}", f"{called:04X}"))
 
 
-class Node(asyncio.DatagramProtocol):
+class Node:
     """The advertised port of a node."""
 
     def __init__(self, network, folder, port):
@@ -92,9 +117,19 @@ class Node(asyncio.DatagramProtocol):
 
     async def listen(self, port):
         loop, self.advertised = self.network.loop, port
-        self.transport, _ = await loop.create_datagram_endpoint(lambda: self, local_addr=(HOST, port))
-        self.server = await loop.create_server(lambda: Stream(self.network, self), HOST, port)
+        if self.network.parent:
+            self.socket = socket.socket(type=socket.SOCK_DGRAM)
+            self.socket.bind((HOST, port))
+            loop.add_reader(self.socket, self.drain)
+        else:
+            self.server = await loop.create_server(lambda: Stream(self.network, self), HOST, port)
         return self
+
+    def drain(self):
+        """asyncio would read one datagram in each turn of its loop, and so never catch up."""
+        with suppress(BlockingIOError):
+            while True:
+                self.datagram_received(*self.socket.recvfrom(DATAGRAM_BYTES_MAX, socket.MSG_DONTWAIT))
 
     def datagram_received(self, data, address):
         network = self.network
@@ -102,9 +137,9 @@ class Node(asyncio.DatagramProtocol):
             return
         way = (sender.region, self.region)
         if way[0] == way[1]:
-            sender.transport.sendto(data, (HOST, self.port))
+            sender.socket.sendto(data, (HOST, self.port))
         elif not network.is_cut(way) and not network.carry(way, data):
-            network.loop.call_later(network.trip / 2, sender.transport.sendto, data, (HOST, self.port))
+            network.loop.call_later(network.trip / 2, sender.socket.sendto, data, (HOST, self.port))
 
 
 class Stream(asyncio.Protocol):
@@ -118,13 +153,15 @@ class Stream(asyncio.Protocol):
         self.transport = transport
         self.network.streams.add(self)
         if self.called:
-            caller = self.network.caller(transport.get_extra_info("peername")[1], self.called.advertised)
-            self.way = ((caller or self.called).region, self.called.region)
+            self.network.callers = None
             self.calling = asyncio.create_task(self.call())
 
     async def call(self):
+        network, port = self.network, self.transport.get_extra_info("peername")[1]
         try:
-            if self.network.is_cut(self.way):
+            caller = network.caller(port, self.called.advertised)
+            self.way = ((caller or self.called).region, self.called.region)
+            if network.is_cut(self.way) or network.cut and not caller:
                 raise ConnectionRefusedError
             answerer = lambda: Stream(self.network, other=self)
             _, self.other = await self.network.loop.create_connection(answerer, HOST, self.called.port)
@@ -166,12 +203,13 @@ class Stream(asyncio.Protocol):
         self.data_received(b"")
 
 
-async def main(folder):
-    await Network(folder).follow()
+async def main(folder, parent):
+    await Network(folder, parent).follow()
 
 
 if __name__ == "__main__":
     if len(sys.argv) != 2 or sys.argv[1].startswith("-"):
         print(__doc__)
     else:
-        asyncio.run(main(Path(sys.argv[1])))
+        first = os.getpid()
+        asyncio.run(main(Path(sys.argv[1]), None if os.fork() else first))

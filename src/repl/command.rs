@@ -210,7 +210,8 @@ pub static COMMANDS: &[ReplEntry] = &[
         details: "Decisions are pops, counters, conditional writes, streams, scripts and \
                   transactions. In a sharded cluster each partition has its own primary and voters; \
                   --key shows those of one key. --rule majority or --rule each-side sets who \
-                  decides while the cluster is split. --recover goes on wherever a majority of the \
+                  decides while the cluster is split; with each-side a job may run twice, and a \
+                  lock have two holders. --recover goes on wherever a majority of the \
                   voters is missing, which must be gone for good; it asks for confirmation on a \
                   terminal, and needs --yes elsewhere.",
         parse: decisions,

@@ -8,7 +8,8 @@ pub struct DecisionsArgs {
     /// Show the primary, the term and the voters of this key's partition
     #[arg(long, value_name = "KEY", conflicts_with_all = ["rule", "recover"])]
     pub key: Option<String>,
-    /// Who decides while the cluster is split: only a majority of the voters, or each side
+    /// Who decides while the cluster is split: only a majority of the voters, or each side, with which
+    /// a job may run twice and a lock have two holders
     #[arg(long, value_name = "RULE", value_parser = ["majority", "each-side"])]
     pub rule: Option<String>,
     /// Go on wherever a majority of the voters is missing, which must be gone for good

@@ -4,7 +4,7 @@
 //! other packets, and `periodic` the actions that no packet triggers. Every step ends in `settle`,
 //! which carries out foca's effects and updates the view.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -109,6 +109,7 @@ impl Membership {
             renewed: None,
             starved_until: Instant::ZERO,
             round_trips: BTreeMap::new(),
+            audible: BTreeSet::new(),
             stats: Stats::default(),
             outputs: VecDeque::new(),
             params,

@@ -162,10 +162,10 @@ impl Membership {
         self.hello(now, by, Why::Member);
     }
 
-    /// Whether foca may see this update. Only updates about this node's own name are withheld.
+    /// Whether foca may see this update. False verdicts and some about this node's own name are withheld.
     fn passes(&mut self, now: Now, update: &foca::Member<Identity>) -> bool {
         if update.id().id != self.me().id {
-            return true;
+            return !self.is_false_verdict(update);
         }
         let forces_renewal = match update.state() {
             foca::State::Alive => false,
@@ -272,6 +272,7 @@ impl Membership {
                 news.push(member_of(entry));
             }
         }
+        news.retain(|report| !self.is_false_verdict(report));
         self.swim.apply(news, false);
         self.settle(now);
         let gone = roster.entries.iter();

@@ -50,7 +50,7 @@ mod swim;
 mod verdicts;
 mod view;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use netdb_core::clock::NodeId;
@@ -99,6 +99,8 @@ pub struct Membership {
     starved_until: Instant,
     /// The round trips to the members that are further away than the parameters expect.
     round_trips: BTreeMap<NodeId, Duration>,
+    /// The members that this node hears on their streams.
+    audible: BTreeSet<NodeId>,
     stats: Stats,
     outputs: VecDeque<Output>,
 }

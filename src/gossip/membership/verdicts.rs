@@ -1,6 +1,6 @@
 //! When probes and suspicions end: later for a node that is held up, and for a member that is far away.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use foca::Timer;
@@ -8,7 +8,7 @@ use netdb_core::clock::NodeId;
 use netdb_core::machine::{Instant, Now};
 
 use super::Membership;
-use super::member::{Identity, Member};
+use super::member::{Identity, LEFT_INCARNATION, Member};
 use super::params::STARVED_PATIENCE;
 
 /// Upper limit for a stall: after a machine slept for a night, failure detection is not postponed
@@ -25,6 +25,19 @@ impl Membership {
     /// Sets the measured round trips to the members that are further away than the parameters expect.
     pub fn set_round_trips(&mut self, round_trips: BTreeMap<NodeId, Duration>) {
         self.round_trips = round_trips;
+    }
+
+    /// Sets the members that this node hears on their streams now.
+    pub fn set_audible(&mut self, audible: BTreeSet<NodeId>) {
+        self.audible = audible;
+    }
+
+    /// Whether another node reports a member as failed that this node hears. After a split, the side
+    /// that was cut off reports that of all others. Only this node's own probes may then condemn one.
+    pub(super) fn is_false_verdict(&self, report: &foca::Member<Identity>) -> bool {
+        report.state() == foca::State::Down
+            && report.incarnation() != LEFT_INCARNATION
+            && self.audible.contains(&report.id().id)
     }
 
     fn round_trip(&self, member: &Identity) -> Duration {

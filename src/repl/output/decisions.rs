@@ -58,20 +58,17 @@ fn figures(fields: &Fields) -> Option<String> {
     ))
 }
 
-/// Which rule holds in this mode, and how to change it; `None` for a mode of a later release.
+/// Which rule holds in this mode, and its price; `None` for a mode of a later release.
 pub fn rule(mode: &str) -> Option<&'static str> {
     Some(match mode {
-        "majority" => {
-            "Decisions need a majority of the voters; to let each side of a split decide: \
-             decisions --rule each-side"
-        }
+        "majority" => "Decisions need a majority of the voters.",
         "each-side" => {
-            "Each side of a split decides, so a job may then run twice; to ask for a majority: \
-             decisions --rule majority"
+            "Each side of a split decides, so a job may then run twice, and a lock have two holders; \
+             to ask for a majority: decisions --rule majority"
         }
         "few-voters" => {
-            "Each side of a split decides, and a majority from the third voter on; to keep it as it \
-             is: decisions --rule each-side"
+            "Until there is a third voter each side of a split decides, so a job may then run twice, \
+             and a lock have two holders."
         }
         "single" => "One member owns all data and decides alone.",
         "forming" => {
@@ -248,7 +245,7 @@ pub mod tests {
         let text = page(&reply("few-voters", members)).unwrap().text;
         let table = "NAME  ROLE     BEHIND ENTRIES\na     primary  0\nb     voter    -\nTerm 4 ";
         assert!(text.starts_with(table), "{text}");
-        assert!(text.contains("from the third voter on"), "{text}");
+        assert!(text.contains("Until there is a third voter"), "{text}");
         let alone = page(&reply("single", Vec::new())).unwrap().text;
         assert_eq!(alone, "One member owns all data and decides alone.");
         assert_eq!(page(&Value::Integer(1)), None);

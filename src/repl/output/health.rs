@@ -154,7 +154,11 @@ fn behind(status: &Fields, members: &[Fields], change: &Rebalancing) -> Finding 
             .into_iter()
             .filter_map(|(what, count)| Some(format!("{} {what}", some(count, "partition")?))),
     );
-    let lagging = Vec::from_iter(members.iter().filter_map(lag));
+    let lagging = Vec::from_iter(
+        regions::lags(status)
+            .into_iter()
+            .chain(members.iter().filter_map(lag)),
+    );
     // Under load some writes are always on their way.
     let is_usual = parts.is_empty() && lagging.iter().all(|(_, is_alive)| *is_alive);
     let more = lagging.len().saturating_sub(LAGGING_MAX);
@@ -164,6 +168,9 @@ fn behind(status: &Fields, members: &[Fields], change: &Rebalancing) -> Finding 
         _ if !parts.is_empty() => Finding::new(is_usual, format!("Behind: {}.", parts.join(", "))),
         phase @ ("joining" | "leaving") => Finding::new(false, format!("This node is {phase}.")),
         _ if status.cell("waits_for") != "-" => Finding::new(false, "This node has not joined."),
+        _ if members.iter().any(is_away) => {
+            Finding::new(false, "Members that are away may be ahead or behind.")
+        }
         _ => Finding::new(true, "Nothing is behind."),
     }
 }
@@ -256,11 +263,15 @@ fn disk(status: &Fields) -> Option<String> {
     Some(line.to_owned())
 }
 
+fn is_away(member: &Fields) -> bool {
+    matches!(member.cell("state").as_str(), "failed" | "stopped")
+}
+
 /// A member that is expected back.
 fn absent(member: &Fields, now_ms: u64) -> Option<String> {
     let (name, state) = (member.cell("name"), member.cell("state"));
     let since = time::ago(member.number("since_ms")?, now_ms);
-    matches!(state.as_str(), "failed" | "stopped").then(|| {
+    is_away(member).then(|| {
         format!("{name} {state} {since}. Start it again, or if it is gone for good: remove {name}")
     })
 }
@@ -319,6 +330,17 @@ mod tests {
     }
 
     #[test]
+    fn nothing_is_behind_never_stands_above_a_lag() {
+        let far = status(&[("regions_lag_ms", Value::bulk("r2=41,r3=29000"))]);
+        assert_eq!(
+            lines(&far, Vec::new())[2],
+            "Behind: the writes of r3 by 29000 ms, the writes of r2 by 41 ms."
+        );
+        let said = lines(&status(&[]), vec![member("n2".to_owned(), "failed")]);
+        assert_eq!(said[3], "Members that are away may be ahead or behind.");
+    }
+
+    #[test]
     fn the_group_is_named_and_one_without_a_primary_is_a_problem() {
         let group = vec![
             decisions::tests::member("n1", "primary", Some(0)),
@@ -333,8 +355,7 @@ mod tests {
         assert_eq!(
             said[3],
             "Primary: n1, term 4. Voters: n1, n2, n3. Behind its log: n2 (3 decisions), n3 \
-             (unknown). Decisions need a majority of the voters; to let each side of a split \
-             decide: decisions --rule each-side"
+             (unknown). Decisions need a majority of the voters."
         );
         let failed = (2..30).map(|n| member(format!("n{n}"), "failed"));
         let said = lines(&status(&[mode()]), failed.collect());

@@ -7,6 +7,9 @@ use super::layout::OutputPart;
 use super::text;
 use crate::ReplOutcome;
 
+/// Lags are measured once a second, so twice that is more than distance and measuring explain.
+const USUAL_LAG_MS_MAX: u64 = 2_000;
+
 /// The reply to `NETDB REGIONS`.
 pub fn page(reply: &Value) -> Option<ReplOutcome> {
     let fields = Fields::of(reply)?;
@@ -41,6 +44,26 @@ pub fn summary(status: &Fields) -> Option<String> {
         "Region: {own}. Home: {home}, {voters}.{}",
         lags.unwrap_or_default()
     ))
+}
+
+/// How late the writes of each other region are here, the latest first, and whether that is usual.
+pub fn lags(status: &Fields) -> Vec<(String, bool)> {
+    let all = status.cell("regions_lag_ms");
+    let pairs = all.split(',').filter_map(|lag| lag.rsplit_once('='));
+    let mut lags =
+        Vec::from_iter(pairs.filter_map(|(name, ms)| Some((ms.parse::<u64>().ok()?, name))));
+    lags.sort_unstable();
+    let words = |(ms, name)| {
+        (
+            format!("the writes of {name} by {ms} ms"),
+            ms <= USUAL_LAG_MS_MAX,
+        )
+    };
+    lags.into_iter()
+        .rev()
+        .filter(|(ms, _)| *ms > 0)
+        .map(words)
+        .collect()
 }
 
 /// What needs a person, and what to do.

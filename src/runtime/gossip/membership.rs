@@ -33,6 +33,8 @@ use crate::system::background::own_thread;
 use crate::system::clock::TimeSource;
 use crate::system::limiter::{Limiter, log_limited};
 use crate::system::tasks::Tasks;
+use crate::transport::links::Links;
+use crate::transport::stream::BEAT;
 
 /// Datagrams read from the socket before the timers are served. More than a round ever finds on
 /// a healthy network, and few enough that a flood cannot delay the timers.
@@ -51,6 +53,13 @@ const PUBLISH_INTERVAL: Duration = Duration::from_secs(1);
 /// not keep a processor busy.
 const ERROR_PAUSE: Duration = Duration::from_millis(10);
 
+/// A member counts as heard for this long after a heartbeat, so the next one may be late. Shorter
+/// than any suspicion lasts: the verdict on a frozen member applies at once.
+pub(crate) const HEARD_FOR: Duration = BEAT.saturating_mul(2);
+
+/// How often membership is told which members are heard. That takes a look at every link.
+const LISTEN_INTERVAL: Duration = Duration::from_millis(100);
+
 /// The state of the membership task.
 pub(crate) struct MembershipTask {
     members: Arc<Members>,
@@ -61,6 +70,8 @@ pub(crate) struct MembershipTask {
     tasks: Tasks,
     outbox: Arc<Outbox>,
     lease_datagrams: Arc<LeaseDatagrams>,
+    links: Arc<Links>,
+    listened: Instant,
     /// The way of node facts to their own task.
     inbox: mpsc::Sender<Arrival>,
 
@@ -113,6 +124,7 @@ impl MembershipTask {
             node,
             counters,
             tasks,
+            links,
             ..
         } = base.clone();
         let (profile, session) = (members.profile(), members.opening().generation);
@@ -128,6 +140,8 @@ impl MembershipTask {
             tasks,
             outbox,
             membership,
+            links,
+            listened: Instant::now(),
             inbox,
             commands,
             name_conflict: None,
@@ -152,6 +166,7 @@ impl MembershipTask {
                 command = self.commands.recv() => command,
                 () = tokio::time::sleep_until(wake) => None,
             };
+            self.listen();
             let failed = self.drain(&socket, &mut buffer);
             if let Some(command) = command {
                 self.handle(command);
@@ -166,6 +181,19 @@ impl MembershipTask {
                 tokio::time::sleep(ERROR_PAUSE).await;
             }
         }
+    }
+
+    /// Tells membership which members are heard on their links.
+    fn listen(&mut self) {
+        if self.listened.elapsed() < LISTEN_INTERVAL {
+            return;
+        }
+        self.listened = Instant::now();
+        let is_heard =
+            |id: &NodeId| (self.links.heard(*id)).is_some_and(|at| at.elapsed() < HEARD_FOR);
+        let ids = self.membership.members().map(|member| member.identity.id);
+        let audible = ids.filter(is_heard).collect();
+        self.membership.set_audible(audible);
     }
 
     /// When the loop must go on if nothing arrives.

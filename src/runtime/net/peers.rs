@@ -15,15 +15,11 @@ use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::DropGuard;
 
 use super::Peers;
-use crate::transport::stream::BEAT;
+use crate::gossip::membership::HEARD_FOR;
 
 /// How long a member that is reported as failed may refute that, while it is heard on its link. As a
 /// rule it takes a round trip; this leaves time for gossip to reach it, and for lost datagrams.
 const REFUTATION_WAIT: Duration = Duration::from_secs(2);
-
-/// A member counts as heard for this long after a heartbeat, so the next one may be late. Shorter
-/// than any suspicion lasts: the verdict on a frozen member applies at once.
-const HEARD_FOR: Duration = BEAT.saturating_mul(2);
 
 /// A member with a link that is up or being opened.
 struct Dialled {
@@ -36,8 +32,8 @@ struct Dialled {
 
 /// The members that are reported as failed, and until when each may refute that.
 ///
-/// After a network partition has healed, the node that was cut off spreads its old verdicts on
-/// healthy members. To end their links would lose messages, a quorum and the primary.
+/// Lost datagrams, or an old verdict that arrives before a link is up, may condemn a healthy member.
+/// To end its link would lose messages, a quorum and the primary.
 #[derive(Default)]
 struct Verdicts(BTreeMap<NodeId, Instant>);
 

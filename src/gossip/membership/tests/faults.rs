@@ -34,6 +34,27 @@ fn a_split_heals_by_itself() {
     }
 }
 
+/// The members of a region that had been cut off made the others declare each other failed.
+#[test]
+fn verdicts_from_across_a_split_bury_no_member_that_is_heard() {
+    let buried = |seed, hears: bool| {
+        let mut net = Network::formed(9, seed);
+        net.split(|id| u32::from(id > 6));
+        net.run(Duration::from_secs(20));
+        for id in (1..=6).filter(|_| hears) {
+            let node = net.nodes.get_mut(&addr(id)).unwrap();
+            node.machine.set_audible((1..=6).map(NodeId).collect());
+        }
+        net.heal();
+        net.run_until(30, Network::is_whole);
+        net.run(Duration::from_secs(10));
+        let mut events = (1..=6).flat_map(|id| &net.nodes[&addr(id)].events);
+        events.any(|(_, event)| matches!(event, Event::Failed(it) if it.identity.id.0 <= 6))
+    };
+    assert!(!(0..20).any(|seed| buried(seed, true)));
+    assert!((0..20).any(|seed| buried(seed, false)), "the canary");
+}
+
 #[test]
 fn a_member_cut_off_alone_comes_back() {
     for seed in 0..10 {
