@@ -7,8 +7,8 @@ use netdb_config::{Config, Listen, Storage};
 use netdb_http::Monitor;
 use netdb_repl::{History, Node, RemoteNode};
 use netdb_runtime::{self as runtime, Handle, StartError, Starting};
+use netdb_server::ServerLimits;
 use netdb_server::scripts::make_room_for_scripts;
-use netdb_server::{ServerLimits, sentinel};
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::failure::{ExitContext, ExitError, Result};
@@ -108,11 +108,9 @@ async fn run(
     ));
     handle.settings().runs_in(process.clone());
     if let Some(listener) = listeners.take_sentinel() {
-        tokio::spawn(sentinel::serve_port(
-            listener,
-            handle.clone(),
-            plan.sentinel_password,
-        ));
+        handle
+            .ports()
+            .add_sentinel(listener, plan.sentinel_password);
     }
     monitor.watch(&handle);
     let node = handle.clone();

@@ -16,6 +16,9 @@ pub const SCRIPT_TIMEOUT_MS_MAX: u64 = 60_000;
 /// The largest number that Redis's settings take.
 pub const INTEGER_MAX: u64 = i64::MAX.unsigned_abs();
 
+/// The longest name that DNS has.
+const HOST_NAME_BYTES_MAX: usize = 253;
+
 /// The letters of the keyspace events that a node can publish.
 const EVENT_LETTERS: &str = "Ag$lshzxeKEtd";
 
@@ -72,6 +75,8 @@ pub struct ServerConfig {
     pub databases: u8,
     /// The names under which `SENTINEL MASTERS` lists the cluster.
     pub sentinel_names: Vec<String>,
+    /// The host name by which clients of a Sentinel are sent to this node. Empty for its IP address.
+    pub announce_hostname: String,
     /// The commands that this node's clients cannot run.
     pub disabled_commands: Vec<String>,
     /// Whether the page runs commands that people type.
@@ -101,6 +106,7 @@ impl Default for ServerConfig {
             limits: DataLimits::default(),
             databases: DATABASES_DEFAULT,
             sentinel_names: vec!["mymaster".to_owned()],
+            announce_hostname: String::new(),
             disabled_commands: Vec::new(),
             http_console: false,
             http_hosts: Vec::new(),
@@ -117,6 +123,17 @@ pub(super) fn microseconds_or_off(text: &str) -> Result<i64, ValueError> {
         "-1" | "off" => Ok(-1),
         _ => number(text, 0, INTEGER_MAX).map(u64::cast_signed),
     }
+}
+
+pub(super) fn host_name(text: &str) -> Result<String, ValueError> {
+    let is_plain = text
+        .chars()
+        .all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c));
+    (is_plain && (1..=HOST_NAME_BYTES_MAX).contains(&text.len()))
+        .then(|| text.to_owned())
+        .ok_or(ValueError::Needs(
+            "a host name without a port, such as node1.example.com",
+        ))
 }
 
 pub(super) fn event_letters(text: &str) -> Result<String, ValueError> {

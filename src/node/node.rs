@@ -589,6 +589,13 @@ impl Node {
         Ok(())
     }
 
+    /// Asks the primary that clients are sent to, that of the first partition, to hand over. Returns
+    /// false if no other node could take over.
+    pub fn fail_over(&self, now: Now, effects: &mut Vec<Effect>) -> bool {
+        self.decisions
+            .fail_over(&mut Call::new(now, effects), PartitionId(0))
+    }
+
     /// Ends an [fsync](Copies::begin_fsync). If it was `kept`, sends the confirmations that it covers.
     pub fn end_fsync(&self, now: Now, syncing: FsyncBatch, kept: bool, effects: &mut Vec<Effect>) {
         let call = &mut Call::new(now, effects);

@@ -229,6 +229,8 @@ pub enum WithinGroup {
     Compare,
     /// The answer of a node whose copies are not: their clocks.
     Compared(Vec<(PartitionId, Clock)>),
+    /// An operator asks the primary of this term to hand over.
+    HandOver(u64),
 }
 
 /// A message about the log of decisions.

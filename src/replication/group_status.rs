@@ -146,6 +146,9 @@ pub enum HandoverReason {
     /// The primaries of partitions are spread over the members.
     #[error("that node is the first owner that can serve")]
     Preferred,
+    /// By `SENTINEL FAILOVER`.
+    #[error("an operator has asked for it")]
+    Asked,
 }
 
 /// What happens to a voter.

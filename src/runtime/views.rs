@@ -29,6 +29,8 @@ pub struct MemberView {
     pub client_addr: Option<SocketAddr>,
     /// The address for clients with TLS, if there is one.
     pub tls_addr: Option<SocketAddr>,
+    /// The host name that it announces to clients; empty if none.
+    pub host_name: String,
     /// `alive`, `suspect`, `failed`, `stopped`, `left` or `unknown`.
     pub state: &'static str,
     /// SWIM incarnation: how often the member has refuted a suspicion since it started.

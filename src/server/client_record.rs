@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::os::fd::AsRawFd;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI32, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI32, AtomicU64, AtomicUsize, Ordering};
 use std::time::Instant;
 
 use bytes::Bytes;
@@ -37,6 +37,7 @@ pub struct ClientRecord {
     unblocker: Unblocker,
     /// The file descriptor; -1 for a client without a socket, as in Redis.
     descriptor: AtomicI32,
+    is_encrypted: AtomicBool,
     /// The bytes that were read and not executed, the room behind them, and the bytes not sent. Only
     /// the connection's task writes these, before it waits, so they need no lock.
     buffers: [AtomicUsize; 3],
@@ -102,6 +103,7 @@ impl ClientRecord {
             stop,
             unblocker: Unblocker::default(),
             descriptor: AtomicI32::new(-1),
+            is_encrypted: AtomicBool::new(false),
             buffers: Default::default(),
             profile: Mutex::new(ClientProfile {
                 user: USER_DEFAULT.into(),
@@ -146,7 +148,12 @@ impl ClientRecord {
         &self.unblocker
     }
 
-    pub(super) fn show_socket(&self, socket: &impl AsRawFd) {
+    pub(super) fn is_encrypted(&self) -> bool {
+        self.is_encrypted.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn show_socket(&self, socket: &impl AsRawFd, is_encrypted: bool) {
+        self.is_encrypted.store(is_encrypted, Ordering::Relaxed);
         self.descriptor.store(socket.as_raw_fd(), Ordering::Relaxed);
     }
 

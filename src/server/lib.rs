@@ -58,7 +58,7 @@ pub mod survey;
 pub mod pubsub;
 pub mod transaction;
 
-use std::io::{self, Write};
+use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -77,11 +77,12 @@ use connection::Connection;
 use connection::local;
 use connection::ports::{AcceptedClient, Ports};
 use connection::waiting::Disconnect;
+use sentinel::SentinelPort;
 use spec::CommandTable;
 use state::ServerState;
 use survey::respondent::respond;
 
-use self::connection::ports::{ACCEPT_PAUSE, UNIX_CLIENT, keep_alive};
+use self::connection::ports::{ACCEPT_PAUSE, TOO_MANY, UNIX_CLIENT, keep_alive, reject};
 use self::shared_settings::{EventBits, SharedValue};
 
 /// How long connections may take to end once the node stops. They finish the commands that they
@@ -127,18 +128,20 @@ pub async fn serve_table(
     )));
     let warnings = Limiter::default();
     let mut connections = JoinSet::new();
+    let mut sentinel = SentinelPort::of(&handle);
+    tasks.spawn(own_task(sentinel.tell_switches(&handle, &shared)));
     loop {
         tokio::select! {
             biased;
             () = stopping.cancelled() => break,
             Some(ended) = connections.join_next() => note_end(ended),
             accepted = ports.accept() => match accepted {
-                Ok(AcceptedClient { stream, addr, tls }) if connections.len() >= shared.settings.clients_max() => {
+                Ok(AcceptedClient { stream, addr, tls }) if connections.len() + sentinel.connections() >= shared.settings.clients_max() => {
                     shared.stats.rejected.one();
                     debug!(%addr, "client rejected: there are too many");
                     // A client with TLS could not read the reason before its handshake.
                     if tls.is_none() {
-                        reject(stream, "ERR max number of clients reached");
+                        reject(stream, TOO_MANY);
                     }
                 }
                 Ok(client) => {
@@ -153,9 +156,10 @@ pub async fn serve_table(
                     tokio::time::sleep(ACCEPT_PAUSE).await;
                 }
             },
+            stream = sentinel.accept() => sentinel.admit(stream, connections.len(), &handle, &shared),
         }
     }
-    drop(ports);
+    drop((ports, sentinel));
     let drained = async { while connections.join_next().await.is_some() {} };
     // Connections that have not ended by then are aborted when the set is dropped.
     let _ = timeout(DRAIN_TIMEOUT, drained).await;
@@ -196,8 +200,7 @@ fn serve_messages(node: &Handle, shared: &Arc<ServerState>) -> impl Future<Outpu
     async move {
         tokio::join!(
             shared.event_setting.follow(&node),
-            follow_limits(&node, &shared),
-            sentinel::tell_switches(&node, &shared.subscribers, &shared.settings)
+            follow_limits(&node, &shared)
         );
     }
 }
@@ -279,7 +282,7 @@ async fn welcome(client: AcceptedClient, node: Handle, shared: Arc<ServerState>)
     shared.stats.connections.one();
     debug!(%addr, "client connected");
     let registration = shared.register(addr, local_addr, node.lifecycle().stopping().child_token());
-    registration.record().show_socket(&stream);
+    registration.record().show_socket(&stream, tls.is_some());
     Connection::new(stream, tls, node, shared, registration)
         .serve()
         .await
@@ -293,13 +296,6 @@ fn prepare_socket(stream: &TcpStream, addr: SocketAddr) -> io::Result<SocketAddr
     stream.set_nodelay(true)?;
     keep_alive(stream)?;
     stream.local_addr()
-}
-
-/// Sends the reason and closes. The socket is new, so there is room for one line.
-fn reject(stream: TcpStream, why: &str) {
-    if let Ok(mut stream) = stream.into_std() {
-        let _ = stream.write_all(format!("-{why}\r\n").as_bytes());
-    }
 }
 
 fn note_end(ended: Result<(SocketAddr, Disconnect), JoinError>) {

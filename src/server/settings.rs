@@ -24,7 +24,6 @@ pub struct ServerSettings {
     clients_max: AtomicUsize,
     is_cluster_enabled: AtomicBool,
     answer_per_node: AtomicBool,
-    is_sentinel: AtomicBool,
     unsaved: tokio::sync::Mutex<Unsaved>,
     inert: Mutex<BTreeMap<&'static str, String>>,
     swapping: tokio::sync::Mutex<()>,
@@ -84,16 +83,6 @@ impl ServerSettings {
         } else {
             "standalone"
         }
-    }
-
-    /// Whether a client has sent `SENTINEL`.
-    pub(super) fn is_sentinel(&self) -> bool {
-        self.is_sentinel.load(Ordering::Relaxed)
-    }
-
-    /// Notes that a client has sent `SENTINEL`.
-    pub fn become_sentinel(&self) {
-        self.is_sentinel.store(true, Ordering::Relaxed);
     }
 
     /// `CONFIG SET` and `CONFIG REWRITE` hold this lock while they work.

@@ -26,6 +26,7 @@ use super::shared_settings::{EventBits, SharedSetting};
 use super::spec::CommandTable;
 use super::transaction::exec_lock::ExecLock;
 use crate::pubsub::subscribers::SubscriptionKind::{Channel, Pattern};
+use crate::sentinel::SentinelInterests;
 use crate::settings::size;
 
 pub use super::client_record::{ClientList, ClientProfile, ClientRecord};
@@ -103,6 +104,8 @@ pub struct ServerState {
     pub monitor: Arc<Measurements>,
     /// The clients that listen to channels.
     pub subscribers: Arc<Subscribers>,
+    /// What clients of a Sentinel have asked for.
+    pub sentinel: SentinelInterests,
     /// The keys that clients have cached.
     pub tracking: Arc<Tracking>,
     /// The clients that have sent `MONITOR`.
@@ -178,6 +181,7 @@ impl ServerState {
             scripts: Scripts::new(limits.script_bytes_max),
             stats: ClientStats::default(),
             monitor: Arc::new(Measurements::new(table)),
+            sentinel: SentinelInterests::default(),
             watchers: Watchers::default(),
             blocked_moves: Arc::default(),
             event_setting: SharedSetting::default(),

@@ -1,6 +1,7 @@
 //! Commands about a Redis server's role. A node of netdb takes every key and every write: the replies
 //! say that in Redis's form.
 
+use netdb_server::sentinel::followed_master;
 use netdb_server::spec::{Arg, Args, CommandFlags, Context, Outcome, Spec};
 
 use super::help;
@@ -42,8 +43,12 @@ pub(super) const COMMANDS: &[Spec] = &[
         .command("role", ANY_TIME_FAST)
         .and(flags!(NOSCRIPT | REVEALS))
         .since("2.8.12")
-        .summary("Returns the replication role, which is always master.")
-        .run(|_, _| {
+        .summary("Returns the replication role: master, except to a client that has asked for a replica.")
+        .run(|context, _| {
+            let (interests, client) = (&context.shared.sentinel, &context.session.record);
+            if let Some((host, port)) = followed_master(context.node, interests, client) {
+                return Ok(tuple(&[&"slave", &host, &i64::from(port), &"connected", &0]).into());
+            }
             // A master without replicas. There is no replication stream that could have an offset.
             Ok(tuple(&[&"master", &0, &tuple(&[])]).into())
         }),

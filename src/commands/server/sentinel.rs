@@ -2,7 +2,7 @@
 
 use crate::rows::{CommandResult, flags};
 use netdb_server::sentinel::SentinelView;
-use netdb_server::spec::{Arg, Args, Context, Spec};
+use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
 
 use super::help;
 use crate::rows::ANY_TIME;
@@ -20,6 +20,10 @@ const SUBCOMMANDS: &[Spec] = &[
     NAMED
         .command("ckquorum", ANY_TIME)
         .summary("Returns how many members can name a master."),
+    NAMED
+        .command("failover", ANY_TIME)
+        .and(flags!(ADMIN))
+        .summary("Has the primary hand over to another member."),
     NAMED
         .command("get-master-addr-by-name", ANY_TIME)
         .summary("Returns the address of the member that clients should use."),
@@ -44,22 +48,30 @@ const SUBCOMMANDS: &[Spec] = &[
         .summary("Describes the member that clients should use."),
     NAMED
         .command("replicas", ANY_TIME)
-        .summary("Returns no replicas: every node takes writes."),
+        .summary("Describes the other members that clients may read from."),
     NAMED
         .command("sentinels", ANY_TIME)
         .summary("Describes the other members."),
     NAMED
         .command("slaves", ANY_TIME)
-        .summary("Returns no replicas: every node takes writes."),
+        .summary("Describes the other members that clients may read from."),
 ];
 
 fn answer(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
-    context.shared.settings.become_sentinel();
-    let view = SentinelView {
-        node: context.node,
-        reached_at: context.session.record.local_addr().ip(),
-        is_encrypted: context.session.is_encrypted,
-        own_port: None,
-    };
-    Ok(view.answer(args.bytes(1), args.from(2))?.into())
+    let (client, subcommand, rest) = (&context.session.record, args.bytes(1), args.from(2));
+    let view = SentinelView::of(context.node, client);
+    let sharing = view.share(
+        &context.shared.sentinel,
+        client.addr().ip(),
+        subcommand,
+        rest,
+    );
+    let reply = view.answer(subcommand, rest)?;
+    Ok(match sharing {
+        None => reply.into(),
+        Some(sharing) => Outcome::work(async move {
+            sharing.await;
+            Ok(reply)
+        }),
+    })
 }

@@ -22,7 +22,7 @@ use super::password::{PasswordSource, inline_password, password_file};
 use super::secret::{KeySource, inline_key, key_file};
 use super::server::{
     CounterMode, INTEGER_MAX, SCRIPT_TIMEOUT_MS_MAX, SLOW_LOG_LENGTH_MAX, add_database_limits,
-    counter_mode, event_letters, eviction_policy, microseconds_or_off,
+    counter_mode, event_letters, eviction_policy, host_name, microseconds_or_off,
 };
 use super::tls::{AuthClients, auth_clients};
 use super::value::{boolean, bytes, duration_ms, name, region, zone};
@@ -80,6 +80,11 @@ settings! {
     /// The name of the master that clients of a Sentinel ask for; repeat it for several.
     sentinel_name: List("NAME"), "mymaster";
     sentinel_name += add_words() as Vec<String> => config.server.sentinel_names;
+
+    /// The host name by which clients of a Sentinel are sent to this node, so that they can verify its
+    /// certificate.
+    announce_hostname: Value("HOST"), "none; the IP address is announced";
+    announce_hostname = host_name() as String => config.server.announce_hostname;
 
     /// A file with the password for the address of --sentinel, in its first line.
     sentinel_password_file: Value("FILE"), "none";

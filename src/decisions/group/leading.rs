@@ -142,6 +142,7 @@ impl RaftGroup {
             return;
         };
         let needs_majority = seat.needs_majority(context.view);
+        let is_dismissed = seat.is_dismissed(context);
         let GroupSeat { raft, duties, .. } = seat;
         let Some(lead) = &mut seat.lead else { return };
         duties.alone_since =
@@ -187,7 +188,14 @@ impl RaftGroup {
             }
             return;
         }
-        let successor = successor(context, raft, duties, &self.standings, self.fitness.0);
+        let successor = successor(
+            context,
+            raft,
+            duties,
+            &self.standings,
+            self.fitness.0,
+            is_dismissed,
+        );
         duties
             .trial
             .take_if(|(id, _)| successor != Some((*id, HandoverReason::Preferred)));
@@ -206,14 +214,24 @@ impl RaftGroup {
             context.note(GroupNote::HandsOver { to, reason });
             (duties.successor, duties.trial) = (Some((to, context.awake, false)), None);
         } else if raft.may_change_voters() {
-            let nodes = prospects(context, raft, &self.standings);
-            let next = next_voters((context.me, raft.voters()), &nodes, needs_majority);
-            if let Some((voters, node, change)) = next
-                && raft.change_voters(voters)
-            {
-                context.note(GroupNote::Voter { node, change });
-            }
+            change_voters(context, raft, &self.standings, needs_majority);
         }
+    }
+}
+
+/// Makes the next change of the voters, if any is due.
+fn change_voters(
+    context: &mut StepContext<'_>,
+    raft: &mut GroupRaft,
+    standings: &Standings,
+    needs_majority: bool,
+) {
+    let nodes = prospects(context, raft, standings);
+    let next = next_voters((context.me, raft.voters()), &nodes, needs_majority);
+    if let Some((voters, node, change)) = next
+        && raft.change_voters(voters)
+    {
+        context.note(GroupNote::Voter { node, change });
     }
 }
 
@@ -264,6 +282,7 @@ fn successor(
     duties: &PrimaryDuties,
     standings: &Standings,
     fitness: Fitness,
+    is_dismissed: bool,
 ) -> Option<(NodeId, HandoverReason)> {
     if context.awake < duties.no_handover_until {
         return None;
@@ -281,6 +300,10 @@ fn successor(
         reach >= context.presence.reachable().len()
     };
     let reason = |(id, stored): (NodeId, u64)| {
+        if is_dismissed {
+            // Clients are sent only to nodes of their own region.
+            return (!context.view.is_far(id)).then_some((id, stored, HandoverReason::Asked));
+        }
         let is_preferred = (!context.is_whole || context.is_way_home(id))
             && context.may_rebalance
             && context.prefers(id, context.me)

@@ -207,9 +207,7 @@ impl RaftGroup {
                     insists,
                 },
                 _,
-            ) => {
-                self.receive_raft(context, from, message, is_busy, insists);
-            }
+            ) => self.receive_raft(context, from, message, is_busy, insists),
             (WithinGroup::Snapshot(message, clocks), _) => {
                 let is_present = |term: &u64| seat.raft.hear_leader(from, *term);
                 if let Some(term) = message.term().filter(is_present) {
@@ -258,7 +256,10 @@ impl RaftGroup {
                     self.proposals.rule(context, from, result);
                 }
             }
-            (WithinGroup::Clocks(..), _) => {}
+            (WithinGroup::HandOver(term), Some(lead)) if lead.term() == term => {
+                (seat.dismissal, self.fitness.1) = (Some((term, context.awake)), None);
+            }
+            (WithinGroup::Clocks(..) | WithinGroup::HandOver(_), _) => {}
             // These need no seat, and `receive` has taken them.
             (WithinGroup::Fetch(_) | WithinGroup::Fetched(..) | WithinGroup::Unfetchable, _)
             | (WithinGroup::Compare | WithinGroup::Compared(_), _) => {}

@@ -9,6 +9,7 @@
 
 mod alone;
 mod election_timer;
+mod failover;
 mod following;
 mod founding;
 mod journal;
@@ -109,6 +110,8 @@ pub(crate) struct GroupSeat {
     retention: Retention,
     lead: Option<Leadership>,
     duties: PrimaryDuties,
+    /// The last term in which an operator has asked this node to hand over, and when.
+    dismissal: Option<(u64, Instant)>,
     held: HeldEntries,
     election_timer: ElectionTimer,
     /// The last entry that any primary has called committed.
@@ -158,6 +161,7 @@ impl GroupSeat {
             retention: Retention::default(),
             lead: None,
             duties: PrimaryDuties::default(),
+            dismissal: None,
             held: HeldEntries::default(),
             election_timer: ElectionTimer::default(),
             noted: (0, None),

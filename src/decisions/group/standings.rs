@@ -77,7 +77,12 @@ impl RaftGroup {
             Fitness::Unable
         } else if is_going || lacks_data || context.gate.is_closed() && !context.gate.is_paused() {
             Fitness::Reluctant
-        } else if context.replica.is_suspected(context.now.mono) {
+        } else if context.replica.is_suspected(context.now.mono)
+            || self
+                .seat
+                .as_ref()
+                .is_some_and(|seat| seat.stands_back(context))
+        {
             Fitness::Stalling
         } else {
             Fitness::Fit

@@ -105,6 +105,19 @@ impl Decisions {
         recovered.unwrap_or(Err(RecoverError::NoGroup))
     }
 
+    /// Asks the primary of a partition to hand over. Returns false if no other node could take over.
+    pub fn fail_over(&self, call: &mut Call<'_>, id: PartitionId) -> bool {
+        let groups = &mut *self.groups.lock();
+        let scope = match groups.is_divided() {
+            true => GroupScope::Part(id),
+            false => GroupScope::Whole,
+        };
+        let asked = groups.with(call, scope, |group, context| {
+            group.seat().is_some_and(|seat| seat.fail_over(context))
+        });
+        asked == Some(true)
+    }
+
     /// The group that decides for all partitions; none if this node is in no such group.
     pub fn group_status(&self) -> Option<GroupStatus> {
         let groups = self.inbox.has_group().then(|| self.groups.lock())?;

@@ -334,6 +334,7 @@ pub(crate) struct NodeFacts {
     pub name: String,
     pub client_addr: Option<SocketAddr>,
     pub tls_addr: Option<SocketAddr>,
+    pub host_name: String,
     pub cluster_addr: SocketAddr,
     /// What is wrong with the node's disk; empty if nothing is wrong.
     pub bad_disk: String,
@@ -452,6 +453,11 @@ impl MemberSources<'_> {
             cluster_addr: process.map_or_else(known_addr, |member| member.identity.addr),
             client_addr,
             tls_addr,
+            host_name: match current {
+                _ if me => own.server.announce_hostname.clone(),
+                Some(facts) => facts.host_name.clone(),
+                None => String::new(),
+            },
             state: self.state(id),
             incarnation: process.map_or(0, |member| member.incarnation.into()),
             generation,

@@ -73,6 +73,7 @@ mod tests {
             cluster_addr: ([127, 0, 0, 1], id as u16).into(),
             client_addr: None,
             tls_addr: None,
+            host_name: String::new(),
             state,
             incarnation: 0,
             generation: 1,

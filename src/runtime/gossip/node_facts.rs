@@ -38,6 +38,8 @@ const NAME: &str = "name";
 const CLIENT: &str = "client";
 /// The address for clients with TLS.
 const TLS: &str = "tls";
+/// The host name for clients, if the node announces one.
+const HOST: &str = "host";
 const CLUSTER: &str = "cluster";
 const VERSION: &str = "version";
 /// A node's progress: partitions to move, partitions moved, bytes moved, start and end of the move
@@ -186,7 +188,7 @@ impl FactsTask {
         }
     }
 
-    /// This node's facts. They are always short: a bounded name, addresses, and the program's version.
+    /// This node's facts. They are always short: bounded names, addresses, and the program's version.
     fn own_facts(&self) -> Vec<(&'static str, String)> {
         let profile = self.members.profile();
         let mut facts = vec![
@@ -197,6 +199,8 @@ impl FactsTask {
         for (fact, addr) in [(CLIENT, profile.client_addr), (TLS, profile.tls_addr)] {
             facts.extend(addr.map(|addr| (fact, addr.to_string())));
         }
+        let host = &profile.server.announce_hostname;
+        facts.extend((!host.is_empty()).then(|| (HOST, host.clone())));
         invariant!(facts.iter().map(|(k, v)| k.len() + v.len()).sum::<usize>() <= FACTS_BYTES_MAX);
         facts
     }
@@ -257,6 +261,7 @@ fn facts_of(state: &NodeState) -> Option<NodeFacts> {
         name: printable(state.get(NAME)?),
         client_addr: state.get(CLIENT).and_then(|addr| addr.parse().ok()),
         tls_addr: state.get(TLS).and_then(|addr| addr.parse().ok()),
+        host_name: printable(state.get(HOST).unwrap_or_default()),
         cluster_addr: id.gossip_advertise_addr,
         bad_disk: printable(state.get(DISK).unwrap_or_default()),
         progress: (state.get(MOVES).zip(state.get(ROSTER)))

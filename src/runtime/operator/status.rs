@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 
 use netdb_core::clock::NodeId;
+use netdb_core::placement::PartitionId;
 use netdb_gossip::membership::{Member, State};
 use netdb_store::engine::Engine;
 
@@ -102,6 +103,22 @@ impl Operator {
     /// The member that clients should use: the primary if this node reaches it.
     pub fn best_member(&self) -> NodeId {
         self.node.coordinator().best_member()
+    }
+
+    /// Whether a member is this node, or in its region and within its reach.
+    pub fn is_near(&self, id: NodeId) -> bool {
+        let view = self.node.view();
+        id == view.me || view.reachable.contains(&id) && !view.is_far(id)
+    }
+
+    /// Asks the [best member](Self::best_member) to hand over its office of primary. Returns false if it
+    /// has none, or no other node could take over.
+    pub fn fail_over(&self) -> bool {
+        let primary = self.node.decisions().inbox().primary_of(PartitionId(0));
+        primary == Some(self.best_member())
+            && self
+                .plane
+                .act(|now, effects| self.node.fail_over(now, effects))
     }
 
     /// Whether a majority must decide about most keys of this node, and the node reaches none.

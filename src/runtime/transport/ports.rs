@@ -11,7 +11,7 @@ use std::sync::Arc;
 use netdb_client::tls::Certificates;
 use netdb_config::{
     CLIENT_PORT_DEFAULT, CLUSTER_PORT_DEFAULT, Config, HTTP_PORT_DEFAULT, HostPort, Listen,
-    PORTS_TRIED_MAX,
+    PORTS_TRIED_MAX, Password,
 };
 use parking_lot::Mutex;
 use socket2::{Domain, Protocol, Socket, Type};
@@ -265,6 +265,7 @@ pub struct ClientPorts {
     /// Cancelled when the program takes the plain port from the server that had it on loan.
     taken: CancellationToken,
     tls: Mutex<Option<TcpListener>>,
+    sentinel: Mutex<Option<(TcpListener, Option<Password>)>>,
     certificates: Option<Arc<Certificates>>,
 }
 
@@ -278,6 +279,7 @@ impl ClientPorts {
             plain: Mutex::new(plain),
             taken: CancellationToken::new(),
             tls: Mutex::new(tls),
+            sentinel: Mutex::default(),
             certificates,
         }
     }
@@ -307,6 +309,16 @@ impl ClientPorts {
         let lent = own.try_clone().and_then(TcpListener::from_std).ok()?;
         *clients = TcpListener::from_std(own).ok();
         Some((lent, self.taken.clone()))
+    }
+
+    /// Leaves the port for clients of a Sentinel, with its password, to the next server that begins.
+    pub fn add_sentinel(&self, listener: TcpListener, password: Option<Password>) {
+        *self.sentinel.lock() = Some((listener, password));
+    }
+
+    /// Takes what [`add_sentinel`](Self::add_sentinel) has left.
+    pub fn take_sentinel(&self) -> Option<(TcpListener, Option<Password>)> {
+        self.sentinel.lock().take()
     }
 
     /// The listener for clients with TLS and the certificates, for the server that takes it first.

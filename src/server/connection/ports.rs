@@ -1,7 +1,7 @@
 //! The ports for clients: plain ones, one with TLS, and a unix socket.
 
 use std::future::{pending, poll_fn};
-use std::io;
+use std::io::{self, Write};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -33,6 +33,15 @@ const KEEPALIVE: Duration = Duration::from_secs(300);
 
 pub(crate) fn keep_alive(stream: &TcpStream) -> io::Result<()> {
     SockRef::from(stream).set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEPALIVE))
+}
+
+pub(crate) const TOO_MANY: &str = "ERR max number of clients reached";
+
+/// Sends the reason and closes. The socket is new, so there is room for one line.
+pub(crate) fn reject(stream: TcpStream, why: &str) {
+    if let Ok(mut stream) = stream.into_std() {
+        let _ = stream.write_all(format!("-{why}\r\n").as_bytes());
+    }
 }
 
 /// Stands for both ends of a unix socket.

@@ -168,6 +168,23 @@ impl Subscribers {
         delivered
     }
 
+    /// Delivers to each subscriber of a channel the short messages that `payloads` has for that client.
+    pub(crate) fn deliver_each(&self, channel: &Bytes, payloads: impl Fn(u64) -> Vec<Bytes>) {
+        let groups = Vec::from_iter(
+            (self.table.read().groups_for(channel))
+                .map(|(pattern, group)| (pattern.cloned(), group.clone())),
+        );
+        for (pattern, group) in groups {
+            for (client, mailbox) in group {
+                for payload in payloads(client) {
+                    let message = Publication::new(channel, &payload, &self.client_memory);
+                    mailbox.put(Delivery::of(&message, pattern.clone(), &self.client_memory));
+                }
+                self.relieve();
+            }
+        }
+    }
+
     /// Delivers something other than a published message to one client. Returns whether it has a
     /// mailbox with room.
     pub(super) fn tell(&self, client: u64, delivery: Delivery) -> bool {

@@ -1,12 +1,24 @@
 //! The replies to `SENTINEL`.
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
+use std::time::Duration;
 
 use bytes::Bytes;
 use netdb_resp::Value;
 use netdb_runtime::{Handle, MemberView};
+use tokio::time::timeout;
 
+use super::interests::{CONNECTS_WITHIN, SentinelInterests};
+use crate::client_record::ClientRecord;
 use crate::failure::Failure;
+use crate::survey::question::MemberQuestion;
+
+/// How long a reply waits until the other members know of its question. Clients give a Sentinel half
+/// a second, and a member may be frozen.
+const SHARING_MAX: Duration = Duration::from_millis(250);
+
+/// The host and the port that a client connects to.
+pub(super) type Endpoint = (String, u16);
 
 /// The members as one client can reach them.
 pub struct SentinelView<'a> {
@@ -20,7 +32,54 @@ pub struct SentinelView<'a> {
     pub own_port: Option<u16>,
 }
 
-impl SentinelView<'_> {
+/// The host and port of the master, if this client was sent here as to a replica.
+pub fn followed_master(
+    node: &Handle,
+    interests: &SentinelInterests,
+    client: &ClientRecord,
+) -> Option<(String, u16)> {
+    if client.since().elapsed() >= CONNECTS_WITHIN || !interests.wants_replica(client.addr().ip()) {
+        return None;
+    }
+    let members = node.operator().members();
+    let (master, endpoint) = SentinelView::of(node, client).master(&members)?;
+    (!master.me).then_some(endpoint)
+}
+
+impl<'a> SentinelView<'a> {
+    /// The view of a client of the client port.
+    pub fn of(node: &'a Handle, client: &ClientRecord) -> Self {
+        Self {
+            node,
+            reached_at: client.local_addr().ip(),
+            is_encrypted: client.is_encrypted(),
+            own_port: None,
+        }
+    }
+
+    /// Notes what a client on `host` asks for. If that is news to the other members, the reply must wait
+    /// for the result.
+    pub fn share(
+        &self,
+        interests: &SentinelInterests,
+        host: IpAddr,
+        subcommand: &[u8],
+        rest: &[Bytes],
+    ) -> Option<impl Future<Output = ()> + use<>> {
+        if self.own_port.is_none() {
+            interests.note_use();
+        }
+        let is_reader = matches!(
+            &subcommand.to_ascii_lowercase()[..],
+            b"replicas" | b"slaves"
+        );
+        let (name, reader) = (rest.first()?, is_reader.then_some(host));
+        let new_name = interests.note(name, reader).then(|| name.clone());
+        let name = new_name.or(is_reader.then(Bytes::new))?;
+        let survey = MemberQuestion::Sentinel(name, reader).send(self.node)?;
+        Some(async move { drop(timeout(SHARING_MAX, survey.result()).await) })
+    }
+
     /// The reply to a subcommand. The cluster answers to any name.
     pub fn answer(&self, subcommand: &[u8], rest: &[Bytes]) -> Result<Value, Failure> {
         let mut members = self.node.operator().members();
@@ -30,23 +89,20 @@ impl SentinelView<'_> {
                 .ok_or(Failure::new("ERR No such master with that name"))
         };
         let described = |name: Bytes| {
-            let (member, addr) = master()?;
+            let (member, endpoint) = master()?;
             let counts = [
-                ("num-slaves", 0),
+                ("num-slaves", self.replicas(&members).len()),
                 ("num-other-sentinels", members.len() - 1),
                 ("quorum", members.len() / 2 + 1),
             ];
             let counts = counts.map(|(field, count)| (field, Value::text(count)));
-            Ok::<_, Failure>(Value::map(
-                fields(name, member, addr, "master")
-                    .into_iter()
-                    .chain(counts),
-            ))
+            let fields = fields(name, member, endpoint, "master");
+            Ok::<_, Failure>(Value::map(fields.into_iter().chain(counts)))
         };
         Ok(match (&subcommand.to_ascii_lowercase()[..], rest) {
             (b"get-master-addr-by-name" | b"get-primary-addr-by-name", [_]) => {
-                let (_, addr) = master()?;
-                Value::bulks([addr.ip().to_string(), addr.port().to_string()])
+                let (_, (host, port)) = master()?;
+                Value::bulks([host, port.to_string()])
             }
             (b"master" | b"primary", [name]) => described(name.clone())?,
             (b"masters" | b"primaries", []) => {
@@ -57,9 +113,15 @@ impl SentinelView<'_> {
                         .collect::<Result<_, _>>()?,
                 )
             }
-            (b"replicas" | b"slaves", [_]) => Value::Array(Vec::new()),
+            (b"replicas" | b"slaves", [_]) => Value::Array(self.replicas(&members)),
             (b"sentinels", [_]) => {
                 Value::Array(members.iter().filter_map(|one| self.other(one)).collect())
+            }
+            (b"failover", [_]) => {
+                if self.replicas(&members).is_empty() || !self.node.operator().fail_over() {
+                    return Err(Failure::new("NOGOODSLAVE No suitable replica to promote"));
+                }
+                Value::ok()
             }
             (b"ckquorum", [_]) => Value::simple(format!(
                 "OK {} usable Sentinels. Quorum and failover authorization can be reached",
@@ -74,7 +136,7 @@ impl SentinelView<'_> {
     pub(super) fn master<'m>(
         &self,
         members: &'m [MemberView],
-    ) -> Option<(&'m MemberView, SocketAddr)> {
+    ) -> Option<(&'m MemberView, Endpoint)> {
         let best = self.node.operator().best_member();
         let candidates = members
             .iter()
@@ -83,10 +145,49 @@ impl SentinelView<'_> {
         // Clients then ask the next Sentinel.
         candidates
             .filter(|one| !one.me || !self.node.operator().lacks_majority())
-            .find_map(|one| Some((one, self.addr_of(one)?)))
+            .find_map(|one| Some((one, self.endpoint_of(one)?)))
     }
 
-    fn addr_of(&self, member: &MemberView) -> Option<SocketAddr> {
+    /// The members of this region beside the master.
+    fn replicas(&self, members: &[MemberView]) -> Vec<Value> {
+        let Some((master, (master_host, master_port))) = self.master(members) else {
+            return Vec::new();
+        };
+        let described = |member: &MemberView| {
+            let (host, port) = self.endpoint_of(member)?;
+            let fields = fields(
+                format!("{host}:{port}").into(),
+                member,
+                (host, port),
+                "slave",
+            );
+            Some(Value::map(fields.into_iter().chain([
+                ("master-link-down-time", Value::text(0)),
+                ("master-link-status", Value::bulk("ok")),
+                ("master-host", Value::text(&master_host)),
+                ("master-port", Value::text(master_port)),
+                ("slave-priority", Value::text(100)),
+                ("slave-repl-offset", Value::text(0)),
+            ])))
+        };
+        let serves =
+            |one: &&MemberView| one.id != master.id && self.node.operator().is_near(one.id);
+        members
+            .iter()
+            .filter(serves)
+            .filter_map(described)
+            .collect()
+    }
+
+    pub(super) fn endpoint_of(&self, member: &MemberView) -> Option<Endpoint> {
+        let (ip, port) = self.addr_of(member)?;
+        Some(match member.host_name.as_str() {
+            "" => (ip.to_string(), port),
+            name => (name.to_owned(), port),
+        })
+    }
+
+    fn addr_of(&self, member: &MemberView) -> Option<(IpAddr, u16)> {
         let mut addr = if self.is_encrypted {
             member.tls_addr
         } else {
@@ -96,19 +197,20 @@ impl SentinelView<'_> {
         if addr.ip().is_loopback() && !self.reached_at.to_canonical().is_loopback() {
             addr.set_ip(self.reached_at.to_canonical());
         }
-        Some(addr)
+        Some((addr.ip(), addr.port()))
     }
 
     /// Another member as a Sentinel. Those on other machines are taken to have the same port for that.
     fn other(&self, member: &MemberView) -> Option<Value> {
-        let mut addr = self.addr_of(member).filter(|_| !member.me)?;
-        if let Some(port) = self.own_port {
-            (addr.ip() != self.reached_at.to_canonical()).then(|| addr.set_port(port))?;
+        let (host, port) = self.endpoint_of(member).filter(|_| !member.me)?;
+        if self.own_port.is_some() && self.addr_of(member)?.0 == self.reached_at.to_canonical() {
+            return None;
         }
+        let endpoint = (host, self.own_port.unwrap_or(port));
         Some(Value::map(fields(
             run_id(member).into(),
             member,
-            addr,
+            endpoint,
             "sentinel",
         )))
     }
@@ -121,13 +223,13 @@ fn run_id(member: &MemberView) -> String {
 fn fields(
     name: Bytes,
     member: &MemberView,
-    addr: SocketAddr,
+    (host, port): Endpoint,
     role: &'static str,
 ) -> [(&'static str, Value); 6] {
     [
         ("name", Value::Bulk(name)),
-        ("ip", Value::text(addr.ip())),
-        ("port", Value::text(addr.port())),
+        ("ip", Value::text(host)),
+        ("port", Value::text(port)),
         ("runid", Value::text(run_id(member))),
         ("flags", Value::bulk(role)),
         ("role-reported", Value::bulk(role)),

@@ -1,12 +1,13 @@
 //! What a Redis Sentinel tells its clients, so that they find a living node.
 //!
 //! The *master* is the primary, which saves decisions a hop. Any other node would do as well, so nodes
-//! need not agree on it. There are no replicas: every node says that its role is that of a master.
+//! need not agree on it. The other nodes are offered as *replicas*, although they take writes too.
 
 mod answers;
+mod interests;
 mod port;
 mod switches;
 
-pub use answers::SentinelView;
-pub use port::serve_port;
-pub(crate) use switches::tell_switches;
+pub use answers::{SentinelView, followed_master};
+pub use interests::SentinelInterests;
+pub(crate) use port::SentinelPort;

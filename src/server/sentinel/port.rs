@@ -3,6 +3,8 @@
 
 use std::collections::BTreeSet;
 use std::io;
+use std::net::IpAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
@@ -16,14 +18,15 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use super::answers::SentinelView;
-use super::switches::{CHANNEL, watch};
-use crate::connection::ports::ACCEPT_PAUSE;
-use crate::connection::ports::keep_alive;
+use super::interests::SentinelInterests;
+use super::switches::{CHANNEL, Switch, tell_switches};
+use crate::connection::ports::{ACCEPT_PAUSE, TOO_MANY, keep_alive, reject};
 use crate::failure::Failure;
 use crate::glob;
+use crate::state::ServerState;
 
-/// Each process of a program has a connection or two.
-const CONNECTIONS_MAX: usize = 10_000;
+/// This port may need no password, so it gets only one in so many of the places for clients.
+const CLIENTS_PART: usize = 2;
 
 /// A Sentinel has about forty channels, with short names.
 const SUBSCRIPTIONS_MAX: usize = 64;
@@ -35,33 +38,79 @@ const SWITCHES_MAX: usize = 64;
 /// How long a client may leave its replies unread.
 const WRITE_MAX: Duration = Duration::from_secs(30);
 
-/// Serves clients of a Sentinel until the node begins to stop.
-pub async fn serve_port(listener: TcpListener, node: Handle, password: Option<Password>) {
-    let (switches, mut connections) = (broadcast::Sender::new(SWITCHES_MAX), JoinSet::new());
-    let accepting = async {
+/// The port, if the node has one, and its connections. These end when it is dropped.
+pub(crate) struct SentinelPort {
+    listener: Option<TcpListener>,
+    password: Option<Password>,
+    switches: broadcast::Sender<Arc<Switch>>,
+    connections: JoinSet<io::Result<()>>,
+}
+
+impl SentinelPort {
+    pub(crate) fn of(node: &Handle) -> Self {
+        let (listener, password) = node.ports().take_sentinel().unzip();
+        Self {
+            listener,
+            password: password.flatten(),
+            switches: broadcast::Sender::new(SWITCHES_MAX),
+            connections: JoinSet::new(),
+        }
+    }
+
+    /// Announces switches here and on the client port, while the result is polled.
+    pub(crate) fn tell_switches(
+        &self,
+        node: &Handle,
+        shared: &Arc<ServerState>,
+    ) -> impl Future<Output = ()> + use<> {
+        tell_switches(node.clone(), Arc::clone(shared), self.switches.clone())
+    }
+
+    /// How many connections are open.
+    pub(crate) fn connections(&mut self) -> usize {
+        while self.connections.try_join_next().is_some() {}
+        self.connections.len()
+    }
+
+    /// Waits for the next client.
+    pub(crate) async fn accept(&self) -> TcpStream {
+        let Some(listener) = &self.listener else {
+            return std::future::pending().await;
+        };
         loop {
-            let accepted = listener.accept().await;
-            while connections.try_join_next().is_some() {}
-            match accepted {
-                Ok((stream, _)) if connections.len() < CONNECTIONS_MAX => {
-                    connections.spawn(serve(stream, node.clone(), password, switches.subscribe()));
-                }
-                _ => tokio::time::sleep(ACCEPT_PAUSE).await,
+            match listener.accept().await {
+                Ok((stream, _)) => return stream,
+                Err(_) => tokio::time::sleep(ACCEPT_PAUSE).await,
             }
         }
-    };
-    let watching = watch(&node, |message| drop(switches.send(message)));
-    node.lifecycle()
-        .stopping()
-        .run_until_cancelled(async { tokio::join!(accepting, watching) })
-        .await;
+    }
+
+    /// Serves a client, if there is room beside the `others` of the client port.
+    pub(crate) fn admit(
+        &mut self,
+        stream: TcpStream,
+        others: usize,
+        node: &Handle,
+        shared: &Arc<ServerState>,
+    ) {
+        let (own, most) = (self.connections(), shared.settings.clients_max());
+        if own + others >= most || own >= most.div_ceil(CLIENTS_PART) {
+            shared.stats.rejected.one();
+            return reject(stream, TOO_MANY);
+        }
+        let (node, shared, switches) =
+            (node.clone(), Arc::clone(shared), self.switches.subscribe());
+        self.connections
+            .spawn(serve(stream, node, shared, self.password, switches));
+    }
 }
 
 async fn serve(
     mut stream: TcpStream,
     node: Handle,
+    shared: Arc<ServerState>,
     password: Option<Password>,
-    mut switches: broadcast::Receiver<Bytes>,
+    mut switches: broadcast::Receiver<Arc<Switch>>,
 ) -> io::Result<()> {
     keep_alive(&stream)?;
     let local = stream.local_addr()?;
@@ -72,6 +121,8 @@ async fn serve(
             is_encrypted: false,
             own_port: Some(local.port()),
         },
+        interests: &shared.sentinel,
+        host: stream.peer_addr()?.ip(),
         missing: password,
         protocol: Protocol::Resp2,
         subscriptions: BTreeSet::new(),
@@ -83,6 +134,7 @@ async fn serve(
         let frames = match decoder.decode_within(&mut input, |_| true) {
             Ok(Some(Decoded::Command(words))) => client
                 .run(&words)
+                .await
                 .unwrap_or_else(|failure| vec![failure.into()]),
             Ok(Some(Decoded::Refused(..))) | Err(_) => break,
             Ok(None) => tokio::select! {
@@ -90,7 +142,7 @@ async fn serve(
                     0 => break,
                     _ => continue,
                 },
-                message = switches.recv() => message.map(|one| client.messages(&one)).unwrap_or_default(),
+                switch = switches.recv() => switch.map(|one| client.announce(&one)).unwrap_or_default(),
             },
         };
         let mut output = BytesMut::new();
@@ -104,6 +156,8 @@ async fn serve(
 
 struct SentinelClient<'a> {
     view: SentinelView<'a>,
+    interests: &'a SentinelInterests,
+    host: IpAddr,
     /// The password that it has yet to give.
     missing: Option<Password>,
     protocol: Protocol,
@@ -113,7 +167,7 @@ struct SentinelClient<'a> {
 }
 
 impl SentinelClient<'_> {
-    fn run(&mut self, words: &[Bytes]) -> Result<Vec<Value>, Failure> {
+    async fn run(&mut self, words: &[Bytes]) -> Result<Vec<Value>, Failure> {
         let Some((name, rest)) = words.split_first() else {
             return Ok(Vec::new());
         };
@@ -126,7 +180,13 @@ impl SentinelClient<'_> {
                 Value::ok()
             }
             _ if self.missing.is_some() => return Err(Failure::NOAUTH),
-            (b"sentinel", [subcommand, rest @ ..]) => self.view.answer(subcommand, rest)?,
+            (b"sentinel", [subcommand, rest @ ..]) => {
+                if let Some(sharing) = self.view.share(self.interests, self.host, subcommand, rest)
+                {
+                    sharing.await;
+                }
+                self.view.answer(subcommand, rest)?
+            }
             (b"ping", _) if only_listens => {
                 Value::bulks(["pong".into(), rest.first().cloned().unwrap_or_default()])
             }
@@ -211,6 +271,11 @@ impl SentinelClient<'_> {
             frames.push(frame(Value::Bulk(name), self.subscriptions.len()));
         }
         Ok(frames)
+    }
+
+    fn announce(&self, switch: &Switch) -> Vec<Value> {
+        let messages = switch.messages(&self.view);
+        messages.iter().flat_map(|one| self.messages(one)).collect()
     }
 
     fn messages(&self, message: &Bytes) -> Vec<Value> {

@@ -1,5 +1,7 @@
 //! What the servers of a cluster ask each other, and what they answer, as it travels between nodes.
 
+use std::net::IpAddr;
+
 use bytes::Bytes;
 use netdb_core::clock::NodeId;
 use netdb_core::codec;
@@ -57,6 +59,8 @@ pub enum MemberQuestion {
     Refusals,
     /// Forgets those entries.
     ForgetRefusals,
+    /// Notes the name that a client of a Sentinel has asked for, and its host if it wants a replica.
+    Sentinel(Bytes, Option<IpAddr>),
 }
 
 /// The answer of one server.

@@ -70,6 +70,10 @@ pub(super) fn answer(
             let lines = clients.map(|client| listed_line(node, shared, &client));
             MemberAnswer::Lines(lines.collect())
         }
+        MemberQuestion::Sentinel(name, reader) => {
+            shared.sentinel.note(name, *reader);
+            MemberAnswer::Done
+        }
         MemberQuestion::Kill(filter) => {
             let clients = filter.select(node, shared);
             for client in &clients {

@@ -2,6 +2,7 @@
 
 use netdb_runtime::Status;
 use netdb_server::monitoring::process;
+use netdb_server::sentinel::followed_master;
 use netdb_server::spec::Context;
 
 use super::report::{bytes, line, lines, percent};
@@ -78,10 +79,19 @@ pub(super) fn memory(context: &Context<'_>, status: &Status) -> String {
 }
 
 /// There are no replicas in Redis's sense: every node takes writes, and no stream of commands has
-/// an offset.
-pub(super) fn replication(_: &Context<'_>, _: &Status) -> String {
-    lines(&[
-        ("role", &"master"),
+/// an offset. Only a client that has asked a Sentinel for a replica is told that it has found one.
+pub(super) fn replication(context: &Context<'_>, _: &Status) -> String {
+    let client = &context.session.record;
+    let role = match followed_master(context.node, &context.shared.sentinel, client) {
+        None => lines(&[("role", &"master")]),
+        Some((host, port)) => lines(&[
+            ("role", &"slave"),
+            ("master_host", &host),
+            ("master_port", &port),
+            ("master_link_status", &"up"),
+        ]),
+    };
+    role + &lines(&[
         ("connected_slaves", &0),
         ("master_failover_state", &"no-failover"),
         ("master_repl_offset", &0),
