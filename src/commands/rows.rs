@@ -6,7 +6,7 @@ use netdb_server::failure::Failure;
 pub(crate) use netdb_server::spec::access::{
     CREATE, DELETE, INSERT, INSPECT, OVERWRITE, READ_AND_WRITE, READ_VALUE, REMOVE, TAKE, UPDATE,
 };
-use netdb_server::spec::{Arg, CommandFlags, Outcome};
+use netdb_server::spec::{Arg, Args, CommandFlags, Context, Outcome};
 
 /// What the function of a row returns.
 pub(crate) type CommandResult = Result<Outcome, Failure>;
@@ -55,3 +55,12 @@ pub(crate) const ANY_TIME_FAST: CommandFlags = flags!(LOADING | STALE | FAST);
 pub(crate) const REVEALING: CommandFlags = flags!(LOADING | STALE | REVEALS);
 pub(crate) const CONNECTION: CommandFlags = flags!(NOSCRIPT | LOADING | STALE);
 pub(crate) const ADMIN: CommandFlags = flags!(ADMIN | NOSCRIPT | LOADING | STALE);
+
+/// The body of a subcommand that programs send as a matter of course, and that has nothing to do here.
+pub(crate) fn without_effect(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
+    let command = context.table.find(args.bytes(0));
+    if let Some(row) = command.and_then(|command| command.subcommand(args.bytes(1))) {
+        context.shared.note_no_effect(row.name);
+    }
+    Ok(Outcome::OK)
+}

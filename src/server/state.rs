@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use netdb_config::log::warn;
+use netdb_config::log::{info, warn};
 use netdb_config::{ARGUMENT_BYTES_CEILING, ARGUMENT_BYTES_MAX, Config, DataLimits};
 use netdb_node::request::RequestError;
 use netdb_resp::{BULK_BYTES_CEILING, BULK_BYTES_MAX_DEFAULT, RequestLimits};
@@ -215,6 +215,16 @@ impl ServerState {
     pub(super) fn warn_of_steps(&self, why: &RequestError) {
         if let Some(more) = self.warnings.admit("steps") {
             warn!(%why, more, "a transaction runs command by command: clients of other nodes can come in between");
+        }
+    }
+
+    /// Says, now and then, that a command or setting of Redis was answered with `OK` and does nothing.
+    pub fn note_no_effect(&self, name: &'static str) {
+        if let Some(more) = self.warnings.admit(name) {
+            info!(
+                more,
+                "a client has asked for {name}, which has no effect in netdb"
+            );
         }
     }
 

@@ -19,7 +19,7 @@ use super::{client_pause, tracking};
 use crate::elements::arguments::at_least;
 use crate::options::{ON_AND_OFF, OptionReader, is_first_of};
 use crate::refusal::bail;
-use crate::rows::{ADMIN, CONNECTION, CommandResult, flags};
+use crate::rows::{ADMIN, CONNECTION, CommandResult, flags, without_effect};
 use crate::server::help;
 
 /// Longest name of a client or its library: it is kept per connection and shown in lists.
@@ -147,8 +147,9 @@ fn client_reply(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     }
 }
 
-fn on_or_off(_: &mut Context<'_>, args: &mut Args) -> CommandResult {
-    is_first_of(args.bytes(2), ["on", "off"]).map(|_| Outcome::OK)
+fn on_or_off(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
+    is_first_of(args.bytes(2), ["on", "off"])?;
+    without_effect(context, args)
 }
 
 /// `CLIENT LIST [TYPE type] [NODE name] [ID id ...]`

@@ -4,6 +4,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::BufMut;
 use netdb_lua::{LibraryOrigin, Script};
@@ -15,6 +16,7 @@ use netdb_server::glob;
 use netdb_server::scripts::records::{FunctionLibrary, pack, unpack, write_records};
 use netdb_server::scripts::store::check_library_bytes;
 use netdb_server::spec::{Arg, Args, CommandFlags, Context, Outcome, Spec};
+use tokio::sync::oneshot;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::caller::{MemoryNeed, ScriptCaller};
@@ -84,6 +86,10 @@ enum LibraryPolicy {
     Flush,
 }
 
+/// How long the text of a new library may run: four times as long as in Redis, for a busy machine. A
+/// stored library was accepted once, and gets the time of a script.
+const LOAD_TIME_MAX: Duration = Duration::from_secs(2);
+
 /// Runs the text of a library to learn its functions.
 async fn registered(
     caller: &ScriptCaller,
@@ -92,7 +98,9 @@ async fn registered(
 ) -> Result<FunctionLibrary, Failure> {
     let (name, script) = Script::parse_library(source).map_err(Failure::new)?;
     let (need, shown) = (MemoryNeed::Large, Some(name.clone()));
+    let (waiting, begun) = oneshot::channel::<()>();
     let library = caller.again().run(need, shown, move |interpreter, host| {
+        drop(waiting);
         let functions = interpreter.register(host, &script, origin)?;
         Ok(FunctionLibrary {
             name,
@@ -100,7 +108,18 @@ async fn registered(
             functions,
         })
     });
-    library.await
+    let too_long = async {
+        // The wait for memory and a thread does not count.
+        let _ = begun.await;
+        tokio::time::sleep(LOAD_TIME_MAX).await;
+    };
+    tokio::select! {
+        biased;
+        library = library => library,
+        () = too_long, if origin == LibraryOrigin::New => {
+            bail!("ERR Error registering functions: ERR FUNCTION LOAD timeout")
+        }
+    }
 }
 
 /// Checks that new libraries can be there together, and with the present ones that stay: all but

@@ -10,14 +10,14 @@ use crate::elements::arguments::timeout;
 use crate::generic::object::debug_object;
 use crate::refusal::bail;
 use crate::report::array;
-use crate::rows::{ADMIN, CommandResult, INSPECT, KEY};
+use crate::rows::{ADMIN, CommandResult, INSPECT, KEY, without_effect};
 
 const BASE: Spec = Spec::SUBCOMMAND;
 
 const ACCEPTED: Spec = BASE
     .args(&[Arg::new("argument", "string").optional().multiple()])
     .summary("Accepted for compatibility: it has no effect.")
-    .run(|_, _| Ok(Outcome::OK));
+    .run(without_effect);
 
 pub(super) const COMMANDS: &[Spec] = &[BASE
     .command("debug", ADMIN)

@@ -4,13 +4,13 @@ use netdb_node::request::{Reply, Request};
 use netdb_resp::Value;
 use netdb_server::failure::Failure;
 use netdb_server::monitoring::process;
-use netdb_server::spec::{Arg, Args, Context, Keys, Outcome, Spec, Worker};
+use netdb_server::spec::{Arg, Args, Context, Keys, Spec, Worker};
 
 use super::help;
 use super::info::percent;
 use crate::elements::{Collection, Pages};
 use crate::report::record;
-use crate::rows::{CommandResult, INSPECT, KEY, READ, flags};
+use crate::rows::{CommandResult, INSPECT, KEY, READ, flags, without_effect};
 
 /// Memory that a cached row takes besides its key and value, in bytes, and that each element of a
 /// set or hash takes: versions, expiry, and its place in the cache.
@@ -36,7 +36,7 @@ pub(super) const COMMANDS: &[Spec] = &[BASE
             .run(|_, _| Ok(Value::bulk("Stats not supported for the current allocator").into())),
         BASE.command("purge", flags!())
             .summary("Accepted for compatibility: free memory goes back to the system by itself.")
-            .run(|_, _| Ok(Outcome::OK)),
+            .run(without_effect),
         BASE.command("stats", flags!())
             .summary("Returns details about memory usage.")
             .run(stats),

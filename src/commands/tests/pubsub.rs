@@ -579,6 +579,16 @@ async fn changes_are_told_when_that_is_wanted() {
     assert_eq!(peer.receive().await, Some(message));
 }
 
+#[tokio::test]
+async fn the_keys_of_one_command_are_broadcast_together() {
+    let server = Server::with_defaults().await;
+    let (mut cache, mut other) = (server.connect().await, server.connect().await);
+    cache.call("HELLO 3").await;
+    cache.call("CLIENT TRACKING ON BCAST").await;
+    other.call("MSET a 1 b 2 c 3").await;
+    cache.next_is(">2|$10|invalidate|*3|$1|a|$1|b|$1|c|").await;
+}
+
 /// An event is published only after its write has succeeded, and events stay in order.
 #[tokio::test]
 async fn events_wait_for_their_answers_and_keep_their_order() {

@@ -5,7 +5,7 @@ use bytes::{Buf, Bytes, BytesMut};
 use super::format::{self as tag, CRC, RdbChecksum, RdbError};
 use super::input::{RdbInput, parsed};
 use super::parts::RdbPart;
-use super::values::{RdbCursor, module, unknown};
+use super::values::{RdbCursor, is_type, module, unknown};
 
 /// Most input for one step: a field and its value at their longest, or a group with six million
 /// pending entries.
@@ -128,14 +128,15 @@ impl RdbDecoder {
                 }
             }
             tag::FREQUENCY => input.byte().map(drop)?,
-            tag::IDLE_TIME => input.skip_lengths(1)?,
+            tag::IDLE_TIME | tag::FLASH_USE => input.skip_lengths(1)?,
             tag::SIZES => input.skip_lengths(2)?,
             tag::SLOT_SIZES => input.skip_lengths(3)?,
             tag::DATABASE => return Ok(Some(RdbRecord::Database(input.length()?))),
             tag::LIBRARY => return Ok(Some(RdbRecord::Library(input.string()?))),
             tag::MODULE_DATA => return skip_module_data(input).map(Some),
             tag::END => return self.end(input, version).map(Some),
-            tag @ tag::RECORDS_FIRST.. => return Err(unknown(tag, version)),
+            // What follows an unknown record need not be a key, so none is read.
+            tag if !is_type(tag, version) => return Err(unknown(tag, version)),
             tag => {
                 let key = self.key.insert(input.string()?).clone();
                 self.cursor = Some(RdbCursor::begin(input, tag, version)?);

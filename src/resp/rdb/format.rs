@@ -50,7 +50,8 @@ pub(super) const STREAM_RELEASED: u8 = 27;
 pub(super) const ARRAY: u8 = 28;
 
 // The other records of a file.
-pub(super) const RECORDS_FIRST: u8 = 240;
+/// Redis Enterprise with flash writes this record, with one number, before each key.
+pub(super) const FLASH_USE: u8 = 107;
 /// In Valkey, an import of slots.
 pub(super) const KEY_METADATA: u8 = 243;
 pub(super) const SLOT_SIZES: u8 = 244;

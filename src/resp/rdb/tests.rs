@@ -188,6 +188,25 @@ fn what_cannot_be_held_is_refused_with_its_reason() {
 }
 
 #[test]
+fn the_record_of_flash_before_a_key_is_passed_over() {
+    let file = b"REDIS0004\x6b\x80\0\x10\0\0\0\x01a\x011\
+        \xfc\0\xd8\xc3\x2c\xbb\x03\0\0\x6b\x3f\0\x01b\x012\xff";
+    assert_eq!(lines(file), ["SET a 1", "SET b 2 PXAT 4102444800000"]);
+}
+
+#[test]
+fn an_unknown_record_is_named_whatever_follows_it() {
+    for tag in (29..=242).filter(|tag| *tag != 107).chain([8, 246]) {
+        let file = [&b"REDIS0011"[..], &[tag, 0x7f, 0xff]].concat();
+        let error = read(&file, 1).unwrap_err().to_string();
+        assert!(
+            error.contains(&format!("record of the type {tag} ")),
+            "{error}"
+        );
+    }
+}
+
+#[test]
 fn values_are_alike_only_with_the_same_content_and_expiries() {
     let [plain, redis, valkey] = SAMPLES.map(|sample| read(sample, 64).unwrap());
     for (n, (key, value)) in redis.iter().enumerate() {

@@ -32,7 +32,7 @@ impl RdbCursor {
             is_valkey,
             ..Self::default()
         };
-        if is_valkey && tag > tag::HASH_EXPIRY_VALKEY {
+        if !is_type(tag, version) {
             return Err(unknown(tag, version));
         }
         if matches!(tag, tag::HASH_EXPIRY | tag::HASH_LISTPACK_EXPIRY) {
@@ -190,13 +190,19 @@ fn text_score(input: &mut RdbInput<'_>) -> Result<f64, RdbError> {
     }
 }
 
+/// Whether a record with this tag is a key with its value.
+pub(super) fn is_type(tag: u8, version: u16) -> bool {
+    matches!(tag, tag::STRING..=tag::MODULE | tag::HASH_ZIPMAP..=tag::ARRAY)
+        && (version < tag::VERSION_VALKEY || tag <= tag::HASH_EXPIRY_VALKEY)
+}
+
 pub(super) fn unknown(tag: u8, version: u16) -> RdbError {
     RdbError::Unsupported(match tag {
         tag::KEY_METADATA if version >= tag::VERSION_VALKEY => {
             "an unfinished import of slots (wait for its end)".to_owned()
         }
         tag::KEY_METADATA => "metadata that a module has attached to a key".to_owned(),
-        _ => format!("the type {tag} of RDB version {version}"),
+        _ => format!("a record of the type {tag} of RDB version {version}"),
     })
 }
 

@@ -1,14 +1,14 @@
 //! What becomes of a command that was decoded: it runs, or waits for earlier decisions or for the end
 //! of a pause.
 
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use netdb_resp::{Decoded, RequestDecoder};
 
 use super::pause::PauseScope;
 use super::replies::Replies;
 use super::waiting::Disconnect;
 use crate::execute::{execute, refuse};
-use crate::spec::{Args, CommandFlags, Context, Spec};
+use crate::spec::{Args, CommandFlags, Context};
 
 /// The input is searched for an `EXEC` in copied pieces of this length: most transactions fit in one.
 const SEARCHED_PIECE_BYTES: usize = 1024;
@@ -22,20 +22,34 @@ pub(super) fn pause_for(context: &Context<'_>, decoded: &Decoded) -> Option<Paus
     let Decoded::Command(command) = decoded else {
         return None;
     };
-    let writes = |row: &Spec| row.is(CommandFlags::WRITE | CommandFlags::SPREADS);
     let asked = context.table.row_of(command)?;
     let waits = match scope {
         // An operator can still log in and end the pause.
         PauseScope::All => !asked.is(CommandFlags::WHILE_PAUSED | CommandFlags::NO_AUTH),
         PauseScope::Writes if asked.name == "exec" => {
-            let queued = context.session.transaction.waiting().iter();
-            queued
-                .filter_map(|command| context.table.row_of(command))
-                .any(writes)
+            let mut queued = context.session.transaction.waiting().iter();
+            queued.any(|command| may_write(context, command))
         }
-        PauseScope::Writes => writes(asked),
+        PauseScope::Writes => may_write(context, command),
     };
     waits.then_some(scope)
+}
+
+/// Whether a command writes, or runs a script that has not declared `no-writes`.
+fn may_write(context: &Context<'_>, command: &[Bytes]) -> bool {
+    let Some(row) = context.table.row_of(command) else {
+        return false;
+    };
+    if let ("eval" | "evalsha" | "fcall", Some(named)) = (row.name, command.get(1)) {
+        // Scripts are read from the node, which must not wait for this thread.
+        context.release();
+        let flags = context
+            .shared
+            .scripts
+            .flags_now(context.node, row.name, named);
+        return flags.is_none_or(|flags| flags.may_write());
+    }
+    row.is(CommandFlags::WRITE | CommandFlags::SPREADS)
 }
 
 /// Whether a command may begin although `replies` are blocked. If so, it must.

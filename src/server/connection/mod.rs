@@ -507,6 +507,10 @@ impl Connection {
             self.end_overrun();
             return Rest::NeedsInput;
         }
+        // The other keys of a decision that is being applied belong in the same invalidation.
+        if mailbox.begins_with_broadcast() && self.shared.exec_lock.share().is_none() {
+            return Rest::MayHaveMore;
+        }
         let (protocol, mut taken) = (self.session.protocol, 0);
         let is_subscriber = self.session.subscriptions.count() > 0;
         while taken < BURST_MAX && self.replies.pending_bytes() < self.backlog.output_max() {

@@ -27,6 +27,9 @@ const FRAMING_BYTES: usize = 29;
 /// have a copy each.
 const PART_BYTES: usize = 1024 * 1024;
 
+/// Most keys in one invalidation, so that a message stays as small as a burst of others.
+const JOINED_KEYS_MAX: usize = 1_024;
+
 /// The channel on which a RESP2 client receives invalidations for other clients.
 const INVALIDATIONS: &str = "__redis__:invalidate";
 
@@ -110,11 +113,15 @@ pub(crate) enum Delivery {
     Invalid {
         /// The key; none for all.
         key: Option<Bytes>,
+        /// For `BCAST`, the number of the prefix. Keys of one prefix that wait together are one message.
+        prefix: Option<usize>,
         /// Whether the client receives this for another client.
         is_redirected: bool,
         /// Its share of the client memory.
         _counted: MessageMemory,
     },
+    /// The keys of several `Invalid` entries that were taken together, and whether they are redirected.
+    Joined(Vec<Bytes>, bool),
     /// The client with this id, which received the invalidations for this one, has gone.
     ListenerGone(u64),
 }
@@ -148,9 +155,30 @@ impl Delivery {
             }
             Self::Watched(message) => message.payload.len(),
             Self::Invalid { key, .. } => key.as_ref().map_or(0, Bytes::len),
-            Self::ListenerGone(_) => 0,
+            Self::Joined(..) | Self::ListenerGone(_) => 0,
         };
         bytes.saturating_add(FRAMING_BYTES)
+    }
+
+    /// The same entry, as the invalidation of a key with the `BCAST` prefix of this number.
+    pub(super) fn of_prefix(mut self, number: Option<usize>) -> Self {
+        if let Self::Invalid { prefix, .. } = &mut self {
+            *prefix = number;
+        }
+        self
+    }
+
+    /// For `BCAST`: what the entries of one message have in common, and the key.
+    fn broadcast(&self) -> Option<((usize, bool), &Bytes)> {
+        match self {
+            Self::Invalid {
+                key,
+                prefix,
+                is_redirected,
+                ..
+            } => Some((((*prefix)?, *is_redirected), key.as_ref()?)),
+            _ => None,
+        }
     }
 
     /// Whether it only says again what `earlier` says.
@@ -168,6 +196,18 @@ impl Delivery {
     /// subscriber, for the caches of other clients.
     pub(crate) fn into_frame(self, protocol: Protocol, is_subscriber: bool) -> Option<Value> {
         let is_resp3 = protocol == Protocol::Resp3;
+        let invalidation = |keys, is_redirected: bool| {
+            if is_resp3 {
+                return Some(Value::Push(vec![Value::bulk("invalidate"), keys]));
+            }
+            (is_redirected && is_subscriber).then(|| {
+                Value::Push(vec![
+                    Value::bulk("message"),
+                    Value::bulk(INVALIDATIONS),
+                    keys,
+                ])
+            })
+        };
         match self {
             Self::Published {
                 pattern, message, ..
@@ -177,19 +217,11 @@ impl Delivery {
             }
             Self::Invalid {
                 key, is_redirected, ..
-            } => {
-                let keys = key.map_or(Value::Null, |key| Value::bulks([key]));
-                if is_resp3 {
-                    return Some(Value::Push(vec![Value::bulk("invalidate"), keys]));
-                }
-                (is_redirected && is_subscriber).then(|| {
-                    Value::Push(vec![
-                        Value::bulk("message"),
-                        Value::bulk(INVALIDATIONS),
-                        keys,
-                    ])
-                })
-            }
+            } => invalidation(
+                key.map_or(Value::Null, |key| Value::bulks([key])),
+                is_redirected,
+            ),
+            Self::Joined(keys, is_redirected) => invalidation(Value::bulks(keys), is_redirected),
             Self::ListenerGone(client) => is_resp3.then(|| {
                 Value::Push(vec![
                     Value::bulk("tracking-redir-broken"),
@@ -240,6 +272,23 @@ impl Letters {
             is_overrun: true,
             ..Self::default()
         }
+    }
+
+    /// Takes the invalidations of one `BCAST` prefix, if the entries begin with such.
+    fn take_broadcast(&mut self, protocol: Protocol) -> Option<Mail> {
+        let (common, _) = self.waiting.front()?.broadcast()?;
+        let (mut keys, before) = (Vec::new(), self.bytes);
+        while keys.len() < JOINED_KEYS_MAX
+            && before - self.bytes < PART_BYTES
+            && let Some((its, key)) = self.waiting.front().and_then(Delivery::broadcast)
+            && its == common
+        {
+            keys.push(key.clone());
+            self.take(protocol);
+        }
+        keys.sort_unstable();
+        keys.dedup();
+        Some(Mail::Whole(Delivery::Joined(keys, common.1)))
     }
 
     fn take(&mut self, protocol: Protocol) -> Option<Mail> {
@@ -329,12 +378,25 @@ impl Mailbox {
     /// Takes the oldest entry, or the next part of it. An empty mailbox keeps no memory.
     pub(crate) fn take(&self, protocol: Protocol) -> Option<Mail> {
         let mut letters = self.news()?;
-        let mail = letters.take(protocol)?;
+        let mail = letters
+            .take_broadcast(protocol)
+            .or_else(|| letters.take(protocol))?;
         if letters.waiting.is_empty() {
             *letters = Letters::default();
             self.has_news.store(false, Ordering::Release);
         }
         Some(mail)
+    }
+
+    /// Whether the oldest entry is an invalidation for `BCAST`.
+    pub(crate) fn begins_with_broadcast(&self) -> bool {
+        self.news().is_some_and(|letters| {
+            letters
+                .waiting
+                .front()
+                .and_then(Delivery::broadcast)
+                .is_some()
+        })
     }
 
     /// Takes all entries. No part of one must have been taken.

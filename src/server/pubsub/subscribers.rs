@@ -208,6 +208,7 @@ impl Subscribers {
             .message(Delivery::invalid_bytes(key.as_ref()));
         Delivery::Invalid {
             key,
+            prefix: None,
             is_redirected,
             _counted: counted,
         }

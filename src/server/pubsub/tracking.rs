@@ -72,14 +72,23 @@ pub enum Listener {
 }
 
 impl TrackingClient {
+    /// The number of the client's prefix with which a key begins.
+    fn prefix_of(&self, key: &[u8]) -> Option<usize> {
+        let mut prefixes = self.prefixes.iter().flatten();
+        prefixes.position(|prefix| key.starts_with(prefix))
+    }
+
     /// Sends an invalidation. Returns whether it waits in a mailbox.
     fn tell(&self, subscribers: &Subscribers, key: Option<Bytes>) -> bool {
+        let prefix = key.as_ref().and_then(|key| self.prefix_of(key));
         match &self.listener {
             Listener::Itself(mailbox) => {
-                mailbox.put(subscribers.invalid(key, false));
+                mailbox.put(subscribers.invalid(key, false).of_prefix(prefix));
                 true
             }
-            Listener::Other(other, _) => subscribers.tell(*other, subscribers.invalid(key, true)),
+            Listener::Other(other, _) => {
+                subscribers.tell(*other, subscribers.invalid(key, true).of_prefix(prefix))
+            }
             Listener::Far(relay, _) => {
                 relay.put(key);
                 false
@@ -193,8 +202,7 @@ impl Tracking {
             return;
         }
         for (id, client) in &table.clients {
-            let mut prefixes = client.prefixes.iter().flatten();
-            if prefixes.any(|prefix| key.starts_with(prefix)) && !is_author(*id) {
+            if client.prefix_of(key).is_some() && !is_author(*id) {
                 client.tell(&self.subscribers, Some(Bytes::copy_from_slice(key)));
             }
         }

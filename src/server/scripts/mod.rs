@@ -12,11 +12,14 @@ mod running;
 pub mod store;
 mod threads;
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use netdb_config::ServerConfig;
+use netdb_lua::{Script, ScriptFlags};
 use netdb_runtime::{Handle, Limiter};
 
 use self::lately::LatelyNoted;
@@ -107,6 +110,31 @@ impl Scripts {
             // Nobody is ahead if it has arrived meanwhile.
             None => first(self.libraries.with_label(node, &label).await?),
         })
+    }
+
+    /// The flags of what an `eval`, `evalsha` or `fcall` names, if this node knows them without waiting.
+    pub(crate) fn flags_now(
+        &self,
+        node: &Handle,
+        command: &str,
+        named: &[u8],
+    ) -> Option<ScriptFlags> {
+        if command == "eval" {
+            return Script::parse(named).ok()?.flags;
+        }
+        let name = named.to_ascii_lowercase();
+        let flags = pin!(async {
+            if command == "evalsha" {
+                let kept = self.kept.get(node, str::from_utf8(&name).ok()?).await;
+                return kept.ok()??.script().flags;
+            }
+            let libraries = self.libraries.with_label(node, &name).await.ok()?;
+            Some(libraries.first()?.function(named)?.flags)
+        });
+        match flags.poll(&mut Context::from_waker(Waker::noop())) {
+            Poll::Ready(flags) => flags,
+            Poll::Pending => None,
+        }
     }
 
     /// By SHA-1.

@@ -334,3 +334,26 @@ fn a_primary_that_lacks_a_function_asks_the_others() {
         same(reply, Value::Integer(7))
     });
 }
+
+#[test]
+fn a_library_that_loops_is_refused_and_scripts_that_only_read_pass_a_pause() {
+    let cluster = Cluster::start(1);
+    let node = &cluster.nodes[0];
+    assert_error(
+        &node.call(&["FUNCTION", "LOAD", "#!lua name=endless\nwhile true do end"]),
+        "ERR Error registering functions: ERR FUNCTION LOAD timeout",
+    );
+    let library = "#!lua name=reads\nredis.register_function{function_name='r', \
+                   callback=function() return 1 end, flags={'no-writes'}}";
+    node.call(&["FUNCTION", "LOAD", library]);
+    let script = "#!lua flags=no-writes\nreturn 1";
+    let sha = crate::support::client::text(&node.call(&["SCRIPT", "LOAD", script]));
+    node.call(&["CLIENT", "PAUSE", "3600000", "WRITE"]);
+    for command in [
+        ["EVAL", script, "0"],
+        ["EVALSHA", &sha, "0"],
+        ["FCALL", "r", "0"],
+    ] {
+        assert_eq!(node.call(&command), Value::Integer(1));
+    }
+}

@@ -59,6 +59,7 @@ pub(super) const INERT: &[InertSetting] = &[
     row(&["aof-use-rdb-preamble"], "yes", Switch),
     row(&["auto-aof-rewrite-min-size"], "67108864", Memory),
     row(&["auto-aof-rewrite-percentage"], "100", SMALL_COUNT),
+    row(&["busy-reply-threshold", "lua-time-limit"], "5000", COUNT),
     row(&["dynamic-hz"], "yes", Switch),
     row(&["hash-max-listpack-entries", "hash-max-ziplist-entries"], "512", COUNT),
     row(&["hash-max-listpack-value", "hash-max-ziplist-value"], "64", Memory),

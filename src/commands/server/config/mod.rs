@@ -213,6 +213,9 @@ impl NewValues {
         if let Some(saver) = node.settings().saver() {
             saver.change_policy(self.save_rules, self.is_append_only);
         }
+        for (name, _) in &self.inert {
+            shared.note_no_effect(name);
+        }
         shared.settings.set_inert(self.inert);
         for (knob, text) in self.texts {
             netdb_config::log::info!(
