@@ -51,7 +51,7 @@ pub use secret::{KeySource, Secret, cluster_key};
 pub use server::{
     CounterMode, INTEGER_MAX, SCRIPT_TIMEOUT_MS_MAX, SLOW_LOG_LENGTH_MAX, ServerConfig,
 };
-pub use tls::{AuthClients, TlsClient, TlsConfig, TlsFiles};
+pub use tls::{AuthClients, TlsClient, TlsConfig, TlsFiles, TlsVersions};
 pub use value::{KEY_BYTES_MAX, KEY_BYTES_MIN, NAME_BYTES_MAX, PASSWORD_BYTES_MAX, ValueError};
 
 /// The first cluster port (UDP and TCP) to try if `listen` is not set.

@@ -3,7 +3,7 @@
 
 use std::path::PathBuf;
 
-use super::parsers::choice;
+use super::parsers::{choice, listed};
 use super::value::ValueError;
 use super::{ConfigError, HostPort};
 
@@ -60,6 +60,32 @@ pub(super) fn auth_clients(text: &str) -> Result<AuthClients, ValueError> {
     )
 }
 
+/// The versions of TLS that a node speaks.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum TlsVersions {
+    /// TLS 1.2 and 1.3.
+    #[default]
+    Both,
+    /// Only TLS 1.2.
+    Tls12,
+    /// Only TLS 1.3.
+    Tls13,
+}
+
+pub(super) fn tls_versions(text: &str) -> Result<TlsVersions, ValueError> {
+    const WORDS: &str = "TLSv1.2, TLSv1.3";
+    let mut all = None;
+    for word in listed(text) {
+        let one = choice(word, WORDS, [TlsVersions::Tls12, TlsVersions::Tls13])?;
+        all = Some(if all.is_none_or(|all| all == one) {
+            one
+        } else {
+            TlsVersions::Both
+        });
+    }
+    all.ok_or(ValueError::Choice(WORDS))
+}
+
 /// How a node speaks TLS with clients.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TlsConfig {
@@ -71,6 +97,8 @@ pub struct TlsConfig {
     pub auth_clients: AuthClients,
     /// Whether the HTTP port speaks TLS; if absent, it does where other machines reach it.
     pub http: Option<bool>,
+    /// The versions that it speaks.
+    pub versions: TlsVersions,
 }
 
 impl TlsConfig {

@@ -18,9 +18,15 @@ pub struct Authority {
 impl Authority {
     /// A new authority with this name.
     pub fn new(directory: &Path, name: &str) -> Self {
+        Self::changed(directory, name, |_| {})
+    }
+
+    /// The same with a change of its certificate, such as other dates.
+    pub fn changed(directory: &Path, name: &str, change: fn(&mut CertificateParams)) -> Self {
         let key = key();
         let mut params = params(name, &[]);
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        change(&mut params);
         let cert = params.self_signed(&key).expect("authority");
         let ca = directory.join(format!("{name}.crt"));
         fs::write(&ca, cert.pem()).expect("authority");

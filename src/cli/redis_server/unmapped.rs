@@ -55,11 +55,8 @@ pub fn note(directive: &Directive) -> Result<String> {
         ("acl-pubsub-default", _) => {
             return refuse("give each user who needs channels the rule &*");
         }
-        ("tls-protocols", _) if value.contains("tlsv1.2") => "netdb speaks TLS 1.2 and 1.3",
-        ("tls-protocols" | "tls-ciphers" | "tls-ciphersuites", _) => {
-            return refuse(
-                "netdb always speaks TLS 1.2 and 1.3, with forward secrecy and AEAD only; leave it out",
-            );
+        ("tls-ciphers" | "tls-ciphersuites", _) => {
+            return refuse("netdb has only ciphers with forward secrecy and AEAD; leave it out");
         }
         ("tls-ca-cert-dir", _) => {
             return refuse("put the authorities into one file, for tls-ca-cert-file");

@@ -7,19 +7,21 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use netdb_config::log::{info, warn};
-use netdb_config::{AuthClients, TlsConfig, TlsFiles};
+use netdb_config::{AuthClients, TlsConfig, TlsFiles, TlsVersions};
 use parking_lot::{Mutex, RwLock};
 use rustls::ServerConfig;
 use rustls::server::WebPkiClientVerifier;
 use rustls::sign::SingleCertAndKey;
+use rustls::version::{TLS12, TLS13};
 use tokio::net::TcpStream;
 use tokio::sync::Notify;
 use tokio::time::{MissedTickBehavior, interval};
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 
-use super::files::{CA, CERT, TlsError, authorities, own};
+use super::files::{CERT, TlsError, authorities, own};
 use super::provider;
+use super::trust::TrustedClients;
 
 /// How often the files are compared with what was read: a new certificate is used within a second.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
@@ -144,18 +146,21 @@ fn read(settings: &TlsConfig) -> Result<Option<Arc<ServerConfig>>, TlsError> {
     let verifier = match ca.filter(|_| settings.auth_clients != AuthClients::No) {
         None => WebPkiClientVerifier::no_client_auth(),
         Some(path) => {
-            let roots = Arc::new(authorities(path)?);
-            let mut builder = WebPkiClientVerifier::builder_with_provider(roots, provider());
-            if settings.auth_clients == AuthClients::Optional {
-                builder = builder.allow_unauthenticated();
-            }
-            builder
-                .build()
-                .map_err(|error| TlsError::unusable(CA, path, error))?
+            let (named, subjects) = authorities(path)?;
+            Arc::new(TrustedClients {
+                named,
+                subjects,
+                is_mandatory: settings.auth_clients == AuthClients::Yes,
+            })
         }
     };
+    let versions: &[_] = match settings.versions {
+        TlsVersions::Both => &[&TLS13, &TLS12],
+        TlsVersions::Tls12 => &[&TLS12],
+        TlsVersions::Tls13 => &[&TLS13],
+    };
     let config = ServerConfig::builder_with_provider(provider())
-        .with_safe_default_protocol_versions()
+        .with_protocol_versions(versions)
         .map_err(|error| {
             TlsError::unusable(
                 CERT,

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use netdb_config::TlsClient;
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::ServerCertVerifier;
-use rustls::pki_types::ServerName;
+use rustls::pki_types::{ServerName, UnixTime};
 use rustls::sign::SingleCertAndKey;
 use rustls::{
     AlertDescription, CertificateError, ClientConfig, Error, InvalidMessage, RootCertStore,
@@ -14,7 +14,8 @@ use rustls::{
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
-use super::files::{CA, authorities, certificates, own};
+use super::authorities::Authorities;
+use super::files::{authorities, own};
 use super::provider;
 use super::trust::NamedTrust;
 
@@ -37,16 +38,14 @@ pub async fn connect(host: &str, tls: &TlsClient, socket: TcpStream) -> io::Resu
 
 fn config(tls: &TlsClient) -> Result<ClientConfig, Box<dyn std::error::Error + Send + Sync>> {
     let own = own(&tls.files)?;
-    let usual =
-        |roots| WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider()).build();
     let verifier: Arc<dyn ServerCertVerifier> = match &tls.files.ca {
         Some(path) => Arc::new(NamedTrust {
-            usual: usual(authorities(path)?)?,
-            named: certificates(CA, path)?,
+            named: authorities(path)?.0,
             any_name: tls.any_name,
         }),
         // Public authorities sign certificates for everybody, so only the usual rules apply.
-        None => usual(authorities_of_system()?)?,
+        None => WebPkiServerVerifier::builder_with_provider(authorities_of_system()?, provider())
+            .build()?,
     };
     let builder = ClientConfig::builder_with_provider(provider())
         .with_safe_default_protocol_versions()?
@@ -58,10 +57,9 @@ fn config(tls: &TlsClient) -> Result<ClientConfig, Box<dyn std::error::Error + S
     })
 }
 
-fn authorities_of_system() -> Result<RootCertStore, &'static str> {
+fn authorities_of_system() -> Result<Arc<RootCertStore>, &'static str> {
     let found = rustls_native_certs::load_native_certs();
-    let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(found.certs);
+    let roots = Authorities::of(found.certs).roots(&[], UnixTime::now());
     if roots.is_empty() {
         Err("this system has no certificates of authorities; give them with --tls-ca")
     } else {
@@ -81,7 +79,7 @@ pub fn explained(error: io::Error) -> io::Error {
             CertificateError::UnknownIssuer | CertificateError::BadSignature,
         ) => {
             "its certificate is not signed by an authority that is trusted here; give the right one \
-             with --tls-ca"
+             with --tls-ca (one that has expired or is no authority does not count)"
         }
         Error::InvalidCertificate(
             CertificateError::Expired | CertificateError::ExpiredContext { .. },

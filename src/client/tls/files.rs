@@ -6,12 +6,13 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use netdb_config::{TlsFiles, read_within};
-use rustls::RootCertStore;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::CertifiedKey;
+use rustls::{DistinguishedName, RootCertStore};
 use thiserror::Error;
 
+use super::authorities::Authorities;
 use super::provider;
 
 /// Largest file: several times all authorities that a system trusts. A wrong path may name any file.
@@ -22,7 +23,7 @@ const DER_FIRST: u8 = 0x30;
 
 pub(super) const CERT: &str = "TLS certificate";
 const KEY: &str = "TLS key";
-pub(super) const CA: &str = "TLS authority";
+const CA: &str = "TLS authority";
 
 /// Why a file with certificates or a key cannot be used, and what would be right.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -91,11 +92,12 @@ pub(super) fn own(files: &TlsFiles) -> Result<Option<Arc<CertifiedKey>>, TlsErro
     }
 }
 
-/// The authorities in a file.
-pub(super) fn authorities(path: &Path) -> Result<RootCertStore, TlsError> {
+/// The authorities in a file, and their names.
+pub(super) fn authorities(path: &Path) -> Result<(Authorities, Vec<DistinguishedName>), TlsError> {
     let mut roots = RootCertStore::empty();
-    for cert in certificates(CA, path)? {
-        roots.add(cert).map_err(|error| {
+    let all = certificates(CA, path)?;
+    for cert in &all {
+        roots.add(cert.clone()).map_err(|error| {
             TlsError::new(
                 CA,
                 path,
@@ -103,13 +105,10 @@ pub(super) fn authorities(path: &Path) -> Result<RootCertStore, TlsError> {
             )
         })?;
     }
-    Ok(roots)
+    Ok((Authorities::of(all), roots.subjects()))
 }
 
-pub(super) fn certificates(
-    what: &'static str,
-    path: &Path,
-) -> Result<Vec<CertificateDer<'static>>, TlsError> {
+fn certificates(what: &'static str, path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
     let wrong = |problem: &str| TlsError::new(what, path, problem);
     let text = read(what, path)?;
     let certs: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&text).collect();

@@ -5,6 +5,7 @@
 //! are those of rustls: TLS 1.2 and 1.3, nothing weak. Deliberately absent: lists of revoked
 //! certificates, and encrypted private keys.
 
+mod authorities;
 mod certificates;
 mod client;
 mod encryption;

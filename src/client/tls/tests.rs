@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use bytes::BytesMut;
-use netdb_config::{AuthClients, TlsClient, TlsConfig, TlsFiles};
+use netdb_config::{AuthClients, TlsClient, TlsConfig, TlsFiles, TlsVersions};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, Interest};
 use tokio::net::{TcpListener, TcpStream};
 
@@ -41,7 +41,7 @@ fn with(cert: &Path, key: Option<&Path>, ca: Option<&Path>) -> TlsConfig {
             ca: owned(ca),
         },
         auth_clients: AuthClients::Yes,
-        http: None,
+        ..TlsConfig::default()
     }
 }
 
@@ -303,6 +303,58 @@ async fn the_name_is_checked_unless_a_node_has_told_the_address() {
     sent_back(&settings, &client, b"x").await.unwrap();
     client.files.ca = Some(files.stranger.ca.clone());
     sent_back(&settings, &client, b"x").await.unwrap_err();
+}
+
+#[tokio::test]
+async fn only_a_valid_authority_vouches_but_a_named_certificate_is_trusted() {
+    let (files, dir) = (files(), tempfile::tempdir().unwrap());
+    let flaws: [fn(&mut rcgen::CertificateParams); 5] = [
+        |ca| ca.not_after = rcgen::date_time_ymd(2001, 1, 1),
+        |ca| ca.not_before = rcgen::date_time_ymd(4000, 1, 1),
+        |ca| ca.is_ca = rcgen::IsCa::ExplicitNoCa,
+        |ca| ca.is_ca = rcgen::IsCa::NoCa,
+        |ca| ca.key_usages = vec![rcgen::KeyUsagePurpose::DigitalSignature],
+    ];
+    for (number, flaw) in flaws.into_iter().enumerate() {
+        let flawed = Authority::changed(dir.path(), "flawed", flaw);
+        let signed = flawed.sign("signed", &["localhost"]);
+        for (named, is_trusted) in [(&flawed.ca, false), (&signed[0], true)] {
+            let as_server = (
+                with(&signed[0], Some(&signed[1]), None),
+                trusting(named, None),
+            );
+            let as_client = (
+                with(&files.node[0], Some(&files.node[1]), Some(named)),
+                trusting(&files.authority.ca, Some(&signed)),
+            );
+            for (server, client) in [as_server, as_client] {
+                let back = sent_back(&server, &client, b"x").await;
+                assert_eq!(back.is_ok(), is_trusted, "flaw {number}: {back:?}");
+            }
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_node_speaks_the_chosen_version() {
+    let files = files();
+    let client = trusting(&files.authority.ca, None);
+    for (versions, spoken) in [
+        (TlsVersions::Tls12, rustls::ProtocolVersion::TLSv1_2),
+        (TlsVersions::Tls13, rustls::ProtocolVersion::TLSv1_3),
+    ] {
+        let settings = TlsConfig {
+            versions,
+            ..with(&files.node[0], Some(&files.node[1]), None)
+        };
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let socket = TcpStream::connect(listener.local_addr().unwrap()).await;
+        tokio::spawn(async move { echo(&settings, listener.accept().await?.0).await });
+        let stream = connect("localhost", &client, socket.unwrap())
+            .await
+            .unwrap();
+        assert_eq!(stream.get_ref().1.protocol_version(), Some(spoken));
+    }
 }
 
 /// A certificate and its key are replaced one after the other.

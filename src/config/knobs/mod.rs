@@ -24,7 +24,7 @@ use super::server::{
     CounterMode, INTEGER_MAX, SCRIPT_TIMEOUT_MS_MAX, SLOW_LOG_LENGTH_MAX, add_database_limits,
     counter_mode, event_letters, eviction_policy, host_name, microseconds_or_off,
 };
-use super::tls::{AuthClients, auth_clients};
+use super::tls::{AuthClients, TlsVersions, auth_clients, tls_versions};
 use super::value::{boolean, bytes, duration_ms, name, region, zone};
 use super::{
     Config, ConsistencyLevel, Durability, HostPort, KeyPlacement, Listen, Network, Storage,
@@ -310,6 +310,10 @@ settings! {
     /// Whether clients with TLS must show a certificate, if there is --tls-ca: yes, optional or no.
     tls_auth_clients: Value("yes|optional|no"), "yes";
     tls_auth_clients = auth_clients() as AuthClients => config.tls.auth_clients;
+
+    /// The versions of TLS that the node speaks: TLSv1.2, TLSv1.3, or both.
+    tls_protocols: Value("VERSIONS"), "TLSv1.2,TLSv1.3";
+    tls_protocols = tls_versions() as TlsVersions => config.tls.versions;
 
     /// Whether the port of --http speaks TLS with the certificate of --tls-cert: yes or no. It never
     /// asks for a certificate.

@@ -108,7 +108,7 @@ fn what_cannot_be_done_is_refused_with_the_way_to_do_it() {
         (as_redis("REDIS_REPLICATION_MODE=slave"), "--seed"),
         (as_redis("--rename-command CONFIG hidden"), "rename-command"),
         (as_redis("--requirepas hidden"), "did you mean requirepass"),
-        (as_redis("--tls-protocols TLSv1.3"), "TLS 1.2"),
+        (as_redis("--tls-protocols TLSv1.1"), "TLSv1.2"),
         (as_redis("circle.conf"), "in a circle"),
         (
             netdb(["start", "--requirepass", "hidden"]),

@@ -67,6 +67,7 @@ fn example(knob: &Knob) -> &'static str {
         }
         "tls_auth_clients" => "optional",
         "tls_http" => "yes",
+        "tls_protocols" => "TLSv1.3",
         "write" | "read" => "all",
         "counters" => "local",
         "durability" => "always",

@@ -1,0 +1,260 @@
+//! Which certificates in a file of authorities may vouch for others, by the rules of OpenSSL.
+//!
+//! The library of TLS takes every certificate in such a file for an authority, whatever its dates and
+//! flags. It also refuses certificates that the shortest commands of `openssl` make.
+
+use std::sync::Arc;
+
+use rustls::client::danger::HandshakeSignatureValid;
+use rustls::crypto::{verify_tls12_signature, verify_tls13_signature};
+use rustls::pki_types::{CertificateDer, SignatureVerificationAlgorithm, UnixTime};
+use rustls::{CertificateError, DigitallySignedStruct, Error, RootCertStore};
+use x509_cert::der::oid::{AssociatedOid, ObjectIdentifier};
+use x509_cert::der::{Decode, Encode};
+use x509_cert::ext::pkix::{BasicConstraints, ExtendedKeyUsage, KeyUsage, NameConstraints};
+use x509_cert::name::Name;
+use x509_cert::{Certificate, Version};
+
+use super::provider;
+
+/// Most authorities above a certificate, as in the library. Each costs the check of a signature.
+const CHAIN_MAX: usize = 6;
+
+/// The certificates that an operator or the system trusts.
+#[derive(Debug)]
+pub(super) struct Authorities(Vec<(CertificateDer<'static>, Certificate)>);
+
+impl Authorities {
+    /// A certificate whose dates and flags cannot be read is left out.
+    pub(super) fn of(all: Vec<CertificateDer<'static>>) -> Self {
+        let read =
+            |der: CertificateDer<'static>| Certificate::from_der(&der).ok().map(|cert| (der, cert));
+        Self(all.into_iter().filter_map(read).collect())
+    }
+
+    /// Whether this very certificate is among them.
+    pub(super) fn contain(&self, der: &CertificateDer<'_>) -> bool {
+        self.0.iter().any(|(own, _)| own == der)
+    }
+
+    /// Whether one of them may sign only for certain names.
+    pub(super) fn constrain_names(&self) -> bool {
+        self.all().any(has::<NameConstraints>)
+    }
+
+    /// Those that may vouch now for a chain with these [`issuers`]. An authority can expire while a
+    /// node runs.
+    pub(super) fn roots(&self, issuers: &[Name], now: UnixTime) -> Arc<RootCertStore> {
+        let mut roots = RootCertStore::empty();
+        let valid = self.0.iter().filter(|(_, cert)| {
+            let below = issuers
+                .iter()
+                .position(|name| *name == cert.tbs_certificate.subject);
+            is_authority(cert, below.unwrap_or(0), now) && self.may_vouch(cert, now)
+        });
+        roots.add_parsable_certificates(valid.map(|(der, _)| der.as_ref().into()));
+        Arc::new(roots)
+    }
+
+    /// Whether a chain leads from `cert` to one of them, for a `purpose`. This is for certificates that
+    /// the library does not read, so a chain with constraints on names is refused.
+    pub(super) fn have_signed(
+        &self,
+        cert: &Certificate,
+        between: &[CertificateDer<'_>],
+        purpose: ObjectIdentifier,
+        now: UnixTime,
+    ) -> bool {
+        let between = between.iter().take(CHAIN_MAX);
+        let between = Vec::from_iter(between.filter_map(|der| Certificate::from_der(der).ok()));
+        let mut last = cert;
+        for below in 0..=between.len() {
+            if !serves(last, purpose) {
+                return false;
+            }
+            let is_issuer =
+                |one: &&Certificate| is_authority(one, below, now) && has_signed(one, last);
+            if self
+                .all()
+                .filter(is_issuer)
+                .any(|root| self.may_vouch(root, now))
+            {
+                return may_shake_hands(cert);
+            }
+            // Only an authority in the file may lack the flag.
+            let mut flagged = between.iter().filter(|one| has::<BasicConstraints>(one));
+            match flagged.find(is_issuer) {
+                Some(issuer) => last = issuer,
+                None => return false,
+            }
+        }
+        false
+    }
+
+    fn all(&self) -> impl Iterator<Item = &Certificate> + Clone {
+        self.0.iter().map(|(_, cert)| cert)
+    }
+
+    /// Whether one of them is a valid authority, and so are those above it that are among them.
+    fn may_vouch(&self, cert: &Certificate, now: UnixTime) -> bool {
+        let mut last = Some(cert).filter(|cert| is_authority(cert, 0, now));
+        for _ in 0..CHAIN_MAX {
+            let Some(cert) = last.filter(|cert| !is_self_issued(cert)) else {
+                break;
+            };
+            let name = &cert.tbs_certificate.issuer;
+            let mut issuers = self
+                .all()
+                .filter(|one| one.tbs_certificate.subject == *name);
+            if issuers.clone().next().is_none() {
+                break;
+            }
+            last = issuers.find(|one| is_authority(one, 0, now));
+        }
+        last.is_some()
+    }
+}
+
+/// The names of the authorities above a certificate, the nearest first.
+pub(super) fn issuers(der: &CertificateDer<'_>, between: &[CertificateDer<'_>]) -> Vec<Name> {
+    let read = |der: &CertificateDer<'_>| Some(Certificate::from_der(der).ok()?.tbs_certificate);
+    let between = Vec::from_iter(between.iter().filter_map(read));
+    let above = |name: &Name| {
+        let own = between
+            .iter()
+            .find(|one| one.subject == *name && one.issuer != *name)?;
+        Some(own.issuer.clone())
+    };
+    let names = std::iter::successors(read(der).map(|cert| cert.issuer), above);
+    names.take(CHAIN_MAX + 1).collect()
+}
+
+/// Refuses a certificate outside of its dates.
+pub(super) fn check_dates(cert: &Certificate, now: UnixTime) -> Result<(), CertificateError> {
+    let validity = cert.tbs_certificate.validity;
+    if now.as_secs() < validity.not_before.to_unix_duration().as_secs() {
+        return Err(CertificateError::NotValidYet);
+    }
+    if now.as_secs() > validity.not_after.to_unix_duration().as_secs() {
+        return Err(CertificateError::Expired);
+    }
+    Ok(())
+}
+
+fn is_self_issued(cert: &Certificate) -> bool {
+    cert.tbs_certificate.subject == cert.tbs_certificate.issuer
+}
+
+/// Whether a certificate may sign others now, with so many authorities `below` it.
+fn is_authority(cert: &Certificate, below: usize, now: UnixTime) -> bool {
+    let content = &cert.tbs_certificate;
+    let may_sign = match (content.get::<BasicConstraints>(), content.get::<KeyUsage>()) {
+        (Err(_), _) | (_, Err(_)) => false,
+        (_, Ok(Some((_, usage)))) if !usage.key_cert_sign() => false,
+        (Ok(Some((_, own))), _) => {
+            own.ca
+                && own
+                    .path_len_constraint
+                    .is_none_or(|most| below <= most.into())
+        }
+        // Old roots have no flag.
+        (Ok(None), Ok(usage)) => {
+            is_self_issued(cert) && (usage.is_some() || content.version == Version::V1)
+        }
+    };
+    may_sign && check_dates(cert, now).is_ok()
+}
+
+/// Whether a certificate is for that purpose, and has no critical extension that is not checked here.
+pub(super) fn serves(cert: &Certificate, purpose: ObjectIdentifier) -> bool {
+    let checked = [BasicConstraints::OID, KeyUsage::OID, ExtendedKeyUsage::OID];
+    let mut extensions = cert.tbs_certificate.extensions.iter().flatten();
+    let purposes = cert.tbs_certificate.get::<ExtendedKeyUsage>();
+    extensions.all(|one| !one.critical || checked.contains(&one.extn_id))
+        && purposes.is_ok_and(|all| all.is_none_or(|(_, all)| all.0.contains(&purpose)))
+}
+
+/// Whether the key of a certificate may sign a handshake. That of an authority often may not.
+fn may_shake_hands(cert: &Certificate) -> bool {
+    let usage = cert.tbs_certificate.get::<KeyUsage>();
+    usage.is_ok_and(|usage| usage.is_none_or(|(_, usage)| usage.digital_signature()))
+}
+
+fn has_signed(issuer: &Certificate, cert: &Certificate) -> bool {
+    let content = &cert.tbs_certificate;
+    issuer.tbs_certificate.subject == content.issuer
+        && !has::<NameConstraints>(issuer)
+        && content.to_der().is_ok_and(|der| {
+            let algorithms = provider().signature_verification_algorithms.all;
+            verifies(issuer, algorithms, &der, cert.signature.raw_bytes())
+        })
+}
+
+/// Checks the signature of a handshake of TLS 1.2.
+pub(super) fn check_tls12(
+    message: &[u8],
+    cert: &CertificateDer<'_>,
+    signed: &DigitallySignedStruct,
+) -> Result<HandshakeSignatureValid, Error> {
+    let algorithms = provider().signature_verification_algorithms;
+    verify_tls12_signature(message, cert, signed, &algorithms)
+        .or_else(|refusal| by_first_version(message, cert, signed).ok_or(refusal))
+}
+
+/// Checks the signature of a handshake of TLS 1.3.
+pub(super) fn check_tls13(
+    message: &[u8],
+    cert: &CertificateDer<'_>,
+    signed: &DigitallySignedStruct,
+) -> Result<HandshakeSignatureValid, Error> {
+    let algorithms = provider().signature_verification_algorithms;
+    match verify_tls13_signature(message, cert, signed, &algorithms) {
+        Err(refusal @ Error::InvalidCertificate(_)) => {
+            by_first_version(message, cert, signed).ok_or(refusal)
+        }
+        verdict => verdict,
+    }
+}
+
+pub(super) fn has<T: AssociatedOid>(cert: &Certificate) -> bool {
+    cert.tbs_certificate
+        .extensions
+        .iter()
+        .flatten()
+        .any(|one| one.extn_id == T::OID)
+}
+
+/// Checks the signature of a handshake by a certificate that the usual verifier cannot read.
+fn by_first_version(
+    message: &[u8],
+    cert: &CertificateDer<'_>,
+    signed: &DigitallySignedStruct,
+) -> Option<HandshakeSignatureValid> {
+    let cert = Certificate::from_der(cert)
+        .ok()
+        .filter(|cert| cert.tbs_certificate.version == Version::V1)?;
+    let schemes = provider().signature_verification_algorithms.mapping;
+    let (_, algorithms) = schemes
+        .iter()
+        .find(|(scheme, _)| *scheme == signed.scheme)?;
+    verifies(&cert, algorithms, message, signed.signature())
+        .then(HandshakeSignatureValid::assertion)
+}
+
+/// Whether the key of a certificate has made a signature, by one of the algorithms for such keys.
+fn verifies(
+    signer: &Certificate,
+    algorithms: &[&dyn SignatureVerificationAlgorithm],
+    message: &[u8],
+    signature: &[u8],
+) -> bool {
+    let key = &signer.tbs_certificate.subject_public_key_info;
+    let kind = key.algorithm.to_der().unwrap_or_default();
+    algorithms
+        .iter()
+        .filter(|one| kind.get(2..) == Some(one.public_key_alg_id().as_ref()))
+        .any(|one| {
+            one.verify_signature(key.subject_public_key.raw_bytes(), message, signature)
+                .is_ok()
+        })
+}
