@@ -75,6 +75,16 @@ impl Drop for FurtherListeners {
     }
 }
 
+/// A free port on loopback, for the import of a volume.
+pub fn import_listener() -> Result<TcpListener> {
+    let address = HostPort {
+        host: "127.0.0.1".to_owned(),
+        port: 0,
+    };
+    let listener = tcp(&address).and_then(|socket| TcpListener::from_std(socket.into()));
+    listener.map_err(refused(address))
+}
+
 fn refused(place: impl Display) -> impl Fn(io::Error) -> ExitError {
     move |error| usage!("cannot listen on {place}: {error}")
 }

@@ -137,7 +137,7 @@ fn new_key(how: KeyCommand) -> Result<u8> {
         file,
     } = how;
     let key = match passphrase_file {
-        Some(path) => key::stretched(&settings::files::password(&path)?.0, &cluster)?,
+        Some(path) => key::stretched(&settings::files::passphrase(&path)?.0, &cluster)?,
         None => key::random(),
     };
     key::create(&file, key)

@@ -46,8 +46,12 @@ pub async fn with_scratch_node<T>(
 /// How this process reaches a node of its own, with all rights.
 pub fn endpoint_of(node: &Handle) -> Endpoint {
     let login = node.profile().prompt_login.clone();
+    let import = node
+        .settings()
+        .program()
+        .and_then(|program| program.import_addr());
     Endpoint {
-        address: reachable(node.operator().status().client_addr),
+        address: reachable(import.unwrap_or_else(|| node.operator().status().client_addr)),
         user: Some(login.user),
         password: Some(login.password),
         tls: None,

@@ -12,7 +12,7 @@ use netdb_server::scripts::make_room_for_scripts;
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::failure::{ExitContext, ExitError, Result};
-use super::listeners::FurtherListeners;
+use super::listeners::{FurtherListeners, import_listener};
 use super::log::{self, FilterHandle, Log};
 use super::progress::ProgressBar;
 use super::ready::say_ready;
@@ -103,7 +103,7 @@ async fn run(
         filter,
         filter_text,
         listeners.take_clients(),
-        import.is_some(),
+        import.is_some().then(import_listener).transpose()?,
         (config.storage != Storage::Memory).then_some(data.as_ref()),
     ));
     handle.settings().runs_in(process.clone());

@@ -435,6 +435,8 @@ fn a_password_is_the_first_line_of_its_file() {
     for (name, bytes) in [
         ("plain", &b"sesame"[..]),
         ("unix", b"sesame\n"),
+        ("blanks", b"sesame \t\n"),
+        ("returns", b"sesame\rmore\r"),
         ("windows", b"\xef\xbb\xbfsesame\r\nmore\r\n"),
         ("utf16", b"\xff\xfes\0e\0s\0a\0m\0e\0\r\0\n\0"),
     ] {
@@ -443,6 +445,8 @@ fn a_password_is_the_first_line_of_its_file() {
         let password = plan.config.client_access.password.unwrap();
         assert!(password.is(b"sesame"), "{name}");
     }
+    let phrase = settings::files::passphrase(&dir.path().join("blanks"));
+    assert_eq!(phrase.unwrap().0, b"sesame \t");
     let latin = written(dir.path(), "latin", b"caf\xe9\n");
     assert_eq!(settings::files::password(&latin).unwrap().0, b"caf\xe9");
     let empty = written(dir.path(), "empty", "\nsesame\n");

@@ -6,7 +6,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use netdb_config::{Listen, Storage};
+use netdb_config::Storage;
 use netdb_runtime::Handle;
 use netdb_runtime::saving::Saver;
 
@@ -53,12 +53,6 @@ impl VolumeImport {
             let _ = folder.filter(|_| is_due).map(fs::remove_dir_all);
             return Ok(None);
         };
-        if plan.config.client == Listen::Off {
-            return Err(usage!(
-                "{} can only be loaded with a plain port; start once with --port 6379 --bind 127.0.0.1",
-                source.display()
-            ));
-        }
         if let Some(folder) = &folder {
             fs::create_dir_all(folder)
                 .map_err(|error| ExitError::usage(error).of(&folder.to_string_lossy()))?;
@@ -78,7 +72,8 @@ impl VolumeImport {
             tracing::info!(file = %self.source.display(), "loading the data of a Redis");
             say_aside();
             let room = self.folder.clone().unwrap_or_else(std::env::temp_dir);
-            import_files(&self.source, &endpoint_of(node), true, &room)
+            let aliases = &node.profile().server.command_aliases;
+            import_files(&self.source, &endpoint_of(node), true, &room, aliases)
                 .await
                 .after(&format!(
                     "to start without it, move {} away",

@@ -79,6 +79,8 @@ pub struct ServerConfig {
     pub announce_hostname: String,
     /// The commands that this node's clients cannot run.
     pub disabled_commands: Vec<String>,
+    /// Other names under which they can run such commands, each with the name of its command.
+    pub command_aliases: Vec<(String, String)>,
     /// Whether the page runs commands that people type.
     pub http_console: bool,
     /// Further host names of the HTTP port. `*.` stands for any beginning.
@@ -108,6 +110,7 @@ impl Default for ServerConfig {
             sentinel_names: vec!["mymaster".to_owned()],
             announce_hostname: String::new(),
             disabled_commands: Vec::new(),
+            command_aliases: Vec::new(),
             http_console: false,
             http_hosts: Vec::new(),
             region: String::new(),

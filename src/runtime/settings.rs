@@ -1,5 +1,6 @@
 //! The settings that an operator changes while the node runs.
 
+use std::net::SocketAddr;
 use std::num::NonZeroU64;
 use std::os::fd::OwnedFd;
 use std::path::Path;
@@ -46,6 +47,16 @@ pub trait Program: Send + Sync {
     /// Whether it fills the node with data, for which other clients than its prompt must wait.
     fn is_importing(&self) -> bool {
         false
+    }
+
+    /// The listener on loopback through which it sends that data.
+    fn take_import_listener(&self) -> Option<tokio::net::TcpListener> {
+        None
+    }
+
+    /// The address of that listener, while the import lasts.
+    fn import_addr(&self) -> Option<SocketAddr> {
+        None
     }
 
     /// Whether the password of the settings is another than at the last start, and the cluster lacks it.

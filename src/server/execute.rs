@@ -86,16 +86,9 @@ impl Driver {
     }
 }
 
-/// Answers a command that was not read into memory, because it was too large.
-pub(super) fn refuse(
-    context: &mut Context<'_>,
-    args: &Args,
-    excess: Excess,
-    replies: &mut Replies,
-) {
-    replies.meter().begin(args.all());
-    let before = begin(context.session);
-    let failure = match excess {
+/// The error of a command that was not read into memory.
+pub(super) fn too_large(context: &Context<'_>, excess: Excess) -> Failure {
+    match excess {
         Excess::Memory => context.shared.client_memory.full(),
         Excess::Argument { length, limit } => Failure::err(format!(
             "argument of {length} bytes is too long: at most {limit} (--argument-max)"
@@ -103,7 +96,18 @@ pub(super) fn refuse(
         Excess::Command(limit) => {
             Failure::err(format!("a command has at most {limit} bytes: divide it"))
         }
-    };
+    }
+}
+
+/// Answers a command that is not even looked up.
+pub(super) fn refuse(
+    context: &mut Context<'_>,
+    args: &Args,
+    failure: Failure,
+    replies: &mut Replies,
+) {
+    replies.meter().begin(args.all());
+    let before = begin(context.session);
     let failure = refused(context, args, failure);
     finish(context, before, Err(failure), replies);
 }
@@ -198,7 +202,6 @@ fn push_messages(session: &Session, protocol: Protocol, replies: &mut Replies) {
 pub(super) fn run(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {
     let last = &mut context.session.last_found;
     let command = context.table.find_from(last, args.bytes(0));
-    let command = command.filter(|command| !is_disabled(context, command));
     if let Some(command) = command
         && !context.session.transaction.is_running()
     {
@@ -335,13 +338,6 @@ fn row(command: Option<&'static Spec>, args: &Args) -> Result<&'static Spec, Fai
     } else {
         Err(Failure::arity(&format!("{}|{}", command.name, row.name)))
     }
-}
-
-/// Whether the operator has taken a command from clients.
-fn is_disabled(context: &Context<'_>, command: &Spec) -> bool {
-    let mut names = context.node.profile().server.disabled_commands.iter();
-    names.any(|name| name.eq_ignore_ascii_case(command.name))
-        && !(context.node.settings().is_importing() && context.session.is_prompt())
 }
 
 /// The error of a command that needs the node's data, while that is not there.

@@ -35,6 +35,7 @@ pub mod access;
 pub mod answer;
 pub mod client_filter;
 pub mod client_record;
+pub mod command_names;
 pub mod connection;
 pub mod data_types;
 pub mod driver;
@@ -92,6 +93,9 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 /// How often the server looks whether the import of its start has ended.
 const IMPORT_POLL: Duration = Duration::from_millis(10);
 
+/// Most connections to the port of that import, which itself opens only a few.
+const IMPORT_CONNECTIONS_MAX: usize = 64;
+
 /// Serves the commands of `table` on `listener`, if there is one, and on the node's port for
 /// clients with TLS, if there is one, until the node begins to stop.
 pub async fn serve_table(
@@ -126,6 +130,7 @@ pub async fn serve_table(
         handle.clone(),
         Arc::clone(&shared),
     )));
+    tasks.spawn(own_task(serve_import(handle.clone(), Arc::clone(&shared))));
     let warnings = Limiter::default();
     let mut connections = JoinSet::new();
     let mut sentinel = SentinelPort::of(&handle);
@@ -218,6 +223,40 @@ async fn follow_limits(node: &Handle, shared: &ServerState) {
         Box::new(|node, limits| node.operator().limit_data(limits)),
     );
     shared.data_limits.follow(node).await;
+}
+
+/// Serves the port through which the program imports data at its start, and closes it afterwards. So
+/// the import needs no plain port for clients, and no command is disabled or renamed for it.
+async fn serve_import(node: Handle, shared: Arc<ServerState>) {
+    let listener = node
+        .settings()
+        .program()
+        .and_then(|program| program.take_import_listener());
+    let Some(listener) = listener else { return };
+    let mut connections = JoinSet::new();
+    while node.settings().is_importing() {
+        while connections.try_join_next().is_some() {}
+        match timeout(IMPORT_POLL, listener.accept()).await {
+            Ok(Ok((stream, addr))) if connections.len() < IMPORT_CONNECTIONS_MAX => {
+                let Ok(local_addr) = prepare_socket(&stream, addr) else {
+                    continue;
+                };
+                shared.access.admits_clients().await;
+                let registration =
+                    shared.register(addr, local_addr, node.lifecycle().stopping().child_token());
+                let connection = Connection::new(
+                    stream,
+                    None,
+                    node.clone(),
+                    Arc::clone(&shared),
+                    registration,
+                );
+                connections.spawn(own_task(connection.on_import_port().serve()));
+            }
+            Ok(Err(_)) => tokio::time::sleep(ACCEPT_PAUSE).await,
+            Ok(Ok(_)) | Err(_) => {}
+        }
+    }
 }
 
 /// Has the node call the server: for its records and counters, turns, and the questions of members.

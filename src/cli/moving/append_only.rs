@@ -28,15 +28,21 @@ fn postponed(at_ms: u64) -> u64 {
     at_ms.saturating_add(SHIFT_MS).min(i64::MAX.unsigned_abs())
 }
 
-pub async fn replay(paths: &[PathBuf], node: &Endpoint, room: &Path) -> Result {
+/// A Redis logs a renamed command under its new name: `aliases` has each with its usual name.
+pub async fn replay(
+    paths: &[PathBuf],
+    node: &Endpoint,
+    room: &Path,
+    aliases: &[(String, String)],
+) -> Result {
     with_scratch_node(Config::local(), room, async |scratch| {
-        play(paths, scratch).await.after(UNWRITTEN)?;
+        play(paths, scratch, aliases).await.after(UNWRITTEN)?;
         copy(scratch, node).await
     })
     .await
 }
 
-async fn play(paths: &[PathBuf], scratch: &Endpoint) -> Result {
+async fn play(paths: &[PathBuf], scratch: &Endpoint, aliases: &[(String, String)]) -> Result {
     let (mut destination, mut count) = (ImportDestination::connect(scratch, false).await?, 0);
     for path in paths {
         let mut pass = FilePass::open(path, "playing")?;
@@ -53,6 +59,9 @@ async fn play(paths: &[PathBuf], scratch: &Endpoint) -> Result {
         let (mut held, mut is_open) = (Vec::new(), false);
         while let Some(mut command) = pass.command()? {
             command[0] = command[0].to_ascii_lowercase().into();
+            if let Some((_, usual)) = aliases.iter().find(|(alias, _)| command[0] == *alias) {
+                command[0] = usual.clone().into();
+            }
             match &command[0][..] {
                 b"multi" => is_open = true,
                 b"exec" => is_open = false,

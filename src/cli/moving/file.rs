@@ -16,7 +16,13 @@ use super::pass::FilePass;
 use crate::cli::failure::{ExitContext, Result};
 
 /// Imports an RDB file, an append-only file, or those in a directory. A scratch node may need `room`.
-pub async fn import_files(path: &Path, node: &Endpoint, merges: bool, room: &Path) -> Result {
+pub async fn import_files(
+    path: &Path,
+    node: &Endpoint,
+    merges: bool,
+    room: &Path,
+    aliases: &[(String, String)],
+) -> Result {
     let paths = files_of(path)?;
     let path = &paths[0];
     let mut pass = FilePass::open(path, "checking")?;
@@ -32,7 +38,7 @@ pub async fn import_files(path: &Path, node: &Endpoint, merges: bool, room: &Pat
         }
     }
     if pass.command().after(UNWRITTEN)?.is_some() || paths.len() > 1 {
-        return replay(&paths, node, room).await;
+        return replay(&paths, node, room, aliases).await;
     }
     pass.check_end().after(UNWRITTEN)?;
     destination.select(0).await?;

@@ -55,7 +55,7 @@ pub fn import(node: &Endpoint, args: &ImportArgs) -> Result<u8> {
         }
         let room = std::env::temp_dir();
         runtime.block_on(unless_ended(
-            import_files(Path::new(&args.source), node, args.merge, &room),
+            import_files(Path::new(&args.source), node, args.merge, &room, &[]),
             "",
         ))?;
         return Ok(0);

@@ -1,13 +1,39 @@
-//! The directive `user`, which says who may do what.
+//! The directives that say who may do what: `user` and `rename-command`.
 
 use std::sync::Arc;
 
+use netdb_commands::has_command;
 use netdb_config::Password;
 
-use super::directives::Directive;
+use super::directives::{Directive, Directives};
 use crate::cli::failure::Result;
 use crate::cli::settings::StartSettings;
 use crate::cli::settings::live::AclFile;
+
+/// The new names of commands, each with its usual name. The usual names are disabled as a setting.
+pub fn aliases(directives: &Directives) -> Result<Vec<(String, String)>> {
+    let (mut aliases, mut gone) = (Vec::<(String, String)>::new(), Vec::new());
+    for directive in directives
+        .all()
+        .iter()
+        .filter(|one| one.name == "rename-command")
+    {
+        let [old, new] = &directive.values[..] else {
+            return Err(directive.refused("it takes a command and its new name, or \"\""));
+        };
+        let (old, new) = (old.to_ascii_lowercase(), new.to_ascii_lowercase());
+        let earlier = aliases.extract_if(.., |(alias, _)| *alias == old).next();
+        let usual = earlier.map_or(old, |(_, usual)| usual);
+        gone.push(usual.clone());
+        if has_command(&new) && !gone.contains(&new)
+            || aliases.iter().any(|(alias, _)| *alias == new)
+        {
+            return Err(directive.refused("another command has the new name already"));
+        }
+        aliases.extend((!new.is_empty()).then_some((new, usual)));
+    }
+    Ok(aliases)
+}
 
 /// Gives a start the users of these directives.
 pub fn add_users(plan: &mut StartSettings, users: &[Directive]) -> Result {

@@ -6,8 +6,22 @@ use std::io::{self, BufRead, BufReader};
 use std::os::unix::process::CommandExt;
 use std::process::{Command, Stdio};
 
+use super::directives::Directives;
 use crate::cli::failure::{ExitContext, FAILED, Result};
 use crate::cli::remote::say;
+
+/// Whether the node is to go into the background. Under systemd it stays, as Redis does.
+pub fn is_wanted(directives: &mut Directives) -> Result<bool> {
+    let mode = directives
+        .last_value("supervised")
+        .map(str::to_ascii_lowercase);
+    let is_supervised = matches!(mode.as_deref(), Some("systemd" | "auto"))
+        && std::env::var_os("NOTIFY_SOCKET").is_some();
+    if is_supervised {
+        directives.take("supervised");
+    }
+    Ok(directives.is_on("daemonize")?.unwrap_or(false) && !is_supervised)
+}
 
 /// Starts the node in the background, and shows what it says until it is ready or has failed.
 pub fn start(args: &[OsString]) -> Result<u8> {

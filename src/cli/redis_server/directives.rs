@@ -2,6 +2,7 @@
 
 use std::ffi::OsString;
 use std::fmt::Display;
+use std::io;
 use std::path::{Path, PathBuf};
 
 use netdb_config::{Knob, Place, Shape};
@@ -12,7 +13,7 @@ use crate::cli::failure::{ExitError, Result};
 use crate::cli::settings::files;
 
 /// Most files that are read. A file that includes itself ends here.
-const FILES_MAX: usize = 64;
+const FILES_MAX: usize = 256;
 
 /// One line of a file, one flag with its values, or one variable.
 pub struct Directive {
@@ -98,7 +99,7 @@ impl Directives {
         Ok(())
     }
 
-    fn add_file(&mut self, path: &Path) -> Result {
+    pub fn add_file(&mut self, path: &Path) -> Result {
         self.files += 1;
         if self.files > FILES_MAX {
             return Err(usage!(
@@ -141,18 +142,10 @@ impl Directives {
         let dir = self.all.iter().rfind(|one| one.name == "dir");
         let path =
             Path::new(dir.map_or(Ok("."), Directive::only_value)?).join(directive.only_value()?);
-        let pattern = path.file_name().unwrap_or_default().as_encoded_bytes();
-        if !pattern.iter().any(|byte| b"*?[".contains(byte)) {
+        if !has_wildcard(directive.only_value()?.as_bytes()) {
             return self.add_file(&path);
         }
-        let matching = path
-            .with_file_name("")
-            .read_dir()
-            .map_err(|error| directive.refused(error))?
-            .flatten()
-            .filter(|entry| glob::matches(pattern, entry.file_name().as_encoded_bytes()));
-        let mut paths = Vec::from_iter(matching.map(|entry| entry.path()));
-        paths.sort();
+        let paths = matching(&path).map_err(|error| directive.refused(error))?;
         paths.iter().try_for_each(|path| self.add_file(path))
     }
 
@@ -187,6 +180,32 @@ impl Directives {
         &self.all
     }
 
+    pub fn all_mut(&mut self) -> &mut [Directive] {
+        &mut self.all
+    }
+
+    /// The only value of the directive of that name that counts.
+    pub fn last_value(&self, name: &str) -> Option<&str> {
+        self.all
+            .iter()
+            .rfind(|one| one.name == name)?
+            .only_value()
+            .ok()
+    }
+
+    /// Adds the flags in a variable.
+    pub fn add_flags_of(&mut self, variable: &str, text: &str) -> Result {
+        let words = words_of(text.as_bytes()).map_err(|why| ExitError::usage(why).of(variable))?;
+        let first = self.all.len();
+        self.add_arguments(&Vec::from_iter(words.into_iter().map(OsString::from)))?;
+        for directive in &mut self.all[first..] {
+            if let Place::Variable(flag) = &mut directive.place {
+                *flag = format!("{variable} ({flag})");
+            }
+        }
+        Ok(())
+    }
+
     /// Adds the directive that a variable stands for.
     pub fn add_variable(&mut self, variable: &str, name: &str, value: &str) {
         self.all.push(Directive {
@@ -197,8 +216,38 @@ impl Directives {
     }
 }
 
+fn has_wildcard(text: &[u8]) -> bool {
+    text.iter().any(|byte| b"*?[".contains(byte))
+}
+
+/// The files that a pattern names, in the order of their names. As in a shell, a wildcard does not
+/// match the dot of a hidden file, such as an editor's copy.
+fn matching(pattern: &Path) -> io::Result<Vec<PathBuf>> {
+    let mut found = vec![PathBuf::from(".")];
+    for part in pattern {
+        let wanted = part.as_encoded_bytes();
+        if !has_wildcard(wanted) {
+            found.iter_mut().for_each(|path| path.push(part));
+            continue;
+        }
+        for folder in std::mem::take(&mut found).iter().filter(|it| it.is_dir()) {
+            for entry in folder.read_dir()? {
+                let name = entry?.file_name();
+                let is_hidden =
+                    name.as_encoded_bytes().starts_with(b".") && !wanted.starts_with(b".");
+                if !is_hidden && glob::matches(wanted, name.as_encoded_bytes()) {
+                    found.push(folder.join(name));
+                }
+            }
+        }
+    }
+    found.retain(|path| path.is_file());
+    found.sort();
+    Ok(found)
+}
+
 /// The words of a line, with Redis's quotes.
-pub fn words_of(line: &[u8]) -> Result<Vec<String>, &'static str> {
+fn words_of(line: &[u8]) -> Result<Vec<String>, &'static str> {
     split_args(line)
         .map_err(|_| "its quotes are not balanced")?
         .into_iter()

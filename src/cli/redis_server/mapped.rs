@@ -22,7 +22,11 @@ const RENAMED: [(&str, &str, Spelling); 17] = [
     ("appendfsync", "durability", fsync),
     ("availability-zone", "zone", own),
     ("log-format", "log_format", |text| {
-        own(if text == "json" { text } else { "human" })
+        own(if text.eq_ignore_ascii_case("json") {
+            text
+        } else {
+            "human"
+        })
     }),
     ("logfile", "log_file", |path| {
         own(if path == "/dev/stdout" { "" } else { path })
@@ -30,18 +34,10 @@ const RENAMED: [(&str, &str, Spelling); 17] = [
     ("loglevel", "log", log_filter),
     ("maxclients", "clients_max", own),
     ("maxmemory", "maxmemory", bytes),
-    ("maxmemory-clients", "client_memory", |text| {
-        bytes(if text == "0" { "" } else { text })
-    }),
+    ("maxmemory-clients", "client_memory", bytes),
     ("min-replicas-to-write", "write", strict),
     ("min-slaves-to-write", "write", strict),
-    ("proto-max-bulk-len", "argument_max", |text| {
-        bytes(if ["512mb", "536870912"].contains(&text) {
-            ""
-        } else {
-            text
-        })
-    }),
+    ("proto-max-bulk-len", "argument_max", bytes),
     ("timeout", "client_timeout", seconds),
     ("tls-ca-cert-file", "tls_ca", own),
     ("tls-cert-file", "tls_cert", own),
@@ -60,6 +56,7 @@ pub fn settings(mut directives: Directives, environment: &Environment) -> Result
     if let Some(dir) = directives.take("dir") {
         std::env::set_current_dir(dir.only_value()?).map_err(|error| dir.refused(error))?;
     }
+    let aliases = access::aliases(&directives)?;
     let (ports, users) = (
         RedisPorts::take(&mut directives)?,
         directives.take_all("user"),
@@ -83,6 +80,7 @@ pub fn settings(mut directives: Directives, environment: &Environment) -> Result
     }
     let (mut settings, file) = settings::above_environment(given, None, environment)?;
     let further_clients = ports.fill(&mut settings);
+    notes.extend(ports.fit_tls(&mut settings));
     if settings.tls_client.is_some()
         && settings.tls_ca.is_none()
         && settings.tls_auth_clients != Some(AuthClients::No)
@@ -103,7 +101,9 @@ pub fn settings(mut directives: Directives, environment: &Environment) -> Result
     settings.protected_mode.get_or_insert(true);
     settings.no_repl = Some(true);
     let mut plan = settings::complete(settings, file, environment)?;
+    notes.append(&mut plan.notes);
     access::add_users(&mut plan, &users)?;
+    plan.config.server.command_aliases = aliases;
     Ok(StartSettings {
         notes,
         further_clients,
@@ -124,7 +124,7 @@ fn layer_of(same: &[Directive]) -> Result<Option<Settings>> {
                 Knob::by_key(key),
                 spelling(directive.only_value()?).map_err(|why| directive.refused(why))?,
             ),
-            (_, "rename-command", [command, new]) if new.is_empty() => {
+            (_, "rename-command", [command, _]) => {
                 (Knob::by_key("disable_command"), command.clone())
             }
             (_, "sentinel", [] | [_, _, ..]) => return Err(directive.refused(

@@ -7,9 +7,11 @@
 mod access;
 mod daemon;
 mod directives;
+mod fitting;
 mod mapped;
 mod persistence;
 mod ports;
+mod secrets;
 mod unmapped;
 mod variables;
 
@@ -47,15 +49,22 @@ pub fn run(args: &[OsString], environment: &Environment) -> Result<u8> {
         Some("-h" | "--help") => return say(HELP).map(|()| 0),
         _ => {}
     }
-    let mut directives = variables::directives(environment)?;
+    let (args, exposed) = secrets::hide(args, environment);
+    let (args, mut warnings) = (&args, Vec::from_iter(exposed));
+    let has_file = args
+        .first()
+        .is_some_and(|first| !first.as_encoded_bytes().starts_with(b"--"));
+    let mut directives = variables::directives(environment, has_file, &mut warnings)?;
     directives.add_arguments(args)?;
     let is_check = directives.take("check").is_some();
-    let is_daemon = directives.is_on("daemonize")?.unwrap_or(false);
-    if is_daemon && !is_check {
+    if daemon::is_wanted(&mut directives)? && !is_check {
         return daemon::start(args);
     }
     let pidfile = directives.word("pidfile")?;
+    warnings.extend(fitting::fit(&mut directives));
     let mut plan = mapped::settings(directives, environment)?;
+    warnings.extend(variables::check_password(&plan, environment)?);
+    plan.warnings.extend(warnings);
     if is_check {
         return check(&plan);
     }

@@ -52,6 +52,23 @@ impl RedisPorts {
         })
     }
 
+    /// Leaves out certificates that no port uses, as Redis does. Returns a note if TLS is not on all addresses.
+    pub fn fit_tls(&self, settings: &mut Settings) -> Option<String> {
+        match &settings.tls_client {
+            Some(address) => (self.tls != 0 && self.hosts.len() > 1).then(|| {
+                format!("tls-port is open on {address} only, not on the other addresses of bind")
+            }),
+            None if settings.tls_http == Some(true) => None,
+            None => {
+                settings.tls_key = None;
+                settings
+                    .tls_cert
+                    .take()
+                    .map(|_| "tls-cert-file has no effect: there is no tls-port".to_owned())
+            }
+        }
+    }
+
     /// Fills in the addresses, and returns the further ones for clients.
     pub fn fill(&self, settings: &mut Settings) -> Vec<HostPort> {
         let at = |host: &str, port| HostPort {

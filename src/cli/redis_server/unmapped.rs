@@ -30,8 +30,8 @@ const WITHOUT_EFFECT: [(&str, &str); 5] = [
     (
         "active* lazy* hash-* list-* set-* zset-* stream-* hll-* array-* lfu-* maxmemory-samples \
          maxmemory-eviction-tenacity hz dynamic-hz io-threads* jemalloc-* oom-score-* disable-thp tcp-* \
-         supervised syslog-* always-show-logo proc-title-template crash-* *cpulist latency-tracking* \
-         lua-* busy-reply-threshold acllog-max-len locale-collate ignore-warnings socket-mark-id \
+         always-show-logo proc-title-template crash-* *cpulist latency-tracking* \
+         lua-* acllog-max-len locale-collate ignore-warnings socket-mark-id \
          commandlog-* slowlog-entry-* log-timestamp-format hide-user-data-from-log max-new-* mptcp \
          extended-redis-compatibility prefetch-* lookahead key-memory-histograms tls-session-* \
          tls-prefer-server-ciphers tls-dh-params-file tls-auto-reload-interval",
@@ -52,8 +52,22 @@ pub fn note(directive: &Directive) -> Result<String> {
         ("replicaof" | "slaveof", "no one")
         | ("acl-pubsub-default", "resetchannels")
         | ("tls-auth-clients-user", "off") => "netdb does so anyway",
+        (
+            "replicaof" | "slaveof" | "tls-ciphers" | "tls-ciphersuites" | "tls-ca-cert-dir"
+            | "tls-key-file-pass" | "unixsocketgroup",
+            "",
+        ) => "it is empty",
         ("acl-pubsub-default", _) => {
             return refuse("give each user who needs channels the rule &*");
+        }
+        ("supervised", _) => {
+            "netdb tells systemd whenever NOTIFY_SOCKET is set, and no other supervisor"
+        }
+        ("syslog-enabled" | "syslog-ident" | "syslog-facility", _) => {
+            "the log goes to standard error or to logfile"
+        }
+        ("lua-time-limit" | "busy-reply-threshold", _) => {
+            "SCRIPT KILL works at any time, and script-timeout ends a script"
         }
         ("tls-ciphers" | "tls-ciphersuites", _) => {
             return refuse("netdb has only ciphers with forward secrecy and AEAD; leave it out");

@@ -77,19 +77,36 @@ pub fn key(path: &Path, warnings: &mut Vec<String>) -> Result<Secret> {
     cluster_key(&bytes).map_err(|problem| wrong(WHAT, path, problem))
 }
 
-/// Reads a password: the first line of the file, however it was saved. A file that is not text is
-/// taken as its bytes.
+/// Reads a password: the first line of the file, however it was saved, without the blanks behind it.
+/// A file that is not text is taken as its bytes.
 ///
 /// # Errors
 /// A usage error: the file cannot be read, or has no password in its first line.
 pub fn password(path: &Path) -> Result<Secret> {
+    first_line(path, |line| match str::from_utf8(line) {
+        Ok(text) => text
+            .split('\r')
+            .next()
+            .unwrap_or_default()
+            .trim_ascii_end()
+            .as_bytes(),
+        Err(_) => line,
+    })
+}
+
+/// The same with the blanks: the same file must give the same key in every release.
+pub fn passphrase(path: &Path) -> Result<Secret> {
+    first_line(path, |line| line)
+}
+
+fn first_line(path: &Path, trim: fn(&[u8]) -> &[u8]) -> Result<Secret> {
     const WHAT: &str = "password file";
     let bytes = read_text(WHAT, path, KEY_FILE_BYTES_MAX)?;
     let line = bytes
         .split(|byte| *byte == b'\n')
         .next()
         .unwrap_or_default();
-    let line = line.strip_suffix(b"\r").unwrap_or(line);
+    let line = trim(line.strip_suffix(b"\r").unwrap_or(line));
     match line.len() {
         0 => Err(wrong(
             WHAT,

@@ -1,6 +1,7 @@
 //! What clients change beside the node: the filter of the log, the configuration file, and the file
 //! of users.
 
+use std::net::SocketAddr;
 use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -11,6 +12,7 @@ use netdb_config::{Knob, Place, Secret, Settings, Sources};
 use netdb_runtime::saving::Saver;
 use netdb_runtime::{Program, UsersFile};
 use parking_lot::Mutex;
+use tokio::net::TcpListener;
 
 use super::last_start::StartRecord;
 use super::{StartSettings, files};
@@ -30,6 +32,9 @@ pub struct NodeProcess {
     /// Further sockets for clients, until the server takes them.
     listeners: Mutex<Vec<OwnedFd>>,
     is_importing: AtomicBool,
+    /// The port for that import, until the server takes it.
+    import_listener: Mutex<Option<TcpListener>>,
+    import_addr: Option<SocketAddr>,
     /// The records of the last start; none for a node in memory.
     password: Option<StartRecord>,
     users: Option<StartRecord>,
@@ -41,7 +46,7 @@ impl NodeProcess {
         filter: FilterHandle,
         filter_text: &str,
         listeners: Vec<OwnedFd>,
-        is_importing: bool,
+        import_listener: Option<TcpListener>,
         directory: Option<&Path>,
     ) -> Self {
         // A `redis.conf` from which the last user was removed still says who the users are.
@@ -56,7 +61,9 @@ impl NodeProcess {
             filter,
             filter_text: filter_text.to_owned().into(),
             listeners: listeners.into(),
-            is_importing: is_importing.into(),
+            is_importing: import_listener.is_some().into(),
+            import_addr: import_listener.as_ref().and_then(|it| it.local_addr().ok()),
+            import_listener: import_listener.into(),
             password: directory.map(|directory| StartRecord::of_password(directory, password)),
             users: directory.map(|directory| StartRecord::of_users(directory, users)),
         }
@@ -117,6 +124,14 @@ impl Program for NodeProcess {
 
     fn is_importing(&self) -> bool {
         self.is_importing.load(Ordering::Acquire)
+    }
+
+    fn take_import_listener(&self) -> Option<TcpListener> {
+        self.import_listener.lock().take()
+    }
+
+    fn import_addr(&self) -> Option<SocketAddr> {
+        self.import_addr.filter(|_| self.is_importing())
     }
 
     fn has_new_password(&self) -> bool {

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use netdb_client::tls::Certificates;
 use netdb_config::{
-    Config, HostPort, KNOBS, KeySource, Listen, Password, PasswordSource, Settings, Storage,
+    Config, HostPort, KNOBS, KeySource, Listen, Password, PasswordSource, Place, Settings, Storage,
 };
 use netdb_repl::History;
 
@@ -144,7 +144,7 @@ pub fn complete(
         .map(files::password)
         .transpose()?;
     Ok(StartSettings {
-        notes: Vec::new(),
+        notes: Vec::from_iter(password_note(&settings)),
         further_clients: Vec::new(),
         sentinel_password: sentinel_password.map(|secret| Password::hashed(&secret.0)),
         data_of_redis: data_of_redis(&config.storage),
@@ -157,6 +157,21 @@ pub fn complete(
         history: history(environment),
         warnings,
     })
+}
+
+/// Names a variable that gives the password: it may come from a file of variables for another program.
+fn password_note(settings: &Settings) -> Option<String> {
+    let mut sources = settings.sources.iter();
+    match &sources
+        .find(|given| matches!(given.key, "password" | "password_file"))?
+        .place
+    {
+        // The flags of `redis-server` have such a place too.
+        Place::Variable(name) if !name.starts_with("--") => Some(format!(
+            "the password for clients comes from the variable {name}"
+        )),
+        _ => None,
+    }
 }
 
 /// Expands `~`: shells leave it in `--data=~/netdb`, and files and variables have no shell.

@@ -14,6 +14,7 @@ use netdb_lua::{Interpreter, Script, ScriptError, ScriptFlags, ScriptHost};
 use netdb_resp::{Protocol, Value};
 use netdb_runtime::{Handle, aside};
 use netdb_server::access::rights::CommandCall;
+use netdb_server::command_names::resolve;
 use netdb_server::driver::Driver;
 use netdb_server::failure::{Code, Failure};
 use netdb_server::monitoring::Meter;
@@ -27,6 +28,8 @@ use crate::rows::flags;
 
 /// Flags of commands that need a connection, or do what cannot be taken back with a killed script.
 const REFUSED: CommandFlags = flags!(NOSCRIPT | NO_MULTI);
+
+const UNKNOWN: &str = "ERR Unknown Redis command called from script";
 
 /// How much memory some work with an interpreter needs.
 pub(super) enum MemoryNeed {
@@ -173,9 +176,7 @@ impl ScriptCaller {
     /// Refuses what no user may do in this script.
     fn check(&self, command: &[Bytes]) -> Result<(), &'static str> {
         let call = CommandCall::of(self.shared().table, command);
-        let row = call
-            .ok_or("ERR Unknown Redis command called from script")?
-            .row;
+        let row = call.ok_or(UNKNOWN)?.row;
         if !row.accepts(command.len()) {
             return Err("ERR Wrong number of args calling Redis command from script");
         }
@@ -276,7 +277,18 @@ impl ScriptClient {
 }
 
 impl ScriptHost for ScriptClient {
-    fn call(&mut self, command: Vec<Bytes>, protocol: Protocol) -> Value {
+    fn call(&mut self, mut command: Vec<Bytes>, protocol: Protocol) -> Value {
+        let driver = &self.caller.driver;
+        if resolve(
+            driver.node(),
+            driver.shared().table,
+            driver.session(),
+            &mut command,
+        )
+        .is_err()
+        {
+            return Value::error(UNKNOWN);
+        }
         if let Err(why) = self.caller.check(&command) {
             return Value::error(why);
         }

@@ -2,12 +2,14 @@
 //! of a pause.
 
 use bytes::{Bytes, BytesMut};
-use netdb_resp::{Decoded, RequestDecoder};
+use netdb_resp::{Decoded, ProtocolError, RequestDecoder};
 
 use super::pause::PauseScope;
 use super::replies::Replies;
 use super::waiting::Disconnect;
-use crate::execute::{execute, refuse};
+use crate::command_names::resolve;
+use crate::execute::{execute, refuse, too_large};
+use crate::failure::Failure;
 use crate::spec::{Args, CommandFlags, Context};
 
 /// The input is searched for an `EXEC` in copied pieces of this length: most transactions fit in one.
@@ -15,6 +17,17 @@ const SEARCHED_PIECE_BYTES: usize = 1024;
 
 /// The search ends after so many pieces. A longer transaction takes more time than a round trip.
 const SEARCHED_PIECES_MAX: usize = 1024;
+
+/// Gives a command that was just decoded its usual name. Returns why it cannot run, if so.
+pub(super) fn resolve_name(
+    context: &Context<'_>,
+    next: &mut Result<Option<Decoded>, ProtocolError>,
+) -> Option<Failure> {
+    let Ok(Some(Decoded::Command(command))) = next else {
+        return None;
+    };
+    resolve(context.node, context.table, context.session, command).err()
+}
 
 /// The scope of the pause for which a command must wait, if it must.
 pub(super) fn pause_for(context: &Context<'_>, decoded: &Decoded) -> Option<PauseScope> {
@@ -96,11 +109,12 @@ pub(super) fn is_bare_multi(decoded: &Decoded, decoder: &RequestDecoder, input: 
 pub(super) fn answer(
     context: &mut Context<'_>,
     decoded: Decoded,
+    refusal: Option<Failure>,
     replies: &mut Replies,
 ) -> Option<Disconnect> {
-    let (args, excess) = match decoded {
-        Decoded::Command(args) => (args, None),
-        Decoded::Refused(args, excess) => (args, Some(excess)),
+    let (args, refusal) = match decoded {
+        Decoded::Command(args) => (args, refusal),
+        Decoded::Refused(args, excess) => (args, Some(too_large(context, excess))),
     };
     let args = Args::new(args);
     // A browser can be made to send any bytes after these words, so a connection that begins an
@@ -109,8 +123,8 @@ pub(super) fn answer(
         context.shared.stats.http_dropped.one();
         return Some(Disconnect::Http);
     }
-    match excess {
-        Some(excess) => refuse(context, &args, excess, replies),
+    match refusal {
+        Some(failure) => refuse(context, &args, failure, replies),
         None => execute(context, args, replies),
     }
     context.session.closing.then_some(Disconnect::Closed)

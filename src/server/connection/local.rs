@@ -12,6 +12,7 @@ use netdb_config::USER_DEFAULT;
 use netdb_resp::{Protocol, Value};
 use netdb_runtime::{Handle, LocalCommands, LocalFailure};
 
+use crate::command_names::resolve;
 use crate::connection::session::Session;
 use crate::driver::Driver;
 use crate::failure::{Code, Failure};
@@ -39,14 +40,17 @@ pub async fn run(
     let needs_certificate = shared.access.word() == "certificate";
     let mut driver = Driver::new(&node, &shared, session);
     let mut replies = Vec::with_capacity(asked.commands.len());
-    for command in asked.commands {
+    for mut command in asked.commands {
         let is_auth = |name: &Bytes| name.eq_ignore_ascii_case(b"auth");
         let is_stranger = needs_certificate && driver.session().user_name() == USER_DEFAULT;
-        let result = if is_stranger && !command.first().is_some_and(is_auth) {
-            Err(Failure::new(NO_CERTIFICATE))
-        } else {
-            shared.exec_lock.steps(driver.value(command)).await
-        };
+        let result =
+            if let Err(failure) = resolve(&node, shared.table, driver.session(), &mut command) {
+                Err(failure)
+            } else if is_stranger && !command.first().is_some_and(is_auth) {
+                Err(Failure::new(NO_CERTIFICATE))
+            } else {
+                shared.exec_lock.steps(driver.value(command)).await
+            };
         replies.push(result.map_err(|failure| LocalFailure {
             needs_login: failure.code() == Code::NoAuth,
             line: failure.line().to_owned(),

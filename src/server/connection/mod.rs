@@ -61,7 +61,7 @@ use crate::transaction::exec;
 use crate::transaction::exec_lock::ALONE_PAUSE;
 use backlog::Backlog;
 use client_memory::{Account, AnswerAccount, SessionMemory};
-use decoded::{answer, follows, is_bare_multi, pause_for};
+use decoded::{answer, follows, is_bare_multi, pause_for, resolve_name};
 use lookahead::{Lookahead, PIPELINE_BYTES_MIN};
 use pause::PauseScope;
 use replies::Replies;
@@ -108,6 +108,8 @@ pub(super) struct Connection {
     lookahead: Lookahead,
     /// The command that a pause or earlier decisions hold back.
     held: Option<Decoded>,
+    /// Why the last decoded command cannot run under its name.
+    name_refusal: Option<Failure>,
     /// The error in the input that a transaction holds back.
     held_error: Option<ProtocolError>,
     replies: Replies,
@@ -169,6 +171,7 @@ impl Connection {
             replies: Replies::measured_by(meter),
             lookahead: Lookahead::default(),
             held: None,
+            name_refusal: None,
             held_error: None,
             is_amid_message: false,
             since_yield: 0,
@@ -177,6 +180,12 @@ impl Connection {
             end: None,
             _registration: registration,
         }
+    }
+
+    /// The same connection, for the program's own import only.
+    pub(super) fn on_import_port(mut self) -> Self {
+        self.session.is_on_import_port = true;
+        self
     }
 
     /// Serves the client until either side ends it.
@@ -445,7 +454,11 @@ impl Connection {
             self.decoder.restrict(is_stranger);
             let admit = |bytes| self.account.admit(bytes);
             let next = match (self.held.take(), self.held_error.take()) {
-                (None, None) => self.decoder.decode_within(&mut self.input, admit),
+                (None, None) => {
+                    let mut next = self.decoder.decode_within(&mut self.input, admit);
+                    self.name_refusal = resolve_name(&context, &mut next);
+                    next
+                }
                 (held, error) => error.map_or(Ok(held), Err),
             };
             let is_running = context.session.transaction.is_running();
@@ -470,7 +483,7 @@ impl Connection {
                         exec::detach(&mut context, replies);
                     }
                     self.account.read();
-                    self.end = answer(&mut context, decoded, replies);
+                    self.end = answer(&mut context, decoded, self.name_refusal.take(), replies);
                     executed += 1;
                 }
                 Err(error) if is_running => {

@@ -53,6 +53,8 @@ pub struct Session {
     pub tracer: Option<Arc<ScriptTracer>>,
     /// Whether a script sends the commands. Then none of them waits for other clients.
     pub is_scripted: bool,
+    /// Whether the client came through the port of the program's own import, which serves nobody else.
+    pub is_on_import_port: bool,
     /// Whether the client speaks TLS.
     pub is_encrypted: bool,
     /// No further command is read. The replies to earlier commands are sent, then the connection is
@@ -124,6 +126,7 @@ impl Session {
             refusals: None,
             tracer: None,
             is_scripted: false,
+            is_on_import_port: false,
             is_encrypted: false,
             closing: false,
             last_command: "NULL",

@@ -2,7 +2,7 @@
 
 use std::fs::{self, File};
 use std::io::{Read, Write};
-use std::os::unix::net::UnixStream;
+use std::os::unix::net::{UnixDatagram, UnixStream};
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Child, Command};
@@ -25,7 +25,7 @@ impl Drop for RedisServer {
 fn command(volume: &Path, line: &str) -> Command {
     let (variables, words): (Vec<_>, _) = line
         .split_whitespace()
-        .partition(|word| word.starts_with("REDIS_"));
+        .partition(|word| word.starts_with(char::is_uppercase) && word.contains('='));
     let mut command = netdb(words);
     command
         .arg0("redis-server")
@@ -106,7 +106,8 @@ fn what_cannot_be_done_is_refused_with_the_way_to_do_it() {
     for (mut command, part) in [
         (as_redis("--replicaof 127.0.0.1 1"), "--seed"),
         (as_redis("REDIS_REPLICATION_MODE=slave"), "--seed"),
-        (as_redis("--rename-command CONFIG hidden"), "rename-command"),
+        (as_redis("--rename-command CONFIG get"), "has the new name"),
+        (as_redis("ALLOW_EMPTY_PASSWORD=no"), "REDIS_PASSWORD"),
         (as_redis("--requirepas hidden"), "did you mean requirepass"),
         (as_redis("--tls-protocols TLSv1.1"), "TLSv1.2"),
         (as_redis("circle.conf"), "in a circle"),
@@ -221,4 +222,103 @@ fn only_the_edits_of_users_take_effect() {
         "",
         &[("AUTH app two\twords", "WRONGPASS"), ("AUTH made p", "OK")],
     );
+}
+
+#[test]
+fn a_renamed_command_has_only_its_new_name_and_no_twin() {
+    let volume = TempDir::new().unwrap();
+    let logged = "*2\r\n$2\r\nUP\r\n$3\r\nold\r\n";
+    fs::write(volume.path().join("appendonly.aof"), logged).unwrap();
+    let (server, _) = answers(
+        volume.path(),
+        "--appendonly yes --requirepass sesame --rename-command KEYS covert --rename-command INCR up",
+        &[
+            ("AUTH sesame", "OK"),
+            ("STRLEN old", "Integer(1)"),
+            ("INCR counter", "unknown command"),
+            ("EVAL return(redis.call('incr','counter')) 0", "Unknown"),
+            ("EVAL return(redis.call('up','counter')) 0", "Integer(1)"),
+            ("MULTI", "OK"),
+            ("UP counter", "QUEUED"),
+            ("EXEC", "Integer(2)"),
+            ("covert *", "counter"),
+            ("NETDB KEYS c", "the work of KEYS"),
+        ],
+    );
+    if cfg!(target_os = "linux") {
+        let shown = fs::read_to_string(format!("/proc/{}/cmdline", server.0.id())).unwrap();
+        assert!(
+            shown.contains("--port") && !shown.contains("sesame") && !shown.contains("covert"),
+            "{shown}"
+        );
+    }
+}
+
+#[test]
+fn the_volume_and_the_files_of_bitnami_are_read_as_its_image_does() {
+    let volume = TempDir::new().unwrap();
+    let write = |name, bytes: &[u8]| fs::write(volume.path().join(name), bytes).unwrap();
+    write("dump.rdb", b"REDIS0009\0\x01k\x03old\xff\0\0\0\0\0\0\0\0");
+    write(
+        "appendonly.aof",
+        b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$3\r\nnew\r\n",
+    );
+    write("overrides.conf", b"rename-command DEL ''");
+    let line = "REDIS_MOUNTED_CONF_DIR=. REDIS_PASSWORD=p";
+    let (_, log) = answers(
+        volume.path(),
+        line,
+        &[("AUTH p", "OK"), ("GET k", "new"), ("DEL k", "unknown")],
+    );
+    assert!(log.contains("from the variable REDIS_PASSWORD"), "{log}");
+    write(
+        "redis.conf",
+        b"requirepass mounted\nappendonly yes\ndaemonize yes",
+    );
+    let (_, log) = answers(
+        volume.path(),
+        line,
+        &[("AUTH mounted", "OK"), ("DEL k", "Integer(1)")],
+    );
+    assert!(log.contains("REDIS_PASSWORD has no effect"), "{log}");
+}
+
+#[test]
+fn what_starts_a_redis_starts_a_node() {
+    let volume = TempDir::new().unwrap();
+    let _systemd = UnixDatagram::bind(volume.path().join("notify")).unwrap();
+    let (mut server, log) = answers(
+        volume.path(),
+        "NOTIFY_SOCKET=notify --daemonize yes --supervised systemd --include none/*/*.conf \
+         --databases 1000 --proto-max-bulk-len 1GB --slowlog-max-len 100000 --maxmemory 4G \
+         --maxmemory-clients 5% --tls-protocols TLSv1.3 --tls-cert-file unused",
+        &[
+            ("SELECT 127", "OK"),
+            ("SELECT 128", "out of range"),
+            ("CONFIG GET maxmemory-clients", "200000000"),
+            ("CONFIG SET lua-time-limit 100", "OK"),
+        ],
+    );
+    assert_eq!(log.matches("higher than netdb allows").count(), 3, "{log}");
+    assert_eq!(server.0.try_wait().unwrap(), None);
+}
+
+#[test]
+fn a_volume_is_imported_without_a_plain_port() {
+    let volume = TempDir::new().unwrap();
+    let snapshot = b"REDIS0009\xfe\x14\0\x01k\x03old\xff\0\0\0\0\0\0\0\0";
+    fs::write(volume.path().join("dump.rdb"), snapshot).unwrap();
+    let log = File::create(volume.path().join("log")).unwrap();
+    let mut command = command(volume.path(), "--port 0 --unixsocket s --databases 32");
+    command.stdout(log.try_clone().unwrap()).stderr(log);
+    let _server = RedisServer(command.spawn().unwrap());
+    let ask = || {
+        let mut socket = UnixStream::connect(volume.path().join("s"))?;
+        socket.write_all(b"SELECT 20\r\nGET k\r\nQUIT\r\n")?;
+        std::io::read_to_string(socket)
+    };
+    eventually("the key is there", SOON, || match ask() {
+        Ok(said) if said.contains("old") => Ok(()),
+        other => Err(format!("{other:?}")),
+    });
 }
