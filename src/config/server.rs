@@ -20,7 +20,7 @@ pub const INTEGER_MAX: u64 = i64::MAX.unsigned_abs();
 const HOST_NAME_BYTES_MAX: usize = 253;
 
 /// The letters of the keyspace events that a node can publish.
-const EVENT_LETTERS: &str = "Ag$lshzxeKEtd";
+const EVENT_LETTERS: &str = "Ag$lshzxeKEtmdn";
 
 /// Who answers an addition to a number. Every addition counts either way.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -527,7 +527,6 @@ async fn changes_are_told_when_that_is_wanted() {
         "ERR CONFIG SET failed (possibly related to argument 'notify-keyspace-events') - ";
     for (words, why) in [
         ("Q", "Invalid event class character. Use 'Ag$lshzxeKEtmdn'."),
-        ("Em", "events of class 'm' are not told by this server"),
         ("K notify-keyspace-events E", "duplicate parameter"),
     ] {
         let set = format!("CONFIG SET notify-keyspace-events {words}");
@@ -577,6 +576,41 @@ async fn changes_are_told_when_that_is_wanted() {
     assert_eq!(other.call("SET a 1").await, Value::ok());
     let message = bulks(&["pmessage", "__key*", "__keyspace@0__:a", "set"]);
     assert_eq!(peer.receive().await, Some(message));
+}
+
+#[tokio::test]
+async fn new_and_missed_keys_have_events() {
+    let server = Server::with_defaults().await;
+    let (mut peer, mut other) = (server.connect().await, server.connect().await);
+    peer.call("PSUBSCRIBE __key*").await;
+    other.call("CONFIG SET notify-keyspace-events E$mn").await;
+    for (line, told) in [
+        ("GET a", &[("keymiss", "a")][..]),
+        ("SET a 1 XX", &[]),
+        ("SET a 1", &[("new", "a"), ("set", "a")]),
+        ("INCR a", &[("incrby", "a")]),
+        ("MGET a b", &[("keymiss", "b")]),
+        ("LPUSHX l x", &[]),
+        ("HSET h f v", &[("new", "h")]),
+        ("HGET h other", &[]),
+        ("RENAME h g", &[("new", "g")]),
+        (
+            "EVAL return(redis.call('llen','l')) 1 b",
+            &[("keymiss", "l")],
+        ),
+    ] {
+        other.call(line).await;
+        for (event, key) in told {
+            let message = bulks(&[
+                "pmessage",
+                "__key*",
+                &format!("__keyevent@0__:{event}"),
+                key,
+            ]);
+            assert_eq!(peer.receive().await, Some(message), "{line}");
+        }
+    }
+    peer.brings("PING y", "*2|$4|pong|$1|y|").await;
 }
 
 #[tokio::test]

@@ -67,6 +67,7 @@ fn here(
     row: &'static Spec,
     args: &mut Args,
 ) -> Result<Outcome, Failure> {
+    context.tell_misses(row, args);
     match row.body {
         Some(Body::InBatch(run)) => run(&context.in_batch(), args),
         Some(Body::Unlocked(run)) => run(context, args),

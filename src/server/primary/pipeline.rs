@@ -17,6 +17,7 @@ use netdb_config::CounterMode;
 use netdb_core::placement::PartitionId;
 
 use super::program::stored_keys;
+use crate::pubsub::keyspace_events::Events;
 use crate::spec::{Args, CommandFlags, Context, Pipelining, Spec};
 
 /// Most pending decisions whose replies may be long. Their length is not known before they have
@@ -157,6 +158,10 @@ impl DecisionPipeline {
         let (Some(last), Some(row)) = (self.last, row.filter(|row| row.accepts(args.len()))) else {
             return false;
         };
+        // The probe for a new key must see the decisions before it.
+        if context.events().has(Events::NEW) {
+            return false;
+        }
         let are_events_told = context.events().are_told();
         let is_queued = context.session.transaction.is_queueing() && !row.is(CommandFlags::AT_ONCE);
         let follows = if is_queued || matches!(row.name, "multi" | "exec") {

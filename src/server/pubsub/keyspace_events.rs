@@ -12,9 +12,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU16, Ordering};
 
 use bytes::Bytes;
-use netdb_core::object::Lapse;
+use netdb_core::object::{CollectionKind, Lapse};
 use netdb_node::change::{Change, SetExpiry};
-use netdb_node::request::{CollectionWrite, FieldFate, FieldWrite, Reply, Request};
+use netdb_node::request::{CollectionRead, CollectionWrite, FieldFate, FieldWrite, Reply, Request};
 use netdb_runtime::RequestBatch;
 use netdb_runtime::{Handle, Submitted, reply_of};
 use parking_lot::Mutex;
@@ -34,28 +34,18 @@ const LETTERS: &[(char, u16)] = &[
     ('e', Events::EVICTED),
     ('t', 1 << 7),
     ('d', 1 << 8),
+    ('n', Events::NEW),
     ('K', Events::BY_KEY),
     ('E', Events::BY_EVENT),
+    ('m', Events::MISSED),
 ];
 
-/// Redis's letters for events that are never published here: missed keys, and new keys.
-const UNTOLD: &[char] = &['m', 'n'];
-
-/// All classes: the letter `A`.
+/// All classes but new and missed keys: the letter `A`.
 const ALL: u16 = ((1 << 9) - 1) | Events::EXPIRED;
 
 /// The events to publish: a bit for each class and each form.
 #[derive(Debug, Default)]
 pub struct Events(AtomicU16);
-
-/// Why letters are not a valid setting.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum BadLetter {
-    /// Redis does not know the letter.
-    Unknown,
-    /// Redis knows the letter, but its events are not published here.
-    Untold(char),
-}
 
 impl Events {
     pub(crate) const GENERIC: u16 = 1;
@@ -65,20 +55,21 @@ impl Events {
     const BY_KEY: u16 = 1 << 9;
     const BY_EVENT: u16 = 1 << 10;
     const EXPIRED: u16 = 1 << 11;
+    pub(crate) const NEW: u16 = 1 << 12;
+    pub(crate) const MISSED: u16 = 1 << 13;
 
-    /// The bits for these letters.
-    pub fn parse(letters: &[u8]) -> Result<u16, BadLetter> {
+    /// The bits for these letters; none if one of them is unknown.
+    pub fn parse(letters: &[u8]) -> Option<u16> {
         let mut bits = 0;
         for byte in letters {
             let letter = char::from(*byte);
             bits |= match LETTERS.iter().find(|(known, _)| *known == letter) {
                 Some((_, bit)) => *bit,
                 None if letter == 'A' => ALL,
-                None if UNTOLD.contains(&letter) => return Err(BadLetter::Untold(letter)),
-                None => return Err(BadLetter::Unknown),
+                None => return None,
             };
         }
-        Ok(bits)
+        Some(bits)
     }
 
     pub(crate) fn bits(&self) -> u16 {
@@ -162,7 +153,12 @@ impl Events {
 
     /// Whether requests may have [events](Self::event_of).
     pub(crate) fn are_told(&self) -> bool {
-        self.telling(ALL & !Self::EXPIRED).is_some()
+        self.has(ALL & !Self::EXPIRED | Self::NEW)
+    }
+
+    /// Whether events of any of these classes are published.
+    pub(crate) fn has(&self, classes: u16) -> bool {
+        self.telling(classes).is_some()
     }
 
     /// The event to publish once a request is done; none if nothing is to be published.
@@ -195,9 +191,59 @@ impl Events {
             database,
             key: key.clone(),
             what,
+            probe: None,
+        })
+    }
+
+    /// The event `keymiss`, to publish once the [`probe`] of a key is answered.
+    pub(crate) fn missed_key(
+        self: &Arc<Self>,
+        node: &Handle,
+        database: u8,
+        key: Bytes,
+    ) -> KeyspaceEvent {
+        KeyspaceEvent {
+            events: Arc::clone(self),
+            node: node.clone(),
+            database,
+            key,
+            what: EventKind::Missed,
+            probe: None,
+        }
+    }
+
+    /// The event `new`, to publish once a write is done that has followed the [`probe`] of its key.
+    pub(crate) fn new_key(
+        self: &Arc<Self>,
+        node: &Handle,
+        database: u8,
+        key: Bytes,
+        probe: Submitted,
+    ) -> Option<KeyspaceEvent> {
+        let probe = match probe {
+            Submitted::Ready(reply) if reply == ABSENT => None,
+            Submitted::Ready(_) => return None,
+            pending => Some(Box::new(pending)),
+        };
+        Some(KeyspaceEvent {
+            what: EventKind::New,
+            probe,
+            ..self.missed_key(node, database, key)
         })
     }
 }
+
+/// Asks whether a stored key exists. Unlike `EXISTS`, it counts as no hit or miss in `INFO`.
+pub(crate) fn probe(key: Bytes) -> Request {
+    Request::Ask {
+        key,
+        kind: CollectionKind::Set,
+        ask: CollectionRead::Count,
+    }
+}
+
+/// The reply to a [`probe`] of a missing key. A key of another type than a set gives an error.
+const ABSENT: Reply = Reply::Number(0);
 
 fn channel(form: &str, database: u8, rest: &[u8]) -> Bytes {
     [format!("__{form}@{database}__:").as_bytes(), rest]
@@ -208,6 +254,10 @@ fn channel(form: &str, database: u8, rest: &[u8]) -> Bytes {
 /// What happens to a key.
 #[derive(Clone, Copy, Debug)]
 enum EventKind {
+    /// A write has made the key.
+    New,
+    /// A read has not found the key.
+    Missed,
     Generic(&'static str),
     String(&'static str),
     /// Elements were written, or went.
@@ -269,12 +319,17 @@ pub(crate) struct KeyspaceEvent {
     database: u8,
     key: Bytes,
     what: EventKind,
+    /// A pending probe, which must find no key.
+    probe: Option<Box<Submitted>>,
 }
 
 impl KeyspaceEvent {
     /// Publishes the event, if the reply says that the write took effect.
     fn tell(&self, reply: &Reply) {
         let is_done = match (reply, self.what) {
+            (reply, EventKind::Missed) => *reply == ABSENT,
+            (Reply::Stream(result), EventKind::New) => result.dot.is_some(),
+            (Reply::Fields(result), EventKind::New) => result.fates.contains(&FieldFate::Written),
             (Reply::Stored(_) | Reply::Fields(_), _) => true,
             (Reply::Deleted(dot), _) => dot.is_some(),
             (Reply::Changed(changed), EventKind::SetTooLate) => {
@@ -300,6 +355,8 @@ impl KeyspaceEvent {
                 .tell(&self.node, self.database, class, event, &self.key);
         };
         match self.what {
+            EventKind::New => return tell(Events::NEW, "new"),
+            EventKind::Missed => tell(Events::MISSED, "keymiss"),
             EventKind::Generic(event) => tell(Events::GENERIC, event),
             EventKind::String(event) => tell(Events::STRING, event),
             EventKind::Elements(data_type, event) => tell(data_type.event_class, event),
@@ -359,11 +416,13 @@ impl OrderedEvents {
         submitted: Submitted,
         event: Option<KeyspaceEvent>,
     ) -> Submitted {
-        let Some(event) = event else { return submitted };
+        let Some(mut event) = event else {
+            return submitted;
+        };
         batch.release();
         let mut last = self.last.lock();
         let before = last.take_if(is_pending);
-        if let (Submitted::Ready(reply), None) = (&submitted, &before) {
+        if let (Submitted::Ready(reply), None, None) = (&submitted, &before, &event.probe) {
             event.tell(reply);
             return submitted;
         }
@@ -376,7 +435,13 @@ impl OrderedEvents {
                 // Only the end counts: nothing is ever sent.
                 let _ = before.await;
             }
-            event.tell(&reply);
+            let is_due = match event.probe.take() {
+                Some(probe) => probe.wait().await == ABSENT,
+                None => true,
+            };
+            if is_due {
+                event.tell(&reply);
+            }
             drop(told);
             reply
         });
@@ -403,12 +468,12 @@ mod tests {
             ("E", "E"),
             ("g$lshzxetdKE", "AKE"),
             ("Ex", "xE"),
+            ("mEnK$", "$nKEm"),
         ] {
             events.set(Events::parse(letters.as_bytes()).unwrap());
             assert_eq!(events.letters(), shown, "{letters}");
         }
-        assert_eq!(Events::parse(b"KQ"), Err(BadLetter::Unknown));
-        assert_eq!(Events::parse(b"Em"), Err(BadLetter::Untold('m')));
+        assert_eq!(Events::parse(b"KQ"), None);
     }
 
     #[test]

@@ -20,7 +20,7 @@ impl SharedValue for EventBits {
 
     fn of_text(text: &str) -> Self {
         let letters = text.bytes().take_while(|letter| *letter != b' ');
-        let known = letters.filter_map(|letter| Events::parse(&[letter]).ok());
+        let known = letters.filter_map(|letter| Events::parse(&[letter]));
         Self(known.fold(0, |all, bits| all | bits))
     }
 

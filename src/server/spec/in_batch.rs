@@ -9,6 +9,7 @@ use netdb_runtime::Submitted;
 use super::{BatchContext, Context};
 use crate::failure::Failure;
 use crate::outcome::Outcome;
+use crate::pubsub::keyspace_events::Events;
 
 impl<'a> BatchContext<'_, 'a> {
     /// Releases the shard lock, before work that takes long or needs the whole context. The next
@@ -21,6 +22,10 @@ impl<'a> BatchContext<'_, 'a> {
     /// Runs a request at the connection's consistency, and publishes its keyspace event if that is
     /// switched on.
     pub fn submit(&self, mut request: Request) -> Submitted {
+        if self.0.events().has(Events::NEW) && request.adds() {
+            let worker = self.0.worker();
+            return worker.submit_in(&mut self.0.batch.0.borrow_mut(), request);
+        }
         let Context { node, session, .. } = self.0;
         let event = self.0.events().event_of(node, session.database, &request);
         request.enter(self.0.namespace());

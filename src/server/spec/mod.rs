@@ -7,6 +7,7 @@ mod flags;
 mod in_batch;
 mod parts;
 mod pipelining;
+mod presence;
 mod row;
 #[cfg(test)]
 pub(super) mod sample;
@@ -381,10 +382,12 @@ impl Worker {
         self.notifier.tell(batch, submitted, event)
     }
 
-    /// The same without a keyspace event.
+    /// The same without a keyspace event, except that of a new key.
     pub fn begin_part_in(&self, batch: &mut RequestBatch<'_>, mut request: Request) -> Submitted {
+        let new = self.new_key_event(batch, &request);
         request.enter(self.namespace());
-        batch.submit(Some(&self.causal_session), self.consistency, request)
+        let submitted = batch.submit(Some(&self.causal_session), self.consistency, request);
+        self.notifier.tell(batch, submitted, new)
     }
 
     /// Begins a request that is part of a larger command, so it has no keyspace event.

@@ -2,7 +2,7 @@
 
 use netdb_config::{Durability, EvictionPolicy, INTEGER_MAX, SLOW_LOG_LENGTH_MAX};
 use netdb_resp::parse_i64;
-use netdb_server::pubsub::keyspace_events::{BadLetter, Events};
+use netdb_server::pubsub::keyspace_events::Events;
 
 /// The text for the setting, or what is wrong with the value.
 pub type Spelling = fn(&str) -> Result<String, String>;
@@ -100,13 +100,8 @@ pub fn log_filter(text: &str) -> Result<String, String> {
 
 pub(super) fn events(text: &str) -> Result<String, String> {
     match Events::parse(text.as_bytes()) {
-        Ok(_) => own(text),
-        Err(BadLetter::Unknown) => {
-            Err("Invalid event class character. Use 'Ag$lshzxeKEtmdn'.".to_owned())
-        }
-        Err(BadLetter::Untold(letter)) => Err(format!(
-            "events of class '{letter}' are not told by this server"
-        )),
+        Some(_) => own(text),
+        None => Err("Invalid event class character. Use 'Ag$lshzxeKEtmdn'.".to_owned()),
     }
 }
 
