@@ -68,6 +68,7 @@ pub static COMMANDS: &[ReplEntry] = &[
         details: "The value is the rest of the line; its words are joined by single spaces. \
                   Quotes keep spaces as they are: put k \"a  b\". In double quotes, \\n \\r \
                   \\t \\0 \\\\ \\\" and \\xHH stand for one byte. \
+                  If the quotes are not of that form, as in most JSON, put stores the value as typed. \
                   After a value of one word, set also takes the options of Redis: set k v EX 60.",
         parse: |words| match words {
             [key, value @ ..] if !value.is_empty() => {

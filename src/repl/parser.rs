@@ -10,6 +10,10 @@ use super::output::{text, words};
 use super::parsed::Command;
 use super::redis::{self, Word};
 
+const WRONG_SET_OPTIONS: &str = "Not understood, and nothing is stored: the options of set are NX, XX, \
+    GET, KEEPTTL, EX, PX, EXAT or PXAT with a whole number, and IFEQ, IFNE, IFDEQ or IFDNE with a \
+    value. To store these words as text, use put.";
+
 /// The most similar command to a mistyped name. The REPL's own commands win a tie.
 pub fn nearest_command(name: &[u8]) -> Option<&'static str> {
     let own = COMMANDS
@@ -31,12 +35,24 @@ pub fn parse_line(line: &[u8]) -> Result<Option<Command>, String> {
     if is_comment(line) {
         return Ok(None);
     }
-    let words = words::split(line).map_err(|error| format!("Not understood: {error}."))?;
+    let words = words::split(line)
+        .or_else(|error| put_as_typed(line).ok_or(error))
+        .map_err(|error| format!("Not understood: {error}."))?;
     if words.is_empty() {
         Ok(None)
     } else {
         parse(&words).map(Some)
     }
+}
+
+/// The words of a `put` whose value is the rest of the line, with all its quotes. Not for `set`, whose
+/// options would become a part of the value.
+fn put_as_typed(line: &[u8]) -> Option<Vec<Word>> {
+    let mut rest = line.trim_ascii();
+    let name = words::take_word(&mut rest).ok()?;
+    let key = words::take_word(&mut rest).ok()?;
+    name.eq_ignore_ascii_case(b"put")
+        .then(|| vec![name, key, rest.to_vec()])
 }
 
 /// Parses words; the first is the name of the command.
@@ -59,9 +75,13 @@ pub fn parse(words: &[Word]) -> Result<Command, String> {
     };
     if let [_, _, options @ ..] = arguments
         && name.eq_ignore_ascii_case(b"set")
-        && !options.is_empty()
-        && redis::are_set_options(options)
+        && options
+            .first()
+            .is_some_and(|word| redis::is_set_option(word))
     {
+        if !redis::are_set_options(options) {
+            return Err(WRONG_SET_OPTIONS.to_owned());
+        }
         let asks_for_value = options.iter().any(|word| word.eq_ignore_ascii_case(b"get"));
         let answer = if asks_for_value {
             AnswerStyle::Replaced
@@ -175,8 +195,30 @@ mod tests {
             parsed("set k hello world EX 10"),
             put("k", "hello world EX 10")
         );
-        assert_eq!(parsed("set k v EX soon"), put("k", "v EX soon"));
+        for options in ["EX soon", "NX EX 10s", "ex", "NX TTL 10", "IFEQ"] {
+            assert_eq!(
+                parsed(&format!("set k v {options}")),
+                Err(WRONG_SET_OPTIONS.to_owned())
+            );
+        }
         assert_eq!(parsed("set k EX 10"), put("k", "EX 10"));
+    }
+
+    #[test]
+    fn a_value_whose_quotes_do_not_parse_is_put_as_typed() {
+        for value in [
+            r#"{"name":  "Ada"}"#,
+            r#"["a", "b"]"#,
+            "'tis",
+            r#""C:\dir""#,
+        ] {
+            assert_eq!(
+                parsed(&format!(" put 'a key'  {value}\r")),
+                put("a key", value)
+            );
+        }
+        assert_eq!(parsed(r#"put k {"a": "b" }"#), put("k", r#"{"a": b }"#));
+        assert!(parsed("put \"k v").is_err());
     }
 
     #[test]
@@ -262,7 +304,7 @@ mod tests {
         );
         assert!(!parsed("\u{1b}[2J").unwrap_err().contains('\u{1b}'));
         assert!(
-            parsed("put k \"v")
+            parsed("set k \"v")
                 .unwrap_err()
                 .starts_with("Not understood: a quote is not closed")
         );

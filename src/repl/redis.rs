@@ -99,6 +99,14 @@ fn is_one_of(names: &str, name: &[u8]) -> bool {
         .any(|known| known.as_bytes().eq_ignore_ascii_case(name))
 }
 
+/// Whether a word is the name of an option of `SET`.
+pub fn is_set_option(word: &[u8]) -> bool {
+    is_one_of(
+        "nx xx keepttl get ex px exat pxat ifeq ifne ifdeq ifdne",
+        word,
+    )
+}
+
 /// Whether these words, after the value, are options of `SET`.
 pub fn are_set_options(words: &[Word]) -> bool {
     let mut words = words.iter();

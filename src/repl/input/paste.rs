@@ -6,8 +6,8 @@ pub fn commands(text: &str) -> Vec<&str> {
     let mut found = Vec::new();
     let mut rest = text;
     while !rest.is_empty() {
-        let (command, after) = rest.split_at(end(rest));
-        rest = after.strip_prefix('\n').unwrap_or(after);
+        let (command, after) = rest.split_at(end(rest.as_bytes()));
+        rest = after.strip_prefix(['\r', '\n']).unwrap_or(after);
         let command = command.trim_matches(['\r', '\n']);
         if !command.trim().is_empty() && !is_comment(command.as_bytes()) {
             found.push(command);
@@ -23,16 +23,16 @@ pub fn is_comment(line: &[u8]) -> bool {
 
 /// The end of the first command: the end of its line, or a later one if a quoted word continues.
 /// Unclosed quotes end with the line, so that one mistake affects one command.
-fn end(text: &str) -> usize {
-    let bytes = text.as_bytes();
-    let line_end = text.find('\n').unwrap_or(text.len());
-    if is_comment(bytes) {
+pub(super) fn end(bytes: &[u8]) -> usize {
+    let line_end = bytes.iter().position(|byte| matches!(byte, b'\r' | b'\n'));
+    let line_end = line_end.unwrap_or(bytes.len());
+    if is_comment(&bytes[..line_end]) {
         return line_end;
     }
     let mut at = 0;
     loop {
         match bytes.get(at).copied() {
-            None | Some(b'\n') => return at,
+            None | Some(b'\r' | b'\n') => return at,
             Some(quote @ (b'"' | b'\'')) => match closed(bytes, at, quote) {
                 Some(after) => at = after,
                 None => return line_end,

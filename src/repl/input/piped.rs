@@ -2,6 +2,7 @@
 
 use std::io::{self, BufRead, Read, Write};
 
+use super::paste;
 use crate::OutcomeKind;
 use crate::parser::parse_line;
 use crate::session::{Node, ReplSession};
@@ -21,16 +22,26 @@ pub fn run_piped<N: Node>(
     mut output: impl Write,
     mut errors: impl Write,
 ) -> io::Result<OutcomeKind> {
-    let mut line = Vec::new();
-    while read_line(&mut input, &mut line)? {
+    let (mut line, mut done) = (Vec::new(), 0);
+    loop {
+        if done >= line.len() {
+            done = 0;
+            if !read_line(&mut input, &mut line)? {
+                break;
+            }
+        }
         if line.len() > LINE_BYTES_MAX {
             writeln!(
                 errors,
                 "Not understood: a line is longer than {LINE_BYTES_MAX} bytes."
             )?;
+            line.clear();
             continue;
         }
-        let Some(command) = parse_line(&line).transpose() else {
+        // A carriage return outside of quotes ends a command too.
+        let typed = &line[done..][..paste::end(&line[done..])];
+        done += typed.len() + 1;
+        let Some(command) = parse_line(typed).transpose() else {
             continue;
         };
         let outcome = runtime.block_on(session.answer(command));
@@ -107,6 +118,12 @@ mod tests {
             errors.starts_with("Unknown command: foo.")
                 && errors.ends_with("Usage: put KEY VALUE...\n")
         );
+    }
+
+    #[test]
+    fn a_carriage_return_ends_a_line_outside_of_quotes() {
+        let (_, output, _) = piped(Fake::default(), b"# it's old\rput a '1\r2'\r\rget a\r");
+        assert_eq!(output, "Value stored.\nValue: \"1\\r2\"\n");
     }
 
     #[test]

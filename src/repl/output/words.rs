@@ -29,24 +29,28 @@ pub enum WordsError {
 /// # Errors
 /// [`WordsError`] for invalid quotes and escapes.
 pub fn split(line: &[u8]) -> Result<Vec<Vec<u8>>, WordsError> {
-    let mut bytes = line.iter().copied().peekable();
-    let mut words = Vec::new();
-    loop {
-        while bytes.next_if(u8::is_ascii_whitespace).is_some() {}
-        match bytes.peek().copied() {
-            None => return Ok(words),
-            Some(quote @ (b'"' | b'\'')) => {
-                bytes.next();
-                words.push(quoted(&mut bytes, quote)?);
-            }
-            Some(_) => words.push(
-                bytes
-                    .by_ref()
-                    .take_while(|byte| !byte.is_ascii_whitespace())
-                    .collect(),
-            ),
-        }
+    let (mut words, mut rest) = (Vec::new(), line.trim_ascii_start());
+    while !rest.is_empty() {
+        words.push(take_word(&mut rest)?);
     }
+    Ok(words)
+}
+
+/// Takes the word with which `rest` begins, and the spaces behind it.
+///
+/// # Errors
+/// [`WordsError`] for invalid quotes and escapes.
+pub fn take_word(rest: &mut &[u8]) -> Result<Vec<u8>, WordsError> {
+    let mut bytes = rest.iter().copied().peekable();
+    let word = match bytes.next_if(|first| matches!(first, b'"' | b'\'')) {
+        Some(quote) => quoted(&mut bytes, quote)?,
+        None => bytes
+            .by_ref()
+            .take_while(|byte| !byte.is_ascii_whitespace())
+            .collect(),
+    };
+    *rest = rest[rest.len() - bytes.len()..].trim_ascii_start();
+    Ok(word)
 }
 
 fn quoted(

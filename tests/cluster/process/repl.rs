@@ -41,13 +41,16 @@ fn commands_of_redis_work_as_typed_and_ours_as_before() {
     assert_eq!(
         stdout(&output),
         "1\n5\n1\none  a  b\n(nil)\n\
-         Value stored.\nValue: v\nValue stored.\nValue: v EX soon\n1\n1) x\n\
+         Value stored.\nValue: v\nValue: v\n1\n1) x\n\
          OK\nQueued.\nQueued.\n1) OK\n2) 2\nc\nh\nk\ns\nt\n5 keys.\nc\nh\nk\ns\nt\n5 keys.\n\
          1) 5\n2) (nil)\n3 keys deleted.\n"
     );
     let errors = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert_eq!(errors.lines().count(), 1, "{errors}");
-    assert!(errors.starts_with("Error: ERR "), "{errors}");
+    assert_eq!(errors.lines().count(), 2, "{errors}");
+    assert!(
+        errors.starts_with("Not understood") && errors.contains("\nError: ERR "),
+        "{errors}"
+    );
 }
 
 #[test]
