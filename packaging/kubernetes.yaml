@@ -114,8 +114,11 @@ spec:
             - { name: cluster, containerPort: 7979 }
           livenessProbe:
             httpGet: { path: /healthz, port: http }
-            periodSeconds: 10
-            failureThreshold: 6
+            periodSeconds: 5
+            timeoutSeconds: 4
+            failureThreshold: 8
+            # A node that hangs is killed within a minute, whatever time the pod has to stop.
+            terminationGracePeriodSeconds: 5
           readinessProbe:
             httpGet: { path: "/readyz?majority", port: http }
             periodSeconds: 2

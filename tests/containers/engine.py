@@ -1,6 +1,7 @@
 """As much of a container engine as the tests need. Its network reaches nothing else."""
 
 import ctypes
+import itertools
 import shlex
 import subprocess
 import time
@@ -35,19 +36,26 @@ class Network(ExitStack):
 
     def __init__(self, work):
         super().__init__()
-        self.work, self.addresses = work, {}
+        self.work, self.addresses, self.names, self.numbers = work, {}, {}, itertools.count(2)
         assert ctypes.CDLL(None).unshare(NEW_MOUNTS_AND_NETWORK) == 0, "only root can make namespaces"
         run("sh", "-ec", f"""mount --make-rprivate /; mount -t tmpfs none /run; ip link set lo up
             ip link add hub up address 02:00:00:00:00:01 type bridge; ip addr add {GATEWAY}/24 dev hub""")
         self.name("localhost", "127.0.0.1")
 
-    def name(self, name, address):
-        with (self.work / "hosts").open("a") as hosts:
-            print(address, name, file=hosts)
+    def name(self, name, *addresses):
+        self.names[name] = addresses
+        # In place, because containers have mounted this very file.
+        (self.work / "hosts").write_text("".join(f"{address} {one}\n" for one in self.names for address in self.names[one]))
+
+    def move(self, name):
+        """Gives a container that does not run a new address."""
+        self.addresses[name] = f"10.79.0.{next(self.numbers)}"
+        self.name(name, self.addresses[name])
+        run("sh", "-ec", f"ip -n {name} addr flush dev eth0; ip -n {name} addr add {self.addresses[name]}/24 dev eth0")
 
     def address(self, name):
         if name not in self.addresses:
-            n = len(self.addresses) + 2
+            n = next(self.numbers)
             self.addresses[name] = f"10.79.0.{n}"
             self.name(name, self.addresses[name])
             run("sh", "-ec", f"""ip netns add {name}; ip link add v{n} type veth peer name eth0 netns {name}
@@ -66,8 +74,9 @@ class Container:
     def __init__(self, network, name, image, environment=(), mounts=(), user=None):
         self.network, self.name, self.image, self.address = network, name, image, network.address(name)
         self.environment = image.environment | dict(environment)
-        self.mounts = {"/dev": "/dev", "/proc": "/proc", "/etc/hosts": network.work / "hosts"} | dict(mounts)
+        self.mounts = {"/dev": "/dev", "/proc": "/proc", "/etc/hosts": network.work / "hosts"} | image.mounts | dict(mounts)
         self.user, self.log = image.user if user is None else user, network.work / f"{name}.log"
+        self.is_ending = False
 
     def command(self, words):
         top = self.network.volume("top")
@@ -101,6 +110,10 @@ class Container:
     def wait_until(self, is_healthy):
         eventually(lambda: self.process.poll() is not None or is_healthy())
         assert self.process.poll() is None, self.log.read_text()
+
+    def kill(self):
+        self.process.kill()
+        self.process.wait()
 
     def stop(self):
         """Signals all its processes: a shell passes nothing on."""

@@ -20,6 +20,19 @@ class Image:
     workdir: str = "/"
     environment: dict = field(default_factory=lambda: {"PATH": PATH})
     commands: dict = field(default_factory=dict)
+    mounts: dict = field(default_factory=dict)
+
+
+def of_host(program, root):
+    """Stands in for the image `redis`, with the shell, curl and redis-cli of this machine."""
+    run("install", "-D", program, root / "opt/netdb")
+    run("mkdir", root / "etc", root / "var")
+    (root / "var/run").symlink_to("/run")
+    (root / "etc/nsswitch.conf").write_text("hosts: files\n")
+    (root / "etc/host.conf").write_text("multi on\n")
+    for name in ("bin", "lib", "lib64"):
+        (root / name).symlink_to(f"usr/{name}")
+    return Image(root, environment={"PATH": f"/opt:{PATH}"}, mounts={"/usr": "/usr"})
 
 
 def make_context(repository, program, context):

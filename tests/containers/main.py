@@ -1,7 +1,9 @@
 """Makes the images of packaging/Dockerfile around the program NETDB_BIN (target/release/netdb), and runs
 the services of services.yaml and the pods of the Helm chart in them.
 
-Needs root, debootstrap and iproute2, and for the chart helm and openssl.
+Needs root, debootstrap and iproute2, and for the chart helm and openssl. The parts:
+compose (the services), values (what the chart renders), chart (its pods and jobs), and
+pods (scaled 1, 3, 7, 3, wiped and moved under a queue and locks).
 """
 
 import argparse
@@ -11,26 +13,34 @@ import tempfile
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
-sys.path.append(str(ROOT / "tests/programs"))
+sys.path += [str(ROOT / "tests/programs"), str(ROOT / "tests/upgrade")]
 from install import Pip  # noqa: E402
 
 import engine  # noqa: E402
 import images  # noqa: E402
 
+PARTS = ["compose", "values", "chart", "pods"]
+
 
 def main():
     parser = argparse.ArgumentParser(prog="test-containers.sh", description=__doc__)
-    parser.add_argument("part", nargs="?", choices=["compose", "chart"], help="only this one")
+    parser.add_argument("part", nargs="?", choices=PARTS, help="only this one")
     parser.add_argument("--keep", metavar="DIR", type=Path, help="keep the images there, for the next run")
+    parser.add_argument("--no-images", action="store_true", help="run the chart with this machine's curl and redis-cli")
+    parser.add_argument("--logs", metavar="DIR", type=Path, help="copy the logs of the containers there")
     options = parser.parse_args()
+    if options.no_images and options.part == "compose":
+        parser.error("compose needs the images")
     program = Path(os.environ.get("NETDB_BIN", ROOT / "target/release/netdb")).resolve()
     with tempfile.TemporaryDirectory(prefix="containers-") as work:
         kept = (options.keep or Path(work)).resolve()
         Pip("pyyaml").install(kept / "python")
         sys.path.append(str(kept / "python"))
-        built = images.build(ROOT, program, kept)
+        built = {"redis": images.of_host(program, Path(work, "host"))} if options.no_images else images.build(ROOT, program, kept)
         with engine.Network(Path(work)) as network:
-            for part in [options.part] if options.part else ["compose", "chart"]:
+            if options.logs:
+                network.callback(lambda: engine.run("install", "-Dm644", "-t", options.logs, *Path(work).glob("*.log")))
+            for part in [options.part] if options.part else PARTS[options.no_images :]:
                 __import__(part).check(ROOT, built, network)
 
 

@@ -1,6 +1,7 @@
 """Each story follows pages of the manual, and checks what they promise."""
 
 import os
+import re
 import signal
 import subprocess
 from pathlib import Path
@@ -170,8 +171,10 @@ def regions():
 def kubernetes():
     """Without a cluster, helm only renders what it would apply. test-containers.sh runs the pods."""
     render = 'helm() { shift; command helm template ${@/--reuse-values}; }\n'
-    for words, expected in [("install", "registry.example.com"), ("replicaCount", "replicas: 5"), ("backup", "CronJob")]:
+    for words, expected in [("install", "registry.example.com"), ("replicaCount", "replicas: 5"), ("backup", "CronJob"), ("tls.", "NetworkPolicy")]:
         assert expected in sh(render + block("kubernetes", words), cwd=ROOT)
+    job = re.search(r"--from=cronjob/(\S+)", block("kubernetes", "create job"))[1]
+    assert f"name: {job}" in sh(render + block("kubernetes", "backup"), cwd=ROOT)
 
 
 def building():

@@ -7,5 +7,7 @@ wanted=$(printf 'Authorization: Bearer %s' "$(cat $account/token)" |
 # New clients go to other nodes meanwhile.
 sleep 5
 if [ "${wanted:-0}" -gt 0 ] && [ "${NETDB_NAME##*-}" -ge "$wanted" ]; then
+    # With TLS, the node's own certificate is accepted under any name.
+    export NETDB_TLS_CA="${NETDB_TLS_CERT:-}"
     exec netdb leave --yes
 fi

@@ -1,6 +1,68 @@
+{{- /* A job that runs .script with the volume of backups. */}}
+{{- define "netdb.job" -}}
+{{- $script := .script }}
+{{- with .root -}}
+activeDeadlineSeconds: {{ int (.Values.backup.deadlineSeconds | default 14400) }}
+backoffLimit: 2
+template:
+  metadata:
+    labels: {{ include "netdb.jobLabels" . }}
+    annotations: {{ include "netdb.texts" .Values.backup.podAnnotations }}
+  spec:
+    {{- include "netdb.pod" . | nindent 4 }}
+    {{- with (.Values.affinity).nodeAffinity }}
+    affinity: { nodeAffinity: {{ toJson . }} }
+    {{- end }}
+    automountServiceAccountToken: false
+    restartPolicy: Never
+    containers:
+      - name: backup
+        {{- include "netdb.container" . | nindent 8 }}
+        command: [sh, -c, {{ quote $script }}]
+        resources: {{ .Values.backup.resources | default dict | toJson }}
+        env:
+          - { name: KEEP, value: "{{ int .Values.backup.keep }}" }
+          - { name: NETDB_NODE, value: "{{ include "netdb.login" . }}{{ include "netdb.name" . }}:{{ .Values.service.port }}" }
+          - name: NETDB_PASSWORD
+            valueFrom: { secretKeyRef: { name: {{ include "netdb.secret" . | quote }}, key: password } }
+          {{- if (.Values.tls).enabled }}
+          # The job accepts the nodes' own certificate, under any name, and shows the same one.
+          - { name: NETDB_TLS_CA, value: /tls/tls.crt }
+          - { name: NETDB_TLS_CERT, value: /tls/tls.crt }
+          - { name: NETDB_TLS_KEY, value: /tls/tls.key }
+          {{- end }}
+        volumeMounts:
+          - { name: backups, mountPath: /backups }
+          - { name: tmp, mountPath: /tmp }
+          {{- if (.Values.tls).enabled }}
+          - { name: tls, mountPath: /tls, readOnly: true }
+          {{- end }}
+    volumes:
+      - name: backups
+        persistentVolumeClaim:
+          claimName: {{ include "netdb.text" .Values.backup.existingClaim | default (print (include "netdb.name" .) "-backups") | quote }}
+      - { name: tmp, emptyDir: {} }
+      {{- if (.Values.tls).enabled }}
+      - {{ include "netdb.tlsVolume" . }}
+      {{- end }}
+{{- end }}
+{{- end }}
+
 {{- if .Values.backup.enabled }}
 {{- $name := include "netdb.name" . }}
-{{- if lt (int .Values.backup.keep) 1 }}{{ fail "backup.keep must be 1 or more" }}{{ end }}
+# Never scheduled: it is the template for `kubectl create job --from`.
+apiVersion: batch/v1
+kind: CronJob
+metadata:
+  name: {{ trunc 44 $name }}-restore
+  labels: {{ include "netdb.labels" . }}
+spec:
+  schedule: "0 0 31 2 *"
+  suspend: true
+  jobTemplate:
+    spec:
+      {{- include "netdb.job" (dict "root" . "script" (.Files.Get "files/restore.sh")) | nindent 6 }}
+---
 apiVersion: batch/v1
 kind: CronJob
 metadata:
@@ -11,26 +73,7 @@ spec:
   concurrencyPolicy: Forbid
   jobTemplate:
     spec:
-      template:
-        spec:
-          {{- include "netdb.pod" . | nindent 10 }}
-          automountServiceAccountToken: false
-          restartPolicy: OnFailure
-          containers:
-            - name: backup
-              {{- include "netdb.container" . | nindent 14 }}
-              command: [sh, -c, {{ .Files.Get "files/backup.sh" | quote }}]
-              env:
-                - { name: KEEP, value: "{{ int .Values.backup.keep }}" }
-                - { name: NETDB_NODE, value: "{{ $name }}:{{ .Values.service.port }}" }
-                - name: NETDB_PASSWORD
-                  valueFrom: { secretKeyRef: { name: {{ include "netdb.secret" . }}, key: password } }
-              volumeMounts:
-                - { name: backups, mountPath: /backups }
-          volumes:
-            - name: backups
-              persistentVolumeClaim:
-                claimName: {{ .Values.backup.existingClaim | default (print $name "-backups") }}
+      {{- include "netdb.job" (dict "root" . "script" (.Files.Get "files/backup.sh")) | nindent 6 }}
 {{- if not .Values.backup.existingClaim }}
 ---
 apiVersion: v1
@@ -40,9 +83,20 @@ metadata:
   annotations: { helm.sh/resource-policy: keep }
 spec:
   accessModes: [ReadWriteOnce]
-  resources: { requests: { storage: {{ .Values.backup.size }} } }
-  {{- with .Values.persistence.storageClass }}
+  resources: { requests: { storage: {{ include "netdb.text" .Values.backup.size | quote }} } }
+  {{- with include "netdb.text" .Values.persistence.storageClass }}
   storageClassName: {{ quote . }}
   {{- end }}
+---
+{{- $job := include "netdb.job" (dict "root" . "script" "test -w /backups") }}
+# Many classes bind a claim only when a pod uses it, and `helm --wait` waits until it is bound. A Job
+# cannot be changed, so its name follows its content.
+apiVersion: batch/v1
+kind: Job
+metadata:
+  name: {{ $name }}-bind-{{ sha256sum $job | trunc 6 }}
+  labels: {{ include "netdb.labels" . }}
+spec:
+  {{- $job | nindent 2 }}
 {{- end }}
 {{- end }}

@@ -7,12 +7,26 @@ spec:
   maxUnavailable: 1
   selector: { matchLabels: {{ $labels }} }
 ---
-{{- $any := ternary "[::]" "0.0.0.0" .Values.ipv6 }}
+# The number is not in the pods' template, so scaling restarts no pod.
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: {{ $name }}-nodes
+  labels: {{ $labels }}
+data:
+  bootstrap-expect: "{{ int .Values.replicaCount | default 3 }}"
+---
+{{- $scheme := include "netdb.scheme" . }}
+{{- $annotations := dict "checksum/secrets" (include "netdb.checksum" .) }}
+{{- if .Values.metrics.annotations }}
+{{- $_ := merge $annotations (dict "prometheus.io/scrape" "true" "prometheus.io/port" "7579" "prometheus.io/scheme" $scheme) }}
+{{- end }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: {{ $name }}
   labels: {{ $labels }}
+  annotations: {{ include "netdb.texts" .Values.annotations }}
 spec:
   serviceName: {{ $name }}-nodes
   replicas: {{ .Values.replicaCount }}
@@ -21,21 +35,24 @@ spec:
   selector: { matchLabels: {{ $labels }} }
   template:
     metadata:
-      labels: {{ $labels }}
-      {{- if .Values.metrics.annotations }}
-      annotations: { prometheus.io/scrape: "true", prometheus.io/port: "7579" }
-      {{- end }}
+      labels: {{ include "netdb.texts" (merge (fromYaml $labels) (.Values.podLabels | default dict)) }}
+      annotations: {{ merge (include "netdb.texts" .Values.podAnnotations | fromJson) $annotations | toJson }}
     spec:
       {{- include "netdb.pod" . | nindent 6 }}
       serviceAccountName: {{ $name }}
       terminationGracePeriodSeconds: {{ int .Values.handOffSeconds }}
       affinity:
+        {{- range $kind, $rules := .Values.affinity }}
+        {{ $kind }}: {{ toJson $rules }}
+        {{- end }}
+        {{- if not (hasKey (.Values.affinity | default dict) "podAntiAffinity") }}
         podAntiAffinity:
           preferredDuringSchedulingIgnoredDuringExecution:
             - weight: 100
               podAffinityTerm:
                 topologyKey: kubernetes.io/hostname
                 labelSelector: { matchLabels: {{ $labels }} }
+        {{- end }}
       {{- if .Values.zones.enabled }}
       topologySpreadConstraints:
         - maxSkew: 1
@@ -48,45 +65,22 @@ spec:
           {{- include "netdb.container" . | nindent 10 }}
           command: [netdb, start]
           env:
-            - name: POD_IP
-              valueFrom: { fieldRef: { fieldPath: status.podIP } }
-            - name: SCALE_URL
-              value: https://kubernetes.default.svc/apis/apps/v1/namespaces/{{ .Release.Namespace }}/statefulsets/{{ $name }}/scale
-            - name: NETDB_NAME
-              valueFrom: { fieldRef: { fieldPath: metadata.name } }
-            - name: NETDB_PASSWORD
-              valueFrom: { secretKeyRef: { name: {{ include "netdb.secret" . }}, key: password } }
-            - name: NETDB_CLUSTER_KEY
-              valueFrom: { secretKeyRef: { name: {{ include "netdb.secret" . }}, key: cluster-key } }
-            - { name: NETDB_PROTECTED_MODE, value: "true" }
-            - { name: NETDB_CLIENT, value: "{{ $any }}:6379" }
-            - { name: NETDB_HTTP, value: "{{ $any }}:7579" }
-            - { name: NETDB_LISTEN, value: "{{ $any }}:7979" }
-            - { name: NETDB_ADVERTISE, value: {{ ternary "[$(POD_IP)]:7979" "$(POD_IP):7979" .Values.ipv6 | quote }} }
-            - { name: NETDB_HTTP_HOST, value: "*.{{ $name }}-nodes,*.svc,*.svc.cluster.local" }
-            - { name: NETDB_SEED, value: "{{ $name }}-nodes:7979" }
-            # A directory of the node's own: that of the volume is open to its group.
-            - { name: NETDB_DATA, value: /data/node }
-            - { name: NETDB_SENTINEL_NAME, value: {{ quote .Values.sentinel.masterName }} }
-            {{- if .Values.sentinel.enabled }}
-            - { name: NETDB_SENTINEL, value: "{{ $any }}:26379" }
-            {{- end }}
-            {{- if .Values.zones.enabled }}
-            - name: NETDB_ZONE
-              valueFrom: { fieldRef: { fieldPath: "metadata.labels['topology.kubernetes.io/zone']" } }
-            {{- end }}
-            {{- range $key, $value := .Values.settings }}
-            - { name: NETDB_{{ $key | upper | replace "-" "_" }}, value: {{ include "netdb.text" $value | quote }} }
-            {{- end }}
+            {{- include "netdb.env" . | trim | nindent 12 }}
+          {{- with .Values.extraEnvFrom }}
+          envFrom: {{ toJson . }}
+          {{- end }}
           ports:
             - { name: redis, containerPort: 6379 }
             - { name: http, containerPort: 7579 }
           livenessProbe:
-            httpGet: { path: /healthz, port: http }
-            periodSeconds: 10
-            failureThreshold: 6
+            httpGet: { path: /healthz, port: http, scheme: {{ upper $scheme }} }
+            periodSeconds: 5
+            timeoutSeconds: 4
+            failureThreshold: 8
+            # A node that hangs is killed within a minute, whatever time the pod has to stop.
+            terminationGracePeriodSeconds: 5
           readinessProbe:
-            httpGet: { path: "/readyz?majority", port: http }
+            httpGet: { path: "/readyz?majority", port: http, scheme: {{ upper $scheme }} }
             periodSeconds: 2
           lifecycle:
             preStop:
@@ -96,13 +90,31 @@ spec:
           volumeMounts:
             - { name: data, mountPath: /data }
             - { name: tmp, mountPath: /tmp }
+            {{- if (.Values.tls).enabled }}
+            - { name: tls, mountPath: /tls, readOnly: true }
+            {{- end }}
+            {{- if include "netdb.aclSecret" . }}
+            - { name: acl, mountPath: /acl, readOnly: true }
+            {{- end }}
+            {{- range .Values.extraVolumeMounts }}
+            - {{ toJson . }}
+            {{- end }}
       volumes:
         - { name: tmp, emptyDir: {} }
+        {{- if (.Values.tls).enabled }}
+        - {{ include "netdb.tlsVolume" . }}
+        {{- end }}
+        {{- with include "netdb.aclSecret" . }}
+        - { name: acl, secret: { secretName: {{ quote . }}, defaultMode: 288 } }
+        {{- end }}
+        {{- range .Values.extraVolumes }}
+        - {{ toJson . }}
+        {{- end }}
   volumeClaimTemplates:
     - metadata: { name: data }
       spec:
         accessModes: [ReadWriteOnce]
-        resources: { requests: { storage: {{ .Values.persistence.size }} } }
-        {{- with .Values.persistence.storageClass }}
+        resources: { requests: { storage: {{ include "netdb.text" .Values.persistence.size | quote }} } }
+        {{- with include "netdb.text" .Values.persistence.storageClass }}
         storageClassName: {{ quote . }}
         {{- end }}

@@ -1,13 +1,24 @@
 {{- if not .Values.auth.existingSecret }}
-{{- $old := (lookup "v1" "Secret" .Release.Namespace (include "netdb.name" .)).data | default dict }}
+{{- $data := include "netdb.secretData" . }}
 apiVersion: v1
 kind: Secret
 metadata:
   name: {{ include "netdb.name" . }}
   labels: {{ include "netdb.labels" . }}
-  # It stays as long as the disks do.
-  annotations: { helm.sh/resource-policy: keep }
+  annotations:
+    # It stays as long as the disks do.
+    helm.sh/resource-policy: keep
+    checksum/first: {{ lookup "v1" "Secret" .Release.Namespace (include "netdb.name" .) | dig "metadata" "annotations" "checksum/first" (sha256sum $data) | quote }}
 data:
-  password: {{ include "netdb.text" (.Values.auth.password | default "") | b64enc | default $old.password | default (randAlphaNum 32 | b64enc) | quote }}
-  cluster-key: {{ get $old "cluster-key" | default (randBytes 32 | sha256sum | b64enc) | quote }}
+  {{- trim $data | nindent 2 }}
+{{- end }}
+{{- if and (.Values.acl).users (not (.Values.acl).existingSecret) }}
+---
+apiVersion: v1
+kind: Secret
+metadata:
+  name: {{ include "netdb.aclSecret" . }}
+  labels: {{ include "netdb.labels" . }}
+data:
+  users.acl: {{ b64enc .Values.acl.users | quote }}
 {{- end }}

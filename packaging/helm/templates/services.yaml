@@ -4,7 +4,7 @@ kind: Service
 metadata:
   name: {{ include "netdb.name" . }}
   labels: {{ include "netdb.labels" . }}
-  annotations: {{ toJson .Values.service.annotations }}
+  annotations: {{ include "netdb.texts" .Values.service.annotations }}
 spec:
   type: {{ .Values.service.type }}
   selector: {{ include "netdb.labels" . }}
