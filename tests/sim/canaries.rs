@@ -30,6 +30,12 @@ pub const FAILOVER_MS: u64 = 4_000;
 /// Longer than a request waits for a primary.
 pub const GIVEN_UP_MS: u64 = 8_000;
 
+/// What a transfer breaks that has taken effect in part.
+const TORN_TRANSFER: [&str; 2] = [
+    "no_copy_shows_a_part_of_a_decision",
+    "decisions_happen_once_or_never",
+];
+
 /// Three nodes without any weather. Nothing is forced to their disks.
 pub fn quiet() -> Profile {
     Profile {
@@ -73,13 +79,20 @@ pub fn play(name: &str, profile: Profile, story: impl Fn(&mut World) -> Played) 
 }
 
 #[track_caller]
-pub fn notices(invariant: &str, [kept, broken]: [Profile; 2], story: fn(&mut World) -> Played) {
-    let name = format!("{invariant}-{:?}", broken.options.mutation);
+pub fn notices(invariant: &str, profiles: [Profile; 2], story: fn(&mut World) -> Played) {
+    notices_any(&[invariant], profiles, story);
+}
+
+/// The same for a mistake that breaks several invariants. Which is checked first depends on the number
+/// of events, and so on any change of the code.
+#[track_caller]
+fn notices_any(invariants: &[&str], [kept, broken]: [Profile; 2], story: fn(&mut World) -> Played) {
+    let name = format!("{}-{:?}", invariants[0], broken.options.mutation);
     let held = play(&format!("{name}-kept"), kept, story);
     let failure = play(&format!("{name}-broken"), broken, story).err();
     assert!(held.is_ok(), "with the rule kept: {held:?}");
-    let noticed = failure.as_ref().map(|failure| failure.invariant);
-    assert_eq!(noticed, Some(invariant), "{failure:?}");
+    let is_noticed = |failure: &Failure| invariants.contains(&failure.invariant);
+    assert!(failure.as_ref().is_some_and(is_noticed), "{failure:?}");
 }
 
 /// The profile, and the same with a mistake in every node.
@@ -159,7 +172,7 @@ fn a_thawed_primary_must_not_answer_without_a_commit() {
 #[test]
 fn a_stale_decision_must_not_undo_acknowledged_ones() {
     let profiles = with(InjectedFault::ApplyBeforeCommit, quiet());
-    notices("decisions_happen_once_or_never", profiles, |world| {
+    notices_any(&TORN_TRANSFER, profiles, |world| {
         let [primary, second, third] = world.cast();
         // Its links seem to work, so it does not learn that another has taken over.
         world.net.leak = Some(Leak(Some(primary), |_| true));
@@ -173,7 +186,7 @@ fn a_stale_decision_must_not_undo_acknowledged_ones() {
 #[test]
 fn a_kill_must_not_leave_a_part_of_a_decision() {
     let profiles = with(InjectedFault::ApplyWriteByWrite, quiet());
-    notices("decisions_happen_once_or_never", profiles, |world| {
+    notices_any(&TORN_TRANSFER, profiles, |world| {
         let applied = |data: &Node| data.decisions().group_status().map(|of| of.applied);
         let (before, deadline) = (applied(world.data(0)), world.now + Duration::from_secs(1));
         world.call(0, Transfer, 0)?;
