@@ -297,7 +297,7 @@ impl World {
         if profile.regions.is_some() {
             // The next decision may be asked in another region.
             self.ledger.excuses.insert((id, Excuse::Late));
-        } else if may_miss_conflicts || took > OVERLAP_MAX || !self.has_settled_primaries() {
+        } else if may_miss_conflicts || took > OVERLAP_MAX || self.settled_primaries().is_none() {
             self.ledger.excuses.insert((id, Excuse::Failover));
         }
     }

@@ -10,6 +10,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use bytes::Bytes;
+use netdb_core::clock::NodeId;
 use netdb_core::object::CollectionKind;
 use netdb_node::replication::{
     Change, CollectionRead, CollectionWrite, Consistency, ExpiryCondition, OnlyIf, PutMode, Reply,
@@ -164,7 +165,8 @@ struct Client {
     calls: Vec<Call>,
     began: Duration,
     is_excused: bool,
-    has_met_failover: bool,
+    /// The primaries when two commands began together; none during a failover.
+    primaries: Option<Vec<NodeId>>,
 }
 
 #[derive(Default)]
@@ -216,7 +218,7 @@ impl World {
             calls: Vec::new(),
             began: self.now,
             is_excused: false,
-            has_met_failover: false,
+            primaries: None,
         });
         self.pool.clients.len() - 1
     }
@@ -277,7 +279,8 @@ impl World {
 
     /// A client sends these commands to these nodes at once. A paused node reads them when it wakes.
     pub fn send_to_pool(&mut self, client: usize, calls: &[(usize, Command)]) {
-        let has_one_primary = calls.len() > 1 && self.has_settled_primaries();
+        let primaries = (calls.len() > 1).then(|| self.settled_primaries());
+        self.pool.clients[client].primaries = primaries.flatten();
         for &(node, command) in calls {
             self.pool.next_id += 1;
             let id = IDS.start + self.pool.next_id;
@@ -291,7 +294,6 @@ impl World {
                 is_unreported: false,
             });
             of.began = self.now;
-            of.has_met_failover = !has_one_primary;
             let delay = THINKING * self.rng.random_range(1..=20 * calls.len() as u32 - 19);
             self.schedule(delay, Event::Pool { node, id });
         }
@@ -435,14 +437,17 @@ impl World {
     }
 
     fn end_round(&mut self, client: usize) {
-        let has_one_primary = self.has_settled_primaries();
+        let overlaps = self.pool.clients[client].calls.len() > 1;
+        let primaries = overlaps.then(|| self.settled_primaries()).flatten();
         let of = &mut self.pool.clients[client];
         let calls = std::mem::take(&mut of.calls);
         let replies: Option<Vec<_>> = (calls.iter())
             .map(|call| Some((call.command, call.reply??)))
             .collect();
-        let has_met_fault = calls.len() > 1
-            && (self.now - of.began > OVERLAP_MAX || !has_one_primary || of.has_met_failover);
+        let has_met_fault = overlaps
+            && (self.now - of.began > OVERLAP_MAX
+                || primaries.is_none()
+                || primaries != of.primaries);
         let is_excused = std::mem::take(&mut of.is_excused) || has_met_fault;
         let Some(replies) = replies.filter(|_| !is_excused) else {
             self.pool.next_id += 1;
@@ -474,8 +479,9 @@ impl World {
         }
     }
 
-    /// Whether all running nodes know the same primaries, and reach them and their referees.
-    pub fn has_settled_primaries(&self) -> bool {
+    /// The primary of each partition, if all running nodes know the same ones, and reach them and their
+    /// referees.
+    pub fn settled_primaries(&self) -> Option<Vec<NodeId>> {
         let ids = || self.plan.profile.keyspace().all();
         let mut known = self.running().map(|(_, process)| {
             let (view, inbox) = (process.data.view(), process.data.decisions().inbox());
@@ -497,7 +503,7 @@ impl World {
             ids().map(primary).collect::<Option<Vec<_>>>()
         });
         let first = known.next().flatten();
-        first.is_some() && known.all(|other| other == first)
+        first.filter(|first| known.all(|other| other.as_ref() == Some(first)))
     }
 
     /// The nodes that own a client's key, in their order of preference, and then the others.
