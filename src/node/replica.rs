@@ -215,8 +215,14 @@ impl Replica for LocalReplica {
     }
 
     fn is_visible(&self, call: &mut Call<'_>, id: PartitionId, decision: &Confirmed<'_>) -> bool {
-        // While the group of a sharded cluster divides, it has no partition of its own.
-        id == SYSTEM || (self.copies.leases()).is_visible(call, &self.view(), id, decision)
+        let (view, leases) = (self.view(), self.copies.leases());
+        let mut is_visible = |id| leases.is_visible(call, &view, id, decision);
+        // Until the group of a newly sharded cluster has divided, its decisions may be of any partition.
+        if id == SYSTEM {
+            self.copies.keyspace().all().all(is_visible)
+        } else {
+            is_visible(id)
+        }
     }
 
     fn take_overlaps(&self, id: PartitionId, draft: Option<&Partition>) -> Vec<Overlap> {

@@ -54,6 +54,13 @@ fn new_owners_must_wait_for_the_earlier_ones() {
     assert!(is_seen(&broken, 154, INVARIANT));
 }
 
+/// Four full copies become three of each key. A decision of the group that had yet to divide was once
+/// acknowledged before an owner with a lease had applied it.
+#[test]
+fn a_decision_is_visible_while_the_cluster_becomes_sharded() {
+    hold("pools", &Profile::pools(), [131]);
+}
+
 #[test]
 fn pools_in_regions_then_calm() {
     let profile = Profile {
