@@ -8,9 +8,9 @@ use crate::object::DATABASES_DEFAULT;
 /// Which of the keys that may be evicted go first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum VictimOrder {
-    /// Those that were not used lately, and seldom before.
+    /// Those that were not used lately; among these, the ones that were seldom used before.
     Lru,
-    /// The same, but frequent use counts for longer.
+    /// Those that were seldom used.
     Lfu,
     /// Those that were not written for the longest time.
     Lrm,

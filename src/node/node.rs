@@ -331,6 +331,8 @@ impl Node {
                 .receive_pushes(call, from, of.0, of.1, &mut pushes);
         }
         self.incoming.flush_pushes(call);
+        // The faster a peer writes, the sooner it evicts.
+        self.eviction.tell_reads(call, false);
         self.end_waits(call);
         self.decisions.inbox().note_writes(call);
     }
@@ -395,6 +397,7 @@ impl Node {
                 .decisions
                 .inbox()
                 .post(call, GroupInput::Message(from, message)),
+            PeerMessage::Used(hashes) => self.copies.changes().history().note_told(&hashes),
             PeerMessage::Survey(message) => call.push(Effect::Survey { from, message }),
             PeerMessage::Published { channel, payload } => {
                 call.push(Effect::Published { channel, payload })
@@ -502,6 +505,7 @@ impl Node {
         self.cluster.handle_timeout(call);
         self.anti_entropy.take_in(call);
         self.eviction.keep_limits(call);
+        self.eviction.tell_reads(call, true);
         self.anti_entropy.handle_timeout(call);
         self.pass_on_sync_events(call);
     }

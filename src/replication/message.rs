@@ -202,6 +202,8 @@ pub enum PeerMessage {
     Lease(Box<LeaseMessage>),
     /// Asks for a [`PeerMessage::Pushed`] as soon as the receiver's copy has certain writes.
     Await(QuestionId, Arc<DotSet>),
+    /// The hashes of keys that the sender's clients have read, which the receiver should not evict.
+    Used(Vec<u64>),
 }
 
 /// How a node learns which writes a member has: for the lag behind a region, and before a backup.

@@ -1,4 +1,4 @@
-//! How often and how lately keys were used on this node, in four bytes for each.
+//! How often and how lately keys were used through any node, in four bytes for each.
 //!
 //! The table has room for several times the keys that exist, so it also knows evicted ones: a key that
 //! comes back has its earlier uses, as in TinyLFU and in the ghost queue of S3-FIFO. It may confuse or
@@ -6,13 +6,16 @@
 //!
 //! Time passes in *epochs*, each until an eighth of the keys has been used. Uses within one epoch count
 //! once, so a miss and the write that follows it are one use.
+//!
+//! Every owner sees every write. Of reads, the other owners are told the first in each epoch.
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicU32, AtomicU64};
 
 use netdb_core::eviction::VictimOrder;
 use netdb_core::object::Namespace;
-use parking_lot::RwLock;
+use netdb_core::placement::PartitionId;
+use parking_lot::{Mutex, RwLock};
 use xxhash_rust::xxh3::xxh3_64;
 
 /// The cells in which a key may be: half a line of the processor's cache.
@@ -33,6 +36,18 @@ const USES_MAX: u32 = 15;
 
 /// So many uses count under `lru`: keys that were hot make way after some laps.
 const LRU_USES_MAX: u32 = 4;
+
+/// For so many epochs after its last use a key outlives all that have been idle for longer. Under
+/// `lfu` that only gives a new key the time to be used again.
+const LRU_RECENT_EPOCHS: u32 = EPOCHS_PER_LAP as u32;
+const LFU_RECENT_EPOCHS: u32 = 2;
+
+/// Most reads that wait to be told to the other owners: some milliseconds of a busy node. Further
+/// ones are left out, which costs a miss at worst.
+const UNTOLD_MAX: usize = 16_384;
+
+/// So many reads are worth a message before the next timeout.
+const TOLD_TOGETHER: u64 = 256;
 
 /// One use outweighs so many epochs without any.
 const EPOCHS_PER_USE: u32 = 3 * EPOCHS_PER_LAP as u32;
@@ -61,12 +76,17 @@ impl HistoryCell {
         epoch.wrapping_sub(self.0 >> 4) & EPOCH_MASK
     }
 
-    fn worth(self, epoch: u32, uses_max: u32) -> u32 {
-        let uses = match self.age(epoch) {
+    fn worth(self, epoch: u32, order: VictimOrder) -> u32 {
+        let (uses_max, recent_epochs) = match order {
             _ if self.0 == 0 => return 0,
-            // A new key needs time to be used again.
-            0 | 1 => uses_max,
-            _ => self.uses().min(uses_max),
+            VictimOrder::Lru => (LRU_USES_MAX, LRU_RECENT_EPOCHS),
+            VictimOrder::Lfu => (USES_MAX, LFU_RECENT_EPOCHS),
+            VictimOrder::Lrm | VictimOrder::Random | VictimOrder::Ttl => (0, 0),
+        };
+        let uses = if self.age(epoch) < recent_epochs {
+            uses_max
+        } else {
+            self.uses().min(uses_max)
         };
         uses * EPOCHS_PER_USE + EPOCH_MASK - self.age(epoch)
     }
@@ -98,6 +118,8 @@ pub struct KeyHistory {
     /// The keys that were used in this epoch, and the number that ends it.
     used: AtomicU64,
     used_max: AtomicU64,
+    /// The hashes of the keys whose reads the other owners have not been told of.
+    untold: Mutex<Vec<(PartitionId, u64)>>,
 }
 
 impl KeyHistory {
@@ -122,32 +144,59 @@ impl KeyHistory {
         }
     }
 
-    /// Notes that a client has read a stored key, or has missed it.
-    pub fn note_read(&self, key: &[u8]) {
-        self.note(self.read.get(), key);
+    /// Notes that a client of this node has read a stored key, or has missed it.
+    pub fn note_read(&self, key: &[u8], partition: impl FnOnce() -> PartitionId) {
+        if let Some(hash) = hash_among(self.read.get(), key).filter(|hash| self.note(*hash)) {
+            let (read, mut untold) = ((partition(), hash), self.untold.lock());
+            if untold.len() < UNTOLD_MAX {
+                untold.push(read);
+            }
+        }
     }
 
     pub(crate) fn note_write(&self, key: &[u8]) {
-        self.note(self.written.get(), key);
+        if let Some(hash) = hash_among(self.written.get(), key) {
+            self.note(hash);
+        }
     }
 
-    fn note(&self, namespaces: u128, key: &[u8]) {
-        if namespaces == 0 || namespaces & Namespace::of(key).bit() == 0 {
-            return;
+    /// Notes reads that another node has [told](Self::take_untold).
+    pub fn note_told(&self, hashes: &[u64]) {
+        for hash in hashes.iter().take(UNTOLD_MAX) {
+            self.note(*hash);
         }
-        let (hash, epoch) = (xxh3_64(key), self.epoch.load(Relaxed));
+    }
+
+    /// Takes the reads to tell the other owners of: all, or else only if they are worth a message.
+    pub fn take_untold(&self, takes_all: bool) -> Vec<(PartitionId, u64)> {
+        if self.read.get() == 0 {
+            return Vec::new();
+        }
+        // In a small cache, few reads are a large part of the keys.
+        let enough = TOLD_TOGETHER.min(self.used_max.load(Relaxed));
+        let mut untold = self.untold.lock();
+        if takes_all || untold.len() as u64 >= enough {
+            std::mem::take(&mut untold)
+        } else {
+            Vec::new()
+        }
+    }
+
+    /// Returns whether this is the first use of the key in this epoch.
+    fn note(&self, hash: u64) -> bool {
+        let epoch = self.epoch.load(Relaxed);
         let buckets = self.buckets.read();
         let cells = cells_of(&buckets, hash);
         let own = cells.clone().find(|(_, cell)| cell.is_of(hash));
         let uses = match own {
-            Some((_, cell)) if cell.age(epoch) == 0 => return,
+            Some((_, cell)) if cell.age(epoch) == 0 => return false,
             Some((_, cell)) => cell
                 .uses()
                 .saturating_sub(cell.age(epoch) / FORGETTING_EPOCHS),
             None => 0,
         };
         if let Some((place, _)) =
-            own.or_else(|| cells.min_by_key(|(_, cell)| cell.worth(epoch, USES_MAX)))
+            own.or_else(|| cells.min_by_key(|(_, cell)| cell.worth(epoch, VictimOrder::Lfu)))
         {
             place.store(
                 HistoryCell::new(hash, epoch, USES_MAX.min(uses + 1)).0,
@@ -158,6 +207,7 @@ impl KeyHistory {
             self.used.store(0, Relaxed);
             self.epoch.fetch_add(1, Relaxed);
         }
+        true
     }
 
     /// Reads the cells of keys that are about to be compared, so that the misses of the processor's cache overlap.
@@ -170,17 +220,17 @@ impl KeyHistory {
 
     /// How much it is worth to keep a key, compared with others.
     pub fn worth(&self, key: &[u8], order: VictimOrder) -> u64 {
-        let uses_max = match order {
-            VictimOrder::Lru => LRU_USES_MAX,
-            VictimOrder::Lfu => USES_MAX,
-            VictimOrder::Lrm | VictimOrder::Random | VictimOrder::Ttl => 0,
-        };
         let (hash, buckets) = (xxh3_64(key), self.buckets.read());
         let own = cells_of(&buckets, hash).find(|(_, cell)| cell.is_of(hash));
         own.map_or(0, |(_, cell)| {
-            cell.worth(self.epoch.load(Relaxed), uses_max).into()
+            cell.worth(self.epoch.load(Relaxed), order).into()
         })
     }
+}
+
+/// The hash of a key, if the key is in one of these namespaces.
+fn hash_among(namespaces: u128, key: &[u8]) -> Option<u64> {
+    (namespaces != 0 && namespaces & Namespace::of(key).bit() != 0).then(|| xxh3_64(key))
 }
 
 fn cells_of(

@@ -120,6 +120,22 @@ fn each_side_of_a_split_must_evict() {
     );
 }
 
+/// The evicting node once knew only the reads of its own clients.
+#[test]
+fn keys_that_are_read_through_another_node_stay() -> Played {
+    let world = &mut stage("read-elsewhere", quiet())?;
+    (0..3).for_each(|node| world.limit(node, LIMIT));
+    world.fill(0, 0..10, "session")?;
+    for round in 1..20 {
+        world.fill(0, round * 20..round * 20 + 20, "page")?;
+        for n in 0..10 {
+            assert!(world.cached(1, &key(n)).is_some(), "{n} in round {round}");
+        }
+    }
+    assert_eq!(world.cached(1, &key(20)), None);
+    Ok(())
+}
+
 #[test]
 fn a_concurrent_write_survives_an_eviction() -> Played {
     let world = &mut stage("concurrent", quiet())?;

@@ -309,7 +309,8 @@ impl Copies {
         if let Some(key) = request.key()
             && !matches!(request, Request::Exists { .. } | Request::Describe { .. })
         {
-            self.changes.history().note_read(key);
+            let partition = || request.partition(&self.keyspace());
+            self.changes.history().note_read(key, partition);
         }
     }
 

@@ -4,8 +4,8 @@
 //! like any write, and a concurrent write survives it. Every owner evicts by what it holds itself, and
 //! asks nobody (R44). So it works on each side of a split, and on a node with less memory than the others.
 //!
-//! Clients that write make room themselves, a little before the limit. So they cannot outrun eviction,
-//! and the node that knows their reads chooses the keys. Other nodes begin only at the limit.
+//! Clients that write make room themselves, a little before the limit, so they cannot outrun eviction.
+//! Other nodes begin only at the limit. Owners tell each other of reads, so any of them can choose keys.
 
 mod hand;
 mod room;
@@ -20,7 +20,7 @@ use bytes::Bytes;
 use netdb_core::eviction::{DataLimits, EvictionPolicy};
 use netdb_core::object::{DATABASES, Namespace};
 use netdb_core::placement::{PartitionId, SYSTEM};
-use netdb_replication::{Ordered, Rank, Request, RequestError};
+use netdb_replication::{Call, Ordered, PeerMessage, Rank, Request, RequestError};
 use netdb_store::{KeyCounts, NamespaceCensus, NoRoom};
 
 use crate::copies::Copies;
@@ -117,6 +117,19 @@ impl Eviction {
     /// Whether the next timeout should come soon, and may take some milliseconds.
     pub(crate) fn has_work(&self) -> bool {
         self.has_work.load(Ordering::Relaxed)
+    }
+
+    /// Tells the other owners of the keys that were read here: of all, or else only if they are many.
+    pub(crate) fn tell_reads(&self, call: &mut Call<'_>, tells_all: bool) {
+        let mut of_peers = BTreeMap::<_, Vec<u64>>::new();
+        for (id, hash) in self.copies.changes().history().take_untold(tells_all) {
+            for peer in &self.copies.current_view().group(id).reachable_owners {
+                of_peers.entry(*peer).or_default().push(hash);
+            }
+        }
+        for (peer, hashes) in of_peers {
+            call.send(peer, PeerMessage::Used(hashes));
+        }
     }
 
     /// Refuses a write for which the disk or the memory has no room.

@@ -222,6 +222,7 @@ pub(crate) fn weight(message: &PeerMessage) -> usize {
         PeerMessage::Survey(message) => message.bytes(),
         PeerMessage::Group(message) => message.bytes(),
         PeerMessage::Read(_, key) => key.len(),
+        PeerMessage::Used(hashes) => size_of_val(&hashes[..]),
         PeerMessage::RangeDelete { deletion, .. } => {
             deletion.range.after.len() + deletion.range.until.as_ref().map_or(0, Bytes::len)
         }

@@ -74,9 +74,9 @@ fn each_policy_keeps_the_limit_and_spares_what_it_should() {
 }
 
 #[test]
-fn keys_that_are_read_outlast_a_scan_and_collections_go_whole() {
+fn under_lfu_keys_that_are_read_outlast_a_scan_and_collections_go_whole() {
     let mut cluster = Cluster::new();
-    let node = cluster.add_with(&["--maxmemory", "300kB", "--maxmemory-policy", "allkeys-lru"]);
+    let node = cluster.add_with(&["--maxmemory", "300kB", "--maxmemory-policy", "allkeys-lfu"]);
     repeat(node, 20, "SET hot# $");
     for write in [
         "HSET h# a $ b $",
@@ -99,8 +99,23 @@ fn keys_that_are_read_outlast_a_scan_and_collections_go_whole() {
     }
     assert_eq!(repeat(node, 600, "SET once# $"), []);
     assert_eq!(keys(node, "hot*").len(), 20);
+    call(node, "CONFIG SET maxmemory-policy allkeys-lru");
     assert_eq!(repeat(node, 3_000, "SET later# $"), []);
     assert_eq!(keys(node, "*:*"), [""; 0]);
+}
+
+/// `lru` once ranked keys by the number of their uses.
+#[test]
+fn under_lru_new_keys_outlive_those_that_were_popular_before() {
+    let mut cluster = Cluster::new();
+    let node = cluster.add_with(&["--maxmemory", "1200kB", "--maxmemory-policy", "allkeys-lru"]);
+    repeat(node, 1_000, "SET old# $");
+    for _ in 0..4 {
+        repeat(node, 1_000, "GET old#");
+    }
+    assert_eq!(repeat(node, 40, "SET session# $"), []);
+    assert_eq!(repeat(node, 500, "SET page# $"), []);
+    assert_eq!(keys(node, "session*").len(), 40);
 }
 
 #[test]
