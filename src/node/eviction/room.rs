@@ -15,6 +15,10 @@ use crate::copies::Copies;
 /// Most samples in one look. They evict more keys than one burst of a client adds.
 const SAMPLES_MAX: usize = 32;
 
+/// After victims that freed nothing, up to so many times the needed keys are chosen: nearly all that
+/// one sample offers.
+const SURPLUS_MAX: usize = 64;
+
 /// The weight of writes after which a node looks at the latest, to count its keys.
 const UNSEEN_BYTES_MAX: u64 = 1 << 20;
 
@@ -177,9 +181,11 @@ impl Evictor {
         let key_bytes = (one.room.bytes / usage.keys(namespaces).max(1)).max(1);
         call.effects()
             .reserve((excess.min(one.step()) / key_bytes) as usize * (view.members.len() + 2));
+        let mut surplus = 1;
         while excess > 0 && *samples < SAMPLES_MAX && self.unfinished.is_none() {
             *samples += 1;
-            let count = excess.div_ceil(key_bytes) as usize;
+            let count = (excess.div_ceil(key_bytes) as usize).saturating_mul(surplus);
+            let (excess_before, fruitless_before) = (excess, self.hand.fruitless);
             let victims = self
                 .hand
                 .choose(copies, usage, namespaces, count, call.now().wall_ms);
@@ -197,7 +203,10 @@ impl Evictor {
                     break;
                 }
             }
-            if self.hand.fruitless > u32::from(copies.keyspace().partitions) {
+            if excess == excess_before && !victims.is_empty() && surplus < SURPLUS_MAX {
+                // Nodes rank keys alike, so a peer may just have evicted these. Others are still there.
+                (surplus, self.hand.fruitless) = (surplus * 4, fruitless_before);
+            } else if self.hand.fruitless > u32::from(copies.keyspace().partitions) {
                 (self.barren, self.hand.fruitless) = (self.barren | namespaces, 0);
                 break;
             }

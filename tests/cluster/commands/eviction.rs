@@ -118,6 +118,26 @@ fn under_lru_new_keys_outlive_those_that_were_popular_before() {
     assert_eq!(keys(node, "session*").len(), 40);
 }
 
+/// Nodes with equal ranks choose the same victims. The second once took that for a cache with nothing
+/// to evict.
+#[test]
+fn a_cache_that_two_nodes_fill_refuses_nothing() {
+    let cluster = Cluster::start(2);
+    let limit = "CONFIG SET maxmemory 20k maxmemory-policy allkeys-lru";
+    assert_eq!(call(&cluster.nodes[0], limit), Value::ok());
+    std::thread::scope(|scope| {
+        for (at, node) in cluster.nodes.iter().enumerate() {
+            let (mut client, value) = (node.connect(), "x".repeat(1_000));
+            scope.spawn(move || {
+                for n in 0..500 {
+                    let set = ["SET", &format!("k{at}:{n}"), &value].map(str::to_owned);
+                    assert_eq!(client.call_all(&[set.to_vec()]).unwrap(), [Value::ok()]);
+                }
+            });
+        }
+    });
+}
+
 #[test]
 fn a_policy_alone_evicts_in_memory_and_not_on_disk() {
     for storage in [&["--memory"][..], &[]] {
