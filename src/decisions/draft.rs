@@ -148,7 +148,7 @@ impl Draft {
         self.attempts == 0
     }
 
-    /// Says whether the next writes are taken although the memory for data is full.
+    /// Says whether the next writes are taken although the memory for data is full, or the disk nearly.
     pub fn allow_overfill(&mut self, is_allowed: bool) {
         self.may_overfill = is_allowed;
     }
@@ -192,9 +192,13 @@ impl Draft {
             }
         }
         replica.note_use(request);
+        let has_reserve = |error: &RequestError| match error {
+            RequestError::WritesStopped(_) => !replica.gate().is_closed(),
+            other => matches!(other, RequestError::OutOfMemory { .. }),
+        };
         if request.is_write()
             && let Err(error) = replica.admit(request)
-            && !(self.may_overfill && matches!(error, RequestError::OutOfMemory { .. }))
+            && !(self.may_overfill && has_reserve(&error))
         {
             self.failure = Some(error);
         }

@@ -209,6 +209,9 @@ impl ScriptCaller {
                 Some(flags) if flags.runs_when_full() => {}
                 Some(_) => return Err(full.into()),
             }
+        } else if !flags.is_some_and(ScriptFlags::runs_when_full) {
+            // A script that begins by taking a job may go on on a full disk, as at `maxmemory`.
+            self.full = self.node().requests().check_disk().err().map(Failure::from);
         }
         Ok(())
     }

@@ -75,7 +75,10 @@ impl RaftGroup {
         let is_going = context.presence.is_stopping() || !context.scope.stays(view, view.me);
         let fitness = if !has_part || !stores && !context.gate.is_paused() {
             Fitness::Unable
-        } else if is_going || lacks_data || context.gate.is_closed() && !context.gate.is_paused() {
+        } else if is_going
+            || lacks_data
+            || context.gate.refuses_additions() && !context.gate.is_paused()
+        {
             Fitness::Reluctant
         } else if context.replica.is_suspected(context.now.mono)
             || self

@@ -48,8 +48,9 @@ impl Copies {
     /// that no peer asks for any more. Streams may be cut only while this node `is_in_step`.
     pub(crate) fn keep_house(&self, now: Now, view: &View, is_in_step: bool) {
         // Who deletes to make room must get it at once.
-        let has_room =
-            self.storage.is_on_disk() && !self.gate.is_closed() && self.changes.weight().is_none();
+        let has_room = self.storage.is_on_disk()
+            && !self.gate.refuses_additions()
+            && self.changes.weight().is_none();
         for mut shard in self.each_shard() {
             shard.sync.forget_idle(now.mono);
             for partition in shard.partitions.values_mut() {

@@ -132,6 +132,14 @@ impl Eviction {
         }
     }
 
+    /// Fails while the disk is so full that clients may only remove data.
+    pub fn check_disk(&self) -> Result<(), RequestError> {
+        let gate = self.copies.gate();
+        let why = gate.why_refused(false);
+        why.filter(|_| gate.why_refused(true).is_none())
+            .map_or(Ok(()), |why| Err(RequestError::WritesStopped(why)))
+    }
+
     /// Refuses a write for which the disk or the memory has no room.
     pub(crate) fn admit(&self, request: &Request) -> Result<(), RequestError> {
         if let Some(why) = self.copies.gate().why_refused(!request.adds()) {

@@ -115,7 +115,7 @@ impl DiskHealth {
 
     /// Whether there is too little room for any write except deletes.
     pub(super) fn is_full(&self) -> bool {
-        matches!(self.state.lock().condition, Condition::Full { .. })
+        matches!(self.state.lock().condition, Condition::Full(_))
     }
 
     /// Whether a failed disk should be tried again now.
@@ -155,19 +155,19 @@ impl DiskHealth {
                 info!(data, "disk takes writes again");
                 return self.gate.open();
             }
-            Condition::Full {
-                takes_deletes: true,
-            } => (
-                Gate::narrow,
+            Condition::Full(left @ (ReserveLeft::ForPeers | ReserveLeft::ForDeletes)) => (
+                if left == ReserveLeft::ForPeers {
+                    Gate::refuse_additions
+                } else {
+                    Gate::narrow
+                },
                 "disk is full; writes are stopped",
                 format!(
                     "{data} is on a full disk: {cause}; delete keys or free space, and they resume \
                      by themselves"
                 ),
             ),
-            Condition::Full {
-                takes_deletes: false,
-            } => (
+            Condition::Full(ReserveLeft::Nothing) => (
                 Gate::close,
                 "disk is full; writes are stopped",
                 format!(
@@ -216,7 +216,7 @@ impl DiskHealth {
             state: match state.condition {
                 Condition::Healthy if self.is_in_memory => "none",
                 Condition::Healthy => "healthy",
-                Condition::Full { .. } => "full",
+                Condition::Full(_) => "full",
                 Condition::Slow => "slow",
                 Condition::Failed => "failed",
                 Condition::NoDescriptors => "no-descriptors",
@@ -288,13 +288,37 @@ pub(super) fn deletes(space: Space) -> u64 {
     (space.total_bytes / DELETES_PART).min(DELETES_MAX)
 }
 
+/// What the reserve of a full disk still has room for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum ReserveLeft {
+    /// Deletes, and all writes that other nodes have accepted.
+    ForPeers,
+    ForDeletes,
+    Nothing,
+}
+
+impl ReserveLeft {
+    /// Peers may use half of the reserve. Equal disks fill at nearly the same time, so that half is
+    /// enough; a smaller disk keeps the other half to get rid of data.
+    fn of(space: Space) -> Self {
+        let full = reserve(space).saturating_add(deletes(space));
+        if space.free_bytes >= full.midpoint(least(space)) {
+            Self::ForPeers
+        } else if space.free_bytes >= least(space) {
+            Self::ForDeletes
+        } else {
+            Self::Nothing
+        }
+    }
+}
+
 /// The condition of a disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Condition {
     /// Writes are accepted.
     Healthy,
-    /// There is too little room for new writes, and perhaps even for deletes.
-    Full { takes_deletes: bool },
+    /// There is too little room for new writes.
+    Full(ReserveLeft),
     /// The disk is so slow that too many accepted writes wait for it.
     Slow,
     /// The disk did not accept a write.
@@ -346,7 +370,7 @@ impl DiskState {
     fn cause(&self) -> Option<String> {
         match self.condition {
             Condition::Healthy => None,
-            Condition::Full { .. } => self.space.map(|space| {
+            Condition::Full(_) => self.space.map(|space| {
                 let (free, kept) = (space.free_bytes, reserve(space));
                 format!("{free} bytes are free, and {kept} are kept for what was taken already")
             }),
@@ -402,14 +426,13 @@ impl DiskState {
         if self.condition == Condition::Healthy {
             self.since_ms = now.wall_ms;
         }
-        let takes_deletes = space.free_bytes >= least(space);
         let is_full = space.free_bytes < reserve(space).saturating_add(deletes(space));
         self.condition = match self.condition {
-            Condition::Healthy if is_full => Condition::Full { takes_deletes },
+            Condition::Healthy if is_full => Condition::Full(ReserveLeft::of(space)),
             Condition::Healthy if space.is_clogged => Condition::Slow,
             Condition::Slow if !space.is_clogged => Condition::Healthy,
-            Condition::Full { .. } if self.has_room() => Condition::Healthy,
-            Condition::Full { .. } => Condition::Full { takes_deletes },
+            Condition::Full(_) if self.has_room() => Condition::Healthy,
+            Condition::Full(_) => Condition::Full(ReserveLeft::of(space)),
             same => same,
         };
     }
@@ -476,13 +499,13 @@ mod tests {
             disk.look(at(now), free_mb.map(|free_mb| space(free_mb, 64, 0)));
             (disk.condition, disk.since_ms)
         };
-        let full = |takes_deletes| (Condition::Full { takes_deletes }, 2_000);
+        let full = |left| (Condition::Full(left), 2_000);
         assert_eq!(look(0, None).0, Condition::Healthy, "it says nothing");
         assert_eq!(look(1, Some(5)).0, Condition::Healthy);
-        assert_eq!(look(2, Some(4)), full(true));
-        assert_eq!(look(3, Some(3)), full(false));
-        assert_eq!(look(3, Some(4)), full(true));
-        assert_eq!(look(3, Some(5)), full(true), "not yet");
+        assert_eq!(look(2, Some(4)), full(ReserveLeft::ForDeletes));
+        assert_eq!(look(3, Some(3)), full(ReserveLeft::Nothing));
+        assert_eq!(look(3, Some(4)), full(ReserveLeft::ForDeletes));
+        assert_eq!(look(3, Some(5)), full(ReserveLeft::ForPeers), "not yet");
         assert_eq!(look(4, Some(6)).0, Condition::Healthy);
     }
 

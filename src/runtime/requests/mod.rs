@@ -271,6 +271,11 @@ impl Requests<'_> {
             .check_memory(self.database_order().namespace(database))
     }
 
+    /// Fails while this node's disk is so full that clients may only remove data.
+    pub fn check_disk(self) -> Result<(), RequestError> {
+        self.path.node.eviction().check_disk()
+    }
+
     /// Whether groups decide. Each keeps the order of the requests that one session submits to it.
     pub fn keeps_order(self) -> bool {
         #[cfg(feature = "testing")]

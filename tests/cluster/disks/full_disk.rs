@@ -18,6 +18,13 @@ const VALUE_BYTES: usize = 100_000;
 /// A node on a file system of `megabytes`, of which a file named `ballast` takes 20. Returns none,
 /// and prints why, where a process may not have its own mounts.
 fn on_small_disk(cluster: &mut Cluster, megabytes: u32) -> Option<Node> {
+    let mut node = prepare_small_disk(cluster, megabytes)?;
+    node.start_first();
+    Some(node)
+}
+
+/// The same node before its start.
+fn prepare_small_disk(cluster: &mut Cluster, megabytes: u32) -> Option<Node> {
     let script = format!(
         "mount -t tmpfs -o size={megabytes}m tmpfs \"$0\" && \
          head -c 20000000 /dev/zero > \"$0/ballast\""
@@ -52,7 +59,6 @@ fn on_small_disk(cluster: &mut Cluster, megabytes: u32) -> Option<Node> {
     .unwrap();
     fs::set_permissions(&program, fs::Permissions::from_mode(0o755)).unwrap();
     node.program = program;
-    node.start_first();
     Some(node)
 }
 
@@ -173,4 +179,44 @@ fn deleting_makes_room_on_a_full_disk() {
     for key in &kept {
         assert_eq!(node.call(&["EXISTS", key]), Value::Integer(1), "{key}");
     }
+}
+
+/// Followers with full disks once dropped the last job that the primary had accepted, and all pops
+/// waited behind that entry of the log.
+#[test]
+fn a_queue_that_has_filled_all_disks_can_be_drained() {
+    const ADD: &str = "return redis.call('RPUSH', KEYS[1], ARGV[1])";
+    const TAKE: &str = "if not redis.call('LPOP', KEYS[1]) then return 0 end \
+                        redis.call('SET', KEYS[2], 'taken') return 1";
+    let mut cluster = Cluster::new();
+    for at in 0..3 {
+        let Some(mut node) = prepare_small_disk(&mut cluster, 64) else {
+            return;
+        };
+        node.seeds.truncate(at);
+        node.start_first();
+        cluster.nodes.push(node);
+    }
+    cluster.await_whole();
+    let (nodes, mut random) = (&cluster.nodes, SmallRng::seed_from_u64(0));
+    let mut added = 0;
+    eventually("all disks are full", LATER, || {
+        for (at, node) in nodes.iter().enumerate().cycle().take(30) {
+            let letters = (&mut random).sample_iter(Alphanumeric);
+            let job: String = letters.take(VALUE_BYTES / 2).map(char::from).collect();
+            let (script, plain) = (["EVAL", ADD, "1", "jobs", &job], ["RPUSH", "jobs", &job]);
+            match node.call(if at == 0 { &plain } else { &script }) {
+                Value::Integer(_) => added += 1,
+                Value::Error(error) if error.contains("MISCONF ") => {}
+                other => panic!("{other:?}"),
+            }
+        }
+        let mut disks = nodes.iter().map(Node::status);
+        disks.try_for_each(|status| same(&status?["disk"][..], "full"))
+    });
+    for node in nodes.iter().cycle().take(added) {
+        let taken = node.call(&["EVAL", TAKE, "2", "jobs", "lock"]);
+        assert_eq!(taken, Value::Integer(1));
+    }
+    assert_eq!(nodes[0].call(&["LLEN", "jobs"]), Value::Integer(0));
 }
