@@ -77,6 +77,7 @@ fn a_file_works_however_it_was_saved() {
             ("GET k", "NOAUTH"),
             ("AUTH secret", "OK"),
             ("CONFIG GET maxmemory", "2097152"),
+            ("INFO memory", "used_memory:0"),
             ("KEYS *", "unknown command"),
             ("EVAL return(redis.call('keys','*')) 0", "Error"),
             ("SET k v", "OK"),

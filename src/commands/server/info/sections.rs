@@ -36,19 +36,23 @@ pub(super) fn clients(context: &Context<'_>, _: &Status) -> String {
 }
 
 /// The allocator does not tell how much of its memory is in use, so all memory of the process
-/// counts as used.
+/// counts as used. But the alerts of a Redis divide `used_memory` by `maxmemory`, so in the place of a
+/// Redis with that limit it is the figure that the limit bounds.
 pub(super) fn memory(context: &Context<'_>, status: &Status) -> String {
+    let (limits, database) = (context.shared.data_limits.value(), context.session.database);
+    let (own, policy) = limits.of(database);
+    let limited = context.node.operator().limited_bytes();
+    let limited = limited.map(|(all, each)| own.map_or(all, |_| each[usize::from(database)]));
+    let is_bounded = limits.of_all().is_some() && context.node.settings().saver().is_some();
     let mut text = String::new();
     if let Some(memory) = process::memory() {
         let share = |part, whole| format!("{:.2}%", percent(part, whole));
-        text += &bytes("used_memory", memory.resident);
+        let used = limited.filter(|_| is_bounded).unwrap_or(memory.resident);
+        text += &bytes("used_memory", used);
         text += &bytes("used_memory_rss", memory.resident);
         text += &bytes("used_memory_peak", memory.peak);
         text += &lines(&[
-            (
-                "used_memory_peak_perc",
-                &share(memory.resident, memory.peak),
-            ),
+            ("used_memory_peak_perc", &share(used, memory.peak)),
             ("used_memory_dataset", &status.data_memory),
             (
                 "used_memory_dataset_perc",
@@ -61,13 +65,8 @@ pub(super) fn memory(context: &Context<'_>, status: &Status) -> String {
     if let Some(machine) = process::machine_memory() {
         text += &bytes("total_system_memory", machine);
     }
-    let (limits, database) = (context.shared.data_limits.value(), context.session.database);
-    let (own, policy) = limits.of(database);
-    if let Some((all, each)) = context.node.operator().limited_bytes() {
-        text += &line(
-            "maxmemory_used",
-            own.map_or(all, |_| each[usize::from(database)]),
-        );
+    if let Some(limited) = limited {
+        text += &line("maxmemory_used", limited);
     }
     let budget = own.or(limits.of_all()).unwrap_or(status.memory_budget());
     text += &bytes("maxmemory", budget);
