@@ -37,9 +37,7 @@ pub async fn restore_settings(node: &Endpoint, of_backup: &str) -> Result {
             Some(own) if *own == value => {}
             Some(own) => say!("Not restored: {setting}. The cluster keeps its own, {own:?}.")?,
             None if STORED.contains(&name) => {
-                // A bare number that equals the memory budget would count as no limit.
-                let unit = if name == "maxmemory" { "b" } else { "" };
-                command.extend([name.to_owned(), format!("{value}{unit}")]);
+                command.extend([name, value].map(str::to_owned));
                 named.push(setting);
             }
             None => say!("Not restored: {setting}. Start every node with that setting.")?,

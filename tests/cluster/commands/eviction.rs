@@ -139,6 +139,46 @@ fn a_cache_that_two_nodes_fill_refuses_nothing() {
 }
 
 #[test]
+fn the_limit_of_one_database_is_set_without_touching_the_others() {
+    let cluster = Cluster::start(1);
+    let node = &cluster.nodes[0];
+    let shows = |name: &'static str, value: &'static str| {
+        assert_eq!(
+            node.call(&["CONFIG", "GET", name]),
+            Value::bulks([name, value])
+        );
+    };
+    for limit in ["0:noeviction", "2:5MB:allkeys-lfu", "2:1MB:allkeys-lru"] {
+        assert_eq!(
+            node.call(&["CONFIG", "SET", "database-limit", limit]),
+            Value::ok()
+        );
+    }
+    for wrong in ["", "2", "99:1MB", "1:1MB:oldest"] {
+        let reply = node.call(&["CONFIG", "SET", "database-limit", wrong]);
+        assert!(matches!(reply, Value::Error(_)), "{wrong}: {reply:?}");
+    }
+    shows("database-limits", "0:0:noeviction,2:1000000:allkeys-lru");
+    let lost = || node.log().matches("has lost its own limit").count();
+    assert_eq!(lost(), 0);
+    call(node, "CONFIG SET database-limits 2:2MB:allkeys-lru");
+    shows("database-limits", "2:2000000:allkeys-lru");
+    eventually("the log names the exemption", SOON, || same(lost(), 1));
+}
+
+/// Such a limit was once answered with `OK` and not set.
+#[test]
+fn a_limit_may_equal_the_memory_budget() {
+    let mut cluster = Cluster::new();
+    let node = cluster.add_with(&["--memory-budget", "32MB"]);
+    let limit = || call(node, "CONFIG GET maxmemory");
+    assert_eq!(limit(), Value::bulks(["maxmemory", "0"]));
+    assert_eq!(call(node, "CONFIG SET maxmemory 32000000"), Value::ok());
+    assert_eq!(limit(), Value::bulks(["maxmemory", "32000000"]));
+    assert!(text(&call(node, "INFO memory")).contains("maxmemory_used"));
+}
+
+#[test]
 fn a_policy_alone_evicts_in_memory_and_not_on_disk() {
     for storage in [&["--memory"][..], &[]] {
         let (mut cluster, policy) = (

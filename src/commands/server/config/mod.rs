@@ -23,7 +23,7 @@ use super::help;
 use crate::refusal::bail;
 use crate::rows::{ADMIN, CommandResult, VALUE, flags};
 use netdb_server::shared_settings::{EventBits, SharedValue};
-use parameters::{HIDDEN, PASSWORD, Parameter, parameters};
+use parameters::{DATABASE_LIMITS, HIDDEN, PASSWORD, Parameter, parameters};
 
 const BASE: Spec = Spec::SUBCOMMAND.since("2.0.0");
 
@@ -53,6 +53,9 @@ const SUBCOMMANDS: &[Spec] = &[
         )
         .run(set),
 ];
+
+/// Changes one database's part of [`DATABASE_LIMITS`], and has no value of its own.
+const DATABASE_LIMIT: &str = "database-limit";
 
 /// Longest value of a setting other than the password: a log filter for dozens of modules fits.
 const VALUE_BYTES_MAX: usize = 4_096;
@@ -95,7 +98,11 @@ fn set(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     let (mut new, mut named) = (NewValues::default(), Vec::new());
     // All values are checked before one takes effect.
     for [name, value] in args.from(2).as_chunks().0 {
-        let is_named = |one: &&Parameter| name.eq_ignore_ascii_case(one.name.as_bytes());
+        let is_addition = name.eq_ignore_ascii_case(DATABASE_LIMIT.as_bytes());
+        let is_named = |one: &&Parameter| {
+            name.eq_ignore_ascii_case(one.name.as_bytes())
+                || is_addition && one.name == DATABASE_LIMITS
+        };
         let parameter = parameters
             .iter()
             .find(is_named)
@@ -116,6 +123,7 @@ fn set(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
                 spelling::switch(&text()).map_err(|why| refused(name, &why))?;
                 new.is_append_only = Some(value.eq_ignore_ascii_case(b"yes"));
             }
+            _ if is_addition => new.add_database_limit(parameter, value)?,
             _ => new.add(parameter, value)?,
         }
     }
@@ -155,8 +163,6 @@ impl NewValues {
             // Programs make sure of what they need, such as `appendonly yes`.
             None if value.eq_ignore_ascii_case(parameter.value.as_bytes()) => {}
             None => return Err(refused("can't set immutable config")),
-            // Without a limit the memory budget is shown. A tool that writes it back asks for no limit.
-            Some(_) if parameter.name == "maxmemory" && value == parameter.value.as_bytes() => {}
             Some(_) if value.len() > VALUE_BYTES_MAX => {
                 return Err(refused(&format!(
                     "argument has more than {VALUE_BYTES_MAX} bytes"
@@ -169,6 +175,21 @@ impl NewValues {
                 set.map_err(|problem| refused(&format!("argument {problem}")))?;
                 self.texts.push((knob, text));
             }
+        }
+        Ok(())
+    }
+
+    /// Sets the limits of the named databases, and keeps those of the others.
+    fn add_database_limit(&mut self, all: &Parameter, value: &[u8]) -> Result<(), Failure> {
+        if value.trim_ascii().is_empty() {
+            let why = "argument needs the form DATABASE:BYTES:POLICY, such as 1:256MB:allkeys-lru";
+            return Err(refused(DATABASE_LIMIT, why));
+        }
+        self.add(all, &[all.value.as_bytes(), b",", value].concat())?;
+        // The file and the log get each database once.
+        if let Some(((_, text), limits)) = self.texts.last_mut().zip(self.settings.database_limits)
+        {
+            *text = limits.to_string();
         }
         Ok(())
     }
@@ -207,7 +228,9 @@ impl NewValues {
                 .await;
         }
         if self.settings.data_limits() != DataLimits::default() {
-            let limits = self.settings.data_limits().over(shared.data_limits.value());
+            let before = shared.data_limits.value();
+            let limits = self.settings.data_limits().over(before);
+            log_lost_protections(&before, &limits);
             shared.data_limits.choose(node, limits).await;
         }
         if let Some(saver) = node.settings().saver() {
@@ -227,6 +250,23 @@ impl NewValues {
             unsaved.push((knob, text));
         }
         Ok(Value::ok())
+    }
+}
+
+/// A list of limits replaces the whole earlier one, which may cost a queue its exemption from eviction.
+fn log_lost_protections(before: &DataLimits, after: &DataLimits) {
+    let [old, new] = [before, after].map(|limits| limits.databases.unwrap_or_default().0);
+    for (database, (old, new)) in (0..).zip(old.into_iter().zip(new)) {
+        let Some((bytes, policy)) = old else { continue };
+        let (_, policy_now) = after.of(database);
+        if new.is_none() || policy.order().is_none() && policy_now.order().is_some() {
+            netdb_config::log::warn!(
+                database,
+                before = format!("{bytes}:{}", policy.word()),
+                policy = policy_now.word(),
+                "a database has lost its own limit or its exemption from eviction"
+            );
+        }
     }
 }
 

@@ -16,6 +16,9 @@ use super::spelling::{
 /// The one parameter that belongs to the cluster, not to this node.
 pub(super) const PASSWORD: &str = "requirepass";
 
+/// The limits and policies of all databases that have their own.
+pub(super) const DATABASE_LIMITS: &str = "database-limits";
+
 /// What is shown instead of the password, of which the node has only a hash.
 pub(super) const HIDDEN: &str = "(hidden)";
 
@@ -121,7 +124,9 @@ pub(super) fn parameters(node: &Handle, shared: &ServerState) -> Vec<Parameter> 
     }
     all.extend(file_parameters(node, status.data != "memory"));
     all.extend(inert_parameters(shared));
-    all.extend(limit_parameters(shared, status.memory_budget()));
+    // On disk the budget is no limit, so a tool that writes the value back must not make it one.
+    let budget = (status.data == "memory").then(|| status.memory_budget());
+    all.extend(limit_parameters(shared, budget.unwrap_or(0)));
     all.sort_by_key(|parameter| parameter.name);
     all
 }
@@ -159,7 +164,7 @@ fn inert_parameters(shared: &ServerState) -> Vec<Parameter> {
 fn limit_parameters(shared: &ServerState, budget: u64) -> [Parameter; 3] {
     let limits = shared.data_limits.value();
     [
-        shown("database-limits", limits.databases.unwrap_or_default()).sets("database_limits", own),
+        shown(DATABASE_LIMITS, limits.databases.unwrap_or_default()).sets("database_limits", own),
         shown("maxmemory", limits.maxmemory.unwrap_or(budget)).sets("maxmemory", bytes),
         shown("maxmemory-policy", limits.policy.unwrap_or_default().word())
             .sets("maxmemory_policy", spelling::policy),
