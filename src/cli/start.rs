@@ -215,6 +215,10 @@ async fn serve(
             return Err(broken!("the node stopped by itself; its log says why"));
         }
     };
+    let choice = plan.rdb_at_signals.iter().find(|(its, _)| *its == reason);
+    if let Some((saver, (_, rdb))) = plan.saver.as_ref().zip(choice) {
+        saver.choose_rdb_at_stop(Some(*rdb));
+    }
     end(handle, &mut signals, reason, leaves).await
 }
 

@@ -6,7 +6,7 @@ use netdb_commands::spelling::{Spelling, bytes, fsync, log_filter, own, seconds}
 use netdb_config::{AuthClients, Knob, Settings, Shape, Storage};
 
 use super::directives::{Directive, Directives};
-use super::persistence::Persistence;
+use super::persistence::{Persistence, rdb_at_signals};
 use super::ports::RedisPorts;
 use super::{access, unmapped};
 use crate::cli::failure::{ExitError, Result};
@@ -64,6 +64,7 @@ pub fn settings(mut directives: Directives, environment: &Environment) -> Result
     let is_append_only = directives.is_on("appendonly")?.unwrap_or(false);
     let persistence = Persistence::take(&mut directives, is_append_only)?;
     let (found, wants_no_disk) = (persistence.found(), persistence.wants_no_disk());
+    let rdb_at_signals = rdb_at_signals(&mut directives);
     let (mut given, mut notes) = (Settings::default(), Vec::new());
     while let Some(name) = directives.all().first().map(|first| first.name.clone()) {
         let same = directives.take_all(&name);
@@ -110,6 +111,7 @@ pub fn settings(mut directives: Directives, environment: &Environment) -> Result
         data_of_redis: found,
         is_redis: true,
         saver: Some(persistence.into_saver(&plan.config.storage)),
+        rdb_at_signals,
         ..plan
     })
 }

@@ -83,6 +83,25 @@ impl Persistence {
     }
 }
 
+/// The signals for which `shutdown-on-sigterm` or `shutdown-on-sigint` says whether an RDB file is
+/// written. A directive that says neither `save` nor `nosave` stays, and is logged as without effect.
+pub fn rdb_at_signals(directives: &mut Directives) -> Vec<(&'static str, bool)> {
+    let choice = |signal: &'static str| {
+        let name = format!("shutdown-on-{}", signal.to_ascii_lowercase());
+        let last = directives.all().iter().rfind(|one| one.name == name)?;
+        let words = last.values.join(" ").to_ascii_lowercase();
+        let word = words
+            .split_whitespace()
+            .find(|word| ["save", "nosave"].contains(word))?;
+        directives.take(&name);
+        Some((signal, word == "save"))
+    };
+    ["SIGTERM", "SIGINT"]
+        .into_iter()
+        .filter_map(choice)
+        .collect()
+}
+
 fn file_name(directive: &Directive, default: &str) -> Result<String> {
     match directive.only_value()? {
         "" => Ok(default.to_owned()),

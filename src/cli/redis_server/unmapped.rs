@@ -11,7 +11,7 @@ const WITHOUT_EFFECT: [(&str, &str); 5] = [
     (
         "aof-* auto-aof-* rdb* no-appendfsync-on-rewrite stop-writes-on-bgsave-error shutdown-* \
          key-load-delay loading-* backupdirname",
-        "every write goes to netdb's own journal, and only save and appendonly govern the files of a Redis",
+        "every write goes to netdb's own journal, and save and appendonly govern the files of a Redis",
     ),
     (
         "repl-* replica-* slave-* masterauth masteruser primaryauth primaryuser min-replicas-max-lag \

@@ -50,6 +50,8 @@ pub struct StartSettings {
     pub is_redis: bool,
     /// What writes those files, if the node was started so.
     pub saver: Option<Arc<Saver>>,
+    /// The signals after which an RDB file is written or not, whatever the rules of `save` say.
+    pub rdb_at_signals: Vec<(&'static str, bool)>,
 }
 
 /// Combines all sources.
@@ -150,6 +152,7 @@ pub fn complete(
         data_of_redis: data_of_redis(&config.storage),
         is_redis: false,
         saver: None,
+        rdb_at_signals: Vec::new(),
         config,
         settings,
         file,

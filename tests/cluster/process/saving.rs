@@ -191,6 +191,23 @@ fn a_stop_leaves_the_data_to_a_redis_whose_writes_are_not_passed_over() {
 }
 
 #[test]
+fn a_signal_saves_as_its_directive_says() {
+    for (flags, saved) in [
+        ("--save --shutdown-on-sigterm now SAVE", "a old"),
+        (
+            "--shutdown-on-sigterm nosave --shutdown-on-sigint save",
+            "old",
+        ),
+    ] {
+        let (volume, dump) = volume_of_redis();
+        let server = Server::start(volume.path(), flags);
+        server.ask("SET a 1");
+        server.stop();
+        assert_eq!(names(&dump), saved, "{flags}");
+    }
+}
+
+#[test]
 fn a_member_saves_only_on_command() {
     let (cluster, (volume, dump)) = (Cluster::start(1), volume_of_redis());
     let first = &cluster.nodes[0];
