@@ -51,10 +51,7 @@ pub fn run(args: &[OsString], environment: &Environment) -> Result<u8> {
     }
     let (args, exposed) = secrets::hide(args, environment);
     let (args, mut warnings) = (&args, Vec::from_iter(exposed));
-    let has_file = args
-        .first()
-        .is_some_and(|first| !first.as_encoded_bytes().starts_with(b"--"));
-    let mut directives = variables::directives(environment, has_file, &mut warnings)?;
+    let mut directives = variables::directives(environment, args, &mut warnings)?;
     directives.add_arguments(args)?;
     let is_check = directives.take("check").is_some();
     if daemon::is_wanted(&mut directives)? && !is_check {

@@ -1,5 +1,6 @@
 //! The variables that the common images of Redis and Valkey read, and the defaults and files of Bitnami's.
 
+use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
 use netdb_runtime::UsersFile;
@@ -65,16 +66,20 @@ const PORT: &str = "6379";
 /// Bitnami's defaults and of its `redis.conf`.
 pub fn directives(
     environment: &Environment,
-    has_file: bool,
+    args: &[OsString],
     warnings: &mut Vec<String>,
 ) -> Result<Directives> {
     let (mut directives, image) = (Directives::default(), Image(environment));
-    let own_file = |name| image.file(name).filter(|_| !has_file);
-    let mounted = own_file("mounted-etc/redis.conf");
-    if let Some(file) = mounted.clone().or_else(|| own_file("etc/redis.conf")) {
+    let mounted = image.file("mounted-etc/redis.conf");
+    let own_file = mounted.clone().or_else(|| image.file("etc/redis.conf"));
+    let has_file = args
+        .first()
+        .is_some_and(|first| !first.as_encoded_bytes().starts_with(b"--"))
+        || own_file.as_ref().is_some_and(|own| is_included(own, args));
+    if let Some(file) = own_file.filter(|_| !has_file) {
         directives.add_file(&file)?;
     }
-    if let Some(mounted) = mounted {
+    if let Some(mounted) = mounted.filter(|_| !has_file) {
         let mut unused = Directives::default();
         image.add_settings(&mut unused)?;
         warnings.extend(unused.all().iter().map(|one| {
@@ -109,6 +114,16 @@ pub fn directives(
         }
     }
     Ok(directives)
+}
+
+/// Whether `--include` names this file or a copy, as in Bitnami's chart. A second reading would define
+/// each user and each new name of a command twice, which is refused.
+fn is_included(file: &Path, args: &[OsString]) -> bool {
+    let read = |path: &Path| path.is_file().then(|| files::redis_config(path).ok())?;
+    let text = read(file);
+    let is_copy = |path: &OsString| text.is_some() && read(Path::new(path)) == text;
+    args.windows(2)
+        .any(|pair| matches!(pair, [flag, path] if flag == "--include" && is_copy(path)))
 }
 
 /// The warning about a start in Bitnami's form that gives no password.

@@ -284,6 +284,20 @@ fn the_volume_and_the_files_of_bitnami_are_read_as_its_image_does() {
     assert!(log.contains("REDIS_PASSWORD has no effect"), "{log}");
 }
 
+/// Bitnami's chart copies the mounted file, and includes the copy.
+#[test]
+fn a_mounted_file_that_a_flag_includes_is_read_once() {
+    let volume = TempDir::new().unwrap();
+    for name in ["redis.conf", "copy.conf"] {
+        fs::write(volume.path().join(name), "user app on >p +@all").unwrap();
+    }
+    answers(
+        volume.path(),
+        "REDIS_MOUNTED_CONF_DIR=. REDIS_PASSWORD=q --include copy.conf",
+        &[("PING", "NOAUTH"), ("AUTH app p", "OK")],
+    );
+}
+
 #[test]
 fn what_starts_a_redis_starts_a_node() {
     let volume = TempDir::new().unwrap();
