@@ -67,10 +67,8 @@ pub(super) fn parameters(node: &Handle, shared: &ServerState) -> Vec<Parameter> 
     let argument_max = shared.settings.request_limits().bulk_bytes_max;
     // Rounded up, because 0 means for ever.
     let idle_s = shared.settings.idle().borrow().as_millis().div_ceil(1_000);
-    let aclfile = node
-        .settings()
-        .program()
-        .and_then(|program| program.users_file());
+    let program = node.settings().program();
+    let aclfile = program.and_then(|program| program.users_file());
     let mut all = vec![
         shown("aclfile", path(&aclfile.map(|file| file.path().to_owned()))),
         shown(
@@ -115,11 +113,7 @@ pub(super) fn parameters(node: &Handle, shared: &ServerState) -> Vec<Parameter> 
         shown("write-timeout", ms(tuning.timeout)).sets("write_timeout", own),
     ];
     // A program that embeds the node has its own log.
-    if let Some(filter) = node
-        .settings()
-        .program()
-        .map(|program| program.log_filter())
-    {
+    if let Some(filter) = program.map(|program| program.log_filter()) {
         all.push(shown("loglevel", spelling::log_word(&filter)).sets("log", spelling::log_filter));
     }
     all.extend(file_parameters(node, status.data != "memory"));
