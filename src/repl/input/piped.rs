@@ -30,7 +30,7 @@ pub fn run_piped<N: Node>(
                 break;
             }
         }
-        if line.len() > LINE_BYTES_MAX {
+        if line.strip_suffix(b"\n").unwrap_or(&line).len() > LINE_BYTES_MAX {
             writeln!(
                 errors,
                 "Not understood: a line is longer than {LINE_BYTES_MAX} bytes."
@@ -38,8 +38,12 @@ pub fn run_piped<N: Node>(
             line.clear();
             continue;
         }
-        // A carriage return outside of quotes ends a command too.
-        let typed = &line[done..][..paste::end(&line[done..])];
+        // A carriage return ends a command, except within a line that ends with a line feed alone.
+        let rest = &line[done..];
+        let typed = match rest.strip_suffix(b"\n") {
+            Some(whole) if !whole.ends_with(b"\r") => whole,
+            _ => &rest[..paste::end(rest)],
+        };
         done += typed.len() + 1;
         let Some(command) = parse_line(typed).transpose() else {
             continue;
@@ -63,7 +67,7 @@ pub fn run_piped<N: Node>(
     Ok(OutcomeKind::Done)
 }
 
-/// Reads one line without its end. Of a too long line it returns more than [`LINE_BYTES_MAX`] bytes
+/// Reads one line with its line feed. Of a too long line it returns more than [`LINE_BYTES_MAX`] bytes
 /// and skips the rest. Returns `false` at the end of the input.
 fn read_line(input: &mut impl BufRead, line: &mut Vec<u8>) -> io::Result<bool> {
     line.clear();
@@ -71,9 +75,7 @@ fn read_line(input: &mut impl BufRead, line: &mut Vec<u8>) -> io::Result<bool> {
     if input.take(limit).read_until(b'\n', line)? == 0 {
         return Ok(false);
     }
-    if line.last() == Some(&b'\n') {
-        line.pop();
-    } else if line.len() > LINE_BYTES_MAX {
+    if line.last() != Some(&b'\n') && line.len() > LINE_BYTES_MAX {
         input.skip_until(b'\n')?;
     }
     Ok(true)
@@ -124,6 +126,12 @@ mod tests {
     fn a_carriage_return_ends_a_line_outside_of_quotes() {
         let (_, output, _) = piped(Fake::default(), b"# it's old\rput a '1\r2'\r\rget a\r");
         assert_eq!(output, "Value stored.\nValue: \"1\\r2\"\n");
+    }
+
+    #[test]
+    fn a_carriage_return_is_a_blank_where_a_line_feed_alone_ends_the_line() {
+        let (_, output, _) = piped(Fake::default(), b"put a 1\r2\nget a\rget a\r\n");
+        assert_eq!(output, "Value stored.\nValue: 1 2\nValue: 1 2\n");
     }
 
     #[test]
