@@ -17,7 +17,7 @@
 //!
 //! Invariants: nothing here waits, reads a clock or opens a socket. Nothing of a decision is answered
 //! or merged into a copy before it is committed. The rules, and what they prevent, are in
-//! docs/reference/primary.md.
+//! docs/design/decisions.md.
 
 mod claims;
 mod context;
