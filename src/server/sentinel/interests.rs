@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use parking_lot::Mutex;
 
-/// Each name costs each subscriber a message at a switch. A program has one name, of a word or two.
+/// Each name costs each subscriber two messages at a switch. A program has one name, of a word or two.
 const NAMES_MAX: usize = 256;
 const NAME_BYTES_MAX: usize = 256;
 

@@ -19,7 +19,7 @@ use tokio::time::timeout;
 
 use super::answers::SentinelView;
 use super::interests::SentinelInterests;
-use super::switches::{CHANNEL, Switch, tell_switches};
+use super::switches::{Switch, SwitchEvent, tell_switches};
 use crate::connection::ports::{ACCEPT_PAUSE, TOO_MANY, keep_alive, reject};
 use crate::failure::Failure;
 use crate::glob;
@@ -274,18 +274,23 @@ impl SentinelClient<'_> {
     }
 
     fn announce(&self, switch: &Switch) -> Vec<Value> {
-        let messages = switch.messages(&self.view);
-        messages.iter().flat_map(|one| self.messages(one)).collect()
+        let mut frames = Vec::new();
+        for event in SwitchEvent::ALL {
+            for message in switch.messages(event, &self.view) {
+                frames.extend(self.messages(&event.channel(), &message));
+            }
+        }
+        frames
     }
 
-    fn messages(&self, message: &Bytes) -> Vec<Value> {
+    fn messages(&self, channel: &Bytes, message: &Bytes) -> Vec<Value> {
         let frames = self.subscriptions.iter().filter_map(|(is_pattern, name)| {
             let mut words = if *is_pattern {
-                glob::matches(name, &CHANNEL).then(|| vec!["pmessage".into(), name.clone()])?
+                glob::matches(name, channel).then(|| vec!["pmessage".into(), name.clone()])?
             } else {
-                (*name == CHANNEL).then(|| vec!["message".into()])?
+                (name == channel).then(|| vec!["message".into()])?
             };
-            words.extend([CHANNEL.clone(), message.clone()]);
+            words.extend([channel.clone(), message.clone()]);
             Some(Value::Push(words.into_iter().map(Value::Bulk).collect()))
         });
         frames.collect()

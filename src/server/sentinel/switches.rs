@@ -13,7 +13,25 @@ use super::answers::SentinelView;
 use crate::pubsub::subscribers::SubscriptionKind::Channel;
 use crate::state::ServerState;
 
-pub(super) static CHANNEL: Bytes = Bytes::from_static(b"+switch-master");
+/// What a Sentinel publishes at a switch, each on a channel of its own.
+#[derive(Clone, Copy)]
+pub(super) enum SwitchEvent {
+    /// The addresses of the old and the new master.
+    NewMaster,
+    /// The old master is a replica now. node-redis notices a switch only by this event.
+    NewReplica,
+}
+
+impl SwitchEvent {
+    pub(super) const ALL: [Self; 2] = [Self::NewMaster, Self::NewReplica];
+
+    pub(super) fn channel(self) -> Bytes {
+        Bytes::from_static(match self {
+            Self::NewMaster => b"+switch-master",
+            Self::NewReplica => b"+slave",
+        })
+    }
+}
 
 /// How often a node looks who the master is: a small part of the time that an election takes.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
@@ -29,7 +47,7 @@ pub(crate) struct Switch {
 
 impl Switch {
     /// The message for each name, with the addresses that this client can use.
-    pub(super) fn messages(&self, view: &SentinelView<'_>) -> Vec<Bytes> {
+    pub(super) fn messages(&self, event: SwitchEvent, view: &SentinelView<'_>) -> Vec<Bytes> {
         let endpoint = |member| {
             view.endpoint_of(member)
                 .or_else(|| view.endpoint_of(self.me.as_ref()?))
@@ -38,8 +56,18 @@ impl Switch {
         let Some((old, new)) = ends.filter(|(old, new)| old != new) else {
             return Vec::new();
         };
-        let addresses = format!(" {} {} {} {}", old.0, old.1, new.0, new.1);
-        let message = |name: &Bytes| [&name[..], addresses.as_bytes()].concat().into();
+        let ((old_host, old_port), (host, port)) = (old, new);
+        let (before, after) = match event {
+            SwitchEvent::NewMaster => (
+                String::new(),
+                format!(" {old_host} {old_port} {host} {port}"),
+            ),
+            SwitchEvent::NewReplica => (
+                format!("slave {old_host}:{old_port} {old_host} {old_port} @ "),
+                format!(" {host} {port}"),
+            ),
+        };
+        let message = |name: &Bytes| [before.as_bytes(), name, after.as_bytes()].concat().into();
         self.names.iter().map(message).collect()
     }
 }
@@ -81,12 +109,15 @@ pub(super) async fn tell_switches(
 /// Until a client has used this node as a Sentinel, a program that listens to all channels hears only
 /// what programs publish.
 fn publish(node: &Handle, shared: &ServerState, switch: &Switch) {
-    if shared.sentinel.is_used() || shared.subscribers.count(Channel, &CHANNEL) > 0 {
-        shared.subscribers.deliver_each(&CHANNEL, |id| {
-            let client = shared.clients.get(id);
-            client.map_or(Vec::new(), |of| {
-                switch.messages(&SentinelView::of(node, &of))
-            })
-        });
+    for event in SwitchEvent::ALL {
+        let channel = event.channel();
+        if shared.sentinel.is_used() || shared.subscribers.count(Channel, &channel) > 0 {
+            shared.subscribers.deliver_each(&channel, |id| {
+                let client = shared.clients.get(id);
+                client.map_or(Vec::new(), |of| {
+                    switch.messages(event, &SentinelView::of(node, &of))
+                })
+            });
+        }
     }
 }

@@ -44,9 +44,11 @@ fn both_ports_tell_when_the_named_node_has_died() {
     let listen = |port| {
         let mut stream = TcpStream::connect(port).unwrap();
         stream.set_read_timeout(Some(LATER)).unwrap();
-        stream.write_all(b"SUBSCRIBE +switch-master\r\n").unwrap();
+        // node-redis listens only to the second, and by a pattern.
+        let subscriptions = b"SUBSCRIBE +switch-master\r\nPSUBSCRIBE +slave\r\n";
+        stream.write_all(subscriptions).unwrap();
         let mut lines = BufReader::new(stream).lines().map(Result::unwrap);
-        assert!(lines.any(|line| line == ":1"));
+        assert!(lines.any(|line| line == ":2"));
         lines
     };
     let mut heard = Vec::from_iter(
@@ -71,6 +73,8 @@ fn both_ports_tell_when_the_named_node_has_died() {
         for start in ["cache 127.0.0.1 ", "mymaster 127.0.0.1 "] {
             assert!(lines.any(|line| line.starts_with(start) && line.ends_with(&new)));
         }
+        let end = format!(" @ cache 127.0.0.1{new}");
+        assert!(lines.any(|line| line.starts_with("slave 127.0.0.1:") && line.ends_with(&end)));
     }
 }
 
