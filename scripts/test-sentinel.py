@@ -1,60 +1,136 @@
 #!/usr/bin/env python3
-"""redis-py and ioredis count through the node that Sentinel's answers name, which is then killed.
-Prints the longest time without an answer. It uses the three nodes of bench-deployed.py."""
+"""redis-py, ioredis, node-redis and redis-rb as clients of a Sentinel, on the three nodes of bench-deployed.py.
+Each must reach the primary, read from another node when it asks for a replica, work after SENTINEL FAILOVER,
+and go on when its node is killed. Those that listen to +switch-master must follow the failover."""
 
 import argparse
 import importlib
 import os
+import select
 import subprocess
 import sys
 import tempfile
+import time
 from contextlib import ExitStack
 from pathlib import Path
 
 sys.dont_write_bytecode = True
 deployed = importlib.import_module("bench-deployed")
-from install import Npm, Pip  # noqa: E402
+from install import DebianRuby, Npm, Pip  # noqa: E402
 
-COUNTS, ROUNDS = 10_000, 3  # more lines than a pipe holds, so some follow the kill
-# Each prints the time of every answer. An error ends it, unless it is that of a lost connection.
+WAIT_SECONDS = 60
+# The arguments of each program are a role and the ports. For each line of its input it counts, or as a
+# replica's client reads the count, and prints the port of its node and that count, or else an error.
+# No node is configured with the name `cache`. redis-py accepts only a name that is.
 PYTHON = """
-import sys, time, redis
-quick = {"socket_timeout": 0.5, "retry": None}
-master = redis.Sentinel([("127.0.0.1", int(port)) for port in sys.argv[1:]], sentinel_kwargs=quick).master_for("mymaster")
-while True:
+import sys, redis
+role, *ports = sys.argv[1:]
+sentinel = redis.Sentinel([("127.0.0.1", int(port)) for port in ports])
+client = (sentinel.master_for if role == "master" else sentinel.slave_for)("mymaster")
+for _ in sys.stdin:
     try:
-        print(master.incr("n"), time.monotonic(), flush=True)
-    except redis.ConnectionError:
-        time.sleep(0.01)
+        count = client.incr("n") if role == "master" else int(client.get("n"))
+        print(client.info("server")["tcp_port"], count, flush=True)
+    except redis.ConnectionError as error:
+        print("error", error, flush=True)
 """
 NODE = """
-const sentinels = process.argv.slice(1).map((port) => ({ host: '127.0.0.1', port: Number(port) }))
-const master = new (require('ioredis'))({ sentinels, name: 'mymaster' }).on('error', () => {})
-;(async () => { for (;;) console.log(`${await master.incr('n')} ${performance.now() / 1000}`) })()
+const [role, ...ports] = process.argv.slice(1)
+const sentinels = ports.map((port) => ({ host: '127.0.0.1', port: Number(port) }))
+;(async () => {
+    %s
+    for await (const _ of require('readline').createInterface({ input: process.stdin })) {
+        try {
+            const count = await (role === 'master' ? client.incr('n') : client.get('n'))
+            console.log(`${/tcp_port:(\\d+)/.exec(await client.info('server'))[1]} ${count}`)
+        } catch (error) {
+            console.log(`error ${error.message}`)
+        }
+    }
+})()
 """
+IOREDIS = """const options = { sentinels, name: 'cache', role: role === 'master' ? role : 'slave', failoverDetector: true }
+    const client = new (require('ioredis'))(options).on('error', () => {})"""
+NODE_REDIS = """const options = { sentinelRootNodes: sentinels, name: 'cache', replicaPoolSize: Number(role !== 'master') }
+    const client = await require('redis').createSentinel(options).on('error', () => {}).connect()"""
+RUBY = """
+require "redis"
+$stdout.sync = true
+role, *ports = ARGV
+client = Redis.new(name: "cache", role: role.to_sym, sentinels: ports.map { |port| { host: "127.0.0.1", port: port.to_i } })
+$stdin.each_line do
+  count = role == "master" ? client.incr("n") : client.get("n")
+  puts "#{client.info("server")["tcp_port"]} #{count}"
+rescue Redis::BaseConnectionError => error
+  puts "error #{error.message.lines.first}"
+end
+"""
+# The last value says whether the client listens to +switch-master.
+CLIENTS = {
+    "redis-py": (Pip("redis"), ["-c", PYTHON], False),
+    "ioredis": (Npm("ioredis"), ["-e", NODE % IOREDIS], True),
+    "node-redis": (Npm("redis"), ["-e", NODE % NODE_REDIS], True),
+    "redis-rb": (DebianRuby("ruby-redis"), ["-e", RUBY], False),
+}
 
 
-def longest_wait(installed, code, folder):
+class Client:
+    def __init__(self, installed, code, role, netdb):
+        command = [*installed.interpreter, *code, role, *map(str, reversed(netdb.ports))]
+        pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "text": True, "bufsize": 1}
+        self.process, self.counts = subprocess.Popen(command, env=os.environ | installed.environment, **pipes), []
+        netdb.stack.callback(self.process.wait)
+        netdb.stack.callback(self.process.kill)
+
+    def ask(self):
+        """The port of the node that answers, or the client's error."""
+        print(file=self.process.stdin)
+        assert select.select([self.process.stdout], [], [], WAIT_SECONDS)[0], "the client hangs"
+        port, rest = self.process.stdout.readline().split(maxsplit=1)
+        if port == "error":
+            return rest
+        self.counts.append(int(rest))
+        return int(port)
+
+    def reach(self, ports):
+        """Returns the seconds until one of these ports answers."""
+        began = time.monotonic()
+        while (said := self.ask()) not in ports:
+            assert time.monotonic() - began < WAIT_SECONDS, f"not one of {ports}: {said}"
+            time.sleep(0.01)
+        return time.monotonic() - began
+
+
+def story(installed, code, listens, folder, has_replicas=True):
     with ExitStack() as stack:
         netdb = deployed.Netdb("netdb", deployed.PROGRAM, Path(tempfile.mkdtemp(dir=folder)), stack)
-        command = [*installed.interpreter, *code, *map(str, reversed(netdb.ports))]
-        client = subprocess.Popen(command, env=os.environ | installed.environment, stdout=subprocess.PIPE)
-        stack.callback(client.kill)
-        read = lambda: [tuple(map(float, next(client.stdout).split())) for _ in range(COUNTS)]
-        answers = read()
-        netdb.kill(int(deployed.ask(netdb.ports[0], "SENTINEL", "get-master-addr-by-name", "mymaster")[1]))
-        counts, times = zip(*answers, *read())
-        assert list(counts) == sorted(set(counts)), "a count came twice"
-        return max(later - earlier for earlier, later in zip(times, times[1:]))
+        named = lambda: int(deployed.ask(netdb.ports[0], "SENTINEL", "get-master-addr-by-name", "mymaster")[1])
+        writer, first = Client(installed, code, "master", netdb), named()
+        assert (said := writer.ask()) == first, said
+        if has_replicas:
+            reader = Client(installed, code, "replica", netdb)
+            assert (said := reader.ask()) in set(netdb.ports) - {first} and reader.counts == writer.counts, said
+
+        assert deployed.ask(netdb.ports[0], "SENTINEL", "FAILOVER", "mymaster") == ["+OK"]
+        deployed.wait_until(lambda: netdb.status("decisions_primary") in {"n0", "n1", "n2"} and named() != first, "no failover")
+        followed = writer.reach([named()] if listens else netdb.ports)
+
+        netdb.kill(killed := writer.ask())
+        resumed = writer.reach(set(netdb.ports) - {killed})
+        assert writer.counts == sorted(set(writer.counts)), "a count came twice"
+        failover = f"follows a failover after {followed:.2f} s" if listens else "works after a failover"
+        return "reads from a replica, " * has_replicas + f"{failover}, goes on {resumed:.2f} s after a kill"
 
 
 def main():
-    argparse.ArgumentParser(description=__doc__).parse_args()
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("client", nargs="?", choices=CLIENTS, help="only this one")
+    chosen = parser.parse_args().client
     with tempfile.TemporaryDirectory(prefix="sentinel-") as folder:
-        for name, source, code in [("redis-py", Pip("redis"), ["-c", PYTHON]), ("ioredis", Npm("ioredis"), ["-e", NODE])]:
+        for name in [chosen] if chosen else CLIENTS:
+            source, code, listens = CLIENTS[name]
             installed = source.install(Path(folder) / name)
-            waits = ", ".join(f"{longest_wait(installed, code, folder):.2f}" for _ in range(ROUNDS))
-            print(f"{name} {installed.version} goes on after {waits} s", flush=True)
+            print(f"{name} {installed.version} {story(installed, code, listens, folder)}", flush=True)
 
 
 if __name__ == "__main__":
