@@ -2,12 +2,14 @@
 the services of services.yaml and the pods of the Helm chart in them.
 
 Needs root, debootstrap and iproute2, and for the chart helm and openssl. The parts:
-compose (the services), values (what the chart renders), chart (its pods and jobs), and
-pods (scaled 1, 3, 7, 3, wiped and moved under a queue and locks).
+compose (the services), values (what the chart renders), chart (its pods and jobs),
+pods (scaled 1, 3, 7, 3, wiped and moved under a queue and locks), and
+absence (one pod down for ten minutes of writes).
 """
 
 import argparse
 import os
+import shutil
 import sys
 import tempfile
 from pathlib import Path
@@ -19,7 +21,7 @@ from install import Pip  # noqa: E402
 import engine  # noqa: E402
 import images  # noqa: E402
 
-PARTS = ["compose", "values", "chart", "pods"]
+PARTS = ["compose", "values", "chart", "pods", "absence"]
 
 
 def main():
@@ -39,7 +41,8 @@ def main():
         built = {"redis": images.of_host(program, Path(work, "host"))} if options.no_images else images.build(ROOT, program, kept)
         with engine.Network(Path(work)) as network:
             if options.logs:
-                network.callback(lambda: engine.run("install", "-Dm644", "-t", options.logs, *Path(work).glob("*.log")))
+                options.logs.mkdir(parents=True, exist_ok=True)
+                network.callback(lambda: [shutil.copy(log, options.logs) for log in Path(work).glob("*.log")])
             for part in [options.part] if options.part else PARTS[options.no_images :]:
                 __import__(part).check(ROOT, built, network)
 
