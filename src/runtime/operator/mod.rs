@@ -8,7 +8,6 @@ mod plan;
 pub(crate) mod regions;
 pub(crate) mod replica_count;
 mod status;
-mod summons;
 
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
