@@ -411,7 +411,10 @@ impl Node {
                 }
                 sync.receive_watermark(call, from, message);
             }
-            PeerMessage::Root(root) => sync.answer_root(call, from, root),
+            PeerMessage::Root(root) => {
+                cluster.ask_for_founding(call, from);
+                sync.answer_root(call, from, root);
+            }
             PeerMessage::Same(root) => sync.same(call, from, root),
             PeerMessage::Hashes { roster, partitions } => {
                 if !cluster.note_roster_of(from, roster) {

@@ -168,6 +168,14 @@ impl Cluster {
         call.send(to, self.roster_message(records, mutual));
     }
 
+    /// Asks a peer which cluster this is, if this node has the roster from a peer that could not say so.
+    /// Equal rosters are not exchanged again, and a member without a founding would merge with any cluster.
+    pub(crate) fn ask_for_founding(&self, call: &mut Call<'_>, peer: NodeId) {
+        if self.founding().0.is_none() && self.phase().is_some() {
+            call.send(peer, self.roster_message(Vec::new(), true));
+        }
+    }
+
     fn roster_message(&self, records: Vec<(NodeId, Record)>, mutual: bool) -> PeerMessage {
         let has_whole = self.copies.any(|partition| !partition.is_rebuilding());
         self.local_member

@@ -9,6 +9,7 @@ mod damaged;
 mod engine_reopen;
 mod first_contact;
 mod five_voters;
+mod founding;
 mod full_sync;
 mod handoff;
 mod order;

@@ -119,7 +119,9 @@ fn pods_lose_disks_and_addresses_and_stay_one_cluster() {
         });
         count_on(&cluster, &mut number);
         for node in &cluster.nodes {
-            assert_eq!(node.status().unwrap()["cluster_id"], id);
+            eventually("the id of the cluster", SOON, || {
+                same(&node.status()?["cluster_id"], &id)
+            });
         }
     }
 }
