@@ -50,6 +50,9 @@ const GROUP_WAIT: Duration = Duration::from_secs(2);
 /// may keep a node from voting, and another node may have much to fetch.
 const SEAT_WAIT: Duration = Duration::from_secs(10);
 
+/// How long a node that starts waits for its cluster's users. That is one read, which may need a lease.
+const USERS_WAIT: Duration = Duration::from_secs(5);
+
 /// Why clients should use another node for now. The texts have no names and no addresses: anyone may
 /// read them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
@@ -100,6 +103,8 @@ pub struct Lifecycle {
     /// When this process first knew a primary.
     led_since: OnceLock<Instant>,
     could_decide: AtomicBool,
+    /// Whether the client port refuses commands because it does not know the cluster's users yet.
+    awaits_users: AtomicBool,
     /// Set once the shutdown is complete.
     ended: OnceCell<()>,
 }
@@ -128,6 +133,7 @@ impl Lifecycle {
             is_stopped_by_client: AtomicBool::new(false),
             led_since: OnceLock::new(),
             could_decide: AtomicBool::new(false),
+            awaits_users: AtomicBool::new(false),
             ended: OnceCell::new(),
         }
     }
@@ -165,8 +171,17 @@ impl Lifecycle {
             if !holds_within(TIME_WAIT, || self.knows_time()).await {
                 warn!("no majority of the members has said what time it is; ready nevertheless");
             }
+            let knows_users = || !self.awaits_users.load(Ordering::Acquire);
+            if !holds_within(USERS_WAIT, || knows_users() || self.tasks.is_stopping()).await {
+                warn!("the cluster's users could not be read yet; ready nevertheless");
+            }
         }
         Ok(())
+    }
+
+    /// Sets whether the client port still waits for the cluster's users, and with it [`ready`](Self::ready).
+    pub fn set_awaits_users(&self, awaits: bool) {
+        self.awaits_users.store(awaits, Ordering::Release);
     }
 
     /// Waits until there is another member or no node answers. Returns whether there is a member.

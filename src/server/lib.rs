@@ -73,7 +73,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::task::{JoinError, JoinSet};
 use tokio::time::timeout;
 
-use access::{Access, DENIED, follow};
+use access::{Access, DENIED, await_users, follow};
 use connection::Connection;
 use connection::local;
 use connection::ports::{AcceptedClient, Ports};
@@ -126,6 +126,7 @@ pub async fn serve_table(
     tasks.spawn(own_task(serve_messages(&handle, &shared)));
     attach(&handle, &shared);
     tasks.spawn(own_task(follow(handle.clone(), Arc::clone(&shared))));
+    tasks.spawn(own_task(await_users(handle.clone(), Arc::clone(&shared))));
     tasks.spawn(own_task(monitoring::keep_history(
         handle.clone(),
         Arc::clone(&shared),

@@ -11,7 +11,7 @@ use netdb_config::log::{debug, info};
 use netdb_core::object::Object;
 use netdb_node::request::RequestError;
 use netdb_runtime::{Handle, aside};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use super::file::adopt_edits;
 use super::identity::UserSource;
@@ -47,6 +47,16 @@ pub async fn follow(node: Handle, shared: Arc<ServerState>) {
         };
         let _ = timeout(pause, shared.access.mirror.next_change()).await;
     }
+}
+
+/// Holds the node's readiness back while its clients would get `LOADING` for lack of the users. A member
+/// that has lost its disk is an owner at once, and may know a primary before it can read them.
+pub(crate) async fn await_users(node: Handle, shared: Arc<ServerState>) {
+    node.lifecycle().set_awaits_users(true);
+    while is_nowhere(&node) || shared.access.awaits_users(&node) {
+        sleep(ASK_AGAIN).await;
+    }
+    node.lifecycle().set_awaits_users(false);
 }
 
 /// Reads the users again. Returns false while logins would have to be checked again.

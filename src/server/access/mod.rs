@@ -49,6 +49,7 @@ use rights::CommandCall;
 use user::User;
 
 pub(crate) use following::adopt_change;
+pub(crate) use following::await_users;
 pub use following::follow;
 pub use sessions::check_subscribed;
 pub use table::Users;
