@@ -119,17 +119,21 @@ fn under_lru_new_keys_outlive_those_that_were_popular_before() {
 }
 
 /// Nodes with equal ranks choose the same victims. The second once took that for a cache with nothing
-/// to evict.
+/// to evict. That takes more data than the nodes keep in memory.
 #[test]
-fn a_cache_that_two_nodes_fill_refuses_nothing() {
-    let cluster = Cluster::start(2);
-    let limit = "CONFIG SET maxmemory 20k maxmemory-policy allkeys-lru";
+fn a_cache_that_all_nodes_fill_refuses_nothing() {
+    let mut cluster = Cluster::new();
+    for _ in 0..3 {
+        cluster.add_with(&["--memory-budget", "32MB"]);
+    }
+    cluster.await_whole();
+    let limit = "CONFIG SET maxmemory 20mb maxmemory-policy allkeys-lru";
     assert_eq!(call(&cluster.nodes[0], limit), Value::ok());
     std::thread::scope(|scope| {
         for (at, node) in cluster.nodes.iter().enumerate() {
-            let (mut client, value) = (node.connect(), "x".repeat(1_000));
+            let (mut client, value) = (node.connect(), "x".repeat(100_000));
             scope.spawn(move || {
-                for n in 0..500 {
+                for n in 0..300 {
                     let set = ["SET", &format!("k{at}:{n}"), &value].map(str::to_owned);
                     assert_eq!(client.call_all(&[set.to_vec()]).unwrap(), [Value::ok()]);
                 }
