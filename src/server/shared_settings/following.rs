@@ -60,13 +60,19 @@ impl<V: SharedValue> SharedSetting<V> {
 
     /// Takes over the node's flag, and learns of the changes that come from now on.
     pub(crate) fn begin(&self, node: &Handle, value: V, apply: Box<Apply<V>>) {
-        self.apply.get_or_init(|| apply);
+        let apply = self.apply.get_or_init(|| apply);
         let flag = SharedChoice {
             at_ms: node.wall_ms(),
             value,
         };
         let name = flag_name(node.operator().status().id);
-        self.change(node, |choices| (choices.flag, choices.name) = (flag, name));
+        let mut choices = self.choices.lock();
+        (choices.flag, choices.name) = (flag, name);
+        // A `CONFIG SET` may have come first, when nothing could put its value into effect yet.
+        if choices.value() != V::default() {
+            apply(node, choices.value());
+        }
+        drop(choices);
         // The mirror listens first, so it knows of every change that is counted.
         self.mirror.follow(node);
         let prefix = SystemMirror::<SharedChoice<V>>::key_of(b"");

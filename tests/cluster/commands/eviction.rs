@@ -179,7 +179,10 @@ fn a_limit_may_equal_the_memory_budget() {
     assert_eq!(limit(), Value::bulks(["maxmemory", "0"]));
     assert_eq!(call(node, "CONFIG SET maxmemory 32000000"), Value::ok());
     assert_eq!(limit(), Value::bulks(["maxmemory", "32000000"]));
-    assert!(text(&call(node, "INFO memory")).contains("maxmemory_used"));
+    eventually("the data is weighed", SOON, || {
+        let memory = text(&call(node, "INFO memory"));
+        same(memory.contains("maxmemory_used"), true)
+    });
 }
 
 #[test]
