@@ -53,6 +53,11 @@ impl IncomingRows {
         pushes: &mut Vec<(u64, Arc<Push>)>,
     ) {
         self.relay(call, from, pushes);
+        if let Review::Repeat(before_ms) = review
+            && let Some(mut shard) = self.copies.known(partition).map(Ordered::lock)
+        {
+            (pushes.iter()).for_each(|(_, push)| shard.repeats.add_push(push, before_ms));
+        }
         let has_others = |push: &Push| push.versions.dots().any(|of| of.actor != push.dot.actor);
         if pushes.iter().any(|(_, push)| has_others(push)) {
             for (id, push) in std::mem::take(pushes) {
@@ -215,6 +220,9 @@ impl IncomingRows {
             } else {
                 Review::None
             };
+            let has_repeats = shard.repeats.has_any(partition);
+            let rows = pushes.iter().take_while(|_| has_repeats);
+            let rows = Vec::from_iter(rows.map(|(_, push)| push.key.clone()));
             self.apply_pushes(
                 &mut shard,
                 call,
@@ -223,6 +231,14 @@ impl IncomingRows {
                 (durability, review),
                 pushes,
             );
+            let Shard {
+                partitions,
+                repeats,
+                ..
+            } = &mut *shard;
+            if has_repeats && let Some(copy) = partitions.get_mut(&partition) {
+                repeats.delete_first_runs(call, &self.copies.view(), copy, Some(&rows));
+            }
             self.copies.note_arrived(call, &mut shard, partition);
             drop(shard);
             self.copies.storage().note_commit_at(durability);

@@ -5,6 +5,8 @@ use netdb_core::machine::Instant;
 use netdb_core::placement::PartitionId;
 use serde::{Deserialize, Serialize};
 
+use crate::RepeatedWrite;
+
 /// A request for a lease, or its answer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LeaseMessage {
@@ -17,7 +19,7 @@ pub enum LeaseMessage {
 impl LeaseMessage {
     /// Whether the message names writes that the receiver must have.
     pub fn has_clocks(&self) -> bool {
-        matches!(self, Self::Answer(LeaseAnswer { grant: Some(grant), .. }) if grant.clocks.is_some())
+        matches!(self, Self::Answer(LeaseAnswer { grant: Some(grant), .. }) if grant.copies.is_some())
     }
 }
 
@@ -69,15 +71,25 @@ pub struct LeaseAnswer {
 pub struct Grant {
     /// The snapshot of the sender's clocks that the asker's copies must reach first.
     pub snapshot: Option<u64>,
-    /// If the snapshot is new: its clocks, except those that the asker's copies have reached
-    /// before.
-    pub clocks: Option<Vec<(PartitionId, Clock)>>,
+    /// If the snapshot is new: its copies, except those that the asker's copies have reached before.
+    pub copies: Option<Vec<CopyState>>,
     /// Whether the sender promises not to excuse the asker.
     pub is_promise: bool,
     /// Whether the sender may lack writes that it has confirmed before its start.
     pub is_recovering: bool,
     /// The asker's suspects that hold no promise of the sender, and will get none.
     pub excused: Vec<NodeId>,
+}
+
+/// What a copy must have of another owner's copy before that owner's promise counts.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CopyState {
+    /// The partition.
+    pub partition: PartitionId,
+    /// The writes of the giver's copy.
+    pub clock: Clock,
+    /// The repeated writes that the giver remembers.
+    pub repeated: Vec<RepeatedWrite>,
 }
 
 /// Which owners have confirmed a write.

@@ -60,14 +60,16 @@ pub use group::{
     LoggedDecision, PartitionMessage, ProposalResult, Reminder, SelfReport, SentProposal,
     SentProposals, WithinGroup,
 };
-pub use lease::{Confirmed, Grant, LeaseAnswer, LeaseMessage, LeaseRequest, LeaseRequestId};
+pub use lease::{
+    Confirmed, CopyState, Grant, LeaseAnswer, LeaseMessage, LeaseRequest, LeaseRequestId,
+};
 pub use message::{
-    ForwardId, ForwardedRequest, PartitionHash, PeerMessage, QuestionId, SurveyMessage,
+    FirstRun, ForwardId, ForwardedRequest, PartitionHash, PeerMessage, QuestionId, SurveyMessage,
     WatermarkMessage,
 };
 pub use netdb_core::consistency::{Consistency, ConsistencyLevel, Durability};
 pub use ordered::{OrderedResult, OrderedWrite, ScoreCondition, Side, Stretch};
-pub use overlap::{Overlap, Review, WaitingWriter};
+pub use overlap::{Overlap, RepeatedWrite, Review, WaitingWriter};
 pub use pacer::Pacer;
 pub use refusal::{RequestError, check_elements};
 pub use reply::{KEYS_BYTES_MAX, Reply};

@@ -106,7 +106,7 @@ pub enum PeerMessage {
     /// A client's request for a key that the sender does not serve.
     Forward(Box<ForwardedRequest>),
     /// The sender has run a forwarded write, and now waits for the other owners. If the sender fails,
-    /// the receiver waits for them in its place, and then gives its client this reply.
+    /// another owner that has the write gives this reply.
     Ran(ForwardId, Box<Reply>),
     /// The answer to [`PeerMessage::Forward`]; no reply if the sender does not serve the partition.
     Forwarded(ForwardId, Option<Box<Reply>>),
@@ -279,6 +279,17 @@ pub struct ForwardedRequest {
     pub consistency: Consistency,
     /// The client's request.
     pub request: Request,
+    /// Set if the request is a write that was withdrawn from a failed owner.
+    pub first_run: Option<FirstRun>,
+}
+
+/// What the sender of a withdrawn write knows of its run on the failed owner.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct FirstRun {
+    /// The run began before this time or never, in milliseconds since the Unix epoch.
+    pub before_ms: u64,
+    /// The reply that the owner has reported.
+    pub reply: Option<Reply>,
 }
 
 impl PeerMessage {

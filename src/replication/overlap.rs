@@ -7,6 +7,7 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use netdb_core::clock::{Dot, NodeId, VersionVector};
 use netdb_core::consistency::Durability;
 use netdb_core::object::{CollectionKind, Name, Version, VersionKind, Versions};
@@ -33,6 +34,22 @@ pub enum Review {
     /// The write is ordered before the overlapping writes, because it has only repeated the value
     /// that they replace.
     Rewrite,
+    /// A `Write` that a failed owner may have made too, before this time in milliseconds since the Unix
+    /// epoch. Every owner remembers it as a [`RepeatedWrite`].
+    Repeat(u64),
+}
+
+/// The second run of a forwarded write, by which owners recognise the first run (PROTOCOL R61).
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct RepeatedWrite {
+    /// The name of the row.
+    pub row: Bytes,
+    /// The dot of the second run.
+    pub dot: Dot,
+    /// The hash of the value that both runs have written.
+    pub value_hash: u64,
+    /// The first run began before this time, in milliseconds since the Unix epoch.
+    pub before_ms: u64,
 }
 
 /// A plain write on the primary, until the primary has compared it with its decisions.

@@ -166,4 +166,8 @@ pub enum InjectedFault {
     SkipFetchedWrites,
     /// N84: the referee does not tell a writer that its conflict waits for a script (R57).
     SettleInSilence,
+    /// N87: the first run of a repeated write merges like any concurrent write (R61).
+    KeepFirstRuns,
+    /// N88: a node without a copy forwards a push to a list, and repeats it if the owner fails (R62).
+    RepeatPushes,
 }

@@ -3,10 +3,14 @@
 
 use std::time::Duration;
 
-use netdb_node::replication::{Consistency, PeerMessage, Reply, Request, WithinGroup};
+use netdb_core::object::CollectionKind;
+use netdb_node::replication::{
+    CollectionRead, CollectionWrite, Consistency, OrderedWrite, PeerMessage, Reply, Request, Side,
+    WithinGroup,
+};
 use netdb_store::InjectedFault;
 
-use crate::canaries::{Played, notices, play, quiet, sharded, with};
+use crate::canaries::{FAILOVER_MS, Played, notices, play, quiet, sharded, with};
 use crate::clients::ledger::LedgerUse;
 use crate::clients::pool::Command::{self, Del, Get, Incr, Set};
 use crate::clients::pool::IGNORED;
@@ -359,6 +363,112 @@ fn an_owner_that_wakes_must_not_run_a_write_that_another_has_run() {
         world.command(outsider, Set(3))?;
         world.pass(2_500)?;
         world.command(other, Get).map(drop)
+    });
+}
+
+/// Nothing of what this node writes leaves it, and it answers no forwarded request.
+fn writes_stay_on(node: usize) -> Option<Leak> {
+    Some(Leak(Some(node), |message| {
+        message.is_kept() || matches!(message, PeerMessage::Ran(..) | PeerMessage::Forwarded(..))
+    }))
+}
+
+/// The owner makes a write and fails. A second owner repeats the write, and a client deletes the key.
+/// Then the first owner returns.
+fn delete_a_repeated_write(world: &mut World, fault: Failing) -> Played {
+    let [owner, second, third, outsider] = world.warm_up_sharded()?;
+    world.net.leak = writes_stay_on(owner);
+    world.send_to_pool(0, &[(outsider, Set(2))]);
+    world.pass(5)?;
+    fault(world, owner, outsider);
+    while world.is_pool_client_waiting(0) {
+        world.pass(1)?;
+    }
+    let checked = world.pool.checked;
+    world.command(second, Del)?;
+    world.pass(2_000)?;
+    world.net.leak = None;
+    for fault in [Fault::Heal, Fault::Cut(None), Fault::Start { node: owner }] {
+        world.step(fault);
+    }
+    while world.data(owner).coordinator().is_isolated() {
+        world.pass(1)?;
+    }
+    for _ in 0..20 {
+        for node in [third, owner, second] {
+            world.command(node, Get)?;
+            world.pass(100)?;
+        }
+    }
+    assert_eq!(world.pool.checked, checked + 61, "a command was excused");
+    Ok(())
+}
+
+#[test]
+fn the_first_run_of_a_repeated_write_must_not_undo_a_deletion() {
+    let profiles = with(InjectedFault::KeepFirstRuns, sharded());
+    notices(INVARIANT, profiles, |world| {
+        delete_a_repeated_write(world, FAULTS[0])
+    });
+    for fault in &FAULTS[1..] {
+        let story = |world: &mut World| delete_a_repeated_write(world, *fault);
+        play("first-run", sharded(), story).expect("it holds");
+    }
+}
+
+/// Such a write once got `TIMEOUT`.
+#[test]
+fn a_reported_write_that_no_other_owner_has_is_repeated() {
+    let story = |world: &mut World| {
+        let [owner, second, _, outsider] = world.warm_up_sharded()?;
+        let checked = world.pool.checked;
+        world.net.leak = rows_are_lost(owner);
+        world.send_to_pool(0, &[(outsider, Set(2))]);
+        world.pass(5)?;
+        world.crash(owner, Disk::Kept);
+        world.net.leak = None;
+        world.pass(1_000)?;
+        world.command(second, Get)?;
+        assert_eq!(world.pool.checked, checked + 2, "a command has failed");
+        Ok(())
+    };
+    play("reported-write", sharded(), story).expect("it holds");
+}
+
+#[test]
+fn a_push_through_a_node_without_a_copy_must_be_a_decision() {
+    const ONCE: &str = "an_item_is_pushed_once";
+    let profiles = with(InjectedFault::RepeatPushes, sharded());
+    notices(ONCE, profiles, |world| {
+        let [owner, second, _, outsider] = world.warm_up_sharded()?;
+        world.command(outsider, Del)?;
+        let (key, kind) = (world.pool_key(0), CollectionKind::List);
+        let push = Request::Alter {
+            key: key.clone(),
+            kind,
+            alter: CollectionWrite::Ordered(OrderedWrite::Push {
+                side: Side::Last,
+                items: vec!["job".into()],
+                if_exists: false,
+            }),
+        };
+        world.net.leak = Some(Leak(Some(outsider), |message| {
+            matches!(message, PeerMessage::Ran(..) | PeerMessage::Forwarded(..))
+                || matches!(within_group(message), Some(WithinGroup::Results(_)))
+        }));
+        world.ask_primary(outsider, IGNORED, push);
+        world.pass(50)?;
+        world.crash(owner, Disk::Kept);
+        world.net.leak = None;
+        world.pass(FAILOVER_MS)?;
+        let ask = CollectionRead::Count;
+        let (count, data) = (Request::Ask { key, kind, ask }, world.data(second));
+        let (now, me) = (world.now_at(second), data.view().me);
+        let length = (data.coordinator()).ask_owner(now, me, count, || IGNORED, &mut Vec::new());
+        if length != Some(Reply::Number(1)) {
+            world.fail(ONCE, format!("{length:?}"));
+        }
+        world.pass(100)
     });
 }
 

@@ -1,11 +1,11 @@
-//! The ends of a list. Every node takes pushes, which never conflict; the primary decides pops.
+//! The ends of a list. Every owner takes pushes, which never conflict; the primary decides pops.
 
 use bytes::Bytes;
 use netdb_core::object::CollectionKind::List;
 use netdb_node::request::{ELEMENTS_MAX, OrderedWrite, Side};
 use netdb_resp::Value;
 use netdb_server::failure::Failure;
-use netdb_server::spec::{Arg, Args, BatchContext, Context, Keys, Spec};
+use netdb_server::spec::{Arg, Args, BatchContext, Context, Keys, Pipelining, Spec};
 
 use crate::elements::arguments::TIMEOUT;
 use crate::elements::ordered::in_parts;
@@ -27,7 +27,10 @@ pub(super) const ITEM: Arg = Arg::new("element", "string");
 pub(super) const SIDES: &[&str] = &["LEFT", "RIGHT"];
 const SIDE: Arg = Arg::choice("where", SIDES);
 
-const PUSH: Spec = BASE.args(&[KEY, ITEM.multiple()]).access(&[INSERT]);
+const PUSH: Spec = BASE
+    .args(&[KEY, ITEM.multiple()])
+    .access(&[INSERT])
+    .pipelined(push_pipelining);
 const PUSH_IF_EXISTS: Spec = PUSH
     .since("2.2.0")
     .pipelined(short_if_undivided)
@@ -91,6 +94,13 @@ pub(super) const COMMANDS: &[Spec] = &[
 /// The list of a key.
 pub(super) fn list(key: Bytes) -> Collection {
     Collection { key, kind: List }
+}
+
+fn push_pipelining(args: &Args) -> Pipelining {
+    match short_if_undivided(args) {
+        Pipelining::Short => Pipelining::Push,
+        other => other,
+    }
 }
 
 fn push(

@@ -6,7 +6,7 @@ use std::time::Duration;
 use netdb_core::clock::NodeId;
 use netdb_core::machine::Now;
 use netdb_core::placement::PartitionId;
-use netdb_replication::{Call, Input};
+use netdb_replication::{Call, Input, View};
 use netdb_store::{Partition, StoreError, TakenIn};
 
 use super::AntiEntropy;
@@ -56,7 +56,7 @@ impl AntiEntropy {
                     break;
                 }
                 pieces += 1;
-                let taken = take_piece(&mut shard.lock(), call, id);
+                let taken = take_piece(&mut shard.lock(), call, &copies.view(), id);
                 copies.storage().note_commit();
                 let (from, pulled) = match taken {
                     Ok(taken) => taken,
@@ -114,6 +114,7 @@ fn next_to_take_in(
 fn take_piece(
     shard: &mut Shard,
     call: &mut Call<'_>,
+    view: &View,
     id: PartitionId,
 ) -> Result<(Option<NodeId>, Option<Pulled>), StoreError> {
     let nothing = Brought::default();
@@ -121,6 +122,7 @@ fn take_piece(
         partitions,
         quorums,
         removals,
+        repeats,
         sync,
         ..
     } = shard;
@@ -130,10 +132,11 @@ fn take_piece(
     Ok(match taken {
         TakenIn::Nothing => (None, Some(Pulled::All(nothing))),
         TakenIn::Some => (sync.arriving_from(id).or(removals.pulled_from(id)), None),
-        TakenIn::All(restored) => (
-            sync.arrived(call, partition, restored),
-            Some(Pulled::All(nothing)),
-        ),
+        TakenIn::All(restored) => {
+            let from = sync.arrived(call, partition, restored);
+            repeats.delete_first_runs(call, view, partition, None);
+            (from, Some(Pulled::All(nothing)))
+        }
         TakenIn::Removed => {
             removals.range_removed(call, quorums, partition);
             removals.try_early(call, quorums, partition);

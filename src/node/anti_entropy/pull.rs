@@ -24,6 +24,22 @@ impl AntiEntropy {
         Some(work(&mut shard.sync, shard.partitions.get_mut(&id)?))
     }
 
+    /// Runs `merge` like [`on_copy`](Self::on_copy), and deletes the first runs of repeated writes that it
+    /// has brought.
+    fn merge_into<T>(
+        &self,
+        call: &mut Call<'_>,
+        id: PartitionId,
+        merge: impl FnOnce(&mut Call<'_>, &mut ShardSync, &mut Partition) -> T,
+    ) -> Option<T> {
+        let shard = &mut *self.copies.known(id)?.lock();
+        let copy = shard.partitions.get_mut(&id)?;
+        let merged = merge(call, &mut shard.sync, copy);
+        (shard.repeats).delete_first_runs(call, &self.copies.view(), copy, None);
+        self.copies.storage().note_commit();
+        Some(merged)
+    }
+
     /// Takes an answer to the digest that the actor `asker` has sent, unless the partition was opened again since.
     fn on_answer(
         &self,
@@ -98,8 +114,9 @@ impl AntiEntropy {
 
     pub(crate) fn take_delta(&self, call: &mut Call<'_>, from: NodeId, delta: Delta) {
         let id = delta.partition;
-        let pulled = self.on_copy(id, |sync, copy| sync.delta(call, from, copy, delta));
-        self.copies.storage().note_commit();
+        let pulled = self.merge_into(call, id, |call, sync, copy| {
+            sync.delta(call, from, copy, delta)
+        });
         self.pulled(call, from, id, pulled.flatten());
     }
 
@@ -134,13 +151,12 @@ impl AntiEntropy {
 
     pub(crate) fn take_full_end(&self, call: &mut Call<'_>, from: NodeId, end: FullEnd) {
         let id = end.partition;
-        let taken = self.on_copy(id, |sync, copy| {
+        let taken = self.merge_into(call, id, |call, sync, copy| {
             (sync.full_end(call, from, copy, end), sync.arriving_from(id))
         });
         let Some((pulled, arriving)) = taken else {
             return;
         };
-        self.copies.storage().note_commit();
         if arriving.is_some() {
             self.look_for_arrivals(call.now());
         }

@@ -128,6 +128,9 @@ impl<'a> ShardBatch<'a> {
         let (call, client) = (Call::new(now, effects), &mut ReplyTo::here(waiter));
         let task = &mut Task::new(call, partition, consistency, &held.view, client);
         task.arrived = self.arrived.unwrap_or(now.mono);
+        let wants_primary = wants_primary
+            || request.pushes()
+                && (self.coordinator).decides_push(&held.view, partition, consistency.write);
         let role = Role::of(partition, &request, wants_primary);
         // In a group of one, a decision runs like a plain request unless a script or transaction is
         // using its partition.

@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 
 use netdb_core::clock::NodeId;
-use netdb_replication::{Call, ForwardId, Ordered, Reply, View};
+use netdb_core::placement::PartitionId;
+use netdb_replication::{Call, ConsistencyLevel, ForwardId, Ordered, Reply, View};
+use netdb_store::InjectedFault;
 
 use super::Coordinator;
 
@@ -35,13 +37,16 @@ impl Coordinator {
         }
         for shard in shards {
             let may_begin_writes = |owner| leases.may_begin_withdrawn(now, owner);
-            let ran = shard.lock().forwards.fail_over(now, view, may_begin_writes);
-            for one in ran {
-                let Some(reply) = one.ran else { continue };
-                let level = one.consistency.write;
-                self.note_own_writes(one.to, false, reply.dots(one.partition));
-                self.reply_when_visible(call, one.client, one.partition, level, reply);
-            }
+            (shard.lock().forwards).fail_over(call.now(), view, may_begin_writes);
         }
+    }
+
+    /// Whether a request that any owner could run is a decision on this node (R62). A push to a list
+    /// cannot be given to a second owner, which could not tell whether a worker has already popped the
+    /// item of the first run. The log of decisions runs each request once.
+    pub fn decides_push(&self, view: &View, id: PartitionId, level: ConsistencyLevel) -> bool {
+        !view.group(id).is_owner
+            && self.can_decide(view, id, level)
+            && !self.copies.breaks(InjectedFault::RepeatPushes)
     }
 }

@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use netdb_core::clock::{Clock, DotSet, NodeId};
+use netdb_core::clock::{DotSet, NodeId};
 use netdb_core::machine::{Instant, Now};
 use netdb_core::placement::{PartitionId, SplitRule};
 use netdb_decisions::{GroupInput, Proposal};
 use netdb_replication::{
-    Call, Consistency, ConsistencyLevel, Effect, LeaseAnswer, LeaseMessage, LeaseRequest, Note,
-    Ordered, Rank, Reply, ReplyTo, Request, RequestError, View, WriteWait,
+    Call, Consistency, ConsistencyLevel, CopyState, Effect, LeaseAnswer, LeaseMessage,
+    LeaseRequest, Note, Ordered, Rank, Reply, ReplyTo, Request, RequestError, View, WriteWait,
 };
 use netdb_store::{Authorship, InjectedFault, Partition};
 
@@ -159,7 +159,7 @@ impl Coordinator {
         if let Some(grant) = answered.answer.grant.as_mut()
             && let Some(id) = grant.snapshot.filter(|_| answered.needs_clocks)
         {
-            grant.clocks = Some(self.snapshot(from, id, request.snapshot));
+            grant.copies = Some(self.snapshot(from, id, request.snapshot));
         }
         call.send(from, LeaseMessage::Answer(answered.answer).into());
         if answered.is_freed {
@@ -167,13 +167,13 @@ impl Coordinator {
         }
     }
 
-    /// The clocks of the copies here that `holder` owns, as far as they have changed since the snapshot
-    /// that it has `reached`.
-    fn snapshot(&self, holder: NodeId, id: u64, reached: Option<u64>) -> Vec<(PartitionId, Clock)> {
+    /// The copies here that `holder` owns, as far as they have changed since the snapshot that it has
+    /// `reached`.
+    fn snapshot(&self, holder: NodeId, id: u64, reached: Option<u64>) -> Vec<CopyState> {
         let last = self.leasing.snapshots.lock().remove(&holder);
         let last = last.filter(|(id, _)| reached == Some(*id));
         let mut hashes = last.map(|(_, hashes)| hashes).unwrap_or_default();
-        let (view, mut clocks) = (self.copies.view(), Vec::new());
+        let (view, mut states) = (self.copies.view(), Vec::new());
         let is_shared = |copy: &&Partition| {
             let group = view.group(copy.id());
             self.copies.keyspace().partitions > copy.id().0
@@ -181,19 +181,24 @@ impl Coordinator {
                 // An incomplete copy confirms writes too, and may be the only giver that has them.
                 && !(copy.is_rebuilding() && self.copies.breaks(InjectedFault::HideIncompleteCopies))
         };
-        for shard in self.copies.shards() {
-            for copy in shard.lock().partitions().filter(is_shared) {
-                if hashes.insert(copy.id(), copy.hash()) != Some(copy.hash())
-                    && !copy.clock().is_empty()
+        for shard in self.copies.each_shard() {
+            for copy in shard.partitions().filter(is_shared) {
+                let (partition, hash) =
+                    (copy.id(), copy.hash() ^ shard.repeats.revision(copy.id()));
+                if hashes.insert(partition, hash) != Some(hash) && !copy.clock().is_empty()
                 {
-                    clocks.push((copy.id(), copy.clock().clone()));
+                    states.push(CopyState {
+                        partition,
+                        clock: copy.clock().clone(),
+                        repeated: shard.repeats.of(partition),
+                    });
                 }
             }
         }
         let mut snapshots = self.leasing.snapshots.lock();
         snapshots.retain(|id, _| view.members.contains(id));
         snapshots.insert(holder, (id, hashes));
-        clocks
+        states
     }
 
     /// Whether the copy of a partition lacks some of these writes.
@@ -202,15 +207,18 @@ impl Coordinator {
     }
 
     fn take_answer(&self, call: &mut Call<'_>, from: NodeId, mut answer: LeaseAnswer) {
-        let clocks = answer.grant.as_mut().and_then(|grant| grant.clocks.take());
-        let missing = |(id, clock): (PartitionId, Clock)| {
-            Some((
-                id,
-                clock.minus(self.copies.known(id)?.lock().partition(id)?.clock()),
-            ))
+        let states = answer.grant.as_mut().and_then(|grant| grant.copies.take());
+        let (now, view) = (call.now().mono, self.copies.view());
+        let missing = |state: CopyState| {
+            let id = state.partition;
+            let shard = &mut *self.copies.known(id)?.lock();
+            let copy = shard.partitions.get_mut(&id)?;
+            if !state.repeated.is_empty() {
+                shard.repeats.learn(call, &view, copy, state.repeated);
+            }
+            Some((id, state.clock.minus(copy.clock())))
         };
-        let lacking =
-            clocks.map(|all| WriteWait::new(call.now().mono, all.into_iter().filter_map(missing)));
+        let lacking = states.map(|all| WriteWait::new(now, all.into_iter().filter_map(missing)));
         (self.copies.leases()).take_answer(call, from, answer, lacking);
         self.follow_leases(call);
     }
@@ -366,7 +374,7 @@ impl Coordinator {
         let mut client = Some(held.client);
         let client = &mut || client.take();
         let task = &mut Task::new(call.again(), id, consistency, &view, client);
-        task.arrived = held.arrived;
+        (task.arrived, task.first_run_ms) = (held.arrived, held.first_run_ms);
         let may_pass_on = reads_key(&request) && !held.was_forwarded;
         let untorn = may_pass_on
             .then(|| self.untorn_owner(task.group(), id))

@@ -25,7 +25,7 @@ use netdb_replication::{
     Asker, Call, Consistency, ConsistencyLevel, Effect, ForwardedRequest, Ordered, PrimaryMessage,
     ReplicaSet, Reply, ReplyTo, Request, RequestError, Requester, View,
 };
-use netdb_store::Partition;
+use netdb_store::{InjectedFault, Partition};
 
 use self::leasing::Leasing;
 use self::required::RegionWrites;
@@ -372,29 +372,29 @@ impl Coordinator {
             node: from,
             forward: forward.id,
         };
-        let role = Role::of(id, &request, false);
-        if request.partition(&self.copies.keyspace()) != id || role == Role::Decision {
+        if request.partition(&self.copies.keyspace()) != id
+            || Role::of(id, &request, false) == Role::Decision
+        {
             return;
         }
         let (view, leases) = (self.copies.view(), self.copies.leases());
-        let group = view.group(id);
-        let is_behind = role.needs_primary() && self.is_behind(call.now(), group);
+        let is_unfit = self.is_unfit_for(call.now(), &view, asker, &request, forward.consistency);
         let mut shard = self.copies.shard_of(id).lock();
-        // A read from another owner is served even by a torn copy: an owner forwards only if its
-        // own copy is no better.
-        let is_torn = reads_key(&request)
-            && !group.owners.contains(&from)
-            && (self.untorn_owner(group, id))
-                .is_some_and(|at| Some(at) == self.inbox.primary_of(id));
-        let is_far_behind =
-            leasing::is_leased(&request, forward.consistency) && leases.source(id).is_some();
-        if is_behind
-            || is_torn
-            || is_far_behind
-            || self.is_stale(group, &request)
-            || !shard.serves(&view, id)
-        {
+        if is_unfit || !shard.serves(&view, id) {
             return call.push(asker.answer(None));
+        }
+        let (first_run_ms, reported) = (forward.first_run)
+            .map(|first| (first.before_ms, first.reply))
+            .unzip();
+        // With a gap before the first run, an earlier write of the same client may run again after it.
+        let has_arrived = |reply: &Reply| {
+            let of = reply.dot().zip(shard.partition(id));
+            of.is_some_and(|(dot, copy)| copy.clock().base(dot.actor) >= dot.n)
+        };
+        if let Some(reply) = reported.flatten().filter(has_arrived) {
+            drop(shard);
+            let level = forward.consistency.write;
+            return self.reply_when_visible(call, ReplyTo::Peer(asker), id, level, reply);
         }
         let is_ready = leases.permit(call.now().mono, asker) == Permit::Given
             && (shard.partition(id)).is_some_and(|copy| copy.clock().covers(&forward.after));
@@ -409,6 +409,7 @@ impl Coordinator {
         }
         let (before, client) = (call.effects().len(), &mut || Some(ReplyTo::Peer(asker)));
         let task = &mut Task::new(call.again(), id, forward.consistency, &view, client);
+        task.first_run_ms = first_run_ms.filter(|_| !leases.breaks(InjectedFault::KeepFirstRuns));
         let outcome = if is_ready {
             self.run(&mut shard, task, request)
         } else {
@@ -423,6 +424,29 @@ impl Coordinator {
         if let Some(new) = call.effects().get_mut(before..) {
             new.sort_by_key(|effect| !matches!(effect, Effect::Send { to, .. } if *to == from));
         }
+    }
+
+    /// Whether another owner should run a forwarded request, because the copy here lacks writes.
+    fn is_unfit_for(
+        &self,
+        now: Now,
+        view: &View,
+        asker: Asker,
+        request: &Request,
+        consistency: Consistency,
+    ) -> bool {
+        let id = asker.forward.partition;
+        let group = view.group(id);
+        let is_behind = Role::of(id, request, false).needs_primary() && self.is_behind(now, group);
+        // A read from another owner is served even by a torn copy: an owner forwards only if its
+        // own copy is no better.
+        let is_torn = reads_key(request)
+            && !group.owners.contains(&asker.node)
+            && (self.untorn_owner(group, id))
+                .is_some_and(|at| Some(at) == self.inbox.primary_of(id));
+        let is_far_behind =
+            leasing::is_leased(request, consistency) && self.copies.leases().source(id).is_some();
+        is_behind || is_torn || is_far_behind || self.is_stale(group, request)
     }
 
     /// Whether a read should go to another owner because this node missed writes that others have.

@@ -53,7 +53,9 @@ impl Copies {
             && !self.gate.refuses_additions()
             && self.changes.weight().is_none();
         for mut shard in self.each_shard() {
+            let shard = &mut *shard;
             shard.sync.forget_idle(now.mono);
+            (shard.repeats).forget_old(now.wall_ms, view, &shard.partitions);
             for partition in shard.partitions.values_mut() {
                 partition.trim();
                 partition.collect(&view.group(partition.id()).replicas);

@@ -25,6 +25,7 @@ use crate::shard::Shard;
 use crate::shard::query::ReadQuery;
 use crate::shard::quorum::Quorums;
 use crate::shard::removals::RangeRemovals;
+use crate::shard::repeats::Repeats;
 use crate::shard::task::{Outcome, Task};
 use crate::shard::wait_queues::{QueueKey, WaitQueues};
 
@@ -40,6 +41,7 @@ pub(crate) struct Executor<'a> {
 struct CopyWaiters<'a> {
     quorums: &'a mut Quorums,
     removals: &'a mut RangeRemovals,
+    repeats: &'a mut Repeats,
     wait_queues: &'a mut WaitQueues,
 }
 
@@ -50,6 +52,7 @@ impl<'a> Executor<'a> {
             policy,
             quorums,
             removals,
+            repeats,
             wait_queues,
             ..
         } = shard;
@@ -60,6 +63,7 @@ impl<'a> Executor<'a> {
             waits: Some(CopyWaiters {
                 quorums,
                 removals,
+                repeats,
                 wait_queues,
             }),
         })

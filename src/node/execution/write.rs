@@ -110,6 +110,9 @@ impl Executor<'_> {
         done: Reply,
     ) -> Outcome {
         let (copy, waits) = self.live()?;
+        if let Some(before_ms) = task.first_run_ms {
+            (pushes.as_ref().iter()).for_each(|push| waits.repeats.add_push(push, before_ms));
+        }
         let needs = task.needs(bytes, copy.is_behind());
         Ok(waits.quorums.replicate(task, pushes, places, needs, done))
     }

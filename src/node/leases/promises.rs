@@ -166,7 +166,7 @@ impl Promises {
         }
         let grant = Grant {
             snapshot: holder.snapshot,
-            clocks: None,
+            copies: None,
             is_promise,
             is_recovering: self.is_recovering,
             excused,

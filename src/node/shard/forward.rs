@@ -7,21 +7,22 @@
 //! next.
 //!
 //! If an owner fails, its requests are *withdrawn* (PROTOCOL R58). Another owner gets the reads at once,
-//! and the writes when the failed owner can no longer begin them. A write that the owner has reported as
-//! run is not repeated.
+//! and the writes when the failed owner can no longer begin them. The failed owner may have made such
+//! a write, so the next owner is told what is known of that first run.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use netdb_core::clock::{DotSet, NodeId};
-use netdb_core::machine::Instant;
+use netdb_core::machine::{Instant, Now};
 use netdb_core::placement::PartitionId;
-use netdb_replication::{Call, Effect, ForwardId, Reply, Request, RequestError, View};
+use netdb_replication::{Call, Effect, FirstRun, ForwardId, Reply, Request, RequestError, View};
+use netdb_store::InjectedFault;
 
 use super::required::{LACKING_MAX, RequiredWrites};
 use super::route::{Answer, PendingForward, Role, Route};
 use super::task::{Outcome, Task};
-use crate::leases::BUSY_SILENCE;
+use crate::leases::{BUSY_SILENCE, Leases};
 
 /// Requests of one shard that may wait for owners at the same time. Each keeps its key and
 /// value until it is answered.
@@ -61,12 +62,14 @@ pub(crate) struct Forwards {
     draining: BTreeSet<PartitionId>,
     /// When the late requests were last looked at.
     watched: Instant,
+    /// Whether a test has injected [`InjectedFault::RepeatPushes`].
+    repeats_pushes: bool,
 }
 
 impl Forwards {
     /// `timeout` is how long an owner waits for its replicas; forwarded requests wait a little
     /// longer. `first_id` is random, so that late replies to an earlier process match no request.
-    pub(crate) fn new(timeout: Duration, first_id: u64, epoch: u64) -> Self {
+    pub(crate) fn new(timeout: Duration, first_id: u64, leases: &Leases) -> Self {
         Self {
             waiting: BTreeMap::new(),
             choice: OwnerChoice::default(),
@@ -74,9 +77,10 @@ impl Forwards {
             timeout: timeout + SLACK,
             required: RequiredWrites::default(),
             again: BTreeMap::new(),
-            epoch,
+            epoch: leases.first_epoch(),
             draining: BTreeSet::new(),
             watched: Instant::ZERO,
+            repeats_pushes: leases.breaks(InjectedFault::RepeatPushes),
         }
     }
 
@@ -171,6 +175,7 @@ impl Forwards {
                 epoch: None,
                 is_withdrawn: false,
                 ran: None,
+                first_run: None,
             };
             self.ask(&mut task.call, task.view, waiting);
         }
@@ -200,7 +205,8 @@ impl Forwards {
         }
         if let Some(to) = waiting.to {
             waiting.tried.push(to);
-            waiting.epoch = waiting.can_be_withdrawn(view).then_some(self.epoch);
+            waiting.epoch =
+                (waiting.can_be_withdrawn(view, self.repeats_pushes)).then_some(self.epoch);
             call.send(to, waiting.message(id));
         } else {
             self.again.insert(id, call.now().mono + AGAIN);
@@ -310,18 +316,16 @@ impl Forwards {
     }
 
     /// Has other owners run the withdrawn requests of each partition, in their order, as soon as all of
-    /// them allow that. Returns the writes that have run already.
+    /// them allow that.
     pub(crate) fn fail_over(
         &mut self,
-        now: Instant,
+        now: Now,
         view: &View,
         may_begin_writes: impl Fn(NodeId) -> bool,
-    ) -> Vec<PendingForward> {
+    ) {
         if self.draining.is_empty() {
-            return Vec::new();
+            return;
         }
-        // An owner that stands still between a write and its report has run the write all the same. So a
-        // push waits for as long as its owner has a link.
         let must_stay = |one: &&PendingForward| {
             let Some(to) = one.to else { return false };
             if !one.is_withdrawn {
@@ -331,26 +335,26 @@ impl Forwards {
             }
             one.request.is_write()
                 && one.ran.is_none()
-                && (one.epoch.is_none()
-                    || may_begin_writes(to)
-                    || one.request.pushes() && view.reachable.contains(&to))
+                && (one.epoch.is_none() || may_begin_writes(to))
         };
         let staying = self.waiting.values().filter(must_stay);
         self.draining = staying.map(|one| one.partition).collect();
-        let is_free =
-            |one: &PendingForward| one.is_withdrawn && !self.draining.contains(&one.partition);
         for (id, one) in &mut self.waiting {
-            if is_free(one) && one.ran.is_none() {
-                (one.to, one.is_withdrawn) = (None, false);
-                self.choice.chosen.remove(&one.partition);
-                self.again.insert(*id, now);
-                if now.since(one.arrived) < BUSY_SILENCE {
-                    one.since = now;
-                }
+            if !one.is_withdrawn || self.draining.contains(&one.partition) {
+                continue;
+            }
+            let reply = (one.ran.take()).or_else(|| one.first_run.take()?.reply);
+            one.first_run = one.request.is_write().then_some(FirstRun {
+                before_ms: now.wall_ms,
+                reply,
+            });
+            (one.to, one.is_withdrawn) = (None, false);
+            self.choice.chosen.remove(&one.partition);
+            self.again.insert(*id, now.mono);
+            if now.mono.since(one.arrived) < BUSY_SILENCE {
+                one.since = now.mono;
             }
         }
-        let ran = self.waiting.extract_if(.., |_, one| is_free(one));
-        ran.map(|(_, one)| one).collect()
     }
 
     /// Ends waits that timed out.

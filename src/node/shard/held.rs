@@ -23,6 +23,7 @@ pub(crate) struct HeldRequest {
     pub(crate) consistency: Consistency,
     pub(crate) arrived: Instant,
     pub(crate) was_forwarded: bool,
+    pub(crate) first_run_ms: Option<u64>,
     pub(crate) required: WriteWait,
 }
 
@@ -47,6 +48,7 @@ impl HeldRequests {
                 consistency: task.consistency,
                 arrived: task.arrived,
                 was_forwarded: task.was_forwarded,
+                first_run_ms: task.first_run_ms,
                 required,
             };
             self.0.entry(task.partition).or_default().push_back(held);

@@ -11,6 +11,7 @@ pub(crate) mod lost_writes;
 pub(crate) mod query;
 pub(crate) mod quorum;
 pub(crate) mod removals;
+pub(crate) mod repeats;
 pub(crate) mod required;
 pub(crate) mod route;
 pub(crate) mod sync;
@@ -29,6 +30,7 @@ use self::forward::Forwards;
 use self::held::HeldRequests;
 use self::quorum::Quorums;
 use self::removals::RangeRemovals;
+use self::repeats::Repeats;
 use self::sync::ShardSync;
 use self::wait_queues::WaitQueues;
 use crate::leases::Leases;
@@ -46,6 +48,7 @@ pub(crate) struct Shard {
     pub(crate) overlaps: Vec<Overlap>,
     pub(crate) removals: RangeRemovals,
     pub(crate) forwards: Forwards,
+    pub(crate) repeats: Repeats,
     pub(crate) wait_queues: WaitQueues,
     pub(crate) sync: ShardSync,
 }
@@ -58,15 +61,15 @@ impl Shard {
         timeout: Duration,
         first_id: u64,
     ) -> Self {
-        let epoch = leases.first_epoch();
         Self {
             partitions,
             policy: WritePolicy::default(),
             held: HeldRequests::default(),
+            forwards: Forwards::new(timeout, first_id, &leases),
             quorums: Quorums::new(timeout, leases),
             overlaps: Vec::new(),
             removals: RangeRemovals::default(),
-            forwards: Forwards::new(timeout, first_id, epoch),
+            repeats: Repeats::default(),
             wait_queues: WaitQueues::new(),
             sync: ShardSync::new(first_id),
         }

@@ -494,8 +494,8 @@ impl Quorums {
             _ if !is_concerned || places.is_none() => Review::None,
             Reply::Altered(_) if places == Some(&[]) => Review::Removal,
             Reply::Deleted(_) => Review::Deletion,
-            _ if task.is_rewrite => Review::Rewrite,
-            _ => Review::Write,
+            _ if task.is_rewrite && task.first_run_ms.is_none() => Review::Rewrite,
+            _ => task.first_run_ms.map_or(Review::Write, Review::Repeat),
         };
         let counted = |at, push: &Push| Counted::of(push, at, count, places.unwrap_or_default());
         let all = pushes.as_ref().iter().enumerate();

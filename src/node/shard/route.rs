@@ -6,7 +6,7 @@ use netdb_core::clock::{DotSet, NodeId};
 use netdb_core::machine::Instant;
 use netdb_core::placement::{PartitionId, SYSTEM};
 use netdb_replication::{
-    Consistency, ConsistencyLevel, ForwardId, ForwardedRequest, PeerMessage, QUEUE_WAIT,
+    Consistency, ConsistencyLevel, FirstRun, ForwardId, ForwardedRequest, PeerMessage, QUEUE_WAIT,
     ReplicaSet, Reply, ReplyTo, Request, RequestError, View, extra_time,
 };
 
@@ -66,6 +66,8 @@ pub(crate) struct PendingForward {
     pub(crate) is_withdrawn: bool,
     /// The reply to a write that `to` has run, and that is not visible yet.
     pub(crate) ran: Option<Reply>,
+    /// Set if the request is a write that was withdrawn from an earlier owner.
+    pub(crate) first_run: Option<FirstRun>,
 }
 
 impl PendingForward {
@@ -90,6 +92,7 @@ impl PendingForward {
             after: self.after.clone(),
             consistency: self.consistency,
             request,
+            first_run: self.first_run.clone(),
         }))
     }
 
@@ -99,11 +102,12 @@ impl PendingForward {
     }
 
     /// Whether the request is a write that this node can withdraw from its owner. That takes a lease of
-    /// the owner, so it holds only within a region. A write may run twice that way, so an
-    /// addition is never withdrawn, nor is a write that an owner has passed on because it is behind.
-    pub(crate) fn can_be_withdrawn(&self, view: &View) -> bool {
+    /// the owner, so it holds only within a region. A write may run twice that way, so additions and
+    /// pushes are never withdrawn. Nor is a write that an owner has passed on because it is behind.
+    pub(crate) fn can_be_withdrawn(&self, view: &View, repeats_pushes: bool) -> bool {
         self.request.is_write()
             && !self.request.counts()
+            && (!self.request.pushes() || repeats_pushes)
             && !view.group(self.partition).is_owner
             && self.is_for_any_owner()
             && self.consistency.write != ConsistencyLevel::One

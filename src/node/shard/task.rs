@@ -26,6 +26,8 @@ pub(crate) struct Task<'a> {
     pub(crate) is_rewrite: bool,
     /// Whether other owners were asked in vain.
     pub(crate) was_forwarded: bool,
+    /// If a failed owner may have run the write: before when, in milliseconds since the Unix epoch.
+    pub(crate) first_run_ms: Option<u64>,
     /// Gives the client, once, if the reply comes later. It is a `dyn` type because each closure
     /// type would compile the whole path of a request again.
     pub(crate) client: &'a mut dyn FnMut() -> Option<ReplyTo>,
@@ -50,6 +52,7 @@ impl<'a> Task<'a> {
             is_drafting: false,
             is_rewrite: false,
             was_forwarded: false,
+            first_run_ms: None,
             client,
         }
     }

@@ -250,7 +250,8 @@ impl<'a> RequestBatch<'a> {
         };
         // `EXEC` compares a watched key on the primary, so `WATCH` must look there too.
         let wants_primary = matches!(request, Request::Fingerprint { .. })
-            || request.counts() && self.requests.counter_mode(session) == CounterMode::Primary;
+            || request.counts() && self.requests.counter_mode(session) == CounterMode::Primary
+            || request.pushes() && self.requests.decides_push(partition, consistency.write);
         let needs_primary = wants_primary || request.needs_primary();
         if needs_primary && !self.effects.is_empty() {
             // Another task sends the request, which must not overtake the pushes of earlier writes.

@@ -309,19 +309,20 @@ impl Requests<'_> {
         self.path.node.decisions().keeps_order_between(one, other)
     }
 
+    /// Whether some members lack a copy of some partitions.
+    pub fn is_sharded(self) -> bool {
+        #[cfg(feature = "testing")]
+        if (self.scope.stand_in.as_ref()).is_some_and(|of| of.is_sharded()) {
+            return true;
+        }
+        !self.path.node.view().is_unsharded
+    }
+
     /// Whether these stored keys have no common primary, because the cluster is sharded. One script
     /// or transaction cannot use them all then.
     pub fn lie_apart(self, keys: &[Bytes]) -> bool {
-        let is_sharded = !self.path.node.view().is_unsharded;
-        #[cfg(feature = "testing")]
-        let is_sharded = is_sharded
-            || self
-                .scope
-                .stand_in
-                .as_ref()
-                .is_some_and(|of| of.is_sharded());
         let keyspace = self.keyspace();
-        is_sharded && !keys.is_sorted_by(|one, next| keyspace.lie_together(one, next))
+        self.is_sharded() && !keys.is_sorted_by(|one, next| keyspace.lie_together(one, next))
     }
 
     /// Whether one group can decide about these stored keys now, with no member in another region.
@@ -333,6 +334,12 @@ impl Requests<'_> {
                 || node.coordinator().can_decide(&view, id, level)
         };
         keys.first().is_some_and(can_decide) && !self.lie_apart(keys)
+    }
+
+    /// Whether a push to a list of this partition is a decision, because this node has no copy of it.
+    pub fn decides_push(self, partition: PartitionId, level: ConsistencyLevel) -> bool {
+        let node = &self.path.node;
+        (node.coordinator()).decides_push(&node.view(), partition, level)
     }
 
     /// Whether a Raft group decides for the partition, and this node knows no primary of that

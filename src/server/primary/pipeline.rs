@@ -49,7 +49,8 @@ impl PipelinedCall {
     ) -> Option<Self> {
         let mut pipelining = row.pipelining_of(args, is_program);
         let session = &*context.session;
-        let is_local = pipelining == Pipelining::StreamRead && context.reads_streams_nearby();
+        let is_local = pipelining == Pipelining::StreamRead && context.reads_streams_nearby()
+            || pipelining == Pipelining::Push && !context.node.requests().is_sharded();
         if pipelining == Pipelining::Waits
             || is_local
             || session.is_scripted
@@ -83,11 +84,14 @@ impl PipelinedCall {
             let at = usize::try_from(row.keys.first).ok()?;
             Some(context.stored_key(args.all().get(at)?.clone()))
         };
-        Some(Self {
+        let partition = partition_of(context, first_key.as_ref());
+        let is_decided = pipelining != Pipelining::Push
+            || (context.node.requests()).decides_push(partition, context.consistency().write);
+        is_decided.then_some(Self {
             name: row.name,
             is_program,
             pipelining,
-            partition: partition_of(context, first_key.as_ref()),
+            partition,
         })
     }
 

@@ -23,6 +23,8 @@ pub enum Pipelining {
     Short,
     /// `Short` if the primary answers the increments of this client, otherwise `Waits`.
     Counter,
+    /// `Short` if the call is a push to a list that this node has no copy of, otherwise `Waits`.
+    Push,
     /// A read of a stream, which is one request for the primary unless this client [reads streams
     /// in its region](Context::reads_streams_nearby).
     StreamRead,

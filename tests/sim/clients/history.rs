@@ -33,8 +33,7 @@ pub struct Record {
     pub outcome: Outcome,
     /// The dot of a write that had an effect.
     pub dot: Option<Dot>,
-    /// Whether its node has heard that an owner has run it, and whether a second owner has run it too.
-    pub is_reported: bool,
+    /// Whether a second owner has run it too.
     pub is_repeated: bool,
     /// The values that a read returned.
     pub read: Vec<Value>,
@@ -66,7 +65,6 @@ impl History {
             ended: None,
             outcome: Outcome::Unknown,
             dot: None,
-            is_reported: false,
             is_repeated: false,
             read: Vec::new(),
             destroyed: false,

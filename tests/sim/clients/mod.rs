@@ -195,16 +195,7 @@ impl World {
     }
 
     /// An owner's reply is about to arrive. A slow one may come after another has answered the client.
-    pub fn see_replied(&mut self, node: usize, from: NodeId, message: &PeerMessage) {
-        if let PeerMessage::Ran(forward, _) = *message
-            && let Some(process) = &self.nodes[node].process
-            && let Some(op) = process.data.forwarded_for(from, forward)
-        {
-            self.see_pool_report(forward.id, true);
-            if let Some(record) = self.history.records.get_mut(op) {
-                record.is_reported = true;
-            }
-        }
+    pub fn see_replied(&mut self, from: NodeId, message: &PeerMessage) {
         if let PeerMessage::Forwarded(forward, Some(reply)) = message
             && !matches!(**reply, Reply::Failed(_))
             && let Some(op) = self.underway.get(&forward.id)
@@ -240,13 +231,12 @@ impl World {
         }
     }
 
-    /// Whether a write may take effect now. It may do so again only if it was forwarded, and its owner has
-    /// failed before it could report the write (PROTOCOL R58).
+    /// Whether a write may take effect now. It may do so again only if it was forwarded (PROTOCOL R58).
     pub fn may_run(&mut self, op: usize) -> bool {
         let is_forwarded = self.underway.values().any(|forwarded| *forwarded == op);
         let record = &mut self.history.records[op];
         record.is_repeated = record.dot.is_some();
-        !record.is_repeated || is_forwarded && !record.is_reported
+        !record.is_repeated || is_forwarded
     }
 
     /// A node executed a client request or refused it. If it issued a dot, records what the dot

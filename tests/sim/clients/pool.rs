@@ -151,8 +151,9 @@ struct Call {
     reply: Option<Option<Option<i64>>>,
     /// The id under which it was last forwarded.
     forward: Option<u64>,
-    /// Whether an owner has run it, whose report has not arrived.
-    is_unreported: bool,
+    /// Whether an owner has run it, and whether it was forwarded again after that.
+    has_run: bool,
+    is_repeated: bool,
 }
 
 struct Client {
@@ -291,7 +292,8 @@ impl World {
                 command,
                 reply,
                 forward: None,
-                is_unreported: false,
+                has_run: false,
+                is_repeated: false,
             });
             of.began = self.now;
             let delay = THINKING * self.rng.random_range(1..=20 * calls.len() as u32 - 19);
@@ -399,21 +401,20 @@ impl World {
         }
     }
 
-    /// A command is forwarded. A write runs twice if its owner has failed before its report (R58).
+    /// A command is forwarded.
     pub fn see_pool_forward(&mut self, id: usize, forward: u64) {
         self.excuse_outsider(id);
         if let Some((client, call)) = self.client_of(id) {
-            let of = &mut self.pool.clients[client];
-            of.calls[call].forward = Some(forward);
-            of.is_excused |= of.calls[call].is_unreported;
+            let call = &mut self.pool.clients[client].calls[call];
+            (call.forward, call.is_repeated) = (Some(forward), call.has_run);
         }
     }
 
-    /// An owner has sent its report of a forwarded write, or the report has been taken.
-    pub fn see_pool_report(&mut self, forward: u64, is_taken: bool) {
+    /// An owner reports that it has run a forwarded write.
+    pub fn see_pool_report(&mut self, forward: u64) {
         let calls = self.pool.clients.iter_mut().flat_map(|of| &mut of.calls);
         for call in calls.filter(|call| call.forward == Some(forward)) {
-            call.is_unreported = !is_taken;
+            call.has_run = true;
         }
     }
 
@@ -460,7 +461,12 @@ impl World {
                 (reply == *got).then_some(state)
             })
         };
-        let before = std::mem::take(&mut of.states);
+        let mut before = std::mem::take(&mut of.states);
+        // The count in the reply of a repeated write may be that of its second run (R58).
+        for call in calls.iter().filter(|call| call.is_repeated) {
+            let once = Vec::from_iter(before.iter().map(|state| call.command.in_redis(*state).1));
+            before.extend(once);
+        }
         for state in &before {
             of.states.extend(after(Box::new(replies.iter()), *state));
             of.states
@@ -506,13 +512,14 @@ impl World {
         first.filter(|first| known.all(|other| other.as_ref() == Some(first)))
     }
 
+    pub fn pool_key(&self, client: usize) -> Bytes {
+        format!("{PREFIX}{}", self.pool.clients[client].key).into()
+    }
+
     /// The nodes that own a client's key, in their order of preference, and then the others.
     pub fn pool_owners(&self, client: usize) -> Vec<usize> {
-        let key = format!("{PREFIX}{}", self.pool.clients[client].key);
-        let (view, id) = (
-            self.data(0).view(),
-            self.data(0).keyspace().partition_of(key.as_bytes()),
-        );
+        let id = self.data(0).keyspace().partition_of(&self.pool_key(client));
+        let view = self.data(0).view();
         let place = |node: &usize| {
             view.preference(id)
                 .iter()

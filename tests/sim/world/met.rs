@@ -86,7 +86,7 @@ impl World {
             self.see_forward(node, to, forward.id);
         }
         if let PeerMessage::Ran(forward, _) = message {
-            self.see_pool_report(forward.id, false);
+            self.see_pool_report(forward.id);
         }
         self.see_asked(node, message);
         match message {

@@ -606,7 +606,7 @@ impl World {
                 }
                 self.excuse_overtaken_writes(to, &message);
                 let asked = self.see_forwarded(to, &message);
-                self.see_replied(to, from, &message);
+                self.see_replied(from, &message);
                 let frame = self.with_others(to, from, message);
                 let news: Vec<_> = frame.iter().map(|m| self.see_push(to, m)).collect();
                 self.act(to, |process, now| process.messages(now, from, frame));

@@ -15,7 +15,14 @@ impl Node {
     /// The requests that this node has decided with a write since the last call, each with its dot
     /// and the clock after it.
     pub fn take_decisions(&self) -> Vec<(Request, Dot, Clock)> {
-        self.decisions().inbox().take_decisions()
+        let mut all = self.decisions().inbox().take_decisions();
+        for mut shard in self.copies().each_shard() {
+            for (push, first_runs, clock) in shard.repeats.take_observed() {
+                let (key, context) = (push.key, Some(first_runs.into()));
+                all.push((Request::Delete { key, context }, push.dot, clock));
+            }
+        }
+        all
     }
 
     /// Calls `inspect` with every partition of clients' keys, in order of shards.

@@ -16,7 +16,7 @@ use crate::partition::DeltaAnswer;
 
 impl InjectedFault {
     /// Each fault with its counterexample on the protocol page and the rule that it breaks.
-    const CATALOGUE: [(Self, &'static str, &'static str); 76] = [
+    const CATALOGUE: [(Self, &'static str, &'static str); 78] = [
         (Self::ReuseActorAfterCrash, "N01", "R1"),
         (Self::ReuseActorAfterDiskLoss, "N01w", "R1"),
         (Self::PushClaimsItsContext, "N02", "R2"),
@@ -93,6 +93,8 @@ impl InjectedFault {
         (Self::HideIncompleteCopies, "N82", "R53"),
         (Self::SkipFetchedWrites, "N83", "R57"),
         (Self::SettleInSilence, "N84", "R57"),
+        (Self::KeepFirstRuns, "N87", "R61"),
+        (Self::RepeatPushes, "N88", "R62"),
     ];
 
     /// The faults of partitions that the simulator's keys can show, in the order of the catalogue.

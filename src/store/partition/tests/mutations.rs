@@ -70,6 +70,8 @@ fn story(mutation: InjectedFault) -> (&'static str, Story) {
         | InjectedFault::HideIncompleteCopies
         | InjectedFault::SkipFetchedWrites
         | InjectedFault::SettleInSilence
+        | InjectedFault::KeepFirstRuns
+        | InjectedFault::RepeatPushes
         | InjectedFault::ForgiveAtOnce
         | InjectedFault::KeepSuspicion
         | InjectedFault::ExcuseUnreachable

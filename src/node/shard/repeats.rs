@@ -1,0 +1,191 @@
+//! Forwarded writes that have run again because their first owner failed (PROTOCOL R61).
+//!
+//! The first owner may have made the write, and bring it back much later. That first run is concurrent
+//! with all writes since, so it would undo a deletion. Every owner therefore remembers the second run,
+//! and deletes the first run in the moment of its arrival.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use bytes::Bytes;
+use netdb_core::clock::{Hlc, VersionVector};
+use netdb_core::placement::PartitionId;
+use netdb_replication::{Call, RepeatedWrite, View};
+use netdb_store::exchange::Push;
+use netdb_store::{Partition, StoreError};
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::Partitions;
+
+/// Most repeated writes that are remembered for one partition. A failure repeats only the writes that
+/// were under way. Further first runs merge like any concurrent write.
+const REMEMBERED_MAX: usize = 16_384;
+
+/// For how long a repeated write is remembered while all owners can be reached. Owners compare their
+/// copies within seconds.
+const REMEMBERED_FOR: Duration = Duration::from_secs(60);
+
+/// The repeated writes of the partitions of one shard.
+#[derive(Default)]
+pub(crate) struct Repeats {
+    partitions: BTreeMap<PartitionId, PartitionRepeats>,
+    /// The deletions of first runs since the simulator last looked.
+    #[cfg(any(test, feature = "testing"))]
+    observed: Vec<Observed>,
+}
+
+/// The deletion of first runs, their dots, and the clock after the deletion.
+#[cfg(any(test, feature = "testing"))]
+type Observed = (Push, VersionVector, netdb_core::clock::Clock);
+
+#[derive(Default)]
+struct PartitionRepeats {
+    by_row: BTreeMap<Bytes, BTreeSet<RepeatedWrite>>,
+    /// How many writes have been added. A peer that has had all of them is not told again.
+    added: u64,
+    len: usize,
+    /// When an owner was last found unreachable, in milliseconds since the Unix epoch.
+    absence_ms: u64,
+}
+
+impl Repeats {
+    /// Remembers a push of a write whose first run began before `before_ms`, if it has begun at all.
+    pub(crate) fn add_push(&mut self, push: &Push, before_ms: u64) {
+        // The first run of a deletion brings nothing back.
+        if let Some(version) = push.versions.get(push.dot) {
+            let write = RepeatedWrite {
+                row: push.key.clone(),
+                dot: push.dot,
+                value_hash: xxh3_64(&version.value),
+                // One clock that is ahead must not make later writes look like the first run.
+                before_ms: before_ms.min(version.hlc.wall_ms()),
+            };
+            self.add(push.partition, write);
+        }
+    }
+
+    /// Remembers the repeated writes that another owner knows, and deletes their first runs.
+    pub(crate) fn learn(
+        &mut self,
+        call: &mut Call<'_>,
+        view: &View,
+        copy: &mut Partition,
+        writes: Vec<RepeatedWrite>,
+    ) {
+        for write in writes {
+            // With an earlier timestamp, a new write of the same value would pass for the first run.
+            copy.observe(Hlc::at(write.before_ms), call.now().wall_ms);
+            self.add(copy.id(), write);
+        }
+        self.delete_first_runs(call, view, copy, None);
+    }
+
+    fn add(&mut self, id: PartitionId, write: RepeatedWrite) {
+        let of = self.partitions.entry(id).or_default();
+        if of.len < REMEMBERED_MAX
+            && (of.by_row.entry(write.row.clone()).or_default()).insert(write)
+        {
+            (of.len, of.added) = (of.len + 1, of.added + 1);
+        }
+    }
+
+    pub(crate) fn has_any(&self, id: PartitionId) -> bool {
+        self.partitions.contains_key(&id)
+    }
+
+    /// A number that changes when a write of this partition is added.
+    pub(crate) fn revision(&self, id: PartitionId) -> u64 {
+        self.partitions.get(&id).map_or(0, |of| of.added)
+    }
+
+    pub(crate) fn of(&self, id: PartitionId) -> Vec<RepeatedWrite> {
+        let rows = self.partitions.get(&id).map(|of| of.by_row.values());
+        rows.into_iter().flatten().flatten().cloned().collect()
+    }
+
+    /// Deletes the first runs in these rows of a copy, or in any. Call it before the lock is released
+    /// under which the rows have arrived.
+    pub(crate) fn delete_first_runs(
+        &mut self,
+        call: &mut Call<'_>,
+        view: &View,
+        copy: &mut Partition,
+        rows: Option<&[Bytes]>,
+    ) {
+        let (id, wall_ms) = (copy.id(), call.now().wall_ms);
+        let may_write =
+            |_: &_| view.group(id).is_owner && !view.is_departing && !copy.is_rebuilding();
+        let Some(of) = self.partitions.get(&id).filter(may_write) else {
+            return;
+        };
+        let all = of.by_row.iter().filter(|_| rows.is_none());
+        let named = (rows.into_iter().flatten()).filter_map(|row| of.by_row.get_key_value(row));
+        copy.meet(&view.group(id).receivers(), false);
+        for (row, writes) in all.chain(named) {
+            let deleted = first_runs(copy, row, writes).and_then(|dots| {
+                let pushes = copy.remove_versions(row.clone(), &dots, wall_ms)?;
+                #[cfg(any(test, feature = "testing"))]
+                self.observed.extend(
+                    (pushes.iter()).map(|push| (push.clone(), dots.clone(), copy.clock_to_be())),
+                );
+                Ok(pushes)
+            });
+            match deleted {
+                Ok(pushes) => {
+                    (pushes.into_iter())
+                        .for_each(|push| call.push_to(view.group(id), &push.into()));
+                }
+                Err(error) => return call.storage_failed(id, &error),
+            }
+        }
+    }
+
+    #[cfg(any(test, feature = "testing"))]
+    pub(crate) fn take_observed(&mut self) -> Vec<Observed> {
+        std::mem::take(&mut self.observed)
+    }
+
+    /// Forgets the writes whose first runs would have arrived by now.
+    pub(crate) fn forget_old(&mut self, wall_ms: u64, view: &View, copies: &Partitions) {
+        let since_ms = wall_ms.saturating_sub(REMEMBERED_FOR.as_millis() as u64);
+        self.partitions.retain(|id, of| {
+            let group = view.group(*id);
+            if group.reachable_owners.len() < group.owners.len() {
+                of.absence_ms = wall_ms;
+            }
+            let is_awaited = |write: &RepeatedWrite| {
+                let has_it = |copy: &Partition| copy.clock().contains(write.dot);
+                write.before_ms.max(of.absence_ms) >= since_ms
+                    || group.is_owner && !copies.get(id).is_some_and(|copy| has_it(copy))
+            };
+            of.by_row.retain(|_, writes| {
+                writes.retain(is_awaited);
+                !writes.is_empty()
+            });
+            of.len = of.by_row.values().map(BTreeSet::len).sum();
+            of.len > 0
+        });
+    }
+}
+
+/// The versions of a row that are first runs of these writes. An earlier write of the same value counts
+/// too, which orders it before the repeated write.
+fn first_runs(
+    copy: &Partition,
+    row: &[u8],
+    writes: &BTreeSet<RepeatedWrite>,
+) -> Result<VersionVector, StoreError> {
+    let mut dots = VersionVector::new();
+    for (dot, version) in copy.versions(row)?.iter() {
+        // The first run has replaced the earlier value, so it may go only when the second run is here.
+        let is_repeated_by = |write: &RepeatedWrite| {
+            version.hlc.wall_ms() < write.before_ms
+                && copy.clock().contains(write.dot)
+                && write.value_hash == xxh3_64(&version.value)
+        };
+        if version.part.is_none() && writes.iter().any(is_repeated_by) {
+            dots.add(dot);
+        }
+    }
+    Ok(dots)
+}
