@@ -1,5 +1,7 @@
 //! The messages with which the owners of a partition give each other read leases.
 
+use std::collections::BTreeSet;
+
 use netdb_core::clock::{Clock, NodeId};
 use netdb_core::machine::Instant;
 use netdb_core::placement::PartitionId;
@@ -90,6 +92,8 @@ pub struct CopyState {
     pub clock: Clock,
     /// The repeated writes that the giver remembers.
     pub repeated: Vec<RepeatedWrite>,
+    /// The sets of earlier owners that the giver still waits for. A restart makes a node forget them.
+    pub former_owners: BTreeSet<BTreeSet<NodeId>>,
 }
 
 /// Which owners have confirmed a write.

@@ -170,4 +170,6 @@ pub enum InjectedFault {
     KeepFirstRuns,
     /// N88: a node without a copy forwards a push to a list, and repeats it if the owner fails (R62).
     RepeatPushes,
+    /// N89: a node that starts does not take over the former owners that its givers wait for (R56).
+    StartWithoutFormerOwners,
 }

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use netdb_core::object::CollectionKind;
+use netdb_core::placement::Phase;
 use netdb_node::replication::{
     CollectionRead, CollectionWrite, Consistency, OrderedWrite, PeerMessage, Reply, Request, Side,
     WithinGroup,
@@ -467,6 +468,38 @@ fn a_push_through_a_node_without_a_copy_must_be_a_decision() {
         let length = (data.coordinator()).ask_owner(now, me, count, || IGNORED, &mut Vec::new());
         if length != Some(Reply::Number(1)) {
             world.fail(ONCE, format!("{length:?}"));
+        }
+        world.pass(100)
+    });
+}
+
+/// A fourth node becomes an owner, and is cut off with one of the others before the rest hears of that.
+#[test]
+fn a_node_that_restarts_must_still_wait_for_the_earlier_owners() {
+    const AWAITED: &str = "earlier_owners_are_awaited";
+    let growing = Profile {
+        members: 3,
+        ..sharded()
+    };
+    let profiles = with(InjectedFault::StartWithoutFormerOwners, growing);
+    notices(AWAITED, profiles, |world| {
+        let (node, newcomer) = (0, 3);
+        world.step(Fault::Join {
+            node: newcomer,
+            replace: None,
+        });
+        while world.data(newcomer).cluster().phase() != Some(Phase::Active) {
+            world.run_until(world.now + Duration::from_micros(50))?;
+        }
+        let (side, one_way) = (vec![node, newcomer], false);
+        world.step(Fault::Partition { side, one_way });
+        world.pass(3_000)?;
+        assert!(world.data(node).awaits_former_owners());
+        world.crash(node, Disk::Kept);
+        world.step(Fault::Start { node });
+        world.pass(5_000)?;
+        if !world.data(node).awaits_former_owners() {
+            world.fail(AWAITED, format!("by node {node}"));
         }
         world.pass(100)
     });

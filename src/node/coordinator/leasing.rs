@@ -174,6 +174,7 @@ impl Coordinator {
         let last = last.filter(|(id, _)| reached == Some(*id));
         let mut hashes = last.map(|(_, hashes)| hashes).unwrap_or_default();
         let (view, mut states) = (self.copies.view(), Vec::new());
+        let mut former_owners = self.copies.leases().former_owners();
         let is_shared = |copy: &&Partition| {
             let group = view.group(copy.id());
             self.copies.keyspace().partitions > copy.id().0
@@ -185,12 +186,15 @@ impl Coordinator {
             for copy in shard.partitions().filter(is_shared) {
                 let (partition, hash) =
                     (copy.id(), copy.hash() ^ shard.repeats.revision(copy.id()));
+                let former_owners = former_owners.take(partition);
                 if hashes.insert(partition, hash) != Some(hash) && !copy.clock().is_empty()
+                    || !former_owners.is_empty()
                 {
                     states.push(CopyState {
                         partition,
                         clock: copy.clock().clone(),
                         repeated: shard.repeats.of(partition),
+                        former_owners,
                     });
                 }
             }
@@ -211,6 +215,9 @@ impl Coordinator {
         let (now, view) = (call.now().mono, self.copies.view());
         let missing = |state: CopyState| {
             let id = state.partition;
+            if answer.roster == view.roster_fingerprint {
+                (self.copies.leases()).adopt_former_owners(id, state.former_owners);
+            }
             let shard = &mut *self.copies.known(id)?.lock();
             let copy = shard.partitions.get_mut(&id)?;
             if !state.repeated.is_empty() {

@@ -3,6 +3,8 @@
 //! Two of three owners may not know that a fourth node has taken the place of one of them. Their
 //! majority then does not meet that of the newcomer and the third. So a copy is current under a new
 //! roster only after half of its earlier owners have answered under that roster too (PROTOCOL R56).
+//!
+//! A node that restarts meanwhile learns the earlier owners again, from the owners that promise to it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,9 +12,11 @@ use netdb_core::clock::NodeId;
 use netdb_core::placement::PartitionId;
 use netdb_replication::View;
 
+pub(crate) type OwnerSets = BTreeSet<BTreeSet<NodeId>>;
+
 /// For each partition, the sets of owners of which too few are known to have a later roster.
-#[derive(Default)]
-pub(super) struct FormerOwners(BTreeMap<PartitionId, BTreeSet<BTreeSet<NodeId>>>);
+#[derive(Clone, Default)]
+pub(crate) struct FormerOwners(BTreeMap<PartitionId, OwnerSets>);
 
 impl FormerOwners {
     /// Notes the owners that a new view replaces.
@@ -25,6 +29,14 @@ impl FormerOwners {
                 self.0.entry(id).or_default().insert(earlier);
             }
         }
+    }
+
+    pub(super) fn add(&mut self, id: PartitionId, mut sets: OwnerSets) {
+        self.0.entry(id).or_default().append(&mut sets);
+    }
+
+    pub(crate) fn take(&mut self, id: PartitionId) -> OwnerSets {
+        self.0.remove(&id).unwrap_or_default()
     }
 
     /// Forgets the sets of which half have `moved_on`.

@@ -37,6 +37,7 @@ use netdb_replication::{
 };
 use netdb_store::{InjectedFault, Options};
 
+use self::former::{FormerOwners, OwnerSets};
 pub(crate) use self::giver::BUSY_SILENCE;
 use self::state::LeaseState;
 
@@ -302,6 +303,18 @@ impl Leases {
     #[cfg(any(test, feature = "testing"))]
     pub(crate) fn awaits_former_owners(&self) -> bool {
         self.state.lock().awaits_former_owners()
+    }
+
+    /// The earlier owners that this node waits for.
+    pub(crate) fn former_owners(&self) -> FormerOwners {
+        self.state.lock().former_owners().clone()
+    }
+
+    /// Takes the earlier owners that a giver waits for. Call it before the giver's answer is taken.
+    pub(crate) fn adopt_former_owners(&self, id: PartitionId, sets: OwnerSets) {
+        if !sets.is_empty() {
+            self.state.lock().adopt_former_owners(id, sets);
+        }
     }
 
     /// The view that the leases follow.

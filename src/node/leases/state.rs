@@ -13,7 +13,7 @@ use netdb_replication::{
 };
 use netdb_store::{InjectedFault, Options};
 
-use super::former::FormerOwners;
+use super::former::{FormerOwners, OwnerSets};
 use super::giver::Giver;
 use super::promises::{Granted, Promises};
 use super::suspects::Suspects;
@@ -99,11 +99,7 @@ impl LeaseState {
         if has_new_roster {
             self.givers.values_mut().for_each(Giver::forget);
             self.promises.retain(now, |id| view.members.contains(id));
-            self.settle_former_owners();
-            let is_other = |id: &NodeId| *id != view.me && view.members.contains(id);
-            for id in self.former_owners.all().filter(is_other) {
-                self.givers.entry(id).or_default();
-            }
+            self.ask_former_owners();
         } else {
             self.givers.append(&mut former);
         }
@@ -113,6 +109,27 @@ impl LeaseState {
             }
         }
         has_new_roster || !view.reachable.is_subset(&before.reachable)
+    }
+
+    /// Asks the former owners from now on, unless enough of them have answered.
+    fn ask_former_owners(&mut self) {
+        self.settle_former_owners();
+        let is_other = |id: &NodeId| *id != self.view.me && self.view.members.contains(id);
+        for id in self.former_owners.all().filter(is_other) {
+            self.givers.entry(id).or_default();
+        }
+    }
+
+    pub(super) fn former_owners(&self) -> &FormerOwners {
+        &self.former_owners
+    }
+
+    /// Waits for the former owners that a giver waits for, if this node may have forgotten them.
+    pub(super) fn adopt_former_owners(&mut self, id: PartitionId, sets: OwnerSets) {
+        if self.is_recovering() && !self.options.breaks(InjectedFault::StartWithoutFormerOwners) {
+            self.former_owners.add(id, sets);
+            self.ask_former_owners();
+        }
     }
 
     /// Stops waiting for the former owners that have left the cluster, or whose writes under the

@@ -72,6 +72,7 @@ fn story(mutation: InjectedFault) -> (&'static str, Story) {
         | InjectedFault::SettleInSilence
         | InjectedFault::KeepFirstRuns
         | InjectedFault::RepeatPushes
+        | InjectedFault::StartWithoutFormerOwners
         | InjectedFault::ForgiveAtOnce
         | InjectedFault::KeepSuspicion
         | InjectedFault::ExcuseUnreachable
