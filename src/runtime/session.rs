@@ -18,6 +18,7 @@ use netdb_node::Requester;
 use netdb_node::request::{CollectionResult, OrderedResult, Reply, Request, RequestError};
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
+use xxhash_rust::xxh3::xxh3_64;
 
 /// Most entries (one per partition and actor) in one session: some for each of a thousand
 /// partitions. They take about 300 KiB.
@@ -40,6 +41,10 @@ pub struct CausalSession {
     author: AtomicU64,
     /// Whether a write still waits for other owners, while later commands go on.
     has_pending_write: AtomicBool,
+    /// Whether such a write was forwarded to an owner, and the hashes of the keys that forwarded writes
+    /// replace.
+    has_forwarded_write: AtomicBool,
+    replaced_keys: Mutex<BTreeSet<u64>>,
     /// When a request first had to wait since the client's input was last read. All commands of that
     /// input had arrived by then.
     arrived: Mutex<Option<Instant>>,
@@ -128,9 +133,37 @@ impl CausalSession {
         self.has_pending_write.load(Relaxed)
     }
 
+    /// Notes the request that a connection has forwarded to an owner, if there is one and it writes.
+    pub(crate) fn note_forwarded(&self, request: Option<&Request>) {
+        if let Some(request) = request.filter(|of| of.is_write() && self.reads_input.load(Relaxed))
+        {
+            self.has_forwarded_write.store(true, Relaxed);
+            let key = request.key().filter(|_| request.may_clear());
+            self.replaced_keys
+                .lock()
+                .extend(key.map(|key| xxh3_64(key)));
+        }
+    }
+
+    /// Whether a forwarded write has no reply yet. A decision could overtake it, because the primary
+    /// need not be the owner that got the write.
+    pub fn has_forwarded_write(&self) -> bool {
+        self.has_forwarded_write.load(Relaxed)
+    }
+
+    /// Whether a forwarded write that deletes or replaces this stored key has no reply yet. Any request
+    /// could overtake it, because the elements of a large key are deleted in several steps.
+    pub fn is_replacing(&self, key: &[u8]) -> bool {
+        self.replaced_keys.lock().contains(&xxh3_64(key))
+    }
+
     /// Notes that all requests so far have their replies.
     pub fn settled(&self) {
         self.has_pending_write.store(false, Relaxed);
+        if self.has_forwarded_write() {
+            self.has_forwarded_write.store(false, Relaxed);
+            self.replaced_keys.lock().clear();
+        }
     }
 
     /// A time by which the client's next command had arrived, if one is known. A node without a lease

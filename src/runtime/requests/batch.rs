@@ -274,6 +274,7 @@ impl<'a> RequestBatch<'a> {
         if let Some(session) = session.filter(|_| reply.is_none()) {
             let since = self.now.filter(|_| is_deferred && !needs_primary);
             session.note_waiting(is_write, since.map(|now| now.mono));
+            session.note_forwarded(self.effects.iter().skip(before).find_map(forwarded));
         }
         if !self.shards.is_held() {
             self.release();
@@ -368,9 +369,17 @@ impl Drop for RequestBatch<'_> {
 
 /// Whether this effect shows that its request has not been applied on this node yet.
 fn defers(effect: &Effect) -> bool {
+    forwarded(effect).is_some() || matches!(effect, Effect::Queued | Effect::Run { .. })
+}
+
+/// The request that an effect sends to an owner, if it sends one.
+fn forwarded(effect: &Effect) -> Option<&Request> {
     match effect {
-        Effect::Send { message, .. } => matches!(message, PeerMessage::Forward(_)),
-        other => matches!(other, Effect::Queued | Effect::Run { .. }),
+        Effect::Send {
+            message: PeerMessage::Forward(forward),
+            ..
+        } => Some(&forward.request),
+        _ => None,
     }
 }
 

@@ -54,6 +54,7 @@ use tokio::time::{Instant, timeout};
 use crate::execute::writes;
 use crate::failure::Failure;
 use crate::monitoring::{BlockedClient, Meter};
+use crate::primary::pipeline::may_overtake_forwarded;
 use crate::pubsub::mailbox::Mail;
 use crate::spec::{CommandFlags, Context, Session, await_disk};
 use crate::state::{Registration, ServerState};
@@ -761,6 +762,8 @@ fn wait_before(context: &Context<'_>, decoded: &Decoded, replies: &Replies) -> O
         Some(Rest::Paused(scope))
     } else if waits_to_send(context, decoded) {
         Some(Rest::Sends)
+    } else if matches!(decoded, Decoded::Command(words) if may_overtake_forwarded(context, words)) {
+        Some(Rest::MayHaveMore)
     } else {
         pop_without_room(context, decoded, replies).map(Rest::Pops)
     }

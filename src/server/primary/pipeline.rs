@@ -18,7 +18,7 @@ use netdb_core::placement::PartitionId;
 
 use super::program::stored_keys;
 use crate::pubsub::keyspace_events::Events;
-use crate::spec::{Args, CommandFlags, Context, Pipelining, Spec};
+use crate::spec::{Args, Body, CommandFlags, Context, Pipelining, Spec};
 
 /// Most pending decisions whose replies may be long. Their length is not known before they have
 /// arrived, and they cannot be asked for again. Decisions with short replies are bounded only by
@@ -117,6 +117,25 @@ impl PipelinedCall {
             .requests()
             .keeps_order_between(self.partition, other.partition)
     }
+}
+
+/// Whether a command could take effect before an earlier write of its connection, which this node has
+/// forwarded to an owner. Such a command waits for the earlier replies.
+pub(crate) fn may_overtake_forwarded(context: &Context<'_>, command: &[Bytes]) -> bool {
+    let session = &context.session.causal_session;
+    let row = (session.has_forwarded_write()).then(|| context.table.row_of(command));
+    let Some(row) = row.flatten().filter(|row| row.accepts(command.len())) else {
+        return false;
+    };
+    if context.session.transaction.is_queueing() {
+        return row.name == "exec";
+    }
+    let args = Args::new(command.to_vec());
+    let is_replaced = |key: &Bytes| session.is_replacing(key);
+    row.is(CommandFlags::WRITE) && !matches!(row.body, Some(Body::InBatch(_)))
+        || row.is_program_in(context, &args)
+        || PipelinedCall::of(context, row, &args, false).is_some()
+        || stored_keys(context, row, &args).iter().any(is_replaced)
 }
 
 /// The partition of a request with this first stored key.

@@ -4,7 +4,8 @@ use std::collections::VecDeque;
 
 use netdb_resp::Value;
 
-use crate::support::reshard::settled_cluster;
+use crate::support::Cluster;
+use crate::support::reshard::{await_partition_groups, settled_cluster};
 
 fn words(line: &[&str]) -> Vec<String> {
     line.iter().map(|&word| word.into()).collect()
@@ -110,4 +111,32 @@ fn a_script_that_moves_to_a_thread_takes_effect_once() {
             .ok()
     });
     assert_eq!(counted.sum::<u64>(), 3);
+}
+
+/// A node without a copy forwards plain writes, and makes pushes decisions. There the command after the
+/// deletion of a large key once took effect between the steps of that deletion.
+#[test]
+fn a_pipeline_keeps_its_order_through_any_node_of_a_sharded_cluster() {
+    let mut cluster = Cluster::new();
+    cluster.more = words(&["--replicas=3", "--partitions=8"]);
+    for _ in 0..4 {
+        cluster.add();
+    }
+    cluster.await_whole();
+    await_partition_groups(&cluster.nodes, 3);
+    let items = Vec::from_iter((0..700).map(|item| item.to_string()));
+    let mut commands = vec![words(&["SET", "k", "old"]), words(&["DEL", "k"])];
+    commands.extend(items[..100].iter().map(|item| words(&["RPUSH", "k", item])));
+    commands.push([words(&["RPUSH", "k"]), items[100..].to_vec()].concat());
+    commands.push(words(&["LRANGE", "k", "0", "-1"]));
+    commands.extend([&["DEL", "k"][..], &["LPUSH", "k", "a"], &["DEL", "k"]].map(words));
+    commands.push([words(&["SADD", "k"]), items.clone()].concat());
+    commands.extend([&["DEL", "k"][..], &["SADD", "k", "1"], &["SCARD", "k"]].map(words));
+    let mut expected = vec![Value::ok(), Value::Integer(1)];
+    expected.extend((1..=100).chain([700]).map(Value::Integer));
+    expected.push(Value::Array(items.into_iter().map(Value::bulk).collect()));
+    expected.extend([1, 1, 1, 700, 1, 1, 1].map(Value::Integer));
+    for node in &cluster.nodes {
+        assert_eq!(node.connect().call_all(&commands), Ok(expected.clone()));
+    }
 }
