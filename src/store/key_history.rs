@@ -11,7 +11,7 @@
 //! to the other owners.
 
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::atomic::{AtomicU32, AtomicU64};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64};
 
 use netdb_core::eviction::VictimOrder;
 use netdb_core::object::Namespace;
@@ -54,8 +54,12 @@ const TOLD_TOGETHER: u64 = 256;
 /// In the worth of a key, one use makes up for this many idle epochs.
 const EPOCHS_PER_USE: u32 = 3 * EPOCHS_PER_LAP as u32;
 
-/// A key loses one counted use for each period of this many idle epochs.
+/// Under `lfu`, a key loses one counted use for each period of this many idle epochs.
 const FORGETTING_EPOCHS: u32 = 4 * EPOCHS_PER_USE;
+
+/// Under `lru`, a key loses half of its counted uses for each period of this many idle epochs. Where
+/// the newest keys are the hot ones, one late read must not give a key its old rank back.
+const HALVING_EPOCHS: u32 = EPOCHS_PER_USE / 2;
 
 /// 14 bits of a key's hash, the epoch of its last use, and the number of its uses. Zero is empty.
 #[derive(Clone, Copy)]
@@ -115,6 +119,8 @@ pub struct KeyHistory {
     /// The namespaces whose writes count, and those whose reads do.
     written: SharedNamespaces,
     read: SharedNamespaces,
+    /// Whether any namespace has an `lfu` policy.
+    has_lfu: AtomicBool,
     buckets: RwLock<Vec<[AtomicU32; WAYS]>>,
     epoch: AtomicU32,
     /// How many keys were used in this epoch, and the count at which the epoch ends.
@@ -127,7 +133,8 @@ pub struct KeyHistory {
 impl KeyHistory {
     /// Sets the namespaces whose writes and whose reads are recorded, as bitmaps, and sizes the
     /// table for `keys` keys.
-    pub fn follow(&self, written: u128, read: u128, keys: u64) {
+    pub fn follow(&self, written: u128, read: u128, has_lfu: bool, keys: u64) {
+        self.has_lfu.store(has_lfu, Relaxed);
         self.written.set(written);
         self.read.set(read);
         self.used_max.store(keys / EPOCHS_PER_LAP, Relaxed);
@@ -196,9 +203,10 @@ impl KeyHistory {
         let own = cells.clone().find(|(_, cell)| cell.is_of(hash));
         let uses = match own {
             Some((_, cell)) if cell.age(epoch) == 0 => return false,
-            Some((_, cell)) => cell
+            Some((_, cell)) if self.has_lfu.load(Relaxed) => cell
                 .uses()
                 .saturating_sub(cell.age(epoch) / FORGETTING_EPOCHS),
+            Some((_, cell)) => cell.uses().unbounded_shr(cell.age(epoch) / HALVING_EPOCHS),
             None => 0,
         };
         if let Some((place, _)) =
@@ -248,4 +256,30 @@ fn cells_of(
         .into_iter()
         .flatten()
         .map(|place| (place, HistoryCell(place.load(Relaxed))))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Under `lru` a key that was hot long ago once got its old rank back by one read.
+    #[test]
+    fn only_lfu_remembers_uses_of_long_ago() {
+        for (order, is_kept) in [(VictimOrder::Lru, false), (VictimOrder::Lfu, true)] {
+            let history = KeyHistory::default();
+            history.follow(u128::MAX, u128::MAX, order == VictimOrder::Lfu, 1_000);
+            let pass = |epochs| history.epoch.fetch_add(epochs, Relaxed);
+            for _ in 0..8 {
+                history.note_write(b"once hot");
+                pass(1);
+            }
+            pass(4 * HALVING_EPOCHS);
+            history.note_write(b"once hot");
+            pass(1);
+            history.note_write(b"new");
+            pass(LRU_RECENT_EPOCHS);
+            let [old, new] = [&b"once hot"[..], b"new"].map(|key| history.worth(key, order));
+            assert_eq!(old > new, is_kept, "{order:?}");
+        }
+    }
 }

@@ -39,7 +39,7 @@ impl Eviction {
         self.has_work.store(is_limited, Relaxed);
         if !is_limited {
             evictor.counting = None;
-            self.copies.changes().history().follow(0, 0, 0);
+            self.copies.changes().history().follow(0, 0, false, 0);
         }
     }
 

@@ -139,13 +139,13 @@ impl Evictor {
             ..pressure(u128::MAX, room.bytes(), room.bytes_max())
         });
         usage.pressures = own.chain(all).chain(memory).collect();
-        let read = usage
-            .those(|policy, _| matches!(policy.order(), Some(VictimOrder::Lru | VictimOrder::Lfu)));
-        let written = read | usage.those(|policy, _| policy.order() == Some(VictimOrder::Lrm));
+        let [lru, lfu, lrm] = [VictimOrder::Lru, VictimOrder::Lfu, VictimOrder::Lrm]
+            .map(|order| usage.those(|policy, _| policy.order() == Some(order)));
+        let (read, written) = (lru | lfu, lru | lfu | lrm);
         copies
             .changes()
             .history()
-            .follow(written, read, usage.keys(written));
+            .follow(written, read, lfu != 0, usage.keys(written));
         usage
     }
 
