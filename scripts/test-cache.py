@@ -71,7 +71,7 @@ class Cache:
         missed = {key for key, value in zip(keys, values) if value is None}
         # Every other fill goes through another node than its read.
         server = next(self.servers) if len(self.missed) % 2 else server
-        replies = server.inline([f"SET {key} {deployed.VALUE}" for key in missed])
+        replies = server.all(["SET", key, deployed.VALUE] for key in missed)
         assert replies == [b"OK"] * len(missed), replies
         self.missed.append(len(missed))
 
@@ -106,7 +106,7 @@ def misses(netdb):
         both[0].limit("maxmemory_used", ROOM)
         in_redis = both[1].limit("used_memory", ROOM)
         if hottest == "newest":
-            # With as many keys, both miss about as an exact LRU does here. So this row compares equal limits.
+            # Here the misses differ least, so this row shows that the same limit is enough.
             configure(netdb.ports[0], "maxmemory", in_redis)
         began = time.monotonic()
         for at in range(0, READS, IN_FLIGHT):

@@ -30,11 +30,17 @@ SHAPES = {
     "sessions of 900 bytes, with an expiry": (10_000, lambda n: f"SET session:{n:032} {'x' * 900} EX 9000"),
     "counters": (50_000, lambda n: f"INCRBY views:{ID + n} {ID + n}"),
     "hashes of 20 short fields": (5_000, lambda n: f"HSET user:{ID + n} " + words(20, lambda at: f"field{at} value{at}")),
+    "sessions: 5 short fields and 100 bytes": (10_000, lambda n: f"HSET session:{n:032} token {'x' * 100} " + words(5, lambda at: f"field{at} value{at}")),
+    "jobs: 10 short fields and 300 bytes": (5_000, lambda n: f"HSET bull:jobs:{ID + n} data {'x' * 300} " + words(10, lambda at: f"field{at} {MS + at}")),
+    "hashes of 20 fields of 100 bytes": (2_000, lambda n: f"HSET texts:{ID + n} " + words(20, lambda at: f"field{at} {'x' * 100}")),
     "one hash of 100,000 fields": (1_000, lambda n: "HSET names " + words(100, lambda at: f"user:{n}:{at} name-{n}-{at}")),
     "sets of 100 numbers": (2_000, lambda n: f"SADD friends:{ID + n} " + words(100, lambda at: str(ID + n + at))),
+    "sets of 50 strings": (2_000, lambda n: f"SADD tags:{ID + n} " + words(50, lambda at: f"tag:{ID + at}")),
+    "sets of 200 strings": (500, lambda n: f"SADD tags:{ID + n} " + words(200, lambda at: f"tag:{ID + at}")),
     "one set of 100,000 tokens": (1_000, lambda n: "SADD seen " + words(100, lambda at: f"t{n:015}{at:016}")),
     "sorted sets of 50": (2_000, lambda n: f"ZADD feed:{ID + n} " + words(50, lambda at: f"{MS + at} post:{ID + at}")),
     "one sorted set of 100,000": (1_000, lambda n: "ZADD board " + words(100, lambda at: f"{n * at} player:{n}:{at}")),
+    "one sorted set of 20,000 jobs of 200 bytes": (2_000, lambda n: "ZADD schedule " + words(10, lambda at: f"{MS + n} {n:0199}{at}")),
     "one list of 200,000 ids": (2_000, lambda n: "RPUSH ids " + words(100, lambda at: str(ID + 100 * n + at))),
     "one stream of 50,000 entries": (50_000, lambda n: f"XADD events * user {ID + n} action click page /items/{n}"),
 }
@@ -57,8 +63,7 @@ def growth(port, field, count, command):
     before, commands = settled_memory(port, field), map(command, range(count))
     with Client(port) as client:
         while some := list(islice(commands, IN_FLIGHT)):
-            for reply in client.inline(some):
-                assert isinstance(reply, (bytes, int)), reply
+            client.all(some)
     return settled_memory(port, field) - before
 
 

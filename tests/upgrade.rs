@@ -18,4 +18,5 @@ mod upgrade {
     mod slots;
     mod streams;
     mod too_old;
+    mod weights;
 }

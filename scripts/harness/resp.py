@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import socket
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator
 from ssl import SSLContext
 from typing import Any
 
@@ -92,11 +92,6 @@ class Client:
         requests = list(map(encoded, commands))
         self.socket.sendall(b"".join(requests))
         return [self.read() for _ in requests]
-
-    def inline(self, lines: Sequence[str]) -> list[Any]:
-        """Like `pipeline`, in the inline protocol. Redis may keep spare bytes with a string that comes this way."""
-        self.socket.sendall("".join(f"{line}\r\n" for line in lines).encode())
-        return [self.read() for _ in lines]
 
     def send(self, *words: object) -> None:
         self.socket.sendall(encoded(words))

@@ -39,9 +39,9 @@ pub const DIRECTORY_SLOTS: u64 = 15;
 pub const DIRECTORY_SLOTS_EARLIER: [u64; 4] = [7, 9, 11, 13];
 
 /// A record in the database of a data directory, or in a file beside it. The totals of a partition
-/// have format 6, with the weights of its data. Formats 1 to 5 of the totals lack those.
+/// have format 7, with the weights of its data. Format 6 has other weights, and 1 to 5 have none.
 pub const RECORD: Format = Format {
-    newest: 6,
+    newest: 7,
     ..only("record in a data directory", 1)
 };
 

@@ -32,8 +32,11 @@ const PREFIXED: u8 = 4;
 /// not have.
 const PREFIXED_WIDE: u8 = 5;
 
+/// The layout of [`WEIGHED`], with weights by other rules. Such weights are counted again.
+const WEIGHED_EARLIER: u8 = 6;
+
 /// The layout of `PREFIXED`, followed by the weights. Sums are written only in this format.
-const WEIGHED: u8 = 6;
+const WEIGHED: u8 = 7;
 
 /// The number that means that the partition removes its old rows.
 const CLEARING: u64 = 0;
@@ -91,10 +94,12 @@ pub(super) fn open_sums(place: &[u8], record: &[u8]) -> Result<StoredSums, Engin
     let mut weights = Weights::uncounted();
     let (batch, mut summary, number, format, prefixed): (_, Summary, _, _, _) =
         match record.first().copied() {
-            Some(WEIGHED) => {
+            Some(layout @ (WEIGHED_EARLIER | WEIGHED)) => {
                 let (batch, summary, number, format, prefixed, stored) =
                     open_record(place, record)?;
-                weights = stored;
+                if layout == WEIGHED {
+                    weights = stored;
+                }
                 (batch, summary, number, format, prefixed)
             }
             Some(PREFIXED | PREFIXED_WIDE) => open_record(place, record)?,

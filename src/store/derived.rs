@@ -14,7 +14,7 @@ use smallvec::SmallVec;
 use super::Counts;
 use crate::fingerprint::dots_hash;
 use crate::order::OrderRecord;
-use crate::weights::Weights;
+use crate::weights::{CollectionShape, Weights};
 
 /// The most bytes of one row that fit a peer frame of 65 MiB, with room for the frame's own fields
 /// and contexts.
@@ -201,13 +201,18 @@ impl Totals {
         index_changes(hash, key, before, after, changes);
     }
 
-    /// Counts that a collection has `after` elements in place of `before`.
-    pub(super) fn count_collection(&mut self, collection: &[u8], before: u64, after: u64) {
+    /// Counts that a collection has the shape `after` in place of `before`.
+    pub(super) fn count_collection(
+        &mut self,
+        collection: &[u8],
+        before: CollectionShape,
+        after: CollectionShape,
+    ) {
         self.weights.resize(collection, before, after);
-        if (before == 0) == (after == 0) {
+        if (before.rows == 0) == (after.rows == 0) {
             return;
         }
-        let change = if after > 0 {
+        let change = if after.rows > 0 {
             u64::saturating_add
         } else {
             u64::saturating_sub

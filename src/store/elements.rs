@@ -14,14 +14,30 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::derived::{Index, IndexChange, Totals};
 use super::engine::{EngineError, Reader};
 use crate::fingerprint::dots_hash;
+use crate::weights::{CollectionShape, ElementMix, PACKED_ROWS_MAX};
+
+/// The bits of the number of elements in an index entry. The mix is in the bits above.
+const ROWS_BITS: u32 = 40;
 
 /// Statistics of the elements of one collection.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CollectionStats {
     /// The number of elements: rows with versions.
     pub rows: u64,
     /// A hash of the live versions. It changes when an element is written or deleted.
     pub fingerprint: u64,
+    /// None in the statistics that an earlier release has stored, until a change needs the mix.
+    pub mix: Option<ElementMix>,
+}
+
+impl Default for CollectionStats {
+    fn default() -> Self {
+        Self {
+            rows: 0,
+            fingerprint: 0,
+            mix: Some(ElementMix::default()),
+        }
+    }
 }
 
 impl CollectionStats {
@@ -29,13 +45,14 @@ impl CollectionStats {
     pub(super) const ENTRY_BYTES: usize = 16;
 
     /// What one row adds to the statistics of its collection. `hash` is the hash of the row's name.
-    fn of(hash: u64, row: Option<&Row>) -> Self {
+    fn of(hash: u64, name: &[u8], row: Option<&Row>) -> Self {
         let Some(row) = row.filter(|row| !row.versions.is_empty()) else {
             return Self::default();
         };
         Self {
             rows: 1,
             fingerprint: dots_hash(hash, row.versions.dots()),
+            mix: Some(ElementMix::of(name, row)),
         }
     }
 
@@ -43,6 +60,7 @@ impl CollectionStats {
         Self {
             rows: self.rows.saturating_add(more.rows),
             fingerprint: self.fingerprint.wrapping_add(more.fingerprint),
+            mix: (self.mix.zip(more.mix)).map(|(mix, more)| mix.with(more, u16::wrapping_add)),
         }
     }
 
@@ -54,12 +72,25 @@ impl CollectionStats {
         Self {
             rows: self.rows.saturating_sub(less.rows),
             fingerprint: self.fingerprint.wrapping_sub(less.fingerprint),
+            mix: (self.mix.zip(less.mix)).map(|(mix, less)| mix.with(less, u16::wrapping_sub)),
         }
+    }
+
+    fn shape(self) -> CollectionShape {
+        let (rows, mix) = (self.rows, self.mix.unwrap_or_default());
+        CollectionShape { rows, mix }
+    }
+
+    /// An index entry as earlier releases store it.
+    pub(super) fn entry_without_mix(entry: &[u8]) -> Option<Bytes> {
+        let (collection, stats) = Self::of_entry(entry)?;
+        Some(Self { mix: None, ..stats }.entry(collection))
     }
 
     /// The index entry of a collection: its name, then these statistics.
     fn entry(self, collection: &[u8]) -> Bytes {
-        let numbers = [self.rows, self.fingerprint].map(u64::to_be_bytes);
+        let rows = ElementMix::encode(self.mix) << ROWS_BITS | self.rows;
+        let numbers = [rows, self.fingerprint].map(u64::to_be_bytes);
         [collection, numbers.as_flattened()].concat().into()
     }
 
@@ -67,9 +98,11 @@ impl CollectionStats {
     pub(super) fn of_entry(entry: &[u8]) -> Option<(&[u8], Self)> {
         let (rest, fingerprint) = entry.split_last_chunk()?;
         let (collection, rows) = rest.split_last_chunk()?;
+        let rows = u64::from_be_bytes(*rows);
         let elements = Self {
-            rows: u64::from_be_bytes(*rows),
+            rows: rows & ((1 << ROWS_BITS) - 1),
             fingerprint: u64::from_be_bytes(*fingerprint),
+            mix: ElementMix::decode(rows >> ROWS_BITS),
         };
         Some((collection, elements))
     }
@@ -162,7 +195,7 @@ impl StatsUpdate {
                 .or_default(),
         };
         let hash = keyspace.hash_of_name(name);
-        let [gone, new] = [before, after].map(|row| CollectionStats::of(hash, row));
+        let [gone, new] = [before, after].map(|row| CollectionStats::of(hash, name, row));
         if gone.rows == new.rows && CollectionKind::Set.is_of(collection) {
             let more = new.fingerprint.wrapping_sub(gone.fingerprint);
             change.unseen = change.unseen.wrapping_add(more);
@@ -179,15 +212,21 @@ impl StatsUpdate {
     }
 
     /// Adds the resulting changes to totals and indexes. `known` returns the earlier statistics.
+    /// `count_mix` reads the earlier rows, if those statistics lack a mix and a weight depends on it.
     pub fn finish<E>(
         self,
         keyspace: &Keyspace,
         mut known: impl FnMut(&[u8]) -> Result<CollectionStats, E>,
+        mut count_mix: impl FnMut(&[u8]) -> Result<ElementMix, E>,
         totals: &mut Totals,
         changes: &mut Vec<IndexChange>,
     ) -> Result<(), E> {
         for (collection, CollectionChange { gone, new, .. }) in self.0 {
-            let before = known(&collection)?;
+            let stored = known(&collection)?;
+            let mut before = stored;
+            if stored.mix.is_none() && stored.rows <= PACKED_ROWS_MAX + gone.rows {
+                before.mix = Some(count_mix(&collection)?);
+            }
             let after = before.with(new).without(gone);
             if before == after {
                 continue;
@@ -195,12 +234,12 @@ impl StatsUpdate {
             let mut change = |index, key, is_set| {
                 changes.push(IndexChange::of(index, key, is_set));
             };
-            for (elements, is_set) in [(before, false), (after, true)] {
+            for (elements, is_set) in [(stored, false), (after, true)] {
                 if elements.rows > 0 {
                     change(Index::Elements, elements.entry(&collection), is_set);
                 }
             }
-            totals.count_collection(&collection, before.rows, after.rows);
+            totals.count_collection(&collection, before.shape(), after.shape());
             if (before.rows == 0) != (after.rows == 0) {
                 let hash = keyspace.hash_of_row(&collection);
                 change(Index::Hash(hash), collection, after.rows > 0);

@@ -52,4 +52,4 @@ pub use partition::{
     WeightCensus, Write, place_of,
 };
 pub use verify::verify;
-pub use weights::Weights;
+pub use weights::{ElementMix, Weights};

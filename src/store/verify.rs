@@ -13,6 +13,7 @@ use super::elements::{CollectionStats, StatsUpdate};
 use super::engine::{Piece, Reader, Unfinished, index_pieces, row_pieces};
 use super::order::{OrderCheck, StoredOrder};
 use super::partition::arriving;
+use super::weights::ElementMix;
 
 /// Reads all rows of a partition, derives totals and indexes again, and compares them with the
 /// stored ones. Returns the totals.
@@ -66,7 +67,8 @@ pub fn verify(
     }
     let mut changes = Vec::new();
     let none = |_: &[u8]| Ok::<_, StoreError>(CollectionStats::default());
-    gathering.finish(&keyspace, none, &mut totals, &mut changes)?;
+    let no_mix = |_: &[u8]| Ok(ElementMix::default());
+    gathering.finish(&keyspace, none, no_mix, &mut totals, &mut changes)?;
     for change in &changes {
         entries.add(change.index, &change.key);
     }
@@ -102,8 +104,10 @@ struct Entries {
 
 impl Entries {
     fn add(&mut self, index: Index, key: &Bytes) {
+        // A stored entry may lack the mix. The weights depend on the mix, and are compared instead.
+        let plain = (index == Index::Elements).then(|| CollectionStats::entry_without_mix(key));
         let mut hasher = Xxh3::new();
-        (index, key).hash(&mut hasher);
+        (index, plain.flatten().as_ref().unwrap_or(key)).hash(&mut hasher);
         self.count += 1;
         self.sum = self.sum.wrapping_add(hasher.finish());
     }

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use netdb_core::clock::{ActorId, Clock, Dot, Entry, VersionVector};
 use netdb_core::object::{Name, Row, pages_prefix};
 use netdb_core::placement::{Keyspace, PartitionId};
+use netdb_store::ElementMix;
 use netdb_store::derived::{Index, Summary, Totals};
 use netdb_store::elements::{CollectionStats, StatsUpdate};
 use netdb_store::engine::{Batch, Engine, EngineError, Piece, Reader, index_pieces};
@@ -189,7 +190,14 @@ impl Salvage<'_> {
         let mut gathering = StatsUpdate::default();
         gathering.replace(&self.keyspace, &key, None, Some(&row));
         let known = |collection: &[u8]| CollectionStats::read(to, partition, collection);
-        gathering.finish(&self.keyspace, known, &mut self.totals, &mut found_by)?;
+        let count_mix = |collection: &[u8]| ElementMix::read(to, partition, collection);
+        gathering.finish(
+            &self.keyspace,
+            known,
+            count_mix,
+            &mut self.totals,
+            &mut found_by,
+        )?;
         let mut order = OrderUpdate::default();
         order.replace(&key, None, Some(&row));
         let index = &StoredOrder(to, partition);

@@ -13,6 +13,7 @@ use super::index::{OrderIndex, broken};
 use super::records::{Contribution, OrderHead, OrderTally, TALLY, block_name};
 use crate::derived::{Index, Totals};
 use crate::engine::EngineError;
+use crate::weights::CollectionShape;
 
 /// What the rows of a partition say about its order index.
 #[derive(Default)]
@@ -49,7 +50,8 @@ impl OrderCheck {
         expect: &mut dyn FnMut(Index, &Bytes),
     ) -> Result<(), EngineError> {
         for (collection, (head, sum)) in self.collections {
-            totals.count_collection(&collection, 0, head.rows);
+            let [before, after] = [0, head.rows].map(CollectionShape::ordered);
+            totals.count_collection(&collection, before, after);
             self.tally.count(&collection, &head, 1);
             expect(Index::Hash(keyspace.hash_of_row(&collection)), &collection);
             expect(Index::Order, &collection);

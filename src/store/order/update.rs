@@ -18,6 +18,7 @@ use super::index::{OrderIndex, broken};
 use super::records::{Contribution, OrderRecord, TALLY, block_name};
 use crate::derived::{Index, IndexChange, Totals};
 use crate::engine::EngineError;
+use crate::weights::CollectionShape;
 
 /// The most keys that one descent changes. More would make a block very large before it is split.
 const KEYS_AT_ONCE: usize = 1024;
@@ -88,7 +89,8 @@ impl OrderUpdate {
                 collection.clone(),
                 tree.head.record(),
             ));
-            totals.count_collection(&collection, rows_before, tree.head.rows);
+            let [before, after] = [rows_before, tree.head.rows].map(CollectionShape::ordered);
+            totals.count_collection(&collection, before, after);
             if had_rows != (tree.head.rows > 0) {
                 let hash = Index::Hash(keyspace.hash_of_row(&collection));
                 changes.push(IndexChange::of(hash, collection, !had_rows));

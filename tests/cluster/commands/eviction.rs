@@ -56,7 +56,19 @@ fn data_counts_about_as_in_redis_also_after_a_restart() {
     let mut cluster = Cluster::start(1);
     let node = &mut cluster.nodes[0];
     for (write, in_redis) in [
-        (format!("SET page:10000# {}", "x".repeat(100)), 194),
+        (format!("SET page:10000# {}", "x".repeat(100)), 178),
+        (
+            format!(
+                "HSET bull:jobs:10000# data {} {}",
+                "x".repeat(300),
+                numbered(10, "field@ 170000000000@")
+            ),
+            1_157,
+        ),
+        (
+            format!("SADD tags:10000# {}", numbered(200, "tag:100@")),
+            6_440,
+        ),
         (
             format!("HSET user:10000# {}", numbered(20, "field@ value@")),
             453,
@@ -108,7 +120,7 @@ fn a_start_above_the_limit_is_logged() {
         node.more = flags.map(str::to_owned).to_vec();
         node.start();
         eventually("a warning with the bytes of all keys", SOON, || {
-            let is_it = |line: &str| line.contains(words) && line.contains("bytes=105890");
+            let is_it = |line: &str| line.contains(words) && line.contains("bytes=108400");
             same(node.log().lines().any(is_it), true)
         });
     }

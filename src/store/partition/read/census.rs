@@ -14,7 +14,7 @@ use crate::engine::{Piece, Reader};
 use crate::error::StoreError;
 use crate::maps::RowSample;
 use crate::partition::Partition;
-use crate::weights::{VERSION_FOOTPRINT, Weights};
+use crate::weights::{CollectionShape, ElementMix, VERSION_FOOTPRINT, Weights};
 
 /// A count of the weights of all rows in a snapshot of a partition.
 pub struct WeightCensus {
@@ -25,8 +25,8 @@ pub struct WeightCensus {
     counted: Weights,
     /// The last row that is counted.
     after: Option<Bytes>,
-    /// The last collection that was met, and the number of its elements so far.
-    collection: (Bytes, u64),
+    /// The last collection that was met, and its shape so far.
+    collection: (Bytes, CollectionShape),
 }
 
 impl WeightCensus {
@@ -44,11 +44,14 @@ impl WeightCensus {
             self.counted.replace(name, None, Some(row));
             if let Some(collection) = Name::collection_of(name) {
                 if self.collection.0 != collection {
-                    self.collection = (name.slice_ref(collection), 0);
+                    self.collection = (name.slice_ref(collection), CollectionShape::default());
                 }
                 let before = self.collection.1;
-                self.collection.1 += 1;
-                self.counted.resize(collection, before, before + 1);
+                self.collection.1 = CollectionShape {
+                    rows: before.rows + 1,
+                    mix: (before.mix).with(ElementMix::of(name, row), u16::wrapping_add),
+                };
+                self.counted.resize(collection, before, self.collection.1);
             }
         }
         let is_done = rows.is_empty();
@@ -99,7 +102,7 @@ impl Partition {
             then: self.weights().clone(),
             counted: Weights::default(),
             after: None,
-            collection: (Bytes::new(), 0),
+            collection: Default::default(),
         })
     }
 

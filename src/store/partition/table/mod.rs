@@ -36,7 +36,7 @@ pub(super) use crate::derived::{ROW_MERGED_BYTES_MAX, is_oversized, row_bytes};
 use crate::elements::{CollectionStats, StatsUpdate, Unseen};
 use crate::engine::{Batch, Engine, EngineError, Overlay, Piece, row_pieces};
 use crate::order::{OrderIndex, OrderTally, OrderUpdate, TALLY};
-use crate::weights::Weights;
+use crate::weights::{ElementMix, Weights};
 
 /// The rows and the sums derived from them.
 pub(super) struct RowTable {
@@ -172,6 +172,7 @@ impl RowTable {
             return Ok(CollectionStats {
                 rows: head.rows,
                 fingerprint: head.fingerprint,
+                ..CollectionStats::default()
             });
         }
         let stored = || self.stored_stats(collection);
@@ -269,7 +270,10 @@ impl RowTable {
                 self.unseen.borrow_mut().add(collection, more);
             }
             let known = |collection: &[u8]| self.elements(collection);
-            stats.finish(&self.keyspace, known, &mut totals, &mut changes)?;
+            let count_mix = |collection: &[u8]| {
+                self.told(ElementMix::read(self.engine.reader(), self.id, collection))
+            };
+            stats.finish(&self.keyspace, known, count_mix, &mut totals, &mut changes)?;
             self.told(order.finish(&self.keyspace, self, &mut totals, &mut changes))?;
         }
         Ok((totals, changes))
