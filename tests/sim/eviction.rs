@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use netdb_core::consistency::ConsistencyLevel;
 use netdb_core::eviction::{DataLimits, EvictionPolicy, VictimOrder};
-use netdb_node::replication::{Consistency, Reply, Request};
+use netdb_node::replication::{Change, Consistency, Reply, Request};
 use netdb_store::InjectedFault;
 
 use crate::canaries::{Played, quiet, stage, with};
@@ -29,6 +29,22 @@ impl World {
             policy,
             databases: None,
         });
+    }
+
+    /// Gives the first node a limit, and has it evict before any message is delivered.
+    fn lower_limit(&mut self, bytes: u64) {
+        self.limit(0, bytes);
+        // The first check of a new limit only warns.
+        for _ in 0..2 {
+            self.with_data(0, |data, now, effects| {
+                data.eviction().make_room(now, effects);
+            });
+        }
+    }
+
+    /// The bytes that count towards the limit of the first node.
+    fn used(&self) -> u64 {
+        self.data(0).eviction().limited_bytes().unwrap().0
     }
 
     fn fill(&mut self, node: usize, keys: std::ops::Range<usize>, value: &'static str) -> Played {
@@ -133,6 +149,41 @@ fn keys_that_are_read_through_another_node_stay() -> Played {
         }
     }
     assert_eq!(world.cached(1, &key(20)), None);
+    Ok(())
+}
+
+/// After a failed decision, a node once evicted by plain deletes for ten seconds. A plain delete takes
+/// effect at once, and a decision only after a round trip.
+#[test]
+fn a_number_is_evicted_by_a_decision_as_soon_as_a_split_has_healed() -> Played {
+    let world = &mut stage("healed", quiet())?;
+    world.fill(0, 0..200, "1")?;
+    world.agreed(200);
+    world.cut_off(0);
+    world.lower_limit(LIMIT);
+    world.pass(2 * NOTICED_MS)?;
+    assert!(world.used() <= LIMIT);
+    world.step(Fault::Heal);
+    world.pass(NOTICED_MS)?;
+    let before = world.used();
+    world.lower_limit(before / 2);
+    assert_eq!(world.used(), before);
+    world.pass(NOTICED_MS)?;
+    assert!(world.used() <= before / 2);
+    Ok(())
+}
+
+/// A plain delete beside an `APPEND` would leave only the pages that the `APPEND` writes.
+#[test]
+fn a_string_with_pages_is_evicted_by_a_decision() -> Played {
+    let world = &mut stage("pages", quiet())?;
+    let tail = vec![b'x'; 100_000].into();
+    let (key, change) = (key(0), Change::Append { tail });
+    world.request(0, Request::Update { key, change }, ConsistencyLevel::Quorum)?;
+    world.lower_limit(LIMIT);
+    assert!(world.used() > 100_000);
+    world.pass(NOTICED_MS)?;
+    assert_eq!(world.used(), 0);
     Ok(())
 }
 

@@ -90,7 +90,7 @@ impl World {
     }
 
     /// Asks a node and waits for the reply, which is no error. Returns it with the milliseconds.
-    fn request(
+    pub fn request(
         &mut self,
         node: usize,
         request: Request,

@@ -3,8 +3,8 @@
 //! An eviction is an ordinary delete of all that this node has of a key (R43): it has a dot, it
 //! spreads like any write, and a concurrent write survives it. Every owner evicts by what it holds
 //! itself, and needs nobody (R44). So it works on each side of a split, and on a node with less
-//! memory than the others. But while decisions can be made, a collection or a number is evicted by
-//! a decision (`proposals`), so that no concurrent decision leaves a part of the key.
+//! memory than the others. But while decisions can be made, a collection, a number or a string
+//! with pages is evicted by a decision (`proposals`), so that no concurrent decision leaves a part of it.
 //!
 //! Clients that write make room themselves, a little before the limit, so they cannot outrun eviction.
 //! Other nodes begin only at the limit. Owners tell each other of reads, so any of them can choose keys.

@@ -4,13 +4,14 @@
 //! delete cannot prevent that, nor can the referee, because the two need not share a row. As a decision
 //! the eviction comes before the script or after it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use netdb_core::machine::Instant;
 use netdb_core::object::{Lapse, Namespace};
+use netdb_core::placement::PartitionId;
 use netdb_decisions::{GroupInput, Inbox, Proposal};
 use netdb_replication::{
     Call, Consistency, Effect, Ordered, Reply, ReplyTo, Request, RequestError,
@@ -26,9 +27,6 @@ const OPEN_MAX: usize = 1_024;
 /// A proposal is forgotten after this time. Its reply or its failure comes within seconds.
 const OPEN_TIME_MAX: Duration = Duration::from_secs(60);
 
-/// After a decision has failed, keys go by plain deletes for so long: a limit must hold without a primary.
-const PLAIN_TIME: Duration = Duration::from_secs(10);
-
 /// What the task that works on decisions leaves for the thread that evicts.
 #[derive(Default)]
 pub(super) struct EvictionReplies {
@@ -38,9 +36,11 @@ pub(super) struct EvictionReplies {
 }
 
 impl EvictionReplies {
-    /// Whether replies wait to be taken, and no further one is to come.
+    /// Whether decisions wait to be taken, and no further reply is to come. Failures alone wait for
+    /// the housekeeping, so that a primary that refuses is not asked again and again.
     pub(super) fn are_complete(&self) -> bool {
-        self.awaited == 0 && !self.replies.is_empty()
+        let is_decided = |(_, reply): &(Bytes, Reply)| !matches!(reply, Reply::Failed(_));
+        self.awaited == 0 && self.replies.iter().any(is_decided)
     }
 }
 
@@ -50,7 +50,9 @@ pub(super) struct EvictionProposals {
     replies: Arc<Ordered<EvictionReplies>>,
     /// When the eviction of each key was proposed.
     open: BTreeMap<Bytes, Instant>,
-    plain_until: Instant,
+    /// The partitions for which a proposal has found no majority of the voters, and which have had no
+    /// primary since. The owners nearby may all be within reach even so, as in a region that is cut off.
+    without_majority: BTreeSet<PartitionId>,
 }
 
 impl EvictionProposals {
@@ -59,18 +61,19 @@ impl EvictionProposals {
             inbox,
             replies,
             open: BTreeMap::new(),
-            plain_until: Instant::default(),
+            without_majority: BTreeSet::new(),
         }
     }
 
     /// Whether decisions about the keys of a copy may be under way, and a majority can order an eviction
     /// among them. A node without other members has them under way only while a script uses the copy.
-    pub(super) fn may_race(&self, copies: &Copies, copy: &Partition, now: Instant) -> bool {
+    pub(super) fn may_race(&self, copies: &Copies, copy: &Partition) -> bool {
         let view = copies.current_view();
         let owners = view.group(copy.id()).near();
         let has_majority = owners.within_reach() > owners.size() / 2
-            && !copies.leases().is_isolated(Some(copy.id()));
-        now >= self.plain_until && (copy.has_draft() || self.inbox.has_group()) && has_majority
+            && !copies.leases().is_isolated(Some(copy.id()))
+            && !self.without_majority.contains(&copy.id());
+        (copy.has_draft() || self.inbox.has_group()) && has_majority
     }
 
     /// Asks the primary to evict `key`, unless the key is proposed already or too many are.
@@ -105,18 +108,20 @@ impl EvictionProposals {
     }
 
     /// Closes the proposals that have a reply. Returns the keys that were decided.
-    pub(super) fn take_replies(&mut self, now: Instant) -> Vec<Bytes> {
+    pub(super) fn take_replies(&mut self, copies: &Copies, now: Instant) -> Vec<Bytes> {
         let (replies, mut decided) = (std::mem::take(&mut self.replies.lock().replies), Vec::new());
         for (key, reply) in replies {
             self.open.remove(&key);
             match reply {
-                // A busy primary is no reason for plain deletes: a long script may be running, and
-                // a concurrent delete could remove only a part of its key.
-                Reply::Failed(RequestError::PrimaryBusy { .. } | RequestError::Busy { .. }) => {}
-                Reply::Failed(_) => self.plain_until = now + PLAIN_TIME,
+                Reply::Failed(RequestError::NoMajority { .. } | RequestError::NoSeed { .. }) => {
+                    (self.without_majority).insert(copies.keyspace().partition_of(&key));
+                }
+                // Any other failure leaves the key to a later proposal.
+                Reply::Failed(_) => {}
                 _ => decided.push(key),
             }
         }
+        (self.without_majority).retain(|id| self.inbox.lacks_primary(*id));
         self.open
             .retain(|_, since| now.since(*since) < OPEN_TIME_MAX);
         decided

@@ -120,7 +120,10 @@ impl Eviction {
         let may_delete = self.copies.gate().why_refused(true).is_none()
             && (!self.copies.breaks(InjectedFault::EvictOnlyWhole)
                 || self.copies.view().is_whole());
-        for key in evictor.proposals.take_replies(call.now().mono) {
+        for key in evictor
+            .proposals
+            .take_replies(&self.copies, call.now().mono)
+        {
             // Nearly all keys are gone as a whole, which is quick to see.
             let id = self.copies.keyspace().partition_of(&key);
             let has_rows = |copy: &Partition| copy.has_rows_of_elements(&key).unwrap_or(false);

@@ -32,7 +32,7 @@ impl Evictor {
     ) -> Result<(), RequestError> {
         let (view, mut wall_ms) = (copies.view(), call.now().wall_ms);
         let copy = shard.partition(id).ok_or(RequestError::Rebuilding(id.0))?;
-        let has_decisions = self.proposals.may_race(copies, copy, call.now().mono);
+        let has_decisions = self.proposals.may_race(copies, copy);
         let mut writes = Writes::new();
         for key in keys {
             if has_decisions && has_parts(copy, key)? {
@@ -77,14 +77,14 @@ impl Evictor {
     }
 }
 
-/// Whether a concurrent decision could leave a part of the key: some elements, or one addition to a
-/// number. Any other write of a value replaces all of that value.
+/// Whether a concurrent decision could leave a part of the key: some elements, some pages of a long
+/// string, or one addition to a number. Any other write of a value replaces all of that value.
 fn has_parts(copy: &Partition, key: &Bytes) -> Result<bool, StoreError> {
     if copy.has_collections() && copy.has_rows_of_elements(key)? {
         return Ok(true);
     }
     let value = copy.value_of(key, 0)?;
-    Ok(value.is_some_and(|shown| Decimal::parse(&shown.value).is_some()))
+    Ok(value.is_some_and(|shown| shown.head().is_some() || Decimal::parse(&shown.value).is_some()))
 }
 
 /// Commits writes for which nobody waits, and pushes them. Returns the rows that have changed.
