@@ -613,6 +613,7 @@ impl Node {
         self.copies.end_fsync(call, syncing, kept);
         if kept {
             self.decisions.inbox().note_fsync(call);
+            self.anti_entropy.confirm_promises();
         }
     }
 

@@ -2,10 +2,11 @@
 //! exchanges messages about it with peers.
 
 use std::collections::BTreeSet;
+use std::sync::atomic::Ordering::{Acquire, Release};
 
 use netdb_core::clock::{ActorId, NodeId};
 use netdb_core::placement::PartitionId;
-use netdb_replication::{Call, PeerMessage, View};
+use netdb_replication::{Call, Durability, PeerMessage, View};
 use netdb_store::Partition;
 use netdb_store::exchange::Closing;
 
@@ -13,19 +14,21 @@ use super::AntiEntropy;
 
 impl AntiEntropy {
     /// Takes the closing of dead actors one step further in every partition. Promises exist only
-    /// after a crash. They are made durable before they are sent, all with one fsync. Returns the
-    /// actors that have left gaps.
+    /// after a crash. They are sent only after [the next fsync](Self::confirm_promises), and no
+    /// further step is taken until then. Returns the actors that have left gaps.
     pub(crate) fn close_dead_actors(
         &self,
         call: &mut Call<'_>,
         view: &View,
         settled: bool,
     ) -> Vec<(PartitionId, BTreeSet<ActorId>)> {
+        if self.promises_await.load(Acquire) != 0 {
+            return Vec::new();
+        }
         // A node that has lost its disk may be alone only until it finds its seeds.
         let settled = settled && (view.is_single() || !view.members.is_empty());
-        let (mut promising, mut gaps) = (Vec::new(), Vec::new());
+        let (mut has_promises, mut gaps) = (false, Vec::new());
         for shard in self.copies.shards() {
-            let mut has_promises = false;
             for (id, partition) in &mut shard.lock().partitions {
                 let (group, others) = (view.group(*id), view.bystanders(*id));
                 let packed = partition.pack();
@@ -36,19 +39,27 @@ impl AntiEntropy {
                 let actors = partition.actors_to_close();
                 gaps.extend((!actors.is_empty()).then_some((*id, actors)));
             }
-            if has_promises {
-                promising.push(shard);
-            }
         }
+        if has_promises {
+            let storage = self.copies.storage();
+            self.promises_await.store(storage.next_fsync(), Release);
+            storage.note_commit_at(Durability::Interval);
+        }
+        gaps
+    }
 
-        if !promising.is_empty() && self.copies.storage().engine().fsync().is_ok() {
-            for shard in promising {
+    /// Makes the prepared promises if they are durable now. Only the end of an fsync may call this,
+    /// so that no promise is prepared meanwhile.
+    pub(crate) fn confirm_promises(&self) {
+        let awaited = self.promises_await.load(Acquire);
+        if awaited != 0 && self.copies.storage().is_kept(awaited) {
+            for shard in self.copies.shards() {
                 for partition in shard.lock().partitions.values_mut() {
                     partition.confirm();
                 }
             }
+            self.promises_await.store(0, Release);
         }
-        gaps
     }
 
     /// Handles a peer's message about dead actors, and replies if the peer asks for that.

@@ -55,6 +55,8 @@ pub struct AntiEntropy {
     losses: Ordered<Losses>,
     /// Bytes of keys and values that syncs have fetched since the start.
     fetched_bytes: AtomicU64,
+    /// The number of the fsync for which promises about dead actors wait; 0 if none wait.
+    promises_await: AtomicU64,
     /// Events for the other parts. The node takes them in the call that has caused them, or in its
     /// next one.
     events: Ordered<Vec<SyncEvent>>,
@@ -78,6 +80,7 @@ impl AntiEntropy {
             far_members: Ordered::new(Rank::Node, BTreeMap::new()),
             losses: Ordered::new(Rank::Losses, Losses::default()),
             fetched_bytes: AtomicU64::new(0),
+            promises_await: AtomicU64::new(0),
             events: Ordered::new(Rank::Detail, Vec::new()),
             rng: Ordered::new(Rank::Detail, rng),
         }
