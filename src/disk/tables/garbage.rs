@@ -20,18 +20,37 @@ use super::table_error;
 /// bytes.
 const SAMPLES: u64 = 256;
 
+/// How many blocks are sampled again if there is little garbage. They find ten dead blocks in a
+/// hundredth of the tables, and cost little, because the filters answer for the live ones.
+const FINE_SAMPLES: u64 = 1_024;
+
+/// Garbage is little if it is less than one part in this many of the tables.
+const LITTLE_PART: u64 = 64;
+
 /// The bytes of dead records, by the number of their table.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Garbage(BTreeMap<u64, u64>);
 
 impl Garbage {
-    /// Reads the indexes of up to [`SAMPLES`] tables. `is_changed` says whether a place has a change
+    /// Reads the indexes of up to [`FINE_SAMPLES`] tables. `is_changed` says whether a place has a change
     /// that no table has yet.
     pub(crate) fn estimate(
         tables: &Tables,
         is_changed: impl Fn(&[u8]) -> bool,
     ) -> Result<Self, EngineError> {
-        let step = (tables.bytes() / SAMPLES).max(1);
+        let rough = Self::sample(tables, SAMPLES, &is_changed)?;
+        if rough.bytes_in(tables) >= tables.bytes() / LITTLE_PART {
+            return Ok(rough);
+        }
+        Self::sample(tables, FINE_SAMPLES, &is_changed)
+    }
+
+    fn sample(
+        tables: &Tables,
+        samples: u64,
+        is_changed: &impl Fn(&[u8]) -> bool,
+    ) -> Result<Self, EngineError> {
+        let step = (tables.bytes() / samples).max(1);
         let (mut garbage, mut next) = (Self::default(), step / 2);
         for (age, run) in tables.runs().iter().enumerate() {
             let is_dead = |place: &[u8]| {

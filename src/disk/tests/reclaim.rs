@@ -43,6 +43,10 @@ fn reclaim(engine: &Fjall, how: Reclaim) {
     engine.queue.await_rest();
 }
 
+fn routine(engine: &Fjall, data_bytes: u64) {
+    reclaim(engine, Reclaim::Routine { data_bytes });
+}
+
 /// The long values are few among the keys, a value that shrinks leaves no tombstone, and writes go on.
 #[test]
 fn the_room_of_long_values_comes_back_beside_small_writes() {
@@ -51,27 +55,38 @@ fn the_room_of_long_values_comes_back_beside_small_writes() {
         let engine = open(dir.path()).unwrap();
         write(&engine, 0..50, Some(100_000));
         write(&engine, 50..1_000, Some(1));
-        reclaim(&engine, Reclaim::Routine);
+        routine(&engine, 0);
         assert!(row_tables(&engine).bytes() > 5 * MB);
         write(&engine, 0..50, left);
         write(&engine, 1_000..1_001, Some(1));
-        reclaim(&engine, Reclaim::Routine);
+        routine(&engine, 0);
         assert!(bytes_under(dir.path()) < MB, "{left:?}");
         assert_eq!(rows(&engine, 0).len(), 951 + 50 * left.iter().len());
     }
 }
 
+/// Less than a sixteenth of garbage once stayed for ever.
 #[test]
-fn an_operator_gets_even_a_small_share_back() {
+fn a_small_share_comes_back_if_the_data_has_shrunk_or_an_operator_asks() {
     let dir = tempfile::tempdir().unwrap();
     let engine = open(dir.path()).unwrap();
-    write(&engine, 0..300, Some(100_000));
-    reclaim(&engine, Reclaim::Routine);
-    write(&engine, 0..15, None);
-    reclaim(&engine, Reclaim::Routine);
-    assert!(bytes_under(dir.path()) > 30 * MB);
+    let is_within = |megabytes| bytes_under(dir.path()) < megabytes * MB + MB / 2;
+    write(&engine, 0..400, Some(100_000));
+    routine(&engine, 40 * MB);
+    write(&engine, 0..20, None);
+    routine(&engine, 38 * MB);
+    assert!(is_within(38));
+    write(&engine, 20..40, Some(1));
+    routine(&engine, 36 * MB);
+    assert!(is_within(36));
+    for first in [40, 49] {
+        write(&engine, first..first + 9, Some(100_000));
+        engine.queue.checkpoint_now();
+        routine(&engine, 36 * MB);
+    }
+    assert!(!is_within(37), "a few overwrites cause no rewrite of all");
     reclaim(&engine, Reclaim::All);
-    assert!(bytes_under(dir.path()) < 29 * MB);
+    assert!(is_within(36));
 }
 
 /// Every scan would step over the tombstones, although they take little room.
@@ -84,7 +99,7 @@ fn short_keys_that_came_and_went_leave_no_tombstones() {
         engine.queue.checkpoint_now();
     }
     assert_eq!(row_tables(&engine).tombstones(), 3_000);
-    reclaim(&engine, Reclaim::Routine);
+    routine(&engine, 0);
     assert_eq!(row_tables(&engine).entries(), 0);
 }
 

@@ -160,7 +160,7 @@ impl Store {
     }
 
     /// Reclaims the room of deleted data again and again.
-    pub(crate) async fn give_back(self: Arc<Self>) {
+    pub(crate) async fn give_back(self: Arc<Self>, node: Arc<Node>) {
         // The first round waits a full interval, so that it does not slow down the start.
         let mut last = Instant::now();
         loop {
@@ -173,7 +173,11 @@ impl Store {
                 self.reclaim(Reclaim::Urgent).await;
             } else if last.elapsed() >= GIVE_BACK_INTERVAL {
                 last = Instant::now();
-                self.reclaim(Reclaim::Routine).await;
+                let node = node.clone();
+                // The sum takes the lock of each shard, and a slow disk may hold one.
+                if let Ok(data_bytes) = spawn_blocking(move || node.stats().bytes).await {
+                    self.reclaim(Reclaim::Routine { data_bytes }).await;
+                }
             }
         }
     }

@@ -163,8 +163,8 @@ fn start_data(base: &BaseParts, parts: &Parts) -> io::Result<()> {
     tasks.spawn_vital("decisions", requests.clone().run_decisions());
     let waiting = move || requests.waiting();
     tasks.spawn_vital("flusher", links.run_flusher(node.clone(), waiting));
-    tasks.spawn_vital("disk", store.clone().watch(node));
-    tasks.spawn_vital("room", store.give_back());
+    tasks.spawn_vital("disk", store.clone().watch(node.clone()));
+    tasks.spawn_vital("room", store.give_back(node));
     Ok(())
 }
 

@@ -381,7 +381,10 @@ pub trait Engine: Send + Sync {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reclaim {
     /// A small share of the node's time.
-    Routine,
+    Routine {
+        /// The bytes of all keys and values now. Space that users miss comes from a fall of this sum.
+        data_bytes: u64,
+    },
     /// A larger share of the node's time, because the disk is full.
     Urgent,
     /// As much work as it takes, because an operator has asked.

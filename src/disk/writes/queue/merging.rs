@@ -53,7 +53,7 @@ impl GarbagePart {
     pub(crate) const SMALL: Self = Self(16);
     /// For a full disk.
     pub(crate) const TINY: Self = Self(64);
-    /// For an operator's request: all garbage that an estimate can find.
+    /// For an operator's request, or for data that has shrunk: all garbage that an estimate can find.
     pub(crate) const ANY: Self = Self(1_024);
 
     pub(crate) fn is_reached(self, tables: &Tables, garbage: &Garbage) -> bool {
