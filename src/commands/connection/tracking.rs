@@ -79,8 +79,10 @@ impl TrackingOptions {
                     if chosen.redirect.is_some() {
                         bail!("ERR A client can only redirect to a single other client");
                     }
-                    chosen.redirect =
-                        Some(u64::try_from(id?).unwrap_or_default()).filter(|id| *id > 0);
+                    let Ok(id @ 1..) = u64::try_from(id?) else {
+                        bail!("ERR The client ID you want redirect to does not exist");
+                    };
+                    chosen.redirect = Some(id);
                 }
                 b"prefix" => chosen.prefixes.push(options.take()?),
                 b"bcast" => chosen.is_broadcast = true,

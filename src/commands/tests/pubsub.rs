@@ -407,6 +407,12 @@ async fn invalidations_are_redirected_to_a_client_of_the_new_dialect() {
     let Value::Integer(id) = target.call("CLIENT ID").await else {
         panic!("no id");
     };
+    for nobody in ["-1", "0"] {
+        let reply = reader
+            .call(&format!("CLIENT TRACKING ON REDIRECT {nobody}"))
+            .await;
+        assert!(format!("{reply:?}").contains("does not exist"), "{reply:?}");
+    }
     let track = format!("CLIENT TRACKING ON REDIRECT {id}");
     assert_eq!(reader.call(&track).await, Value::ok());
     for line in ["PING", "SUBSCRIBE __redis__:invalidate"] {
