@@ -40,7 +40,7 @@ pub fn verify(dir: &Path, partitions: Option<u16>) -> Result<u8> {
              the rest from other nodes"
         ));
     }
-    say!("{dir} is intact.")?;
+    say!("{dir} is whole.")?;
     Ok(0)
 }
 
@@ -61,7 +61,7 @@ pub fn repair(dir: &Path, partitions: Option<u16>, accept_loss: bool) -> Result<
     let repaired = netdb_disk::repair(&store, &how, &mut progress()).map_err(failed)?;
     say_found(&repaired.examined)?;
     match &repaired.set_aside {
-        None => say!("{} is intact; nothing was changed.", dir.display())?,
+        None => say!("{} is whole; nothing was changed.", dir.display())?,
         Some(aside) => say_done(dir, aside)?,
     }
     Ok(0)

@@ -230,6 +230,12 @@ pub fn say(text: &str) -> Result {
     print(format_args!("{text}\n")).map(drop)
 }
 
+/// Prints a line to standard error, because scripts that read a command's output do not expect it.
+pub fn remark(text: &str) {
+    // A failure to write to standard error cannot be reported anywhere.
+    let _ = writeln!(io::stderr(), "{text}");
+}
+
 /// Prints text without adding a line break. Returns whether the output still has a reader.
 pub fn print(text: impl Display) -> Result<bool> {
     if SAYS_ASIDE.load(Ordering::Relaxed) {

@@ -75,9 +75,9 @@ impl SourceBelongings {
         .join(", ");
         if !all.is_empty() {
             let fate = if are_wanted {
-                "They are copied at the switch"
+                "They come along at the switch"
             } else {
-                "They are not copied without --with-settings"
+                "They stay behind without --with-settings"
             };
             say!("The source also has {all}. {fate}.")?;
         }

@@ -21,6 +21,7 @@ use super::spool::send;
 use crate::cli::args::ExportArgs;
 use crate::cli::failure::{ExitContext, Result};
 use crate::cli::progress::ProgressBar;
+use crate::cli::remote::remark;
 use crate::cli::transfer::target::Target;
 
 /// How long the node may be silent: it waits for other downloads, and counts a large collection first.
@@ -42,23 +43,23 @@ async fn write(node: &Endpoint, mut target: Target, args: &ExportArgs) -> Result
     let summary = match download(node, &mut target, args.field_expiry).await? {
         Ok(summary) => summary,
         Err(refusal) => {
-            say!(
+            remark(&format!(
                 "The file will not be a point-in-time snapshot: {}. Keys are read one by one, so \
                  stop the writers if scripts, transactions or moves must be complete in it.",
                 refusal.trim_start_matches("ERR ")
-            )?;
+            ));
             read_keys(node, &mut target, args.field_expiry).await?
         }
     };
-    summary
-        .warnings()
-        .try_for_each(|warning| say!("{warning}"))?;
     target.keep()?;
     say!(
         "Exported to {}: {}.",
         args.file.display(),
         keys_since(summary.keys, begun)
     )?;
+    summary
+        .warnings()
+        .try_for_each(|warning| say!("{warning}"))?;
     if summary.lost_expiries > 0 {
         say!(
             "The expiry of {} is left out; --field-expiry keeps it, for Redis 7.4 and later.",
@@ -88,10 +89,10 @@ async fn download(
     send(&mut stream, &["SYNC"]).await.of(&name)?;
     match next_reply(&mut stream, &mut buffer).await.of(&name)? {
         Value::Error(refusal) => return Ok(Err(refusal.to_string())),
-        readers => say!(
+        readers => remark(&format!(
             "The file will be a point-in-time snapshot, and load in {}.",
             readers.as_bytes().unwrap_or_default().escape_ascii()
-        )?,
+        )),
     }
     let (mut progress, mut length) = (ProgressBar::new(), 0);
     loop {

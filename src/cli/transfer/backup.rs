@@ -16,7 +16,7 @@ use super::{listed, origin};
 use crate::cli::args::BackupArgs;
 use crate::cli::failure::{ExitError, Result};
 use crate::cli::progress::ProgressBar;
-use crate::cli::remote::say;
+use crate::cli::remote::remark;
 use crate::cli::users;
 
 /// Backs up the cluster of `node`.
@@ -60,7 +60,7 @@ async fn take(node: &Endpoint, mut target: Target, has_users: bool) -> Result {
         bytes(length + last.len() as u64),
         begun.elapsed().as_secs_f64()
     )?;
-    say(if is_one_moment {
+    remark(if is_one_moment {
         "It is a point-in-time snapshot: no script, transaction or move is in it only in part."
     } else if nodes.is_sharded(header.partitions) {
         "It is not a point-in-time snapshot, because the cluster is sharded: each partition is \
@@ -69,7 +69,7 @@ async fn take(node: &Endpoint, mut target: Target, has_users: bool) -> Result {
     } else {
         "It is not a point-in-time snapshot, because the node had not caught up with a primary, or \
          was fetching or removing data: it may have only part of a script, transaction or move."
-    })?;
+    });
     let all = "It holds every write that was acknowledged before it began";
     // The newest writes of members that could not be reached may be missing.
     if unheard.is_empty() {

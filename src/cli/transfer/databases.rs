@@ -23,8 +23,7 @@ pub async fn offer_order(node: &Endpoint, order: DatabaseOrder) -> Result {
     match &moves.collect::<Vec<_>>()[..] {
         [] => Ok(()),
         moves => say!(
-            "Because of SWAPDB in the cluster, the keys are restored under other numbers: database \
-             {}.",
+            "The keys follow the cluster's swaps: database {}.",
             listed(moves)
         ),
     }

@@ -289,7 +289,7 @@ fn spread(kept: &str, behind: &BTreeSet<String>, away: &BTreeSet<String>) -> Str
     };
     if !away.is_empty() {
         words += &format!(
-            " Unreachable, and synced when they return: {}.",
+            " Out of reach, and served when that ends: {}.",
             listed(away)
         );
     }

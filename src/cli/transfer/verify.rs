@@ -24,7 +24,7 @@ pub fn verify(path: &Path) -> Result<u8> {
     } = check(&mut source)?;
     let totals = source.totals();
     say!(
-        "{} is intact: {} in {}, {}.",
+        "{} is whole: {} in {}, {}.",
         path.display(),
         counted(totals.versions, "value"),
         counted(totals.partitions, "partition"),

@@ -22,9 +22,8 @@ pub const WHY_FULL_BY_DEFAULT: &str = "the cluster was created without --replica
 pub const ROOM_ADVICE_MEMBERS_MIN: usize = 6;
 
 /// How a cluster with full copies gets more room, for operators.
-pub const ROOM_ADVICE: &str = "With full copies, more members add no capacity. To shard the data, \
-    give the keys of each script and transaction a common {tag}, then: netdb replicas \
-    --accept-sharding 3";
+pub const ROOM_ADVICE: &str = "With full copies, more members add no room. For room, give the keys \
+    of each script and transaction a common {tag}, then: netdb replicas --accept-sharding 3";
 
 /// The version of the fact that marks full copies as the default. No fact has a lower version, so
 /// the rule that a script sets replaces the default.

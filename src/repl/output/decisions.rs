@@ -106,12 +106,12 @@ pub fn trouble(
     };
     match vacant {
         Some(vacant) => Some(format!(
-            "There is no primary of {}: for their keys, {UNDECIDED}. Plain reads and writes work \
+            "It knows no primary of {}: there {UNDECIDED}. Plain reads and writes work \
              while an owner can be reached. {remedy}",
             partitions(&vacant, shown_max)?
         )),
         None => primary.is_none().then(|| {
-            format!("There is no primary: {UNDECIDED}. Plain reads and writes work. {remedy}")
+            format!("It knows no primary: {UNDECIDED}. Plain reads and writes work. {remedy}")
         }),
     }
 }

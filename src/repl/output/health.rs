@@ -37,7 +37,12 @@ pub struct Health {
     /// The state of the cluster in one sentence, which names the members that are at fault.
     pub headline: String,
     /// One or two sentences for each problem, with what to do; the most urgent first.
+    /// Scripts read these lines, so their words stay as they are.
+    #[serde(skip)]
     pub problems: Vec<String>,
+    /// The problems with the node's name in place of "It", for readers who do not see the verdict.
+    #[serde(rename = "problems")]
+    pub named_problems: Vec<String>,
     /// Whether every key is served.
     pub served: Finding,
     /// Whether anything is behind.
@@ -82,6 +87,7 @@ impl Health {
                 count => format!("{name} has {}:", text::counted(count as u64, "problem")),
             },
             headline: headline(&status, &members, problems.len()),
+            named_problems: problems.iter().map(|line| named(line, &name)).collect(),
             problems,
             served: served(&status),
             behind: behind(
@@ -128,6 +134,14 @@ pub fn page(health: Health, status: &Fields) -> ReplOutcome {
         .chain(health.decisions)
         .chain([about]);
     ReplOutcome::page(lines.map(OutputPart::Text).collect())
+}
+
+fn named(problem: &str, name: &str) -> String {
+    match problem.split_once(' ') {
+        Some(("It", rest)) => format!("{name} {rest}"),
+        Some(("Its", rest)) => format!("{name}'s {rest}"),
+        _ => problem.to_owned(),
+    }
 }
 
 /// The most urgent fault, with the member that has it as the subject.
@@ -237,28 +251,21 @@ fn who_decides(status: &Fields, members: &[Fields]) -> Option<String> {
 
 /// All problems, the most urgent first.
 fn problems(status: &Fields, members: &[Fields], now_ms: u64) -> Vec<String> {
-    let name = status.cell("name");
     let mut all = Vec::from_iter(disk(status));
     if status.number("storage_reads_failed") > Some(0) {
-        all.push(format!(
-            "{name} could not read some of its data. Stop it, and run: netdb verify DIR"
-        ));
+        all.push("It could not read some of its data. Stop it, and run: netdb verify DIR".into());
     }
     let awaited = status.cell("waits_for");
     if awaited != "-" {
         // The other problems of such a node follow from this one, and their remedies would mislead.
-        all.push(format!("{name} waits for {awaited}"));
+        all.push(format!("It waits for {awaited}"));
         return all;
     }
     if status.number("partitions_unserved") > Some(0) {
-        all.push(format!(
-            "{name} reaches no owner of some keys. Start the members that are down."
-        ));
+        all.push("It reaches no owner of some keys. Start the members that are down.".into());
     }
     if status.number("isolated") > Some(0) {
-        all.push(format!(
-            "{name} reaches no majority, so its answers may lack acknowledged writes."
-        ));
+        all.push("It reaches no majority, so its answers may lack acknowledged writes.".into());
     }
     all.extend(decisions::trouble(
         &status.cell("decisions_mode"),
@@ -269,7 +276,7 @@ fn problems(status: &Fields, members: &[Fields], now_ms: u64) -> Vec<String> {
     let seeds = status.cell("seeds_missing");
     if seeds != "-" {
         all.push(format!(
-            "{name} has joined nobody: {seeds}. Start these nodes, or correct --seed."
+            "It has joined nobody: {seeds}. Start these nodes, or correct --seed."
         ));
     }
     all.extend(regions::troubles(status));
@@ -278,16 +285,16 @@ fn problems(status: &Fields, members: &[Fields], now_ms: u64) -> Vec<String> {
     all.extend(
         others()
             .filter_map(bad_disk)
-            .map(|line| line + " Run status on that member to see what to do."),
+            .map(|line| line + " Its own status says what to do."),
     );
     all.extend(
         members
             .iter()
             .filter_map(wrong_clock)
-            .map(|line| line + " Correct it, preferably with NTP."),
+            .map(|line| line + " Set it, best by NTP."),
     );
     if status.cell("clock_agreement") == "split" {
-        all.push("The clocks of the members differ. Correct them, preferably with NTP.".into());
+        all.push("The clocks of the members differ. Set them, best by NTP.".into());
     }
     all
 }
@@ -302,20 +309,20 @@ fn disk_headline(name: &str, condition: &str) -> String {
 }
 
 fn disk(status: &Fields) -> Option<String> {
-    let fault = match status.cell("disk").as_str() {
-        "full" => "has a full disk, and takes no writes. Delete keys or free space.",
+    let line = match status.cell("disk").as_str() {
+        "full" => "Its disk is full and takes no writes. Delete keys or free space.",
         "slow" => &format!(
-            "has a slow disk: {}. Write less at once, or use a faster disk.",
+            "Its disk is slow: {}. Write less at once, or use a faster disk.",
             status.cell("disk_cause")
         ),
-        "no-descriptors" => "cannot open more files. Raise the limit (ulimit -n).",
+        "no-descriptors" => "It may open no more files. Raise the limit (ulimit -n).",
         "failed" => &format!(
-            "has a failed disk: {}. Writes resume when the disk is repaired.",
+            "Its disk has failed: {}. Mend it; writes then resume.",
             status.cell("disk_cause")
         ),
         _ => return None,
     };
-    Some(format!("{} {fault}", status.cell("name")))
+    Some(line.to_owned())
 }
 
 fn is_away(member: &Fields) -> bool {
@@ -416,6 +423,17 @@ mod tests {
     }
 
     #[test]
+    fn the_web_ui_gets_problems_with_the_name_of_the_node() {
+        let status = status(&[
+            ("disk", Value::bulk("full")),
+            ("isolated", Value::Integer(1)),
+        ]);
+        let health = Health::of(&status, &Value::Null, &Value::Null, NOW_MS).unwrap();
+        assert!(health.named_problems[0].starts_with("n1's disk is full"));
+        assert!(health.named_problems[1].starts_with("n1 reaches no majority"));
+    }
+
+    #[test]
     fn nothing_is_behind_never_stands_above_a_lag() {
         let far = status(&[("regions_lag_ms", Value::bulk("r2=41,r3=29000"))]);
         assert_eq!(
@@ -486,8 +504,8 @@ mod tests {
             lines(&status, failed(1).collect())[..6],
             [
                 "n1 has 3 problems:",
-                "- n1 has a full disk, and takes no writes. Delete keys or free space.",
-                "- n1 reaches no owner of some keys. Start the members that are down.",
+                "- Its disk is full and takes no writes. Delete keys or free space.",
+                "- It reaches no owner of some keys. Start the members that are down.",
                 "- n2 failed 5 s ago. Start it again, or if it is gone for good: remove n2",
                 "Not served: the keys of 9 of 256 partitions.",
                 "Behind: 1 partition with newer writes to fetch.",

@@ -76,7 +76,8 @@ impl Rebalancing {
     /// One line with a bar; `bytes_per_s` is the speed, if known.
     pub fn bar(&self, bytes_per_s: Option<u64>) -> String {
         if self.to_move == 0 && !self.is_settled {
-            return "Some members have not confirmed the last change yet.".to_owned();
+            return "Some members have not said yet that they have heard of the last change."
+                .to_owned();
         }
         let all = self.moved.saturating_add(self.to_move);
         let speed = bytes_per_s.map(|speed| format!(", {}/s", text::bytes(speed)));
@@ -127,8 +128,8 @@ fn node(fields: &Fields) -> Option<String> {
     let (to_fetch, fetched) = (number("to_fetch")?, number("fetched")?);
     let (to_give_up, given_up) = (number("to_give_up")?, number("given_up")?);
     let mut line = format!(
-        "This node ({}) owns {} partitions and has complete copies of {}; to fetch: {to_fetch} \
-         (done: {fetched}), to give up: {to_give_up} (done: {given_up})",
+        "This node ({}) owns {} partitions and holds {} whole; to fetch: {to_fetch} (done: \
+         {fetched}), to give up: {to_give_up} (done: {given_up})",
         fields.cell("phase"),
         number("owned")?,
         number("held")?,
@@ -243,7 +244,7 @@ mod tests {
              a (me)  active  alive  5     6         1        3      1.5 kB\n\
              b       active  alive  5     6         3        1      1.5 kB  (has not heard of the last change yet)\n\
              [##################------]  75 %  3 of 4 partitions, 3.0 kB\n\
-             This node (active) owns 5 partitions and has complete copies of 4; to fetch: 1 (done: 3), \
+             This node (active) owns 5 partitions and holds 4 whole; to fetch: 1 (done: 3), \
              to give up: 0 (done: 0); 3.0 MB in 2 s, 1.5 MB/s, about 1 min 1 s left.\n\
              Waits for c to take 12 partitions: failed 25 s ago. Start it again, or if it is \
              gone for good: netdb remove c"

@@ -96,7 +96,7 @@ fn a_directory_in_order_is_left_alone() {
     assert!(node.stop().success());
     let said = told(&["verify"], &node, 0);
     assert!(said.contains(&format!("{KEYS} keys")), "{said}");
-    assert!(said.contains("is intact"), "{said}");
+    assert!(said.contains("is whole"), "{said}");
     let said = told(&["repair"], &node, 0);
     assert!(said.contains("nothing was changed"), "{said}");
     node.start();

@@ -77,7 +77,12 @@ fn a_backup_begins_anew_when_its_node_dies() {
     });
     let said = String::from_utf8_lossy(&output.stdout);
     assert!(
-        said.contains("100 values") && said.contains("is a point-in-time snapshot"),
+        said.contains("100 values") && said.lines().count() == 2,
+        "{output:?}"
+    );
+    let remarked = String::from_utf8_lossy(&output.stderr);
+    assert!(
+        remarked.contains("is a point-in-time snapshot"),
         "{output:?}"
     );
     assert!(finish(netdb(["verify"]).arg(file), "").status.success());

@@ -269,7 +269,7 @@ fn one_of_three_owners_decides_only_when_the_others_are_given_up() {
         await_vacancy(node, "{a}");
     }
     let page = printed(outsider, "decisions", &["--recover", "--yes"]);
-    assert!(page.contains("There is no primary of "), "{page}");
+    assert!(page.contains("It knows no primary of "), "{page}");
     assert_eq!(call(outsider, "INCR {a}n"), Value::Integer(3));
     assert_eq!(call(owner, "SET {a}lock one NX"), Value::Null);
     for node in [owner, outsider] {
