@@ -226,13 +226,17 @@ impl ChangeLayer {
         page
     }
 
-    /// The latest change of each place in their order, and whether the first one wrote a record.
-    pub(super) fn all(&mut self) -> impl Iterator<Item = (PlaceChange<'_>, bool)> {
+    /// Converts the latest change of each place, in their order and one at a time. `convert` is also
+    /// told whether the first change of the place wrote a record.
+    pub(super) fn into_latest<T>(
+        mut self,
+        convert: impl Fn(PlaceChange<'_>, bool) -> Option<T>,
+    ) -> impl Iterator<Item = T> {
         self.index();
         let numbers = self.in_order(0..self.latest.len() as u32).into_iter();
-        numbers.filter_map(|number| {
+        numbers.filter_map(move |number| {
             let (spot, first) = self.latest[number as usize];
-            Some((self.chunks.get(spot)?, first))
+            convert(self.chunks.get(spot)?, first)
         })
     }
 

@@ -166,9 +166,9 @@ fn records_of(
     view: &DatabaseView,
     tree: &TableTree,
     layer: &SharedLayer,
-) -> Vec<lsm_tree::Result<InternalValue>> {
+) -> impl Iterator<Item = lsm_tree::Result<InternalValue>> {
     let tables = tree.tables();
-    let is_absent = |place: &[u8]| match tree.id() {
+    let is_absent = move |place: &[u8]| match tree.id() {
         id if id == view.keyspaces.rows.id() => {
             tables.get(place).is_ok_and(|record| record.is_none())
         }
@@ -177,7 +177,7 @@ fn records_of(
                 && index_of(place).is_ok_and(|(index, _)| index != Index::Order)
         }
     };
-    let stored = |(change, began_with_record): (PlaceChange<'_>, bool)| {
+    let stored = move |change: PlaceChange<'_>, began_with_record: bool| {
         let PlaceChange {
             seqno,
             place,
@@ -196,13 +196,9 @@ fn records_of(
     };
     // A clone of the layer shares its bytes, and lets readers go on while the changes are sorted.
     let mut layer = layer.lock().clone();
-    if let Err(error) = layer.write_blocks() {
-        return vec![Err(std::io::Error::other(error).into())];
-    }
-    let changes = layer.all();
-    let mut records = Vec::with_capacity(changes.size_hint().1.unwrap_or(0));
-    records.extend(changes.filter_map(stored).map(Ok));
-    records
+    let failure = layer.write_blocks().err();
+    let failure = failure.map(|error| Err(std::io::Error::other(error).into()));
+    failure.into_iter().chain(layer.into_latest(stored).map(Ok))
 }
 
 /// The guard of a checkpoint's thread, with a flag that the checkpoint succeeded. fjall panics at
