@@ -6,6 +6,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
+use std::time::Duration;
 
 use netdb_store::engine::{EngineError, Space};
 use parking_lot::Mutex;
@@ -41,6 +42,10 @@ const WAITING_BUFFERS: u64 = 3;
 /// The room, in write buffers, that writes may take from the start of one checkpoint's wait to the
 /// end of the next one's, plus a buffer for the queue.
 const MARGIN_BUFFERS: u64 = 2 * WAITING_BUFFERS + 1;
+
+/// For how long a checkpoint keeps batches in the queue to preserve the margin. Such batches come
+/// from other nodes, whose clients wait for them and get an error after some seconds.
+const MARGIN_PATIENCE: Duration = Duration::from_millis(250);
 
 /// Garbage is worth a merge if it is at least one part in this many of the tables.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -160,6 +165,10 @@ impl WriteQueue {
         };
         if (self.merges.keyspaces.iter().zip(view.keyspaces.all())).any(has_many_runs) {
             return Ok(true);
+        }
+        if self.state.lock().waits_for() >= MARGIN_PATIENCE {
+            let needed = WAITING_BUFFERS * self.buffer_bytes;
+            return Ok(self.merges.has_threads() && self.unreserved_bytes(view)? < needed);
         }
         let margin = MARGIN_BUFFERS * self.buffer_bytes;
         // A disk that is full already gets mostly deletes, which make the garbage that merges free.
