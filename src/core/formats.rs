@@ -24,22 +24,24 @@ pub struct Format {
     pub newest: u64,
 }
 
-/// A node's data directory: `store/FORMAT`. Opening a directory raises it to format 14, or to
-/// [`DIRECTORY_SLOTS`]. So no earlier program opens a directory that may have strings with pages.
+/// A node's data directory: `store/FORMAT`. Opening a directory raises it to format 16, or to
+/// [`DIRECTORY_SLOTS`]. So no earlier program opens a directory that may have items of lists in
+/// pieces, or claims without their items in its log.
 pub const DIRECTORY: Format = Format {
     oldest: 4,
     newest: DIRECTORY_SLOTS,
-    ..only("data directory", 14)
+    ..only("data directory", 16)
 };
 
 /// The format of a data directory whose keys are placed by slots.
-pub const DIRECTORY_SLOTS: u64 = 15;
+pub const DIRECTORY_SLOTS: u64 = 17;
 
 /// The earlier formats of a directory whose keys are placed by slots.
-pub const DIRECTORY_SLOTS_EARLIER: [u64; 4] = [7, 9, 11, 13];
+pub const DIRECTORY_SLOTS_EARLIER: [u64; 5] = [7, 9, 11, 13, 15];
 
 /// A record in the database of a data directory, or in a file beside it. The totals of a partition
-/// have format 7, with the weights of its data. Format 6 has other weights, and 1 to 5 have none.
+/// have format 7, with the weights of its data. Format 6 has other weights, and 1 to 5 have none. A
+/// row with an item in pieces has format 7 too.
 pub const RECORD: Format = Format {
     newest: 7,
     ..only("record in a data directory", 1)

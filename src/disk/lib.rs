@@ -1,7 +1,8 @@
 //! The engine on disk: one fjall database per node.
 //!
 //! The key of a record in the database is called its *place*. The keyspaces are:
-//! - `rows`: partition and key to row, in the order of keys.
+//! - `rows`: partition and key to row, in the order of keys. After all rows come the `pieces` of
+//!   long items.
 //! - `indexes`: partition, index and key.
 //! - `clock`: partition and actor to clock entry, and partition to the packed entries.
 //! - `marks`: partition and frozen actor, known replica, or "rebuilding".
@@ -31,6 +32,7 @@ mod gaps;
 mod leftovers;
 mod opening;
 mod patches;
+mod pieces;
 mod places;
 mod reader;
 mod records;

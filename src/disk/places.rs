@@ -22,6 +22,10 @@ const INDEX_BYTES: usize = PARTITION_BYTES + 1;
 /// Most places are shorter, and are built without growing their buffer.
 const USUAL_BYTES_MAX: usize = 64;
 
+/// The bits that turn the first byte of a partition's number into that of its pieces. Neither a
+/// partition nor its staged rows have so high a number.
+const PIECES_BITS: u8 = 0xE0;
+
 /// Tags of the kinds of indexes, in the order of [`Index`].
 const TAG_HASH: u8 = 0;
 const TAG_RESIDUAL: u8 = 1;
@@ -48,6 +52,22 @@ pub(super) fn partition_place(partition: PartitionId) -> Vec<u8> {
 pub(super) fn row_place(partition: PartitionId, key: &[u8]) -> Vec<u8> {
     let mut place = partition_place(partition);
     put_name(&mut place, key);
+    place
+}
+
+/// The prefix of the pieces of all rows whose places begin with `rows`, which includes the partition.
+pub(super) fn pieces_prefix(rows: &[u8]) -> Vec<u8> {
+    let [high, low] = *rows.first_chunk().unwrap_or(&[0; PARTITION_BYTES]);
+    let mut prefix = Vec::with_capacity(PARTITION_BYTES + rows.len() + size_of::<u32>());
+    prefix.extend_from_slice(&[high | PIECES_BITS, low]);
+    prefix.extend_from_slice(rows);
+    prefix
+}
+
+/// The place of a piece of the row at `row`.
+pub(super) fn piece_place(row: &[u8], number: usize) -> Vec<u8> {
+    let mut place = pieces_prefix(row);
+    place.extend_from_slice(&(number as u32).to_be_bytes());
     place
 }
 

@@ -18,11 +18,12 @@ use netdb_store::engine::{
 use netdb_store::order::OrderRecord;
 use parking_lot::RwLock;
 
+use super::pieces::StoredRow;
 use super::places::{
     Mark, PARTITION_BYTES, PLAIN_NAME_MAX, all_after, end_of, first_after, first_from, index_of,
     index_place, index_prefix, key_of, mark_of, partition_place, row_place,
 };
-use super::records::{open_record, open_sums};
+use super::records::{WITH_PIECES, open_record, open_sums};
 use super::slow_reads::SlowReads;
 use super::twins::{NamedRecord, first_by_name};
 use super::view::DatabaseView;
@@ -30,9 +31,6 @@ use super::view::DatabaseView;
 /// The most clock entries with a record of their own before they should be packed: the entries that
 /// change, and one start of each node per week for some months.
 const APART_MAX: usize = 64;
-
-/// The whole name, if it is too long for the place, and the row.
-type RowRecord = (Option<Bytes>, Row);
 
 /// A view that can be closed.
 pub(super) struct OpenView {
@@ -92,7 +90,7 @@ impl OpenView {
             };
             let open = |place: &[u8], record: &[u8]| {
                 let whole = if place.len().saturating_sub(PARTITION_BYTES) > PLAIN_NAME_MAX {
-                    open_record::<RowRecord>(place, record)?.0
+                    StoredRow::open(place, record)?.name
                 } else {
                     None
                 };
@@ -173,10 +171,10 @@ impl Reader for OpenView {
             let Some(record) = view.get(&view.keyspaces.rows, &place)? else {
                 return Ok(None);
             };
-            let (whole, row) = open_record::<RowRecord>(&place, &record)?;
+            let stored = StoredRow::open(&place, &record)?;
             let expected = (key.len() > PLAIN_NAME_MAX).then_some(key);
-            if whole.as_deref() == expected {
-                Ok(Some(row))
+            if stored.name.as_deref() == expected {
+                stored.into_row(view, &place).map(Some)
             } else {
                 Err(EngineError::Damaged("row of another key"))
             }
@@ -196,12 +194,16 @@ impl Reader for OpenView {
                 None => first.clone(),
             };
             let open = |place: &[u8], record: &[u8]| {
-                let (whole, row) = open_record::<RowRecord>(place, record)?;
-                let name = key_of(place, PARTITION_BYTES, whole)?;
-                Ok(is_after(&name, after).then_some(NamedRecord {
+                let mut stored = StoredRow::open(place, record)?;
+                let name = key_of(place, PARTITION_BYTES, stored.name.take())?;
+                if !is_after(&name, after) {
+                    return Ok(None);
+                }
+                let apart: usize = stored.apart.iter().map(|(_, length)| length).sum();
+                Ok(Some(NamedRecord {
                     name,
-                    content: row,
-                    bytes: place.len() + record.len(),
+                    content: stored.into_row(view, place)?,
+                    bytes: place.len() + record.len() + apart,
                 }))
             };
             let at_least_one = Piece {
@@ -255,12 +257,15 @@ impl Reader for OpenView {
             for item in view.range(&view.keyspaces.rows, from, end) {
                 let (place, record) = item?;
                 bytes += place.len() + record.len();
-                // A record holds its values verbatim, so only a record that contains the bytes is
-                // decoded.
-                let open = || open_record::<RowRecord>(&place, &record);
-                if bytes > bytes_max
-                    || finder.find(&record).is_some() && has_value(&open()?.1, value)
-                {
+                // A record without pieces holds its values verbatim, so it is decoded only if it
+                // contains the bytes.
+                let is_worth =
+                    record.first() == Some(&WITH_PIECES) || finder.find(&record).is_some();
+                let may_hold = |stored: StoredRow| {
+                    let mut lengths = stored.apart.iter().map(|(_, length)| *length);
+                    lengths.any(|length| length == value.len()) || has_value(&stored.row, value)
+                };
+                if bytes > bytes_max || is_worth && may_hold(StoredRow::open(&place, &record)?) {
                     return Ok(true);
                 }
             }

@@ -38,6 +38,9 @@ const WEIGHED_EARLIER: u8 = 6;
 /// The layout of `PREFIXED`, followed by the weights. Sums are written only in this format.
 const WEIGHED: u8 = 7;
 
+/// The format of a row whose long values are in [pieces](crate::pieces).
+pub(super) const WITH_PIECES: u8 = 7;
+
 /// The number that means that the partition removes its old rows.
 const CLEARING: u64 = 0;
 
@@ -51,7 +54,7 @@ pub(super) fn seal_record<T: Serialize>(place: &[u8], value: &T) -> Result<Vec<u
 
 /// Appends a record without its checksum.
 pub(super) fn encode_record(value: &impl Serialize, out: &mut Vec<u8>) -> Result<(), EngineError> {
-    encode(FORMAT, out, value)
+    encode_as(FORMAT, out, value)
 }
 
 /// Appends the checksum of the place and the record that follow each other from `start` on.
@@ -82,7 +85,7 @@ pub(super) fn encode_sums(
         Some(Unfinished::Range(number)) => (RANGE, number),
     };
     let (prefixed, weights) = (&summary.totals.prefixed, &summary.totals.weights);
-    encode(
+    encode_as(
         WEIGHED,
         out,
         &(batch, summary, number, format, prefixed, weights),
@@ -130,7 +133,12 @@ pub(super) fn open_sums(place: &[u8], record: &[u8]) -> Result<StoredSums, Engin
     })
 }
 
-fn encode(format: u8, out: &mut Vec<u8>, value: &impl Serialize) -> Result<(), EngineError> {
+/// Appends a record of this format without its checksum.
+pub(super) fn encode_as(
+    format: u8,
+    out: &mut Vec<u8>,
+    value: &impl Serialize,
+) -> Result<(), EngineError> {
     out.push(format);
     Ok(codec::encode_into(value, out)?)
 }

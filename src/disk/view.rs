@@ -9,7 +9,7 @@ use netdb_core::placement::PartitionId;
 use netdb_store::engine::EngineError;
 
 use super::gaps::Gaps;
-use super::places::{PARTITION_BYTES, actor_of, end_of, mark_of, partition_place};
+use super::places::{PARTITION_BYTES, actor_of, end_of, mark_of, partition_place, pieces_prefix};
 use super::records::open_record;
 use super::walk::{ScanSource, Walk};
 use super::writes::changes::RecentChanges;
@@ -83,7 +83,8 @@ impl DatabaseView {
     pub(super) fn snapshot(&self, partition: PartitionId) -> Self {
         // The changes are copied before the tables, so that changes that a checkpoint drops in
         // between are found in the tables.
-        let changes = self.changes.snapshot(&partition_place(partition));
+        let rows = partition_place(partition);
+        let changes = self.changes.snapshot([&pieces_prefix(&rows), &rows]);
         let keyspaces = Keyspaces::of(self.keyspaces.all().map(TableTree::snapshot));
         Self {
             changes,

@@ -1,4 +1,5 @@
-//! Journals with patches of blocks, in data directories of formats 10 to 15.
+//! Journals with patches of blocks, in data directories of formats 10 to 17. From format 16 on
+//! they also have an item in pieces.
 
 use netdb_resp::Value;
 
@@ -7,13 +8,17 @@ use super::large::{format_of, node, start_from};
 use crate::support::{Cluster, Node};
 
 /// Each key placement with the format that its directory gets.
-const PLACEMENTS: [(&str, u8); 2] = [("hash", 14), ("slots", 15)];
+const PLACEMENTS: [(&str, u8); 2] = [("hash", 16), ("slots", 17)];
 
 fn sample(name: &str) -> String {
     format!(
         "{}/tests/samples/patches/{name}.tar.gz",
         env!("CARGO_MANIFEST_DIR")
     )
+}
+
+fn long_item() -> String {
+    "0123456".repeat(10_000)
 }
 
 fn check(node: &Node, format: u8) {
@@ -28,11 +33,15 @@ fn check(node: &Node, format: u8) {
 #[test]
 fn the_directories_open() {
     for (placement, format) in PLACEMENTS {
-        let numbered = [format - 2, format].map(|written| format!("{placement}-{written}"));
+        let numbered = [format - 4, format - 2].map(|written| format!("{placement}-{written}"));
         for name in numbered.into_iter().chain([placement.to_owned()]) {
             let cluster = Cluster::new();
             check(&start_from(&cluster, placement, &sample(&name)), format);
         }
+        let (cluster, name) = (Cluster::new(), format!("{placement}-{format}"));
+        let node = start_from(&cluster, placement, &sample(&name));
+        check(&node, format);
+        assert!(node.call(&["LPOP", "long"]) == Value::bulk(long_item()));
     }
 }
 
@@ -48,6 +57,7 @@ fn record() {
             node.call(&["RPUSH", "jobs", &n.to_string()]);
         }
         node.call(&["LREM", "jobs", "1", "0"]);
+        node.call(&["RPUSH", "long", &long_item()]);
         check(&node, format);
         node.kill();
         pack(&node.data(), &sample(&format!("{placement}-{format}")));

@@ -8,6 +8,10 @@ use smallvec::SmallVec;
 use crate::clock::Dot;
 use crate::object::versions::{Ticket, Version, VersionKind, Versions};
 
+/// From this length on, a claim does not write or send its item again. A shorter item costs less
+/// than finding it, because it shares a block of the disk with its row.
+pub const LONG_ITEM_BYTES: usize = 4 * 1024;
+
 impl Version {
     /// The ticket and the hidden versions, if this version is a claim.
     pub fn claim(&self) -> Option<(Ticket, &[Dot])> {

@@ -34,6 +34,7 @@ mod tests;
 
 pub use amount::Decimal;
 pub use bits::{BitAction, BitField, BitOverflow, BitStep};
+pub use claim::LONG_ITEM_BYTES;
 pub use counter::{Amendment, Current};
 pub use database::{DATABASES, DATABASES_DEFAULT, DatabaseOrder, Namespace, SharedOrder, user_key};
 pub use expiry::{Expiry, Lapse};

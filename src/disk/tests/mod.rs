@@ -4,6 +4,7 @@ mod clear;
 mod log;
 mod metadata;
 mod partition;
+mod pieces;
 mod power_cut;
 mod reclaim;
 mod twins;

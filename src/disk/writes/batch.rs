@@ -6,6 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use fjall::SeqNo;
 use netdb_core::clock::PackedEntries;
+use netdb_core::object::{CollectionKind, Row};
 use netdb_store::engine::{Batch, EngineError};
 use netdb_store::order::{OrderBlock, OrderRecord};
 use netdb_store::row_bytes;
@@ -14,9 +15,10 @@ use serde::Serialize;
 use super::items::{DiskRecord, JournalItems};
 use super::layer::LiveBlock;
 use crate::patches::PATCH;
+use crate::pieces::{ItemWrite, long_versions, stored_apart};
 use crate::places::{
-    Mark, all_after, clock_place, first_after, index_place, long_name, mark_place, partition_place,
-    row_place,
+    Mark, all_after, clock_place, end_of, first_after, index_place, long_name, mark_place,
+    partition_place, pieces_prefix, row_place,
 };
 use crate::records::{encode_record, encode_sums};
 use crate::repair::journal::ITEM_HEAD_BYTES;
@@ -72,9 +74,14 @@ pub(crate) struct BatchBuilder<'a> {
 impl<'a> BatchBuilder<'a> {
     /// Encodes `batches` as one journal batch. Their sums are added when the batch gets its number.
     pub(crate) fn of(view: &'a DatabaseView, batches: &'a [Batch]) -> Result<Self, EngineError> {
+        let has_pieces = |key: &[u8], row: &Row| {
+            CollectionKind::List.is_of(key) && long_versions(row).next().is_some()
+        };
         let rows = batches.iter().flat_map(|batch| &batch.rows);
         let bytes: usize = rows
-            .filter_map(|(key, row)| Some(row_bytes(key, row.as_ref()?)))
+            .filter_map(|(key, row)| Some((key, row.as_ref()?)))
+            .filter(|(key, row)| !has_pieces(key, row))
+            .map(|(key, row)| row_bytes(key, row))
             .sum();
         let mut write = Self {
             keyspaces: &view.keyspaces,
@@ -83,7 +90,7 @@ impl<'a> BatchBuilder<'a> {
             items: JournalItems::with_capacity(bytes + batches.len() * BESIDE_ROWS_BYTES),
         };
         for batch in batches {
-            write.put_rows(batch)?;
+            write.put_rows(view, batch)?;
             write.put_clock(batch)?;
             if batch.pack {
                 write.pack_clock(view, batch)?;
@@ -163,9 +170,12 @@ impl<'a> BatchBuilder<'a> {
             marks,
             sums: _,
         } = self.keyspaces;
-        let of_rows = [rows, indexes].into_iter().filter(|_| batch.clear);
-        for keyspace in [clock, marks].into_iter().chain(of_rows) {
-            for item in view.of(keyspace, batch.partition) {
+        let own = partition_place(batch.partition);
+        let pieces = pieces_prefix(&own);
+        let of_rows = [(rows, &own), (rows, &pieces), (indexes, &own)];
+        let of_rows = of_rows.into_iter().filter(|_| batch.clear);
+        for (keyspace, prefix) in [(clock, &own), (marks, &own)].into_iter().chain(of_rows) {
+            for item in view.range(keyspace, prefix.clone(), end_of(prefix.clone())) {
                 let (place, _) = item?;
                 if !written.contains(&(keyspace.id(), place.to_vec())) {
                     self.remove(keyspace, &place)?;
@@ -175,9 +185,22 @@ impl<'a> BatchBuilder<'a> {
         Ok(())
     }
 
-    fn put_rows(&mut self, batch: &Batch) -> Result<(), EngineError> {
+    fn put_rows(&mut self, view: &DatabaseView, batch: &Batch) -> Result<(), EngineError> {
         for (key, row) in &batch.rows {
             let place = row_place(batch.partition, key);
+            if CollectionKind::List.is_of(key) {
+                let before = (!batch.clear).then(|| stored_apart(view, &place));
+                let item = ItemWrite {
+                    keyspace: self.keyspaces.rows.id(),
+                    place: &place,
+                    name: long_name(key),
+                    row: row.as_ref(),
+                    before: before.transpose()?.unwrap_or_default(),
+                };
+                if item.add_to(&mut self.items)? {
+                    continue;
+                }
+            }
             let record = row.as_ref().map(|row| (long_name(key), row));
             self.seal(&self.keyspaces.rows, place, record)?;
         }

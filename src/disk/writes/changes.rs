@@ -172,15 +172,20 @@ impl RecentChanges {
         LayeredScan::new(frozen, open, from, until)
     }
 
-    /// The changes of the partition of `place` as they are now.
-    pub(crate) fn snapshot(&self, place: &[u8]) -> Self {
+    /// The changes of the partitions of these places as they are now.
+    pub(crate) fn snapshot(&self, places: [&[u8]; 2]) -> Self {
         let copy = |(keyspace, layers): &(u64, ChangeLayers)| {
             let open = Arc::new(Mutex::new(layers.open.lock().clone()));
             let frozen = layers.frozen.clone();
             (*keyspace, ChangeLayers { open, frozen })
         };
         let snapshot = Self::default();
-        *snapshot.of(place).lock() = self.of(place).lock().iter().map(copy).collect();
+        for place in places {
+            let layers: KeyspaceLayers = self.of(place).lock().iter().map(copy).collect();
+            if !layers.is_empty() {
+                *snapshot.of(place).lock() = layers;
+            }
+        }
         snapshot
     }
 }

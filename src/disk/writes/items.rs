@@ -33,6 +33,11 @@ impl JournalItems {
         }
     }
 
+    /// Makes room for so many more bytes.
+    pub(crate) fn reserve(&mut self, bytes: usize) {
+        self.bytes.reserve(bytes);
+    }
+
     pub(super) fn bytes(&self) -> &[u8] {
         &self.bytes
     }
@@ -49,7 +54,7 @@ impl JournalItems {
     }
 
     /// Adds the record that `encode` appends, with its checksum.
-    pub(super) fn seal(
+    pub(crate) fn seal(
         &mut self,
         keyspace: u64,
         place: &[u8],

@@ -59,12 +59,10 @@ impl Requests<'_> {
         }
     }
 
-    /// Whether there is memory and disk capacity for a pop from a stored key. Without a primary the
+    /// Whether there is memory for a pop from a stored key. Without a primary the
     /// pop may always begin, so that its client gets the error in time.
     pub fn may_pop(self, key: &[u8], room: PopRoom) -> bool {
-        let (pops, now) = (&self.path.pops, Instant::now());
-        let awaits_disk = self.path.store.is_crowded() && pops.has_just_written(key, now);
-        !awaits_disk && pops.has_room(key, room, now)
+        self.path.pops.has_room(key, room, Instant::now())
             || self.lacks_primary_of(self.keyspace().partition_of(key))
     }
 

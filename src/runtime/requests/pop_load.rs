@@ -27,10 +27,6 @@ const SHORT_KNOWN_FOR: Duration = Duration::from_secs(1);
 /// A client that has not read its item after this time keeps no other pop waiting while there is memory.
 const READER_PATIENCE: Duration = Duration::from_secs(2);
 
-/// For this long after a long item, the next pop waits while too many writes wait for the disk,
-/// because a pop writes its item again.
-const DISK_PATIENCE: Duration = Duration::from_secs(2);
-
 /// How often the first waiting pop checks for memory that became free without a notification.
 const LOOK_AGAIN: Duration = Duration::from_millis(20);
 
@@ -122,14 +118,6 @@ impl PopLoad {
         lane.eased.notify_one();
     }
 
-    /// Whether a long item of this key may be among the writes that wait for the disk.
-    pub(super) fn has_just_written(&self, key: &[u8], now: Instant) -> bool {
-        let last = self.lanes[lane_of(key)].state.lock().last;
-        last.is_some_and(|(at, bytes)| {
-            bytes >= LONG_BYTES && now.duration_since(at) < DISK_PATIENCE
-        })
-    }
-
     pub(super) fn has_room(&self, key: &[u8], room: PopRoom, now: Instant) -> bool {
         let state = self.lanes[lane_of(key)].state.lock();
         let expected = match state.last {
@@ -187,8 +175,6 @@ mod tests {
         let mut unread = load.begin(b"q");
         load.answer(&mut unread, 15_000_000, now);
         assert!(!load.has_room(b"q", ROOM, now));
-        assert!(load.has_just_written(b"q", now));
-        assert!(!load.has_just_written(b"q", now + DISK_PATIENCE));
         let later = now + READER_PATIENCE;
         let short = PopRoom {
             is_short: true,

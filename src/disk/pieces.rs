@@ -1,0 +1,172 @@
+//! Long items of lists, which are stored apart from their rows, in pieces.
+//!
+//! A pop writes the row of its item again, with a claim. The pieces then stay as they are, so a pop
+//! needs no room for its item on a full disk. A checkpoint or a merge holds a record of each of its
+//! tables in memory, which is a piece and not a whole item.
+//!
+//! The record of such a row has empty values, and lists the versions that are apart. Their pieces are
+//! numbered from 1. Number 0 repeats the list, so that a write finds the old pieces of a row without
+//! reading the row. For most rows, a filter says that there are none.
+
+use bytes::Bytes;
+use netdb_core::clock::Dot;
+use netdb_core::object::{LONG_ITEM_BYTES, Row, Version};
+use netdb_store::engine::EngineError;
+
+use crate::places::piece_place;
+use crate::records::{WITH_PIECES, encode_as, encode_record, open_record};
+use crate::view::DatabaseView;
+use crate::writes::items::{DiskRecord, JournalItems};
+
+/// A piece fits an allocation of 64 KiB together with its place.
+const PIECE_BYTES: usize = 60 * 1024;
+
+/// The most bytes of a piece in a batch, besides its content and the place of its row.
+const BESIDE_PIECE_BYTES: usize = 64;
+
+/// The room for the records that follow the pieces in a batch. Without it, the batch would be copied
+/// to a buffer of twice its size.
+const AFTER_PIECES_BYTES: usize = 4 * 1024;
+
+/// The versions whose values are in pieces, each with its length.
+type ValuesApart = Vec<(Dot, usize)>;
+
+/// A row as its record has it.
+pub(crate) struct StoredRow {
+    /// The whole name, if it is too long for the place.
+    pub(crate) name: Option<Bytes>,
+    pub(crate) row: Row,
+    pub(crate) apart: ValuesApart,
+}
+
+impl StoredRow {
+    pub(crate) fn open(place: &[u8], record: &[u8]) -> Result<Self, EngineError> {
+        let (name, row, apart) = if record.first() == Some(&WITH_PIECES) {
+            open_record(place, record)?
+        } else {
+            let (name, row) = open_record(place, record)?;
+            (name, row, Vec::new())
+        };
+        Ok(Self { name, row, apart })
+    }
+
+    /// The row with the values of its pieces.
+    pub(crate) fn into_row(
+        mut self,
+        view: &DatabaseView,
+        place: &[u8],
+    ) -> Result<Row, EngineError> {
+        let damaged = || EngineError::Damaged("the pieces of an item do not fit its row");
+        let mut number = 0;
+        for &(dot, length) in &self.apart {
+            let mut value = Vec::new();
+            value.try_reserve_exact(length).map_err(|_| damaged())?;
+            for _ in 0..length.div_ceil(PIECE_BYTES) {
+                number += 1;
+                let place = piece_place(place, number);
+                let record = view.get(&view.keyspaces.rows, &place)?;
+                let piece: Bytes = open_record(&place, &record.ok_or_else(damaged)?)?;
+                value.extend_from_slice(&piece);
+            }
+            let version = self.row.versions.get(dot).filter(|_| value.len() == length);
+            let mut version = version.ok_or_else(damaged)?.clone();
+            version.value = value.into();
+            self.row.versions.insert(dot, version);
+        }
+        Ok(self.row)
+    }
+}
+
+/// The versions of a list's item that are stored apart.
+pub(crate) fn long_versions(row: &Row) -> impl Iterator<Item = (Dot, &Version)> {
+    (row.versions.iter()).filter(|(_, version)| version.value.len() >= LONG_ITEM_BYTES)
+}
+
+/// The versions that have pieces for the row at `place`.
+pub(crate) fn stored_apart(view: &DatabaseView, place: &[u8]) -> Result<ValuesApart, EngineError> {
+    let place = piece_place(place, 0);
+    let record = view.get(&view.keyspaces.rows, &place);
+    match record.and_then(|record| record.map(|it| open_record(&place, &it)).transpose()) {
+        // A damaged list leaves its pieces behind, and must not keep the row from being replaced.
+        Err(error) if error.is_damage() => Ok(Vec::new()),
+        read => read.map(Option::unwrap_or_default),
+    }
+}
+
+fn count_pieces(apart: &ValuesApart) -> usize {
+    let each = apart.iter().map(|(_, length)| length.div_ceil(PIECE_BYTES));
+    each.sum()
+}
+
+/// The write of one row of a list.
+pub(crate) struct ItemWrite<'a> {
+    pub(crate) keyspace: u64,
+    pub(crate) place: &'a [u8],
+    /// The whole name, if it is too long for the place.
+    pub(crate) name: Option<&'a Bytes>,
+    /// `None` removes the row.
+    pub(crate) row: Option<&'a Row>,
+    /// The versions that have pieces before this write.
+    pub(crate) before: ValuesApart,
+}
+
+impl ItemWrite<'_> {
+    /// Adds the changes of the pieces. Also adds the record of the row if that has pieces, and returns
+    /// whether it has.
+    pub(crate) fn add_to(&self, items: &mut JournalItems) -> Result<bool, EngineError> {
+        let long = self.row.into_iter().flat_map(long_versions);
+        let apart = Vec::from_iter(long.map(|(dot, version)| (dot, version.value.len())));
+        // A dot never gets another value, so equal lists mean equal pieces.
+        if apart != self.before {
+            self.replace_pieces(items, &apart)?;
+        }
+        let Some(row) = self.row.filter(|_| !apart.is_empty()) else {
+            return Ok(false);
+        };
+        let mut emptied = row.clone();
+        for (dot, version) in long_versions(row) {
+            let mut version = version.clone();
+            version.value = Bytes::new();
+            emptied.versions.insert(dot, version);
+        }
+        let record = (self.name, emptied, apart);
+        items.seal(self.keyspace, self.place, |out| {
+            encode_as(WITH_PIECES, out, &record)
+        })?;
+        Ok(true)
+    }
+
+    fn replace_pieces(
+        &self,
+        items: &mut JournalItems,
+        apart: &ValuesApart,
+    ) -> Result<(), EngineError> {
+        let (keyspace, count) = (self.keyspace, count_pieces(apart));
+        let place_of = |number| piece_place(self.place, number);
+        let mut kept = 0;
+        if count > 0 {
+            let bytes: usize = apart.iter().map(|(_, length)| length).sum();
+            let beside = count * (self.place.len() + BESIDE_PIECE_BYTES);
+            items.reserve(bytes + beside + AFTER_PIECES_BYTES);
+            items.seal(keyspace, &place_of(0), |out| encode_record(apart, out))?;
+            kept += 1;
+        }
+        for (_, Version { value, .. }) in self.row.into_iter().flat_map(long_versions) {
+            for piece in value.chunks(PIECE_BYTES) {
+                let piece = value.slice_ref(piece);
+                items.seal(keyspace, &place_of(kept), |out| encode_record(&piece, out))?;
+                kept += 1;
+            }
+        }
+        if !self.before.is_empty() {
+            for number in kept..=count_pieces(&self.before) {
+                items.put(DiskRecord {
+                    keyspace,
+                    place: &place_of(number),
+                    record: None,
+                })?;
+            }
+        }
+        Ok(())
+    }
+}
