@@ -32,6 +32,10 @@ const PARKED_FOR: Duration = Duration::from_millis(5);
 /// request has not run.
 const QUEUED_MAX: Duration = DECISION_WAIT.saturating_sub(Duration::from_secs(1));
 
+/// How long a request waits on a primary whose disk takes no writes. A handover begins within this
+/// time if another voter can take over.
+const HANDOVER_WAIT: Duration = Duration::from_millis(500);
+
 impl Leadership {
     /// Runs requests until none is left, one is a script, or too much is pending.
     pub(super) fn decide(&mut self, context: &mut StepContext<'_>, raft: &mut GroupRaft) {
@@ -97,6 +101,24 @@ impl Leadership {
             ProposalResult::Refused(Box::new(error))
         };
         self.releases.rule(queued.ticket, queued.round, result);
+    }
+
+    /// Refuses the requests for which neither the disk has caught up nor a handover has begun.
+    pub(super) fn refuse_unstorable(&mut self, context: &StepContext<'_>) {
+        let Some(why) = context.gate.why_refused(true) else {
+            return;
+        };
+        let wait = if context.gate.is_paused() {
+            QUEUED_MAX
+        } else {
+            HANDOVER_WAIT
+        };
+        let is_old = |queued: &QueuedProposal| context.has_passed(wait, queued.came);
+        while self.queue.front().is_some_and(is_old)
+            && let Some(queued) = self.queue.pop_front()
+        {
+            self.refuse(&queued, RequestError::WritesStopped(why.clone()));
+        }
     }
 
     /// Refuses the requests that have waited for too long. Requests that only wait in the queue may

@@ -23,7 +23,7 @@ use netdb_core::object::Ticket;
 use netdb_core::placement::PartitionId;
 use netdb_replication::{
     AskingRound, DecisionBatch, Effect, EntryPayload, GroupId, LoggedDecision, ProposalResult,
-    Reminder, RequestError, SentProposal, SentProposals, extra_time,
+    Reminder, SentProposal, SentProposals, extra_time,
 };
 use netdb_store::InjectedFault;
 use netdb_store::exchange::Push;
@@ -273,16 +273,12 @@ impl Leadership {
             self.was_ready = context.awake;
         }
         let is_stuck = self.is_stuck(context, raft);
-        let gate = context.gate;
-        if let Some(why) = gate
-            .why_refused(true)
-            .filter(|_| !gate.is_paused() && !mandate.is_leaving && !context.is_alone())
-        {
-            for queued in std::mem::take(&mut self.queue) {
-                self.refuse(&queued, RequestError::WritesStopped(why.clone()));
-            }
+        // A group of one has no log to store, and each request meets the gate when it runs.
+        let can_store = context.can_store() || context.is_alone();
+        if !can_store && !mandate.is_leaving {
+            self.refuse_unstorable(context);
         }
-        if is_ready && !is_stuck && !mandate.is_leaving && mandate.goes_on {
+        if is_ready && can_store && !is_stuck && !mandate.is_leaving && mandate.goes_on {
             self.decide(context, raft);
         }
         // A primary that has lost its majority settles nothing, and plain writes must not wait for it.

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use netdb_core::clock::NodeId;
 use netdb_core::placement::{PartitionId, SplitRule};
-use netdb_replication::{ConsistencyLevel, Reply};
+use netdb_replication::{ConsistencyLevel, Reply, RequestError};
 
 use self::network::{Network, append, program};
 use crate::context::DECISION_WAIT;
@@ -128,6 +128,26 @@ fn a_request_takes_effect_once_whenever_the_primary_is_lost() {
         network.cut_off(&[]);
         await_value_everywhere(&mut network, b"ab");
     }
+}
+
+#[test]
+fn a_request_outlasts_a_disk_that_lags_or_takes_no_writes() {
+    let (mut network, primary, other) = group_of_three();
+    network.gate(primary).pause("slow");
+    let asked = network.ask(other, append(b"a"));
+    network.run_for(Duration::from_secs(2));
+    assert_eq!(network.reply(asked), None);
+    network.gate(primary).open();
+    assert_eq!(place(&network.await_reply(asked)), 1);
+    network.gate(primary).close("full");
+    let asked = network.ask(other, append(b"b"));
+    assert_eq!(place(&network.await_reply(asked)), 2);
+    for id in network.ids() {
+        network.gate(id).close("full");
+    }
+    let asked = network.ask(other, append(b"c"));
+    let refused = RequestError::WritesStopped("full".into());
+    assert_eq!(network.await_reply(asked), Reply::Failed(refused));
 }
 
 #[test]

@@ -9,8 +9,8 @@ use netdb_core::clock::NodeId;
 use netdb_core::machine::{Instant, Now};
 use netdb_core::placement::{Keyspace, Phase, Placement, Profile, Roster, SplitRule};
 use netdb_replication::{
-    Call, Change, Consistency, ConsistencyLevel, Effect, PeerMessage, Primaries, Reply, ReplyTo,
-    Request, View, Waiter,
+    Call, Change, Consistency, ConsistencyLevel, Effect, Gate, PeerMessage, Primaries, Reply,
+    ReplyTo, Request, View, Waiter,
 };
 use netdb_store::Options;
 use netdb_store::engine::{Engine, Memory};
@@ -142,6 +142,10 @@ impl Network {
 
     pub(super) fn decisions(&self, id: NodeId) -> &Decisions {
         &self.members[&id].decisions
+    }
+
+    pub(super) fn gate(&self, id: NodeId) -> &Gate {
+        crate::Replica::gate(&*self.members[&id].store)
     }
 
     /// What the copy of a member has.
