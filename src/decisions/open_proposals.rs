@@ -10,8 +10,9 @@ use std::time::Duration;
 use netdb_core::clock::NodeId;
 use netdb_core::machine::Instant;
 use netdb_replication::{
-    AskingRound, ConsistencyLevel, GroupId, LoggedDecision, ProposalResult, RESENDING_TRIPS,
-    Reminder, Reply, ReplyTo, RequestError, SentProposal, SentProposals, WithinGroup,
+    AskingRound, ConsistencyLevel, DecisionBatch, GroupId, LoggedDecision, ProposalResult,
+    RESENDING_TRIPS, Reminder, Reply, ReplyTo, RequestError, SentProposal, SentProposals,
+    WithinGroup,
 };
 use netdb_store::InjectedFault;
 
@@ -327,13 +328,23 @@ impl OpenProposals {
     }
 
     /// This node has applied a decision for one of its clients.
-    pub(crate) fn decided(&mut self, context: &mut StepContext<'_>, decision: &LoggedDecision) {
+    pub(crate) fn decided(
+        &mut self,
+        context: &mut StepContext<'_>,
+        batch: &DecisionBatch,
+        decision: &LoggedDecision,
+    ) {
         let number = decision.ticket.number;
         let Some(ask) = self.open.get_mut(&number) else {
             return;
         };
-        ask.decided.clone_from(&decision.reply);
-        if decision.reply.is_none() {
+        let logged = decision.reply.clone();
+        ask.decided = logged.and_then(|reply| context.replica.with_items(batch, reply));
+        if ask.decided.is_none() {
+            if decision.reply.is_some() {
+                // A plain write has removed a popped item here, so the primary must send the reply.
+                (self.is_late, self.term) = (true, None);
+            }
             // The log has this decision without its reply, so the request must not count as absent
             // from the applied entries.
             self.seen.0 = self.seen.0.max(self.seen.1);

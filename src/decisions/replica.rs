@@ -9,8 +9,8 @@ use netdb_core::clock::{DotSet, NodeId, VersionVector};
 use netdb_core::machine::{Instant, Now};
 use netdb_core::placement::PartitionId;
 use netdb_replication::{
-    Call, Confirmed, EarlyRows, Gate, NodeStorage, Overlap, Reply, Request, RequestError, View,
-    WritePolicy,
+    Call, Confirmed, DecisionBatch, EarlyRows, Gate, NodeStorage, Overlap, Reply, Request,
+    RequestError, View, WritePolicy,
 };
 use netdb_store::exchange::Push;
 use netdb_store::{Partition, StoreError};
@@ -203,6 +203,13 @@ impl dyn Replica + '_ {
 
     pub(crate) fn copy_is(&self, id: PartitionId, holds: impl FnOnce(&Partition) -> bool) -> bool {
         self.with_copy(id, |copy, _| holds(copy)) == Some(true)
+    }
+
+    /// A reply from the log with the items that its entry leaves out; none if the copies lack one.
+    pub(crate) fn with_items(&self, batch: &DecisionBatch, reply: Reply) -> Option<Reply> {
+        batch.with_items(reply, |claim| {
+            self.with_copy(claim.partition, |copy, _| copy.versions(&claim.key).ok())?
+        })
     }
 
     /// The writes of the actors that have lately written to a copy.

@@ -347,7 +347,10 @@ impl<'a> Call<'a> {
     /// a dead actor, which the replicas have agreed to refuse, and a copy that arrives while
     /// another one is being installed.
     pub fn refused(&mut self, peer: NodeId, partition: PartitionId, refusal: Refusal) {
-        if !matches!(refusal, Refusal::Frozen | Refusal::Arriving) {
+        if !matches!(
+            refusal,
+            Refusal::Frozen | Refusal::Arriving | Refusal::UnknownItem
+        ) {
             self.note(Note::Refused {
                 peer,
                 partition,

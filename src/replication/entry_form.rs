@@ -3,7 +3,8 @@
 //! A primary writes to a partition as one actor. So nearly every write has the next dot after the one
 //! before it there, and the same context with that dot. Both are left out then.
 //!
-//! A popped item is in the write that claims it, and in the reply. A long one is left out of the reply.
+//! A popped item is in the write that claims it, and in the reply. A long one is left out of both,
+//! because a node stores an entry only when it has the rows that the primary has seen.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,7 +12,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use netdb_core::clock::{ActorId, Dot, DotSet, NodeId};
-use netdb_core::object::{Ticket, Versions};
+use netdb_core::object::{LONG_ITEM_BYTES, Ticket, Versions};
 use netdb_core::placement::PartitionId;
 use netdb_store::exchange::Push;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
@@ -23,9 +24,6 @@ use crate::reply::Reply;
 /// that a decoded entry can take for its bytes.
 const FOLLOWING_MAX: u32 = 64;
 
-/// From this length on, a popped item is encoded only once. A shorter one is not worth the search.
-const LONG_ITEM_BYTES: usize = 64 * 1024;
-
 /// A [`EntryPayload`]. `B` is the type of its decisions.
 #[derive(Serialize, Deserialize)]
 enum WirePayload<'a, B> {
@@ -35,7 +33,7 @@ enum WirePayload<'a, B> {
     Divide(Cow<'a, [NodeId]>),
     Retired(PartitionId, Cow<'a, BTreeSet<ActorId>>),
     Decided(B),
-    /// An empty item in a reply stands for the long value that the entry writes to its row, if any.
+    /// Like `Decided`, which is written in its place since format 16 of the data directory.
     DecidedWithLongItems(B),
 }
 
@@ -58,7 +56,7 @@ enum WirePush<P, K, V> {
 }
 
 type BorrowedBatch<'a> =
-    WireBatch<'a, WirePush<&'a Push, &'a Bytes, &'a Versions>, Cow<'a, Option<Reply>>>;
+    WireBatch<'a, WirePush<&'a Push, &'a Bytes, &'a Versions>, &'a Option<Reply>>;
 type OwnedBatch = WireBatch<'static, WirePush<Push, Bytes, Versions>, Option<Reply>>;
 
 fn next_dot(Dot { actor, n }: Dot) -> Dot {
@@ -90,7 +88,7 @@ fn shortened(batch: &DecisionBatch) -> BorrowedBatch<'_> {
         preceding: Cow::Borrowed(&batch.preceding),
         pushes,
         decisions: decisions
-            .map(|one| (one.ticket, one.pushes.len(), Cow::Borrowed(&one.reply)))
+            .map(|one| (one.ticket, one.pushes.len(), &one.reply))
             .collect(),
         is_forced: batch.is_forced,
         adds: batch.adds,
@@ -146,63 +144,75 @@ fn completed(wire: OwnedBatch) -> Option<DecisionBatch> {
     })
 }
 
-/// The rows to which a batch writes one long value, with that value.
-fn long_values(batch: &DecisionBatch) -> BTreeMap<Bytes, Bytes> {
-    let long = batch.pushes().filter_map(|push| {
-        let (_, version) = push.versions.iter().next()?;
-        (version.value.len() >= LONG_ITEM_BYTES).then(|| (push.key.clone(), version.value.clone()))
-    });
-    long.collect()
-}
-
 /// The rows and items that a reply hands out.
-fn items_of(reply: &mut Option<Reply>) -> impl Iterator<Item = (&Bytes, &mut Bytes)> {
+fn items_of(reply: &mut Reply) -> impl Iterator<Item = (&Bytes, &mut Bytes)> {
     let taken = match reply {
-        Some(Reply::Taken { rows, elements, .. }) => Some(rows.iter().zip(elements)),
+        Reply::Taken { rows, elements, .. } => Some(rows.iter().zip(elements)),
         _ => None,
     };
     (taken.into_iter().flatten()).map(|(row, (_, item))| (row, item))
 }
 
-/// None if no item can be left out, or if one that is empty would be taken for such an item.
-fn without_long_items(batch: &DecisionBatch) -> Option<BorrowedBatch<'_>> {
-    let is_long_pop = |one: &LoggedDecision| {
-        matches!(&one.reply, Some(Reply::Taken { elements, .. })
-            if elements.iter().any(|(_, item)| item.len() >= LONG_ITEM_BYTES))
-    };
-    if !batch.decisions.iter().any(is_long_pop) {
-        return None;
+impl DecisionBatch {
+    /// The claim of a row, with the claimed version. None if the batch writes the row more than
+    /// once: the item may then be in the row neither before nor after the batch.
+    fn only_claim_of(&self, row: &Bytes) -> Option<(&Push, Dot)> {
+        let mut writes = self.pushes().filter(|push| push.key == row);
+        let only = writes.next().filter(|_| writes.next().is_none())?;
+        Some((only, only.claimed()?))
     }
-    let (values, mut wire) = (long_values(batch), shortened(batch));
-    for (.., reply) in &mut wire.decisions {
-        for (row, item) in items_of(reply.to_mut()) {
-            match values.get(row) {
-                Some(_) if item.is_empty() => return None,
-                Some(value) if value == item => *item = Bytes::new(),
-                _ => {}
+
+    /// The batch without its long popped items; none if it has no such item.
+    fn without_long_items(&self) -> Option<Self> {
+        let is_long_pop = |one: &LoggedDecision| {
+            matches!(&one.reply, Some(Reply::Taken { elements, .. })
+                if elements.iter().any(|(_, item)| item.len() >= LONG_ITEM_BYTES))
+        };
+        let mut short = (self.decisions.iter().any(is_long_pop)).then(|| self.clone())?;
+        let mut omitted = BTreeMap::new();
+        let replies = short.decisions.iter_mut().flat_map(|one| &mut one.reply);
+        for (row, item) in replies.flat_map(items_of) {
+            if item.len() >= LONG_ITEM_BYTES
+                && let Some((claim, dot)) = self.only_claim_of(row)
+            {
+                omitted.insert(&claim.key, dot);
+                *item = Bytes::new();
             }
         }
-    }
-    Some(wire)
-}
-
-fn with_long_items(mut batch: DecisionBatch) -> DecisionBatch {
-    let values = long_values(&batch);
-    for one in &mut batch.decisions {
-        for (row, item) in items_of(&mut one.reply).filter(|(_, item)| item.is_empty()) {
-            *item = values.get(row).cloned().unwrap_or_default();
+        for push in short.decisions.iter_mut().flat_map(|one| &mut one.pushes) {
+            let item = omitted.get(&push.key);
+            push.versions.retain(|dot, _| Some(&dot) != item);
         }
+        Some(short)
     }
-    batch
+
+    /// A reply of this batch with the items that the encoding has left out. `stored` reads the row
+    /// of a write from the node's copy. None if the copy lacks an item.
+    pub fn with_items(
+        &self,
+        mut reply: Reply,
+        stored: impl Fn(&Push) -> Option<Versions>,
+    ) -> Option<Reply> {
+        for (row, item) in items_of(&mut reply).filter(|(_, item)| item.is_empty()) {
+            if let Some((claim, dot)) = self.only_claim_of(row) {
+                *item = match claim.versions.get(dot) {
+                    Some(version) => version.value.clone(),
+                    None => stored(claim)?.get(dot)?.value.clone(),
+                };
+            }
+        }
+        Some(reply)
+    }
 }
 
 impl Serialize for EntryPayload {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let short;
         let wire = match self {
-            Self::Decided(batch) => without_long_items(batch).map_or_else(
-                || WirePayload::Decided(shortened(batch)),
-                WirePayload::DecidedWithLongItems,
-            ),
+            Self::Decided(batch) => {
+                short = batch.without_long_items();
+                WirePayload::Decided(shortened(short.as_ref().unwrap_or(batch)))
+            }
             Self::End => WirePayload::End,
             Self::Divide(primaries) => WirePayload::Divide(primaries.into()),
             Self::Retired(id, actors) => WirePayload::Retired(*id, Cow::Borrowed(actors)),
@@ -216,9 +226,8 @@ impl<'de> Deserialize<'de> for EntryPayload {
         let misfit = || de::Error::custom("the writes of an entry do not fit together");
         Ok(match WirePayload::deserialize(deserializer)? {
             WirePayload::DecidedInFull(batch) => Self::Decided(batch),
-            WirePayload::Decided(wire) => Self::Decided(completed(wire).ok_or_else(misfit)?.into()),
-            WirePayload::DecidedWithLongItems(wire) => {
-                Self::Decided(with_long_items(completed(wire).ok_or_else(misfit)?).into())
+            WirePayload::Decided(wire) | WirePayload::DecidedWithLongItems(wire) => {
+                Self::Decided(completed(wire).ok_or_else(misfit)?.into())
             }
             WirePayload::End => Self::End,
             WirePayload::Divide(primaries) => Self::Divide(primaries.into_owned()),
@@ -231,7 +240,7 @@ impl<'de> Deserialize<'de> for EntryPayload {
 mod tests {
     use netdb_core::clock::{Hlc, VersionVector};
     use netdb_core::codec;
-    use netdb_core::object::Version;
+    use netdb_core::object::{Version, VersionKind};
     use proptest::collection::vec;
     use proptest::prelude::*;
 
@@ -279,36 +288,73 @@ mod tests {
         })
     }
 
-    #[test]
-    fn a_long_item_that_is_popped_is_encoded_once() {
-        let long = Bytes::from(vec![7; LONG_ITEM_BYTES]);
-        let encoded_len = |items: [&Bytes; 2]| {
-            let mut batch = Arc::unwrap_or_clone(batch_of(&[vec![(false, 9)], vec![]]));
-            let push = &mut batch.decisions[0].pushes[0];
-            let version = Version {
-                hlc: Hlc::default(),
-                expire_at_ms: None,
-                value: long.clone(),
-                part: None,
-                added: None,
-            };
-            push.versions = Versions::one(push.dot, version);
-            let row = push.key.clone();
-            for (one, item) in batch.decisions.iter_mut().zip(items) {
-                one.reply = Some(Reply::Taken {
-                    elements: vec![(Bytes::new(), item.clone())],
-                    rows: vec![row.clone()],
-                    dot: None,
-                    is_emptied: false,
-                });
-            }
-            let entry = EntryPayload::Decided(batch.into());
-            let bytes = codec::encode(&entry).unwrap();
-            assert!(codec::decode_message::<EntryPayload>(&bytes).unwrap() == entry);
-            bytes.len() / LONG_ITEM_BYTES
+    /// The pop of a long item, and a later write to the same row or to another.
+    fn long_pop(later_row: u8) -> DecisionBatch {
+        let writes = [vec![(false, 9)], vec![(false, later_row)]];
+        let mut batch = Arc::unwrap_or_clone(batch_of(&writes));
+        let version = |value, part| Version {
+            hlc: Hlc::default(),
+            expire_at_ms: None,
+            value,
+            part,
+            added: None,
         };
-        assert_eq!(encoded_len([&long, &"other".into()]), 1);
-        assert_eq!(encoded_len([&long, &Bytes::new()]), 2);
+        let (pop, item) = (
+            &mut batch.decisions[0],
+            Bytes::from(vec![7; LONG_ITEM_BYTES]),
+        );
+        let (ticket, push) = (pop.ticket, &mut pop.pushes[0]);
+        let (actor, n) = (ActorId::default(), 1);
+        let of = vec![Dot { actor, n }];
+        push.versions = Versions::one(of[0], version(item.clone(), None));
+        let claim = Some(Box::new(VersionKind::Claim { ticket, of }));
+        push.versions.insert(push.dot, version(Bytes::new(), claim));
+        pop.reply = Some(Reply::Taken {
+            elements: vec![(Bytes::new(), item)],
+            rows: vec![push.key.clone()],
+            dot: None,
+            is_emptied: false,
+        });
+        batch
+    }
+
+    fn decoded(bytes: &[u8]) -> Arc<DecisionBatch> {
+        match codec::decode_message(bytes).unwrap() {
+            EntryPayload::Decided(batch) => batch,
+            other => panic!("{other:?}"),
+        }
+    }
+
+    fn encoded(batch: &DecisionBatch) -> Vec<u8> {
+        codec::encode(&EntryPayload::Decided(batch.clone().into())).unwrap()
+    }
+
+    #[test]
+    fn a_long_popped_item_is_left_out_and_taken_from_the_copy() {
+        let whole = long_pop(10);
+        let (bytes, pop) = (encoded(&whole), &whole.decisions[0]);
+        assert!(bytes.len() < 200, "{}", bytes.len());
+        let short = decoded(&bytes);
+        assert_eq!(encoded(&short), bytes);
+        let reply = || short.decisions[0].reply.clone().unwrap();
+        let stored = |_: &Push| Some(pop.pushes[0].versions.clone());
+        assert!(short.with_items(reply(), stored) == pop.reply);
+        assert_eq!(short.with_items(reply(), |_| Some(Versions::new())), None);
+    }
+
+    #[test]
+    fn an_item_stays_in_an_entry_that_writes_its_row_again() {
+        assert!(*decoded(&encoded(&long_pop(9))) == long_pop(9));
+    }
+
+    #[test]
+    fn a_reply_of_directory_format_14_gets_its_item_from_the_claim() {
+        let (whole, mut earlier) = (long_pop(10), long_pop(10));
+        let reply = earlier.decisions[0].reply.as_mut().unwrap();
+        items_of(reply).for_each(|(_, item)| item.clear());
+        let read = decoded(&codec::encode(&(5_u8, shortened(&earlier))).unwrap());
+        let reply = read.decisions[0].reply.clone().unwrap();
+        assert!(read.with_items(reply, |_| None) == whole.decisions[0].reply);
     }
 
     proptest! {

@@ -153,4 +153,7 @@ pub enum Refusal {
     /// The partition is still merging another large copy of itself.
     #[error("another copy of the partition is being taken in")]
     Arriving,
+    /// A claim leaves out its item, and the item has not arrived here.
+    #[error("claims an item that has not arrived")]
+    UnknownItem,
 }

@@ -24,10 +24,26 @@ pub struct Push {
     pub dot: Dot,
     /// The key.
     pub key: Bytes,
-    /// All live versions of the key, not just the new one (N03).
+    /// All live versions of the key, not just the new one (N03). Only a claim in the log of decisions
+    /// may [omit](Self::omitted) one.
     pub versions: Versions,
     /// Every write of the key that this state includes.
     pub context: VersionVector,
+}
+
+impl Push {
+    /// The version that this write claims, if it claims exactly one.
+    pub fn claimed(&self) -> Option<Dot> {
+        match self.versions.get(self.dot)?.claim()? {
+            (_, [only]) => Some(*only),
+            _ => None,
+        }
+    }
+
+    /// The claimed version, if the push leaves it out. The receiver takes it from its own row.
+    pub fn omitted(&self) -> Option<Dot> {
+        self.claimed().filter(|dot| !self.versions.contains(*dot))
+    }
 }
 
 /// A range of row names, in the order of names.

@@ -240,7 +240,7 @@ impl RaftGroup {
             return false;
         }
         for decision in batch.decisions.iter().filter(|one| one.ticket.node == me) {
-            self.proposals.decided(context, decision);
+            self.proposals.decided(context, batch, decision);
         }
         true
     }

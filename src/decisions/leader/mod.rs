@@ -22,8 +22,8 @@ use netdb_core::machine::Instant;
 use netdb_core::object::Ticket;
 use netdb_core::placement::PartitionId;
 use netdb_replication::{
-    AskingRound, DecisionBatch, Effect, EntryPayload, GroupId, LoggedDecision, ProposalResult,
-    Reminder, SentProposal, SentProposals, extra_time,
+    AskingRound, DecisionBatch, Effect, EntryPayload, GroupId, ProposalResult, Reminder,
+    SentProposal, SentProposals, extra_time,
 };
 use netdb_store::InjectedFault;
 use netdb_store::exchange::Push;
@@ -419,10 +419,19 @@ impl Leadership {
             .open
             .as_ref()
             .map(|open| (raft.last_index() + 1, &open.batch));
-        let mut decided: BTreeMap<u64, (u64, &LoggedDecision)> = BTreeMap::new();
+        let mut decided = BTreeMap::new();
         for (index, batch) in logged.chain(open) {
             let meant = batch.decisions.iter().filter(|one| is_meant(one.ticket));
-            decided.extend(meant.map(|one| (one.ticket.number, (index, one))));
+            for one in meant {
+                let reply = one.reply.clone().and_then(|reply| {
+                    if is_behind {
+                        context.replica.with_items(batch, reply)
+                    } else {
+                        Some(reply)
+                    }
+                });
+                decided.insert(one.ticket.number, (index, reply));
+            }
         }
         let base = raft.log().base().position.index;
         asked.proposals.retain(|proposal| {
@@ -432,12 +441,7 @@ impl Leadership {
                 && !context.breaks(InjectedFault::RepeatBeyondLog);
             match decided.get(&number) {
                 _ if known.contains(&number) => {}
-                Some((
-                    index,
-                    LoggedDecision {
-                        reply: Some(reply), ..
-                    },
-                )) => self.releases.add(Release {
+                Some((index, Some(reply))) => self.releases.add(Release {
                     index: *index,
                     ticket,
                     round,
@@ -448,7 +452,8 @@ impl Leadership {
                     confirmed: None,
                     overlaps: Vec::new(),
                 }),
-                None if !may_be_gone || proposal.request.may_repeat() => return true,
+                None if !may_be_gone => return true,
+                _ if proposal.request.may_repeat() => return true,
                 Some(_) | None => self.releases.rule(ticket, round, ProposalResult::Unknown),
             }
             false

@@ -368,3 +368,25 @@ fn pops_of_long_jobs_wait_for_the_clients_before_them() {
         }
     });
 }
+
+#[test]
+fn a_pop_sends_no_long_job_between_nodes() {
+    const JOBS: usize = 20;
+    const JOB_BYTES: usize = 100_000;
+    let cluster = primary_first(settled_cluster(3, 3));
+    let (primary, worker) = (&cluster.nodes[0], &cluster.nodes[1]);
+    let job = |n: usize| (n % 10).to_string().repeat(JOB_BYTES);
+    (0..JOBS).for_each(|n| drop(primary.call(&["RPUSH", "q", &job(n)])));
+    let sent = || -> usize {
+        primary.status().unwrap()["peer_bytes_sent"]
+            .parse()
+            .unwrap()
+    };
+    let before = sent();
+    for n in 0..JOBS {
+        assert!(call(worker, "LPOP q") == Value::bulk(job(n)), "job {n}");
+    }
+    // Anti-entropy may send a few rows whose claims are under way.
+    let bytes = sent() - before;
+    assert!(bytes < JOBS * JOB_BYTES / 2, "{bytes} bytes");
+}

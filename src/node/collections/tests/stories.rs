@@ -171,6 +171,34 @@ fn long_changes_go_on_in_steps() {
 }
 
 #[test]
+fn a_claim_without_its_item_has_the_effect_of_the_whole_or_none() {
+    let mut primary = Holder::new(List, 1);
+    primary.push(Side::Last, ["job"]);
+    let (_, rows) = primary.take(Side::First, 1, Some(ticket(1)));
+    let (item, whole) = (primary.sent[0].clone(), primary.sent[1].clone());
+    let mut short = whole.clone();
+    short.versions.retain(|dot, _| dot == whole.dot);
+    for is_deleted in [false, true] {
+        let [with_whole, with_short] = [&whole, &short].map(|claim| {
+            let mut replica = Holder::new(List, 2);
+            replica.receive(vec![item.clone()]);
+            if is_deleted {
+                replica.take(Side::First, 1, None);
+            }
+            replica.receive(vec![claim.clone()]);
+            replica.verified();
+            replica.partition.versions(&rows[0]).unwrap()
+        });
+        assert_eq!(with_short, with_whole);
+    }
+    let mut late = Holder::new(List, 3);
+    let applied = late.partition.apply_push(short, NOON_MS).unwrap();
+    assert_eq!(applied, Applied::Refused(Refusal::UnknownItem));
+    late.receive(vec![item]);
+    assert_eq!(late.shown(), "job");
+}
+
+#[test]
 fn a_peers_score_must_be_a_number() {
     let [mut a, mut b] = pair(SortedSet);
     a.add("m", 1.0);

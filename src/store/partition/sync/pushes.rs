@@ -266,6 +266,7 @@ impl Partition {
         };
         self.options.broken().is_none()
             && !self.is_arriving()
+            && push.omitted().is_none()
             && (context.is_empty()
                 || push.context.dominates(context) && !context.contains(push.dot))
             && versions.dots().all(is_known)
@@ -280,10 +281,19 @@ impl Partition {
         row: &Row,
         advance: &mut Advance<'_>,
     ) -> Result<(Row, MergedDots), Refusal> {
-        let remote = Object {
+        let mut remote = Object {
             versions: push.versions.clone(),
             context: push.context.clone(),
         };
+        if let Some(dot) = push.omitted() {
+            match row.versions.get(dot) {
+                Some(item) => remote.versions.insert(dot, item.clone()),
+                // The item was deleted here, so the merge would drop it anyway.
+                None if advance.contains(dot) || row.known(dot.actor) >= dot.n => {}
+                // The context would delete the item. Anti-entropy brings the whole row instead.
+                None => return Err(Refusal::UnknownItem),
+            }
+        }
         let merged = self.merge(row, &remote);
         check_merged(advance, [&merged])?;
         let dots = push.versions.dots().chain([push.dot]);
