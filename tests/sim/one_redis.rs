@@ -417,6 +417,20 @@ fn the_first_run_of_a_repeated_write_must_not_undo_a_deletion() {
     }
 }
 
+/// A node whose clock was behind once had its write deleted as a first run.
+#[test]
+fn a_later_write_of_the_same_value_is_no_first_run() {
+    let story = |world: &mut World| {
+        let [owner, second, node, outsider] = world.warm_up_sharded()?;
+        world.crash(owner, Disk::Kept);
+        world.command(outsider, Set(2))?;
+        world.command(second, Del)?;
+        world.step(Fault::Jump { node, ms: -60_000 });
+        world.write_then_read(node, second)
+    };
+    play("same-value", sharded(), story).expect("it holds");
+}
+
 /// Such a write once got `TIMEOUT`.
 #[test]
 fn a_reported_write_that_no_other_owner_has_is_repeated() {

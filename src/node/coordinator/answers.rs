@@ -10,6 +10,7 @@ use netdb_replication::{
 };
 use netdb_store::{Partition, StoreError, whole_object};
 
+use super::failover::arrived_reply;
 use super::{Coordinator, route};
 use crate::shard::forward::WAITING_MAX;
 use crate::shard::quorum::{Awaited, AwaitedWrites};
@@ -60,10 +61,17 @@ impl Coordinator {
             .forwards
             .answered(call, &view, route, from, forward.id, answer)
         {
+            let first_run_ms = waiting.first_run.as_ref().map(|first| first.before_ms);
+            if let Some(reply) = arrived_reply(&shard, partition, waiting.first_run) {
+                drop(shard);
+                let level = waiting.consistency.write;
+                return self.reply_when_visible(call, waiting.client, partition, level, reply);
+            }
             let mut client = Some(waiting.client);
             let client = &mut || client.take();
             let task = &mut Task::new(call.again(), partition, waiting.consistency, &view, client);
             (task.arrived, task.was_forwarded) = (waiting.arrived, true);
+            task.first_run_ms = first_run_ms;
             let outcome = self.hold(&mut shard, task, waiting.request, DotSet::new());
             conclude(task, outcome);
         }

@@ -4,10 +4,11 @@ use std::collections::BTreeSet;
 
 use netdb_core::clock::NodeId;
 use netdb_core::placement::PartitionId;
-use netdb_replication::{Call, ConsistencyLevel, ForwardId, Ordered, Reply, View};
+use netdb_replication::{Call, ConsistencyLevel, FirstRun, ForwardId, Ordered, Reply, View};
 use netdb_store::InjectedFault;
 
 use super::Coordinator;
+use crate::shard::Shard;
 
 impl Coordinator {
     /// An owner has run a forwarded write, which is not visible yet.
@@ -49,4 +50,16 @@ impl Coordinator {
             && self.can_decide(view, id, level)
             && !self.copies.breaks(InjectedFault::RepeatPushes)
     }
+}
+
+/// The reported reply of a withdrawn write, if the copy here has the first run. With a gap before that
+/// run, an earlier write of the same client may have to run again, and this one after it.
+pub(super) fn arrived_reply(
+    shard: &Shard,
+    id: PartitionId,
+    first_run: Option<FirstRun>,
+) -> Option<Reply> {
+    let reply = first_run?.reply?;
+    let dot = reply.dot()?;
+    (shard.partition(id)?.clock().base(dot.actor) >= dot.n).then_some(reply)
 }

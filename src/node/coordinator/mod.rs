@@ -27,6 +27,7 @@ use netdb_replication::{
 };
 use netdb_store::{InjectedFault, Partition};
 
+use self::failover::arrived_reply;
 use self::leasing::Leasing;
 use self::required::RegionWrites;
 use self::wait::Paused;
@@ -383,15 +384,8 @@ impl Coordinator {
         if is_unfit || !shard.serves(&view, id) {
             return call.push(asker.answer(None));
         }
-        let (first_run_ms, reported) = (forward.first_run)
-            .map(|first| (first.before_ms, first.reply))
-            .unzip();
-        // With a gap before the first run, an earlier write of the same client may run again after it.
-        let has_arrived = |reply: &Reply| {
-            let of = reply.dot().zip(shard.partition(id));
-            of.is_some_and(|(dot, copy)| copy.clock().base(dot.actor) >= dot.n)
-        };
-        if let Some(reply) = reported.flatten().filter(has_arrived) {
+        let first_run_ms = forward.first_run.as_ref().map(|first| first.before_ms);
+        if let Some(reply) = arrived_reply(&shard, id, forward.first_run) {
             drop(shard);
             let level = forward.consistency.write;
             return self.reply_when_visible(call, ReplyTo::Peer(asker), id, level, reply);

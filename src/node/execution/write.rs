@@ -89,7 +89,7 @@ impl Executor<'_> {
             .iter()
             .map(|(row, write)| sent_bytes(row, write))
             .sum();
-        let wall_ms = task.call.now().wall_ms;
+        let wall_ms = self.time_for(task, writes.keys());
         let mut writes: Vec<_> = writes.into_iter().collect();
         writes.sort_by_key(|(_, write)| write.place());
         if self.waits.is_none() {
@@ -99,6 +99,19 @@ impl Executor<'_> {
         let pushes = self.commit(task, |copy| copy.write_all(writes.into_iter(), wall_ms))?;
         let done = done(pushes.last().map(|push| push.dot));
         self.replicate(task, pushes, Some(&places), bytes, done)
+    }
+
+    /// The time of a write of these rows, in milliseconds since the Unix epoch.
+    fn time_for<'r>(&self, task: &Task<'_>, rows: impl IntoIterator<Item = &'r Bytes>) -> u64 {
+        let earliest = |row: &Bytes| {
+            Some(
+                self.waits
+                    .as_ref()?
+                    .repeats
+                    .earliest_ms(task.partition, row),
+            )
+        };
+        (rows.into_iter().filter_map(earliest)).fold(task.call.now().wall_ms, u64::max)
     }
 
     fn replicate(
@@ -128,7 +141,7 @@ impl Executor<'_> {
         known: KnownRow<'_>,
     ) -> Outcome {
         self.policy.limits.check_row(&key, write.bytes())?;
-        let (bytes, wall_ms) = (sent_bytes(&key, &write), task.call.now().wall_ms);
+        let (bytes, wall_ms) = (sent_bytes(&key, &write), self.time_for(task, [&key]));
         let (place, has_context) = (write.place(), known.context.is_some());
         let pushes = self.commit(task, |copy| copy.write_knowing(key, write, known, wall_ms))?;
         let Some(last) = pushes.last() else {

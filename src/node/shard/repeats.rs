@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
-use netdb_core::clock::{Hlc, VersionVector};
+use netdb_core::clock::VersionVector;
 use netdb_core::placement::PartitionId;
 use netdb_replication::{Call, RepeatedWrite, View};
 use netdb_store::exchange::Push;
@@ -73,8 +73,6 @@ impl Repeats {
         writes: Vec<RepeatedWrite>,
     ) {
         for write in writes {
-            // With an earlier timestamp, a new write of the same value would pass for the first run.
-            copy.observe(Hlc::at(write.before_ms), call.now().wall_ms);
             self.add(copy.id(), write);
         }
         self.delete_first_runs(call, view, copy, None);
@@ -87,6 +85,14 @@ impl Repeats {
         {
             (of.len, of.added) = (of.len + 1, of.added + 1);
         }
+    }
+
+    /// The earliest time that a new write of a row may have. If this node's clock is behind, a write of
+    /// the same value would otherwise pass for a first run.
+    pub(crate) fn earliest_ms(&self, id: PartitionId, row: &[u8]) -> u64 {
+        let writes = self.partitions.get(&id).and_then(|of| of.by_row.get(row));
+        let times = writes.into_iter().flatten().map(|write| write.before_ms);
+        times.max().unwrap_or(0)
     }
 
     pub(crate) fn has_any(&self, id: PartitionId) -> bool {
@@ -122,7 +128,7 @@ impl Repeats {
         let named = (rows.into_iter().flatten()).filter_map(|row| of.by_row.get_key_value(row));
         copy.meet(&view.group(id).receivers(), false);
         for (row, writes) in all.chain(named) {
-            let deleted = first_runs(copy, row, writes).and_then(|dots| {
+            let deleted = first_runs(view, copy, row, writes).and_then(|dots| {
                 let pushes = copy.remove_versions(row.clone(), &dots, wall_ms)?;
                 #[cfg(any(test, feature = "testing"))]
                 self.observed.extend(
@@ -171,6 +177,7 @@ impl Repeats {
 /// The versions of a row that are first runs of these writes. An earlier write of the same value counts
 /// too, which orders it before the repeated write.
 fn first_runs(
+    view: &View,
     copy: &Partition,
     row: &[u8],
     writes: &BTreeSet<RepeatedWrite>,
@@ -183,7 +190,9 @@ fn first_runs(
                 && copy.clock().contains(write.dot)
                 && write.value_hash == xxh3_64(&version.value)
         };
-        if version.part.is_none() && writes.iter().any(is_repeated_by) {
+        // Decisions and writes of other regions are made without a look at the repeated writes.
+        let is_of_near_owner = !view.may_be_group(dot.actor.node) && !view.is_far(dot.actor.node);
+        if is_of_near_owner && version.part.is_none() && writes.iter().any(is_repeated_by) {
             dots.add(dot);
         }
     }

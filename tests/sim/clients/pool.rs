@@ -405,8 +405,12 @@ impl World {
     pub fn see_pool_forward(&mut self, id: usize, forward: u64) {
         self.excuse_outsider(id);
         if let Some((client, call)) = self.client_of(id) {
-            let call = &mut self.pool.clients[client].calls[call];
+            let of = &mut self.pool.clients[client];
+            let call = &mut of.calls[call];
             (call.forward, call.is_repeated) = (Some(forward), call.has_run);
+            // Owners recognise a first run by its timestamp, and these nodes do not agree on the time.
+            let skews = BTreeSet::from_iter(self.nodes.iter().map(|node| node.skew_ms));
+            of.is_excused |= call.is_repeated && skews.len() > 1;
         }
     }
 

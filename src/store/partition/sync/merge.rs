@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use netdb_core::clock::{Dot, Hlc, VersionVector};
+use netdb_core::clock::{Dot, VersionVector};
 use netdb_core::object::{Object, Row, SIBLINGS_MERGED_MAX, Version, Versions};
 
 use crate::exchange::Delta;
@@ -121,11 +121,6 @@ impl Partition {
                 self.base_of(actor)
             }
         })
-    }
-
-    /// Gives later writes a timestamp after `hlc`, unless that is too far ahead of the wall clock.
-    pub fn observe(&mut self, hlc: Hlc, wall_ms: u64) {
-        self.hlc.observe(hlc, wall_ms);
     }
 
     /// Advances the local clock to the timestamps of merged versions, and counts dot conflicts.
