@@ -47,7 +47,7 @@ FAULTS = {
     "link": "with one link cut",
     "stall": "stalling",
 }
-COMMANDS = ("GET", "SET", "DEL", "EXPIRE", "HSET", "MSET", "INCR", "script")
+COMMANDS = ("GET", "SET", "DEL", "EXPIRE", "HSET", "RPUSH", "MSET", "INCR", "script")
 TAG = "{faults}"
 # Without spaces, which separate the words of a line.
 SCRIPT = "redis.call('SET',KEYS[2],'v')return(redis.call('INCR',KEYS[1]))"
@@ -101,6 +101,7 @@ class Clients:
             "DEL": (f"DEL {key}:{n}", [int(n <= DELETABLE)]),
             "EXPIRE": (f"EXPIRE {key} {3600 + n}", [1]),
             "HSET": (f"HSET {key} {n} v", [1]),
+            "RPUSH": (f"RPUSH {key} v", counts),
             "MSET": (f"MSET {key}:a {n} {key}:b {n}", ["OK"]),
             "INCR": (f"INCR {key}", counts),
             "script": (f"EVAL {SCRIPT} 2 {key} {key}:a", counts),

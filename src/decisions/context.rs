@@ -190,6 +190,11 @@ impl<'a> StepContext<'a> {
         self.presence.reachable().contains(&id)
     }
 
+    /// Whether a member has stopped answering, even if its link is still open.
+    pub(crate) fn has_failed(&mut self, id: NodeId) -> bool {
+        self.replica.has_failed(self.call(), id)
+    }
+
     /// Whether the log can be written. That is so while the write gate admits at least deletions.
     pub(crate) fn can_store(&self) -> bool {
         self.gate.why_refused(true).is_none()

@@ -88,6 +88,8 @@ pub(crate) struct OpenProposals {
     served: Instant,
     reminded: Instant,
     applied: Instant,
+    /// When the owners were last told that a push waits.
+    alerted: Instant,
     /// Whether this round asks for whole replies, and whether the next one should.
     is_behind: bool,
     is_late: bool,
@@ -251,6 +253,23 @@ impl OpenProposals {
             context.send(to.primary, to.group, WithinGroup::Remind(reminder));
         } else if context.has_passed(LOG_WAIT, self.applied.max(self.served)) {
             (self.is_late, self.term) = (true, None);
+        }
+    }
+
+    /// An outsider's push is a decision only so that it runs once. Like a plain write it must not wait
+    /// until the links of a failed primary close, so the owners are asked to watch their primary (R63).
+    pub(crate) fn alert_owners(&mut self, context: &mut StepContext<'_>, group: GroupId) {
+        let is_late = |ask: &OpenProposal| context.has_passed(context.beat(), ask.came);
+        let mut late = self.open.values().take_while(|ask| is_late(ask));
+        if !context.is_insider
+            && context.has_passed(context.beat(), self.served.max(self.alerted))
+            && late.any(|ask| ask.proposal.request.pushes())
+            && !context.breaks(InjectedFault::AwaitClosedLink)
+        {
+            self.alerted = context.awake;
+            for id in &context.owners.near().reachable_owners {
+                context.send(*id, group, WithinGroup::Unanswered);
+            }
         }
     }
 

@@ -154,6 +154,11 @@ pub trait Replica: Send + Sync {
         false
     }
 
+    /// Whether a member has stopped answering requests for leases. The first call begins to ask it.
+    fn has_failed(&self, _call: &mut Call<'_>, _id: NodeId) -> bool {
+        false
+    }
+
     /// Whether a decision may be acknowledged, because each owner of a partition in this region has
     /// applied it or is excused.
     fn is_visible(

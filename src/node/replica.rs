@@ -214,6 +214,10 @@ impl Replica for LocalReplica {
         self.copies.leases().is_suspected(now)
     }
 
+    fn has_failed(&self, call: &mut Call<'_>, id: NodeId) -> bool {
+        self.copies.leases().suspect_if_silent(call, id)
+    }
+
     fn is_visible(&self, call: &mut Call<'_>, id: PartitionId, decision: &Confirmed<'_>) -> bool {
         let (view, leases) = (self.view(), self.copies.leases());
         let mut is_visible = |id| leases.is_visible(call, &view, id, decision);

@@ -239,6 +239,8 @@ pub enum WithinGroup {
     Compared(Vec<(PartitionId, Clock)>),
     /// An operator asks the primary of this term to hand over.
     HandOver(u64),
+    /// An outsider's push to a list has had no answer for a while.
+    Unanswered,
 }
 
 /// A message about the log of decisions.

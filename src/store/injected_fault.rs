@@ -172,4 +172,6 @@ pub enum InjectedFault {
     RepeatPushes,
     /// N89: a node that starts does not take over the former owners that its givers wait for (R56).
     StartWithoutFormerOwners,
+    /// N90: a push through a node without a copy waits until a frozen primary's link closes (R63).
+    AwaitClosedLink,
 }

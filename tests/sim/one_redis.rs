@@ -6,14 +6,13 @@ use std::time::Duration;
 use netdb_core::object::CollectionKind;
 use netdb_core::placement::Phase;
 use netdb_node::replication::{
-    CollectionRead, CollectionWrite, Consistency, OrderedWrite, PeerMessage, Reply, Request, Side,
-    WithinGroup,
+    CollectionRead, Consistency, PeerMessage, Reply, Request, WithinGroup,
 };
 use netdb_store::InjectedFault;
 
 use crate::canaries::{FAILOVER_MS, Played, notices, play, quiet, sharded, with};
 use crate::clients::ledger::LedgerUse;
-use crate::clients::pool::Command::{self, Del, Get, Incr, Set};
+use crate::clients::pool::Command::{self, Del, Get, Incr, Push, Set};
 use crate::clients::pool::IGNORED;
 use crate::plan::{Disk, Fault, Profile};
 use crate::search::is_seen;
@@ -458,20 +457,11 @@ fn a_push_through_a_node_without_a_copy_must_be_a_decision() {
         let [owner, second, _, outsider] = world.warm_up_sharded()?;
         world.command(outsider, Del)?;
         let (key, kind) = (world.pool_key(0), CollectionKind::List);
-        let push = Request::Alter {
-            key: key.clone(),
-            kind,
-            alter: CollectionWrite::Ordered(OrderedWrite::Push {
-                side: Side::Last,
-                items: vec!["job".into()],
-                if_exists: false,
-            }),
-        };
         world.net.leak = Some(Leak(Some(outsider), |message| {
             matches!(message, PeerMessage::Ran(..) | PeerMessage::Forwarded(..))
                 || matches!(within_group(message), Some(WithinGroup::Results(_)))
         }));
-        world.ask_primary(outsider, IGNORED, push);
+        world.ask_primary(outsider, IGNORED, Push.request(key.clone()));
         world.pass(50)?;
         world.crash(owner, Disk::Kept);
         world.net.leak = None;
@@ -485,6 +475,36 @@ fn a_push_through_a_node_without_a_copy_must_be_a_decision() {
         }
         world.pass(100)
     });
+}
+
+/// The primary of a list fails, after the other owners have had no client for `idle_ms`.
+fn push_past_a_failed_primary(world: &mut World, fault: Failing, idle_ms: u64) -> Played {
+    let [primary, .., outsider] = world.warm_up_sharded()?;
+    world.command(outsider, Del)?;
+    world.pass(idle_ms)?;
+    let checked = world.pool.checked;
+    fault(world, primary, outsider);
+    let waited = world.command(outsider, Push)?;
+    if waited >= Duration::from_secs(1) {
+        world.fail(PROMPT, format!("the push has taken {waited:?}"));
+    }
+    world.command(outsider, Push)?;
+    assert_eq!(world.pool.checked, checked + 2, "a push has failed");
+    world.pass(100)
+}
+
+#[test]
+fn a_push_must_not_wait_until_the_link_of_a_frozen_primary_closes() {
+    let profiles = with(InjectedFault::AwaitClosedLink, sharded());
+    notices(PROMPT, profiles, |world| {
+        push_past_a_failed_primary(world, FAULTS[1], 0)
+    });
+    for fault in &FAULTS[..3] {
+        for idle_ms in [50, 12_000] {
+            let story = |world: &mut World| push_past_a_failed_primary(world, *fault, idle_ms);
+            play("failed-primary", sharded(), story).expect("it holds");
+        }
+    }
 }
 
 /// A fourth node becomes an owner, and is cut off with one of the others before the rest hears of that.

@@ -8,7 +8,7 @@ use std::time::Duration;
 use netdb_core::clock::NodeId;
 use netdb_core::machine::Instant;
 use netdb_raft::{HardState, LogPosition};
-use netdb_replication::{Fitness, RESENDING_TRIPS, extra_time};
+use netdb_replication::{Fitness, LATE_AFTER, LossReason, RESENDING_TRIPS, extra_time};
 
 use crate::context::StepContext;
 use crate::log::GroupRaft;
@@ -88,6 +88,18 @@ impl ElectionTimer {
         // A primary sends nothing while its Raft state waits for an fsync.
         context.has_passed(patience, since)
             && context.has_passed(patience + context.storage.time_for_fsync(), since)
+    }
+
+    /// Gives the primary up if it answers no request for a lease either. Even a primary that waits for
+    /// its disk answers those.
+    pub(crate) fn watch(&self, context: &mut StepContext<'_>, raft: &mut GroupRaft) {
+        if let Some(primary) = raft.leader()
+            && context.has_failed(primary)
+            && context.has_passed(LATE_AFTER, self.heard)
+            && !self.is_busy
+        {
+            context.give_up_primary(raft, primary, LossReason::Silent);
+        }
     }
 
     /// For how long no primary has been known.

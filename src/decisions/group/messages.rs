@@ -251,8 +251,7 @@ impl RaftGroup {
                 seat.raft.beat(|id| id == from && !has_all);
             }
             (WithinGroup::Reminded(reminder, has_all, works), _) => {
-                self.proposals
-                    .reminded(context.awake, reminder, has_all, works);
+                (self.proposals).reminded(context.awake, reminder, has_all, works);
             }
             (WithinGroup::Results(results), _) => {
                 for result in results {
@@ -262,7 +261,8 @@ impl RaftGroup {
             (WithinGroup::HandOver(term), Some(lead)) if lead.term() == term => {
                 (seat.dismissal, self.fitness.1) = (Some((term, context.awake)), None);
             }
-            (WithinGroup::Clocks(..) | WithinGroup::HandOver(_), _) => {}
+            (WithinGroup::Unanswered, None) => seat.election_timer.watch(context, &mut seat.raft),
+            (WithinGroup::Clocks(..) | WithinGroup::HandOver(_) | WithinGroup::Unanswered, _) => {}
             // These need no seat, and `receive` has taken them.
             (WithinGroup::Fetch(_) | WithinGroup::Fetched(..) | WithinGroup::Unfetchable, _)
             | (WithinGroup::Compare | WithinGroup::Compared(_), _) => {}

@@ -145,6 +145,7 @@ impl RaftGroup {
         let Some(seat) = &self.seat else {
             return self.proposals.expire(context, Duration::ZERO);
         };
+        self.proposals.alert_owners(context, seat.id);
         let is_there = |id: &NodeId| *id == context.me || context.view.reachable.contains(id);
         let is_ending = context.is_uniting && !context.is_whole;
         let goes_on = context.is_wanted() && seat.superseded.is_none() && !is_ending;

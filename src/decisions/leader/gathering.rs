@@ -158,9 +158,12 @@ impl Gathering {
         asker: NodeId,
         level: ConsistencyLevel,
     ) -> bool {
-        // An outsider's writes are on whichever owner it has reached.
-        let is_outsider =
-            !context.is_whole && asker != context.me && !context.owners.replicas.contains(&asker);
+        // An outsider's writes are on whichever owner it has reached. Only at `write=one` can a copy with
+        // a lease lack them.
+        let is_outsider = level == One
+            && !context.is_whole
+            && asker != context.me
+            && !context.owners.replicas.contains(&asker);
         let mut awaited = self
             .open
             .iter()

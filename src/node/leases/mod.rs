@@ -455,6 +455,13 @@ impl Leases {
         self.change(call, |state, call| state.listen_to(call.now().mono, id));
     }
 
+    /// Watches an owner, and returns whether it has failed. Writes then stop waiting for it.
+    pub(crate) fn suspect_if_silent(&self, call: &mut Call<'_>, id: NodeId) -> bool {
+        self.change(call, |state, call| {
+            state.suspect_if_silent(call.now().mono, id)
+        })
+    }
+
     /// Watches an owner that is late with a forwarded request. If it has failed, withdraws all writes
     /// that were forwarded to it, and returns the epoch of later ones.
     pub(crate) fn withdraw_if_silent(&self, call: &mut Call<'_>, id: NodeId) -> Option<u64> {

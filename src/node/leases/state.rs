@@ -394,6 +394,15 @@ impl LeaseState {
         !self.view.reachable.contains(&id) || self.givers.get(&id).is_some_and(Giver::is_late)
     }
 
+    pub(super) fn suspect_if_silent(&mut self, now: Instant, id: NodeId) -> bool {
+        self.listen_to(now, id);
+        let has_failed = self.has_failed(id);
+        if has_failed {
+            self.suspects.add(now, id);
+        }
+        has_failed
+    }
+
     pub(super) fn permit(&self, now: Instant, from: NodeId, epoch: u64) -> Permit {
         #[cfg(test)]
         if self.is_off {

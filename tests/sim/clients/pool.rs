@@ -13,8 +13,8 @@ use bytes::Bytes;
 use netdb_core::clock::NodeId;
 use netdb_core::object::CollectionKind;
 use netdb_node::replication::{
-    Change, CollectionRead, CollectionWrite, Consistency, ExpiryCondition, OnlyIf, PutMode, Reply,
-    Request, SetExpiry,
+    Change, CollectionRead, CollectionWrite, Consistency, ExpiryCondition, OnlyIf, OrderedWrite,
+    PutMode, Reply, Request, SetExpiry, Side,
 };
 use rand::RngExt;
 use rand::seq::IndexedRandom;
@@ -55,6 +55,8 @@ pub enum Command {
     IsMember,
     Add,
     Remove,
+    /// To a list, whose length is the state.
+    Push,
 }
 
 impl Command {
@@ -67,7 +69,7 @@ impl Command {
             Self::SetNx(value) => (yes(state.is_none()), state.or(Some(value))),
             Self::GetSet(value) => (state, Some(value)),
             Self::Del | Self::Remove => (yes(state.is_some()), None),
-            Self::Incr => (Some(state.unwrap_or(0) + 1), Some(state.unwrap_or(0) + 1)),
+            Self::Incr | Self::Push => (Some(state.unwrap_or(0) + 1), Some(state.unwrap_or(0) + 1)),
             Self::Expire | Self::IsMember => (yes(state.is_some()), state),
             Self::Add => (yes(state.is_none()), Some(0)),
         }
@@ -77,7 +79,7 @@ impl Command {
         matches!(self, Self::SetNx(_) | Self::GetSet(_) | Self::Incr)
     }
 
-    fn request(self, key: Bytes) -> Request {
+    pub fn request(self, key: Bytes) -> Request {
         let text = |value: i64| Bytes::from(value.to_string());
         let set = |value, only_if, is_swap| Change::Set {
             value: text(value),
@@ -111,6 +113,15 @@ impl Command {
                 let alter = CollectionWrite::Remove { elements };
                 return Request::Alter { key, kind, alter };
             }
+            Self::Push => {
+                let alter = CollectionWrite::Ordered(OrderedWrite::Push {
+                    side: Side::Last,
+                    items: vec![member],
+                    if_exists: false,
+                });
+                let kind = CollectionKind::List;
+                return Request::Alter { key, kind, alter };
+            }
             Self::SetNx(value) => set(value, OnlyIf::Absent, false),
             Self::GetSet(value) => set(value, OnlyIf::Always, true),
             Self::Incr => Change::Add {
@@ -138,6 +149,7 @@ impl Command {
             (_, Reply::Changed(changed)) => Some(changed.done.into()),
             (_, Reply::Number(count)) => Some(*count as i64),
             (_, Reply::Altered(altered)) => Some(altered.count as i64),
+            (_, Reply::Ordered(pushed)) => Some(pushed.length as i64),
             _ => panic!("{self:?} got {reply:?}"),
         })
     }

@@ -73,6 +73,7 @@ fn story(mutation: InjectedFault) -> (&'static str, Story) {
         | InjectedFault::KeepFirstRuns
         | InjectedFault::RepeatPushes
         | InjectedFault::StartWithoutFormerOwners
+        | InjectedFault::AwaitClosedLink
         | InjectedFault::ForgiveAtOnce
         | InjectedFault::KeepSuspicion
         | InjectedFault::ExcuseUnreachable
