@@ -7,6 +7,7 @@
 #[macro_use]
 mod messages;
 
+mod allocator;
 mod args;
 mod directory;
 mod failure;

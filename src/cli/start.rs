@@ -11,6 +11,7 @@ use netdb_server::ServerLimits;
 use netdb_server::scripts::make_room_for_scripts;
 use tokio::signal::unix::{SignalKind, signal};
 
+use super::allocator;
 use super::failure::{ExitContext, ExitError, Result};
 use super::listeners::{FurtherListeners, import_listener};
 use super::log::{self, FilterHandle, Log};
@@ -49,7 +50,9 @@ pub fn start(mut plan: StartSettings) -> Result<u8> {
     log::take_panics(log.clone());
     runtime::raise_open_files_limit();
     runtime::keep_files_private();
-    runtime::fit_pages_to_budget(&plan.config);
+    allocator::fit_to_budget(
+        (plan.config.memory_budget).unwrap_or_else(|| runtime::default_budget(false)),
+    );
     for warning in &plan.warnings {
         tracing::warn!("{warning}");
     }

@@ -26,9 +26,9 @@ mod switch;
 
 use std::path::Path;
 
-use netdb_config::{AddressError, Config, Endpoint, MEMORY_BUDGET_MIN};
-use netdb_runtime::fit_pages_to_budget;
+use netdb_config::{AddressError, Endpoint, MEMORY_BUDGET_MIN};
 
+use super::allocator;
 use super::args::{ImportArgs, LoginArg};
 use super::failure::Result;
 use super::remote::{endpoint, runtime};
@@ -50,10 +50,7 @@ const REDIS_PORT: u16 = 6379;
 /// If the cluster does not have all keys of the source in the end.
 pub fn import(node: &Endpoint, args: &ImportArgs) -> Result<u8> {
     // An import holds little, and huge pages would double its memory.
-    fit_pages_to_budget(&Config {
-        memory_budget: Some(MEMORY_BUDGET_MIN),
-        ..Config::default()
-    });
+    allocator::fit_to_budget(MEMORY_BUDGET_MIN);
     let runtime = runtime()?;
     let Some(url) = args.source.to_str().filter(|text| text.contains("://")) else {
         if args.with_settings {

@@ -36,22 +36,6 @@ const SCRIPT_MEMORY_MAX: u64 = 1024 * 1024 * 1024;
 /// Assumed if the machine does not report its memory. Any machine has this much today.
 const UNKNOWN: u64 = 4_000_000_000;
 
-/// Huge pages are allowed from this budget on, where the memory outside the budget can absorb their
-/// waste. Each thread and each size of allocation fills pages of 2 MB only in part: 60 MB in all
-/// during a restore.
-const HUGE_PAGES_BUDGET_MIN: u64 = 512 * 1024 * 1024;
-
-/// Disables transparent huge pages for this process if its node's memory budget is small. With a
-/// large budget they make reads faster.
-pub fn fit_pages_to_budget(config: &Config) {
-    let budget = config.memory_budget;
-    if budget.unwrap_or_else(|| default_budget(false)) < HUGE_PAGES_BUDGET_MIN {
-        // If the system refuses this, the node only takes more memory.
-        #[cfg(target_os = "linux")]
-        let _ = rustix::thread::disable_transparent_huge_pages(true);
-    }
-}
-
 /// The default memory budget for data.
 pub fn default_budget(is_in_memory: bool) -> u64 {
     let part = if is_in_memory {
