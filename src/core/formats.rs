@@ -25,7 +25,7 @@ pub struct Format {
 }
 
 /// A node's data directory: `store/FORMAT`. Opening a directory raises it to format 16, or to
-/// [`DIRECTORY_SLOTS`]. So no earlier program opens a directory that may have items of lists in
+/// [`DIRECTORY_SLOTS`]. So no earlier program opens a directory that may have values in
 /// pieces, or claims without their items in its log.
 pub const DIRECTORY: Format = Format {
     oldest: 4,
@@ -41,7 +41,7 @@ pub const DIRECTORY_SLOTS_EARLIER: [u64; 5] = [7, 9, 11, 13, 15];
 
 /// A record in the database of a data directory, or in a file beside it. The totals of a partition
 /// have format 7, with the weights of its data. Format 6 has other weights, and 1 to 5 have none. A
-/// row with an item in pieces has format 7 too.
+/// row with a value in pieces has format 7 too.
 pub const RECORD: Format = Format {
     newest: 7,
     ..only("record in a data directory", 1)

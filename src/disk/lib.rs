@@ -2,7 +2,7 @@
 //!
 //! The key of a record in the database is called its *place*. The keyspaces are:
 //! - `rows`: partition and key to row, in the order of keys. After all rows come the `pieces` of
-//!   long items.
+//!   long values.
 //! - `indexes`: partition, index and key.
 //! - `clock`: partition and actor to clock entry, and partition to the packed entries.
 //! - `marks`: partition and frozen actor, known replica, or "rebuilding".

@@ -1,25 +1,33 @@
-//! Long items of lists, which are stored apart from their rows, in pieces.
+//! Long values, which are stored apart from their rows, in pieces.
 //!
-//! A pop writes the row of its item again, with a claim. The pieces then stay as they are, so a pop
-//! needs no room for its item on a full disk. A checkpoint or a merge holds a record of each of its
-//! tables in memory, which is a piece and not a whole item.
+//! A checkpoint or a merge holds a record of each of its tables in memory, which is a piece and not a
+//! whole value. A pop writes the row of its item again, with a claim. The pieces then stay as they
+//! are, so a pop needs no room for its item on a full disk.
 //!
 //! The record of such a row has empty values, and lists the versions that are apart. Their pieces are
 //! numbered from 1. Number 0 repeats the list, so that a write finds the old pieces of a row without
-//! reading the row. For most rows, a filter says that there are none.
+//! reading the row. In a partition that has never had pieces, a write does not look.
+
+use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use netdb_core::clock::Dot;
-use netdb_core::object::{LONG_ITEM_BYTES, Row, Version};
+use netdb_core::object::{CollectionKind, LONG_ITEM_BYTES, Row, Version};
+use netdb_core::placement::PartitionId;
 use netdb_store::engine::EngineError;
+use parking_lot::Mutex;
 
-use crate::places::piece_place;
+use crate::places::{end_of, long_name, partition_place, piece_place, pieces_prefix};
 use crate::records::{WITH_PIECES, encode_as, encode_record, open_record};
 use crate::view::DatabaseView;
 use crate::writes::items::{DiskRecord, JournalItems};
 
 /// A piece fits an allocation of 64 KiB together with its place.
 const PIECE_BYTES: usize = 60 * 1024;
+
+/// Other values than items of lists are apart from this length on. A merge of a dozen tables then
+/// holds some megabytes, and shorter values are read with one lookup.
+pub(crate) const LONG_VALUE_BYTES: usize = 512 * 1024;
 
 /// The most bytes of a piece in a batch, besides its content and the place of its row.
 const BESIDE_PIECE_BYTES: usize = 64;
@@ -56,7 +64,7 @@ impl StoredRow {
         view: &DatabaseView,
         place: &[u8],
     ) -> Result<Row, EngineError> {
-        let damaged = || EngineError::Damaged("the pieces of an item do not fit its row");
+        let damaged = || EngineError::Damaged("the pieces of a value do not fit its row");
         let mut number = 0;
         for &(dot, length) in &self.apart {
             let mut value = Vec::new();
@@ -77,9 +85,39 @@ impl StoredRow {
     }
 }
 
-/// The versions of a list's item that are stored apart.
-pub(crate) fn long_versions(row: &Row) -> impl Iterator<Item = (Dot, &Version)> {
-    (row.versions.iter()).filter(|(_, version)| version.value.len() >= LONG_ITEM_BYTES)
+/// The versions of a row that are stored apart.
+pub(crate) fn long_versions<'a>(
+    key: &[u8],
+    row: &'a Row,
+) -> impl Iterator<Item = (Dot, &'a Version)> + use<'a> {
+    let long = if CollectionKind::List.is_of(key) {
+        LONG_ITEM_BYTES
+    } else {
+        LONG_VALUE_BYTES
+    };
+    (row.versions.iter()).filter(move |(_, version)| version.value.len() >= long)
+}
+
+/// For each partition, whether it may have pieces. That is found out at its first write.
+#[derive(Default)]
+pub(crate) struct PiecedPartitions(Mutex<BTreeMap<PartitionId, bool>>);
+
+impl PiecedPartitions {
+    /// Whether a partition may have pieces, if it `gets_some` now or has had any before.
+    pub(crate) fn note(&self, view: &DatabaseView, id: PartitionId, gets_some: bool) -> bool {
+        let known = self.0.lock().get(&id).copied();
+        let has_some = gets_some
+            || known.unwrap_or_else(|| {
+                let first = pieces_prefix(&partition_place(id));
+                let mut pieces = view.range(&view.keyspaces.rows, first.clone(), end_of(first));
+                pieces.next().is_some()
+            });
+        // A partition has one commit at a time, so no other has changed its entry meanwhile.
+        if known != Some(has_some) {
+            self.0.lock().insert(id, has_some);
+        }
+        has_some
+    }
 }
 
 /// The versions that have pieces for the row at `place`.
@@ -98,38 +136,42 @@ fn count_pieces(apart: &ValuesApart) -> usize {
     each.sum()
 }
 
-/// The write of one row of a list.
-pub(crate) struct ItemWrite<'a> {
+/// The write of one row that may have pieces.
+pub(crate) struct RowWrite<'a> {
     pub(crate) keyspace: u64,
     pub(crate) place: &'a [u8],
-    /// The whole name, if it is too long for the place.
-    pub(crate) name: Option<&'a Bytes>,
+    pub(crate) key: &'a Bytes,
     /// `None` removes the row.
     pub(crate) row: Option<&'a Row>,
     /// The versions that have pieces before this write.
     pub(crate) before: ValuesApart,
 }
 
-impl ItemWrite<'_> {
+impl RowWrite<'_> {
+    fn long_versions(&self) -> impl Iterator<Item = (Dot, &Version)> {
+        (self.row.into_iter()).flat_map(|row| long_versions(self.key, row))
+    }
+
     /// Adds the changes of the pieces. Also adds the record of the row if that has pieces, and returns
     /// whether it has.
     pub(crate) fn add_to(&self, items: &mut JournalItems) -> Result<bool, EngineError> {
-        let long = self.row.into_iter().flat_map(long_versions);
+        let long = self.long_versions();
         let apart = Vec::from_iter(long.map(|(dot, version)| (dot, version.value.len())));
-        // A dot never gets another value, so equal lists mean equal pieces.
-        if apart != self.before {
+        // The dot of an item never gets another value, so equal lists mean equal pieces. The entries
+        // of a log all have one dot.
+        if apart != self.before || !apart.is_empty() && !CollectionKind::List.is_of(self.key) {
             self.replace_pieces(items, &apart)?;
         }
         let Some(row) = self.row.filter(|_| !apart.is_empty()) else {
             return Ok(false);
         };
         let mut emptied = row.clone();
-        for (dot, version) in long_versions(row) {
+        for (dot, version) in self.long_versions() {
             let mut version = version.clone();
             version.value = Bytes::new();
             emptied.versions.insert(dot, version);
         }
-        let record = (self.name, emptied, apart);
+        let record = (long_name(self.key), emptied, apart);
         items.seal(self.keyspace, self.place, |out| {
             encode_as(WITH_PIECES, out, &record)
         })?;
@@ -151,7 +193,7 @@ impl ItemWrite<'_> {
             items.seal(keyspace, &place_of(0), |out| encode_record(apart, out))?;
             kept += 1;
         }
-        for (_, Version { value, .. }) in self.row.into_iter().flat_map(long_versions) {
+        for (_, Version { value, .. }) in self.long_versions() {
             for piece in value.chunks(PIECE_BYTES) {
                 let piece = value.slice_ref(piece);
                 items.seal(keyspace, &place_of(kept), |out| encode_record(&piece, out))?;

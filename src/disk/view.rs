@@ -9,6 +9,7 @@ use netdb_core::placement::PartitionId;
 use netdb_store::engine::EngineError;
 
 use super::gaps::Gaps;
+use super::pieces::PiecedPartitions;
 use super::places::{PARTITION_BYTES, actor_of, end_of, mark_of, partition_place, pieces_prefix};
 use super::records::open_record;
 use super::walk::{ScanSource, Walk};
@@ -58,6 +59,7 @@ pub(super) struct DatabaseView {
     /// Ranges that are known to be empty. A snapshot has its own set, because it still has records
     /// that were deleted later.
     pub(super) gaps: Arc<Gaps>,
+    pub(super) pieced: PiecedPartitions,
     /// The directory that an operator can repair; `None` for a temporary copy.
     pub(super) dir: Option<Arc<Path>>,
 }
@@ -70,6 +72,7 @@ impl DatabaseView {
             keyspaces,
             changes: RecentChanges::default(),
             gaps: Arc::default(),
+            pieced: PiecedPartitions::default(),
             dir: None,
         }
     }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use fjall::SeqNo;
 use netdb_core::clock::PackedEntries;
-use netdb_core::object::{CollectionKind, Row};
+use netdb_core::object::Row;
 use netdb_store::engine::{Batch, EngineError};
 use netdb_store::order::{OrderBlock, OrderRecord};
 use netdb_store::row_bytes;
@@ -15,7 +15,7 @@ use serde::Serialize;
 use super::items::{DiskRecord, JournalItems};
 use super::layer::LiveBlock;
 use crate::patches::PATCH;
-use crate::pieces::{ItemWrite, long_versions, stored_apart};
+use crate::pieces::{RowWrite, long_versions, stored_apart};
 use crate::places::{
     Mark, all_after, clock_place, end_of, first_after, index_place, long_name, mark_place,
     partition_place, pieces_prefix, row_place,
@@ -62,6 +62,10 @@ impl Numbered {
     }
 }
 
+fn has_pieces(key: &[u8], row: &Row) -> bool {
+    long_versions(key, row).next().is_some()
+}
+
 /// A batch that is being built.
 pub(crate) struct BatchBuilder<'a> {
     keyspaces: &'a Keyspaces,
@@ -74,9 +78,6 @@ pub(crate) struct BatchBuilder<'a> {
 impl<'a> BatchBuilder<'a> {
     /// Encodes `batches` as one journal batch. Their sums are added when the batch gets its number.
     pub(crate) fn of(view: &'a DatabaseView, batches: &'a [Batch]) -> Result<Self, EngineError> {
-        let has_pieces = |key: &[u8], row: &Row| {
-            CollectionKind::List.is_of(key) && long_versions(row).next().is_some()
-        };
         let rows = batches.iter().flat_map(|batch| &batch.rows);
         let bytes: usize = rows
             .filter_map(|(key, row)| Some((key, row.as_ref()?)))
@@ -186,18 +187,21 @@ impl<'a> BatchBuilder<'a> {
     }
 
     fn put_rows(&mut self, view: &DatabaseView, batch: &Batch) -> Result<(), EngineError> {
+        let mut written = (batch.rows.iter()).filter_map(|(key, row)| Some((key, row.as_ref()?)));
+        let gets_pieces = written.any(|(key, row)| has_pieces(key, row));
+        let may_have_pieces = view.pieced.note(view, batch.partition, gets_pieces);
         for (key, row) in &batch.rows {
             let place = row_place(batch.partition, key);
-            if CollectionKind::List.is_of(key) {
+            if may_have_pieces {
                 let before = (!batch.clear).then(|| stored_apart(view, &place));
-                let item = ItemWrite {
+                let write = RowWrite {
                     keyspace: self.keyspaces.rows.id(),
                     place: &place,
-                    name: long_name(key),
+                    key,
                     row: row.as_ref(),
                     before: before.transpose()?.unwrap_or_default(),
                 };
-                if item.add_to(&mut self.items)? {
+                if write.add_to(&mut self.items)? {
                     continue;
                 }
             }
