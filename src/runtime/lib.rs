@@ -134,12 +134,12 @@ pub use profile::NodeProfile;
 pub use requests::batch::RequestBatch;
 pub use requests::delivery::ItemDelivery;
 pub use requests::long_commands::UnderWay;
-pub use requests::pop_load::PopRoom;
 pub use requests::replicas::{Goal, ProgressError, Reached};
 #[cfg(feature = "testing")]
 pub use requests::stand_in::StandIn;
 pub use requests::system::{SystemData, SystemReach, system_key, system_names};
 pub use requests::tokens::{AfterError, NoContext, TokenError};
+pub use requests::transit::TransitRoom;
 pub use requests::wait_queue::InQueue;
 pub use requests::{Requests, Submitted, failure, reply_of};
 pub use session::{CausalSession, LastDecision, StepsPermit};

@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::sleep;
 
-use super::pop_load::{PopRoom, PopShare};
+use super::transit::{TransitRoom, TransitShare};
 use super::{OwnedRequests, Requests, Submitted};
 
 /// The pause before a failed report is repeated: about the time that a new primary needs.
@@ -35,7 +35,7 @@ pub struct ItemDelivery {
     is_delivered: bool,
     /// The time before the pop.
     began: Now,
-    share: PopShare,
+    share: TransitShare,
 }
 
 impl Requests<'_> {
@@ -61,13 +61,13 @@ impl Requests<'_> {
 
     /// Whether there is memory for a pop from a stored key. Without a primary the
     /// pop may always begin, so that its client gets the error in time.
-    pub fn may_pop(self, key: &[u8], room: PopRoom) -> bool {
+    pub fn may_pop(self, key: &[u8], room: TransitRoom) -> bool {
         self.path.pops.has_room(key, room, Instant::now())
             || self.lacks_primary_of(self.keyspace().partition_of(key))
     }
 
     /// Waits until a pop from a stored key [may begin](Self::may_pop). Cancel-safe.
-    pub async fn await_pop(self, key: &[u8], room: impl Fn() -> PopRoom) {
+    pub async fn await_pop(self, key: &[u8], room: impl Fn() -> TransitRoom) {
         self.path.pops.wait(key, || self.may_pop(key, room())).await;
     }
 

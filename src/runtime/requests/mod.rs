@@ -8,11 +8,11 @@ pub(crate) mod batch;
 pub(crate) mod delivery;
 mod keys;
 pub(crate) mod long_commands;
-pub(crate) mod pop_load;
 mod quorum_read;
 pub(crate) mod replicas;
 pub(crate) mod system;
 pub(crate) mod tokens;
+pub(crate) mod transit;
 pub(crate) mod wait_queue;
 
 #[cfg(feature = "testing")]
@@ -41,7 +41,7 @@ use crate::settings::LiveSettings;
 use crate::system::tasks::Tasks;
 use batch::RequestBatch;
 use delivery::WaitingReports;
-use pop_load::PopLoad;
+use transit::TransitLoad;
 use wait_queue::Crowds;
 
 /// What all requests of one node share.
@@ -56,7 +56,7 @@ pub(crate) struct RequestPath {
     waiters: Waiters,
     crowds: Crowds,
     reports: WaitingReports,
-    pops: PopLoad,
+    pops: TransitLoad,
 }
 
 impl RequestPath {
@@ -81,7 +81,7 @@ impl RequestPath {
             waiters: Waiters::default(),
             crowds: Crowds::default(),
             reports: WaitingReports::default(),
-            pops: PopLoad::default(),
+            pops: TransitLoad::default(),
         }
     }
 

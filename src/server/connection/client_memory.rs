@@ -31,7 +31,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use netdb_resp::{ARG_OVERHEAD_BYTES, BULK_BYTES_MAX_DEFAULT};
-use netdb_runtime::PopRoom;
+use netdb_runtime::TransitRoom;
 use parking_lot::Mutex;
 use tokio::sync::OwnedMutexGuard;
 use tokio::time::{Instant, sleep};
@@ -188,9 +188,9 @@ impl ClientMemory {
 
     /// The memory for popped items. The items of one key may take as much as the pool. Like long
     /// replies, they leave the part `SPARED_PART` to others.
-    pub(crate) fn room_for_pops(&self) -> PopRoom {
+    pub(crate) fn room_for_pops(&self) -> TransitRoom {
         let bytes_max = self.bytes_max();
-        PopRoom {
+        TransitRoom {
             bytes: bytes_max / POOL_PART,
             is_short: self.bytes() > bytes_max - bytes_max / SPARED_PART,
         }

@@ -32,7 +32,7 @@ const LOOK_AGAIN: Duration = Duration::from_millis(20);
 
 /// The memory that a server has for popped items.
 #[derive(Clone, Copy, Debug)]
-pub struct PopRoom {
+pub struct TransitRoom {
     /// The bytes that the long items of one key may take.
     pub bytes: usize,
     /// Whether the memory for clients is so short that only one long item may be unread.
@@ -40,13 +40,13 @@ pub struct PopRoom {
 }
 
 /// The pops under way, and the long items that clients have not read.
-pub(super) struct PopLoad {
-    lanes: Box<[PopLane]>,
+pub(super) struct TransitLoad {
+    lanes: Box<[TransitLane]>,
     unread: AtomicUsize,
 }
 
 #[derive(Default)]
-struct PopLane {
+struct TransitLane {
     state: Mutex<LaneState>,
     /// Waiting pops queue here, in the order of their arrival.
     entrance: tokio::sync::Mutex<()>,
@@ -62,17 +62,17 @@ struct LaneState {
     unread: Vec<(Instant, usize)>,
 }
 
-/// One pop's share of the load, until it is [ended](PopLoad::end).
+/// One pop's share of the load, until it is [ended](TransitLoad::end).
 #[derive(Clone, Copy, Debug)]
-pub(super) struct PopShare {
+pub(super) struct TransitShare {
     lane: usize,
     answer: Option<(Instant, usize)>,
 }
 
-impl Default for PopLoad {
+impl Default for TransitLoad {
     fn default() -> Self {
         Self {
-            lanes: (0..LANES).map(|_| PopLane::default()).collect(),
+            lanes: (0..LANES).map(|_| TransitLane::default()).collect(),
             unread: AtomicUsize::new(0),
         }
     }
@@ -82,14 +82,14 @@ fn lane_of(key: &[u8]) -> usize {
     xxh3_64(key) as usize % LANES
 }
 
-impl PopLoad {
-    pub(super) fn begin(&self, key: &[u8]) -> PopShare {
+impl TransitLoad {
+    pub(super) fn begin(&self, key: &[u8]) -> TransitShare {
         let lane = lane_of(key);
         self.lanes[lane].state.lock().unanswered += 1;
-        PopShare { lane, answer: None }
+        TransitShare { lane, answer: None }
     }
 
-    pub(super) fn answer(&self, share: &mut PopShare, bytes: usize, now: Instant) {
+    pub(super) fn answer(&self, share: &mut TransitShare, bytes: usize, now: Instant) {
         let (lane, answer) = (&self.lanes[share.lane], (now, bytes));
         let mut state = lane.state.lock();
         state.unanswered -= 1;
@@ -102,7 +102,7 @@ impl PopLoad {
         lane.eased.notify_one();
     }
 
-    pub(super) fn end(&self, share: PopShare) {
+    pub(super) fn end(&self, share: TransitShare) {
         let lane = &self.lanes[share.lane];
         match share.answer {
             None => lane.state.lock().unanswered -= 1,
@@ -118,7 +118,7 @@ impl PopLoad {
         lane.eased.notify_one();
     }
 
-    pub(super) fn has_room(&self, key: &[u8], room: PopRoom, now: Instant) -> bool {
+    pub(super) fn has_room(&self, key: &[u8], room: TransitRoom, now: Instant) -> bool {
         let state = self.lanes[lane_of(key)].state.lock();
         let expected = match state.last {
             Some((_, bytes @ LONG_BYTES..)) => bytes,
@@ -148,20 +148,20 @@ impl PopLoad {
 mod tests {
     use super::*;
 
-    const ROOM: PopRoom = PopRoom {
+    const ROOM: TransitRoom = TransitRoom {
         bytes: 20_000_000,
         is_short: false,
     };
 
     /// Begins pops until one has to wait, or there are a hundred.
-    fn begun(load: &PopLoad, room: PopRoom, now: Instant) -> Vec<PopShare> {
+    fn begun(load: &TransitLoad, room: TransitRoom, now: Instant) -> Vec<TransitShare> {
         let begin = |_| load.has_room(b"q", room, now).then(|| load.begin(b"q"));
         (0..100).map_while(begin).collect()
     }
 
     #[test]
     fn only_a_few_pops_begin_until_the_items_are_known_to_be_short() {
-        let (load, now) = (PopLoad::default(), Instant::now());
+        let (load, now) = (TransitLoad::default(), Instant::now());
         let mut first = begun(&load, ROOM, now);
         assert_eq!(first.len(), 2);
         load.answer(&mut first[0], 100, now);
@@ -171,12 +171,12 @@ mod tests {
 
     #[test]
     fn a_client_that_does_not_read_stops_others_only_while_memory_is_short() {
-        let (load, now) = (PopLoad::default(), Instant::now());
+        let (load, now) = (TransitLoad::default(), Instant::now());
         let mut unread = load.begin(b"q");
         load.answer(&mut unread, 15_000_000, now);
         assert!(!load.has_room(b"q", ROOM, now));
         let later = now + READER_PATIENCE;
-        let short = PopRoom {
+        let short = TransitRoom {
             is_short: true,
             ..ROOM
         };
