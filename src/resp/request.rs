@@ -92,7 +92,7 @@ pub enum Excess {
 }
 
 /// The result of a [`RequestDecoder`].
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Decoded {
     /// A command, with at least one argument.
     Command(Vec<Bytes>),
@@ -187,6 +187,11 @@ impl RequestDecoder {
             Some(excess) => Decoded::Refused(args, excess),
             None => Decoded::Command(args),
         }))
+    }
+
+    /// Refuses the command that is being read after all, because there is no memory for it.
+    pub fn refuse(&mut self) {
+        self.excess.get_or_insert(Excess::Memory);
     }
 
     /// Whether the buffer begins with a command, and not with the rest of one.

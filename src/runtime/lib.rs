@@ -139,7 +139,7 @@ pub use requests::replicas::{Goal, ProgressError, Reached};
 pub use requests::stand_in::StandIn;
 pub use requests::system::{SystemData, SystemReach, system_key, system_names};
 pub use requests::tokens::{AfterError, NoContext, TokenError};
-pub use requests::transit::TransitRoom;
+pub use requests::transit::{LONG_VALUE_BYTES, TransitLoad, TransitRoom, TransitShare};
 pub use requests::wait_queue::InQueue;
 pub use requests::{Requests, Submitted, failure, reply_of};
 pub use session::{CausalSession, LastDecision, StepsPermit};

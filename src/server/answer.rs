@@ -41,6 +41,21 @@ impl Answer {
         matches!(self, Self::Value(value) if value.is_null())
     }
 
+    /// About how many bytes its strings have.
+    pub(crate) fn bytes(&self) -> usize {
+        fn of(value: &Value) -> usize {
+            match value {
+                Value::Array(items) => items.iter().map(of).sum(),
+                Value::Map(pairs) => pairs.iter().map(|(_, value)| of(value)).sum(),
+                value => value.as_bytes().map_or(0, <[u8]>::len),
+            }
+        }
+        match self {
+            Self::Value(value) => of(value),
+            Self::Encoded(reply) => reply.len(),
+        }
+    }
+
     /// The value that a client of this protocol would decode.
     pub(crate) fn into_value(self, protocol: Protocol) -> Result<Value, Failure> {
         match self {

@@ -107,7 +107,8 @@ async fn there_is_only_so_much_memory_for_clients() {
 async fn unread_answers_leave_no_room_for_others() {
     let server = Server::start(ServerLimits {
         memory_bytes_max: 20_000_000,
-        stall: Duration::from_millis(500),
+        // Longer than the second reply waits for the first.
+        stall: Duration::from_secs(4),
         ..ServerLimits::default()
     })
     .await;

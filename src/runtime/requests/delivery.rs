@@ -4,6 +4,7 @@
 //! with later decisions, and the reports of one key become one request.
 
 use std::mem;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -15,7 +16,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::sleep;
 
-use super::transit::{TransitRoom, TransitShare};
+use super::transit::{TransitLoad, TransitRoom, TransitShare};
 use super::{OwnedRequests, Requests, Submitted};
 
 /// The pause before a failed report is repeated: about the time that a new primary needs.
@@ -38,7 +39,12 @@ pub struct ItemDelivery {
     share: TransitShare,
 }
 
-impl Requests<'_> {
+impl<'a> Requests<'a> {
+    /// The long values that are on their way between this node and its clients.
+    pub fn transit(self) -> &'a Arc<TransitLoad> {
+        &self.path.transit
+    }
+
     /// Begins the delivery of items from a stored key.
     pub fn delivery(
         self,
@@ -48,7 +54,7 @@ impl Requests<'_> {
     ) -> ItemDelivery {
         ItemDelivery {
             requests: self.detach(),
-            share: self.path.pops.begin(&key),
+            share: self.path.transit.begin(&key),
             consistency,
             key,
             kind,
@@ -62,13 +68,16 @@ impl Requests<'_> {
     /// Whether there is memory for a pop from a stored key. Without a primary the
     /// pop may always begin, so that its client gets the error in time.
     pub fn may_pop(self, key: &[u8], room: TransitRoom) -> bool {
-        self.path.pops.has_room(key, room, Instant::now())
+        self.path.transit.has_room(key, room, Instant::now())
             || self.lacks_primary_of(self.keyspace().partition_of(key))
     }
 
     /// Waits until a pop from a stored key [may begin](Self::may_pop). Cancel-safe.
     pub async fn await_pop(self, key: &[u8], room: impl Fn() -> TransitRoom) {
-        self.path.pops.wait(key, || self.may_pop(key, room())).await;
+        self.path
+            .transit
+            .wait(key, || self.may_pop(key, room()))
+            .await;
     }
 
     /// Sends the reports that wait.
@@ -130,10 +139,7 @@ impl ItemDelivery {
 
     /// Notes the `rows` that the pop has claimed, and the `bytes` of their items.
     pub fn of(mut self, rows: Vec<Bytes>, bytes: usize) -> Self {
-        self.requests
-            .path
-            .pops
-            .answer(&mut self.share, bytes, Instant::now());
+        self.share.measure(bytes, Instant::now());
         self.rows = rows;
         self
     }
@@ -189,7 +195,6 @@ impl ItemDelivery {
 impl Drop for ItemDelivery {
     fn drop(&mut self) {
         let path = &self.requests.path;
-        path.pops.end(self.share);
         if self.rows.is_empty() {
             return path.node.decisions().claims().close_ticket(self.ticket);
         }

@@ -56,7 +56,7 @@ pub(crate) struct RequestPath {
     waiters: Waiters,
     crowds: Crowds,
     reports: WaitingReports,
-    pops: TransitLoad,
+    transit: Arc<TransitLoad>,
 }
 
 impl RequestPath {
@@ -81,7 +81,7 @@ impl RequestPath {
             waiters: Waiters::default(),
             crowds: Crowds::default(),
             reports: WaitingReports::default(),
-            pops: TransitLoad::default(),
+            transit: Arc::default(),
         }
     }
 

@@ -327,6 +327,11 @@ impl Account {
         fits
     }
 
+    /// The bytes that are reserved for the command that is being read.
+    pub(super) fn reading(&self) -> usize {
+        self.reading
+    }
+
     /// Whether memory is reserved for a command that is being read.
     pub(super) fn is_reading(&self) -> bool {
         self.reading > 0

@@ -66,30 +66,6 @@ fn may_write(context: &Context<'_>, command: &[Bytes]) -> bool {
     row.is(CommandFlags::WRITE | CommandFlags::SPREADS)
 }
 
-/// The stored key of a pop from a list, if the pop must wait for memory. A pop behind pending
-/// decisions does not wait, because the pipeline bounds their number.
-pub(super) fn pop_without_room(
-    context: &Context<'_>,
-    decoded: &Decoded,
-    replies: &Replies,
-) -> Option<Bytes> {
-    let Decoded::Command(command) = decoded else {
-        return None;
-    };
-    let is = |name: &[u8]| command[0].eq_ignore_ascii_case(name);
-    let key = match command.as_slice() {
-        [_, key, ..] if is(b"lpop") || is(b"rpop") => key,
-        [_, _, key, ..] if is(b"lmpop") => key,
-        _ => return None,
-    };
-    if replies.is_blocked() || context.session.transaction.is_queueing() {
-        return None;
-    }
-    let key = context.stored_key(key.clone());
-    let room = context.shared.client_memory.room_for_pops();
-    (!context.node.requests().may_pop(&key, room)).then_some(key)
-}
-
 /// Whether a command may begin although `replies` are blocked. If so, the caller must run it,
 /// because the pipeline has admitted it.
 pub(super) fn follows(context: &Context<'_>, decoded: &mut Decoded, replies: &mut Replies) -> bool {

@@ -8,6 +8,7 @@
 //! - output: while more than `OUTPUT_PAUSE_BYTES` are unsent no command is executed, so there is at
 //!   most that and one more reply; further input waits in the `backlog`, which counts as the
 //!   client's memory, and allows a little more output;
+//! - long values: those of all connections take turns (`transit`);
 //! - pending decisions: those of one burst, and fewer if their replies may be long
 //!   (`primary::pipeline`);
 //! - other tasks' time: after `BURST_MAX` commands or messages, together or one by one, the task
@@ -34,6 +35,7 @@ mod pipeline_keys;
 pub(super) mod ports;
 pub mod replies;
 pub(super) mod session;
+mod transit;
 pub(super) mod unblocker;
 pub(super) mod waiting;
 
@@ -62,10 +64,11 @@ use crate::transaction::exec;
 use crate::transaction::exec_lock::ALONE_PAUSE;
 use backlog::Backlog;
 use client_memory::{Account, AnswerAccount, SessionMemory};
-use decoded::{answer, follows, is_bare_multi, pause_for, pop_without_room, resolve_name};
+use decoded::{answer, follows, is_bare_multi, pause_for, resolve_name};
 use lookahead::{Lookahead, PIPELINE_BYTES_MIN};
 use pause::PauseScope;
 use replies::Replies;
+use transit::{Lane, Transit};
 use waiting::{Disconnect, closed, linger, messages, read_now, ready, write};
 
 /// Commands that one client may execute, or messages that it gets, before other clients are served:
@@ -91,8 +94,8 @@ enum Rest {
     Paused(PauseScope),
     /// A command that waits until it may send to other nodes.
     Sends,
-    /// A pop from this stored key that waits for memory.
-    Pops(Bytes),
+    /// A command that waits for the long values before it.
+    InLane(Lane),
 }
 
 /// A client's connection and all its state.
@@ -123,6 +126,7 @@ pub(super) struct Connection {
     /// The client memory of answers that have come from primaries while the connection waits for
     /// later ones.
     answers: Arc<Mutex<Account>>,
+    transit: Transit,
     /// The client memory that the causal session takes.
     session_memory: SessionMemory,
     /// Commands and messages since other tasks could last run.
@@ -167,6 +171,7 @@ impl Connection {
             idle: shared.settings.idle(),
             account: shared.client_memory.account(),
             answers,
+            transit: Transit::default(),
             session_memory: shared.client_memory.keep(),
             shared,
             input,
@@ -236,11 +241,14 @@ impl Connection {
             if let Some(pieces) = self.session.download.take() {
                 return self.send_all(pieces).await;
             }
+            self.transit
+                .measure(&self.node, self.replies.pending_bytes());
             let mail = self.take_messages();
             self.write()?;
             let unsent = self.unsent();
             self.account.answered(unsent + self.backlog.bytes());
             self.answers.lock().answered(0);
+            self.transit.release(self.account.is_reading(), unsent);
             self.keep_causal_session();
             if unsent == 0
                 && let Some(end) = self.end.take()
@@ -261,7 +269,12 @@ impl Connection {
                 _ if goes_on => {}
                 Rest::Paused(scope) if may_go_on => self.sit_out(scope, unsent > 0).await?,
                 Rest::Sends if may_go_on => self.await_sending().await?,
-                Rest::Pops(key) if may_go_on => self.await_pop(&key, unsent > 0).await?,
+                // Keep writing: others may be waiting for this client to read the end of its value.
+                Rest::InLane(_) if may_go_on && unsent > 0 => self.wait(false).await?,
+                Rest::InLane(lane) if may_go_on => self.await_lane(lane).await?,
+                _ if may_go_on && self.transit.has_unadmitted() => {
+                    self.await_lane(Lane::Requests).await?;
+                }
                 _ => self.wait(may_go_on).await?,
             }
         }
@@ -438,7 +451,7 @@ impl Connection {
     /// Executes the commands in the input, within the bounds of a burst.
     fn execute_input(&mut self, is_aside: bool) -> Rest {
         let (mut executed, mut looked_at) = (0, 0_usize);
-        let replies = &mut self.replies;
+        let (replies, transit) = (&mut self.replies, &mut self.transit);
         let mut context = Context::new(&self.node, &self.shared, &mut self.session);
         let rest = loop {
             if self.end.is_some() {
@@ -459,9 +472,8 @@ impl Connection {
                 let ahead = self.lookahead.look(&context, &self.decoder, &self.input);
                 looked_at = executed.saturating_add(ahead);
             }
-            let is_stranger = context.session.identity.is_none();
-            self.decoder.restrict(is_stranger);
-            let admit = |bytes| self.account.admit(bytes);
+            self.decoder.restrict(context.session.identity.is_none());
+            let admit = |bytes| transit.admit(&mut self.account, bytes);
             let next = match (self.held.take(), self.held_error.take()) {
                 (None, None) => {
                     let mut next = self.decoder.decode_within(&mut self.input, admit);
@@ -474,7 +486,8 @@ impl Connection {
             match next {
                 Ok(None) => break Rest::NeedsInput,
                 Ok(Some(mut decoded)) => {
-                    let held_for = wait_before(&context, &decoded, replies).or_else(|| {
+                    let held_for = wait_before(&context, &decoded, replies, transit);
+                    let held_for = held_for.or_else(|| {
                         let waits = is_running
                             && is_bare_multi(&decoded, &self.decoder, &self.input)
                             || replies.is_blocked() && !follows(&context, &mut decoded, replies);
@@ -488,7 +501,12 @@ impl Connection {
                         exec::detach(&mut context, replies);
                     }
                     self.account.read();
+                    let repeatable = transit.begin(&context, &decoded, replies);
                     self.end = answer(&mut context, decoded, self.name_refusal.take(), replies);
+                    self.held = transit.take_back(&context, repeatable, replies);
+                    if self.held.is_some() {
+                        break Rest::InLane(Lane::Reads);
+                    }
                     executed += 1;
                 }
                 Err(error) if is_running => {
@@ -638,17 +656,19 @@ impl Connection {
         }
     }
 
-    /// Waits until the held pop may begin, or something can be sent. The pop of a client that has gone
-    /// waits too, because commands behind it must still run.
-    async fn await_pop(&mut self, key: &[u8], has_output: bool) -> Result<(), Disconnect> {
-        // Keep writing: other pops may be waiting for this client to read the end of its item.
-        if has_output {
-            return self.wait(false).await;
+    /// Waits until the held command may begin, or the long request may be read. The command of a client
+    /// that has gone waits too, because commands behind it must still run.
+    async fn await_lane(&mut self, lane: Lane) -> Result<(), Disconnect> {
+        let entering = (self.transit).enter(&self.node, &self.shared.client_memory, lane);
+        let entered = self.session.record.stop().run_until_cancelled(entering);
+        entered.await.ok_or(Disconnect::Stopped)?;
+        if let Some(bytes) = self.transit.take_admitted()
+            && !self.account.admit(bytes)
+        {
+            self.decoder.refuse();
         }
-        let room = || self.shared.client_memory.room_for_pops();
-        let popping = self.node.requests().await_pop(key, room);
-        let ready = self.session.record.stop().run_until_cancelled(popping);
-        ready.await.ok_or(Disconnect::Stopped)
+        self.active_at = Instant::now();
+        Ok(())
     }
 
     /// Frees empty buffers: most of ten thousand connections are idle. Shows the others to
@@ -757,7 +777,12 @@ impl Connection {
 }
 
 /// What a command waits for before it begins, besides the earlier commands of its connection.
-fn wait_before(context: &Context<'_>, decoded: &Decoded, replies: &Replies) -> Option<Rest> {
+fn wait_before(
+    context: &Context<'_>,
+    decoded: &Decoded,
+    replies: &Replies,
+    transit: &mut Transit,
+) -> Option<Rest> {
     if let Some(scope) = pause_for(context, decoded) {
         Some(Rest::Paused(scope))
     } else if waits_to_send(context, decoded) {
@@ -765,7 +790,9 @@ fn wait_before(context: &Context<'_>, decoded: &Decoded, replies: &Replies) -> O
     } else if matches!(decoded, Decoded::Command(words) if may_overtake_forwarded(context, words)) {
         Some(Rest::MayHaveMore)
     } else {
-        pop_without_room(context, decoded, replies).map(Rest::Pops)
+        transit
+            .full_lane(context, decoded, replies)
+            .map(Rest::InLane)
     }
 }
 

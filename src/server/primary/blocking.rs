@@ -45,6 +45,11 @@ pub trait Attempt: Send + 'static {
     /// nothing.
     fn run(&mut self, called: usize) -> impl Future<Output = Result<Answer, Failure>> + Send;
 
+    /// Whether an attempt is a pop, which only claims its item until the client has it.
+    fn only_claims(&self) -> bool {
+        false
+    }
+
     /// Called when the client has found nothing, and begins to wait.
     fn begin_to_wait(&mut self) {}
 
@@ -95,7 +100,7 @@ pub fn block<A: Attempt>(
     // An ACL refusal is logged as one of the connection, not of a script.
     driver.session_mut().is_scripted = false;
     let (id, database) = (client.id(), context.session.database);
-    let partitions = partitions_of(context, &attempt);
+    let (keys, partitions) = stored_keys_of(context, &attempt);
     let enqueue = move |attempt: &A| node.requests().enqueue(id, database, attempt.keys(), kind);
     let mut queues: Option<InQueue> = A::IS_ORDERED.then(|| enqueue(&attempt));
     let work = async move {
@@ -117,7 +122,9 @@ pub fn block<A: Attempt>(
                 let end = deadline.filter(|_| attempt.may_give_up());
                 let asked = partitions.get(key..=key).filter(|_| A::IS_ORDERED);
                 let end = until_stranded(driver.node(), asked.unwrap_or(&partitions), end);
-                let Some(result) = before(end, attempt.run(key)).await else {
+                let Some(result) =
+                    before(end, run_in_turn(&driver, &mut attempt, &keys, key)).await
+                else {
                     break;
                 };
                 match result {
@@ -177,12 +184,37 @@ fn outlasts(attempt: &impl Attempt, failure: &Failure) -> bool {
     failure.code().is_passing() && attempt.outlasts(failure.code())
 }
 
-/// The partition of each key of an attempt.
-fn partitions_of(context: &Context<'_>, attempt: &impl Attempt) -> Vec<PartitionId> {
+/// The stored keys of an attempt, and the partition of each.
+fn stored_keys_of(context: &Context<'_>, attempt: &impl Attempt) -> (Vec<Bytes>, Vec<PartitionId>) {
     let keyspace = context.node.requests().keyspace();
     let keys = attempt.keys().into_iter();
-    keys.map(|(key, _)| keyspace.partition_of(&context.stored_key(key)))
-        .collect()
+    let stored = keys.map(|(key, _)| context.stored_key(key));
+    stored
+        .map(|key| (key.clone(), keyspace.partition_of(&key)))
+        .unzip()
+}
+
+/// Makes an attempt when the long values of its stored key leave memory for another.
+async fn run_in_turn(
+    driver: &Driver,
+    attempt: &mut impl Attempt,
+    keys: &[Bytes],
+    called: usize,
+) -> Result<Answer, Failure> {
+    let (requests, key) = (
+        driver.node().requests(),
+        keys.get(called).map_or(&[][..], |key| key),
+    );
+    let memory = &driver.shared().client_memory;
+    requests.await_pop(key, || memory.room_for_pops()).await;
+    // The delivery of a claimed item has a share of its own.
+    let share = (!attempt.only_claims()).then(|| requests.transit().begin(key));
+    let answer = attempt.run(called).await?;
+    if let Some(mut share) = share {
+        share.measure(answer.bytes(), Instant::now().into_std());
+        driver.session().outbox.hold(share);
+    }
+    Ok(answer)
 }
 
 /// The output of `work`, unless the `end` comes first.

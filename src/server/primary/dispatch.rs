@@ -130,14 +130,6 @@ struct BlockedPop {
     moves: Vec<BlockedMove>,
 }
 
-impl BlockedPop {
-    /// Whether the command is a pop, which only claims its item until the client has it. A move
-    /// takes the item for good.
-    fn only_claims(&self) -> bool {
-        self.call.row.atomic.is_none()
-    }
-}
-
 impl Attempt for BlockedPop {
     const IS_ORDERED: bool = true;
 
@@ -146,15 +138,13 @@ impl Attempt for BlockedPop {
     }
 
     async fn run(&mut self, called: usize) -> Result<Answer, Failure> {
-        let key = self.keys.get(called).cloned();
-        if let Some(key) = key.clone().filter(|_| self.only_claims()) {
-            let key = self.call.driver.context().stored_key(key);
-            let (node, shared) = (self.call.driver.node(), self.call.driver.shared());
-            let room = || shared.client_memory.room_for_pops();
-            node.requests().await_pop(&key, room).await;
-        }
-        self.call.driver.session_mut().called_for = key;
+        self.call.driver.session_mut().called_for = self.keys.get(called).cloned();
         self.call.run(attempt).await
+    }
+
+    /// A move takes its item for good.
+    fn only_claims(&self) -> bool {
+        self.call.row.atomic.is_none()
     }
 
     fn begin_to_wait(&mut self) {

@@ -3,7 +3,7 @@
 
 use std::collections::VecDeque;
 
-use netdb_runtime::ItemDelivery;
+use netdb_runtime::{ItemDelivery, LONG_VALUE_BYTES, TransitShare};
 use parking_lot::Mutex;
 
 /// Deliveries in the order of their replies. The bound of unsent output bounds them too.
@@ -17,11 +17,17 @@ struct Unwritten {
     /// The earlier deliveries, each with the value that `written` will have when its reply is sent.
     waiting: VecDeque<(usize, ItemDelivery)>,
     written: usize,
+    /// The share of the last reply to a blocking command, until most of that reply is sent.
+    share: Option<TransitShare>,
 }
 
 impl ItemOutbox {
     pub fn add(&self, deliveries: Vec<ItemDelivery>) {
         self.0.lock().new.extend(deliveries);
+    }
+
+    pub(crate) fn hold(&self, share: TransitShare) {
+        self.0.lock().share = Some(share);
     }
 
     /// Returns the items of the last command to their place: it gets another reply.
@@ -37,7 +43,9 @@ impl ItemOutbox {
             new,
             waiting,
             written,
+            share,
         } = &mut *self.0.lock();
+        share.take_if(|_| left < LONG_VALUE_BYTES);
         waiting.extend(new.drain(..).map(|delivery| (*written + output, delivery)));
         *written += output - left;
         let done = waiting.partition_point(|(end, _)| !held_back && end <= written);

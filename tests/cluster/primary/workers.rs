@@ -1,7 +1,7 @@
 //! Workers on several nodes: blocking pops, the hand-over of items, counters and scripts.
 
 use std::collections::BTreeSet;
-use std::io::{BufRead, BufReader, Write};
+use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
 use std::thread;
 
@@ -367,6 +367,50 @@ fn pops_of_long_jobs_wait_for_the_clients_before_them() {
             scope.spawn(move || assert!(sent.lines(lines).ends_with(job)));
         }
     });
+}
+
+/// Fifty such clients once got a node in a container of 256 MiB killed.
+#[test]
+fn long_requests_and_replies_wait_for_the_clients_before_them() {
+    const CLIENTS: usize = 20;
+    const JOB_BYTES: usize = 10_000_000;
+    let mut cluster = Cluster::new();
+    let node = cluster.add_with(&["--client-memory", "160MB"]);
+    let job = "j".repeat(JOB_BYTES);
+    let head = format!("*3\r\n$3\r\nSET\r\n$3\r\njob\r\n${JOB_BYTES}\r\n");
+    let set = (head.as_str(), format!("{job}\r\n"), "+OK\r\n".to_owned());
+    let long_reply = format!("${JOB_BYTES}\r\n{job}\r\n");
+    let reads = [
+        "GET job\r\n",
+        "EVAL \"return redis.call('GET', 'job')\" 0\r\n",
+    ];
+    let reads = reads.map(|read| (read, String::new(), long_reply.clone()));
+    for (head, rest, reply) in [set].iter().chain(&reads) {
+        // All commands begin before any ends. Together they have more than the memory for clients.
+        let clients = Vec::from_iter((0..CLIENTS).map(|_| {
+            let mut stream = TcpStream::connect(node.ports.client).unwrap();
+            stream.set_read_timeout(Some(LATER)).unwrap();
+            stream
+                .write_all(format!("PING\r\n{head}").as_bytes())
+                .unwrap();
+            stream.read_exact(&mut [0; b"+PONG\r\n".len()]).unwrap();
+            stream
+        }));
+        assert_eq!(node.get("short"), Ok(None));
+        thread::scope(|scope| {
+            for mut stream in clients {
+                scope.spawn(move || {
+                    stream.write_all(rest.as_bytes()).unwrap();
+                    let mut got = vec![0; reply.len()];
+                    let (first, others) = got.split_at_mut(1);
+                    stream.read_exact(first).unwrap();
+                    assert_ne!(first, b"-", "{head}");
+                    stream.read_exact(others).unwrap();
+                    assert!(got == reply.as_bytes(), "{head}");
+                });
+            }
+        });
+    }
 }
 
 #[test]
