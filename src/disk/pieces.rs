@@ -15,7 +15,7 @@ use netdb_core::clock::Dot;
 use netdb_core::object::{CollectionKind, LONG_ITEM_BYTES, Row, Version};
 use netdb_core::placement::PartitionId;
 use netdb_store::engine::EngineError;
-use parking_lot::Mutex;
+use parking_lot::{Condvar, Mutex};
 
 use crate::places::{end_of, long_name, partition_place, piece_place, pieces_prefix};
 use crate::records::{WITH_PIECES, encode_as, encode_record, open_record};
@@ -67,6 +67,7 @@ impl StoredRow {
         let damaged = || EngineError::Damaged("the pieces of a value do not fit its row");
         let mut number = 0;
         for &(dot, length) in &self.apart {
+            let _turn = (length >= LONG_VALUE_BYTES).then(|| view.long_reads.begin(view, length));
             let mut value = Vec::new();
             value.try_reserve_exact(length).map_err(|_| damaged())?;
             for _ in 0..length.div_ceil(PIECE_BYTES) {
@@ -82,6 +83,36 @@ impl StoredRow {
             self.row.versions.insert(dot, version);
         }
         Ok(self.row)
+    }
+}
+
+/// The bytes of the long values that are being read. On a slow disk every client's read has a thread
+/// of its own, and all of them at once would take more memory than a small container has.
+#[derive(Default)]
+pub(crate) struct LongReads {
+    bytes: Mutex<usize>,
+    ended: Condvar,
+}
+
+/// One of the [`LongReads`], which ends on drop.
+struct LongRead<'a>(&'a LongReads, usize);
+
+impl LongReads {
+    /// Waits while the other reads and this one have more bytes than the cache of blocks.
+    fn begin(&self, view: &DatabaseView, length: usize) -> LongRead<'_> {
+        let mut bytes = self.bytes.lock();
+        while *bytes > 0 && bytes.saturating_add(length) as u64 > view.database.cache_capacity() {
+            self.ended.wait(&mut bytes);
+        }
+        *bytes += length;
+        LongRead(self, length)
+    }
+}
+
+impl Drop for LongRead<'_> {
+    fn drop(&mut self) {
+        *self.0.bytes.lock() -= self.1;
+        self.0.ended.notify_all();
     }
 }
 

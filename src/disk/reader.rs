@@ -67,8 +67,12 @@ impl OpenView {
         &self,
         read: impl FnOnce(&DatabaseView) -> Result<T, EngineError>,
     ) -> Result<T, EngineError> {
+        self.timed(|| self.read(read))
+    }
+
+    fn timed<T>(&self, read: impl FnOnce() -> T) -> T {
         let (number, began) = (self.slow.begin(), Instant::now());
-        let done = self.read(read);
+        let done = read();
         (self.slow).end(number, began.elapsed(), || self.began.elapsed());
         done
     }
@@ -166,9 +170,10 @@ impl Reader for OpenView {
     }
 
     fn row(&self, partition: PartitionId, key: &[u8]) -> Result<Option<Row>, EngineError> {
-        self.read_little(|view| {
+        self.read(|view| {
             let place = row_place(partition, key);
-            let Some(record) = view.get(&view.keyspaces.rows, &place)? else {
+            // The time for the pieces of a long value says nothing about the disk's latency.
+            let Some(record) = self.timed(|| view.get(&view.keyspaces.rows, &place))? else {
                 return Ok(None);
             };
             let stored = StoredRow::open(&place, &record)?;

@@ -9,7 +9,7 @@ use netdb_core::placement::PartitionId;
 use netdb_store::engine::EngineError;
 
 use super::gaps::Gaps;
-use super::pieces::PiecedPartitions;
+use super::pieces::{LongReads, PiecedPartitions};
 use super::places::{PARTITION_BYTES, actor_of, end_of, mark_of, partition_place, pieces_prefix};
 use super::records::open_record;
 use super::walk::{ScanSource, Walk};
@@ -60,6 +60,7 @@ pub(super) struct DatabaseView {
     /// that were deleted later.
     pub(super) gaps: Arc<Gaps>,
     pub(super) pieced: PiecedPartitions,
+    pub(super) long_reads: LongReads,
     /// The directory that an operator can repair; `None` for a temporary copy.
     pub(super) dir: Option<Arc<Path>>,
 }
@@ -73,6 +74,7 @@ impl DatabaseView {
             changes: RecentChanges::default(),
             gaps: Arc::default(),
             pieced: PiecedPartitions::default(),
+            long_reads: LongReads::default(),
             dir: None,
         }
     }
