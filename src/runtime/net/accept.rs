@@ -179,10 +179,13 @@ impl Peers {
                         let is_long = bytes.len() > LONG_BYTES;
                         has_long_frame.store(is_long, Ordering::Relaxed);
                         let decode = || Frame::decode_with(&bytes, &mut names, std::mem::take(&mut room));
-                        match aside(is_long, decode)? {
+                        let (frame, length) = (aside(is_long, decode)?, bytes.len());
+                        // A long frame must not stay in memory beside its rows and their journal.
+                        drop(bytes);
+                        match frame {
                             Frame::Batch(mut messages) => {
                                 if is_long && matches!(messages.last(), Some(PeerMessage::Group(_))) {
-                                    self.plane.commits().long().expect(bytes.len());
+                                    self.plane.commits().long().expect(length);
                                 }
                                 self.plane.receive(from, &mut messages, &mut effects);
                                 room = messages;

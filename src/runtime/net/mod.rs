@@ -59,6 +59,7 @@ impl Peers {
             ..
         } = base.clone();
         Self {
+            long_frames: LongFrames::within(members.opening().memory_budget),
             node,
             members,
             plane,
@@ -67,7 +68,6 @@ impl Peers {
             counters,
             lookout,
             tasks,
-            long_frames: LongFrames::default(),
             limiter: Limiter::default(),
         }
     }
