@@ -8,6 +8,9 @@ The exit status is 1 if a process exceeds its cap or ends, a job is lost or come
 before the data takes a third of a volume, the space does not come back, or a command gets any error but
 MISCONF for a write to full disks.
 
+With --large-jobs the volumes are larger, and fifty clients store and fetch a job of 10 MB each, all at
+once: in a list, as strings, as fields, by scripts and in a stream.
+
 It needs root, mkfs.ext4 and loop devices. NETDB_BIN is the program. Where no control group can be made,
 nothing enforces the cap: the nodes get the settings that follow from it, and their peak memory is judged.
 """
@@ -52,6 +55,20 @@ IMPORTED_ITEMS, IMPORTED_KEYS = 200_000, 5_000
 WAIT_SECONDS = 120
 PROGRAM_SECONDS = 600
 POLL_SECONDS = 0.2
+LARGE_JOBS, LARGE_JOB_BYTES, LARGE_VOLUME = 50, 10_000_000, 8 << 30
+ADDING = "redis.call('HSET', KEYS[1], 'data', ARGV[1]) return redis.call('LPUSH', 'waiting', KEYS[1])"
+TAKING = "local key = redis.call('RPOP', 'waiting') return {redis.call('HGET', key, 'data'), redis.call('DEL', key)}"
+# For the key of a job, the command that the job completes and the command that fetches a job.
+WAYS_OF_JOBS = {
+    "in a list": lambda key: (["RPUSH", "jobs"], ["LPOP", "jobs"]),
+    "as strings": lambda key: (["SET", key], ["GETDEL", key]),
+    "as fields": lambda key: (["HSET", key, "data"], ["HGET", key, "data"]),
+    "by scripts": lambda key: (["EVAL", ADDING, 1, key], ["EVAL", TAKING, 0]),
+    "in a stream": lambda key: (
+        ["XADD", "stream", "*", "data"],
+        ["XREADGROUP", "GROUP", "workers", key, "COUNT", 1, "BLOCK", 0, "STREAMS", "stream", ">"],
+    ),
+}
 
 
 def reply_to(client, *words):
@@ -60,6 +77,13 @@ def reply_to(client, *words):
         return client.pipeline([words])[0]
     except TimeoutError:
         raise Failure(f"{words[0]} got no reply within {WAIT_SECONDS} s") from None
+
+
+def longest_in(reply):
+    """The longest string of a reply."""
+    if isinstance(reply, list):
+        return max(map(longest_in, reply), key=len, default=b"")
+    return reply if isinstance(reply, bytes) else b""
 
 
 def capped_group(name, stack):
@@ -110,14 +134,14 @@ class Capped:
 class CappedNode(Capped):
     """Only the data is on the volume, so that the log can grow while the volume is full."""
 
-    def __init__(self, name, folder, stack):
+    def __init__(self, name, folder, stack, volume_bytes):
         super().__init__(name, folder, stack)
         self.volume, self.disk_peak = folder / name, 0
         self.volume.mkdir()
         # The files of a tmpfs would count against the cap.
         image = folder / f"{name}.img"
         with image.open("wb") as file:
-            file.truncate(VOLUME)
+            file.truncate(volume_bytes)
         output_of("mkfs.ext4", "-q", "-m", "0", image)
         output_of("mount", "-o", "loop", image, self.volume)
         stack.callback(subprocess.run, ["umount", self.volume], check=False)
@@ -157,12 +181,12 @@ def rdb_file():
 
 
 class Run:
-    def __init__(self, folder, stack, job_bytes):
+    def __init__(self, folder, stack, job_bytes, volume_bytes):
         self.folder, self.job_bytes, self.began = folder, job_bytes, time.monotonic()
-        self.nodes = [CappedNode(f"node{number}", folder, stack) for number in (1, 2, 3)]
+        self.nodes = [CappedNode(f"node{number}", folder, stack, volume_bytes) for number in (1, 2, 3)]
         self.importer, self.backer = Capped("import", folder, stack), Capped("backup", folder, stack)
         self.processes = [*self.nodes, self.importer, self.backer]
-        self.pool, self.is_over = ThreadPoolExecutor(WORKERS + 2 * len(self.nodes)), threading.Event()
+        self.pool, self.is_over = ThreadPoolExecutor(max(WORKERS, LARGE_JOBS) + 2 * len(self.nodes)), threading.Event()
         stack.callback(self.pool.shutdown, wait=False)
         self.lock, self.answers, self.faults = threading.Lock(), Counter(), {}
         self.may_be_full, self.job_numbers = False, count()
@@ -273,11 +297,42 @@ class Run:
             self.ask(client, "FLUSHDB")
         self.await_room()
 
-    def play(self, seconds):
-        watcher = self.pool.submit(self.watch)
+    def move_large_jobs(self, way, commands_of):
+        filling = os.urandom(LARGE_JOB_BYTES)
+
+        def ask_alone(number, *words):
+            with self.nodes[number % len(self.nodes)].connect(QUEUE_DATABASE) as client:
+                return self.ask(client, *words)
+
+        def store(number):
+            ask_alone(number, *commands_of(f"{way} {number}")[0], b"%02d" % number + filling)
+
+        def fetch(number):
+            job = longest_in(ask_alone(number + 1, *commands_of(f"{way} {number}")[1]))
+            return int(job[:2]) if job[2:] == filling else -1
+
+        list(self.pool.map(store, range(LARGE_JOBS)))
+        self.tell(f"stored {LARGE_JOBS} jobs {way}")
+        if sorted(self.pool.map(fetch, range(LARGE_JOBS))) != list(range(LARGE_JOBS)):
+            self.faults[way] = f"jobs {way} were lost, damaged or came twice"
+        self.tell("fetched them")
+
+    def play_large_jobs(self):
+        self.pool.submit(self.watch)
+        self.form()
+        with self.nodes[0].connect(QUEUE_DATABASE) as client:
+            self.ask(client, "XGROUP", "CREATE", "stream", "workers", 0, "MKSTREAM")
+        for way, commands_of in WAYS_OF_JOBS.items():
+            self.move_large_jobs(way, commands_of)
+
+    def form(self):
         for node in self.nodes:
             node.join(self.nodes[0])
         self.await_nodes(lambda client: isinstance(reply_to(client, "INCR", "up"), int), "the nodes do not decide")
+
+    def play(self, seconds):
+        watcher = self.pool.submit(self.watch)
+        self.form()
         with self.nodes[0].connect(QUEUE_DATABASE) as client:
             self.ask(client, "CONFIG", "SET", "database-limits", f"{CACHE_DATABASE}:{CACHE_LIMIT}:allkeys-lru")
         caches = [self.pool.submit(self.cache, node) for node in self.nodes]
@@ -299,7 +354,7 @@ class Run:
         is_capped = all(process.group for process in self.processes)
         print("\nControl groups enforced the cap." if is_capped else "\nNo control group enforced the cap.")
         print("\n| process | peak memory, MiB | peak disk, MiB |\n|---|--:|--:|")
-        for process in self.processes:
+        for process in (one for one in self.processes if one.process):
             process.measure()
             disk = process.disk_peak // MIB if process in self.nodes else ""
             print(f"| {process.name} | {process.peak // MIB} | {disk} |")
@@ -319,13 +374,17 @@ def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--seconds", type=float, default=600, help="no round begins after this time; 1 runs one round (default: 600)")
     parser.add_argument("--job-bytes", type=int, default=50_000, help="the length of a job (default: 50000)")
+    parser.add_argument("--large-jobs", action="store_true", help="run only fifty clients with jobs of 10 MB")
     options = parser.parse_args()
     if os.geteuid() != 0 or "NETDB_BIN" not in os.environ:
         parser.error("run it as root, by `scripts/x test capped` or with NETDB_BIN")
     with ExitStack() as stack:
-        run = Run(new_folder(stack, "capped"), stack, options.job_bytes)
+        run = Run(new_folder(stack, "capped"), stack, options.job_bytes, LARGE_VOLUME if options.large_jobs else VOLUME)
         try:
-            run.play(options.seconds)
+            if options.large_jobs:
+                run.play_large_jobs()
+            else:
+                run.play(options.seconds)
         except (Failure, OSError, subprocess.TimeoutExpired) as error:
             run.faults["end"] = f"the run has ended early: {error}"
         finally:
