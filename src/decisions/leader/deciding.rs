@@ -16,8 +16,10 @@ use crate::context::{DECISION_WAIT, StepContext};
 use crate::draft::Executed;
 use crate::log::GroupRaft;
 
-/// Nothing more is decided while so many bytes of decisions are not applied: the requests wait, and
-/// memory, disks and links are not swamped.
+/// Nothing more is decided while a quarter of the log's budget is not applied, within these bytes: the
+/// requests wait, and memory, disks and links are not swamped.
+const PENDING_PART: u64 = 4;
+const PENDING_BYTES_MIN: u64 = 4 * 1024 * 1024;
 const PENDING_BYTES_MAX: u64 = 16 * 1024 * 1024;
 
 /// One step runs so many requests at most, about a millisecond's worth. The followers store and
@@ -60,10 +62,12 @@ impl Leadership {
             .queue
             .len()
             .saturating_sub(STEP_REQUESTS_MAX + unparked);
+        let pending_max = (context.options.log_budget.of_decisions(true) / PENDING_PART)
+            .clamp(PENDING_BYTES_MIN, PENDING_BYTES_MAX);
         while self.turn.is_none()
             && self.queue.len() > left
             && !self.is_lost
-            && raft.log().bytes_between(raft.applied(), u64::MAX) < PENDING_BYTES_MAX
+            && raft.log().bytes_between(raft.applied(), u64::MAX) < pending_max
             && let Some(queued) = self.queue.pop_front()
         {
             let (lane, level) = (lane_of(&queued), queued.proposal.consistency.write);

@@ -12,7 +12,7 @@ use netdb_runtime::{Handle, LONG_VALUE_BYTES, TransitRoom, TransitShare};
 
 use super::client_memory::{Account, ClientMemory};
 use super::replies::Replies;
-use crate::spec::{CommandFlags, Context};
+use crate::spec::{CommandFlags, Context, await_disk};
 
 /// Decisions whose first argument names their lane: a script, or a key with many values.
 const BY_ARGUMENT: [&str; 12] = [
@@ -144,12 +144,15 @@ impl Transit {
         None
     }
 
-    /// Waits for the turn in a lane.
+    /// Waits for the turn in a lane. A long request also waits for a disk that is behind.
     pub(super) async fn enter(&mut self, node: &Handle, memory: &ClientMemory, lane: Lane) {
         let has_room = || lane.has_room(node, memory);
         node.requests().transit().wait(lane.name(), has_room).await;
         self.has_entered = matches!(lane, Lane::Calls(_) | Lane::Reads);
         self.take_share(node, &lane);
+        if lane == Lane::Requests {
+            await_disk(node).await;
+        }
     }
 
     fn take_share(&mut self, node: &Handle, lane: &Lane) {

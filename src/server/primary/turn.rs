@@ -10,7 +10,7 @@ use netdb_core::codec;
 use netdb_node::TurnLimits;
 use netdb_node::request::{Reply, Request, RequestError};
 use netdb_resp::{Protocol, Value};
-use netdb_runtime::{Handle, aside};
+use netdb_runtime::{Handle, LONG_VALUE_BYTES, aside};
 
 use super::program::{TurnAnswer, TurnProgram, unreadable};
 use crate::access::turn_refusals::TurnRefusals;
@@ -18,7 +18,7 @@ use crate::answer::encode_result;
 use crate::driver::Driver;
 use crate::failure::Code;
 use crate::pubsub::script_trace::{ScriptTrace, ScriptTracer};
-use crate::spec::Session;
+use crate::spec::{Session, await_disk};
 use crate::state::{ClientRecord, ServerState};
 
 /// A program with more commands and watched keys than this keeps its thread for milliseconds, so
@@ -27,6 +27,10 @@ const QUICK_STEPS_MAX: usize = 1_024;
 
 /// Runs a program and ends its turn.
 pub(crate) async fn run(node: Handle, shared: Arc<ServerState>, program: Bytes) {
+    // A long value goes into the journal twice, and into memory while the disk is behind.
+    if program.len() >= LONG_VALUE_BYTES {
+        await_disk(&node).await;
+    }
     let program: TurnProgram = match codec::decode_message(&program) {
         Ok(program) => program,
         Err(error) => return node.end_turn(Err(unreadable(error)), false),
