@@ -27,7 +27,7 @@ const PIECE_BYTES: usize = 60 * 1024;
 
 /// Other values than items of lists are apart from this length on. A merge of a dozen tables then
 /// holds some megabytes, and shorter values are read with one lookup.
-pub(crate) const LONG_VALUE_BYTES: usize = 512 * 1024;
+pub(crate) const APART_BYTES_MIN: usize = 512 * 1024;
 
 /// The most bytes of a piece in a batch, besides its content and the place of its row.
 const BESIDE_PIECE_BYTES: usize = 64;
@@ -67,7 +67,7 @@ impl StoredRow {
         let damaged = || EngineError::Damaged("the pieces of a value do not fit its row");
         let mut number = 0;
         for &(dot, length) in &self.apart {
-            let _turn = (length >= LONG_VALUE_BYTES).then(|| view.long_reads.begin(view, length));
+            let _turn = (length >= APART_BYTES_MIN).then(|| view.long_reads.begin(view, length));
             let mut value = Vec::new();
             value.try_reserve_exact(length).map_err(|_| damaged())?;
             for _ in 0..length.div_ceil(PIECE_BYTES) {
@@ -124,7 +124,7 @@ pub(crate) fn long_versions<'a>(
     let long = if CollectionKind::List.is_of(key) {
         LONG_ITEM_BYTES
     } else {
-        LONG_VALUE_BYTES
+        APART_BYTES_MIN
     };
     (row.versions.iter()).filter(move |(_, version)| version.value.len() >= long)
 }

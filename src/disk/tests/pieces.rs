@@ -4,7 +4,7 @@ use netdb_core::clock::Dot;
 use netdb_core::object::{CollectionKind, LONG_ITEM_BYTES};
 
 use super::*;
-use crate::pieces::LONG_VALUE_BYTES;
+use crate::pieces::APART_BYTES_MIN;
 use crate::places::{end_of, piece_place, pieces_prefix, row_place};
 
 const PARTITION: PartitionId = PartitionId(0);
@@ -92,7 +92,7 @@ fn pieces_follow_their_row_and_snapshots_keep_them() {
 #[test]
 fn a_long_string_has_pieces_which_a_later_opening_replaces_and_removes() {
     let dir = tempfile::tempdir().unwrap();
-    let of = |byte| Some(row_with(1, vec![byte; LONG_VALUE_BYTES]));
+    let of = |byte| Some(row_with(1, vec![byte; APART_BYTES_MIN]));
     for (row, records) in [(of(1), 10), (of(2), 10), (Some(item(&[(2, 70_000)])), 0)] {
         let engine = open(dir.path()).unwrap();
         (engine.commit(&batch(0, &[(b"key", row.clone())], &[]))).unwrap();

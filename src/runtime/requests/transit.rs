@@ -26,10 +26,12 @@ const UNKNOWN_BYTES: usize = 8 * 1024 * 1024;
 /// After a short value, the next values of its lane are assumed to be short for this long.
 const SHORT_KNOWN_FOR: Duration = Duration::from_secs(1);
 
-/// A client that has not read or sent its value after this time keeps no other waiting while there is memory.
+/// A client that has not read or sent its value after this time keeps no other waiting while
+/// there is memory.
 const READER_PATIENCE: Duration = Duration::from_secs(2);
 
-/// A long request that has run for this time keeps no other waiting. Few run for so long, but a blocking one may run for ever.
+/// A long request that has run for this time keeps no other waiting. Few run for so long, but a
+/// blocking one may run for ever.
 const RUNNING_PATIENCE: Duration = Duration::from_secs(10);
 
 /// How often the first waiting command checks for memory that became free without a notification.
