@@ -9,7 +9,7 @@ before the data takes a third of a volume, the space does not come back, or a co
 MISCONF for a write to full disks.
 
 With --large-jobs the volumes are larger, and fifty clients store and fetch a job of 10 MB each, all at
-once: in a list, as strings, as fields, by scripts and in a stream.
+once: in a list, as strings, as fields, by scripts and in a stream. One node is paused while the list fills.
 
 It needs root, mkfs.ext4 and loop devices. NETDB_BIN is the program. Where no control group can be made,
 nothing enforces the cap: the nodes get the settings that follow from it, and their peak memory is judged.
@@ -19,6 +19,7 @@ import argparse
 import os
 import random
 import shutil
+import signal
 import subprocess
 import threading
 import time
@@ -56,6 +57,7 @@ WAIT_SECONDS = 120
 PROGRAM_SECONDS = 600
 POLL_SECONDS = 0.2
 LARGE_JOBS, LARGE_JOB_BYTES, LARGE_VOLUME = 50, 10_000_000, 8 << 30
+PAUSE_AFTER_SECONDS, PAUSE_SECONDS = 3, 5
 ADDING = "redis.call('HSET', KEYS[1], 'data', ARGV[1]) return redis.call('LPUSH', 'waiting', KEYS[1])"
 TAKING = "local key = redis.call('RPOP', 'waiting') return {redis.call('HGET', key, 'data'), redis.call('DEL', key)}"
 # For the key of a job, the command that the job completes and the command that fetches a job.
@@ -317,11 +319,19 @@ class Run:
             self.faults[way] = f"jobs {way} were lost, damaged or came twice"
         self.tell("fetched them")
 
+    def pause(self, node):
+        """The node then has to catch up, while further jobs arrive."""
+        time.sleep(PAUSE_AFTER_SECONDS)
+        os.kill(node.process.pid, signal.SIGSTOP)
+        time.sleep(PAUSE_SECONDS)
+        os.kill(node.process.pid, signal.SIGCONT)
+
     def play_large_jobs(self):
         self.pool.submit(self.watch)
         self.form()
         with self.nodes[0].connect(QUEUE_DATABASE) as client:
             self.ask(client, "XGROUP", "CREATE", "stream", "workers", 0, "MKSTREAM")
+        self.pool.submit(self.pause, self.nodes[-1])
         for way, commands_of in WAYS_OF_JOBS.items():
             self.move_large_jobs(way, commands_of)
 

@@ -22,6 +22,9 @@ use crate::partition::{Advance, Partition};
 /// after a long time without another replica. An unneeded one does no harm until it is stripped.
 const STRIPPED_MAX: usize = 1024;
 
+/// One step strips no further rows after so many bytes of values, because it holds all in memory.
+const STRIPPED_BYTES_MAX: usize = 4 * 1024 * 1024;
+
 impl Partition {
     /// Collects the changes of a step: `rows`, the clock entries of `advance`, and the rows whose
     /// residual context the new bases cover (PROTOCOL 1.1). `before` is the present state of the
@@ -75,8 +78,24 @@ impl Partition {
         for (key, _) in &*rows {
             keys.remove(key);
         }
+        self.strip_rows(keys, rows, advance)
+    }
+
+    /// Appends the stripped rows of the first keys to `rows`. Notes if some are left for a later step.
+    fn strip_rows(
+        &self,
+        keys: BTreeSet<Bytes>,
+        rows: &mut Vec<(Bytes, Option<Row>)>,
+        advance: &Advance<'_>,
+    ) -> Result<(), StoreError> {
+        let mut bytes = 0;
         for key in keys {
+            if bytes >= STRIPPED_BYTES_MAX {
+                self.has_to_strip.set(true);
+                break;
+            }
             let row = self.row(&key)?;
+            bytes += row.versions.value_bytes();
             rows.push((key, self.strip(row.versions, &row.residual, advance)));
         }
         Ok(())
@@ -97,10 +116,7 @@ impl Partition {
             return Ok(());
         }
         let (mut rows, advance) = (Vec::new(), Advance::new(&self.clock));
-        for key in keys {
-            let row = self.row(&key)?;
-            rows.push((key, self.strip(row.versions, &row.residual, &advance)));
-        }
+        self.strip_rows(keys, &mut rows, &advance)?;
         let batch = self.step(rows, &[], advance)?;
         self.commit(batch)
     }
