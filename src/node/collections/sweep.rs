@@ -16,9 +16,9 @@ const FIELD_STEPS_MAX: usize = 8;
 /// What this node does for all replicas of a partition.
 #[derive(Clone, Copy)]
 pub(crate) struct SweepDuties {
-    /// Whether this node deletes what only a write can remove: counters, strings with pages and
-    /// collections.
-    pub(crate) deletes: bool,
+    /// What this node deletes of the keys that only a write can remove: counters, strings with pages
+    /// and collections.
+    pub(crate) deletes: Option<ExpirySweep>,
     /// Whether this node reports the expiry of the values that every replica removes by itself.
     pub(crate) reports: bool,
     /// Whether this node has all but the most recent writes of every member.
@@ -74,8 +74,8 @@ impl Swept {
             let mut fields = ended.iter().filter(|row| is_field(row)).count();
             told.extend(ended.into_iter().filter(|_| duties.reports));
             expired?;
-            if duties.deletes {
-                for push in partition.end_counters(*removal)? {
+            if let Some(due) = duties.deletes {
+                for push in partition.end_counters(due)? {
                     fields += usize::from(is_field(&push.key));
                     told.extend((Name::of(&push.key) != Name::Page).then(|| push.key.clone()));
                     self.pushes.push(push);
@@ -85,13 +85,8 @@ impl Swept {
                 break;
             }
         }
-        if duties.deletes {
-            self.pushes.append(&mut remove_ended(
-                partition,
-                removal,
-                duties.is_in_step,
-                told,
-            )?);
+        if let Some(due) = &duties.deletes {
+            (self.pushes).append(&mut remove_ended(partition, due, duties.is_in_step, told)?);
         }
         Ok(())
     }

@@ -18,6 +18,10 @@ const COLLAPSED_MAX: usize = 1;
 /// The shortest pause between two reports of expired keys. The timer comes every 100 ms at least.
 const REPORT_PAUSE_MS: u64 = 50;
 
+/// How long the other owners leave an expired key to the first owner, which may have a full disk. Two
+/// owners that delete one key would both publish its `expired` event.
+const FIRST_OWNER_MS: u64 = 10_000;
+
 impl Copies {
     /// Removes expired data only if it was written at `since_ms` or later, in milliseconds since
     /// the Unix epoch: 0 (the default) for all of it, `u64::MAX` for none.
@@ -65,12 +69,16 @@ impl Copies {
         }
     }
 
-    /// Removes expired values, and repeats overdue requests of full syncs. If this node is `on_duty`, also
-    /// removes expired counters and elements, and rewrites rows that outgrew a message.
+    /// Removes what has expired, and repeats overdue requests of full syncs. If this node is `on_duty`,
+    /// it also does what the first owner has left undone, and rewrites rows that outgrew a message.
     pub(crate) fn sweep(&self, call: &mut Call<'_>, view: &View, on_duty: bool, is_in_step: bool) {
         let removal = ExpirySweep {
             wall_ms: call.now().wall_ms,
             written_since_ms: self.expiries_since_ms.load(Acquire),
+        };
+        let overdue = ExpirySweep {
+            wall_ms: removal.wall_ms.saturating_sub(FIRST_OWNER_MS),
+            ..removal
         };
         for shard in &self.shards {
             let shard = &mut *shard.lock();
@@ -80,9 +88,11 @@ impl Copies {
             for (id, partition) in &mut shard.partitions {
                 let group = view.group(*id);
                 partition.meet(&group.receivers(), view.is_single());
+                let is_first = group.is_owner && group.rank == 0;
+                let stands_in = group.is_owner && on_duty;
                 let duties = SweepDuties {
-                    deletes: group.is_owner && on_duty,
-                    reports: group.is_owner && group.rank == 0,
+                    deletes: (is_first.then_some(removal)).or(stands_in.then_some(overdue)),
+                    reports: is_first,
                     is_in_step,
                 };
                 let mut swept = Swept::default();
@@ -93,7 +103,7 @@ impl Copies {
                 let mut done = swept.sweep(partition, &removal, duties);
                 drop(authorship);
                 let (mut pushes, lapses) = swept.into_parts();
-                if duties.deletes && done.is_ok() {
+                if stands_in && done.is_ok() {
                     done = partition
                         .collapse(COLLAPSED_MAX)
                         .map(|more| pushes.extend(more));

@@ -967,6 +967,18 @@ fn one_node_tells_that_a_key_has_ended() {
     assert_eq!(pair.expired, [bytes("key"), bytes("value")]);
 }
 
+#[test]
+fn an_owner_leaves_an_expired_set_to_the_first_owner_whose_deletion_is_late() {
+    let mut pair = Pair::new();
+    pair.sadd(0, &["a"]);
+    pair.ends(0, pair.now().wall_ms + 10);
+    pair.deliver();
+    (0..5).for_each(|_| pair.tick(1_000));
+    assert_eq!(pair.expired, [bytes("key")]);
+    (0..10).for_each(|_| pair.tick(1_000));
+    assert_eq!(pair.expired.len(), 2, "the other owner has stood in");
+}
+
 /// If a quorum read finds that a copy is behind, it fetches the rest at once; otherwise nothing.
 #[test]
 fn what_a_copy_lacks_is_fetched_from_the_owner_that_has_it() {

@@ -50,7 +50,7 @@ impl Holder {
         let mut swept = Swept::default();
         let duties = SweepDuties {
             is_in_step: true,
-            deletes: true,
+            deletes: Some(self.wall_ms.into()),
             reports: true,
         };
         swept
