@@ -160,12 +160,13 @@ fn hello(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     Ok(report::record([
         ("server", &"netdb"),
         ("version", &netdb_resp::REDIS_VERSION),
-        ("netdb_version", &env!("CARGO_PKG_VERSION")),
         ("proto", &protocol.number()),
         ("id", &context.session.record.id()),
         ("mode", &context.shared.settings.mode()),
         ("role", &"master"),
         ("modules", &report::tuple(&[])),
+        // In RESP2 the reply is a flat array, so the fields of Redis must keep their positions.
+        ("netdb_version", &env!("CARGO_PKG_VERSION")),
     ])
     .into())
 }

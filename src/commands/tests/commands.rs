@@ -116,7 +116,7 @@ async fn hello_chooses_the_dialect() {
     let Value::Map(pairs) = hello else {
         panic!("{hello:?}");
     };
-    assert_eq!(field(&pairs, "proto"), &Value::Integer(3));
+    assert_eq!(pairs[2], (Value::bulk("proto"), Value::Integer(3)));
     assert_eq!(field(&pairs, "server"), &Value::bulk("netdb"));
     // Clients choose the commands that they use by this version, which `INFO` shows too.
     assert_eq!(field(&pairs, "version"), &Value::bulk("7.4.0"));
