@@ -16,8 +16,9 @@ use crate::refusal::RequestError;
 /// Shorter fsyncs leave a request enough of its usual timeout.
 const SLOW_FSYNC: Duration = Duration::from_millis(250);
 
-/// The most fsyncs until a commit is on the disk: one that runs, two of a checkpoint, and its own.
-const AWAITED_FSYNCS: u32 = 4;
+/// The most fsyncs until a commit is on the disk: one of the journal that runs, one of the file
+/// `SYNCED`, two of a checkpoint, and its own.
+const AWAITED_FSYNCS: u32 = 5;
 
 /// The most extra time for these. A disk that needs more counts as one that hangs.
 const EXTRA_TIME_MAX: Duration = Duration::from_secs(10);
