@@ -5,7 +5,7 @@ use netdb_core::object::CollectionKind::List;
 use netdb_node::request::{ELEMENTS_MAX, OrderedWrite, Side};
 use netdb_resp::Value;
 use netdb_server::failure::Failure;
-use netdb_server::spec::{Arg, Args, BatchContext, Context, Keys, Pipelining, Spec};
+use netdb_server::spec::{Arg, Args, BatchContext, Context, Keys, LaneBy, Pipelining, Spec};
 
 use crate::elements::arguments::TIMEOUT;
 use crate::elements::ordered::in_parts;
@@ -43,7 +43,10 @@ const BLOCKING_POP: Spec = BASE
     .blocks(|args| keys_and_timeout(args, List))
     .access(&[TAKE]);
 
-const PLAIN_POP: Spec = POP.args(&[KEY, COUNT]).pipelined(pop_pipelining);
+const PLAIN_POP: Spec = POP
+    .args(&[KEY, COUNT])
+    .lane(LaneBy::PoppedKey(1))
+    .pipelined(pop_pipelining);
 
 pub(super) const COMMANDS: &[Spec] = &[
     POP.command("blmpop", WRITE_BLOCKING)
@@ -62,6 +65,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .summary("Takes the last item of the first list that has any, and waits if none has.")
         .run(|context, args| FirstPop::of_one(args, List, Side::Last)?.attempt(context)),
     POP.command("lmpop", WRITE)
+        .lane(LaneBy::PoppedKey(2))
         .args(&[NUMKEYS, KEY.multiple(), SIDE, COUNT_OPTION])
         .since("7.0.0")
         .summary("Takes items from the first list that has any.")

@@ -6,7 +6,7 @@ use netdb_resp::Value;
 use netdb_runtime::ItemDelivery;
 use netdb_server::data_types::{pop_event, push_event};
 use netdb_server::failure::Failure;
-use netdb_server::spec::{Arg, Args, Blocking, Context, Keys, Pipelining, Spec};
+use netdb_server::spec::{Arg, Args, Blocking, Context, Keys, LaneBy, Pipelining, Spec};
 
 use super::ends::{self, SIDES, list};
 use crate::elements::arguments::{TIMEOUT, side};
@@ -27,7 +27,10 @@ const BLOCKING_MOVE: Spec = BASE.blocks(blocking).run(|context, args| {
     lmove(context, args)
 });
 
-const MOVE: Spec = BASE.pipelined(|_| Pipelining::Long).run(lmove);
+const MOVE: Spec = BASE
+    .lane(LaneBy::FirstArgument)
+    .pipelined(|_| Pipelining::Long)
+    .run(lmove);
 
 pub(super) const COMMANDS: &[Spec] = &[
     BLOCKING_MOVE

@@ -7,7 +7,7 @@ use netdb_config::log::debug;
 use netdb_lua::{Invocation, Script, ScriptFlags, sha1_hex};
 use netdb_resp::Value;
 use netdb_server::failure::Failure;
-use netdb_server::spec::{Arg, Args, CommandFlags, Context, Keys, Outcome, Spec};
+use netdb_server::spec::{Arg, Args, CommandFlags, Context, Keys, LaneBy, Outcome, Spec};
 use rand::RngExt;
 
 use super::caller::{MemoryNeed, ScriptCaller};
@@ -20,6 +20,7 @@ const FLAGS: CommandFlags = flags!(NOSCRIPT | STALE | SKIP_MONITOR | NO_MANDATOR
 const BASE: Spec = Spec::family("scripting")
     .keys(Keys::COUNTED_BY_SECOND)
     .and(flags!(WHOLE_ONLY))
+    .lane(LaneBy::FirstArgument)
     .since("7.0.0")
     .atomic();
 const WRITING: Spec = BASE.and(flags!(SPREADS)).access(&[READ_AND_WRITE]);

@@ -7,7 +7,7 @@ use netdb_node::request::{
 use netdb_resp::Value;
 use netdb_server::failure::Failure;
 use netdb_server::outcome::Wait;
-use netdb_server::spec::{Arg, Args, Context, Outcome, Pipelining, Spec};
+use netdb_server::spec::{Arg, Args, Context, LaneBy, Outcome, Pipelining, Spec};
 
 use super::arguments::{BASE, END, ID, START, clamped, id, ids, span};
 use super::references::{EntryRemover, REFERENCES, ReferenceRule};
@@ -69,10 +69,12 @@ pub(super) const COMMANDS: &[Spec] = &[
         .pipelined(|_| Pipelining::StreamRead)
         .run(xlen),
     BASE.command("xrange", READ)
+        .lane(LaneBy::FirstArgument)
         .args(&[KEY, START, END, COUNT_OPTION])
         .summary("Returns the entries of a stream between two ids.")
         .run(|context, args| range(context, args, Side::First)),
     BASE.command("xrevrange", READ)
+        .lane(LaneBy::FirstArgument)
         .args(&[KEY, END, START, COUNT_OPTION])
         .summary("Returns the entries of a stream between two ids, the last one first.")
         .run(|context, args| range(context, args, Side::Last)),

@@ -7,7 +7,7 @@ use netdb_node::request::{
 };
 use netdb_resp::{Value, parse_i64};
 use netdb_server::failure::Failure;
-use netdb_server::spec::{Arg, Args, Context, Outcome, Spec};
+use netdb_server::spec::{Arg, Args, Context, LaneBy, Outcome, Spec};
 
 use super::arguments::{BASE, CONSUMER, END, GROUP, ID, START, bound, clamped, id, ids, span};
 use super::steps::{StreamWorker, ids_pipelining, named, shown_entry};
@@ -42,12 +42,14 @@ pub(super) const COMMANDS: &[Spec] = &[
         .pipelined(|args| ids_pipelining(args.from(3)))
         .run(xack),
     BASE.command("xautoclaim", WRITE_FAST)
+        .lane(LaneBy::FirstArgument)
         .args(&[KEY, GROUP, CONSUMER, MIN_IDLE, START, COUNT_OPTION, JUST_ID])
         .access(&[REMOVE])
         .since("6.2.0")
         .summary("Gives a consumer the next entries that have been pending for long.")
         .run(xautoclaim),
     BASE.command("xclaim", WRITE_FAST)
+        .lane(LaneBy::FirstArgument)
         .args(&[
             KEY,
             GROUP,

@@ -13,7 +13,7 @@ use netdb_runtime::Submitted;
 use netdb_server::answer::Answer;
 use netdb_server::failure::{Code, Failure};
 use netdb_server::primary::blocking::{Attempt, block, check_awaited, may_block};
-use netdb_server::spec::{Arg, Args, Context, Keys, Outcome, Pace, Spec};
+use netdb_server::spec::{Arg, Args, Context, Keys, LaneBy, Outcome, Pace, Spec};
 use tokio::time::Instant;
 
 use super::arguments::{BASE, CONSUMER, GROUP, ID, clamped, id};
@@ -39,11 +39,13 @@ const NEW_WITHOUT_GROUP: &str = "ERR The > ID can be specified only when calling
 
 pub(super) const COMMANDS: &[Spec] = &[
     BASE.command("xread", flags!(READONLY | BLOCKING))
+        .lane(LaneBy::Command)
         .args(&[COUNT_OPTION, BLOCK, STREAMS])
         .keys(Keys::streams_from(1))
         .summary("Returns the entries of streams after given ids, and may wait for some.")
         .run(read),
     BASE.command("xreadgroup", WRITE_BLOCKING)
+        .lane(LaneBy::Command)
         .args(&[
             Arg::block("group-block", &[GROUP, CONSUMER]).token("GROUP"),
             COUNT_OPTION,

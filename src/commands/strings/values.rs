@@ -5,7 +5,7 @@ use netdb_node::change::{Change, Changed, OnlyIf, SetExpiry};
 use netdb_node::request::{Reply, Request};
 use netdb_resp::Value;
 use netdb_runtime::Submitted;
-use netdb_server::spec::{Arg, Args, BatchContext, Keys, Outcome, Pipelining, Spec};
+use netdb_server::spec::{Arg, Args, BatchContext, Keys, LaneBy, Outcome, Pipelining, Spec};
 
 use super::compared::{holds, set_compares};
 use crate::options::{
@@ -26,6 +26,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .summary("Returns the string value of a key.")
         .run_in_batch(get),
     BASE.command("getdel", WRITE_FAST)
+        .lane(LaneBy::Command)
         .args(&[KEY])
         .since("6.2.0")
         .summary("Returns the string value of a key after deleting the key.")
@@ -39,6 +40,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .access(&[READ_AND_WRITE])
         .run_in_batch(getex),
     BASE.command("getset", ADD_FAST)
+        .lane(LaneBy::Command)
         .args(&[KEY, VALUE])
         .summary("Returns the previous string value of a key after setting it to a new value.")
         .access(&[READ_AND_WRITE])

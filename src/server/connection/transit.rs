@@ -12,33 +12,15 @@ use netdb_runtime::{Handle, LONG_VALUE_BYTES, TransitRoom, TransitShare};
 
 use super::client_memory::{Account, ClientMemory};
 use super::replies::Replies;
-use crate::spec::{CommandFlags, Context, await_disk};
-
-/// Decisions whose first argument names their lane: a script, or a key with many values.
-const BY_ARGUMENT: [&str; 12] = [
-    "evalsha",
-    "eval",
-    "fcall",
-    "evalsha_ro",
-    "eval_ro",
-    "fcall_ro",
-    "lmove",
-    "rpoplpush",
-    "xrange",
-    "xrevrange",
-    "xclaim",
-    "xautoclaim",
-];
-
-/// Decisions that have one lane for all keys. A call that blocks takes a turn for each of its attempts.
-const BY_NAME: [&str; 4] = ["getdel", "getset", "xread", "xreadgroup"];
+use crate::spec::args::is_word;
+use crate::spec::{CommandFlags, Context, LaneBy, await_disk};
 
 /// Where a command waits for its turn.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Lane {
     /// The pops from a stored key. Their shares end with the delivery of their items.
     Pops(Bytes),
-    /// Other decisions that answer with values: [`BY_ARGUMENT`] and [`BY_NAME`].
+    /// Other decisions that answer with values.
     Calls(Bytes),
     /// The reads whose replies have turned out to be long.
     Reads,
@@ -53,21 +35,17 @@ impl Lane {
         let Decoded::Command(command) = decoded else {
             return None;
         };
-        let is = |name: &str| command[0].eq_ignore_ascii_case(name.as_bytes());
-        let blocks = || {
-            command
-                .iter()
-                .any(|word| word.eq_ignore_ascii_case(b"block"))
-        };
-        let lane = match command.as_slice() {
+        let mut last_found = context.session.last_found;
+        let row = context.table.find_from(&mut last_found, command.first()?)?;
+        let blocks = || command.iter().any(|word| is_word(word, "block"));
+        Some(match row.lane? {
             _ if replies.is_blocked() || context.session.transaction.is_queueing() => return None,
-            [_, key, ..] if is("lpop") || is("rpop") => Self::Pops(context.stored_key(key.clone())),
-            [_, _, key, ..] if is("lmpop") => Self::Pops(context.stored_key(key.clone())),
-            [_, first, ..] if BY_ARGUMENT.into_iter().any(is) => Self::Calls(first.clone()),
-            [name, ..] if BY_NAME.into_iter().any(is) && !blocks() => Self::Calls(name.clone()),
-            _ => return None,
-        };
-        Some(lane)
+            // A call that blocks waits in a lane before each of its attempts.
+            LaneBy::Command if row.is(CommandFlags::BLOCKING) && blocks() => return None,
+            LaneBy::Command => Self::Calls(row.name.into()),
+            LaneBy::FirstArgument => Self::Calls(command.get(1)?.clone()),
+            LaneBy::PoppedKey(at) => Self::Pops(context.stored_key(command.get(at)?.clone())),
+        })
     }
 
     fn name(&self) -> &[u8] {

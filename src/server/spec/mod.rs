@@ -94,6 +94,20 @@ pub struct Spec {
     pub blocks: Option<Blocks>,
     /// How a call takes part in a pipeline of decisions. Without this it waits, unless it is atomic.
     pub pipelining: Option<fn(&Args) -> Pipelining>,
+    /// For a decision whose reply may be long: the lane in which its calls wait for memory.
+    pub lane: Option<LaneBy>,
+}
+
+/// Which calls share a [lane](netdb_runtime::TransitLoad), and so are expected to have replies of
+/// about the same length.
+#[derive(Clone, Copy, Debug)]
+pub enum LaneBy {
+    /// All calls of the command.
+    Command,
+    /// The calls with the same first argument: a script, or a key with many values.
+    FirstArgument,
+    /// The pops from the key at this position of the call.
+    PoppedKey(usize),
 }
 
 /// Checks all arguments of a blocking command, and says what it waits for.
@@ -128,6 +142,7 @@ impl Spec {
         atomic: None,
         blocks: None,
         pipelining: None,
+        lane: None,
     };
 
     /// Whether the row has any of these flags.

@@ -2,7 +2,7 @@
 //! it.
 
 use super::{
-    Access, Arg, Args, Blocks, Body, CommandFlags, Keys, Pipelining, Run, RunInBatch, Spec,
+    Access, Arg, Args, Blocks, Body, CommandFlags, Keys, LaneBy, Pipelining, Run, RunInBatch, Spec,
 };
 
 impl Spec {
@@ -121,6 +121,12 @@ impl Spec {
     /// For commands with calls that the primary decides.
     pub const fn pipelined(mut self, pipelining: fn(&Args) -> Pipelining) -> Self {
         self.pipelining = Some(pipelining);
+        self
+    }
+
+    /// For decisions whose reply may be long.
+    pub const fn lane(mut self, lane: LaneBy) -> Self {
+        self.lane = Some(lane);
         self
     }
 
