@@ -65,18 +65,18 @@ impl<'a> Requests<'a> {
         }
     }
 
-    /// Whether there is memory for a pop from a stored key. Without a primary the
-    /// pop may always begin, so that its client gets the error in time.
-    pub fn may_pop(self, key: &[u8], room: TransitRoom) -> bool {
+    /// Whether there is memory for another value of a stored key. Without a primary a
+    /// command may always begin, so that its client gets the error in time.
+    pub fn lane_has_room(self, key: &[u8], room: TransitRoom) -> bool {
         self.path.transit.has_room(key, room, Instant::now())
             || self.lacks_primary_of(self.keyspace().partition_of(key))
     }
 
-    /// Waits until a pop from a stored key [may begin](Self::may_pop). Cancel-safe.
-    pub async fn await_pop(self, key: &[u8], room: impl Fn() -> TransitRoom) {
+    /// Waits until the lane of a stored key [has room](Self::lane_has_room). Cancel-safe.
+    pub async fn await_lane(self, key: &[u8], room: impl Fn() -> TransitRoom) {
         self.path
             .transit
-            .wait(key, || self.may_pop(key, room()))
+            .wait(key, || self.lane_has_room(key, room()))
             .await;
     }
 

@@ -186,9 +186,9 @@ impl ClientMemory {
         room.max(BULK_BYTES_MAX_DEFAULT)
     }
 
-    /// The memory for popped items. The items of one key may take as much as the pool. Like long
+    /// The memory for long values. The values of one lane may take as much as the pool. Like long
     /// replies, they leave the part `SPARED_PART` to others.
-    pub(crate) fn room_for_pops(&self) -> TransitRoom {
+    pub(crate) fn transit_room(&self) -> TransitRoom {
         let bytes_max = self.bytes_max();
         TransitRoom {
             bytes: bytes_max / POOL_PART,

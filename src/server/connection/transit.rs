@@ -57,9 +57,9 @@ impl Lane {
     }
 
     fn has_room(&self, node: &Handle, memory: &ClientMemory) -> bool {
-        let room = memory.room_for_pops();
+        let room = memory.transit_room();
         let bytes = match self {
-            Self::Pops(key) => return node.requests().may_pop(key, room),
+            Self::Pops(key) => return node.requests().lane_has_room(key, room),
             Self::Reads => room.bytes,
             // Such values also pass through the links and the journals of all nodes.
             Self::Calls(_) | Self::Requests => room.bytes / 2,

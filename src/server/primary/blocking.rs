@@ -123,7 +123,7 @@ pub fn block<A: Attempt>(
                 let asked = partitions.get(key..=key).filter(|_| A::IS_ORDERED);
                 let end = until_stranded(driver.node(), asked.unwrap_or(&partitions), end);
                 let Some(result) =
-                    before(end, run_in_turn(&driver, &mut attempt, &keys, key)).await
+                    before(end, run_in_lane(&driver, &mut attempt, &keys, key)).await
                 else {
                     break;
                 };
@@ -195,7 +195,7 @@ fn stored_keys_of(context: &Context<'_>, attempt: &impl Attempt) -> (Vec<Bytes>,
 }
 
 /// Makes an attempt when the long values of its stored key leave memory for another.
-async fn run_in_turn(
+async fn run_in_lane(
     driver: &Driver,
     attempt: &mut impl Attempt,
     keys: &[Bytes],
@@ -206,7 +206,7 @@ async fn run_in_turn(
         keys.get(called).map_or(&[][..], |key| key),
     );
     let memory = &driver.shared().client_memory;
-    requests.await_pop(key, || memory.room_for_pops()).await;
+    requests.await_lane(key, || memory.transit_room()).await;
     // The delivery of a claimed item has a share of its own.
     let share = (!attempt.only_claims()).then(|| requests.transit().begin(key));
     let answer = attempt.run(called).await?;
