@@ -127,7 +127,8 @@ fn finish(
     result: Result<Outcome, Failure>,
     replies: &mut Replies,
 ) {
-    replies.ran(context.session.called.take());
+    let called = context.session.called.take();
+    replies.ran(called.filter(|_| !context.session.is_repeated));
     let is_answered = match context.session.replies {
         ReplyMode::Off => false,
         ReplyMode::SkipThis => {
@@ -258,7 +259,7 @@ fn perform(
     let is_watched =
         context.shared.watchers.are_there() || context.session.monitoring_tracer().is_some();
     let is_exec = is_watched && row.name == "exec";
-    if is_watched && !is_exec {
+    if is_watched && !is_exec && !context.session.is_repeated {
         show(context, row, args);
     }
     if !matches!(row.body, Some(Body::InBatch(_))) {

@@ -143,6 +143,34 @@ async fn unread_answers_leave_no_room_for_others() {
     tokio::time::timeout(WAIT_MAX, served).await.unwrap();
 }
 
+#[tokio::test]
+async fn a_long_read_that_had_to_wait_is_shown_and_counted_once() {
+    let server = Server::start(ServerLimits {
+        memory_bytes_max: 100_000_000,
+        ..ServerLimits::default()
+    })
+    .await;
+    let (mut idle, mut reader) = (server.connect().await, server.connect().await);
+    let long = "x".repeat(19_000_000);
+    reader.send(&request(&["SET", "long", &long])).await;
+    assert_eq!(reader.receive().await, Some(Value::ok()));
+    let mut watcher = server.connect().await;
+    assert_eq!(watcher.call("MONITOR").await, Value::ok());
+    let mut shows = async |command: &str| {
+        let line = format!("{:?}", watcher.receive().await);
+        assert!(line.contains(command), "{line}");
+    };
+    idle.send(&request(&["GET", "long"])).await;
+    shows("GET").await;
+    // The first byte proves that the reply has its share of the memory. The rest stays unread.
+    idle.stream.read_exact(&mut [0]).await.unwrap();
+    assert!(reader.call("GET long").await == Value::bulk(long));
+    shows("GET").await;
+    let statistics = format!("{:?}", reader.call("INFO commandstats").await);
+    assert!(statistics.contains("cmdstat_get:calls=2,"), "{statistics}");
+    shows("INFO").await;
+}
+
 /// Memory that clients keep as long as they like is limited to its part, and is free again when the
 /// client ends the use.
 #[tokio::test]

@@ -503,7 +503,7 @@ impl Connection {
                     self.account.read();
                     let repeatable = transit.begin(&context, &decoded, replies);
                     self.end = answer(&mut context, decoded, self.name_refusal.take(), replies);
-                    self.held = transit.take_back(&context, repeatable, replies);
+                    self.held = transit.take_back(&mut context, repeatable, replies);
                     if self.held.is_some() {
                         break Rest::InLane(Lane::Reads);
                     }

@@ -70,6 +70,9 @@ pub struct Session {
     pub last_found: usize,
     /// The current command, once it was found in the table.
     pub called: Option<Called>,
+    /// Whether the current command is a read that runs again, after its long reply had to wait. Its
+    /// first run was shown to `MONITOR` and counted.
+    pub is_repeated: bool,
     /// The current command, if it has begun as one of a pipeline of decisions.
     pub pipelined: Option<PipelinedCall>,
     /// The pending calls that later calls of the same command can join, as `PFADD`s do.
@@ -136,6 +139,7 @@ impl Session {
             last_command: "NULL",
             last_subcommand: None,
             last_found: 0,
+            is_repeated: false,
             called: None,
             pipelined: None,
             gathering: CallGathering::default(),

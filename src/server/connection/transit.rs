@@ -170,10 +170,11 @@ impl Transit {
     /// in its turn. So short replies never wait.
     pub(super) fn take_back(
         &mut self,
-        context: &Context<'_>,
+        context: &mut Context<'_>,
         read: Option<RepeatableRead>,
         replies: &mut Replies,
     ) -> Option<Decoded> {
+        context.session.is_repeated = false;
         let (RepeatableRead(command, start), output) = (read?, replies.output());
         if output.len() < start + LONG_VALUE_BYTES {
             return None;
@@ -183,6 +184,7 @@ impl Transit {
             return None;
         }
         *output = output[..start].into();
+        context.session.is_repeated = true;
         Some(command)
     }
 
