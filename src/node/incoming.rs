@@ -223,14 +223,7 @@ impl IncomingRows {
             let has_repeats = shard.repeats.has_any(partition);
             let rows = pushes.iter().take_while(|_| has_repeats);
             let rows = Vec::from_iter(rows.map(|(_, push)| push.key.clone()));
-            self.apply_pushes(
-                &mut shard,
-                call,
-                from,
-                partition,
-                (durability, review),
-                pushes,
-            );
+            self.apply_pushes(&mut shard, call, from, durability, review, pushes);
             let Shard {
                 partitions,
                 repeats,
@@ -266,13 +259,16 @@ impl IncomingRows {
         shard: &mut Shard,
         call: &mut Call<'_>,
         from: NodeId,
-        partition: PartitionId,
-        (durability, review): (Durability, Review),
+        durability: Durability,
+        review: Review,
         pushes: &mut Vec<(u64, Arc<Push>)>,
     ) {
-        let Some(here) = shard.partitions.get_mut(&partition) else {
+        let first = pushes.first();
+        let Some(here) = first.and_then(|(_, push)| shard.partitions.get_mut(&push.partition))
+        else {
             return;
         };
+        let partition = here.id();
         let (wall_ms, mut arrivals) = (call.now().wall_ms, Vec::new());
         let is_referee = review != Review::None;
         for (at, (_, push)) in pushes.iter().enumerate().rev().filter(|_| is_referee) {

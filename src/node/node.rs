@@ -291,7 +291,7 @@ impl Node {
         effects: &mut Vec<Effect>,
     ) -> Option<Reply> {
         self.batch()
-            .submit(now, (request, false), consistency, waiter, effects)
+            .submit(now, request, false, consistency, waiter, effects)
     }
 
     /// Handles a peer's messages in order. Consecutive writes of one partition are applied

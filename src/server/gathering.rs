@@ -47,7 +47,8 @@ impl CallGathering {
     pub fn run<F>(
         &mut self,
         command: &'static str,
-        (key, rest): (Bytes, Vec<Bytes>),
+        key: Bytes,
+        rest: Vec<Bytes>,
         work: impl FnOnce(Bytes, Vec<Vec<Bytes>>) -> F + Send + 'static,
     ) -> Outcome
     where

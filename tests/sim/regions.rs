@@ -105,7 +105,7 @@ impl World {
         self.with_data(node, |data, now, effects| {
             reply = data
                 .batch()
-                .submit(now, (request, counts), level, || IDS.start + id, effects);
+                .submit(now, request, counts, level, || IDS.start + id, effects);
         });
         loop {
             if let Some(reply) = reply.take().or(self.replies[id].take()) {

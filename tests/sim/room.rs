@@ -207,7 +207,7 @@ impl Table {
         let mut reply = None;
         self.call(node, |data, now, effects| {
             let (counts, consistency) = (request.counts(), Consistency::default());
-            reply = (data.batch()).submit(now, (request, counts), consistency, || node, effects);
+            reply = (data.batch()).submit(now, request, counts, consistency, || node, effects);
         });
         if let Some(reply) = reply {
             self.answer(node, &reply);

@@ -56,8 +56,9 @@ pub(super) const COMMANDS: &[Spec] = &[
 ];
 
 fn add(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
-    let (worker, call) = (context.worker(), (args.take(1), args.take_from(2)));
-    Ok((context.session.gathering).run("pfadd", call, |key, calls| add_each(worker, key, calls)))
+    let worker = context.worker();
+    let work = |key, calls| add_each(worker, key, calls);
+    Ok((context.session.gathering).run("pfadd", args.take(1), args.take_from(2), work))
 }
 
 /// Adds the elements of several calls with one write.

@@ -79,25 +79,27 @@ impl<'a> ShardBatch<'a> {
     pub fn submit<C: Requester>(
         &mut self,
         now: Now,
-        asked: (Request, bool),
+        request: Request,
+        wants_primary: bool,
         consistency: Consistency,
         waiter: impl FnOnce() -> C,
         effects: &mut Vec<Effect>,
     ) -> Option<Reply> {
-        let partition = asked.0.partition(&self.coordinator.copies.keyspace());
-        self.submit_to(partition, now, asked, consistency, waiter, effects)
+        let partition = request.partition(&self.coordinator.copies.keyspace());
+        let call = Call::new(now, effects);
+        self.submit_to(call, partition, request, wants_primary, consistency, waiter)
     }
 
     /// Runs a request like [`submit`](Self::submit), for a caller that knows its partition. That
     /// saves hashing the key again.
     pub fn submit_to<C: Requester>(
         &mut self,
+        call: Call<'_>,
         partition: PartitionId,
-        now: Now,
-        (request, wants_primary): (Request, bool),
+        request: Request,
+        wants_primary: bool,
         consistency: Consistency,
         waiter: impl FnOnce() -> C,
-        effects: &mut Vec<Effect>,
     ) -> Option<Reply> {
         let Coordinator {
             copies,
@@ -125,9 +127,9 @@ impl<'a> ShardBatch<'a> {
         } else {
             consistency.without_regions()
         };
-        let (call, client) = (Call::new(now, effects), &mut ReplyTo::here(waiter));
+        let client = &mut ReplyTo::here(waiter);
         let task = &mut Task::new(call, partition, consistency, &held.view, client);
-        task.arrived = self.arrived.unwrap_or(now.mono);
+        task.arrived = self.arrived.unwrap_or(task.arrived);
         let wants_primary = wants_primary
             || request.pushes()
                 && (self.coordinator).decides_push(&held.view, partition, consistency.write);

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use netdb_core::clock::{DotSet, NodeId};
-use netdb_core::machine::{Instant, Now};
+use netdb_core::machine::Instant;
 use netdb_core::placement::PartitionId;
 use netdb_replication::{
     Call, Effect, Ordered, Rank, Reply, ReplyTo, Request, RequestError, Requester, Waiter,
@@ -116,12 +116,14 @@ impl Coordinator {
     /// not exist is an error at once.
     pub fn wait_for_writes(
         &self,
-        now: Now,
-        (holder, partition): (Holder, PartitionId),
-        (dots, deadline): (DotSet, Option<Instant>),
+        call: &mut Call<'_>,
+        holder: Holder,
+        partition: PartitionId,
+        dots: DotSet,
+        deadline: Option<Instant>,
         client: impl Requester,
-        effects: &mut Vec<Effect>,
     ) {
+        let now = call.now();
         let wait = CopyWait {
             waiter: Waiter::new(client),
             partition,
@@ -133,7 +135,7 @@ impl Coordinator {
             is_here: false,
             paused: self.paused.clone(),
         };
-        self.ask_for_clock(&mut Call::new(now, effects), wait);
+        self.ask_for_clock(call, wait);
     }
 
     fn ask_for_clock(&self, call: &mut Call<'_>, mut wait: CopyWait) {

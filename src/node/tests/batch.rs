@@ -45,9 +45,9 @@ fn each_request_sees_those_before_it_and_leaves_its_push() {
     };
     let mut batch = node.batch();
     for value in ["a", "b", "c"] {
-        let stored = batch.submit(at(1), (put(value), false), one, || "", &mut effects);
+        let stored = batch.submit(at(1), put(value), false, one, || "", &mut effects);
         assert!(matches!(stored, Some(Reply::Stored(_))), "{stored:?}");
-        let read = batch.submit(at(1), (get(), false), one, || "", &mut effects);
+        let read = batch.submit(at(1), get(), false, one, || "", &mut effects);
         assert_eq!(read, Some(Reply::Value(Some(value.into()))));
         assert!(batch.is_held());
     }
@@ -72,7 +72,7 @@ fn a_write_that_waits_is_answered_after_the_streak() {
         ..Consistency::default()
     };
     let mut batch = node.batch();
-    let waits = batch.submit(at(1), (put("a"), false), all, || "waits", &mut effects);
+    let waits = batch.submit(at(1), put("a"), false, all, || "waits", &mut effects);
     assert_eq!(waits, None);
     batch.release();
     assert!(!batch.is_held());
@@ -109,7 +109,8 @@ fn a_shard_is_given_back_after_some_requests() {
     for _ in 0..1_000 {
         batch.submit(
             at(1),
-            (get(), false),
+            get(),
+            false,
             Consistency::default(),
             || "",
             &mut effects,

@@ -122,7 +122,7 @@ impl FiveVoters {
         let request = Request::Update { key, change };
         let at = self.primary;
         let reply = self.nodes.call(at, |node, now, effects| {
-            (node.batch()).submit(now, (request, true), consistency, || at, effects)
+            (node.batch()).submit(now, request, true, consistency, || at, effects)
         });
         assert_eq!(reply, None);
         self.nodes.step(self.primary);

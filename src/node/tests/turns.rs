@@ -109,13 +109,8 @@ impl Nodes {
 
     fn count(&mut self, at: usize) {
         let reply = self.call(at, |node, now, effects| {
-            node.batch().submit(
-                now,
-                (add("a"), true),
-                Consistency::default(),
-                || at,
-                effects,
-            )
+            node.batch()
+                .submit(now, add("a"), true, Consistency::default(), || at, effects)
         });
         assert_eq!(reply, None);
     }

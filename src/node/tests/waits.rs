@@ -12,7 +12,7 @@ use rand::rngs::SmallRng;
 
 use super::support::{TestCluster, at, id, params, remembering};
 use crate::{Holder, Node, NodeParams, Requester};
-use netdb_replication::{PeerMessage, Reply, Request, RequestError};
+use netdb_replication::{Call, PeerMessage, Reply, Request, RequestError};
 
 const ONE: PartitionId = PartitionId(0);
 const HAS: Reply = Reply::Exists(true);
@@ -50,13 +50,8 @@ fn after_a_write(replicas: u8) -> (TestCluster, DotSet) {
 fn wait(nodes: &mut TestCluster, at: usize, holder: Holder, dots: &DotSet, ms: Option<u64>) {
     nodes.call(at, |node, now, effects| {
         let deadline = ms.map(|ms| now.mono + Duration::from_millis(ms));
-        node.coordinator().wait_for_writes(
-            now,
-            (holder, ONE),
-            (dots.clone(), deadline),
-            at,
-            effects,
-        );
+        let call = &mut Call::new(now, effects);
+        (node.coordinator()).wait_for_writes(call, holder, ONE, dots.clone(), deadline, at);
     });
 }
 
@@ -184,8 +179,14 @@ fn a_wait_ends_when_its_client_has_gone() {
     let (has_gone, copy) = (Arc::<AtomicBool>::default(), Holder::Owner(nodes.ids[1]));
     nodes.call(0, |node, now, effects| {
         let client = Leaving(has_gone.clone());
-        node.coordinator()
-            .wait_for_writes(now, (copy, ONE), (dots, None), client, effects);
+        node.coordinator().wait_for_writes(
+            &mut Call::new(now, effects),
+            copy,
+            ONE,
+            dots,
+            None,
+            client,
+        );
     });
     assert!(pass_without_sync(&mut nodes, 100) > 1);
     has_gone.store(true, Ordering::Relaxed);

@@ -18,7 +18,7 @@ use netdb_config::CounterMode;
 use netdb_core::machine::Now;
 use netdb_core::object::CollectionKind;
 use netdb_core::placement::PartitionId;
-use netdb_node::replication::{PeerMessage, PutMode};
+use netdb_node::replication::{Call, PeerMessage, PutMode};
 use netdb_node::request::{
     CollectionWrite, Consistency, OrderedWrite, Reply, Request, RequestError, ScoreCondition,
 };
@@ -198,7 +198,7 @@ impl<'a> RequestBatch<'a> {
             path.waiters.waiter(recipient, session, false)
         };
         self.shards.admit_next();
-        if let Some(reply) = self.pass(partition, (request, false), consistency, &mut waiter) {
+        if let Some(reply) = self.pass(partition, request, false, consistency, &mut waiter) {
             self.shards.release();
             waiter().send(reply);
         }
@@ -208,7 +208,8 @@ impl<'a> RequestBatch<'a> {
     fn pass(
         &mut self,
         partition: PartitionId,
-        asked: (Request, bool),
+        request: Request,
+        wants_primary: bool,
         consistency: Consistency,
         waiter: impl FnOnce() -> ReplyWaiter,
     ) -> Option<Reply> {
@@ -218,8 +219,10 @@ impl<'a> RequestBatch<'a> {
             let wall_ms = self.requests.scope.standing_ms().unwrap_or(now.wall_ms);
             Now { wall_ms, ..now }
         });
-        path.plane
-            .near_disk(|| shards.submit_to(partition, now, asked, consistency, waiter, effects))
+        let call = Call::new(now, effects);
+        path.plane.near_disk(|| {
+            shards.submit_to(call, partition, request, wants_primary, consistency, waiter)
+        })
     }
 
     /// Passes a request to the data.
@@ -263,7 +266,7 @@ impl<'a> RequestBatch<'a> {
         let authorship = author.map(|author| Authorship::of(Some(author)));
         self.shards
             .set_arrival(session.and_then(|session| session.arrival()));
-        let reply = self.pass(partition, (request, wants_primary), consistency, waiter);
+        let reply = self.pass(partition, request, wants_primary, consistency, waiter);
         drop(authorship);
         let mut new = self.effects.iter().skip(before);
         let is_deferred = if needs_primary {

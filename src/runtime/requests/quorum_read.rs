@@ -118,7 +118,7 @@ impl Requests<'_> {
                 Ok(None) | Err(_) => return Err(unanswered(answered)),
             }
         }
-        let served = self.wait_for_writes((Holder::Serving, partition), dots, Some(deadline));
+        let served = self.wait_for_writes(Holder::Serving, partition, dots, Some(deadline));
         match self.in_time(Some(deadline), served.wait()).await {
             Some(Reply::Exists(true)) => Ok(()),
             _ => Err(unanswered(1)),

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use netdb_core::clock::{ActorId, Dot, DotSet, NodeId};
 use netdb_core::placement::PartitionId;
+use netdb_node::replication::Call;
 use netdb_node::request::{Reply, Request, RequestError};
 use netdb_node::{Holder, View};
 use thiserror::Error;
@@ -135,8 +136,7 @@ impl Requests<'_> {
                         continue;
                     }
                     let dots = DotSet::up_to(last);
-                    let has = match self.wait_for_writes((holder(owner), partition), dots, deadline)
-                    {
+                    let has = match self.wait_for_writes(holder(owner), partition, dots, deadline) {
                         Submitted::Ready(Reply::Failed(error @ RequestError::InMemory)) => {
                             return Err(error.into());
                         }
@@ -183,7 +183,8 @@ impl Requests<'_> {
     /// Begins [the wait](netdb_node::Node::wait_for_writes). Dropping the result ends it.
     pub(super) fn wait_for_writes(
         self,
-        copy: (Holder, PartitionId),
+        holder: Holder,
+        partition: PartitionId,
         dots: DotSet,
         deadline: Option<Instant>,
     ) -> Submitted {
@@ -191,11 +192,14 @@ impl Requests<'_> {
         let client = path.waiters.waiter(Recipient::One(sender), None, false);
         let left = deadline.map(|end| end.saturating_duration_since(Instant::now()));
         path.plane.act(|now, effects| {
-            let wanted = (dots, left.map(|left| now.mono + left));
+            let (call, deadline) = (
+                &mut Call::new(now, effects),
+                left.map(|left| now.mono + left),
+            );
             path.plane.near_disk(|| {
                 path.node
                     .coordinator()
-                    .wait_for_writes(now, copy, wanted, client, effects)
+                    .wait_for_writes(call, holder, partition, dots, deadline, client)
             });
         });
         Submitted::of(receiver.try_recv().ok(), Some(receiver))

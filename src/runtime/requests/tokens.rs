@@ -131,8 +131,7 @@ impl Requests<'_> {
         session.touch(all.iter().map(|(id, ..)| *id), &self.keyspace());
         let may_wait = deadline.is_none_or(|deadline| deadline > Instant::now());
         let begin = |seen: &Seen| {
-            may_wait
-                .then(|| self.wait_for_writes((Holder::Serving, seen.0), dots_of(seen), deadline))
+            may_wait.then(|| self.wait_for_writes(Holder::Serving, seen.0, dots_of(seen), deadline))
         };
         let waits: Vec<_> = all.iter().map(begin).collect();
         let (mut behind, mut said) = (Vec::new(), None);

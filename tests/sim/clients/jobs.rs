@@ -269,7 +269,8 @@ impl World {
             let (mut effects, counts) = (Vec::new(), request.counts());
             reply = process.data.batch().submit(
                 now,
-                (request, counts),
+                request,
+                counts,
                 consistency,
                 || waiter,
                 &mut effects,

@@ -333,8 +333,10 @@ impl World {
         self.excuse_outsider(id);
         let mut reply = None;
         self.with_data(node, |data, now, effects| {
-            let asked = (request, command == Command::Incr);
-            reply = data.batch().submit(now, asked, consistency, || id, effects);
+            let counts = command == Command::Incr;
+            reply = data
+                .batch()
+                .submit(now, request, counts, consistency, || id, effects);
         });
         if let Some(reply) = reply {
             self.answer_pool(id, &reply);

@@ -8,7 +8,7 @@ use netdb_core::clock::{Dot, DotSet};
 use netdb_core::machine::Instant;
 use netdb_core::placement::PartitionId;
 use netdb_node::Holder;
-use netdb_node::replication::Reply;
+use netdb_node::replication::{Call, Reply};
 
 use crate::world::World;
 
@@ -35,15 +35,17 @@ impl World {
             write: (partition, dot),
             deadline,
         });
-        let copy = (Holder::Owner(self.nodes[other].id), partition);
+        let holder = Holder::Owner(self.nodes[other].id);
         self.act(node, |process, now| {
-            let (wanted, mut effects) = ((DotSet::from_iter([dot]), Some(deadline)), Vec::new());
-            (process.data).coordinator().wait_for_writes(
-                now,
-                copy,
-                wanted,
-                IDS.start + id,
-                &mut effects,
+            let (dots, mut effects) = (DotSet::from_iter([dot]), Vec::new());
+            let (call, client) = (&mut Call::new(now, &mut effects), IDS.start + id);
+            (process.data.coordinator()).wait_for_writes(
+                call,
+                holder,
+                partition,
+                dots,
+                Some(deadline),
+                client,
             );
             process.settle(now, effects)
         });
