@@ -13,6 +13,7 @@ mod block;
 mod check;
 mod index;
 mod records;
+mod subset;
 mod tree;
 mod update;
 
@@ -27,6 +28,7 @@ pub use index::{OrderIndex, StoredOrder};
 use records::OrderHead;
 pub use records::{OrderRecord, is_block_name};
 pub(super) use records::{OrderTally, TALLY};
+pub(crate) use subset::SubsetOrder;
 pub use tree::rows_in_order;
 pub use update::OrderUpdate;
 

@@ -184,7 +184,7 @@ pub(super) fn block_name(collection: &[u8], number: u64) -> SmallVec<[u8; 64]> {
 }
 
 /// What the index knows of one row.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Contribution {
     /// The sort key and the time of the last write, unless the element is hidden.
     pub(super) shown: Option<(Bytes, u64)>,

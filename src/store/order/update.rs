@@ -60,38 +60,18 @@ impl OrderUpdate {
             let mut tree = OrderTree::open(index, collection.clone(), 0)?;
             let (rows_before, had_rows) = (tree.head.rows, tree.head.rows > 0);
             tally.count(&collection, &tree.head, -1);
-            let mut keys = Vec::with_capacity(rows.len());
             for [before, after] in &rows {
-                if let Some(row) = before {
-                    tally.claims = tally.claims.saturating_sub(row.claims);
-                    tree.head.remove(row);
-                }
-                if let Some(row) = after {
-                    tally.claims += row.claims;
-                    tree.head.add(row);
-                }
-                let [before, after] = [before, after].map(|row| row.as_ref()?.shown.as_ref());
-                if before != after {
-                    keys.extend(before.map(|(key, _)| (&key[..], None)));
-                    keys.extend(after.map(|(key, ms)| (&key[..], Some(*ms))));
-                }
+                let claims = |row: &Option<Contribution>| row.as_ref().map_or(0, |row| row.claims);
+                tally.claims = tally.claims.saturating_sub(claims(before)) + claims(after);
             }
-            keys.sort_unstable();
-            keys.chunks(KEYS_AT_ONCE)
-                .try_for_each(|keys| tree.change(keys))?;
+            tree.replace(&rows)?;
             tally.count(&collection, &tree.head, 1);
-            for (number, block) in tree.changed {
-                let value = (!block.is_empty()).then_some(OrderRecord::Block(block));
-                let name = Bytes::copy_from_slice(&block_name(&collection, number));
-                changes.push(IndexChange::of_order(name, value));
-            }
-            changes.push(IndexChange::of_order(
-                collection.clone(),
-                tree.head.record(),
-            ));
-            let [before, after] = [rows_before, tree.head.rows].map(CollectionShape::ordered);
+            let rows_after = tree.head.rows;
+            let records = tree.into_changed();
+            changes.extend(records.map(|(name, record)| IndexChange::of_order(name, record)));
+            let [before, after] = [rows_before, rows_after].map(CollectionShape::ordered);
             totals.count_collection(&collection, before, after);
-            if had_rows != (tree.head.rows > 0) {
+            if had_rows != (rows_after > 0) {
                 let hash = Index::Hash(keyspace.hash_of_row(&collection));
                 changes.push(IndexChange::of(hash, collection, !had_rows));
             }
@@ -113,6 +93,38 @@ type KeyChange<'a> = (&'a [u8], Option<u64>);
 type Edges = (bool, bool);
 
 impl OrderTree<'_> {
+    /// Changes the head and the blocks for rows that are given as they were and as they will be.
+    pub(super) fn replace(
+        &mut self,
+        rows: &[[Option<Contribution>; 2]],
+    ) -> Result<(), EngineError> {
+        let mut keys = Vec::with_capacity(rows.len());
+        for [before, after] in rows {
+            before.iter().for_each(|row| self.head.remove(row));
+            after.iter().for_each(|row| self.head.add(row));
+            let [before, after] = [before, after].map(|row| row.as_ref()?.shown.as_ref());
+            if before != after {
+                keys.extend(before.map(|(key, _)| (&key[..], None)));
+                keys.extend(after.map(|(key, ms)| (&key[..], Some(*ms))));
+            }
+        }
+        keys.sort_unstable();
+        (keys.chunks(KEYS_AT_ONCE)).try_for_each(|keys| self.change(keys))
+    }
+
+    /// The records to store or to remove, by their names.
+    pub(super) fn into_changed(self) -> impl Iterator<Item = (Bytes, Option<OrderRecord>)> + use<> {
+        let collection = self.collection.clone();
+        let blocks = self.changed.into_iter().map(move |(number, block)| {
+            let name = Bytes::copy_from_slice(&block_name(&collection, number));
+            (
+                name,
+                (!block.is_empty()).then_some(OrderRecord::Block(block)),
+            )
+        });
+        blocks.chain([(self.collection, self.head.record())])
+    }
+
     /// Makes sorted changes in one descent, which visits each block once.
     fn change(&mut self, keys: &[KeyChange<'_>]) -> Result<(), EngineError> {
         let Some(mut top) = self.with_changes(&*self.root()?, keys, (true, true))? else {

@@ -17,7 +17,7 @@ pub(crate) struct Removing {
     shelf: Option<Shelf>,
     deleted: Deleted,
     after: Bytes,
-    /// The elements that the deletion leaves; known only for some sets and hashes.
+    /// The elements that the deletion leaves; known only if the range lies in one collection.
     survivors: Option<Survivors>,
 }
 

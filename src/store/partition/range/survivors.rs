@@ -1,25 +1,34 @@
-//! The elements that a set or hash still has while the rows of its deleted ones are removed. A replica
+//! The elements that a collection still has while the rows of its deleted ones are removed. A replica
 //! that knows them answers as if those rows were gone, so nobody waits for the removal.
 
 use std::collections::BTreeSet;
 use std::ops::Bound;
 
 use bytes::Bytes;
+use netdb_core::invariant;
 use netdb_core::object::{CollectionKind, Name, Row, behind_elements};
 
 use crate::StoreError;
 use crate::engine::{Piece, until_filled};
+use crate::order::SubsetOrder;
 use crate::partition::Partition;
 
 /// The most rows of a collection whose removal is hidden from clients. A restart during the removal
 /// reads all remaining rows, which takes some seconds at this size.
 const HIDDEN_ROWS_MAX: u64 = 8 << 20;
 
+/// Each draft copies the survivors, and a queue needs a draft for nearly every pop. With more survivors
+/// than this in an ordered collection, decisions wait for the end of the removal.
+const DRAFTED_MAX: usize = 4_096;
+
 /// The rows of one collection that have versions.
 #[derive(Clone, Debug)]
 pub(crate) struct Survivors {
     collection: Bytes,
     rows: BTreeSet<Bytes>,
+    /// For a list, sorted set or stream. Its stored order has the deleted elements until their rows
+    /// are removed.
+    order: Option<SubsetOrder>,
 }
 
 impl Survivors {
@@ -36,11 +45,22 @@ impl Survivors {
 
     /// Notes the new state of a row.
     pub(crate) fn follow(&mut self, name: &Bytes, row: Option<&Row>) {
+        if !name.starts_with(&self.collection) {
+            return;
+        }
         if row.is_none_or(|row| row.versions.is_empty()) {
             self.rows.remove(name);
-        } else if name.starts_with(&self.collection) {
+        } else {
             self.rows.insert(Bytes::copy_from_slice(name));
         }
+        if let Some(order) = &mut self.order {
+            let followed = order.follow(&self.collection, name, row);
+            invariant!(followed.is_ok(), "a tree in memory has all its blocks");
+        }
+    }
+
+    pub(crate) fn order(&self) -> Option<&SubsetOrder> {
+        self.order.as_ref()
     }
 
     pub(crate) fn collection(&self) -> &Bytes {
@@ -59,7 +79,11 @@ impl Partition {
 
     /// Whether a [draft](Self::draft) would show all that the partition has, and nothing that is deleted.
     pub fn allows_draft(&self) -> bool {
-        self.is_whole() || self.hides_removal() && !self.is_rebuilding()
+        let are_few = |left: &Survivors| left.order.is_none() || left.rows.len() <= DRAFTED_MAX;
+        self.is_whole()
+            || self.hides_removal()
+                && !self.is_rebuilding()
+                && self.survivors().is_some_and(are_few)
     }
 
     pub(crate) fn survivors(&self) -> Option<&Survivors> {
@@ -88,11 +112,9 @@ impl Partition {
         else {
             return Ok(None);
         };
-        // The order index and the index of expiring fields list deleted elements until their rows
-        // are removed, so the removal of such a collection cannot be hidden.
-        let has_index = CollectionKind::ordered_of(collection).is_some()
-            || covers_all && self.table.next_field_end(collection, 0)?.is_some();
-        if has_index
+        // The index of expiring fields lists deleted fields until their rows are removed, so the
+        // removal of such a hash cannot be hidden.
+        if covers_all && self.table.next_field_end(collection, 0)?.is_some()
             || range.until != Some(behind_elements(collection))
             || self.table.elements(collection)?.rows > HIDDEN_ROWS_MAX
         {
@@ -102,6 +124,7 @@ impl Partition {
         let mut left = Survivors {
             collection: after.clone(),
             rows: BTreeSet::new(),
+            order: CollectionKind::ordered_of(collection).map(|_| SubsetOrder::default()),
         };
         loop {
             let mut rows = self

@@ -155,7 +155,7 @@ impl Partition {
     /// How many collections of a namespace have only claimed elements, as far as the first
     /// [`EXPIRE_KEYS_MAX`] claims tell.
     fn count_hidden(&self, namespace: Namespace) -> Result<u64, StoreError> {
-        if self.table.tally()?.hidden == 0 {
+        if !self.may_have_all_claimed()? {
             return Ok(0);
         }
         let mut hidden = BTreeSet::new();
@@ -163,6 +163,7 @@ impl Partition {
         for (_, row) in &claimed {
             if let Some(kind) = CollectionKind::ordered_of(row)
                 && Namespace::of_row(row) == namespace
+                && self.elements(kind, &key_of(row))?.rows > 0
                 && !self.has_elements(kind, &key_of(row), &Expiry::default())?
             {
                 hidden.insert(Name::collection_of(row));

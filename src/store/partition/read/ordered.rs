@@ -8,7 +8,7 @@ use netdb_core::clock::ActorId;
 use netdb_core::object::{CollectionKind, Expiry, PositionStamp, Score, Ticket, key_of};
 use xxhash_rust::xxh3::{Xxh3, xxh3_64_with_seed};
 
-use crate::order::OrderTree;
+use crate::order::{OrderIndex, OrderTree};
 use crate::partition::Partition;
 use crate::{InjectedFault, StoreError};
 
@@ -186,7 +186,12 @@ impl Partition {
         expiry: &Expiry,
     ) -> Result<OrderedView<'_>, StoreError> {
         self.check_readable()?;
-        let (index, collection) = (&self.table, kind.collection(key));
+        let collection = kind.collection(key);
+        let index: &dyn OrderIndex = match self.survivors_of(&collection).and_then(|of| of.order())
+        {
+            Some(survivors) => survivors,
+            None => &self.table,
+        };
         let tree = OrderTree::open(index, collection, expiry.gone_before_ms);
         Ok(OrderedView {
             partition: self,
@@ -247,12 +252,19 @@ impl Partition {
                 .any(|(actor, _)| writer_of(actor) == writer)
     }
 
+    /// Whether claims may hide all elements of a key. The tally counts stored rows, so it cannot tell
+    /// that of the survivors of a deletion.
+    pub(super) fn may_have_all_claimed(&self) -> Result<bool, StoreError> {
+        let tally = self.table.tally()?;
+        Ok(tally.hidden > 0 || tally.claims > 0 && self.survivors().is_some())
+    }
+
     /// Whether `key` has elements that claims hide, and shows nothing.
     ///
     /// # Errors
     /// [`StoreError::Unreadable`].
     pub fn is_all_claimed(&self, key: &Bytes, wall_ms: u64) -> Result<bool, StoreError> {
-        Ok(self.table.tally()?.hidden > 0
+        Ok(self.may_have_all_claimed()?
             && self.has_rows_of_elements(key)?
             && self.shown(key, wall_ms)?.is_none())
     }

@@ -4,7 +4,9 @@
 //! Not here: N30 and N31 (there are no delete markers), N18 (there are no hints) and N15, which
 //! breaks a rule of nodes. N35 is the normal behaviour of counters. N17 is in `closing`.
 
-use netdb_core::object::{CollectionKind, Namespace, behind_elements, element_row};
+use netdb_core::object::{
+    CollectionKind, Expiry, Namespace, Score, Ticket, behind_elements, element_row,
+};
 
 use super::*;
 use crate::exchange::NameRange;
@@ -288,6 +290,66 @@ pub(super) fn n61_a_deleted_set_keeps_a_concurrent_member() {
     for step in [|_: &mut Replica| (), Replica::reopen, Replica::finish] {
         step(&mut c);
         assert_eq!(shown(&c), [1; 4]);
+    }
+}
+
+#[test]
+fn a_deleted_sorted_set_shows_only_later_members_while_its_rows_are_removed() {
+    const KIND: CollectionKind = CollectionKind::SortedSet;
+    let (mut a, collection) = (abc().0, KIND.collection(b"z"));
+    let row = |member: u16| element_row(&collection, &member.to_be_bytes());
+    let write = |to: &mut Replica, member: u16, write: Write| {
+        to.partition
+            .write(row(member), write, None, NOON_MS)
+            .unwrap();
+    };
+    let scored = |score: u16| Write::Put {
+        value: Score::new(score.into()).unwrap().to_value(),
+        expire_at_ms: None,
+    };
+    let members = |of: &Partition| {
+        let view = of.ordered(KIND, b"z", &Expiry::default()).unwrap();
+        let keys = view.keys(false, 0, usize::MAX).unwrap();
+        assert_eq!(view.count().unwrap(), keys.len() as u64);
+        let member = |key: &Bytes| u16::from_be_bytes(*key.last_chunk().unwrap());
+        Vec::from_iter(keys.iter().map(member))
+    };
+    let keys = |of: &Replica| of.partition.key_count(Namespace::PLAIN, NOON_MS).unwrap();
+    (0..2_000).for_each(|member| write(&mut a, member, scored(member)));
+    let first = a
+        .partition
+        .row_names(&collection, None, 1)
+        .unwrap()
+        .remove(0);
+    let range = NameRange {
+        after: first.clone(),
+        until: Some(behind_elements(&collection)),
+    };
+    a.partition.delete_range(range).unwrap().unwrap();
+    assert_eq!(members(&a.partition).len(), 1);
+    a.partition
+        .write(first, Write::Delete, None, NOON_MS)
+        .unwrap();
+    assert_eq!((members(&a.partition), keys(&a)), (vec![], 0));
+
+    write(&mut a, 0, scored(0));
+    let (node, number) = (NodeId(1), 1);
+    write(&mut a, 0, Write::Claim(Ticket { node, number }));
+    assert_eq!((members(&a.partition), keys(&a)), (vec![], 0));
+
+    // These fill several blocks, and half of them have rows that are not removed yet.
+    let later = Vec::from_iter((1_500..2_500).rev());
+    (later.iter()).for_each(|member| write(&mut a, *member, scored(2_500 - member)));
+    let mut draft = a.partition.draft(1).unwrap();
+    let deletion = vec![(row(later[0]), Write::Delete)];
+    draft.write_draft(deletion, NOON_MS).unwrap();
+    assert_eq!(members(&draft), later[1..]);
+
+    let remove_some = |of: &mut Replica| _ = of.partition.take_in(NOON_MS).unwrap();
+    for step in [remove_some, Replica::reopen, remove_some, Replica::finish] {
+        assert!(a.partition.is_removing());
+        step(&mut a);
+        assert_eq!((&members(&a.partition), keys(&a)), (&later, 1));
     }
 }
 
