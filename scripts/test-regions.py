@@ -2,6 +2,7 @@
 """Tries nine nodes in three regions, 80 ms apart, as scripts/cluster.sh starts them.
 
 trips     round trips of each kind of command, from the home and from afar
+msets     two clients overwrite the same keys by MSET, and MGET never shows a part of one
 bytes     what crosses a far link for each byte written
 verdicts  300 ms and 1 % loss: nobody is taken for failed, except a node that is frozen
 takeover  the home is cut off with all voters, another region takes over, and the home returns
@@ -20,6 +21,7 @@ import tempfile
 import threading
 import time
 from collections import Counter, defaultdict
+from concurrent.futures import ThreadPoolExecutor
 from itertools import count
 from pathlib import Path
 
@@ -93,6 +95,7 @@ class Cluster:
 def trips(cluster, _):
     cases = CASES | {
         "HSET": [["HSET", "h", "f", "v"]],
+        "MSET": [["MSET", "a", "v", "b", "v"]],
         "DEL": [["SET", "d", "v"], ["DEL", "d"]],
         "SET, then INCR of it": [["SET", "s", "1"], ["INCR", "s"]],
         "SET, then NETDB.WAIT 2": [["SET", "w", "v"], ["NETDB.WAIT", "2", "0"]],
@@ -104,6 +107,30 @@ def trips(cluster, _):
         for place, node in [("from the home", 7), ("from afar", 8)]:
             places[f"voters {voters}, {place}"] = count_trips(cluster.port(node), TRIP, cases, rounds=3)
     print_table(TRIP, places)
+
+
+def msets(cluster, _):
+    keys, is_over = [f"together:{n}" for n in range(8)], threading.Event()
+
+    def overwrite(node, keys):
+        client = Client(cluster.port(node))
+        for n in count():
+            client("MSET", *(word for key in keys for word in (key, f"{node}:{n}")))
+            if is_over.is_set():
+                return
+
+    readers, reads = [Client(cluster.port(node)) for node in (2, 5, 8)], 3_000
+    with ThreadPoolExecutor() as pool:
+        writers = [pool.submit(overwrite, 2, keys), pool.submit(overwrite, 5, keys[::-1])]
+        try:
+            shown = [set(readers[n % 3]("MGET", *keys)) for n in range(reads)]
+        finally:
+            is_over.set()
+        for writer in writers:
+            writer.result()
+    torn, values = sum(len(one) > 1 for one in shown), set().union(*shown)
+    print(f"{torn} of {reads} MGETs in r2 showed a part of an MSET; they saw {len(values)} values")
+    assert torn == 0 and len(values) > 10
 
 
 def far_bytes(cluster, _):
@@ -240,7 +267,7 @@ def outage(cluster, options):
 
 
 def main():
-    parts = {"trips": trips, "bytes": far_bytes, "verdicts": verdicts, "takeover": takeover, "outage": outage}
+    parts = {"trips": trips, "msets": msets, "bytes": far_bytes, "verdicts": verdicts, "takeover": takeover, "outage": outage}
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("parts", nargs="*", metavar="PART", help="default: all")
     parser.add_argument("--seconds", type=int, default=300, help="of the cut, and of the lossy network")

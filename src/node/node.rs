@@ -12,7 +12,7 @@ use netdb_decisions::{DecisionParams, Decisions, GroupInput, Inbox};
 use netdb_replication::{
     Call, Consistency, Durability, EarlyRows, Effect, Gate, LeaseMessage, Ordered, PeerMessage,
     Primaries, PrimaryMessage, Rank, RecoverError, Reply, Request, Requester, Review, SyncParams,
-    View, WatermarkMessage,
+    View, WatermarkMessage, bundled,
 };
 use netdb_store::engine::Engine;
 use netdb_store::{InjectedFault, Options, StoreError};
@@ -304,6 +304,21 @@ impl Node {
         effects: &mut Vec<Effect>,
     ) {
         let call = &mut Call::new(now, effects);
+        self.receive_each(call, from, messages);
+        self.incoming.flush_pushes(call);
+        // A peer that writes fast may evict before the next timeout, so the reads here are reported
+        // now if they are many.
+        self.eviction.tell_reads(call, false);
+        self.end_waits(call);
+        self.decisions.inbox().note_writes(call);
+    }
+
+    fn receive_each(
+        &self,
+        call: &mut Call<'_>,
+        from: NodeId,
+        messages: impl IntoIterator<Item = PeerMessage>,
+    ) {
         let mut messages = messages.into_iter().peekable();
         let mut pushes = Vec::new();
         while let Some(message) = messages.next() {
@@ -331,12 +346,15 @@ impl Node {
             self.incoming
                 .receive_pushes(call, from, of.0, durability, review, &mut pushes);
         }
-        self.incoming.flush_pushes(call);
-        // A peer that writes fast may evict before the next timeout, so the reads here are reported
-        // now if they are many.
-        self.eviction.tell_reads(call, false);
-        self.end_waits(call);
-        self.decisions.inbox().note_writes(call);
+    }
+
+    /// The pushes that follow from a bundle form bundles too: those of forwarded writes, those that
+    /// are passed on in a region, and those by which the referee ends a conflict.
+    fn receive_bundle(&self, call: &mut Call<'_>, from: NodeId, parts: Vec<PeerMessage>) {
+        let mut effects = Vec::new();
+        let within = &mut Call::new(call.now(), &mut effects).of_bundle(true);
+        self.receive_each(within, from, parts);
+        call.extend(bundled(effects));
     }
 
     /// Passes a message to its part. While the write gate is closed, messages with data to store are
@@ -355,7 +373,8 @@ impl Node {
         cluster.heard(call, from);
         match message {
             // Requests of clients.
-            PeerMessage::Push { .. } => invariant!(false, "`receive_all` takes the pushes"),
+            PeerMessage::Push { .. } => invariant!(false, "`receive_each` takes the pushes"),
+            PeerMessage::Bundle(parts) => self.receive_bundle(call, from, parts),
             PeerMessage::Pushed(question, was_there) => {
                 coordinator.push_confirmed(call, from, question, was_there)
             }

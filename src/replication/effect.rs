@@ -1,5 +1,6 @@
 //! Effects: what the caller must do after a call, sends first and then replies.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -85,6 +86,27 @@ pub enum Effect {
     },
     /// Something that an operator may want to know.
     Note(Note),
+}
+
+/// Puts the pushes and forwarded requests among `effects` into one [bundle](PeerMessage::Bundle) for
+/// each peer. The bundles follow the other messages, and precede the replies.
+pub fn bundled(effects: Vec<Effect>) -> Vec<Effect> {
+    let (mut bundles, mut others) = (BTreeMap::<_, Vec<_>>::new(), Vec::new());
+    for effect in effects {
+        match effect {
+            Effect::Send {
+                to,
+                message: message @ (PeerMessage::Push { .. } | PeerMessage::Forward(_)),
+            } => bundles.entry(to).or_default().push(message),
+            other => others.push(other),
+        }
+    }
+    others.extend(bundles.into_iter().map(|(to, parts)| Effect::Send {
+        to,
+        message: PeerMessage::Bundle(parts),
+    }));
+    others.sort_by_key(|effect| !matches!(effect, Effect::Send { .. }));
+    others
 }
 
 /// Something that an operator may want to know.
@@ -271,12 +293,30 @@ impl Asker {
 pub struct Call<'a> {
     now: Now,
     effects: &'a mut Vec<Effect>,
+    is_of_bundle: bool,
 }
 
 impl<'a> Call<'a> {
     /// A call at this time, which adds to these effects.
     pub fn new(now: Now, effects: &'a mut Vec<Effect>) -> Self {
-        Self { now, effects }
+        Self {
+            now,
+            effects,
+            is_of_bundle: false,
+        }
+    }
+
+    /// Says whether the call runs a part of a command whose keys are written at one moment.
+    pub fn of_bundle(self, is_of_bundle: bool) -> Self {
+        Self {
+            is_of_bundle,
+            ..self
+        }
+    }
+
+    /// Whether the call runs a part of a [bundle](PeerMessage::Bundle).
+    pub fn is_of_bundle(&self) -> bool {
+        self.is_of_bundle
     }
 
     /// The time of the call.
@@ -294,6 +334,7 @@ impl<'a> Call<'a> {
         Call {
             now: self.now,
             effects: self.effects,
+            is_of_bundle: self.is_of_bundle,
         }
     }
 

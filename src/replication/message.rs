@@ -1,5 +1,6 @@
 //! Messages between nodes about data.
 
+use std::cell::Cell;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -10,7 +11,7 @@ use netdb_core::placement::{Founding, PartitionId, Record};
 use netdb_store::exchange::{
     Closing, Delta, Digest, FullEnd, FullNext, FullRequest, FullRows, Push, RangeDelete,
 };
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, de};
 
 use crate::decision::PrimaryMessage;
 use crate::group::GroupMessage;
@@ -208,6 +209,20 @@ pub enum PeerMessage {
     Used(Vec<u64>),
     /// The referee has a push, and will confirm it after a decision that has to wait (PROTOCOL R57).
     Settling(QuestionId),
+    /// The pushes or forwarded requests of one command with several keys, which the receiver handles
+    /// at one moment (PROTOCOL 3.16).
+    Bundle(#[serde(deserialize_with = "unnested")] Vec<PeerMessage>),
+}
+
+/// Refuses a bundle within a bundle, because deep nesting would overflow the stack of the decoder.
+fn unnested<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<PeerMessage>, D::Error> {
+    thread_local!(static IS_IN_BUNDLE: Cell<bool> = const { Cell::new(false) });
+    if IS_IN_BUNDLE.replace(true) {
+        return Err(de::Error::custom("a bundle contains a bundle"));
+    }
+    let parts = Vec::deserialize(from);
+    IS_IN_BUNDLE.set(false);
+    parts
 }
 
 /// How a node learns which writes a member has: for the lag behind a region, and before a backup.
@@ -293,9 +308,17 @@ pub struct FirstRun {
 }
 
 impl PeerMessage {
-    /// Whether the message is a push for which no client waits.
+    /// The messages in a bundle, or else this message alone.
+    pub fn parts(&self) -> &[Self] {
+        match self {
+            Self::Bundle(parts) => parts,
+            message => std::slice::from_ref(message),
+        }
+    }
+
+    /// Whether the message has pushes for which no client waits.
     pub fn is_unawaited(&self) -> bool {
-        matches!(self, Self::Push { id: UNAWAITED, .. })
+        matches!(self.parts(), [Self::Push { id: UNAWAITED, .. }, ..])
     }
 
     /// Whether the message can add data to the receiver's store. A range deletion only removes

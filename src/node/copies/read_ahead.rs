@@ -317,7 +317,7 @@ impl Copies {
     /// What these messages of peers read, without the rows that are in memory.
     pub fn missing_for_all(&self, messages: &[PeerMessage]) -> Vec<Ahead> {
         let mut reads = Vec::new();
-        for message in messages {
+        for message in messages.iter().flat_map(PeerMessage::parts) {
             match message {
                 PeerMessage::Push { push, .. } => {
                     reads.push(Ahead::rows(push.partition, RowNames::One(push.key.clone())));

@@ -178,7 +178,7 @@ impl<'a> Executor<'a> {
             expire_at_ms,
         };
         let done = |dot: Option<_>| dot.map_or(Reply::Deleted(None), Reply::Stored);
-        self.write_value(task, key, put, done, KnownRow { context, row: None })
+        self.write_value(task, key, put, done, KnownRow::with_context(context))
     }
 
     fn delete(
@@ -195,7 +195,7 @@ impl<'a> Executor<'a> {
             key,
             Write::Delete,
             done,
-            KnownRow { context, row: None },
+            KnownRow::with_context(context),
         )
     }
 

@@ -74,8 +74,11 @@ impl Executor<'_> {
         match write {
             Some(write) => {
                 let done = |dot| Reply::Changed(Changed { dot, ..changed });
-                let (context, row) = (None, Some(row));
-                self.write_value(task, key, write, done, KnownRow { context, row })
+                let known = KnownRow {
+                    row: Some(row),
+                    ..KnownRow::default()
+                };
+                self.write_value(task, key, write, done, known)
             }
             None => Ok(Some(Reply::Changed(changed))),
         }

@@ -143,6 +143,10 @@ impl Executor<'_> {
         self.policy.limits.check_row(&key, write.bytes())?;
         let (bytes, wall_ms) = (sent_bytes(&key, &write), self.time_for(task, [&key]));
         let (place, has_context) = (write.place(), known.context.is_some());
+        let known = KnownRow {
+            is_of_bundle: task.call.is_of_bundle(),
+            ..known
+        };
         let pushes = self.commit(task, |copy| copy.write_knowing(key, write, known, wall_ms))?;
         let Some(last) = pushes.last() else {
             return Ok(Some(done(None)));

@@ -9,7 +9,8 @@ use rand::rngs::SmallRng;
 use super::support::{at, params, remembering};
 use crate::request::{Consistency, Reply, Request};
 use crate::{Effect, Node, Waiter};
-use netdb_replication::{ConsistencyLevel, PeerMessage, QuestionId};
+use netdb_core::codec;
+use netdb_replication::{Call, ConsistencyLevel, PeerMessage, QuestionId, bundled};
 
 const ME: NodeId = NodeId(1);
 const PEER: NodeId = NodeId(2);
@@ -61,6 +62,58 @@ fn each_request_sees_those_before_it_and_leaves_its_push() {
         )
     };
     assert_eq!(effects.iter().filter(|effect| is_push(effect)).count(), 3);
+}
+
+/// The pushes of a bundle that writes one value to these keys of one partition.
+fn bundle_of(node: &Node, keys: [&'static str; 2], value: &'static str) -> PeerMessage {
+    let (mut batch, mut effects) = (node.batch(), Vec::new());
+    for key in keys {
+        let (key, value, context) = (key.into(), value.into(), None);
+        let put = Request::Put {
+            key,
+            value,
+            context,
+        };
+        let call = Call::new(at(1), &mut effects).of_bundle(true);
+        let partition = put.partition(&node.keyspace());
+        batch.submit_to(call, partition, put, false, Consistency::default(), || "");
+    }
+    let Some(Effect::Send { message, .. }) = bundled(effects).into_iter().next() else {
+        panic!("no push");
+    };
+    assert_eq!(message.parts().len(), keys.len());
+    message
+}
+
+/// With a timestamp for each write, both commands would win in the key that they wrote last.
+#[test]
+fn of_two_concurrent_bundles_the_same_one_wins_in_every_key() {
+    let engine = remembering(Memory::new(), &[ME, PEER]);
+    let peer = Node::open(&params(PEER), &engine, SmallRng::seed_from_u64(2), at(0)).unwrap();
+    peer.cluster().reach(at(0), [ME].into(), &mut Vec::new());
+    let (node, keys) = (node(), ["{tag}x", "{tag}y"]);
+    let ours = bundle_of(&node, keys, "ours");
+    let theirs = bundle_of(&peer, [keys[1], keys[0]], "theirs");
+    node.receive(at(1), PEER, theirs, &mut Vec::new());
+    peer.receive(at(1), ME, ours, &mut Vec::new());
+    for (node, key) in [&node, &peer]
+        .into_iter()
+        .flat_map(|node| keys.map(|key| (node, key)))
+    {
+        let get = Request::Get { key: key.into() };
+        let read = node.submit(at(1), get, Consistency::default(), || "", &mut Vec::new());
+        assert_eq!(read, Some(Reply::Value(Some("theirs".into()))), "{key}");
+    }
+}
+
+#[test]
+fn a_bundle_within_a_bundle_is_not_decoded() {
+    let flat = PeerMessage::Bundle(vec![PeerMessage::Root(1)]);
+    let nested = PeerMessage::Bundle(vec![flat.clone()]);
+    let decoded =
+        |message| codec::decode_message::<PeerMessage>(&codec::encode(message).unwrap()).ok();
+    assert_eq!(decoded(&nested), None);
+    assert_eq!(decoded(&flat).as_ref(), Some(&flat));
 }
 
 #[test]

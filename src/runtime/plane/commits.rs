@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
 use std::time::Duration;
 
 use netdb_node::replication::extra_time;
-use parking_lot::{Mutex, RwLock, RwLockReadGuard};
+use parking_lot::{Mutex, RwLock};
 use tokio::time::Instant;
 
 /// A commit of at least this many bytes is a long one: it takes some tens of milliseconds.
@@ -159,9 +159,10 @@ impl WholeCommits {
         &self.long
     }
 
-    /// No writes of a script or transaction become visible while the returned guard lives.
-    pub(crate) fn hold_off(&self) -> RwLockReadGuard<'_, ()> {
-        self.lock.read()
+    /// Runs `work` while no writes of a script, a transaction or a bundle become visible.
+    pub(crate) fn hold_off<T>(&self, work: impl FnOnce() -> T) -> T {
+        let _shared = self.lock.read();
+        work()
     }
 
     pub(super) fn set_command_lock(&self, commands: Arc<CommandLock>) {
@@ -181,8 +182,8 @@ impl WholeCommits {
         }
     }
 
-    /// Runs `work`, which may commit this many `rows` of a script or transaction, and advances the
-    /// mark.
+    /// Runs `work`, which may commit this many `rows` of a script, a transaction or a bundle, and
+    /// advances the mark.
     pub(crate) fn count<T>(&self, rows: usize, work: impl FnOnce() -> T) -> T {
         let _alone = self.lock.write();
         self.mark.fetch_add(1, SeqCst);

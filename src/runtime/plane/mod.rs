@@ -35,7 +35,7 @@ use crate::system::background::aside;
 use crate::system::clock::TimeSource;
 use crate::system::limiter::Limiter;
 use crate::transport::links::Links;
-use crate::transport::queue::room_after;
+use crate::transport::queue::{LONG_BYTES, room_after, weight};
 use commits::WholeCommits;
 use fsync::FsyncNow;
 use notes::{GATHERED_FOR, GroupNews};
@@ -134,9 +134,17 @@ impl DataPlane {
             self.read_ahead(&self.node.copies().missing_for_all(messages));
         }
         let now = self.clock.now();
+        let bundles = messages
+            .iter()
+            .filter(|it| matches!(it, PeerMessage::Bundle(_)));
+        let writes = bundles.flat_map(PeerMessage::parts).map(is_write).max();
         self.near_disk(|| {
-            self.node
-                .receive_all(now, from, messages.drain(..), effects)
+            let mut receive = || (self.node).receive_all(now, from, messages.drain(..), effects);
+            match writes {
+                Some(true) => self.commits.count(0, receive),
+                Some(false) => self.commits.hold_off(receive),
+                None => receive(),
+            }
         });
         self.execute(effects.drain(..));
         messages.shrink_to(kept);
@@ -226,9 +234,16 @@ impl DataPlane {
         if let PeerMessage::Lease(message) = &message {
             self.lease_datagrams.send_copy(to, message);
         }
-        if let Err(message) = self.links.send(to, message) {
-            self.counters.dropped(&message);
-            self.act(|now, effects| self.node.coordinator().dropped(now, to, &message, effects));
+        if matches!(message, PeerMessage::Bundle(_)) && weight(&message) > LONG_BYTES {
+            // The long values of other writers in its rows could make the bundle exceed a frame.
+            return (message.parts().iter()).for_each(|part| self.send(to, part.clone()));
+        }
+        let Err(dropped) = self.links.send(to, message) else {
+            return;
+        };
+        for message in dropped.parts() {
+            self.counters.dropped(message);
+            self.act(|now, effects| self.node.coordinator().dropped(now, to, message, effects));
         }
     }
 
@@ -351,4 +366,9 @@ impl DataPlane {
             });
         }
     }
+}
+
+/// Whether a part of a bundle writes, which a push does.
+fn is_write(part: &PeerMessage) -> bool {
+    !matches!(part, PeerMessage::Forward(forward) if !forward.request.is_write())
 }

@@ -18,7 +18,7 @@ use netdb_config::CounterMode;
 use netdb_core::machine::Now;
 use netdb_core::object::CollectionKind;
 use netdb_core::placement::PartitionId;
-use netdb_node::replication::{Call, PeerMessage, PutMode};
+use netdb_node::replication::{Call, PeerMessage, PutMode, bundled};
 use netdb_node::request::{
     CollectionWrite, Consistency, OrderedWrite, Reply, Request, RequestError, ScoreCondition,
 };
@@ -56,9 +56,26 @@ pub struct RequestBatch<'a> {
     /// Joined puts that have not run yet. They run before any other request, under the shard lock
     /// that is held.
     joined: Option<JoinedPuts>,
+    /// Whether the requests so far form a [bundle](Requests::bundle). They keep their time and
+    /// their effects until its end.
+    is_bundle: bool,
 }
 
 impl<'a> Requests<'a> {
+    /// Lets `submit` begin the reads or the `writes` of one command, which every node then makes at one
+    /// moment. The caller must hold no shard lock.
+    pub fn bundle<T>(self, writes: bool, submit: impl FnOnce(&mut RequestBatch<'a>) -> T) -> T {
+        let (plane, mut batch) = (&self.path.plane, self.batch());
+        batch.is_bundle = true;
+        let begun = if writes {
+            plane.near_disk(|| plane.commits().count(0, || submit(&mut batch)))
+        } else {
+            submit(&mut batch)
+        };
+        (batch.is_bundle, batch.effects) = (false, bundled(mem::take(&mut batch.effects)));
+        begun
+    }
+
     /// Begins a request batch, which keeps a shard lock between requests.
     pub fn batch(self) -> RequestBatch<'a> {
         RequestBatch::new(self, self.path.tasks.is_stopping())
@@ -76,6 +93,7 @@ impl<'a> RequestBatch<'a> {
             has_written: false,
             last_put: 0,
             joined: None,
+            is_bundle: false,
         }
     }
 
@@ -219,7 +237,7 @@ impl<'a> RequestBatch<'a> {
             let wall_ms = self.requests.scope.standing_ms().unwrap_or(now.wall_ms);
             Now { wall_ms, ..now }
         });
-        let call = Call::new(now, effects);
+        let call = Call::new(now, effects).of_bundle(self.is_bundle);
         path.plane.near_disk(|| {
             shards.submit_to(call, partition, request, wants_primary, consistency, waiter)
         })
@@ -350,6 +368,9 @@ impl<'a> RequestBatch<'a> {
             self.begin_joined(joined);
         }
         self.shards.release();
+        if self.is_bundle {
+            return;
+        }
         self.now = None;
         if !self.effects.is_empty() {
             self.requests.path.plane.execute(self.effects.drain(..));

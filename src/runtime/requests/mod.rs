@@ -266,8 +266,7 @@ impl Requests<'_> {
     /// Runs `work` while no writes of a script or transaction appear. The caller must hold no shard lock.
     pub fn between_commits<T>(self, work: impl FnOnce() -> T) -> T {
         let plane = &self.path.plane;
-        let _shared = plane.near_disk(|| plane.commits().hold_off());
-        work()
+        plane.near_disk(|| plane.commits().hold_off(work))
     }
 
     /// Fails while the data of this database has reached a limit on this node, and nothing can be
@@ -316,6 +315,11 @@ impl Requests<'_> {
             return true;
         }
         !self.path.node.view().is_unsharded
+    }
+
+    /// Whether this node is one of the owners of a partition.
+    pub fn owns(self, partition: PartitionId) -> bool {
+        self.path.node.view().group(partition).is_owner
     }
 
     /// Whether these stored keys have no common primary, because the cluster is sharded. One script

@@ -225,6 +225,7 @@ pub(crate) fn weight(message: &PeerMessage) -> usize {
         PeerMessage::Primary(message) => message.bytes(),
         PeerMessage::Survey(message) => message.bytes(),
         PeerMessage::Group(message) => message.bytes(),
+        PeerMessage::Bundle(parts) => parts.iter().map(weight).sum(),
         PeerMessage::Read(_, key) => key.len(),
         PeerMessage::Used(hashes) => size_of_val(&hashes[..]),
         PeerMessage::RangeDelete { deletion, .. } => {

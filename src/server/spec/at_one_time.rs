@@ -1,11 +1,15 @@
-//! Reads of several keys that never see a part of a script or transaction.
+//! Reads of several keys that never see a part of a script or transaction, and plain writes of several
+//! keys of which no such read sees a part.
 //!
-//! They run in time slices like any command of many parts. If a script has taken effect in between,
-//! they run once more without a pause, while scripts wait. That is short, because the first run has
-//! brought the rows into memory.
+//! The reads run in time slices like any command of many parts. If a script has taken effect in
+//! between, they run once more without a pause, while scripts wait. That is short, because the first
+//! run has brought the rows into memory.
+//!
+//! Requests that other nodes must handle at one moment travel as a bundle.
 
 use bytes::Bytes;
-use netdb_node::request::{Reply, Request};
+use netdb_core::placement::PartitionId;
+use netdb_node::request::{ConsistencyLevel, ELEMENTS_MAX, KEYS_BYTES_MAX, Reply, Request};
 use netdb_resp::Value;
 use netdb_runtime::Submitted;
 
@@ -25,6 +29,13 @@ impl BatchContext<'_, '_> {
         let node = self.0.node;
         if keys.len() < 2 || node.is_in_turn() {
             return self.joined(keys.into_iter().map(read), join);
+        }
+        if node.requests().is_sharded()
+            && fit_a_bundle(keys.iter().map(Bytes::len))
+            && (self.common_partition(&keys)).is_some_and(|id| !node.requests().owns(id))
+        {
+            let reads = keys.into_iter().map(read).collect();
+            return Ok(self.release().worker().bundle(reads, join));
         }
         let (mark, kept) = (node.commits().mark(), keys.clone());
         let outcome = self.joined(keys.into_iter().map(read), join)?;
@@ -56,6 +67,74 @@ impl BatchContext<'_, '_> {
                 Outcome::Known(Ok(unless_torn(self.release().worker(), first)))
             }
             outcome => outcome,
+        })
+    }
+
+    /// Writes several keys without reading them, and converts the replies with `join`. With regions,
+    /// where a decision could take a far round trip, the writes form a bundle.
+    pub fn write_at_one_time(
+        &self,
+        writes: Vec<Request>,
+        join: fn(Vec<Reply>) -> Value,
+    ) -> Result<Outcome, Failure> {
+        let (node, consistency) = (self.0.node, self.0.consistency());
+        if writes.len() < 2
+            || node.is_in_turn()
+            || consistency.write == ConsistencyLevel::One
+            || !node.operator().has_regions()
+            || !fit_a_bundle(writes.iter().map(Request::bytes))
+        {
+            return self.joined(writes.into_iter(), join);
+        }
+        let worker = self.release().worker();
+        // Without a lease each write would be held and run by itself. Any read waits for the lease.
+        let first = self.common_partition(writes[0].key());
+        let lease = first
+            .filter(|id| node.requests().owns(*id))
+            .map(|partition| {
+                let on_disk = false;
+                (node.requests()).submit_at(consistency, Request::Progress { partition, on_disk })
+            });
+        Ok(match lease {
+            None | Some(Submitted::Ready(_)) => worker.bundle(writes, join),
+            Some(lease) => {
+                let work = async move {
+                    lease.wait().await;
+                    worker.bundle(writes, join).settled().await
+                };
+                Outcome::Later(Box::pin(work), Wait::Steps)
+            }
+        })
+    }
+
+    /// The partition of these keys, if they have the same.
+    fn common_partition<'k>(
+        &self,
+        keys: impl IntoIterator<Item = &'k Bytes>,
+    ) -> Option<PartitionId> {
+        let keyspace = self.0.node.requests().keyspace();
+        let partition_of = |key: &Bytes| keyspace.partition_of(&self.0.stored_key(key.clone()));
+        let mut partitions = keys.into_iter().map(partition_of);
+        partitions
+            .next()
+            .filter(|first| partitions.all(|id| id == *first))
+    }
+}
+
+/// Whether requests of these sizes may form a bundle, which keeps a node for about a millisecond.
+fn fit_a_bundle(bytes: impl ExactSizeIterator<Item = usize>) -> bool {
+    bytes.len() <= ELEMENTS_MAX && bytes.sum::<usize>() <= KEYS_BYTES_MAX
+}
+
+impl Worker {
+    fn bundle(self, requests: Vec<Request>, join: fn(Vec<Reply>) -> Value) -> Outcome {
+        let writes = requests.iter().any(Request::is_write);
+        let parts = self.node.requests().bundle(writes, |batch| {
+            Vec::from_iter(requests.into_iter().map(|part| self.submit_in(batch, part)))
+        });
+        Outcome::joined(parts, move |replies| {
+            self.memory.check(replies.iter().map(Reply::bytes).sum())?;
+            Ok(join(replies))
         })
     }
 }

@@ -1,7 +1,7 @@
 //! Writes by clients of this replica (PROTOCOL 3.1).
 
 use bytes::Bytes;
-use netdb_core::clock::{HybridClock, VersionVector};
+use netdb_core::clock::{Hlc, HybridClock, VersionVector};
 use netdb_core::invariant;
 use netdb_core::object::{
     Amendment, Decimal, Expiry, Name, PagedHead, ROW_NAME_BYTES_MAX, Row, Score, Ticket,
@@ -104,6 +104,19 @@ pub struct KnownRow<'a> {
     pub context: Option<&'a VersionVector>,
     /// The row, if it was read after the last commit of the partition.
     pub row: Option<Row>,
+    /// Whether other keys are written at the same moment. All get the first timestamp of the
+    /// millisecond, so that of two such commands the same one wins in every key.
+    pub is_of_bundle: bool,
+}
+
+impl<'a> KnownRow<'a> {
+    /// Nothing but the client's causal context, if there is one.
+    pub fn with_context(context: Option<&'a VersionVector>) -> Self {
+        Self {
+            context,
+            ..Self::default()
+        }
+    }
 }
 
 impl Partition {
@@ -127,7 +140,7 @@ impl Partition {
         context: Option<&VersionVector>,
         wall_ms: u64,
     ) -> Result<Option<Push>, StoreError> {
-        let pushes = self.write_knowing(key, op, KnownRow { context, row: None }, wall_ms)?;
+        let pushes = self.write_knowing(key, op, KnownRow::with_context(context), wall_ms)?;
         Ok(pushes.into_iter().next())
     }
 
@@ -184,7 +197,11 @@ impl Partition {
         &mut self,
         key: Bytes,
         op: Write,
-        KnownRow { context, row }: KnownRow<'a>,
+        KnownRow {
+            context,
+            row,
+            is_of_bundle,
+        }: KnownRow<'a>,
         wall_ms: u64,
     ) -> Result<Option<Planned<'a>>, StoreError> {
         self.check_write(&key, &op, context)?;
@@ -226,11 +243,10 @@ impl Partition {
         let Some(new) = self.amendment(versions, op, context, wall_ms)? else {
             return Ok(None);
         };
+        // This timestamp is later than all local writes and than the replaced versions.
+        let next = (self.hlc).next(wall_ms, versions.last_hlc().unwrap_or_default());
         let version = Version {
-            // The timestamp is later than all local writes and than the replaced versions.
-            hlc: self
-                .hlc
-                .next(wall_ms, versions.last_hlc().unwrap_or_default()),
+            hlc: if is_of_bundle { Hlc::at(wall_ms) } else { next },
             expire_at_ms: new.expire_at_ms,
             value: new.value,
             part: new.part.map(Box::new),

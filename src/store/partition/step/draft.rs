@@ -168,10 +168,7 @@ impl Partition {
         {
             return Ok(Vec::new());
         }
-        let known = KnownRow {
-            context: Some(losers),
-            row: None,
-        };
+        let known = KnownRow::with_context(Some(losers));
         Ok((self.write_knowing(row, Write::Delete, known, wall_ms)?).into_vec())
     }
 
