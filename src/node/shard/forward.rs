@@ -343,6 +343,9 @@ impl Forwards {
             if !one.is_withdrawn || self.draining.contains(&one.partition) {
                 continue;
             }
+            if one.request.is_write() && one.first_run.is_none() {
+                one.doubt_refusals(now.mono);
+            }
             let reply = (one.ran.take()).or_else(|| one.first_run.take()?.reply);
             one.first_run = one.request.is_write().then_some(FirstRun {
                 before_ms: now.wall_ms,

@@ -6,8 +6,8 @@ use netdb_core::clock::{DotSet, NodeId};
 use netdb_core::machine::Instant;
 use netdb_core::placement::{PartitionId, SYSTEM};
 use netdb_replication::{
-    Consistency, ConsistencyLevel, FirstRun, ForwardId, ForwardedRequest, PeerMessage, QUEUE_WAIT,
-    ReplicaSet, Reply, ReplyTo, Request, RequestError, View, extra_time,
+    Consistency, ConsistencyLevel, Effect, FirstRun, ForwardId, ForwardedRequest, PeerMessage,
+    QUEUE_WAIT, ReplicaSet, Reply, ReplyTo, Request, RequestError, View, extra_time,
 };
 
 use super::Shard;
@@ -114,6 +114,22 @@ impl PendingForward {
             && self.to.is_some_and(|to| !view.is_far(to))
     }
 
+    /// Notes that the write may have run on the owner from which it is withdrawn. An error of a later
+    /// attempt must then no longer tell the client that nothing was changed.
+    pub(crate) fn doubt_refusals(&mut self, now: Instant) {
+        let waited = now.since(self.arrived);
+        let nobody = ReplyTo::Wait(Box::new(|_| Effect::TakeIn));
+        let client = std::mem::replace(&mut self.client, nobody);
+        self.client = ReplyTo::Wait(Box::new(move |reply| {
+            client.reply(match reply {
+                Reply::Failed(error) if is_of_attempt(&error) => {
+                    Reply::Failed(RequestError::OwnerSilent { waited })
+                }
+                reply => reply,
+            })
+        }));
+    }
+
     /// Extra time for a long request.
     pub(crate) fn extra_time(&self) -> Duration {
         match &self.request {
@@ -121,6 +137,12 @@ impl PendingForward {
             _ => extra_time(self.request.bytes()),
         }
     }
+}
+
+/// Whether an error refuses only one attempt at a write, so that another owner may have made the write.
+fn is_of_attempt(error: &RequestError) -> bool {
+    use RequestError::{InSteps, Unconfirmed, WrongType};
+    !error.is_about_length() && !matches!(error, InSteps(_) | Unconfirmed { .. } | WrongType)
 }
 
 /// The reply of an owner, or its error if it did not run the request, as far as that is known.

@@ -587,6 +587,29 @@ fn a_client_finds_its_write_at_the_next_owner() {
     assert_eq!(nodes.replies, [(0, Reply::Value(Some(value)))]);
 }
 
+#[test]
+fn a_withdrawn_write_that_finds_no_other_owner_is_not_called_refused() {
+    let mut nodes = Nodes::opened(4, 3, true);
+    let (key, all) = (Bytes::from("key"), Consistency::default());
+    let put = |value: &'static str| Request::Put {
+        key: key.clone(),
+        value: value.into(),
+        context: None,
+    };
+    nodes.submit(0, put("old"), all);
+    nodes.pass(1);
+    nodes.replies.clear();
+    nodes.submit(0, put("new"), all);
+    nodes.deliver_if(|message| !matches!(message, PeerMessage::Forwarded(..)));
+    nodes.reach_all_but(0, &[1, 2, 3]);
+    nodes.pass(1);
+    let [(0, Reply::Failed(RequestError::OwnerSilent { .. }))] = &nodes.replies[..] else {
+        panic!("{:?}", nodes.replies);
+    };
+    let written = nodes.submit(2, Request::Get { key }, ALONE);
+    assert_eq!(written, Some(Reply::Value(Some("new".into()))));
+}
+
 /// These nodes have no group, so the push cannot be a decision.
 #[test]
 fn a_forwarded_push_whose_owner_is_killed_is_not_repeated() {
