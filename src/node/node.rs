@@ -398,6 +398,10 @@ impl Node {
             }
             PeerMessage::Forward(forward) => coordinator.forwarded(call, from, *forward),
             PeerMessage::Ran(forward, reply) => coordinator.owner_ran(from, forward, *reply),
+            PeerMessage::RanFor(asker, forward, reply) => {
+                coordinator.keep_report(call, from, asker, forward, reply)
+            }
+            PeerMessage::Withdrawn(forward) => coordinator.pass_report_on(call, from, forward),
             PeerMessage::Forwarded(forward, reply) => {
                 let answer = reply.map(|reply| *reply).ok_or(None);
                 coordinator.owner_answered(call, Some(from), forward, answer);

@@ -106,7 +106,7 @@ pub enum PeerMessage {
     },
     /// A client's request for a key that the sender does not serve.
     Forward(Box<ForwardedRequest>),
-    /// The sender has run a forwarded write, and now waits for the other owners. If the sender fails,
+    /// An owner has run a forwarded write, and now waits for the other owners. If that owner fails,
     /// another owner that has the write gives this reply.
     Ran(ForwardId, Box<Reply>),
     /// The answer to [`PeerMessage::Forward`]; no reply if the sender does not serve the partition.
@@ -212,6 +212,11 @@ pub enum PeerMessage {
     /// The pushes or forwarded requests of one command with several keys, which the receiver handles
     /// at one moment (PROTOCOL 3.16).
     Bundle(#[serde(deserialize_with = "unnested")] Vec<PeerMessage>),
+    /// A copy of the [`PeerMessage::Ran`] for this node, which the other owners get before the push.
+    RanFor(NodeId, ForwardId, Box<Reply>),
+    /// The sender has withdrawn this write from its owner. Asks for the [`PeerMessage::Ran`], if the
+    /// receiver has a copy of it.
+    Withdrawn(ForwardId),
 }
 
 /// Refuses a bundle within a bundle, because deep nesting would overflow the stack of the decoder.

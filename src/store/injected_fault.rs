@@ -174,4 +174,6 @@ pub enum InjectedFault {
     StartWithoutFormerOwners,
     /// N90: a push through a node without a copy waits until a frozen primary's link closes (R63).
     AwaitClosedLink,
+    /// N91: the other owners keep no copy of the report that a forwarded write has run (R65).
+    ReportOnlyToAsker,
 }

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use netdb_core::object::CollectionKind;
+use netdb_core::object::{CollectionKind, Object};
 use netdb_core::placement::Phase;
 use netdb_node::replication::{
     CollectionRead, Consistency, PeerMessage, Reply, Request, WithinGroup,
@@ -450,6 +450,42 @@ fn a_reported_write_that_no_other_owner_has_is_repeated() {
 }
 
 #[test]
+fn a_write_that_another_owner_has_must_not_run_again() {
+    const ONCE: &str = "a_write_that_an_owner_has_runs_once";
+    let profiles = with(InjectedFault::ReportOnlyToAsker, sharded());
+    notices(ONCE, profiles, |world| {
+        let [owner, second, _, outsider] = world.warm_up_sharded()?;
+        let first_owner = world.nodes[owner].id;
+        world.net.leak = Some(Leak(Some(owner), |message| {
+            matches!(message, PeerMessage::Ran(..) | PeerMessage::Forwarded(..))
+        }));
+        world.send_to_pool(0, &[(outsider, Set(2))]);
+        world.pass(5)?;
+        world.crash(owner, Disk::Kept);
+        world.pass(1_000)?;
+        assert!(!world.is_pool_client_waiting(0));
+        let (read, data) = (
+            Request::Inspect {
+                key: world.pool_key(0),
+            },
+            world.data(second),
+        );
+        let (now, me) = (world.now_at(second), data.view().me);
+        let row = (data.coordinator()).ask_owner(now, me, read, || IGNORED, &mut Vec::new());
+        let is_first_run = |row: &Object| {
+            row.versions
+                .dots()
+                .map(|dot| dot.actor.node)
+                .eq([first_owner])
+        };
+        if !matches!(&row, Some(Reply::Object(row)) if is_first_run(row)) {
+            world.fail(ONCE, format!("{row:?}"));
+        }
+        world.pass(100)
+    });
+}
+
+#[test]
 fn a_push_through_a_node_without_a_copy_must_be_a_decision() {
     const ONCE: &str = "an_item_is_pushed_once";
     let profiles = with(InjectedFault::RepeatPushes, sharded());
@@ -457,9 +493,11 @@ fn a_push_through_a_node_without_a_copy_must_be_a_decision() {
         let [owner, second, _, outsider] = world.warm_up_sharded()?;
         world.command(outsider, Del)?;
         let (key, kind) = (world.pool_key(0), CollectionKind::List);
-        world.net.leak = Some(Leak(Some(outsider), |message| {
-            matches!(message, PeerMessage::Ran(..) | PeerMessage::Forwarded(..))
-                || matches!(within_group(message), Some(WithinGroup::Results(_)))
+        world.net.leak = Some(Leak(None, |message| {
+            matches!(
+                message,
+                PeerMessage::Ran(..) | PeerMessage::RanFor(..) | PeerMessage::Forwarded(..)
+            ) || matches!(within_group(message), Some(WithinGroup::Results(_)))
         }));
         world.ask_primary(outsider, IGNORED, Push.request(key.clone()));
         world.pass(50)?;

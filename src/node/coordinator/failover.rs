@@ -4,21 +4,44 @@ use std::collections::BTreeSet;
 
 use netdb_core::clock::NodeId;
 use netdb_core::placement::PartitionId;
-use netdb_replication::{Call, ConsistencyLevel, FirstRun, ForwardId, Ordered, Reply, View};
+use netdb_replication::{
+    Call, ConsistencyLevel, FirstRun, ForwardId, Ordered, PeerMessage, Reply, View,
+};
 use netdb_store::InjectedFault;
 
 use super::Coordinator;
 use crate::shard::Shard;
 
 impl Coordinator {
-    /// An owner has run a forwarded write, which is not visible yet.
+    /// An owner has run a forwarded write, which is not visible yet. `from` is that owner, or another
+    /// owner that has got the write.
     pub(crate) fn owner_ran(&self, from: NodeId, forward: ForwardId, reply: Reply) {
+        if let Some(mut shard) = self.copies.known(forward.partition).map(Ordered::lock) {
+            shard.forwards.note_ran(from, forward, reply);
+        }
+    }
+
+    /// Keeps the report of another `owner` to an `asker`, in case that owner fails.
+    pub(crate) fn keep_report(
+        &self,
+        call: &Call<'_>,
+        owner: NodeId,
+        asker: NodeId,
+        forward: ForwardId,
+        reply: Box<Reply>,
+    ) {
         if let Some(mut shard) = self.copies.known(forward.partition).map(Ordered::lock)
-            && let Some(asked) = shard.forwards.asked(Some(from), forward)
-            // A step of a deletion can simply run again.
-            && !asked.is_clearing
+            && !self.copies.breaks(InjectedFault::ReportOnlyToAsker)
         {
-            asked.ran = Some(reply);
+            (shard.reports).add(call.now().mono, owner, asker, forward, reply);
+        }
+    }
+
+    /// Tells an asker that a write which it has withdrawn has run, if this node has that report.
+    pub(crate) fn pass_report_on(&self, call: &mut Call<'_>, asker: NodeId, forward: ForwardId) {
+        let shard = self.copies.known(forward.partition);
+        if let Some(reply) = shard.and_then(|shard| shard.lock().reports.find(asker, forward)) {
+            call.send(asker, PeerMessage::Ran(forward, reply));
         }
     }
 
@@ -32,7 +55,7 @@ impl Coordinator {
         for owner in late {
             if let Some(epoch) = leases.withdraw_if_silent(call, owner) {
                 for shard in shards {
-                    shard.lock().forwards.withdraw(now, owner, epoch);
+                    shard.lock().forwards.withdraw(call, view, owner, epoch);
                 }
             }
         }

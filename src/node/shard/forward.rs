@@ -16,7 +16,9 @@ use std::time::Duration;
 use netdb_core::clock::{DotSet, NodeId};
 use netdb_core::machine::{Instant, Now};
 use netdb_core::placement::PartitionId;
-use netdb_replication::{Call, Effect, FirstRun, ForwardId, Reply, Request, RequestError, View};
+use netdb_replication::{
+    Call, Effect, FirstRun, ForwardId, PeerMessage, Reply, Request, RequestError, View,
+};
 use netdb_store::InjectedFault;
 
 use super::required::{LACKING_MAX, RequiredWrites};
@@ -32,7 +34,7 @@ pub(crate) const WAITING_MAX: usize = 16_384;
 const SLACK: Duration = Duration::from_millis(500);
 
 /// The pause before a request that no owner could take is sent again, and between two looks at
-/// requests that are late.
+/// requests that are late. For this time a withdrawn write also waits for an owner that has it.
 const AGAIN: Duration = Duration::from_millis(50);
 
 /// An owner is watched once a request has waited for its timeout divided by this number: 250 ms by
@@ -60,8 +62,9 @@ pub(crate) struct Forwards {
     /// The partitions that are changing their owner. Later requests wait until the previous owner
     /// has none left.
     draining: BTreeSet<PartitionId>,
-    /// When the late requests were last looked at.
+    /// When the late requests were last looked at, and when one was last withdrawn.
     watched: Instant,
+    withdrawn: Instant,
     /// Whether a test has injected [`InjectedFault::RepeatPushes`].
     repeats_pushes: bool,
 }
@@ -80,6 +83,7 @@ impl Forwards {
             epoch: leases.first_epoch(),
             draining: BTreeSet::new(),
             watched: Instant::ZERO,
+            withdrawn: Instant::ZERO,
             repeats_pushes: leases.breaks(InjectedFault::RepeatPushes),
         }
     }
@@ -175,6 +179,7 @@ impl Forwards {
                 epoch: None,
                 is_withdrawn: false,
                 ran: None,
+                holder: None,
                 first_run: None,
             };
             self.ask(&mut task.call, task.view, waiting);
@@ -199,7 +204,7 @@ impl Forwards {
 
     /// Asks the chosen owner, or else lets the request wait to be sent again.
     fn put(&mut self, call: &mut Call<'_>, view: &View, id: u64, mut waiting: PendingForward) {
-        (waiting.is_withdrawn, waiting.ran) = (false, None);
+        (waiting.is_withdrawn, waiting.ran, waiting.holder) = (false, None, None);
         if let Some(dots) = (self.required).of(waiting.partition, &waiting.request, waiting.to) {
             waiting.after.join(dots);
         }
@@ -303,15 +308,38 @@ impl Forwards {
         self.waiting.values().filter_map(late_owner).collect()
     }
 
-    /// Withdraws the requests that a failed owner has, under a new epoch.
-    pub(crate) fn withdraw(&mut self, now: Instant, owner: NodeId, epoch: u64) {
+    /// Withdraws the requests that a failed owner has, under a new epoch. The other owners are asked
+    /// whether they have got its writes.
+    pub(crate) fn withdraw(&mut self, call: &mut Call<'_>, view: &View, owner: NodeId, epoch: u64) {
+        let now = call.now().mono;
         self.epoch = epoch;
         self.choice.failed.insert(owner, now);
-        for one in self.waiting.values_mut() {
-            if one.to == Some(owner) && one.is_for_any_owner() {
-                one.is_withdrawn = true;
-                self.draining.insert(one.partition);
+        for (id, one) in &mut self.waiting {
+            if one.to != Some(owner) || !one.is_for_any_owner() || one.is_withdrawn {
+                continue;
             }
+            (one.is_withdrawn, self.withdrawn) = (true, now);
+            self.draining.insert(one.partition);
+            let others = view.group(one.partition).near().reachable_owners.iter();
+            for other in others.filter(|other| **other != owner && one.epoch.is_some()) {
+                call.send(*other, PeerMessage::Withdrawn(one.attempt(*id)));
+            }
+        }
+    }
+
+    /// Notes the reported reply of a write. If `from` is not the owner that was asked, it has got the
+    /// write from that owner.
+    pub(crate) fn note_ran(&mut self, from: NodeId, forward: ForwardId, reply: Reply) {
+        // A step of a deletion can simply run again.
+        let Some(one) = (self.waiting.get_mut(&forward.id)).filter(|one| !one.is_clearing) else {
+            return;
+        };
+        if one.to.is_some() && one.epoch == forward.epoch {
+            one.ran = Some(reply);
+            one.holder = one.holder.or((one.to != Some(from)).then_some(from));
+        } else if let Some(first_run) = &mut one.first_run {
+            // A late report still serves the next owner that is asked.
+            first_run.reply.get_or_insert(reply);
         }
     }
 
@@ -333,12 +361,13 @@ impl Forwards {
                     && one.is_for_any_owner()
                     && self.draining.contains(&one.partition);
             }
-            one.request.is_write()
-                && one.ran.is_none()
-                && (one.epoch.is_none() || may_begin_writes(to))
+            let may_begin = one.ran.is_none() && (one.epoch.is_none() || may_begin_writes(to));
+            let awaits_holder = one.holder.is_none() && now.mono.since(self.withdrawn) < AGAIN;
+            one.request.is_write() && (may_begin || awaits_holder)
         };
         let staying = self.waiting.values().filter(must_stay);
         self.draining = staying.map(|one| one.partition).collect();
+        let mut holders = BTreeMap::new();
         for (id, one) in &mut self.waiting {
             if !one.is_withdrawn || self.draining.contains(&one.partition) {
                 continue;
@@ -353,11 +382,14 @@ impl Forwards {
             });
             (one.to, one.is_withdrawn) = (None, false);
             self.choice.chosen.remove(&one.partition);
+            holders.extend(one.holder.take().map(|holder| (one.partition, holder)));
             self.again.insert(*id, now.mono);
             if now.mono.since(one.arrived) < BUSY_SILENCE {
                 one.since = now.mono;
             }
         }
+        // An owner that has the first runs does not run them again.
+        self.choice.chosen.append(&mut holders);
     }
 
     /// Ends waits that timed out.

@@ -12,6 +12,7 @@ pub(crate) mod query;
 pub(crate) mod quorum;
 pub(crate) mod removals;
 pub(crate) mod repeats;
+mod reports;
 pub(crate) mod required;
 pub(crate) mod route;
 pub(crate) mod sync;
@@ -31,6 +32,7 @@ use self::held::HeldRequests;
 use self::quorum::Quorums;
 use self::removals::RangeRemovals;
 use self::repeats::Repeats;
+use self::reports::KeptReports;
 use self::sync::ShardSync;
 use self::wait_queues::WaitQueues;
 use crate::leases::Leases;
@@ -49,6 +51,7 @@ pub(crate) struct Shard {
     pub(crate) removals: RangeRemovals,
     pub(crate) forwards: Forwards,
     pub(crate) repeats: Repeats,
+    pub(crate) reports: KeptReports,
     pub(crate) wait_queues: WaitQueues,
     pub(crate) sync: ShardSync,
 }
@@ -70,6 +73,7 @@ impl Shard {
             overlaps: Vec::new(),
             removals: RangeRemovals::default(),
             repeats: Repeats::default(),
+            reports: KeptReports::default(),
             wait_queues: WaitQueues::new(),
             sync: ShardSync::new(first_id),
         }

@@ -22,6 +22,7 @@ use parking_lot::Mutex;
 use super::Partitions;
 use super::counted::Counted;
 use super::query::ReadQuery;
+use super::reports::REPORTED_BYTES_MAX;
 use super::task::{Outcome, Task};
 use crate::leases::{BUSY_SILENCE, Leases};
 
@@ -489,6 +490,11 @@ impl Quorums {
                 asker.node,
                 PeerMessage::Ran(asker.forward, done.clone().into()),
             );
+            let is_short = done.bytes() <= REPORTED_BYTES_MAX;
+            for peer in (task.group().near().reachable_owners.iter()).filter(|_| is_short) {
+                let copy = PeerMessage::RanFor(asker.node, asker.forward, done.clone().into());
+                task.call.send(*peer, copy);
+            }
         }
         let review = match &done {
             _ if !is_concerned || places.is_none() => Review::None,

@@ -66,6 +66,8 @@ pub(crate) struct PendingForward {
     pub(crate) is_withdrawn: bool,
     /// The reply to a write that `to` has run, and that is not visible yet.
     pub(crate) ran: Option<Reply>,
+    /// Another owner that has got the write from `to`.
+    pub(crate) holder: Option<NodeId>,
     /// Set if the request is a write that was withdrawn from an earlier owner.
     pub(crate) first_run: Option<FirstRun>,
 }

@@ -219,7 +219,7 @@ pub(crate) fn weight(message: &PeerMessage) -> usize {
         PeerMessage::Hashes { partitions, .. } => partitions.len().saturating_mul(16),
         PeerMessage::Roster { records, .. } => records.len().saturating_mul(MESSAGE_BYTES),
         PeerMessage::Forward(forward) => forward.request.bytes(),
-        PeerMessage::Ran(_, reply) => reply.bytes(),
+        PeerMessage::Ran(_, reply) | PeerMessage::RanFor(.., reply) => reply.bytes(),
         PeerMessage::Forwarded(_, reply) => reply.as_ref().map_or(0, |reply| reply.bytes()),
         PeerMessage::Published { channel, payload } => channel.len().saturating_add(payload.len()),
         PeerMessage::Primary(message) => message.bytes(),

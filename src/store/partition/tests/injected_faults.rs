@@ -16,7 +16,7 @@ use crate::partition::DeltaAnswer;
 
 impl InjectedFault {
     /// Each fault with its counterexample on the protocol page and the rule that it breaks.
-    const CATALOGUE: [(Self, &'static str, &'static str); 80] = [
+    const CATALOGUE: [(Self, &'static str, &'static str); 81] = [
         (Self::ReuseActorAfterCrash, "N01", "R1"),
         (Self::ReuseActorAfterDiskLoss, "N01w", "R1"),
         (Self::PushClaimsItsContext, "N02", "R2"),
@@ -97,6 +97,7 @@ impl InjectedFault {
         (Self::RepeatPushes, "N88", "R62"),
         (Self::StartWithoutFormerOwners, "N89", "R56"),
         (Self::AwaitClosedLink, "N90", "R63"),
+        (Self::ReportOnlyToAsker, "N91", "R65"),
     ];
 
     /// The faults of partitions that the simulator's keys can show, in the order of the catalogue.

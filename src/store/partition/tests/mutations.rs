@@ -74,6 +74,7 @@ fn story(mutation: InjectedFault) -> (&'static str, Story) {
         | InjectedFault::RepeatPushes
         | InjectedFault::StartWithoutFormerOwners
         | InjectedFault::AwaitClosedLink
+        | InjectedFault::ReportOnlyToAsker
         | InjectedFault::ForgiveAtOnce
         | InjectedFault::KeepSuspicion
         | InjectedFault::ExcuseUnreachable

@@ -1,0 +1,66 @@
+//! Copies of the reports by which other owners tell askers that a forwarded write has run (PROTOCOL
+//! R65).
+//!
+//! An owner that cannot reach its asker may still reach this node. Without the report the write would
+//! run again, after a worker has taken its member or a client has deleted its key.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use netdb_core::clock::NodeId;
+use netdb_core::machine::Instant;
+use netdb_replication::{ForwardId, Reply};
+
+use crate::leases::BUSY_SILENCE;
+
+/// Most reports that a shard keeps of one owner: more than the writes that clients have under way for
+/// one shard. The write of a forgotten report runs again.
+const KEPT_MAX: usize = 1_024;
+
+/// The longest reply that is reported to the other owners. Replies of plain writes are counts.
+pub(crate) const REPORTED_BYTES_MAX: usize = 1_024;
+
+struct KeptReport {
+    came: Instant,
+    asker: NodeId,
+    forward: ForwardId,
+    reply: Box<Reply>,
+}
+
+/// The latest reports of each owner, for one shard.
+#[derive(Default)]
+pub(crate) struct KeptReports(BTreeMap<NodeId, VecDeque<KeptReport>>);
+
+impl KeptReports {
+    pub(crate) fn add(
+        &mut self,
+        came: Instant,
+        owner: NodeId,
+        asker: NodeId,
+        forward: ForwardId,
+        reply: Box<Reply>,
+    ) {
+        let reports = self.0.entry(owner).or_default();
+        if reports.len() >= KEPT_MAX {
+            reports.pop_front();
+        }
+        reports.push_back(KeptReport {
+            came,
+            asker,
+            forward,
+            reply,
+        });
+    }
+
+    pub(crate) fn find(&self, asker: NodeId, forward: ForwardId) -> Option<Box<Reply>> {
+        let mut all = self.0.values().flatten();
+        let found = all.find(|one| (one.asker, one.forward) == (asker, forward))?;
+        Some(found.reply.clone())
+    }
+
+    /// Forgets the reports of owners that have sent none for longer than any asker waits.
+    pub(crate) fn forget_old(&mut self, now: Instant) {
+        let is_recent = |last: &KeptReport| now.since(last.came) < 2 * BUSY_SILENCE;
+        self.0
+            .retain(|_, reports| reports.back().is_some_and(is_recent));
+    }
+}
