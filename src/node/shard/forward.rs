@@ -261,7 +261,7 @@ impl Forwards {
                 if !matches!(reply, Reply::Failed(_)) {
                     (self.required).confirm(waiting.partition, &waiting.after, from);
                 }
-                call.push(waiting.client.reply(reply));
+                call.push(waiting.reply(call.now().mono, reply));
                 return None;
             }
         };
@@ -371,9 +371,6 @@ impl Forwards {
         for (id, one) in &mut self.waiting {
             if !one.is_withdrawn || self.draining.contains(&one.partition) {
                 continue;
-            }
-            if one.request.is_write() && one.first_run.is_none() {
-                one.doubt_refusals(now.mono);
             }
             let reply = (one.ran.take()).or_else(|| one.first_run.take()?.reply);
             one.first_run = one.request.is_write().then_some(FirstRun {
@@ -501,7 +498,7 @@ impl Forwards {
                 said.unwrap_or_else(|| route.no_owner(partition))
             }
         };
-        call.push(waiting.client.reply(Reply::Failed(error)));
+        call.push(waiting.reply(now, Reply::Failed(error)));
         None
     }
 

@@ -116,20 +116,12 @@ impl PendingForward {
             && self.to.is_some_and(|to| !view.is_far(to))
     }
 
-    /// Notes that the write may have run on the owner from which it is withdrawn. An error of a later
-    /// attempt must then no longer tell the client that nothing was changed.
-    pub(crate) fn doubt_refusals(&mut self, now: Instant) {
-        let waited = now.since(self.arrived);
-        let nobody = ReplyTo::Wait(Box::new(|_| Effect::TakeIn));
-        let client = std::mem::replace(&mut self.client, nobody);
-        self.client = ReplyTo::Wait(Box::new(move |reply| {
-            client.reply(match reply {
-                Reply::Failed(error) if is_of_attempt(&error) => {
-                    Reply::Failed(RequestError::OwnerSilent { waited })
-                }
-                reply => reply,
-            })
-        }));
+    /// Gives the client its reply.
+    pub(crate) fn reply(self, now: Instant, reply: Reply) -> Effect {
+        self.client.reply(match self.first_run {
+            Some(_) => after_withdrawal(reply, now.since(self.arrived)),
+            None => reply,
+        })
     }
 
     /// Extra time for a long request.
@@ -141,10 +133,17 @@ impl PendingForward {
     }
 }
 
-/// Whether an error refuses only one attempt at a write, so that another owner may have made the write.
-fn is_of_attempt(error: &RequestError) -> bool {
+/// The reply to a write that may have run on the owner from which it was withdrawn. The refusal of a later
+/// attempt must not tell the client that nothing was changed.
+pub(crate) fn after_withdrawal(reply: Reply, waited: Duration) -> Reply {
     use RequestError::{InSteps, Unconfirmed, WrongType};
-    !error.is_about_length() && !matches!(error, InSteps(_) | Unconfirmed { .. } | WrongType)
+    match reply {
+        Reply::Failed(InSteps(_) | Unconfirmed { .. } | WrongType) => reply,
+        Reply::Failed(error) if !error.is_about_length() => {
+            Reply::Failed(RequestError::OwnerSilent { waited })
+        }
+        reply => reply,
+    }
 }
 
 /// The reply of an owner, or its error if it did not run the request, as far as that is known.

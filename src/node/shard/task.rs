@@ -7,6 +7,8 @@ use netdb_replication::{
     RequestError, View,
 };
 
+use super::route::after_withdrawal;
+
 /// The reply to a request; `None` if it comes later, as an effect for the client that waits.
 pub(crate) type Outcome = Result<Option<Reply>, RequestError>;
 
@@ -84,7 +86,10 @@ pub(crate) fn replied(outcome: Outcome) -> Option<Reply> {
 
 /// Gives the client of a task the reply of an outcome, if that has one.
 pub(crate) fn conclude(task: &mut Task<'_>, outcome: Outcome) {
-    if let Some(reply) = replied(outcome) {
+    if let Some(mut reply) = replied(outcome) {
+        if task.first_run_ms.is_some() {
+            reply = after_withdrawal(reply, task.call.now().mono.since(task.arrived));
+        }
         task.call
             .extend((task.client)().map(|client| client.reply(reply)));
     }
