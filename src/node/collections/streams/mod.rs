@@ -12,9 +12,9 @@
 
 mod change;
 mod export;
-mod image;
 mod late;
 mod names;
+mod parts;
 mod read;
 mod records;
 mod view;
@@ -26,8 +26,8 @@ use netdb_store::{OrderedView, Partition};
 
 pub(crate) use change::add_each;
 pub(super) use change::plan;
-pub use image::{put_stream_elements, stream_parts};
 pub use names::is_stream_element;
+pub use parts::{put_stream_elements, stream_parts};
 pub(crate) use read::callable;
 
 /// One stream, as one request reads it.
