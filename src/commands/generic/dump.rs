@@ -17,7 +17,6 @@ use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, Context, Keys, Outcome, Spec, Worker};
 
 use super::copy::{Placing, busy_key, check_absent, delete, put_value};
-use super::foreign::translation::{for_redis, from_redis, is_of_redis};
 use super::payload::{Dump, Payload, PayloadError, split_timed};
 use crate::elements::field_expiry::TimedFields;
 use crate::elements::{Collection, Elements, Pages};
@@ -58,7 +57,7 @@ pub(super) const COMMANDS: &[Spec] = &[
             Arg::option("frequency", "integer", "FREQ"),
         ])
         .summary("Creates a key from the serialized representation of a value.")
-        .atomic_if(is_of_redis)
+        .atomic_if(|args| RdbPayload::open(args.bytes(3)).is_some())
         .run(restore),
 ];
 
@@ -84,7 +83,7 @@ fn dump(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
             return Ok(Value::Null);
         };
         let foreign = aside(own.len() > QUICK_BYTES_MAX, || {
-            for_redis(&Payload::open(&own).ok()?)
+            Payload::open(&own).ok()?.for_redis()
         });
         Ok(Value::Bulk(
             foreign
@@ -190,7 +189,7 @@ fn begin_restore(
     let (worker, key, bytes) = (context.worker(), args.take(1), args.take(3));
     let payload = match RdbPayload::open(&bytes) {
         Some(foreign) => aside(bytes.len() > QUICK_BYTES_MAX, || {
-            from_redis(foreign, worker.memory())
+            Payload::of_redis(foreign, worker.memory())
         })?,
         None => Payload::open(&bytes)?,
     };
@@ -283,12 +282,6 @@ async fn check(payload: &Payload, key: &Bytes, limits: RowLimits) -> Result<(), 
         limits.check_element(element_row_bytes(&collection, element), value.len())?;
     }
     Ok(())
-}
-
-impl From<PayloadError> for Failure {
-    fn from(error: PayloadError) -> Self {
-        Self::err(error)
-    }
 }
 
 #[cfg(test)]

@@ -1,5 +1,6 @@
-//! The content of a key as bytes, in netdb's own format. `RESTORE` takes it, and `DUMP` returns it for
-//! what the format of Redis cannot hold.
+//! The stored elements of a key as bytes, in netdb's own format. `DUMP` returns it for what the format
+//! of Redis cannot hold. `DUMP` and `RESTORE` also hold every value in it, because it takes far less
+//! memory than the value's [parts](RdbPart).
 //!
 //! ```text
 //! FORMAT TYPE BODY CHECKSUM     1 byte, 1 byte, any number, 8 bytes: XXH3 of all before them
@@ -22,7 +23,11 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use netdb_core::formats::{DUMP, FormatError};
 use netdb_core::object::CollectionKind;
 use netdb_node::change::SetExpiry;
+use netdb_node::{ElementsOfParts, PartsOfElements, kind_of_part};
+use netdb_resp::rdb::{RdbError, RdbPart, RdbPayload, RdbValue, whole_payload_of};
 use netdb_server::data_types::{DATA_TYPES, DataType};
+use netdb_server::failure::Failure;
+use netdb_server::spec::ReplyMemory;
 use thiserror::Error;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -45,6 +50,23 @@ pub(super) enum PayloadError {
     /// The checksum is right, but the content is not valid.
     #[error("Bad data format")]
     Malformed,
+}
+
+impl From<PayloadError> for Failure {
+    fn from(error: PayloadError) -> Self {
+        Self::err(error)
+    }
+}
+
+/// What a client is told of a payload of Redis that cannot be read.
+pub(super) fn refusal(error: RdbError) -> Failure {
+    match error {
+        RdbError::Refused(words) => Failure::new(words),
+        RdbError::TooMuch(..) | RdbError::Unsupported(_) => {
+            Failure::err(format!("{}: {error}", PayloadError::Malformed))
+        }
+        _ => PayloadError::Malformed.into(),
+    }
 }
 
 /// A payload that is being built.
@@ -151,6 +173,69 @@ impl Payload {
             kind,
             is_timed,
             body: bytes.slice_ref(body),
+        })
+    }
+
+    /// Converts a payload of Redis. The converted data counts towards the client's `memory`.
+    pub(super) fn of_redis(
+        mut foreign: RdbPayload<'_>,
+        memory: &ReplyMemory,
+    ) -> Result<Self, Failure> {
+        let is_timed = foreign.has_field_expiry();
+        let (mut dump, mut elements) = (is_timed.then(Dump::of_timed), ElementsOfParts::default());
+        while let Some(parts) = foreign.next_parts().map_err(refusal)? {
+            for part in parts {
+                let kind = kind_of_part(&part);
+                let own = dump.get_or_insert_with(|| Dump::of(kind));
+                let element = elements.add(part).map_err(|_| PayloadError::Malformed)?;
+                memory.resize(elements.held_bytes() + own.len())?;
+                match element {
+                    None => {}
+                    Some((_, value, _)) if kind.is_none() => own.put_value(&value),
+                    Some((name, value, _)) if !is_timed => own.put_element(&name, &value),
+                    Some((name, value, ends_at_ms)) => {
+                        let ends = |at_ms: u64| SetExpiry::At(at_ms.max(1));
+                        own.put_timed(&name, &value, ends_at_ms.map_or(SetExpiry::Never, ends));
+                    }
+                }
+            }
+        }
+        let mut dump = dump.ok_or(PayloadError::Malformed)?;
+        elements.finish(|name, value| dump.put_element(name, value))?;
+        Ok(Self::open(&dump.seal())?)
+    }
+
+    /// The payload in the format of Redis; none if that format cannot hold the whole value.
+    pub(super) fn for_redis(&self) -> Option<Bytes> {
+        let mut whole = RdbValue::default();
+        whole.extend(self.parts()?).ok()?;
+        whole_payload_of(&whole)
+    }
+
+    fn parts(&self) -> Option<Vec<RdbPart>> {
+        let Some(kind) = self.kind else {
+            return Some(vec![RdbPart::Text(self.value())]);
+        };
+        let mut elements = Vec::from_iter(self.elements().map_while(Result::ok));
+        if kind == CollectionKind::Stream {
+            elements.sort_unstable();
+        }
+        let (mut converter, mut parts) = (PartsOfElements::new(kind), Vec::new());
+        for (name, mut value) in elements {
+            let mut ends_at_ms = None;
+            if self.is_timed {
+                let ends;
+                (value, ends) = split_timed(value).ok()?;
+                if let SetExpiry::At(at_ms) = ends {
+                    ends_at_ms = Some(at_ms);
+                }
+            }
+            let [name, value] = [name, value].map(|word| self.body.slice_ref(word));
+            parts.extend(converter.add(name, value, ends_at_ms).ok()?);
+        }
+        converter.is_lossless().then(|| {
+            parts.extend(converter.finish());
+            parts
         })
     }
 

@@ -7,6 +7,7 @@ pub(crate) mod evicting;
 mod fields;
 
 pub(crate) mod ordered;
+pub(crate) mod parts;
 mod ranks;
 pub(crate) mod read;
 pub(crate) mod state;

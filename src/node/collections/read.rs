@@ -151,7 +151,12 @@ pub(crate) fn answer(
             let shown = elements.into_iter().map(|(name, one)| (name, one.value));
             let mut elements = Vec::from_iter(shown);
             if kind == CollectionKind::Stream {
-                stream()?.join_values(&mut elements)?;
+                let stream = stream()?;
+                for (name, value) in &mut elements {
+                    if let Some(joined) = stream.joined_value(name)? {
+                        *value = joined;
+                    }
+                }
             }
             Reply::Elements { elements, next }
         }

@@ -1,12 +1,13 @@
 //! Writes a snapshot as an RDB file, in memory that does not grow with the size of a collection.
 
 use bytes::Bytes;
-use netdb_core::object::{CollectionKind, DATABASES, Expiry, Score, borrowed_value_row, user_key};
+use netdb_core::object::{CollectionKind, DATABASES, Expiry, borrowed_value_row, user_key};
 use netdb_core::placement::SYSTEM;
 use netdb_resp::rdb::{RdbOutline, RdbPart, RdbWriter};
 use netdb_store::{PageSize, Partition, whole_version};
 
 use super::{NodeSnapshot, SnapshotError, for_each_key};
+use crate::collections::parts::PartsOfElements;
 use crate::collections::streams::StreamView;
 
 /// The elements that are read at once. A small hash or set fits, and so keeps its order.
@@ -23,6 +24,9 @@ const HELD_WEIGHT_MAX: usize = 4 * 1024 * 1024;
 pub type RdbSink<'a> = &'a mut dyn FnMut(Vec<u8>) -> Result<(), SnapshotError>;
 
 type PartSink<'a> = &'a mut dyn FnMut(RdbPart) -> Result<(), SnapshotError>;
+
+/// Takes the name, the value and the expiry time of an element.
+type ElementSink<'a> = &'a mut dyn FnMut(Bytes, Bytes, Option<u64>) -> Result<(), SnapshotError>;
 
 impl NodeSnapshot {
     /// Adds all keys to a file, whose full pieces go to `sink`.
@@ -118,58 +122,58 @@ impl FrozenCollection<'_> {
     }
 
     fn read(&self, each: PartSink<'_>) -> Result<(), SnapshotError> {
-        let Self {
-            copy,
-            key,
-            kind,
-            expiry,
-        } = *self;
-        match kind {
-            CollectionKind::Hash | CollectionKind::Set => self.read_by_hash(each),
-            CollectionKind::List | CollectionKind::SortedSet => self.read_in_order(each),
-            CollectionKind::Stream => {
-                StreamView::open(copy, kind, key, expiry, expiry.fields_at_ms)?.for_each_part(each)
-            }
+        let mut parts = PartsOfElements::new(self.kind);
+        let add: ElementSink<'_> = &mut |name, value, ends_at_ms| {
+            (parts.add(name, value, ends_at_ms)?).map_or(Ok(()), &mut *each)
+        };
+        match self.kind {
+            CollectionKind::Hash | CollectionKind::Set => self.read_by_hash(add)?,
+            _ => self.read_in_order(add)?,
         }
+        parts.finish().into_iter().try_for_each(each)
     }
 
-    fn read_by_hash(&self, each: PartSink<'_>) -> Result<(), SnapshotError> {
+    fn read_by_hash(&self, each: ElementSink<'_>) -> Result<(), SnapshotError> {
         let (collection, mut next) = (self.kind.collection(self.key), Some(0));
         while let Some(from) = next {
             let page = self.copy.page(&collection, from, PAGE, &self.expiry)?;
             for (name, shown) in page.elements {
-                each(match self.kind {
-                    CollectionKind::Hash => RdbPart::Field(name, shown.value, shown.expire_at_ms),
-                    _ => RdbPart::Member(name),
-                })?;
+                each(name, shown.value, shown.expire_at_ms)?;
             }
             next = page.next;
         }
         Ok(())
     }
 
-    fn read_in_order(&self, each: PartSink<'_>) -> Result<(), SnapshotError> {
-        let view = self.copy.ordered(self.kind, self.key, &self.expiry)?;
-        let damaged = || SnapshotError::Failed("a sorted set or list is damaged".to_owned());
+    fn read_in_order(&self, each: ElementSink<'_>) -> Result<(), SnapshotError> {
+        let Self {
+            copy,
+            key,
+            kind,
+            expiry,
+        } = *self;
+        let view = copy.ordered(kind, key, &expiry)?;
+        let stream = (kind == CollectionKind::Stream)
+            .then(|| StreamView::open(copy, kind, key, expiry, expiry.fields_at_ms))
+            .transpose()?;
         let (count, mut rank) = (view.count()?, 0);
         while rank < count {
             let places = view.some_keys(false, rank, PAGE.elements, PAGE.bytes)?;
             if places.is_empty() {
-                return Err(damaged());
+                let why = "the order of a list, sorted set or stream is damaged";
+                return Err(SnapshotError::Failed(why.to_owned()));
             }
-            for place in &places {
-                match view.element(place)? {
-                    None => {}
-                    Some((_, item)) if self.kind == CollectionKind::List => {
-                        each(RdbPart::Item(item))?
-                    }
-                    Some((member, score)) => {
-                        let score = Score::of_value(&score).ok_or_else(damaged)?;
-                        each(RdbPart::Scored(member, score.get()))?;
+            rank += places.len() as u64;
+            for place in places {
+                match (view.element(&place)?, &stream) {
+                    (None, _) => {}
+                    (Some((name, value)), None) => each(name, value, None)?,
+                    (Some((_, value)), Some(stream)) => {
+                        let value = stream.joined_value(&place)?.unwrap_or(value);
+                        each(place, value, None)?;
                     }
                 }
             }
-            rank += places.len() as u64;
         }
         Ok(())
     }

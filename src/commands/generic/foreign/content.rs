@@ -18,7 +18,7 @@ use netdb_server::state::ServerState;
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::inner::InnerClient;
-use super::translation::refusal;
+use crate::generic::payload::refusal;
 
 /// The memory for the hash of a key that was written, while the table of such hashes grows.
 const SEEN_KEY_BYTES: usize = 40;

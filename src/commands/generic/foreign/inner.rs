@@ -7,7 +7,7 @@ use netdb_server::driver::Driver;
 use netdb_server::failure::Failure;
 use netdb_server::spec::{Context, Pace, Worker};
 
-use super::translation::refusal;
+use crate::generic::payload::refusal;
 use crate::refusal::bail;
 
 /// A session for commands that the server itself has put together.

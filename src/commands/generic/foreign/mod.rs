@@ -4,4 +4,3 @@ pub(super) mod content;
 mod inner;
 pub(super) mod migrate;
 pub(super) mod snapshot;
-pub(super) mod translation;

@@ -11,7 +11,6 @@
 //!   behind its last id (`late`).
 
 mod change;
-mod export;
 mod late;
 mod names;
 mod parts;
@@ -27,7 +26,7 @@ use netdb_store::{OrderedView, Partition};
 pub(crate) use change::add_each;
 pub(super) use change::plan;
 pub use names::is_stream_element;
-pub use parts::{put_stream_elements, stream_parts};
+pub(super) use parts::{StreamParts, put_stream_elements};
 pub(crate) use read::callable;
 
 /// One stream, as one request reads it.

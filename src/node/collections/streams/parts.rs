@@ -1,4 +1,4 @@
-//! A whole stream as clients know it, without its writers: the form in which it goes to a Redis and back.
+//! Converts between the stored elements of a stream and its [`RdbPart`]s, which have no writers.
 
 use std::collections::BTreeMap;
 
@@ -8,26 +8,40 @@ use netdb_resp::rdb::{RdbGroup, RdbId, RdbPart, RdbPending};
 
 use super::names::{self, CONSUMERS, ENTRIES, EntryName, GROUPS, HEAD, PENDING};
 use super::records::{
-    ConsumerRecord, EntryRecord, GroupRecord, PendingRecord, StreamHead, StreamRecord, decoded,
+    ConsumerRecord, EntryRecord, GroupRecord, MALFORMED, PendingRecord, StreamHead, StreamRecord,
+    decoded,
 };
 use netdb_replication::RequestError;
 
 /// Stands for the writers of entries that come from elsewhere.
 const FOREIGN_WRITER: u64 = 0;
 
-/// The parts of the stream with these elements. None if they have what only a split leaves: two
-/// entries or two consumers for one id, or a late entry that a group has yet to deliver.
-pub fn stream_parts(mut elements: Vec<(Bytes, Bytes)>) -> Option<Vec<RdbPart>> {
-    elements.sort_unstable();
-    let pair = |id: StreamId| (id.ms, id.number);
-    let (mut head, mut records) = (StreamHead::default(), Vec::new());
-    let (mut entries, mut groups) = (BTreeMap::new(), BTreeMap::new());
-    for (name, value) in elements {
-        let (kind, mut rest) = (name.get(..1)?, name.slice(1..));
+/// A stream whose elements become parts. In the order of their names, its head and its groups come
+/// before its entries.
+#[derive(Default)]
+pub(crate) struct StreamParts {
+    /// None until the first element has come.
+    head: Option<StreamHead>,
+    groups: BTreeMap<Bytes, RdbGroup>,
+    records: Vec<GroupRecord>,
+    entries: u64,
+    last_entry: Option<StreamId>,
+    has_conflicts: bool,
+}
+
+impl StreamParts {
+    /// Takes the next element in the order of the names, and returns it if it is an entry.
+    pub(crate) fn add(
+        &mut self,
+        name: &Bytes,
+        value: Bytes,
+    ) -> Result<Option<RdbPart>, RequestError> {
+        let (kind, mut rest) = (name.get(..1).ok_or(MALFORMED)?, name.slice(1..));
+        let head = self.head.get_or_insert_default();
         match kind {
-            HEAD => head = decoded(&value).ok()?,
+            HEAD => *head = decoded(&value)?,
             GROUPS => {
-                let mut record: GroupRecord = decoded(&value).ok()?;
+                let mut record: GroupRecord = decoded(&value)?;
                 record.forget(head.forgotten);
                 let group = RdbGroup {
                     name: rest.clone(),
@@ -35,59 +49,81 @@ pub fn stream_parts(mut elements: Vec<(Bytes, Bytes)>) -> Option<Vec<RdbPart>> {
                     read: record.read,
                     ..RdbGroup::default()
                 };
-                groups.insert(rest, group);
-                records.push(record);
+                self.groups.insert(rest, group);
+                self.records.push(record);
             }
             CONSUMERS => {
-                let ConsumerRecord { seen_ms, active_ms } = decoded(&value).ok()?;
-                group_in(&mut groups, &mut rest)?
-                    .consumers
-                    .insert(rest, (seen_ms, active_ms));
+                let ConsumerRecord { seen_ms, active_ms } = decoded(&value)?;
+                match group_in(&mut self.groups, &mut rest) {
+                    Some(group) => drop(group.consumers.insert(rest, (seen_ms, active_ms))),
+                    None => self.has_conflicts = true,
+                }
             }
-            PENDING => {
-                let PendingRecord {
-                    delivered_ms,
-                    deliveries,
-                } = decoded(&value).ok()?;
-                let group = group_in(&mut groups, &mut rest)?;
-                let EntryName { id, consumer, .. } = EntryName::parse(rest)?;
-                let twin = group.pending.insert(
-                    pair(id),
-                    RdbPending {
-                        consumer,
-                        delivered_ms,
-                        deliveries,
-                    },
-                );
-                twin.is_none().then_some(())?;
-            }
+            PENDING => self.add_pending(rest, decoded(&value)?)?,
             ENTRIES => {
-                let EntryName { id, writer, .. } = EntryName::parse(rest)?;
+                let EntryName { id, writer, .. } = EntryName::parse(rest).ok_or(MALFORMED)?;
                 let is_late = |of: &GroupRecord| {
                     id > of.start && id <= of.last && !of.uncovered(writer, (id, id)).is_empty()
                 };
-                let words = EntryRecord::parse(value).ok()?.fields.words().collect();
-                let twin = entries.insert(id, RdbPart::Entry(pair(id), words));
-                (twin.is_none() && !records.iter().any(is_late)).then_some(())?;
-                head.last = head.last.max(id);
+                let is_twin = self.last_entry.replace(id) == Some(id);
+                self.has_conflicts |= is_twin || self.records.iter().any(is_late);
+                self.entries += 1;
+                let words = EntryRecord::parse(value)?.fields.words().collect();
+                return Ok(Some(RdbPart::Entry(pair(id), words)));
             }
             _ => {}
         }
+        Ok(None)
     }
-    let state = RdbPart::Stream {
-        last: pair(head.last),
-        deleted: pair(head.deleted),
-        added: head.added,
-    };
-    let groups = groups
-        .into_values()
-        .map(|group| RdbPart::Group(group.into()));
-    Some(entries.into_values().chain([state]).chain(groups).collect())
+
+    /// Of several consumers that hold one entry, the first keeps the entry.
+    fn add_pending(&mut self, mut name: Bytes, record: PendingRecord) -> Result<(), RequestError> {
+        let group = group_in(&mut self.groups, &mut name);
+        let EntryName { id, consumer, .. } = EntryName::parse(name).ok_or(MALFORMED)?;
+        let pending = RdbPending {
+            consumer,
+            delivered_ms: record.delivered_ms,
+            deliveries: record.deliveries,
+        };
+        match group.filter(|group| !group.pending.contains_key(&pair(id))) {
+            Some(group) => drop(group.pending.insert(pair(id), pending)),
+            None => self.has_conflicts = true,
+        }
+        Ok(())
+    }
+
+    /// Whether the stream has what only a split leaves, and Redis cannot hold: two entries or two
+    /// consumers for one id, consumers of a deleted group, or a late entry that is not delivered yet.
+    pub(crate) fn has_conflicts(&self) -> bool {
+        self.has_conflicts
+    }
+
+    /// The parts that follow the entries: the state of the stream, and its groups.
+    pub(crate) fn finish(self) -> Vec<RdbPart> {
+        let Some(head) = self.head else {
+            return Vec::new();
+        };
+        let added = head.added.max(self.entries);
+        let state = RdbPart::Stream {
+            last: pair(head.last.max(self.last_entry.unwrap_or_default())),
+            deleted: pair(head.deleted),
+            added,
+        };
+        let groups = self.groups.into_values().map(|mut group| {
+            group.read = group.read.map(|read| read.min(added));
+            RdbPart::Group(group.into())
+        });
+        [state].into_iter().chain(groups).collect()
+    }
+}
+
+fn pair(id: StreamId) -> RdbId {
+    (id.ms, id.number)
 }
 
 /// Passes the name and the value of each element of the stream with these parts to `put`: first the
 /// head, then the entries, then the groups.
-pub fn put_stream_elements(
+pub(crate) fn put_stream_elements(
     parts: Vec<RdbPart>,
     mut put: impl FnMut(&[u8], &[u8]),
 ) -> Result<(), RequestError> {

@@ -189,17 +189,13 @@ impl<'a> StreamView<'a> {
             .transpose()
     }
 
-    /// Replaces the values of the head and the groups among `elements` by the join of their
-    /// concurrent versions, so that a copy of the stream loses none of them.
-    pub(crate) fn join_values(&self, elements: &mut [(Bytes, Bytes)]) -> Result<(), RequestError> {
-        for (name, value) in elements {
-            if name == HEAD {
-                *value = self.head()?.encoded()?;
-            } else if let Some(group) = name.strip_prefix(GROUPS) {
-                *value = self.group(group)?.encoded()?;
-            }
+    /// The join of the concurrent values of the head or of a group, so that a copy of the stream
+    /// loses none of them. None for any other element.
+    pub(crate) fn joined_value(&self, name: &[u8]) -> Result<Option<Bytes>, RequestError> {
+        match name.strip_prefix(GROUPS) {
+            Some(group) => self.group(group)?.encoded().map(Some),
+            None => (name == HEAD).then(|| self.head()?.encoded()).transpose(),
         }
-        Ok(())
     }
 
     pub(super) fn head(&self) -> Result<StreamHead, RequestError> {
