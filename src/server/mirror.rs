@@ -1,5 +1,5 @@
 //! The records of one kind in the system partition, decoded and in memory: users, scripts,
-//! libraries.
+//! libraries, and the settings that all members share.
 //!
 //! The node reports each key before it changes, and the next reader reads those keys again. So a
 //! change that this node has confirmed to another member is seen by every command that begins
@@ -7,6 +7,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use bytes::Bytes;
 use netdb_core::clock::NodeId;
@@ -93,6 +95,8 @@ pub struct SystemMirror<R> {
     /// Held while records are read again, so that an older reading never replaces a newer one.
     reading: tokio::sync::Mutex<()>,
     notice: Notify,
+    /// How many changes of single records the node has reported.
+    reported: AtomicU64,
 }
 
 #[derive(Debug)]
@@ -114,6 +118,7 @@ impl<R: SystemRecord> Default for SystemMirror<R> {
             }),
             reading: tokio::sync::Mutex::default(),
             notice: Notify::new(),
+            reported: AtomicU64::new(0),
         }
     }
 }
@@ -130,9 +135,16 @@ impl<R: SystemRecord> SystemMirror<R> {
         }));
     }
 
-    /// Waits for a change since the last call. Only one task may do so.
-    pub(super) async fn next_change(&self) {
-        self.notice.notified().await;
+    /// Waits for a change since the last call, and returns false if `time` has passed without one.
+    /// Only one task may do so.
+    pub(super) async fn next_change(&self, time: Duration) -> bool {
+        let change = tokio::time::timeout(time, self.notice.notified());
+        change.await.is_ok()
+    }
+
+    /// A number that grows with each change of a record. A reading that begins later has the change.
+    pub(super) fn reported(&self) -> u64 {
+        self.reported.load(Ordering::SeqCst)
     }
 
     /// Wakes the task in `next_change` although nothing has changed.
@@ -153,6 +165,7 @@ impl<R: SystemRecord> SystemMirror<R> {
     fn changed(&self, name: Option<Bytes>) {
         let state = &mut *self.state.lock();
         state.changes += 1;
+        (self.reported).fetch_add(name.is_some().into(), Ordering::SeqCst);
         let stale_max = STALE_MAX + state.records.by_name().len();
         let name = name.filter(|_| state.stale.len() < stale_max);
         state.stale.insert(name, state.changes);
@@ -383,6 +396,38 @@ impl<R: SystemRecord> SystemMirror<R> {
         Ok(read)
     }
 
+    /// Begins to set a record on all reachable members, or to delete it there. With a `context`, only
+    /// those versions are replaced. The result tells whether all of them have confirmed the write.
+    pub(super) fn write(
+        node: &Handle,
+        durability: Durability,
+        name: &[u8],
+        value: Option<Bytes>,
+        context: Option<Arc<VersionVector>>,
+    ) -> impl Future<Output = Result<(), RequestError>> + use<R> {
+        let key = Self::key_of(name);
+        let request = match value {
+            Some(value) => Request::Put {
+                key,
+                value,
+                context,
+            },
+            None => Request::Delete { key, context },
+        };
+        let level = Consistency {
+            write: ConsistencyLevel::All,
+            durability,
+            ..node.settings().consistency()
+        };
+        let submitted = node.requests().submit_at(level, request);
+        async {
+            match submitted.wait().await {
+                Reply::Stored(_) | Reply::Deleted(_) => Ok(()),
+                other => Err(failure(other)),
+            }
+        }
+    }
+
     fn ask(node: &Handle, read: ConsistencyLevel, name: &[u8]) -> Submitted {
         let level = Consistency {
             read,
@@ -391,31 +436,6 @@ impl<R: SystemRecord> SystemMirror<R> {
         node.requests()
             .submit_at(level, R::request(Self::key_of(name)))
     }
-}
-
-/// Begins to set a record on all reachable members, or to delete it there. With a `context`, only
-/// those versions are replaced.
-pub(super) fn begin_write(
-    node: &Handle,
-    durability: Durability,
-    key: Bytes,
-    value: Option<Bytes>,
-    context: Option<Arc<VersionVector>>,
-) -> Submitted {
-    let request = match value {
-        Some(value) => Request::Put {
-            key,
-            value,
-            context,
-        },
-        None => Request::Delete { key, context },
-    };
-    let level = Consistency {
-        write: ConsistencyLevel::All,
-        durability,
-        ..node.settings().consistency()
-    };
-    node.requests().submit_at(level, request)
 }
 
 /// Whether the cluster keeps no records that this node could reach, as before it has joined.

@@ -12,7 +12,7 @@ use netdb_config::log::{debug, info};
 use netdb_core::object::Object;
 use netdb_node::request::RequestError;
 use netdb_runtime::{Handle, aside};
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
 use super::file::adopt_edits;
 use super::identity::UserSource;
@@ -46,7 +46,7 @@ pub async fn follow(node: Handle, shared: Arc<ServerState>) {
             None if is_settled => READ_EVERY,
             None => RETRY_PAUSE,
         };
-        let _ = timeout(pause, shared.access.mirror.next_change()).await;
+        shared.access.mirror.next_change(pause).await;
     }
 }
 

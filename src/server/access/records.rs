@@ -15,7 +15,6 @@ use netdb_node::request::{ConsistencyLevel, Durability, Reply, Request, RequestE
 use netdb_runtime::{Handle, failure};
 
 use super::user::User;
-use crate::mirror::begin_write;
 use crate::mirror::{SystemMirror, SystemRecord, parsed};
 use crate::spec::CommandTable;
 
@@ -205,14 +204,7 @@ async fn write(
     read: Stored,
     value: Option<Bytes>,
 ) -> Result<(), RequestError> {
-    let key = UserMirror::key_of(name);
-    match begin_write(node, Durability::Always, key, value, Some(read.context))
-        .wait()
-        .await
-    {
-        Reply::Stored(_) | Reply::Deleted(_) => Ok(()),
-        other => Err(failure(other)),
-    }
+    UserMirror::write(node, Durability::Always, name, value, Some(read.context)).await
 }
 
 #[cfg(test)]

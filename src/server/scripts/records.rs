@@ -6,13 +6,13 @@ use std::sync::Arc;
 use bytes::{Bytes, BytesMut};
 use netdb_core::formats;
 use netdb_lua::{FunctionEntry, Script, ScriptFlags};
-use netdb_node::request::{Durability, Reply, RequestError};
+use netdb_node::request::{Durability, RequestError};
 use netdb_node::snapshot::{NodeSnapshot, SnapshotError};
 use netdb_resp::{Decoded, Protocol, RequestDecoder, Value, encode};
-use netdb_runtime::{Handle, failure};
+use netdb_runtime::Handle;
 
 use crate::failure::Failure;
-use crate::mirror::{RECORDS_AT_ONCE, ValueRecord, begin_write, parsed};
+use crate::mirror::{RECORDS_AT_ONCE, ValueRecord, parsed};
 use crate::mirror::{SystemMirror, is_nowhere};
 use crate::mirror_index::RecordFacts;
 
@@ -32,25 +32,16 @@ pub async fn write_records<R: ValueRecord>(
         if is_nowhere(node) {
             return Err(Failure::new(NOWHERE));
         }
-        let mut begun = Vec::new();
-        for (name, record) in changes {
-            let key = SystemMirror::<R>::key_of(name.as_bytes());
-            begun.push(begin_write(
-                node,
-                durability,
-                key,
-                record.map(R::encode),
-                None,
-            ));
-        }
+        let begun = Vec::from_iter(changes.iter().map(|(name, record)| {
+            let value = record.map(R::encode);
+            SystemMirror::<R>::write(node, durability, name.as_bytes(), value, None)
+        }));
         for write in begun {
-            match write.wait().await {
+            match write.await {
                 // A member that has just died must not make the command fail. The write stands, and
                 // the member gets it when it is back.
-                Reply::Stored(_)
-                | Reply::Deleted(_)
-                | Reply::Failed(RequestError::Unconfirmed { confirmed: 1.., .. }) => {}
-                other => return Err(failure(other).into()),
+                Ok(()) | Err(RequestError::Unconfirmed { confirmed: 1.., .. }) => {}
+                Err(error) => return Err(error.into()),
             }
         }
     }

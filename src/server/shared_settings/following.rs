@@ -1,7 +1,7 @@
 //! Keeps a node and the records of one setting in step.
 
 use std::fmt::Debug;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -9,12 +9,12 @@ use bytes::Bytes;
 use netdb_config::log::debug;
 use netdb_core::clock::NodeId;
 use netdb_core::formats::Format;
-use netdb_node::request::{Durability, Reply};
+use netdb_node::request::Durability;
 use netdb_runtime::Handle;
 use parking_lot::Mutex;
 use tokio::time::timeout;
 
-use crate::mirror::{Mirrored, SystemMirror, ValueRecord, begin_write, parsed};
+use crate::mirror::{Mirrored, SystemMirror, ValueRecord, parsed};
 use crate::mirror::{is_here, is_nowhere};
 
 /// How long the records may take to be read. Commands wait meanwhile; a copy here takes microseconds.
@@ -41,8 +41,8 @@ pub struct SharedSetting<V: SharedValue> {
     apply: OnceLock<Box<Apply<V>>>,
     choices: Mutex<SharedChoices<V>>,
     mirror: Arc<SystemMirror<SharedChoice<V>>>,
-    /// Changes of records that have come to this node and are not in effect yet.
-    unread: Arc<AtomicUsize>,
+    /// How many of the changes that the mirror has counted are in effect.
+    applied: AtomicU64,
     /// Held while the changed records are read.
     reading: tokio::sync::Mutex<()>,
 }
@@ -64,7 +64,7 @@ impl<V: SharedValue> SharedSetting<V> {
     pub(crate) fn begin(&self, node: &Handle, value: V, at_ms: u64, apply: Box<Apply<V>>) {
         let apply = self.apply.get_or_init(|| apply);
         let flag = SharedChoice { at_ms, value };
-        let name = flag_name(node.operator().status().id);
+        let name = flag_name(node.profile().id);
         let mut choices = self.choices.lock();
         (choices.flag, choices.name) = (flag, name);
         // A `CONFIG SET` may have come first, when nothing could put its value into effect yet.
@@ -72,16 +72,7 @@ impl<V: SharedValue> SharedSetting<V> {
             apply(node, choices.value());
         }
         drop(choices);
-        // The mirror's listener is registered first, so the mirror knows of every change that
-        // `unread` counts.
         self.mirror.follow(node);
-        let prefix = SystemMirror::<SharedChoice<V>>::key_of(b"");
-        let unread = Arc::clone(&self.unread);
-        node.messages().listen_system(Box::new(move |key| {
-            if key.is_some_and(|key| key.starts_with(&prefix)) {
-                unread.fetch_add(1, Ordering::SeqCst);
-            }
-        }));
     }
 
     /// `CONFIG SET` of these parts of the value. Afterwards it holds on all reachable members.
@@ -95,7 +86,7 @@ impl<V: SharedValue> SharedSetting<V> {
     /// Whether commands must wait until this node has [caught up](Self::catch_up): the client that
     /// has changed the setting may have its reply already.
     pub(crate) fn is_behind(&self) -> bool {
-        self.unread.load(Ordering::SeqCst) > 0
+        self.applied.load(Ordering::SeqCst) < self.mirror.reported()
     }
 
     /// Puts the changes into effect that have come to this node.
@@ -117,10 +108,7 @@ impl<V: SharedValue> SharedSetting<V> {
             drop(alone);
             if !(is_read && self.write(node).await && is_here) {
                 tokio::time::sleep(RETRY_PAUSE).await;
-            } else if timeout(TIDY_EVERY, self.mirror.next_change())
-                .await
-                .is_err()
-            {
+            } else if !self.mirror.next_change(TIDY_EVERY).await {
                 self.forget_former_members(node).await;
             }
         }
@@ -137,14 +125,14 @@ impl<V: SharedValue> SharedSetting<V> {
 
     /// Reads the records again. Returns whether that was possible; commands go on either way.
     async fn read(&self, node: &Handle) -> bool {
-        let unread = self.unread.load(Ordering::SeqCst);
+        let reported = self.mirror.reported();
         let read = timeout(READ_MAX, self.mirror.read_stale(node));
         let is_read = !is_nowhere(node) && matches!(read.await, Ok(Ok(())));
         if is_read {
             let stored = self.mirror.as_last_read();
             self.change(node, |choices| choices.learn(stored));
         }
-        self.unread.fetch_sub(unread, Ordering::SeqCst);
+        self.applied.store(reported, Ordering::SeqCst);
         is_read
     }
 
@@ -186,16 +174,12 @@ async fn store<V: SharedValue>(
     if is_nowhere(node) {
         return false;
     }
-    let (key, value) = (
-        SystemMirror::<SharedChoice<V>>::key_of(name),
-        choice.map(|choice| choice.encode()),
-    );
-    let submitted = begin_write(node, Durability::Interval, key, value, None);
-    let Reply::Failed(error) = submitted.wait().await else {
-        return true;
-    };
-    debug!(%error, setting = V::PREFIX, "a setting is not on all members yet");
-    false
+    let value = choice.map(|choice| choice.encode());
+    let write =
+        SystemMirror::<SharedChoice<V>>::write(node, Durability::Interval, name, value, None);
+    let log =
+        |error: &_| debug!(%error, setting = V::PREFIX, "a setting is not on all members yet");
+    write.await.inspect_err(log).is_ok()
 }
 
 /// The value of a setting of the cluster. The default stands for a flag that is not given.
