@@ -4,7 +4,7 @@ use netdb_config::CounterMode;
 use netdb_core::placement::CopyRule;
 use netdb_node::request::{Consistency, ConsistencyLevel, Durability};
 use netdb_resp::Value;
-use netdb_runtime::{DecisionsView, Handle, Status};
+use netdb_runtime::{DecisionsView, Handle, Report, Status};
 use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, Context, Spec};
 use netdb_server::survey::with_lags;
@@ -102,8 +102,8 @@ fn members(node: &Handle, seen: &DecisionsView) -> Value {
 /// traffic must not change them.
 fn status(context: &mut Context<'_>, _: &mut Args) -> CommandResult {
     let (operator, shared) = (context.node.operator(), context.shared);
-    let (status, copies) = (operator.status(), operator.copy_rule());
-    let Status { disk, clock, .. } = &status;
+    let (report, copies) = (Report::of(context.node), operator.copy_rule());
+    let status @ Status { disk, clock, .. } = report.status();
     let placement = context.node.requests().keyspace().key_placement;
     let mut all = Vec::from(fields_of!(
         status: name, id, cluster, cluster_id, cluster_state, seeds_missing, version,
@@ -131,7 +131,7 @@ fn status(context: &mut Context<'_>, _: &mut Args) -> CommandResult {
         ("clock_agreement_age_ms", &clock.agreement_age_ms),
         ("clock_ahead_ms", &clock.ahead_ms),
     ]));
-    for (name, count) in status.counters {
+    for &(name, count) in &status.counters {
         all.push((name, Value::number(count)));
     }
     all.extend(fields([
@@ -139,8 +139,8 @@ fn status(context: &mut Context<'_>, _: &mut Args) -> CommandResult {
         ("maxclients", &shared.settings.clients_max()),
         ("client_access", &shared.access.word()),
     ]));
-    all.extend(decisions::status_fields(&operator.decisions()));
-    all.extend(regions::status_fields(&operator.regions()));
+    all.extend(decisions::status_fields(report.decisions()));
+    all.extend(regions::status_fields(report.regions()));
     Ok(Value::map(all).into())
 }
 

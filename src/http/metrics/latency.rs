@@ -1,6 +1,8 @@
 //! The samples of each command.
 
-use super::metric::{MetricSources, Sample, labelled};
+use netdb_runtime::Report;
+
+use super::metric::{Sample, labelled};
 
 /// The upper bounds of the histogram's buckets in seconds, from a read in memory to a timeout. Each
 /// bucket is one series for every command in use.
@@ -9,9 +11,9 @@ const BOUNDS: [f64; 14] = [
     1.0, 5.0,
 ];
 
-pub fn durations(facts: &MetricSources) -> Vec<Sample> {
+pub fn durations(report: &Report) -> Vec<Sample> {
     let mut samples = Vec::new();
-    for one in &facts.latencies {
+    for one in report.latencies() {
         let command = ("command", one.name.as_str());
         let within = |bound| -> u64 {
             let calls = one
@@ -33,9 +35,9 @@ pub fn durations(facts: &MetricSources) -> Vec<Sample> {
     samples
 }
 
-pub fn errors(facts: &MetricSources) -> Vec<Sample> {
-    facts
-        .latencies
+pub fn errors(report: &Report) -> Vec<Sample> {
+    report
+        .latencies()
         .iter()
         .map(|one| labelled(&[("command", &one.name)], one.failed))
         .collect()

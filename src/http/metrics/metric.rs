@@ -1,13 +1,10 @@
 //! What a metric is, and what its values are made of.
 
-use std::collections::BTreeMap;
 use std::fmt::Display;
 
 use netdb_core::clock::NodeId;
 use netdb_node::GroupStatus;
-use netdb_runtime::{
-    CommandLatency, DecisionsView, MemberShare, MemberView, RebalanceView, RegionView, Status,
-};
+use netdb_runtime::{DecisionsView, MemberShare, RegionView, Report};
 
 /// A row of the table.
 pub struct Metric {
@@ -30,16 +27,18 @@ pub enum Read {
     Number(&'static str),
     /// A number of `status` or `INFO`, divided by 1,000: milliseconds become seconds.
     Thousandths(&'static str),
+    /// Whether clients should use the node.
+    Ready,
     /// A count, if it is known.
-    Count(fn(&MetricSources) -> Option<u64>),
+    Count(fn(&Report) -> Option<u64>),
     /// A time.
-    Seconds(fn(&MetricSources) -> f64),
+    Seconds(fn(&Report) -> f64),
     /// A figure of the Raft group; no sample unless there is exactly one group.
     OfGroup(fn(&GroupStatus) -> u64),
     /// The sum of a number over all groups.
     OfAllGroups(fn(&GroupStatus) -> u64),
     /// The present state, and all possible ones: a sample for each.
-    State(fn(&MetricSources) -> &str, &'static [&'static str]),
+    State(fn(&Report) -> &str, &'static [&'static str]),
     /// A sample for each other region.
     ByRegion(fn(&RegionView) -> Option<f64>),
     /// A sample for each reason, with the name of its number.
@@ -47,27 +46,11 @@ pub enum Read {
     /// A sample for each member of the groups that has this number.
     ByShare(fn(&DecisionsView, &MemberShare) -> Option<u64>),
     /// Any samples.
-    Samples(fn(&MetricSources) -> Vec<Sample>),
+    Samples(fn(&Report) -> Vec<Sample>),
 }
 
 /// What follows the name of a metric in one line of the page: the labels and the value.
 pub type Sample = String;
-
-/// The data from which all samples are made.
-pub struct MetricSources {
-    pub status: Status,
-    pub members: Vec<MemberView>,
-    pub lags: BTreeMap<NodeId, u64>,
-    pub change: RebalanceView,
-    pub decisions: DecisionsView,
-    pub regions: Vec<RegionView>,
-    pub is_ready: bool,
-    /// The bytes that count towards `maxmemory`, if they are known.
-    pub limited_bytes: Option<u64>,
-    pub latencies: Vec<CommandLatency>,
-    /// What node and server count, by name.
-    pub numbers: BTreeMap<&'static str, u64>,
-}
 
 impl MetricType {
     pub fn word(self) -> &'static str {
@@ -80,22 +63,24 @@ impl MetricType {
 }
 
 impl Read {
-    pub fn samples(&self, facts: &MetricSources) -> Vec<Sample> {
-        let number = |name: &str| Some(*facts.numbers.get(name)? as f64);
-        let groups = &facts.decisions;
+    pub fn samples(&self, report: &Report, is_ready: bool) -> Vec<Sample> {
+        let number = |name: &str| Some(*report.numbers().get(name)? as f64);
+        let groups = report.decisions();
         let value = match *self {
             Self::Number(name) => number(name),
             Self::Thousandths(name) => number(name).map(|number| number / 1_000.0),
-            Self::Count(count) => count(facts).map(|count| count as f64),
-            Self::Seconds(time) => Some(time(facts)),
+            Self::Ready => Some(u8::from(is_ready).into()),
+            Self::Count(count) => count(report).map(|count| count as f64),
+            Self::Seconds(time) => Some(time(report)),
             Self::OfGroup(count) => groups.group().map(|group| count(group) as f64),
             Self::OfAllGroups(count) => groups.total(count).map(|sum| sum as f64),
             Self::State(now, all) => {
-                let sample = |&state| labelled(&[("state", state)], u8::from(state == now(facts)));
+                let sample = |&state| labelled(&[("state", state)], u8::from(state == now(report)));
                 return all.iter().map(sample).collect();
             }
             Self::ByRegion(value) => {
-                return facts
+                return report
+                    .regions()
                     .regions
                     .iter()
                     .filter(|region| !region.is_own)
@@ -115,7 +100,7 @@ impl Read {
                     })
                     .collect();
             }
-            Self::Samples(samples) => return samples(facts),
+            Self::Samples(samples) => return samples(report),
         };
         Vec::from_iter(value.map(|value| format!(" {value}")))
     }

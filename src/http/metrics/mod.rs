@@ -10,32 +10,16 @@ mod table;
 
 use std::fmt::Write;
 
-use netdb_runtime::Handle;
+use netdb_runtime::{Handle, Report};
 
-use metric::{Metric, MetricSources};
+use metric::Metric;
 use table::METRICS;
 
 /// The text of `/metrics`.
 pub fn text(node: &Handle, is_ready: bool) -> String {
-    let status = node.operator().status();
-    let clients = node.hooks().client_counters();
-    let numbers = status.counters.iter().copied().chain(clients).collect();
-    let facts = MetricSources {
-        members: node.operator().members(),
-        lags: node.operator().lags(),
-        change: node.operator().rebalance(),
-        decisions: node.operator().decisions(),
-        regions: node.operator().regions().regions,
-        latencies: node.hooks().latencies(),
-        limited_bytes: node.operator().limited_bytes().map(|(all, _)| all),
-        is_ready,
-        numbers,
-        status,
-    };
-
-    let mut page = String::new();
+    let (report, mut page) = (Report::of(node), String::new());
     for metric in METRICS {
-        let samples = metric.read.samples(&facts);
+        let samples = metric.read.samples(&report, is_ready);
         if samples.is_empty() {
             continue;
         }

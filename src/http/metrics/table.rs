@@ -1,12 +1,12 @@
 //! The table of all metrics.
 
-use netdb_runtime::{open_files, resident_bytes};
+use netdb_runtime::{Report, open_files, resident_bytes};
 
-use super::metric::{Metric, MetricSources, MetricType, Read, Sample, labelled, of_member};
+use super::metric::{Metric, MetricType, Read, Sample, labelled, of_member};
 use super::{latency, process};
 use Read::{
-    ByReason, ByRegion, ByShare, Count, Number, OfAllGroups, OfGroup, Samples, Seconds, State,
-    Thousandths,
+    ByReason, ByRegion, ByShare, Count, Number, OfAllGroups, OfGroup, Ready, Samples, Seconds,
+    State, Thousandths,
 };
 
 const fn gauge(name: &'static str, read: Read, help: &'static str) -> Metric {
@@ -28,26 +28,26 @@ const fn counter(name: &'static str, read: Read, help: &'static str) -> Metric {
 /// All metrics, in the order of the page. Help is one sentence.
 #[rustfmt::skip]
 pub(super) const METRICS: &[Metric] = &[
-    gauge("netdb_build_info", Samples(|facts| vec![labelled(&[("version", facts.status.version)], 1)]), "Always 1, with the version of the program."),
+    gauge("netdb_build_info", Samples(|report| vec![labelled(&[("version", report.status().version)], 1)]), "Always 1, with the version of the program."),
     gauge("netdb_node_info", Samples(node), "Always 1, with the names of the node and its cluster."),
-    gauge("netdb_ready", Count(|facts| Some(facts.is_ready.into())), "Whether clients should use this node: 1 or 0, as /readyz says."),
-    gauge("netdb_uptime_seconds", Seconds(|facts| facts.status.uptime_ms as f64 / 1_000.0), "Time since the node started."),
-    gauge("netdb_cluster_state", State(|facts| facts.status.cluster_state, &["established", "provisional", "none"]), "1 for the present state of the cluster, 0 for the others."),
+    gauge("netdb_ready", Ready, "Whether clients should use this node: 1 or 0, as /readyz says."),
+    gauge("netdb_uptime_seconds", Seconds(|report| report.status().uptime_ms as f64 / 1_000.0), "Time since the node started."),
+    gauge("netdb_cluster_state", State(|report| report.status().cluster_state, &["established", "provisional", "none"]), "1 for the present state of the cluster, 0 for the others."),
 
     gauge("netdb_members", Samples(members), "Members of the cluster in each state, as this node sees them."),
     gauge("netdb_member_partitions_to_move", Samples(to_move), "Partitions that each member must still fetch or hand off."),
     gauge("netdb_handoff_waiting_partitions", Samples(waits), "Partitions that this node keeps until the member has confirmed its copy."),
-    gauge("netdb_partitions", Count(|facts| Some(facts.status.partitions.into())), "Partitions of the keyspace."),
+    gauge("netdb_partitions", Count(|report| Some(report.status().partitions.into())), "Partitions of the keyspace."),
     gauge("netdb_partitions_owned", Number("partitions_owned"), "Partitions that this node owns."),
     gauge("netdb_partitions_unserved", Number("partitions_unserved"), "Partitions that no reachable member can serve completely."),
     gauge("netdb_isolated", Number("isolated"), "1 while this node cannot reach a majority of the owners of some keys, and serves them from its own copy."),
     gauge("netdb_partitions_degraded", Number("partitions_degraded"), "Partitions of which not all owners can be reached."),
     gauge("netdb_partitions_incomplete", Number("quarantined_partitions"), "Partitions that this node owns and has not restored or fetched completely yet."),
-    gauge("netdb_partitions_to_fetch", Count(|facts| Some(facts.change.own.to_fetch)), "Partitions that this node must fetch after a change of members."),
-    gauge("netdb_partitions_to_hand_off", Count(|facts| Some(facts.change.own.to_give_up)), "Partitions that this node must hand off after a change of members."),
+    gauge("netdb_partitions_to_fetch", Count(|report| Some(report.rebalance().own.to_fetch)), "Partitions that this node must fetch after a change of members."),
+    gauge("netdb_partitions_to_hand_off", Count(|report| Some(report.rebalance().own.to_give_up)), "Partitions that this node must hand off after a change of members."),
 
-    gauge("netdb_keys", Count(|facts| Some(facts.status.keys)), "Keys on this node."),
-    gauge("netdb_keys_expiring", Count(|facts| Some(facts.status.ending)), "Keys on this node that have an expiry."),
+    gauge("netdb_keys", Count(|report| Some(report.status().keys)), "Keys on this node."),
+    gauge("netdb_keys_expiring", Count(|report| Some(report.status().ending)), "Keys on this node that have an expiry."),
     counter("netdb_keys_expired_total", Number("expired_keys"), "Keys that have expired; one owner of each key counts it."),
     counter("netdb_keys_evicted_total", Number("evicted_keys"), "Keys that this node has evicted."),
     counter("netdb_keyspace_hits_total", Number("lookups_found"), "Reads of clients that found their key."),
@@ -56,15 +56,15 @@ pub(super) const METRICS: &[Metric] = &[
     gauge("netdb_versions", Number("dots_live"), "Versions of values on this node; more than keys after concurrent writes."),
     gauge("netdb_rows_residual", Number("rows_residual"), "Rows that are kept only for their causal context."),
 
-    gauge("netdb_maxmemory_used_bytes", Count(|facts| facts.limited_bytes), "What the data on this node counts towards maxmemory."),
+    gauge("netdb_maxmemory_used_bytes", Count(|report| Some(report.limited_bytes()?.0)), "What the data on this node counts towards maxmemory."),
     gauge("netdb_maxmemory_bytes", Number("maxmemory_bytes"), "The limit of all data on a node, by maxmemory; 0 for none."),
     gauge("netdb_maxmemory_evicts", Number("maxmemory_evicts"), "Whether maxmemory-policy evicts keys at that limit: 1 or 0."),
     gauge("netdb_memory_budget_bytes", Number("memory_budget"), "Memory that the data may take, by --memory-budget."),
     gauge("netdb_rows_cached_bytes", Number("rows_cached_bytes"), "Memory that cached rows take."),
-    gauge("netdb_disk_state", State(|facts| facts.status.disk.state, &["healthy", "full", "slow", "failed", "no-descriptors", "none"]), "1 for the present state of the disk, 0 for the others."),
-    gauge("netdb_disk_free_bytes", Count(|facts| facts.status.disk.free_bytes), "Free space on the disk of the data."),
-    gauge("netdb_disk_fsync_seconds", Seconds(|facts| facts.status.disk.fsync_ms as f64 / 1_000.0), "How long an fsync takes: the shorter of the last two."),
-    gauge("netdb_disk_stopped_seconds", Seconds(|facts| facts.status.disk.stopped_ms.unwrap_or_default() as f64 / 1_000.0), "For how long the disk has taken no writes; 0 if it takes them."),
+    gauge("netdb_disk_state", State(|report| report.status().disk.state, &["healthy", "full", "slow", "failed", "no-descriptors", "none"]), "1 for the present state of the disk, 0 for the others."),
+    gauge("netdb_disk_free_bytes", Count(|report| report.status().disk.free_bytes), "Free space on the disk of the data."),
+    gauge("netdb_disk_fsync_seconds", Seconds(|report| report.status().disk.fsync_ms as f64 / 1_000.0), "How long an fsync takes: the shorter of the last two."),
+    gauge("netdb_disk_stopped_seconds", Seconds(|report| report.status().disk.stopped_ms.unwrap_or_default() as f64 / 1_000.0), "For how long the disk has taken no writes; 0 if it takes them."),
     counter("netdb_disk_syncs_total", Number("disk_syncs"), "Fsyncs of new writes."),
     counter("netdb_storage_errors_total", Number("storage_errors"), "Failures of the storage engine."),
     gauge("netdb_opening_seconds", Thousandths("opening_ms"), "How long opening the data took at the start."),
@@ -87,7 +87,7 @@ pub(super) const METRICS: &[Metric] = &[
     counter("netdb_data_refused_total", Number("data_refused"), "Messages about data that were refused as invalid."),
 
     // No node is in the mode `mixed` any more. Dashboards of 0.2 may still ask for its series.
-    gauge("netdb_decisions_mode", State(|facts| facts.decisions.mode, &["majority", "each-side", "few-voters", "single", "mixed", "forming"]), "1 for the present mode of decisions, 0 for the others."),
+    gauge("netdb_decisions_mode", State(|report| report.decisions().mode, &["majority", "each-side", "few-voters", "single", "mixed", "forming"]), "1 for the present mode of decisions, 0 for the others."),
     gauge("netdb_decisions_has_primary", Count(has_primary), "Whether this node knows a primary of every partition: 1 or 0."),
     gauge("netdb_decisions_member", Samples(roles), "Always 1, with the role of each member of the group: primary, voter or learner."),
     gauge("netdb_decisions_member_behind_entries", ByShare(|_, member| member.behind), "Committed entries that each member has not applied; of others, only in the groups whose primary this node is."),
@@ -131,8 +131,8 @@ pub(super) const METRICS: &[Metric] = &[
     gauge("netdb_pubsub_channels", Number("pubsub_channels"), "Channels with subscribers."),
     gauge("netdb_pubsub_patterns", Number("pubsub_patterns"), "Patterns with subscribers."),
 
-    gauge("netdb_clock_agreement", State(|facts| facts.status.clock.agreement, &["agreed", "split", "unheard", "alone"]), "1 for how the clocks of the members agree now, 0 for the other possibilities."),
-    gauge("netdb_clock_ahead_seconds", Seconds(|facts| facts.status.clock.ahead_ms as f64 / 1_000.0), "How far the system clock is ahead of the time that the members agree on."),
+    gauge("netdb_clock_agreement", State(|report| report.status().clock.agreement, &["agreed", "split", "unheard", "alone"]), "1 for how the clocks of the members agree now, 0 for the other possibilities."),
+    gauge("netdb_clock_ahead_seconds", Seconds(|report| report.status().clock.ahead_ms as f64 / 1_000.0), "How far the system clock is ahead of the time that the members agree on."),
 
     counter("process_cpu_seconds_total", Seconds(process::cpu_seconds), "Processor time that the process has used."),
     gauge("process_resident_memory_bytes", Count(|_| resident_bytes()), "Memory of the process."),
@@ -168,8 +168,8 @@ const NO_EVENTS: &[&str] = &[
     "actors_frozen",
 ];
 
-fn node(facts: &MetricSources) -> Vec<Sample> {
-    let status = &facts.status;
+fn node(report: &Report) -> Vec<Sample> {
+    let status = report.status();
     let labels = [
         ("name", status.name.as_str()),
         ("id", &status.id.to_string()),
@@ -179,60 +179,58 @@ fn node(facts: &MetricSources) -> Vec<Sample> {
     vec![labelled(&labels, 1)]
 }
 
-fn members(facts: &MetricSources) -> Vec<Sample> {
+fn members(report: &Report) -> Vec<Sample> {
     let all = ["alive", "suspect", "failed", "stopped", "left", "unknown"];
-    let count = |state: &str| facts.members.iter().filter(|m| m.state == state).count();
+    let count = |state: &str| report.members().iter().filter(|m| m.state == state).count();
     all.map(|state| labelled(&[("state", state)], count(state)))
         .into()
 }
 
-fn to_move(facts: &MetricSources) -> Vec<Sample> {
-    facts
-        .change
+fn to_move(report: &Report) -> Vec<Sample> {
+    report
+        .rebalance()
         .members
         .iter()
         .filter_map(|member| Some(of_member(&member.name, member.id, member.progress?.to_move)))
         .collect()
 }
 
-fn waits(facts: &MetricSources) -> Vec<Sample> {
-    facts
-        .change
+fn waits(report: &Report) -> Vec<Sample> {
+    report
+        .rebalance()
         .waits_for
         .iter()
         .map(|wait| of_member(&wait.name, wait.id, wait.partitions))
         .collect()
 }
 
-fn lags(facts: &MetricSources) -> Vec<Sample> {
-    facts
-        .members
-        .iter()
-        .filter_map(|member| {
-            let lag = *facts.lags.get(&member.id)?;
-            Some(of_member(&member.name, member.id, lag))
-        })
+fn lags(report: &Report) -> Vec<Sample> {
+    let (members, lags) = (report.members().iter(), report.lags());
+    members
+        .filter_map(|member| Some(of_member(&member.name, member.id, *lags.get(&member.id)?)))
         .collect()
 }
 
-fn has_primary(facts: &MetricSources) -> Option<u64> {
-    let vacant = (facts.decisions).total(|group| group.primary.is_none().into())?;
+fn has_primary(report: &Report) -> Option<u64> {
+    let vacant = report
+        .decisions()
+        .total(|group| group.primary.is_none().into())?;
     Some(u64::from(vacant == 0))
 }
 
-fn without_primary(facts: &MetricSources) -> Option<u64> {
-    let seen = &facts.decisions;
+fn without_primary(report: &Report) -> Option<u64> {
+    let seen = report.decisions();
     (seen.is_divided()).then(|| seen.without_primary().count() as u64)
 }
 
-fn voter_partitions(facts: &MetricSources) -> Option<u64> {
-    let seen = &facts.decisions;
+fn voter_partitions(report: &Report) -> Option<u64> {
+    let seen = report.decisions();
     let me = seen.members().into_iter().find(|it| it.id == seen.me);
     (seen.is_divided()).then(|| me.map_or(0, |me| me.voter_of))
 }
 
-fn roles(facts: &MetricSources) -> Vec<Sample> {
-    let seen = &facts.decisions;
+fn roles(report: &Report) -> Vec<Sample> {
+    let seen = report.decisions();
     let samples = seen.members().into_iter().filter_map(|member| {
         let (name, id) = (seen.name(member.id), member.id.to_string());
         Some(labelled(
@@ -247,7 +245,7 @@ fn roles(facts: &MetricSources) -> Vec<Sample> {
     samples.collect()
 }
 
-fn events(facts: &MetricSources) -> Vec<Sample> {
+fn events(report: &Report) -> Vec<Sample> {
     let has_metric = |name| {
         METRICS.iter().any(|metric| match metric.read {
             Number(known) | Thousandths(known) => known == name,
@@ -255,8 +253,8 @@ fn events(facts: &MetricSources) -> Vec<Sample> {
             _ => false,
         })
     };
-    facts
-        .numbers
+    report
+        .numbers()
         .iter()
         .filter(|(name, _)| !has_metric(**name) && !NO_EVENTS.contains(name))
         .map(|(name, count)| labelled(&[("event", name)], count))

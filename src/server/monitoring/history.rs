@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use histogram::Histogram;
 use netdb_core::clock::NodeId;
-use netdb_runtime::{Handle, resident_bytes};
+use netdb_runtime::{Handle, Report, resident_bytes};
 use serde::{Deserialize, Serialize};
 use tokio::time::{MissedTickBehavior, interval};
 
@@ -60,11 +60,8 @@ pub(crate) struct NodeHistory {
 
 impl MemberLoad {
     pub(crate) fn of(node: &Handle, shared: &ServerState, after_s: u64) -> Self {
-        let status = node.operator().status();
-        let counter = |wanted: &str| {
-            let found = status.counters.iter().find(|(name, _)| *name == wanted);
-            found.map(|(_, count)| *count)
-        };
+        let report = Report::of(node);
+        let (status, counter) = (report.status(), |name| Some(report.number(name)));
         let figures = [
             ("commands", Some(shared.monitor.rates.per_second().commands)),
             ("clients", Some(shared.clients.count() as u64)),

@@ -1,17 +1,17 @@
 //! `INFO`: the text that monitoring tools read.
 
+mod lines;
 mod persistence;
-mod report;
 mod sections;
 mod statistics;
 
 use netdb_resp::Value;
-use netdb_runtime::Status;
+use netdb_runtime::Report;
 use netdb_server::spec::{Arg, Args, Context, Spec};
 
 use crate::options::has_word;
 use crate::rows::{ANY_TIME, CommandResult, flags};
-pub(crate) use report::percent;
+pub(crate) use lines::percent;
 
 pub(super) const COMMANDS: &[Spec] = &[Spec::NONE
     .command("info", ANY_TIME)
@@ -23,7 +23,7 @@ pub(super) const COMMANDS: &[Spec] = &[Spec::NONE
 /// The sections that come only by their name, or with `INFO all` and `INFO everything`.
 const NOT_BY_DEFAULT: [&str; 2] = ["Commandstats", "Latencystats"];
 
-type Section = (&'static str, fn(&Context<'_>, &Status) -> String);
+type Section = (&'static str, fn(&Context<'_>, &Report) -> String);
 
 /// All sections, in Redis's order.
 const SECTIONS: &[Section] = &[
@@ -48,12 +48,12 @@ fn info(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     let asks = |word: &str| has_word(args, 1, word);
     let wants_all = asks("all") || asks("everything");
     let wants_default = args.len() == 1 || asks("default");
-    let status = context.node.operator().status();
+    let report = Report::of(context.node);
     let mut sections = Vec::new();
     for (name, write) in SECTIONS {
         let is_default = wants_default && !NOT_BY_DEFAULT.contains(name);
         if wants_all || is_default || asks(name) {
-            sections.push(format!("# {name}\r\n{}", write(context, &status)));
+            sections.push(format!("# {name}\r\n{}", write(context, &report)));
         }
     }
     Ok(Value::verbatim(sections.join("\r\n")).into())

@@ -1,17 +1,18 @@
 //! The section about the disk and about RDB files.
 
 use netdb_resp::rdb::RdbDialect;
-use netdb_runtime::Status;
+use netdb_runtime::Report;
 use netdb_runtime::saving::SaveStatus;
 use netdb_server::spec::Context;
 
-use super::report::lines;
+use super::lines::lines;
 use crate::generic::dialect_for_expiries;
 
 /// The section `Persistence`. On a node that runs as `redis-server`, the fields describe its RDB
 /// and AOF files; on any other node, the fields for snapshots describe fsyncs. Clients wait for
 /// `loading:0` before they send anything.
-pub(super) fn persistence(context: &Context<'_>, status: &Status) -> String {
+pub(super) fn persistence(context: &Context<'_>, report: &Report) -> String {
+    let status = report.status();
     let (node, disk) = (context.node, &status.disk);
     let (saver, is_disk_bad) = (node.settings().saver(), disk.stopped_ms.is_some());
     let (saves, changes, has_logs) = match saver {

@@ -1,13 +1,14 @@
 //! The sections about the server, its memory, its data and its cluster.
 
-use netdb_runtime::Status;
+use netdb_runtime::Report;
 use netdb_server::monitoring::process;
 use netdb_server::sentinel::followed_master;
 use netdb_server::spec::Context;
 
-use super::report::{bytes, line, lines, percent};
+use super::lines::{bytes, line, lines, percent};
 
-pub(super) fn server(context: &Context<'_>, status: &Status) -> String {
+pub(super) fn server(context: &Context<'_>, report: &Report) -> String {
+    let status = report.status();
     lines(&[
         ("redis_version", &netdb_resp::REDIS_VERSION),
         ("netdb_version", &status.version),
@@ -23,7 +24,8 @@ pub(super) fn server(context: &Context<'_>, status: &Status) -> String {
     ])
 }
 
-pub(super) fn clients(context: &Context<'_>, _: &Status) -> String {
+/// An embedded node may have several servers, and each tells of its own clients.
+pub(super) fn clients(context: &Context<'_>, _: &Report) -> String {
     let clients = context.shared.clients.all();
     let tracking = clients.iter().filter(|c| c.profile().is_tracking);
     lines(&[
@@ -39,10 +41,11 @@ pub(super) fn clients(context: &Context<'_>, _: &Status) -> String {
 /// `used_memory` is the resident memory of the process. But alerts for Redis divide `used_memory`
 /// by `maxmemory`, so on a node that runs as `redis-server` with that limit, `used_memory` is the
 /// figure that the limit bounds.
-pub(super) fn memory(context: &Context<'_>, status: &Status) -> String {
+pub(super) fn memory(context: &Context<'_>, report: &Report) -> String {
+    let status = report.status();
     let (limits, database) = (context.shared.data_limits.value(), context.session.database);
     let (own, policy) = limits.of(database);
-    let limited = context.node.operator().limited_bytes();
+    let limited = report.limited_bytes();
     let limited = limited.map(|(all, each)| own.map_or(all, |_| each[usize::from(database)]));
     let is_bounded = limits.of_all().is_some() && context.node.settings().saver().is_some();
     let mut text = String::new();
@@ -80,7 +83,7 @@ pub(super) fn memory(context: &Context<'_>, status: &Status) -> String {
 
 /// There are no replicas in Redis's sense: every node takes writes, and no stream of commands has
 /// an offset. Only a client that has asked a Sentinel for a replica is told that it has found one.
-pub(super) fn replication(context: &Context<'_>, _: &Status) -> String {
+pub(super) fn replication(context: &Context<'_>, _: &Report) -> String {
     let client = &context.session.record;
     let role = match followed_master(context.node, &context.shared.sentinel, client) {
         None => lines(&[("role", &"master")]),
@@ -101,7 +104,8 @@ pub(super) fn replication(context: &Context<'_>, _: &Status) -> String {
 }
 
 /// `cluster_enabled` means that `CLUSTER` answers.
-pub(super) fn cluster(context: &Context<'_>, status: &Status) -> String {
+pub(super) fn cluster(context: &Context<'_>, report: &Report) -> String {
+    let status = report.status();
     lines(&[
         (
             "cluster_enabled",
@@ -116,7 +120,7 @@ pub(super) fn cluster(context: &Context<'_>, status: &Status) -> String {
     ])
 }
 
-pub(super) fn keyspace(context: &Context<'_>, _: &Status) -> String {
+pub(super) fn keyspace(context: &Context<'_>, _: &Report) -> String {
     let sizes = context.node.requests().database_sizes().into_iter();
     sizes
         .map(|(database, (keys, expires))| {
@@ -125,7 +129,8 @@ pub(super) fn keyspace(context: &Context<'_>, _: &Status) -> String {
         .collect()
 }
 
-pub(super) fn netdb(_: &Context<'_>, status: &Status) -> String {
+pub(super) fn netdb(_: &Context<'_>, report: &Report) -> String {
+    let status = report.status();
     let mut text = lines(&[
         ("name", &status.name),
         ("cluster_addr", &status.cluster_addr),

@@ -1,13 +1,11 @@
 //! The sections with counters: what clients did, how long it took, and what went wrong.
 
-use std::collections::BTreeMap;
-
-use netdb_runtime::Status;
+use netdb_runtime::Report;
 use netdb_server::monitoring::{CommandTimes, process};
 use netdb_server::pubsub::subscribers::SubscriptionKind::Shard;
 use netdb_server::spec::Context;
 
-use super::report::{line, lines};
+use super::lines::{line, lines};
 
 /// Redis's default percentiles, as it writes them, and as parts of all calls.
 const PERCENTILES: [(&str, f64); 3] = [("p50", 0.5), ("p99", 0.99), ("p99.9", 0.999)];
@@ -47,10 +45,8 @@ const STATS: [&str; 30] = [
 ];
 
 /// Most fields are counters that the metrics show too. No client is ever evicted, and the process never forks.
-pub(super) fn stats(context: &Context<'_>, status: &Status) -> String {
-    let mut counters = BTreeMap::from_iter(context.node.hooks().client_counters());
-    counters.extend(status.counters.iter().copied());
-    let count = |name| counters.get(name).unwrap_or(&0).to_string();
+pub(super) fn stats(context: &Context<'_>, report: &Report) -> String {
+    let count = |name| report.number(name).to_string();
     let rates = context.shared.monitor.rates().per_second();
     let kilobytes = |bytes: u64| format!("{:.2}", bytes as f64 / 1_024.0);
     let value = |name| match name {
@@ -69,7 +65,7 @@ pub(super) fn stats(context: &Context<'_>, status: &Status) -> String {
 }
 
 /// The section `CPU`. The process has no children, so their times are 0.
-pub(super) fn cpu(_: &Context<'_>, _: &Status) -> String {
+pub(super) fn cpu(_: &Context<'_>, _: &Report) -> String {
     let seconds = |time: std::time::Duration| format!("{:.6}", time.as_secs_f64());
     process::cpu_time().map_or_else(String::new, |time| {
         lines(&[
@@ -81,7 +77,7 @@ pub(super) fn cpu(_: &Context<'_>, _: &Status) -> String {
     })
 }
 
-pub(super) fn commands(context: &Context<'_>, _: &Status) -> String {
+pub(super) fn commands(context: &Context<'_>, _: &Report) -> String {
     let commands = context.shared.monitor.commands().called().map(|command| {
         let CommandTimes {
             name,
@@ -103,14 +99,14 @@ pub(super) fn commands(context: &Context<'_>, _: &Status) -> String {
     commands.collect()
 }
 
-pub(super) fn errors(context: &Context<'_>, _: &Status) -> String {
+pub(super) fn errors(context: &Context<'_>, _: &Report) -> String {
     let errors = context.shared.monitor.errors().by_code();
     errors
         .map(|(code, count)| format!("errorstat_{code}:count={count}\r\n"))
         .collect()
 }
 
-pub(super) fn latencies(context: &Context<'_>, _: &Status) -> String {
+pub(super) fn latencies(context: &Context<'_>, _: &Report) -> String {
     let mut text = String::new();
     for command in context.shared.monitor.commands().called() {
         let times = PERCENTILES.iter().filter_map(|(name, part)| {
