@@ -354,7 +354,10 @@ impl Node {
         let mut effects = Vec::new();
         let within = &mut Call::new(call.now(), &mut effects).of_bundle(true);
         self.receive_each(within, from, parts);
-        call.extend(bundled(effects));
+        if !self.copies.breaks(InjectedFault::SplitBundles) {
+            effects = bundled(effects);
+        }
+        call.extend(effects);
     }
 
     /// Passes a message to its part. While the write gate is closed, messages with data to store are

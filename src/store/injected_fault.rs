@@ -176,4 +176,8 @@ pub enum InjectedFault {
     AwaitClosedLink,
     /// N91: the other owners keep no copy of the report that a forwarded write has run (R65).
     ReportOnlyToAsker,
+    /// N92: each write of a bundle gets a timestamp of its own (R66).
+    StampEachWrite,
+    /// N93: the pushes that follow from a bundle travel one by one (R66).
+    SplitBundles,
 }

@@ -5,11 +5,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use netdb_core::consistency::{Consistency, ConsistencyLevel};
 use netdb_core::placement::{SplitRule, VoterRegions};
-use netdb_node::replication::{Change, PeerMessage, Reply, Request};
+use netdb_node::replication::{Call, Change, PeerMessage, Reply, Request, bundled};
 use netdb_store::InjectedFault;
 
 use crate::canaries::{FAILOVER_MS, GIVEN_UP_MS, Played, notices, play, quiet, stage, with};
 use crate::clients::ledger::LedgerUse::Count;
+use crate::clients::pool::IGNORED;
 use crate::plan::regions::Geography;
 use crate::plan::{Fault, Profile};
 use crate::world::net::Leak;
@@ -399,4 +400,86 @@ fn far_members_are_not_taken_for_failed() -> Played {
         assert!(stats.suspicions <= 1 && stats.verdicts == 0, "{stats:?}");
     }
     Ok(())
+}
+
+const WHOLE_BUNDLES: &str = "no_copy_shows_a_part_of_a_bundle";
+
+impl World {
+    /// Two keys of one partition.
+    fn pair(&self) -> [Bytes; 2] {
+        let keyspace = self.plan.profile.keyspace();
+        let keys = (0..).map(|number| Bytes::from(format!("pair:{number}")));
+        let mut keys = keys.filter(|key| keyspace.partition_of(key).0 == 0);
+        [(); 2].map(|()| keys.next().expect("endless keys"))
+    }
+
+    /// Begins an `MSET` of one value, as a node with regions does.
+    fn begin_bundle(&mut self, node: usize, keys: [&Bytes; 2], value: usize) {
+        let level = Consistency {
+            write: LocalQuorum,
+            ..Consistency::default()
+        };
+        self.with_data(node, |data, now, effects| {
+            let (mut batch, mut own) = (data.batch(), Vec::new());
+            for key in keys {
+                let put = Request::Put {
+                    key: key.clone(),
+                    value: value.to_string().into(),
+                    context: None,
+                };
+                let call = Call::new(now, &mut own).of_bundle(true);
+                let partition = put.partition(&data.keyspace());
+                batch.submit_to(call, partition, put, false, level, || IGNORED);
+            }
+            effects.extend(bundled(own));
+        });
+    }
+
+    /// The values of the pair in a node's copy.
+    fn pair_on(&self, node: usize) -> [Option<Reply>; 2] {
+        let (data, now) = (self.data(node), self.now_at(node));
+        self.pair().map(|key| {
+            let (get, me) = (Request::Get { key }, data.view().me);
+            (data.coordinator()).ask_owner(now, me, get, || IGNORED, &mut Vec::new())
+        })
+    }
+}
+
+/// Two nodes of a region without voters set both keys at once, in opposite orders. No node may ever
+/// show the keys with different values.
+fn race_two_bundles(world: &mut World) -> Played {
+    let (writers, [x, y]) = (world.plan.profile.nodes_in(1), world.pair());
+    for round in 0..4 {
+        // A node that has no lease would hold each write by itself.
+        for &node in &writers {
+            world.request(node, put("other"), LocalQuorum)?;
+        }
+        world.begin_bundle(writers[0], [&x, &y], 2 * round);
+        world.begin_bundle(writers[1], [&y, &x], 2 * round + 1);
+        let until = world.now + Duration::from_millis(100);
+        while world.now < until {
+            world.run_until(world.now + Duration::from_micros(100))?;
+            let is_whole = |node| matches!(world.pair_on(node), [x, y] if x == y);
+            world.demand(WHOLE_BUNDLES, (0..world.nodes.len()).all(is_whole))?;
+        }
+        world.pass(500)?;
+    }
+    let last = |value: &str| Some(Reply::Value(Some(value.to_owned().into())));
+    for node in 0..world.nodes.len() {
+        let [x, _] = world.pair_on(node);
+        assert!(x == last("6") || x == last("7"), "{x:?} on {node}");
+    }
+    Ok(())
+}
+
+#[test]
+fn the_writes_of_a_bundle_must_have_one_timestamp() {
+    let profiles = with(InjectedFault::StampEachWrite, regions(Home, 100));
+    notices(WHOLE_BUNDLES, profiles, race_two_bundles);
+}
+
+#[test]
+fn a_bundle_must_stay_whole_on_every_link() {
+    let profiles = with(InjectedFault::SplitBundles, regions(Home, 100));
+    notices(WHOLE_BUNDLES, profiles, race_two_bundles);
 }

@@ -245,8 +245,9 @@ impl Partition {
         };
         // This timestamp is later than all local writes and than the replaced versions.
         let next = (self.hlc).next(wall_ms, versions.last_hlc().unwrap_or_default());
+        let shares_time = is_of_bundle && !self.breaks(InjectedFault::StampEachWrite);
         let version = Version {
-            hlc: if is_of_bundle { Hlc::at(wall_ms) } else { next },
+            hlc: if shares_time { Hlc::at(wall_ms) } else { next },
             expire_at_ms: new.expire_at_ms,
             value: new.value,
             part: new.part.map(Box::new),

@@ -16,7 +16,7 @@ use crate::partition::DeltaAnswer;
 
 impl InjectedFault {
     /// Each fault with its counterexample on the protocol page and the rule that it breaks.
-    const CATALOGUE: [(Self, &'static str, &'static str); 81] = [
+    const CATALOGUE: [(Self, &'static str, &'static str); 83] = [
         (Self::ReuseActorAfterCrash, "N01", "R1"),
         (Self::ReuseActorAfterDiskLoss, "N01w", "R1"),
         (Self::PushClaimsItsContext, "N02", "R2"),
@@ -98,6 +98,8 @@ impl InjectedFault {
         (Self::StartWithoutFormerOwners, "N89", "R56"),
         (Self::AwaitClosedLink, "N90", "R63"),
         (Self::ReportOnlyToAsker, "N91", "R65"),
+        (Self::StampEachWrite, "N92", "R66"),
+        (Self::SplitBundles, "N93", "R66"),
     ];
 
     /// The faults of partitions that the simulator's keys can show, in the order of the catalogue.

@@ -75,6 +75,8 @@ fn story(mutation: InjectedFault) -> (&'static str, Story) {
         | InjectedFault::StartWithoutFormerOwners
         | InjectedFault::AwaitClosedLink
         | InjectedFault::ReportOnlyToAsker
+        | InjectedFault::StampEachWrite
+        | InjectedFault::SplitBundles
         | InjectedFault::ForgiveAtOnce
         | InjectedFault::KeepSuspicion
         | InjectedFault::ExcuseUnreachable
