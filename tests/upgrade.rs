@@ -10,6 +10,7 @@ mod upgrade {
     mod directories;
     mod fields;
     mod formats;
+    mod frames;
     mod large;
     mod ordered;
     mod pages;

@@ -154,3 +154,37 @@ pub(crate) fn may_work_in_steps(error: &RequestError) -> bool {
             | RequestError::WritesStopped(_)
     )
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Frames carry these values as opaque bytes, so the samples of frames do not cover them.
+    #[test]
+    fn programs_and_answers_keep_their_encoding() {
+        let program = TurnProgram {
+            client: ([10, 0, 0, 1], 7).into(),
+            user: Some("u".into()),
+            database: 2,
+            databases: 16,
+            speaks_resp3: true,
+            events: 5,
+            needs_together: false,
+            traced: TraceOptions {
+                is_monitored: true,
+                is_tracked: false,
+                spares_own: true,
+            },
+            watched: vec![("w".into(), 9)],
+            commands: vec![vec!["PING".into()]],
+        };
+        assert_eq!(
+            codec::encode(&program).unwrap(),
+            b"\0\x0a\0\0\x01\x07\x01\x01u\x02\x10\x01\x05\0\x01\0\x01\x01\x01w\x09\x01\x01\x04PING"
+        );
+        let replies = TurnAnswer::Replies(vec!["a".into()], vec![ScriptTrace::default()]);
+        assert_eq!(codec::encode(&replies).unwrap(), b"\0\x01\x01a\x01\0\0\0");
+        let aborted = TurnAnswer::Aborted("a".into());
+        assert_eq!(codec::encode(&aborted).unwrap(), b"\x01\x01a");
+    }
+}
