@@ -67,9 +67,9 @@ pub struct Figures {
     pub lost: u64,
     /// Context entries beyond the live dots, per row, when a write or push stored the row.
     pub residual_stored: Mean,
-    /// The same for all rows, after the writes and before anti-entropy.
+    /// Context entries beyond the live dots, per row, after the writes and before anti-entropy.
     pub residual_before: Mean,
-    /// The same for all rows at the end.
+    /// Context entries beyond the live dots, per row, at the end.
     pub residual_after: Mean,
     /// Live dots per row at the end.
     pub dots_after: Mean,

@@ -233,7 +233,7 @@ fn small() -> Vec<Scenario> {
     all
 }
 
-/// The same with one more write: some complete in minutes, others reach the time limit.
+/// Scenarios with one more write: some complete in minutes, others reach the time limit.
 fn large() -> Vec<Scenario> {
     let mut all = small();
     for scenario in &mut all {

@@ -83,7 +83,7 @@ pub fn notices(invariant: &str, profiles: [Profile; 2], story: fn(&mut World) ->
     notices_any(&[invariant], profiles, story);
 }
 
-/// The same for a mistake that breaks several invariants. Which is checked first depends on the number
+/// Plays a mistake that breaks several invariants. Which is checked first depends on the number
 /// of events, and so on any change of the code.
 #[track_caller]
 fn notices_any(invariants: &[&str], [kept, broken]: [Profile; 2], story: fn(&mut World) -> Played) {

@@ -130,7 +130,7 @@ const SOMETIMES: [&str; 30] = [
     "range that was deleted as one write",
 ];
 
-/// The same for the resharding profile.
+/// Rare events that the seeds of the resharding profile must have met.
 const SOMETIMES_RESHARDING: [&str; 14] = [
     "member that joined under load",
     "member that left",
@@ -493,7 +493,7 @@ fn without_waiting_for_slow_disks_confirmed_writes_are_lost() {
     assert!(is_seen(&profile, 1, "no_forced_write_is_forgotten"));
 }
 
-/// The same for a node that confirms writes which are only staged.
+/// A node that confirms a write which is only staged loses the write when it is killed.
 #[test]
 fn without_a_flush_confirmed_writes_are_lost() {
     let mut profile = Profile::slow_disks();

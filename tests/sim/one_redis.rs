@@ -103,7 +103,7 @@ impl World {
         Ok(self.cast())
     }
 
-    /// The same for four nodes. Returns the owners of the client's key, and last the outsider.
+    /// Gives four nodes leases. Returns the owners of the client's key, and last the outsider.
     fn warm_up_sharded(&mut self) -> Result<[usize; 4], crate::Failure> {
         self.add_pool_client(0, false, 0);
         self.pass(2_000)?;

@@ -54,7 +54,7 @@ fn regions(voters: VoterRegions, round_trip_ms: u64) -> Profile {
     }
 }
 
-/// The same with two copies in each region.
+/// A profile of regions, with two copies in each region.
 fn sharded(profile: Profile) -> Profile {
     Profile {
         replicas: 2,

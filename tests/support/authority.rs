@@ -21,7 +21,7 @@ impl Authority {
         Self::changed(directory, name, |_| {})
     }
 
-    /// The same with a change of its certificate, such as other dates.
+    /// An authority with a change of its certificate, such as other dates.
     pub fn changed(directory: &Path, name: &str, change: fn(&mut CertificateParams)) -> Self {
         let key = key();
         let mut params = params(name, &[]);

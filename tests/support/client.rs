@@ -33,7 +33,7 @@ impl Connection {
         answer.map_err(|error| format!("{error} to {command:?}"))
     }
 
-    /// The same, with words of any bytes.
+    /// Sends a command whose words are any bytes, and returns the reply.
     pub fn call_bytes(&mut self, command: &[&[u8]]) -> Result<Value, String> {
         self.runtime
             .block_on(self.client.call(command))

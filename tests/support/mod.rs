@@ -143,7 +143,7 @@ pub fn measured() -> PathBuf {
     std::env::var_os("NETDB_BIN").map_or_else(|| NETDB.into(), PathBuf::from)
 }
 
-/// The same as [`netdb`] with another program.
+/// A command for any program, without the settings of the environment, like [`netdb`].
 pub fn without_settings<A: AsRef<std::ffi::OsStr>>(
     program: &Path,
     arguments: impl IntoIterator<Item = A>,
@@ -500,7 +500,7 @@ impl Node {
         self.on_connection(|connection| connection.call(command))
     }
 
-    /// The same with words of any bytes.
+    /// Sends a command whose words are any bytes.
     pub fn try_call_bytes(&self, command: &[&[u8]]) -> Result<Value, String> {
         self.on_connection(|connection| connection.call_bytes(command))
     }

@@ -36,7 +36,7 @@ pub fn unpack(cluster: &str, node: &Node) {
     unpack_archive(&sample(&format!("{cluster}.tar.gz")), node);
 }
 
-/// The same from any archive.
+/// Unpacks a node's data directory from an archive.
 pub fn unpack_archive(archive: &Path, node: &Node) {
     let data = node.data();
     fs::create_dir_all(&data).unwrap();

@@ -103,7 +103,7 @@ pub enum Step {
     Swap { from: i64, to: i64 },
     /// `SET … NX GET` with a token.
     Acquire(i64),
-    /// The same with `PX`.
+    /// `SET … NX GET PX`: takes a lock that expires.
     AcquireFor { token: i64, ms: u64 },
     /// A script that deletes the lock if it has this token.
     Release(i64),

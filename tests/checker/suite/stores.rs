@@ -26,9 +26,9 @@ pub enum Model {
     /// A copy on each node that remembers every write and the writes it replaced. Now and then one
     /// node sends another everything it knows. Clocks agree.
     Replicated,
-    /// The same with clocks that differ.
+    /// A copy on each node, with clocks that differ.
     Skewed,
-    /// The same, but writes name all that they replaced, and final answers show all siblings.
+    /// A copy on each node. Writes name all that they replaced, and final answers show all siblings.
     Whole,
     /// A bug: a delete leaves nothing that other nodes could learn.
     ForgetsDeletes,

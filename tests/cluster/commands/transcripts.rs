@@ -21,7 +21,7 @@ const TRANSCRIPTS: &[&str] = &[
 /// Of commands that came after Redis 7.2.
 const LATER_TRANSCRIPTS: &[&str] = &[include_str!("redis-8.8/fields.txt")];
 
-/// The same with the events of strings and streams.
+/// Transcripts of commands after Redis 7.2 that also have the events of strings and streams.
 const LATEST_TRANSCRIPTS: &[&str] = &[
     include_str!("redis-8.8/strings.txt"),
     include_str!("redis-8.8/streams.txt"),

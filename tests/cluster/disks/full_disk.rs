@@ -23,7 +23,7 @@ fn on_small_disk(cluster: &mut Cluster, megabytes: u32) -> Option<Node> {
     Some(node)
 }
 
-/// The same node before its start.
+/// A node with a small disk of its own, before its start.
 fn prepare_small_disk(cluster: &mut Cluster, megabytes: u32) -> Option<Node> {
     let script = format!(
         "mount -t tmpfs -o size={megabytes}m tmpfs \"$0\" && \

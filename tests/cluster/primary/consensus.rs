@@ -210,7 +210,7 @@ fn an_item_that_has_gone_back_is_not_handed_over_by_its_first_node() {
     assert_eq!(items, ["first", "second"]);
 }
 
-/// The same pause, but the pipeline's own `DEL` has replaced the claim.
+/// The node of a pop is paused, and the pipeline's own `DEL` has replaced the claim.
 #[test]
 fn a_late_pop_hands_over_an_item_whose_list_was_deleted_after_it() {
     let cluster = primary_first(settled_cluster(3, 3));

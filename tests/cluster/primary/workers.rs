@@ -24,7 +24,7 @@ impl Sent {
         Self(BufReader::new(stream))
     }
 
-    /// The same for a command that blocks, once it does. The reply before it must not wait.
+    /// Sends a command, and returns once it blocks. The reply before it must not wait.
     fn blocked(node: &Node, command: &str) -> Self {
         let mut sent = Self::to(node, &format!("PING\r\n{command}"));
         assert_eq!(sent.lines(1), "+PONG");

@@ -24,7 +24,7 @@ fn run_by(command: &str, client: SocketAddr, file: &Path) -> Output {
     finish(&mut netdb([command, "--node", &client, &file]), "")
 }
 
-/// The same; the command must succeed. Returns its output.
+/// Runs a command on a file, which must succeed. Returns its output.
 #[track_caller]
 fn done(command: &str, node: &Node, file: &Path) -> String {
     done_by(command, node.ports.client, file)

@@ -17,7 +17,7 @@ fn ask(addr: &str, page: &str) -> Result<(String, String), String> {
     ask_with(addr, page, "")
 }
 
-/// The same with more headers, each with its line end.
+/// Asks for a page with more headers, each with its line end.
 fn ask_with(addr: &str, page: &str, headers: &str) -> Result<(String, String), String> {
     send(
         addr,

@@ -247,7 +247,7 @@ impl Profile {
         }
     }
 
-    /// The same beside counters and a bank, where only a majority decides.
+    /// Queues beside counters and a bank, where only a majority decides.
     pub fn decisions(nodes: u8) -> Self {
         Self {
             jobs: 160,
@@ -258,7 +258,7 @@ impl Profile {
         }
     }
 
-    /// The same on the real engine.
+    /// Decisions on the real engine.
     pub fn journals() -> Self {
         Self {
             has_files: true,
@@ -266,7 +266,7 @@ impl Profile {
         }
     }
 
-    /// The same on clusters of all shapes, whose members come and go.
+    /// Decisions on clusters of all shapes, whose members come and go.
     pub fn decisions_in_all_shapes() -> Self {
         Self {
             has_shapes: true,

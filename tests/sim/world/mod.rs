@@ -97,7 +97,7 @@ pub enum Event {
         node: usize,
         turn: u64,
     },
-    /// The same for a script of the ledger.
+    /// A script of the ledger goes on.
     LedgerScript {
         node: usize,
         turn: u64,
