@@ -267,6 +267,9 @@ have_redis_rs() {
 
 # --- the stories ---------------------------------------------------------------------------
 
+# Writes to descriptor $1 in a subshell, so that a story that has failed does not end this script by SIGPIPE.
+say_done() { (printf 'done\n' >&"$1") 2>/dev/null || true; }
+
 # Runs the story of client $1 in protocol $2. A story is told the three addresses, the protocol
 # and the prefix of its keys. It says `kill N` and `start N` when that is to happen to a server
 # and waits for a line that it has; and at the end, how many things it has checked.
@@ -282,11 +285,11 @@ tell() {
         case $line in
             'kill '[123])
                 kill_server "$(server "${line#kill }")"
-                printf 'done\n' >&"$to"
+                say_done "$to"
                 ;;
             'start '[123])
                 start "$(server "${line#start }")"
-                printf 'done\n' >&"$to"
+                say_done "$to"
                 ;;
             'checks '*) checks=${line#checks } ;;
             *) printf '    %s\n' "$line" ;;
