@@ -6,7 +6,7 @@ use std::time::Duration;
 use netdb_core::object::{CollectionKind, Object};
 use netdb_core::placement::Phase;
 use netdb_node::replication::{
-    CollectionRead, Consistency, PeerMessage, Reply, Request, WithinGroup,
+    Call, CollectionRead, Consistency, PeerMessage, Reply, Request, WithinGroup,
 };
 use netdb_store::InjectedFault;
 
@@ -724,4 +724,33 @@ fn a_node_that_is_cut_off_goes_on_after_two_seconds_and_says_so() {
         Ok(())
     });
     assert!(held.is_ok(), "{held:?}");
+}
+
+/// The parts of an `MSET` or `MGET` once waited behind the request of another client, and then ran one by
+/// one.
+#[test]
+fn a_bundle_that_came_during_a_lease_waits_behind_no_later_request() {
+    let story = |world: &mut World| {
+        let [one, other, node] = world.warm_up()?;
+        world.command(node, Get)?;
+        let (arrived, key) = (world.now_at(node).mono, world.pool_key(0));
+        for peer in [one, other] {
+            world.nodes[peer].paused_until = world.now + Duration::from_millis(900);
+        }
+        world.pass(800)?;
+        world.send_to_pool(0, &[(node, Get)]);
+        world.pass(10)?;
+        assert!(world.is_pool_client_waiting(0), "the lease has not ended");
+        let mut reply = None;
+        world.with_data(node, |data, now, effects| {
+            let (mut batch, get) = (data.batch(), Request::Get { key });
+            let call = Call::new(now, effects).of_bundle(true);
+            let (partition, level) = (get.partition(&data.keyspace()), Consistency::default());
+            batch.set_arrival(Some(arrived));
+            reply = batch.submit_to(call, partition, get, false, level, || IGNORED);
+        });
+        assert_eq!(reply, Some(Reply::Value(Some("1".into()))));
+        world.pass(1_000)
+    };
+    play("bundle-during-lease", quiet(), story).expect("it holds");
 }

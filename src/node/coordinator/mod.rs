@@ -287,7 +287,11 @@ impl Coordinator {
 
     /// Runs a request that is served here, as soon as its copy is current and has the required writes.
     pub(crate) fn run(&self, shard: &mut Shard, task: &mut Task<'_>, request: Request) -> Outcome {
-        let is_current = self.is_current(shard, task.partition, task.arrived);
+        let is_current = if task.may_overtake {
+            (self.copies.leases()).is_current(Some(task.partition), task.arrived)
+        } else {
+            self.is_current(shard, task.partition, task.arrived)
+        };
         // A decision must not overtake the pushes of earlier writes.
         if !is_current && self.needs_lease(task, &request)
             || self.is_decided(shard, task, &request)

@@ -28,6 +28,9 @@ pub(crate) struct Task<'a> {
     pub(crate) is_rewrite: bool,
     /// Whether other owners were asked in vain.
     pub(crate) was_forwarded: bool,
+    /// Whether the request is part of a bundle of a client of this node. That client's earlier requests
+    /// have run, so the request need not wait behind those that are held.
+    pub(crate) may_overtake: bool,
     /// If a failed owner may have run the write: before when, in milliseconds since the Unix epoch.
     pub(crate) first_run_ms: Option<u64>,
     /// Gives the client, once, if the reply comes later. It is a `dyn` type because each closure
@@ -54,6 +57,7 @@ impl<'a> Task<'a> {
             is_drafting: false,
             is_rewrite: false,
             was_forwarded: false,
+            may_overtake: false,
             first_run_ms: None,
             client,
         }

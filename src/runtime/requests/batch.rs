@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use netdb_config::CounterMode;
-use netdb_core::machine::Now;
+use netdb_core::machine::{Instant, Now};
 use netdb_core::object::CollectionKind;
 use netdb_core::placement::PartitionId;
 use netdb_node::replication::{Call, PeerMessage, PutMode, bundled};
@@ -56,23 +56,31 @@ pub struct RequestBatch<'a> {
     /// Joined puts that have not run yet. They run before any other request, under the shard lock
     /// that is held.
     joined: Option<JoinedPuts>,
-    /// Whether the requests so far form a [bundle](Requests::bundle). They keep their time and
-    /// their effects until its end.
-    is_bundle: bool,
+    /// The time of arrival, if the requests so far form a [bundle](Requests::bundle). They keep their
+    /// time and their effects until its end.
+    bundle: Option<Instant>,
 }
 
 impl<'a> Requests<'a> {
     /// Lets `submit` begin the reads or the `writes` of one command, which every node then makes at one
-    /// moment. The caller must hold no shard lock.
-    pub fn bundle<T>(self, writes: bool, submit: impl FnOnce(&mut RequestBatch<'a>) -> T) -> T {
+    /// moment. None of them is held if its copy was current when the command had
+    /// [`arrived`](RequestBatch::arrival). The caller must hold no shard lock.
+    pub fn bundle<T>(
+        self,
+        writes: bool,
+        arrived: Instant,
+        submit: impl FnOnce(&mut RequestBatch<'a>) -> T,
+    ) -> T {
         let (plane, mut batch) = (&self.path.plane, self.batch());
-        batch.is_bundle = true;
-        let begun = if writes {
-            plane.near_disk(|| plane.commits().count(0, || submit(&mut batch)))
-        } else {
-            submit(&mut batch)
-        };
-        (batch.is_bundle, batch.effects) = (false, bundled(mem::take(&mut batch.effects)));
+        batch.bundle = Some(arrived);
+        let begun = plane.near_disk(|| {
+            if writes {
+                plane.commits().count(0, || submit(&mut batch))
+            } else {
+                plane.commits().hold_off(|| submit(&mut batch))
+            }
+        });
+        (batch.bundle, batch.effects) = (None, bundled(mem::take(&mut batch.effects)));
         begun
     }
 
@@ -93,7 +101,7 @@ impl<'a> RequestBatch<'a> {
             has_written: false,
             last_put: 0,
             joined: None,
-            is_bundle: false,
+            bundle: None,
         }
     }
 
@@ -222,6 +230,21 @@ impl<'a> RequestBatch<'a> {
         }
     }
 
+    /// A time by which the present command of a client had arrived. No request that the command
+    /// begins from now on counts as having arrived earlier.
+    pub fn arrival(&mut self, session: &CausalSession) -> Instant {
+        session.arrival().unwrap_or_else(|| self.now().mono)
+    }
+
+    /// The time of the batch, which stands still until the next release.
+    fn now(&mut self) -> Now {
+        *self.now.get_or_insert_with(|| {
+            let now = self.requests.path.plane.clock().now();
+            let wall_ms = self.requests.scope.standing_ms().unwrap_or(now.wall_ms);
+            Now { wall_ms, ..now }
+        })
+    }
+
     /// Calls [`submit_to`](ShardBatch::submit_to) at the time of the batch.
     fn pass(
         &mut self,
@@ -231,13 +254,9 @@ impl<'a> RequestBatch<'a> {
         consistency: Consistency,
         waiter: impl FnOnce() -> ReplyWaiter,
     ) -> Option<Reply> {
+        let now = self.now();
         let (path, shards, effects) = (self.requests.path, &mut self.shards, &mut self.effects);
-        let now = *self.now.get_or_insert_with(|| {
-            let now = path.plane.clock().now();
-            let wall_ms = self.requests.scope.standing_ms().unwrap_or(now.wall_ms);
-            Now { wall_ms, ..now }
-        });
-        let call = Call::new(now, effects).of_bundle(self.is_bundle);
+        let call = Call::new(now, effects).of_bundle(self.bundle.is_some());
         path.plane.near_disk(|| {
             shards.submit_to(call, partition, request, wants_primary, consistency, waiter)
         })
@@ -282,8 +301,8 @@ impl<'a> RequestBatch<'a> {
         self.has_written |= is_write;
         let author = session.and_then(|session| session.author());
         let authorship = author.map(|author| Authorship::of(Some(author)));
-        self.shards
-            .set_arrival(session.and_then(|session| session.arrival()));
+        let arrived = session.and_then(|session| session.arrival());
+        self.shards.set_arrival(self.bundle.or(arrived));
         let reply = self.pass(partition, request, wants_primary, consistency, waiter);
         drop(authorship);
         let mut new = self.effects.iter().skip(before);
@@ -368,7 +387,7 @@ impl<'a> RequestBatch<'a> {
             self.begin_joined(joined);
         }
         self.shards.release();
-        if self.is_bundle {
+        if self.bundle.is_some() {
             return;
         }
         self.now = None;

@@ -263,12 +263,6 @@ impl Requests<'_> {
             .near_disk(|| self.path.node.copies().row_limits())
     }
 
-    /// Runs `work` while no writes of a script or transaction appear. The caller must hold no shard lock.
-    pub fn between_commits<T>(self, work: impl FnOnce() -> T) -> T {
-        let plane = &self.path.plane;
-        plane.near_disk(|| plane.commits().hold_off(work))
-    }
-
     /// Fails while the data of this database has reached a limit on this node, and nothing can be
     /// evicted.
     pub fn check_memory(self, database: u8) -> Result<(), RequestError> {

@@ -7,7 +7,10 @@
 //!
 //! Requests that other nodes must handle at one moment travel as a bundle.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
+use netdb_core::machine::Instant;
 use netdb_core::placement::PartitionId;
 use netdb_node::request::{ConsistencyLevel, ELEMENTS_MAX, KEYS_BYTES_MAX, Reply, Request};
 use netdb_resp::Value;
@@ -30,12 +33,13 @@ impl BatchContext<'_, '_> {
         if keys.len() < 2 || node.is_in_turn() {
             return self.joined(keys.into_iter().map(read), join);
         }
+        let arrived = self.arrival();
         if node.requests().is_sharded()
             && fit_a_bundle(keys.iter().map(Bytes::len))
             && (self.common_partition(&keys)).is_some_and(|id| !node.requests().owns(id))
         {
             let reads = keys.into_iter().map(read).collect();
-            return Ok(self.release().worker().bundle(reads, join));
+            return Ok(self.release().worker().bundle(reads, arrived, join));
         }
         let (mark, kept) = (node.commits().mark(), keys.clone());
         let outcome = self.joined(keys.into_iter().map(read), join)?;
@@ -46,15 +50,15 @@ impl BatchContext<'_, '_> {
             if !worker.node.commits().has_committed_since(mark) {
                 return first;
             }
-            let replies: Option<Vec<Reply>> = worker.node.requests().between_commits(|| {
-                let mut batch = worker.node.requests().batch();
-                let here = |key| match worker.begin_part_in(&mut batch, read(key)) {
-                    Submitted::Ready(Reply::Failed(_)) => None,
-                    Submitted::Ready(reply) => Some(reply),
-                    Submitted::Waiting(_) | Submitted::Deferred(_) => None,
-                };
-                kept.into_iter().map(here).collect()
-            });
+            let replies: Option<Vec<Reply>> =
+                worker.node.requests().bundle(false, arrived, |batch| {
+                    let here = |key| match worker.begin_part_in(batch, read(key)) {
+                        Submitted::Ready(Reply::Failed(_)) => None,
+                        Submitted::Ready(reply) => Some(reply),
+                        Submitted::Waiting(_) | Submitted::Deferred(_) => None,
+                    };
+                    kept.into_iter().map(here).collect()
+                });
             replies.map_or(first, |replies| join(replies).into())
         };
         Ok(match outcome {
@@ -86,35 +90,42 @@ impl BatchContext<'_, '_> {
         {
             return self.joined(writes.into_iter(), join);
         }
-        let worker = self.release().worker();
-        // Without a lease each write would be held and run by itself. Any read waits for the lease.
-        let first = self.common_partition(writes[0].key());
-        let lease = first
-            .filter(|id| node.requests().owns(*id))
-            .map(|partition| {
-                let on_disk = false;
-                (node.requests()).submit_at(consistency, Request::Progress { partition, on_disk })
-            });
-        Ok(match lease {
-            None | Some(Submitted::Ready(_)) => worker.bundle(writes, join),
-            Some(lease) => {
-                let work = async move {
-                    lease.wait().await;
-                    worker.bundle(writes, join).settled().await
-                };
-                Outcome::Later(Box::pin(work), Wait::Steps)
+        let (arrived, worker) = (self.arrival(), self.release().worker());
+        // A write whose copy is not current would be held, and then run by itself. Any read waits for that.
+        let keys = writes.iter().filter_map(Request::key);
+        let mut partitions = BTreeSet::from_iter(keys.map(|key| self.partition_of(key)));
+        partitions.retain(|id| node.requests().owns(*id));
+        let mut batch = node.requests().batch();
+        let mut reads = Vec::from_iter(partitions.into_iter().map(|partition| {
+            let on_disk = false;
+            batch.submit(None, consistency, Request::Progress { partition, on_disk })
+        }));
+        drop(batch);
+        reads.retain(|read| !matches!(read, Submitted::Ready(_)));
+        if reads.is_empty() {
+            return Ok(worker.bundle(writes, arrived, join));
+        }
+        let work = async move {
+            for read in reads {
+                read.wait().await;
             }
-        })
+            worker.bundle(writes, arrived, join).settled().await
+        };
+        Ok(Outcome::Later(Box::pin(work), Wait::Steps))
+    }
+
+    fn arrival(&self) -> Instant {
+        (self.0.batch.0.borrow_mut()).arrival(&self.0.session.causal_session)
+    }
+
+    fn partition_of(&self, key: &Bytes) -> PartitionId {
+        let keyspace = self.0.node.requests().keyspace();
+        keyspace.partition_of(&self.0.stored_key(key.clone()))
     }
 
     /// The partition of these keys, if they have the same.
-    fn common_partition<'k>(
-        &self,
-        keys: impl IntoIterator<Item = &'k Bytes>,
-    ) -> Option<PartitionId> {
-        let keyspace = self.0.node.requests().keyspace();
-        let partition_of = |key: &Bytes| keyspace.partition_of(&self.0.stored_key(key.clone()));
-        let mut partitions = keys.into_iter().map(partition_of);
+    fn common_partition(&self, keys: &[Bytes]) -> Option<PartitionId> {
+        let mut partitions = keys.iter().map(|key| self.partition_of(key));
         partitions
             .next()
             .filter(|first| partitions.all(|id| id == *first))
@@ -127,9 +138,14 @@ fn fit_a_bundle(bytes: impl ExactSizeIterator<Item = usize>) -> bool {
 }
 
 impl Worker {
-    fn bundle(self, requests: Vec<Request>, join: fn(Vec<Reply>) -> Value) -> Outcome {
+    fn bundle(
+        self,
+        requests: Vec<Request>,
+        arrived: Instant,
+        join: fn(Vec<Reply>) -> Value,
+    ) -> Outcome {
         let writes = requests.iter().any(Request::is_write);
-        let parts = self.node.requests().bundle(writes, |batch| {
+        let parts = self.node.requests().bundle(writes, arrived, |batch| {
             Vec::from_iter(requests.into_iter().map(|part| self.submit_in(batch, part)))
         });
         Outcome::joined(parts, move |replies| {
