@@ -39,7 +39,9 @@ const DEL: Spec = OF_KEYS.access(&[DELETE]).run_in_batch(|context, args| {
 });
 const EXISTS: Spec = OF_KEYS.access(&[INSPECT]).run_in_batch(|context, args| {
     let exists = |key| Request::Exists { key };
-    context.at_one_time(args.take_from(1), exists, |replies| count_yes(&replies))
+    context.at_one_time("EXISTS", args.take_from(1), exists, |replies| {
+        count_yes(&replies)
+    })
 });
 
 pub(super) const COMMANDS: &[Spec] = &[

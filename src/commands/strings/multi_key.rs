@@ -68,7 +68,7 @@ pub(super) const COMMANDS: &[Spec] = &[
 
 fn mget(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
     let find = |key| Request::Find { key };
-    context.at_one_time(args.take_from(1), find, |replies| {
+    context.at_one_time("MGET", args.take_from(1), find, |replies| {
         Value::Array(replies.into_iter().map(found).map(value_or_null).collect())
     })
 }

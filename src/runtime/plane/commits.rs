@@ -150,7 +150,12 @@ impl WholeCommits {
         self.mark.load(SeqCst)
     }
 
-    /// Whether writes of a script or transaction may have become visible since `mark` was taken.
+    /// Notes that another node answers a read, so that its commits may come between the reads here.
+    pub(super) fn note_forwarded_read(&self) {
+        self.mark.fetch_add(2, SeqCst);
+    }
+
+    /// Whether reads since `mark` was taken may have seen a script or transaction take effect.
     pub fn has_committed_since(&self, mark: u64) -> bool {
         !mark.is_multiple_of(2) || self.mark() != mark
     }

@@ -3,7 +3,8 @@
 //!
 //! The reads run in time slices like any command of many parts. If a script has taken effect in
 //! between, they run once more without a pause, while scripts wait. That is short, because the first
-//! run has brought the rows into memory.
+//! run has brought the rows into memory. A node that is catching up passes single reads to other owners,
+//! so there the primary reads the keys again.
 //!
 //! Requests that other nodes must handle at one moment travel as a bundle.
 
@@ -12,7 +13,9 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use netdb_core::machine::Instant;
 use netdb_core::placement::PartitionId;
-use netdb_node::request::{ConsistencyLevel, ELEMENTS_MAX, KEYS_BYTES_MAX, Reply, Request};
+use netdb_node::request::{
+    ConsistencyLevel, ELEMENTS_MAX, KEYS_BYTES_MAX, Reply, Request, RequestError,
+};
 use netdb_resp::Value;
 use netdb_runtime::Submitted;
 
@@ -20,11 +23,13 @@ use super::{BatchContext, Worker};
 use crate::answer::Answer;
 use crate::failure::Failure;
 use crate::outcome::{Outcome, Wait};
+use crate::primary::program::{TurnAnswer, TurnProgram};
 
 impl BatchContext<'_, '_> {
-    /// Reads each key, and converts the replies with `join`.
+    /// Reads each key of the command `name`, and converts the replies with `join`.
     pub fn at_one_time(
         &self,
+        name: &'static str,
         keys: Vec<Bytes>,
         read: fn(Bytes) -> Request,
         join: fn(Vec<Reply>) -> Value,
@@ -34,44 +39,67 @@ impl BatchContext<'_, '_> {
             return self.joined(keys.into_iter().map(read), join);
         }
         let arrived = self.arrival();
-        if node.requests().is_sharded()
-            && fit_a_bundle(keys.iter().map(Bytes::len))
-            && (self.common_partition(&keys)).is_some_and(|id| !node.requests().owns(id))
-        {
-            let reads = keys.into_iter().map(read).collect();
-            return Ok(self.release().worker().bundle(reads, arrived, join));
+        let is_foreign = |key| !node.requests().owns(self.partition_of(key));
+        if node.requests().is_sharded() && keys.iter().any(is_foreign) {
+            let fit = fit_a_bundle(keys.iter().map(Bytes::len)) && self.share_a_partition(&keys);
+            let reads = keys.into_iter().map(read);
+            if fit {
+                return Ok((self.release().worker()).bundle(reads.collect(), arrived, join));
+            }
+            return self.joined(reads, join);
         }
         let (mark, kept) = (node.commits().mark(), keys.clone());
-        let outcome = self.joined(keys.into_iter().map(read), join)?;
-        // Returns the `first` answer, or reads all keys again if there was a commit since `mark`.
-        // If a key needs another node, the first answer stands: such reads cannot be made at one
-        // time.
-        let unless_torn = move |worker: Worker, first: Answer| {
+        let first = self.joined(keys.into_iter().map(read), join)?;
+        match &first {
+            Outcome::Known(_) if !node.commits().has_committed_since(mark) => return Ok(first),
+            Outcome::Known(Ok(_)) => {
+                let reads = kept.iter().cloned().map(read);
+                if let Some(replies) = self.release().worker().read_here(reads, arrived) {
+                    return Ok(Outcome::Known(Ok(join(replies).into())));
+                }
+            }
+            Outcome::Later(_, Wait::Replies) if !self.reads_one_copy() => return Ok(first),
+            _ => {}
+        }
+        let (worker, on_primary) = (self.0.worker(), self.on_primary(name, &kept));
+        let work = async move {
+            let first = first.settled().await?;
             if !worker.node.commits().has_committed_since(mark) {
-                return first;
+                return Ok(first);
             }
-            let replies: Option<Vec<Reply>> =
-                worker.node.requests().bundle(false, arrived, |batch| {
-                    let here = |key| match worker.begin_part_in(batch, read(key)) {
-                        Submitted::Ready(Reply::Failed(_)) => None,
-                        Submitted::Ready(reply) => Some(reply),
-                        Submitted::Waiting(_) | Submitted::Deferred(_) => None,
-                    };
-                    kept.into_iter().map(here).collect()
-                });
-            replies.map_or(first, |replies| join(replies).into())
+            if let Some(replies) = worker.read_here(kept.into_iter().map(read), arrived) {
+                return Ok(join(replies).into());
+            }
+            let Some(on_primary) = on_primary else {
+                return Ok(first);
+            };
+            match on_primary.await {
+                Ok(TurnAnswer::Replies(mut replies, _)) => {
+                    Answer::received(replies.pop().unwrap_or_default())
+                }
+                // Without a majority no read fails, and keys of different groups have no common moment.
+                _ => Ok(first),
+            }
         };
-        Ok(match outcome {
-            Outcome::Later(first, Wait::Steps) => {
-                let worker = self.0.worker();
-                let work = async move { Ok(unless_torn(worker, first.await?)) };
-                Outcome::Later(Box::pin(work), Wait::Steps)
-            }
-            Outcome::Known(Ok(first)) if node.commits().has_committed_since(mark) => {
-                Outcome::Known(Ok(unless_torn(self.release().worker(), first)))
-            }
-            outcome => outcome,
-        })
+        Ok(Outcome::Later(Box::pin(work), Wait::Steps))
+    }
+
+    /// The run of a command on the primary, which begins when it is awaited. None where that could take
+    /// a far round trip or hold up the commits on this node, and for a client that asks several copies.
+    fn on_primary(
+        &self,
+        name: &'static str,
+        keys: &[Bytes],
+    ) -> Option<impl Future<Output = Result<TurnAnswer, RequestError>> + use<>> {
+        let context = self.0;
+        let is_in_steps = context.session.transaction.is_running();
+        if context.node.operator().has_regions() || is_in_steps || !self.reads_one_copy() {
+            return None;
+        }
+        let words = [Bytes::from(name)].into_iter().chain(keys.iter().cloned());
+        let stored = keys.iter().map(|key| context.stored_key(key.clone()));
+        let program = TurnProgram::of(context, vec![words.collect()], false);
+        Some(program.run(context, stored.collect(), false))
     }
 
     /// Writes several keys without reading them, and converts the replies with `join`. With regions,
@@ -114,6 +142,10 @@ impl BatchContext<'_, '_> {
         Ok(Outcome::Later(Box::pin(work), Wait::Steps))
     }
 
+    fn reads_one_copy(&self) -> bool {
+        self.0.consistency().read == ConsistencyLevel::One
+    }
+
     fn arrival(&self) -> Instant {
         (self.0.batch.0.borrow_mut()).arrival(&self.0.session.causal_session)
     }
@@ -123,12 +155,9 @@ impl BatchContext<'_, '_> {
         keyspace.partition_of(&self.0.stored_key(key.clone()))
     }
 
-    /// The partition of these keys, if they have the same.
-    fn common_partition(&self, keys: &[Bytes]) -> Option<PartitionId> {
+    fn share_a_partition(&self, keys: &[Bytes]) -> bool {
         let mut partitions = keys.iter().map(|key| self.partition_of(key));
-        partitions
-            .next()
-            .filter(|first| partitions.all(|id| id == *first))
+        (partitions.next()).is_some_and(|first| partitions.all(|id| id == first))
     }
 }
 
@@ -138,6 +167,22 @@ fn fit_a_bundle(bytes: impl ExactSizeIterator<Item = usize>) -> bool {
 }
 
 impl Worker {
+    /// The replies of this node's copies at one moment; none if a read needs another node.
+    fn read_here(
+        &self,
+        reads: impl Iterator<Item = Request>,
+        arrived: Instant,
+    ) -> Option<Vec<Reply>> {
+        self.node.requests().bundle(false, arrived, |batch| {
+            let here = |read| match self.begin_part_in(batch, read) {
+                Submitted::Ready(Reply::Failed(_)) => None,
+                Submitted::Ready(reply) => Some(reply),
+                Submitted::Waiting(_) | Submitted::Deferred(_) => None,
+            };
+            reads.map(here).collect()
+        })
+    }
+
     fn bundle(
         self,
         requests: Vec<Request>,
