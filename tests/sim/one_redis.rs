@@ -449,40 +449,54 @@ fn a_reported_write_that_no_other_owner_has_is_repeated() {
     play("reported-write", sharded(), story).expect("it holds");
 }
 
+const RUNS_ONCE: &str = "a_write_that_an_owner_has_runs_once";
+
 #[test]
 fn a_write_that_another_owner_has_must_not_run_again() {
-    const ONCE: &str = "a_write_that_an_owner_has_runs_once";
     let profiles = with(InjectedFault::ReportOnlyToAsker, sharded());
-    notices(ONCE, profiles, |world| {
-        let [owner, second, _, outsider] = world.warm_up_sharded()?;
-        let first_owner = world.nodes[owner].id;
-        world.net.leak = Some(Leak(Some(owner), |message| {
-            matches!(message, PeerMessage::Ran(..) | PeerMessage::Forwarded(..))
-        }));
-        world.send_to_pool(0, &[(outsider, Set(2))]);
-        world.pass(5)?;
-        world.crash(owner, Disk::Kept);
-        world.pass(1_000)?;
-        assert!(!world.is_pool_client_waiting(0));
-        let (read, data) = (
-            Request::Inspect {
-                key: world.pool_key(0),
-            },
-            world.data(second),
-        );
-        let (now, me) = (world.now_at(second), data.view().me);
-        let row = (data.coordinator()).ask_owner(now, me, read, || IGNORED, &mut Vec::new());
-        let is_first_run = |row: &Object| {
-            row.versions
-                .dots()
-                .map(|dot| dot.actor.node)
-                .eq([first_owner])
-        };
-        if !matches!(&row, Some(Reply::Object(row)) if is_first_run(row)) {
-            world.fail(ONCE, format!("{row:?}"));
-        }
-        world.pass(100)
-    });
+    notices(RUNS_ONCE, profiles, |world| lose_a_report(world, None));
+}
+
+/// On a starved machine, an `SREM` once ran again and answered 0, because the asker had not got the
+/// other owners' copies of the report in time.
+#[test]
+fn an_owner_uses_its_own_copy_of_a_report() {
+    let copies = || Leak(None, |message| matches!(message, PeerMessage::Withdrawn(_)));
+    let story = |world: &mut World| lose_a_report(world, Some(copies()));
+    play("own-report", sharded(), story).expect("it holds");
+}
+
+/// An owner runs a write, which reaches all but its asker, and dies. Then there is another `leak`.
+fn lose_a_report(world: &mut World, leak: Option<Leak>) -> Played {
+    let [owner, second, _, outsider] = world.warm_up_sharded()?;
+    let first_owner = world.nodes[owner].id;
+    world.net.leak = Some(Leak(Some(owner), |message| {
+        matches!(message, PeerMessage::Ran(..) | PeerMessage::Forwarded(..))
+    }));
+    world.send_to_pool(0, &[(outsider, Set(2))]);
+    world.pass(5)?;
+    world.crash(owner, Disk::Kept);
+    world.net.leak = leak;
+    world.pass(1_000)?;
+    assert!(!world.is_pool_client_waiting(0));
+    let (read, data) = (
+        Request::Inspect {
+            key: world.pool_key(0),
+        },
+        world.data(second),
+    );
+    let (now, me) = (world.now_at(second), data.view().me);
+    let row = (data.coordinator()).ask_owner(now, me, read, || IGNORED, &mut Vec::new());
+    let is_first_run = |row: &Object| {
+        row.versions
+            .dots()
+            .map(|dot| dot.actor.node)
+            .eq([first_owner])
+    };
+    if !matches!(&row, Some(Reply::Object(row)) if is_first_run(row)) {
+        world.fail(RUNS_ONCE, format!("{row:?}"));
+    }
+    world.pass(100)
 }
 
 #[test]

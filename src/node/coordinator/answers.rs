@@ -62,7 +62,11 @@ impl Coordinator {
             .answered(call, &view, route, from, forward.id, answer)
         {
             let first_run_ms = waiting.first_run.as_ref().map(|first| first.before_ms);
-            if let Some(reply) = arrived_reply(&shard, partition, waiting.first_run) {
+            if let Some(reply) = arrived_reply(
+                &shard,
+                partition,
+                waiting.first_run.and_then(|first| first.reply),
+            ) {
                 drop(shard);
                 let level = waiting.consistency.write;
                 return self.reply_when_visible(call, waiting.client, partition, level, reply);

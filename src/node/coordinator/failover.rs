@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use netdb_core::clock::NodeId;
 use netdb_core::placement::PartitionId;
 use netdb_replication::{
-    Call, ConsistencyLevel, FirstRun, ForwardId, Ordered, PeerMessage, Reply, View,
+    Asker, Call, ConsistencyLevel, ForwardId, Ordered, PeerMessage, Reply, View,
 };
 use netdb_store::InjectedFault;
 
@@ -77,12 +77,15 @@ impl Coordinator {
 
 /// The reported reply of a withdrawn write, if the copy here has the first run. With a gap before that
 /// run, an earlier write of the same client may have to run again, and this one after it.
-pub(super) fn arrived_reply(
-    shard: &Shard,
-    id: PartitionId,
-    first_run: Option<FirstRun>,
-) -> Option<Reply> {
-    let reply = first_run?.reply?;
+pub(super) fn arrived_reply(shard: &Shard, id: PartitionId, reply: Option<Reply>) -> Option<Reply> {
+    let reply = reply?;
     let dot = reply.dot()?;
     (shard.partition(id)?.clock().base(dot.actor) >= dot.n).then_some(reply)
+}
+
+/// The reply of a withdrawn write, if the copy here has its first run and this node has the report. The
+/// asker may have sent the write again before any report reached it.
+pub(super) fn reported_reply(shard: &Shard, asker: Asker) -> Option<Reply> {
+    let reply = shard.reports.find(asker.node, asker.forward);
+    arrived_reply(shard, asker.forward.partition, reply.map(|reply| *reply))
 }

@@ -11,14 +11,16 @@ use netdb_core::placement::{PartitionId, SplitRule};
 use netdb_decisions::{GroupInput, Proposal};
 use netdb_replication::{
     Call, Consistency, ConsistencyLevel, CopyState, Effect, LeaseAnswer, LeaseMessage,
-    LeaseRequest, Note, Ordered, Rank, Reply, ReplyTo, Request, RequestError, View, WriteWait,
+    LeaseRequest, Note, Ordered, OrderedGuard, Rank, Reply, ReplyTo, Request, RequestError, View,
+    WriteWait,
 };
 use netdb_store::{Authorship, InjectedFault, Partition};
 
 use super::Coordinator;
+use super::failover::reported_reply;
 use crate::leases::{BUSY_SILENCE, Permit};
 use crate::shard::Shard;
-use crate::shard::held::PASSED_ON_AFTER;
+use crate::shard::held::{HeldRequest, PASSED_ON_AFTER};
 use crate::shard::required::LACKING_MAX;
 use crate::shard::route::{lacked, reads_key};
 use crate::shard::task::{Outcome, Task, conclude};
@@ -372,7 +374,31 @@ impl Coordinator {
         else {
             return false;
         };
-        let (request, consistency) = (held.request, held.consistency);
+        // The first run of a withdrawn write may have come while the write was held.
+        if let (Fate::Runs, ReplyTo::Peer(asker), Some(_)) = (fate, &held.client, held.first_run_ms)
+            && let Some(reply) = reported_reply(shard, *asker)
+        {
+            drop(locked);
+            self.reply_when_visible(call, held.client, id, held.consistency.write, reply);
+        } else {
+            self.run_held(call, &view, locked, id, fate, held);
+        }
+        if self.held_count.fetch_sub(1, Ordering::SeqCst) == 1 {
+            self.inbox.note_writes(call);
+        }
+        true
+    }
+
+    fn run_held(
+        &self,
+        call: &mut Call<'_>,
+        view: &View,
+        mut locked: OrderedGuard<'_, Shard>,
+        id: PartitionId,
+        fate: Fate,
+        held: HeldRequest,
+    ) {
+        let (shard, request, consistency) = (&mut *locked, held.request, held.consistency);
         let _authorship = Authorship::of(held.client.author());
         let asker = match &held.client {
             ReplyTo::Peer(asker) => Some(*asker),
@@ -380,7 +406,7 @@ impl Coordinator {
         };
         let mut client = Some(held.client);
         let client = &mut || client.take();
-        let task = &mut Task::new(call.again(), id, consistency, &view, client);
+        let task = &mut Task::new(call.again(), id, consistency, view, client);
         (task.arrived, task.first_run_ms) = (held.arrived, held.first_run_ms);
         let may_pass_on = reads_key(&request) && !held.was_forwarded;
         let untorn = may_pass_on
@@ -430,9 +456,5 @@ impl Coordinator {
                 .chain(asker.as_ref().map(|of| &of.node));
             self.fetch_from(call, id, sources.filter(|id| view.reachable.contains(id)));
         }
-        if self.held_count.fetch_sub(1, Ordering::SeqCst) == 1 {
-            self.inbox.note_writes(call);
-        }
-        true
     }
 }

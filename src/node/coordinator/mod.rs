@@ -27,7 +27,7 @@ use netdb_replication::{
 };
 use netdb_store::{InjectedFault, Partition};
 
-use self::failover::arrived_reply;
+use self::failover::reported_reply;
 use self::leasing::Leasing;
 use self::required::RegionWrites;
 use self::wait::Paused;
@@ -389,7 +389,10 @@ impl Coordinator {
             return call.push(asker.answer(None));
         }
         let first_run_ms = forward.first_run.as_ref().map(|first| first.before_ms);
-        if let Some(reply) = arrived_reply(&shard, id, forward.first_run) {
+        if let Some(reply) = forward.first_run.and_then(|first| first.reply) {
+            (shard.reports).add(call.now().mono, from, from, forward.id, reply.into());
+        }
+        if let Some(reply) = first_run_ms.and_then(|_| reported_reply(&shard, asker)) {
             drop(shard);
             let level = forward.consistency.write;
             return self.reply_when_visible(call, ReplyTo::Peer(asker), id, level, reply);

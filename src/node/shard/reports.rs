@@ -51,10 +51,11 @@ impl KeptReports {
         });
     }
 
+    /// The reply of the first run of a write, whichever attempt `forward` names.
     pub(crate) fn find(&self, asker: NodeId, forward: ForwardId) -> Option<Box<Reply>> {
-        let mut all = self.0.values().flatten();
-        let found = all.find(|one| (one.asker, one.forward) == (asker, forward))?;
-        Some(found.reply.clone())
+        let all = self.0.values().flatten();
+        let runs = all.filter(|one| (one.asker, one.forward.id) == (asker, forward.id));
+        Some(runs.min_by_key(|one| one.forward.epoch)?.reply.clone())
     }
 
     /// Forgets the reports of owners that have sent none for longer than any asker waits.
