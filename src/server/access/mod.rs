@@ -217,7 +217,7 @@ impl Access {
     }
 
     /// Whether the node's cluster has users that the table lacks, and that cannot be read at once.
-    fn awaits_users(&self, node: &Handle) -> bool {
+    pub fn awaits_users(&self, node: &Handle) -> bool {
         let source = self.users().source();
         source != UserSource::Established
             && match node.requests().system_data() {

@@ -1,10 +1,12 @@
 //! Users of a cluster: on every node, also on one that joins, and after a restart of all.
 
 use std::fs;
+use std::time::Instant;
 
 use netdb_resp::Value;
 
-use crate::support::{Cluster, Connection, Node, SOON, call, eventually, same};
+use crate::support::client::text;
+use crate::support::{Cluster, Connection, LATER, Node, SOON, call, eventually, same};
 
 fn as_bob(node: &Node) -> Result<Connection, String> {
     let mut peer = Connection::open(node.ports.client)?;
@@ -274,4 +276,27 @@ fn a_client_can_stop_a_node() {
     assert!(node.ended().success());
     node.start();
     node.await_value("a", Some("1"));
+}
+
+/// ioredis sends its commands as soon as `INFO` says `loading:0`. It once got `LOADING` then, from a node
+/// that had joined and did not know the users yet.
+#[test]
+fn a_node_says_that_it_is_loading_until_it_knows_the_users() {
+    let mut cluster = Cluster::start(3);
+    let node = &mut cluster.nodes[2];
+    for _ in 0..3 {
+        node.kill();
+        node.lose_disk();
+        node.launch();
+        let mut connection = eventually("the port opens", LATER, || {
+            Connection::open(node.ports.client)
+        });
+        let began = Instant::now();
+        while !text(&connection.call(&["INFO", "persistence"]).unwrap()).contains("\nloading:0") {
+            assert!(began.elapsed() < LATER, "the node is still loading");
+        }
+        let reply = connection.call(&["GET", "key"]).unwrap();
+        assert!(!matches!(&reply, Value::Error(why) if why.starts_with("LOADING")));
+        node.await_ready();
+    }
 }

@@ -46,8 +46,10 @@ pub(super) fn persistence(context: &Context<'_>, report: &Report) -> String {
     let error = saves
         .error
         .map(|error| error.to_string().replace(char::is_control, "?"));
+    // A node that has joined also answers `LOADING` until it knows the cluster's users.
+    let is_loading = node.requests().is_loading() || context.shared.access.awaits_users(node);
     lines(&[
-        ("loading", &u8::from(node.requests().is_loading())),
+        ("loading", &u8::from(is_loading)),
         ("async_loading", &0),
         ("rdb_changes_since_last_save", &changes),
         (
