@@ -169,7 +169,9 @@ def verdicts(cluster, options):
 def takeover(cluster, _):
     cluster.decide_in("r1", "home")
     cluster.run("cut", "r1")
-    wait_until(lambda: all(cluster.status(node)["regions_absent"] == "r1" and not cluster.status(node)["decisions_primary"] for node in (2, 3)), "the home is not missed")
+    # RECOVER is refused while any member in reach still follows the primary.
+    misses_home = lambda status: status["regions_absent"] == "r1" and not status["decisions_primary"]
+    wait_until(lambda: all(misses_home(cluster.status(node)) for node in NODES if region_of(node) != "r1"), "the home is not missed")
     cluster.ask(2, "NETDB", "DECISIONS", "RECOVER")
     assert [cluster.ask(node, "INCR", "taken") for node in (2, 3, 1)] == [1, 2, 1]
     cluster.run("heal")
