@@ -251,7 +251,7 @@ async fn serve_import(node: Handle, shared: Arc<ServerState>) {
                 let Ok(local_addr) = prepare_socket(&stream, addr) else {
                     continue;
                 };
-                shared.access.admits_clients().await;
+                shared.access.admits_clients(&node).await;
                 let registration =
                     shared.register(addr, local_addr, node.lifecycle().stopping().child_token());
                 let connection = Connection::new(
@@ -313,7 +313,7 @@ async fn welcome(client: AcceptedClient, node: Handle, shared: Arc<ServerState>)
             }
         }
     };
-    shared.access.admits_clients().await;
+    shared.access.admits_clients(&node).await;
     if shared.access.refuses(addr) {
         shared.stats.rejected.one();
         debug!(%addr, "client of another machine refused: protected mode");

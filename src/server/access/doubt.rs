@@ -8,8 +8,10 @@
 use std::time::Duration;
 
 use netdb_runtime::SystemReach;
-use tokio::sync::watch;
-use tokio::time::{Instant, timeout_at};
+use parking_lot::Mutex;
+use tokio::time::{Instant, sleep};
+
+use super::following::ASK_AGAIN;
 
 /// How long after its start a node makes clients wait. Members that run answer within milliseconds,
 /// and clients give up a connection after some seconds.
@@ -18,8 +20,8 @@ const ASKING_MAX: Duration = Duration::from_secs(2);
 /// How far a node trusts its users. It only ever advances.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Trust {
-    /// New clients wait, until this time at most.
-    Asking(Instant),
+    /// New clients wait.
+    Asking,
     /// Logins are checked again later.
     Partial,
     #[default]
@@ -27,50 +29,57 @@ enum Trust {
 }
 
 /// Whether this node's copy of the users may be out of date.
-#[derive(Debug, Default)]
-pub(super) struct Doubt(watch::Sender<Trust>);
+#[derive(Debug)]
+pub(super) struct Doubt {
+    trust: Mutex<Trust>,
+    /// From this time on no client waits.
+    end: Instant,
+}
+
+impl Default for Doubt {
+    fn default() -> Self {
+        Self {
+            trust: Mutex::default(),
+            end: Instant::now() + ASKING_MAX,
+        }
+    }
+}
 
 impl Doubt {
     /// Called when the server starts. A node without other members has missed no change, so its
     /// clients do not wait.
     pub(super) fn begin(&self, reach: SystemReach) {
         if reach.owners > 1 {
-            self.0
-                .send_replace(Trust::Asking(Instant::now() + ASKING_MAX));
+            *self.trust.lock() = Trust::Asking;
         }
     }
 
     /// Notes that the table of users has all changes of the members within `reach`.
     pub(super) fn asked(&self, reach: SystemReach) {
         let is_majority = 2 * reach.reached > reach.owners;
-        self.0
-            .send_modify(|trust| match (is_majority, reach.awaits_more) {
-                _ if *trust == Trust::Full => {}
-                (true, false) => *trust = Trust::Full,
-                (true, true) | (false, false) => *trust = Trust::Partial,
-                (false, true) => {}
-            });
+        let mut trust = self.trust.lock();
+        match (is_majority, reach.awaits_more) {
+            _ if *trust == Trust::Full => {}
+            (true, false) => *trust = Trust::Full,
+            (true, true) | (false, false) => *trust = Trust::Partial,
+            (false, true) => {}
+        }
     }
 
     /// Whether logins need no second check.
     pub(super) fn is_over(&self) -> bool {
-        *self.0.borrow() == Trust::Full
+        *self.trust.lock() == Trust::Full
     }
 
-    /// Until when new clients wait, if they do.
-    pub(super) fn holds_clients_until(&self) -> Option<Instant> {
-        match *self.0.borrow() {
-            Trust::Asking(end) => Some(end).filter(|end| *end > Instant::now()),
-            Trust::Partial | Trust::Full => None,
-        }
+    /// Whether new clients wait for the answers of the members.
+    pub(super) fn holds_clients(&self) -> bool {
+        *self.trust.lock() == Trust::Asking && Instant::now() < self.end
     }
 
-    /// Waits until new clients may be served.
-    pub(super) async fn admits_clients(&self) {
-        if let Some(end) = self.holds_clients_until() {
-            let mut trust = self.0.subscribe();
-            let asked = trust.wait_for(|trust| !matches!(trust, Trust::Asking(_)));
-            let _ = timeout_at(end, asked).await;
+    /// Waits until new clients may be served, and the node no longer `would_refuse` their commands.
+    pub(super) async fn admits_clients(&self, would_refuse: impl Fn() -> bool) {
+        while Instant::now() < self.end && (self.holds_clients() || would_refuse()) {
+            sleep(ASK_AGAIN).await;
         }
     }
 }
@@ -95,7 +104,7 @@ mod tests {
             let doubt = Doubt::default();
             doubt.begin(reach(1, true));
             doubt.asked(asked);
-            let is_asking = matches!(*doubt.0.borrow(), Trust::Asking(_));
+            let is_asking = *doubt.trust.lock() == Trust::Asking;
             assert_eq!((is_asking, doubt.is_over()), (holds, is_over), "{asked:?}");
             doubt.asked(reach(3, false));
             doubt.asked(reach(1, false));

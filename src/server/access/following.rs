@@ -31,7 +31,7 @@ const READ_EVERY: Duration = Duration::from_secs(60);
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 
 /// Pause between two attempts to learn the users while clients or readiness wait for them.
-const ASK_AGAIN: Duration = Duration::from_millis(10);
+pub(super) const ASK_AGAIN: Duration = Duration::from_millis(10);
 
 /// Keeps the table of users up to date for as long as the server runs, and ends the connections of
 /// users who are gone.
@@ -41,10 +41,12 @@ pub async fn follow(node: Handle, shared: Arc<ServerState>) {
             debug!(%error, "the cluster's users cannot be read now");
             false
         });
-        let pause = match shared.access.doubt.holds_clients_until() {
-            Some(_) => ASK_AGAIN,
-            None if is_settled => READ_EVERY,
-            None => RETRY_PAUSE,
+        let pause = if shared.access.doubt.holds_clients() {
+            ASK_AGAIN
+        } else if is_settled {
+            READ_EVERY
+        } else {
+            RETRY_PAUSE
         };
         shared.access.mirror.next_change(pause).await;
     }
@@ -77,7 +79,7 @@ async fn refresh(node: &Handle, shared: &ServerState) -> Result<bool, RequestErr
         all = access.remake(source);
     }
     end_sessions(shared);
-    if !is_asked || access.doubt.holds_clients_until().is_some() {
+    if !is_asked || access.doubt.holds_clients() {
         return Ok(false);
     }
     let is_founded = access.found_file(node).await?;

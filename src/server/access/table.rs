@@ -129,9 +129,13 @@ impl Access {
         self.doubt.begin(node.requests().system_reach());
     }
 
-    /// Waits, after a restart, until the node has asked other members for the users.
-    pub(crate) async fn admits_clients(&self) {
-        self.doubt.admits_clients().await;
+    /// Waits, after a start, until the node has joined and has asked other members for the users.
+    /// Clients that reconnect send their commands at once, and most do not repeat them after `LOADING`.
+    pub(crate) async fn admits_clients(&self, node: &Handle) {
+        // An import takes too long to wait for, and has its own clients.
+        let joins = || node.requests().is_loading() && !node.settings().is_importing();
+        let would_refuse = || joins() || self.awaits_users(node);
+        self.doubt.admits_clients(would_refuse).await;
     }
 
     /// Makes the first table of a source from this node's own copy. Returns whether that was possible.

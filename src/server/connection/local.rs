@@ -28,7 +28,7 @@ pub async fn run(
     shared: Arc<ServerState>,
     asked: LocalCommands,
 ) -> Vec<Result<Value, LocalFailure>> {
-    shared.access.admits_clients().await;
+    shared.access.admits_clients(&node).await;
     let record = shared.clients.unlisted(
         asked.client,
         asked.client,

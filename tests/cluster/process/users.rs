@@ -1,7 +1,7 @@
 //! Users of a cluster: on every node, also on one that joins, and after a restart of all.
 
 use std::fs;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use netdb_resp::Value;
 
@@ -297,6 +297,31 @@ fn a_node_says_that_it_is_loading_until_it_knows_the_users() {
         }
         let reply = connection.call(&["GET", "key"]).unwrap();
         assert!(!matches!(&reply, Value::Error(why) if why.starts_with("LOADING")));
+        node.await_ready();
+    }
+}
+
+/// node-redis sends the commands that it has queued as soon as it has reconnected, and does not repeat
+/// them. It once got `LOADING` from a node that needed only milliseconds more to join.
+#[test]
+fn the_first_clients_of_a_node_wait_while_it_joins() {
+    const WAIT: Duration = Duration::from_secs(2);
+    let mut cluster = Cluster::start(3);
+    let node = &mut cluster.nodes[2];
+    for _ in 0..3 {
+        node.kill();
+        node.lose_disk();
+        let began = Instant::now();
+        node.launch();
+        let mut connection = loop {
+            match Connection::open(node.ports.client) {
+                Ok(connection) => break connection,
+                Err(why) => assert!(began.elapsed() < LATER, "{why}"),
+            }
+        };
+        let reply = connection.call(&["GET", "key"]).unwrap();
+        let is_refused = matches!(&reply, Value::Error(why) if why.starts_with("LOADING"));
+        assert!(!is_refused || began.elapsed() >= WAIT, "refused at once");
         node.await_ready();
     }
 }
