@@ -287,16 +287,17 @@ async fn others_are_served_between_the_parts_of_a_long_command() {
 
 #[tokio::test]
 async fn a_pipeline_that_begins_before_the_node_has_joined_is_refused_whole() {
-    // The seed never answers, so the node waits for it before it founds a cluster.
-    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    let seed = listener.local_addr().unwrap();
-    let _socket = std::net::UdpSocket::bind(seed).unwrap();
-    let server = Server::begin(config("one", &[seed]), ServerLimits::default()).await;
+    // The node founds no cluster before the test starts a second node.
+    let config = Config {
+        bootstrap_expect: Some(2),
+        ..config("one", &[])
+    };
+    let server = Server::begin(config, ServerLimits::default()).await;
     let mut peer = server.connect().await;
     let refused = "-LOADING node has not joined its cluster yet; try again in a moment\r\n";
     peer.send(b"SET a 1\r\nPUBLISH c x\r\nSET b").await;
     peer.expect("", &format!("{refused}:0\r\n")).await;
-    server.node.lifecycle().ready().await.unwrap();
+    let _second = server.second_node().await;
     assert!(server.node.requests().has_joined());
     peer.expect(" 1\n", refused).await;
     peer.expect("GET a\nGET b\nSET a 1\n", "$-1\r\n$-1\r\n+OK\r\n")
