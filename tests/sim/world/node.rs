@@ -359,7 +359,12 @@ impl Process {
         } else {
             self.linked.remove(&peer);
         }
-        self.settle(now, Vec::new())
+        let (reachable, mut effects) = (self.reachable(), Vec::new());
+        if is_up && reachable.contains(&peer) {
+            self.data.cluster().reach(now, reachable, &mut effects);
+            self.data.cluster().relinked(now, peer, &mut effects);
+        }
+        self.settle(now, effects)
     }
 
     pub fn dropped(&mut self, now: Now, peer: NodeId, message: &PeerMessage) -> Actions {
