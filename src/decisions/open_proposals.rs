@@ -389,7 +389,7 @@ impl OpenProposals {
     pub(crate) fn expire(&mut self, context: &mut StepContext<'_>, patience: Duration) {
         let wait = DECISION_WAIT.max(patience) + context.round_trip * FAILOVER_TRIPS;
         while let Some((number, ask)) = self.open.first_key_value()
-            && let since = ask.came.max(self.served)
+            && let since = ask.came.max(self.served).max(context.presence.woke())
             && context.has_passed(wait, since)
             && context.has_passed(
                 wait + context.storage.time_for_fsync() * FAILOVER_FSYNCS,

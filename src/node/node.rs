@@ -37,7 +37,7 @@ use crate::shard::removals::ReceivedRange;
 use crate::transfer::Transfers;
 
 /// Interval between two rounds of expiry and dot-log cleanup.
-const HOUSEKEEPING_INTERVAL: Duration = Duration::from_secs(1);
+pub(crate) const HOUSEKEEPING_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Most pushes applied in one step. That takes less than a millisecond, during which no other
 /// request of the shard is served.

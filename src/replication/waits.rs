@@ -193,6 +193,15 @@ impl<P> QuorumTracker<P> {
         }
     }
 
+    /// Lets no timeout begin before the time `from`.
+    pub fn prolong_all(&mut self, from: Instant) {
+        if (self.waiting.values().next()).is_some_and(|oldest| oldest.since < from) {
+            for waiting in self.waiting.values_mut() {
+                waiting.renewed = waiting.renewed.max(from);
+            }
+        }
+    }
+
     /// Changes the timeout, also for the requests that wait already.
     pub fn set_timeout(&mut self, timeout: Duration) {
         self.timeout = timeout;

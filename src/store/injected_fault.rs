@@ -180,4 +180,6 @@ pub enum InjectedFault {
     StampEachWrite,
     /// N93: the pushes that follow from a bundle travel one by one (R66).
     SplitBundles,
+    /// N94: the time for which a process has stalled counts towards the timeouts of its requests (R67).
+    CountStalledTime,
 }

@@ -636,6 +636,32 @@ fn a_node_that_keeps_stalling_must_get_no_promise_for_ever_longer() {
     });
 }
 
+/// A node that woke once failed the requests that were under way, before it had read their answers.
+#[test]
+fn a_stall_must_not_count_towards_the_timeouts_of_requests() {
+    let profiles = with(InjectedFault::CountStalledTime, sharded());
+    notices(PROMPT, profiles, |world| {
+        world.warm_up_sharded()?;
+        for (place, command) in [(3, Get), (3, Set(2)), (1, Get), (1, Set(3)), (1, Incr)] {
+            // Without requests the leases end, so an owner too has to wait for the others.
+            world.pass(12_000)?;
+            let (node, succeeded) = (world.pool_owners(0)[place], world.pool.succeeded);
+            world.send_to_pool(0, &[(node, command)]);
+            world.run_until(world.now + Duration::from_micros(25))?;
+            // The whole machine stalls, and the asked node wakes first.
+            for (at, of) in world.nodes.iter_mut().enumerate() {
+                let length = if at == node { 15_000 } else { 15_150 };
+                of.paused_until = world.now + Duration::from_millis(length);
+            }
+            world.pass(19_000)?;
+            if world.pool.succeeded == succeeded {
+                world.fail(PROMPT, format!("{command:?} failed on node {node}"));
+            }
+        }
+        world.pass(100)
+    });
+}
+
 #[test]
 fn a_primary_that_keeps_stalling_hands_over() {
     let story = |world: &mut World| {

@@ -332,9 +332,10 @@ impl Coordinator {
     fn fate(&self, now: Instant, view: &View, shard: &mut Shard, id: PartitionId) -> Option<Fate> {
         let (serves, leases) = (shard.serves(view, id), self.copies.leases());
         let (first, copy) = (shard.held.first_mut(id)?, shard.partitions.get(&id)?);
+        let waited = now.since(first.arrived.max(leases.running_since(now)));
         let (permit, age) = match first.client {
             ReplyTo::Peer(asker) => (leases.permit(now, asker), Duration::ZERO),
-            _ => (Permit::Given, now.since(first.arrived)),
+            _ => (Permit::Given, waited),
         };
         let is_current = !is_leased(&first.request, first.consistency)
             || leases.is_current(Some(id), first.arrived)
@@ -353,13 +354,14 @@ impl Coordinator {
             (now.since(first.required.since()) >= PASSED_ON_AFTER).then_some(fate)
         } else if is_current && permit == Permit::Given {
             Some(Fate::Runs)
-        } else if now.since(first.arrived) >= HELD_FOR_MAX {
+        } else if waited >= HELD_FOR_MAX {
             Some(Fate::Fails)
         } else {
             // The source of a request that has come back is asked again only after a pause.
             let is_due =
                 !first.was_forwarded || now.since(first.required.since()) >= PASSED_ON_AFTER;
-            leases.source(id).filter(|_| is_due).map(|_| Fate::PassesOn)
+            let source = leases.source_for(now, id, &first.request);
+            source.filter(|_| is_due).map(|_| Fate::PassesOn)
         }
     }
 

@@ -194,7 +194,8 @@ impl Coordinator {
 
     /// The owner that is to run a request in place of this node, whose copy is far behind.
     fn source_for(&self, shard: &Shard, task: &Task<'_>, request: &Request) -> Option<NodeId> {
-        let source = self.copies.leases().source(task.partition)?;
+        let source =
+            (self.copies.leases()).source_for(task.call.now().mono, task.partition, request)?;
         // Held requests go first.
         (self.needs_lease(task, request) && shard.held.first(task.partition).is_none())
             .then_some(source)

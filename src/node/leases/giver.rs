@@ -11,7 +11,7 @@ use netdb_replication::{Grant, WriteWait};
 use super::{EPOCH_BITS, LATE_AFTER, LEASE, Permit, RENEWAL};
 
 /// An owner without a link that has not answered for so long is silent.
-const SILENCE: Duration = Duration::from_secs(2);
+pub(super) const SILENCE: Duration = Duration::from_secs(2);
 
 /// An owner whose link works is silent after so long without an answer. It is busy with a large
 /// value or script, or hangs.

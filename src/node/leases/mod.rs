@@ -21,6 +21,7 @@
 mod former;
 mod giver;
 mod promises;
+mod stalls;
 mod state;
 mod suspects;
 
@@ -33,12 +34,14 @@ use netdb_core::machine::Instant;
 use netdb_core::placement::PartitionId;
 use netdb_replication::{
     Asker, Call, Confirmed, ConsistencyLevel, Effect, LATE_AFTER, LeaseAnswer, LeaseRequest,
-    Ordered, Rank, View, WriteWait,
+    Ordered, Rank, Request, View, WriteWait,
 };
 use netdb_store::{InjectedFault, Options};
 
 use self::former::{FormerOwners, OwnerSets};
 pub(crate) use self::giver::BUSY_SILENCE;
+use self::giver::SILENCE;
+use self::stalls::Stalls;
 use self::state::LeaseState;
 
 /// How long a promise counts for its holder, from when the holder asked. Writes wait so long for an
@@ -106,6 +109,7 @@ pub(crate) struct Leases {
     is_awaited: AtomicBool,
     /// When the next request is to be sent.
     due: AtomicU64,
+    stalls: Stalls,
     state: Ordered<LeaseState>,
 }
 
@@ -122,6 +126,7 @@ impl Leases {
             lacking_count: AtomicU64::new(0),
             is_awaited: AtomicBool::new(false),
             due: AtomicU64::new(0),
+            stalls: Stalls::new(now),
             state: Ordered::new(Rank::Detail, LeaseState::new(options, view, now, random)),
         };
         leases.publish(now, &mut leases.state.lock());
@@ -224,6 +229,18 @@ impl Leases {
         (source != 0).then_some(NodeId(source))
     }
 
+    /// The [`source`](Self::source) to which a request may be passed now. A write on a link that turns out
+    /// to be closed would have an unknown outcome, so after a stall writes wait for the length of a lease.
+    pub(crate) fn source_for(
+        &self,
+        now: Instant,
+        id: PartitionId,
+        request: &Request,
+    ) -> Option<NodeId> {
+        let is_safe = |_: &NodeId| !request.is_write() || !self.has_stalled_within(now, LEASE);
+        self.source(id).filter(is_safe)
+    }
+
     /// Whether this node hears no majority of the owners of a partition, or of any that it owns.
     pub(crate) fn is_isolated(&self, id: Option<PartitionId>) -> bool {
         let flag = id.map_or(Some(&self.is_isolated), |id| {
@@ -294,6 +311,25 @@ impl Leases {
         self.state.lock().is_suspected(now)
     }
 
+    /// Since when this process has run without a stall. No timeout of a request begins earlier.
+    pub(crate) fn running_since(&self, now: Instant) -> Instant {
+        if self.breaks(InjectedFault::CountStalledTime) {
+            return Instant::ZERO;
+        }
+        self.stalls.last_end(now)
+    }
+
+    /// Whether links may be down only because this process has stalled. Peers close their links to such
+    /// a node, which needs a moment to open new ones.
+    pub(crate) fn is_waking(&self, now: Instant) -> bool {
+        self.has_stalled_within(now, SILENCE)
+    }
+
+    fn has_stalled_within(&self, now: Instant, time: Duration) -> bool {
+        let since = self.running_since(now);
+        since != Instant::ZERO && now.since(since) < time
+    }
+
     /// Whether a write has waited for more than confirmations since the last call.
     pub(crate) fn take_awaited(&self) -> bool {
         self.is_awaited.swap(false, Ordering::SeqCst)
@@ -362,6 +398,7 @@ impl Leases {
     /// or none if it was not time to ask.
     pub(crate) fn renew(&self, call: &mut Call<'_>) -> Option<Vec<(NodeId, Vec<PartitionId>)>> {
         let (now, state) = (call.now().mono, &mut *self.state.lock());
+        self.stalls.tick(now);
         if self.is_used.swap(false, Ordering::Relaxed) {
             state.note_use(now);
         }

@@ -11,6 +11,7 @@
 //! a write, so the next owner is told what is known of that first run.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use netdb_core::clock::{DotSet, NodeId};
@@ -65,14 +66,13 @@ pub(crate) struct Forwards {
     /// When the late requests were last looked at, and when one was last withdrawn.
     watched: Instant,
     withdrawn: Instant,
-    /// Whether a test has injected [`InjectedFault::RepeatPushes`].
-    repeats_pushes: bool,
+    leases: Arc<Leases>,
 }
 
 impl Forwards {
     /// `timeout` is how long an owner waits for its replicas; forwarded requests wait a little
     /// longer. `first_id` is random, so that late replies to an earlier process match no request.
-    pub(crate) fn new(timeout: Duration, first_id: u64, leases: &Leases) -> Self {
+    pub(crate) fn new(timeout: Duration, first_id: u64, leases: Arc<Leases>) -> Self {
         Self {
             waiting: BTreeMap::new(),
             choice: OwnerChoice::default(),
@@ -84,7 +84,7 @@ impl Forwards {
             draining: BTreeSet::new(),
             watched: Instant::ZERO,
             withdrawn: Instant::ZERO,
-            repeats_pushes: leases.breaks(InjectedFault::RepeatPushes),
+            leases,
         }
     }
 
@@ -117,7 +117,8 @@ impl Forwards {
         self.waiting.len()
     }
 
-    /// Asks an owner that comes before this node. Fails at once if none can be asked.
+    /// Asks an owner that comes before this node. Fails at once if none can be asked, unless this node is
+    /// waking.
     pub(crate) fn send(
         &mut self,
         task: &mut Task<'_>,
@@ -127,7 +128,8 @@ impl Forwards {
     ) -> Outcome {
         let id = task.partition;
         let to = self.choose(route, id, role, &[]);
-        if to.is_none() && !(route.serves && role == Role::Any) {
+        let may_wait = route.serves && role == Role::Any;
+        if to.is_none() && !may_wait && !self.leases.is_waking(task.call.now().mono) {
             return Err(route.no_owner(id));
         }
         // Only an owner in this region is sure to have the region's writes.
@@ -210,8 +212,8 @@ impl Forwards {
         }
         if let Some(to) = waiting.to {
             waiting.tried.push(to);
-            waiting.epoch =
-                (waiting.can_be_withdrawn(view, self.repeats_pushes)).then_some(self.epoch);
+            let repeats_pushes = self.leases.breaks(InjectedFault::RepeatPushes);
+            waiting.epoch = (waiting.can_be_withdrawn(view, repeats_pushes)).then_some(self.epoch);
             call.send(to, waiting.message(id));
         } else {
             self.again.insert(id, call.now().mono + AGAIN);
@@ -392,8 +394,10 @@ impl Forwards {
     /// Ends waits that timed out.
     pub(crate) fn expire(&mut self, call: &mut Call<'_>) {
         let (now, timeout) = (call.now().mono, self.timeout);
-        let is_over =
-            |waiting: &PendingForward| now.since(waiting.since) >= timeout + waiting.extra_time();
+        let running_since = self.leases.running_since(now);
+        let is_over = |waiting: &PendingForward| {
+            now.since(waiting.since.max(running_since)) >= timeout + waiting.extra_time()
+        };
         for id in self.waiting_where(is_over) {
             self.give_up(call, id);
         }
@@ -483,15 +487,18 @@ impl Forwards {
                 return Some(waiting);
             }
             let may_come = waiting.is_lacked && !route.ahead().is_empty();
-            let is_overdue =
-                may_come && waiting.to.is_none() && now.since(waiting.arrived) >= LACKING_MAX;
+            let waited = now.since(waiting.arrived.max(self.leases.running_since(now)));
+            let is_overdue = may_come && waiting.to.is_none() && waited >= LACKING_MAX;
             if is_overdue {
                 self.required.forget(partition);
                 (waiting.after, waiting.is_lacked) = (DotSet::new(), false);
             }
             if is_overdue && !waiting.request.is_write() {
                 RequestError::Lacking(partition.0)
-            } else if waiting.to.is_some() || may_come {
+            } else if waiting.to.is_some()
+                || may_come
+                || said.is_none() && self.leases.is_waking(now)
+            {
                 self.put(call, view, id, waiting);
                 return None;
             } else {

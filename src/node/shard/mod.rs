@@ -68,7 +68,7 @@ impl Shard {
             partitions,
             policy: WritePolicy::default(),
             held: HeldRequests::default(),
-            forwards: Forwards::new(timeout, first_id, &leases),
+            forwards: Forwards::new(timeout, first_id, Arc::clone(&leases)),
             quorums: Quorums::new(timeout, leases),
             overlaps: Vec::new(),
             removals: RangeRemovals::default(),

@@ -383,12 +383,14 @@ impl Quorums {
     pub(crate) fn review(&mut self, call: &mut Call<'_>, view: &View) {
         self.review_writes(call, view);
         let now = call.now();
+        self.reads.prolong_all(self.leases.running_since(now.mono));
         let reads = self.reads.review(now.mono, |_| true);
         call.extend(reads.into_iter().map(|read| read_reply(now, read)));
     }
 
     pub(crate) fn review_writes(&mut self, call: &mut Call<'_>, view: &View) {
         let now = call.now().mono;
+        self.writes.prolong_all(self.leases.running_since(now));
         let ended = (self.writes).review(now, |wait| is_visible(&self.leases, call, view, wait));
         call.extend(ended.into_iter().filter_map(write_reply));
     }

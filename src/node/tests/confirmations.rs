@@ -164,7 +164,7 @@ fn a_failed_sync_confirms_nothing() {
     assert_eq!(sync(&node, false), []);
     assert!(node.copies().begin_fsync().is_some());
     effects.clear();
-    node.handle_timeout(at(10_000), &mut effects);
+    (1..=10).for_each(|second| node.handle_timeout(at(second * 1_000), &mut effects));
     let failed = effects.iter().find_map(|effect| match effect {
         Effect::Reply { reply, .. } => Some(reply.clone()),
         _ => None,

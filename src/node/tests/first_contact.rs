@@ -194,6 +194,7 @@ fn members_that_stay_silent_count_as_failed_after_a_while() {
     let node = started();
     let mut effects = Effects::new();
     assert_eq!(put(&node, 0, ConsistencyLevel::Quorum, &mut effects), None);
+    node.handle_timeout(at(1_000), &mut effects);
     node.handle_timeout(at(2_000), &mut effects);
     let early = reply(&effects).cloned();
     let unconfirmed = |reply: &Reply| match reply {

@@ -188,6 +188,8 @@ pub struct Pool {
     next_id: usize,
     /// How many commands had the replies of Redis.
     pub checked: usize,
+    /// How many commands have got a reply that is no error.
+    pub succeeded: usize,
     isolated: BTreeSet<usize>,
 }
 
@@ -442,6 +444,7 @@ impl World {
             return IDS.contains(&id);
         };
         self.tell(|_| format!("pool {id}: {reply:?}"));
+        self.pool.succeeded += usize::from(!matches!(reply, Reply::Failed(_)));
         self.excuse_outsider(id);
         let of = &mut self.pool.clients[client];
         // The step that announces an isolation first ends the waits.

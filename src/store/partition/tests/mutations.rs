@@ -77,6 +77,7 @@ fn story(mutation: InjectedFault) -> (&'static str, Story) {
         | InjectedFault::ReportOnlyToAsker
         | InjectedFault::StampEachWrite
         | InjectedFault::SplitBundles
+        | InjectedFault::CountStalledTime
         | InjectedFault::ForgiveAtOnce
         | InjectedFault::KeepSuspicion
         | InjectedFault::ExcuseUnreachable
