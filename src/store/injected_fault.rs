@@ -182,4 +182,6 @@ pub enum InjectedFault {
     SplitBundles,
     /// N94: the time for which a process has stalled counts towards the timeouts of its requests (R67).
     CountStalledTime,
+    /// N95: a forwarded request waits for an answer that a replaced stream has lost (R68).
+    IgnoreNewStreams,
 }

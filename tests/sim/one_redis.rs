@@ -662,6 +662,33 @@ fn a_stall_must_not_count_towards_the_timeouts_of_requests() {
     });
 }
 
+/// The owner is well, and its link is up again before the asker has missed it.
+#[test]
+fn a_request_whose_answer_a_stream_has_lost_must_be_sent_again() {
+    let profiles = with(InjectedFault::IgnoreNewStreams, sharded());
+    notices(PROMPT, profiles, |world| {
+        let [owners @ .., outsider] = world.warm_up_sharded()?;
+        for command in [Get, Set(2), Del, Get] {
+            let checked = world.pool.checked;
+            world.net.leak = Some(Leak(Some(outsider), |message| {
+                !matches!(message, PeerMessage::Lease(_) | PeerMessage::Forward(_))
+            }));
+            world.send_to_pool(0, &[(outsider, command)]);
+            world.pass(20)?;
+            world.net.leak = None;
+            for owner in owners {
+                let peer = world.nodes[owner].id;
+                world.act(outsider, |process, now| process.link(now, peer, true));
+            }
+            world.pass(1_000)?;
+            if world.pool.checked == checked {
+                world.fail(PROMPT, format!("no reply to {command:?}"));
+            }
+        }
+        world.pass(100)
+    });
+}
+
 #[test]
 fn a_primary_that_keeps_stalling_hands_over() {
     let story = |world: &mut World| {

@@ -123,6 +123,9 @@ impl Cluster {
     /// their answers, so those that still wait for the peer are sent again.
     pub fn relinked(&self, now: Now, peer: NodeId, effects: &mut Vec<Effect>) {
         self.send_again(&mut Call::new(now, effects), peer);
+        for mut shard in self.copies.each_shard() {
+            shard.forwards.relinked(now.mono, peer);
+        }
     }
 
     /// Whether members may be alive, and this process has met none since its start.

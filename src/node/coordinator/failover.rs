@@ -45,18 +45,22 @@ impl Coordinator {
         }
     }
 
-    /// Withdraws the requests of owners that are silent, and gives them to others.
+    /// Withdraws the requests of owners that are silent, or whose stream may have lost one (R68), and gives
+    /// them to others.
     pub(super) fn fail_over(&self, call: &mut Call<'_>, view: &View) {
         let (now, leases, shards) = (call.now().mono, self.copies.leases(), self.copies.shards());
         let mut late = BTreeSet::new();
         for shard in shards {
             late.append(&mut shard.lock().forwards.late_owners(now, view));
         }
-        for owner in late {
-            if let Some(epoch) = leases.withdraw_if_silent(call, owner) {
-                for shard in shards {
-                    shard.lock().forwards.withdraw(call, view, owner, epoch);
-                }
+        let heeds_streams = !leases.breaks(InjectedFault::IgnoreNewStreams);
+        late.retain(|(owner, may_be_lost)| {
+            leases.has_failed(call, *owner) || *may_be_lost && heeds_streams
+        });
+        for owner in BTreeSet::from_iter(late.into_iter().map(|(owner, _)| owner)) {
+            let epoch = leases.withdraw(owner);
+            for shard in shards {
+                shard.lock().forwards.withdraw(call, view, owner, epoch);
             }
         }
         for shard in shards {

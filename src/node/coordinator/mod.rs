@@ -325,7 +325,7 @@ impl Coordinator {
             && level != ConsistencyLevel::One
             && view.decides_nearby(id)
             && !owners.owners.is_empty()
-            && owners.within_reach() > owners.size() / 2
+            && (owners.within_reach() > owners.size() / 2 || self.copies.leases().is_waking())
             && self.inbox.has_group()
             && !self.copies.leases().is_isolated(Some(id))
     }

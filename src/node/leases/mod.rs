@@ -110,6 +110,7 @@ pub(crate) struct Leases {
     /// When the next request is to be sent.
     due: AtomicU64,
     stalls: Stalls,
+    is_waking: AtomicBool,
     state: Ordered<LeaseState>,
 }
 
@@ -127,6 +128,7 @@ impl Leases {
             is_awaited: AtomicBool::new(false),
             due: AtomicU64::new(0),
             stalls: Stalls::new(now),
+            is_waking: AtomicBool::new(false),
             state: Ordered::new(Rank::Detail, LeaseState::new(options, view, now, random)),
         };
         leases.publish(now, &mut leases.state.lock());
@@ -161,6 +163,7 @@ impl Leases {
     /// Notes when to ask next. Returns whether that is earlier than before.
     fn plan(&self, now: Instant, state: &LeaseState) -> bool {
         (self.has_suspects).store(state.has_suspects(now), Ordering::Release);
+        (self.is_waking).store(self.has_stalled_within(now, SILENCE), Ordering::Release);
         let due = state.due(now).map_or(u64::MAX, micros);
         due < self.due.swap(due, Ordering::AcqRel)
     }
@@ -321,8 +324,8 @@ impl Leases {
 
     /// Whether links may be down only because this process has stalled. Peers close their links to such
     /// a node, which needs a moment to open new ones.
-    pub(crate) fn is_waking(&self, now: Instant) -> bool {
-        self.has_stalled_within(now, SILENCE)
+    pub(crate) fn is_waking(&self) -> bool {
+        self.is_waking.load(Ordering::Acquire)
     }
 
     fn has_stalled_within(&self, now: Instant, time: Duration) -> bool {
@@ -499,12 +502,15 @@ impl Leases {
         })
     }
 
-    /// Watches an owner that is late with a forwarded request. If it has failed, withdraws all writes
-    /// that were forwarded to it, and returns the epoch of later ones.
-    pub(crate) fn withdraw_if_silent(&self, call: &mut Call<'_>, id: NodeId) -> Option<u64> {
+    /// Watches an owner that is late with a forwarded request, and returns whether it has failed.
+    pub(crate) fn has_failed(&self, call: &mut Call<'_>, id: NodeId) -> bool {
         self.listen_to(call, id);
-        let state = &mut *self.state.lock();
-        state.has_failed(id).then(|| state.promises().withdraw(id))
+        self.state.lock().has_failed(id)
+    }
+
+    /// Withdraws all writes that were forwarded to an owner. Returns the epoch of later ones.
+    pub(crate) fn withdraw(&self, id: NodeId) -> u64 {
+        self.state.lock().promises().withdraw(id)
     }
 
     /// Whether an owner may still begin a write that was withdrawn.

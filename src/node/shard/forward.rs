@@ -129,7 +129,7 @@ impl Forwards {
         let id = task.partition;
         let to = self.choose(route, id, role, &[]);
         let may_wait = route.serves && role == Role::Any;
-        if to.is_none() && !may_wait && !self.leases.is_waking(task.call.now().mono) {
+        if to.is_none() && !may_wait && !self.leases.is_waking() {
             return Err(route.no_owner(id));
         }
         // Only an owner in this region is sure to have the region's writes.
@@ -180,6 +180,7 @@ impl Forwards {
                 is_lacked: false,
                 epoch: None,
                 is_withdrawn: false,
+                may_be_lost: false,
                 ran: None,
                 holder: None,
                 first_run: None,
@@ -207,6 +208,7 @@ impl Forwards {
     /// Asks the chosen owner, or else lets the request wait to be sent again.
     fn put(&mut self, call: &mut Call<'_>, view: &View, id: u64, mut waiting: PendingForward) {
         (waiting.is_withdrawn, waiting.ran, waiting.holder) = (false, None, None);
+        waiting.may_be_lost = false;
         if let Some(dots) = (self.required).of(waiting.partition, &waiting.request, waiting.to) {
             waiting.after.join(dots);
         }
@@ -282,8 +284,7 @@ impl Forwards {
         self.choice.follow(view);
         self.required.distrust(is_there);
         for id in self.waiting_where(|one| one.to.is_some_and(|to| !is_there(to))) {
-            let is_read = |one: &PendingForward| one.is_for_any_owner() && !one.request.is_write();
-            if (self.waiting.get(&id)).is_some_and(|one| is_read(one) || one.epoch.is_some()) {
+            if (self.waiting.get(&id)).is_some_and(PendingForward::can_be_sent_again) {
                 self.watched = Instant::ZERO;
                 call.push(Effect::TakeIn);
             } else {
@@ -292,9 +293,18 @@ impl Forwards {
         }
     }
 
+    /// A stream to or from `owner` is new, and the one before may have lost requests or their answers.
+    pub(crate) fn relinked(&mut self, now: Instant, owner: NodeId) {
+        for one in self.waiting.values_mut() {
+            if one.to == Some(owner) && one.can_be_sent_again() {
+                (one.may_be_lost, one.since) = (true, now);
+            }
+        }
+    }
+
     /// The owners that have left a request unanswered for long or cannot be reached, unless all their
-    /// requests are withdrawn already.
-    pub(crate) fn late_owners(&mut self, now: Instant, view: &View) -> BTreeSet<NodeId> {
+    /// requests are withdrawn already. With each comes whether a stream may have lost that request.
+    pub(crate) fn late_owners(&mut self, now: Instant, view: &View) -> BTreeSet<(NodeId, bool)> {
         self.watched = now;
         self.choice
             .failed
@@ -305,7 +315,7 @@ impl Forwards {
             let is_late = now.since(one.since) >= late_after + one.extra_time()
                 && !view.is_far(to)
                 && view.group(one.partition).near().within_reach() > 1;
-            (is_late || !view.reachable.contains(&to)).then_some(to)
+            (is_late || !view.reachable.contains(&to)).then_some((to, one.may_be_lost))
         };
         self.waiting.values().filter_map(late_owner).collect()
     }
@@ -495,9 +505,7 @@ impl Forwards {
             }
             if is_overdue && !waiting.request.is_write() {
                 RequestError::Lacking(partition.0)
-            } else if waiting.to.is_some()
-                || may_come
-                || said.is_none() && self.leases.is_waking(now)
+            } else if waiting.to.is_some() || may_come || said.is_none() && self.leases.is_waking()
             {
                 self.put(call, view, id, waiting);
                 return None;

@@ -64,6 +64,8 @@ pub(crate) struct PendingForward {
     pub(crate) epoch: Option<u64>,
     /// Whether `to` has failed, and must not run the request from now on.
     pub(crate) is_withdrawn: bool,
+    /// Whether a stream to or from `to` was replaced after the request had been sent.
+    pub(crate) may_be_lost: bool,
     /// The reply to a write that `to` has run, and that is not visible yet.
     pub(crate) ran: Option<Reply>,
     /// Another owner that has got the write from `to`.
@@ -101,6 +103,11 @@ impl PendingForward {
     /// Whether any owner may run the request.
     pub(crate) fn is_for_any_owner(&self) -> bool {
         self.role == Role::Any && !self.is_personal
+    }
+
+    /// Whether another owner can get the request if `to` does not answer.
+    pub(crate) fn can_be_sent_again(&self) -> bool {
+        self.epoch.is_some() || self.is_for_any_owner() && !self.request.is_write()
     }
 
     /// Whether the request is a write that this node can withdraw from its owner. That takes a lease of

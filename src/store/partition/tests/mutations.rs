@@ -77,6 +77,7 @@ fn story(mutation: InjectedFault) -> (&'static str, Story) {
         | InjectedFault::ReportOnlyToAsker
         | InjectedFault::StampEachWrite
         | InjectedFault::SplitBundles
+        | InjectedFault::IgnoreNewStreams
         | InjectedFault::CountStalledTime
         | InjectedFault::ForgiveAtOnce
         | InjectedFault::KeepSuspicion
