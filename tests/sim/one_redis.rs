@@ -689,6 +689,25 @@ fn a_request_whose_answer_a_stream_has_lost_must_be_sent_again() {
     });
 }
 
+/// The peers have closed their links, so for a moment the node reaches no owner.
+#[test]
+fn a_node_without_a_copy_serves_the_commands_that_it_reads_when_it_wakes() {
+    let story = |world: &mut World| {
+        world.warm_up_sharded()?;
+        for command in [Get, Set(2), Incr, Del, Push] {
+            let (node, succeeded) = (world.pool_owners(0)[3], world.pool.succeeded);
+            let length = Duration::from_secs(5);
+            world.step(Fault::Pause { node, length });
+            world.pass(4_900)?;
+            world.send_to_pool(0, &[(node, command)]);
+            world.pass(3_000)?;
+            assert_eq!(world.pool.succeeded, succeeded + 1, "{command:?}");
+        }
+        Ok(())
+    };
+    play("waking-outsider", sharded(), story).expect("it holds");
+}
+
 #[test]
 fn a_primary_that_keeps_stalling_hands_over() {
     let story = |world: &mut World| {

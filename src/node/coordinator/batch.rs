@@ -176,7 +176,8 @@ impl<'a> ShardBatch<'a> {
     fn ask_primary(&self, task: &mut Task<'_>, request: Request, role: Role) -> Option<Reply> {
         // A shard without any owner in reach is refused at once, for decisions as for all else.
         let group = task.group();
-        let has_owner = task.view.is_unsharded && group.size() > 0 || group.within_reach() > 0;
+        let may_come = task.view.is_unsharded || self.coordinator.copies.leases().is_waking();
+        let has_owner = may_come && group.size() > 0 || group.within_reach() > 0;
         if role != Role::Decision || !has_owner {
             return self.coordinator.ask_first_owner(task, request, role);
         }

@@ -128,8 +128,12 @@ impl Forwards {
     ) -> Outcome {
         let id = task.partition;
         let to = self.choose(route, id, role, &[]);
-        let may_wait = route.serves && role == Role::Any;
-        if to.is_none() && !may_wait && !self.leases.is_waking() {
+        let may_wait = match role {
+            Role::Any => route.serves || self.leases.is_waking(),
+            Role::Preferred => self.leases.is_waking(),
+            Role::Decision => false,
+        };
+        if to.is_none() && !may_wait {
             return Err(route.no_owner(id));
         }
         // Only an owner in this region is sure to have the region's writes.
