@@ -89,8 +89,9 @@ const MORE_SEEDS: u64 = 4;
 const RARE_SEEDS_MAX: u64 = 600;
 
 /// The rarest events, each with the first of the seeds that met it last. Those are tried first.
-const RARE_SEEDS: [(&str, u64); 2] = [
+const RARE_SEEDS: [(&str, u64); 3] = [
     ("void dots that were passed on", 78),
+    ("script whose draft was thrown away", 23),
     ("script whose draft was thrown away", 19),
 ];
 
@@ -498,7 +499,7 @@ fn without_waiting_for_slow_disks_confirmed_writes_are_lost() {
 fn without_a_flush_confirmed_writes_are_lost() {
     let mut profile = Profile::slow_disks();
     profile.options.mutation = Some(InjectedFault::NeverFlush);
-    assert!(is_seen(&profile, 32, "no_forced_write_is_forgotten"));
+    assert!(is_seen(&profile, 18, "no_forced_write_is_forgotten"));
 }
 
 /// Squalls are used to find broken rules, so they must hold when no rule is broken.
