@@ -1,7 +1,8 @@
 #!/usr/bin/env python3
 """What a fault of one node costs the clients of the others, and what an idle cluster sends.
 
-faults   the longest call of each command while the primary, or another owner of the keys, is
+faults   the longest call of each command while the primary, another owner of the keys, or an
+         outsider, which has no copy of them, is
            stop   stopped in order        cut    cut off
            kill   killed                  link   without its link to one follower
            pause  paused                  stall  paused for 0.4 s of each second
@@ -10,8 +11,9 @@ idle     bytes and messages that a node sends per second, after 15 s without a r
 
 Each row has a new cluster on disk with default settings: three nodes, or five with three replicas.
 Every node has one client for each command, and all keys have one tag. The clients of the faulty
-node do not count, unless it has only lost a link. `afterwards` is the longest call of any command
-while the node returns, and `slow` the most calls above 0.2 s that one client had during the fault.
+node are not timed, unless it has only lost a link. If it is paused or stalling, their errors count.
+`afterwards` is the longest call of any command while the node returns, and `slow` the most calls
+above 0.2 s that one client had during the fault.
 
 The exit status is 1 if a command got an error or a wrong reply, and 2 if a row could not be
 measured. No time and no traffic changes it. Needs Linux.
@@ -38,7 +40,7 @@ from harness.resp import Client, Refused, ask
 
 PARTS = ("faults", "starved", "idle")
 SHAPES = {"three": "3 nodes", "sharded": "5 nodes, 3 replicas"}
-ROLES = ("primary", "follower")
+ROLES = ("primary", "follower", "outsider")
 FAULTS = {
     "stop": "stopped in order",
     "kill": "killed",
@@ -130,12 +132,12 @@ class Clients:
         except OSError as error:
             self.calls.append(Call(node, command, began, time.monotonic(), f"no reply: {error}"))
 
-    def finish(self):
-        """The calls of the nodes that count, once all have ended."""
+    def finish(self, woken=()):
+        """The calls of the nodes that count and the failed calls of the `woken` ones, once all have ended."""
         self.is_running = False
-        for client in product(self.counted, COMMANDS):
+        for client in product([*self.counted, *woken], COMMANDS):
             self.threads[client].join()
-        return [call for call in self.calls if call.node in self.counted]
+        return [call for call in self.calls if call.node in self.counted or call.node in woken and call.complaint]
 
 
 def new_cluster(cleanup, shape, is_relayed=False):
@@ -203,7 +205,8 @@ def bench_fault(cleanup, shape, role, fault, seconds):
     time.sleep(CALM_SECONDS)
     primary = cluster.primary(0, TAG)
     follower, peer = sorted(cluster.owners(0, TAG).keys() - {primary})
-    victim = primary if role == "primary" else follower
+    outsider = min(cluster.ports.keys() - {primary, follower, peer}, default=None)
+    victim = {"primary": primary, "follower": follower, "outsider": outsider}[role]
     if fault != "link":
         clients.counted = [node for node in cluster.ports if node != victim]
     began = time.monotonic()
@@ -212,7 +215,8 @@ def bench_fault(cleanup, shape, role, fault, seconds):
     if fault != "stall":
         cluster.mend({"stop": "kill", "link": "cut"}.get(fault, fault), victim)
     time.sleep(CALM_SECONDS)
-    return print_calls(shape, f"{role} {FAULTS[fault]}", clients.finish(), began, ended)
+    calls = clients.finish(woken=[victim] if fault in ("pause", "stall") else [])
+    return print_calls(shape, f"{role} {FAULTS[fault]}", calls, began, ended)
 
 
 def bench_starved(cleanup, shape, loops, seconds):
@@ -302,7 +306,7 @@ def main():
     runs, complaints, unmeasured = [], [], []
     if "faults" in options.part:
         cases = product(options.shape, options.role, options.fault)
-        runs += [(bench_fault, *case, options.seconds) for case in cases]
+        runs += [(bench_fault, *case, options.seconds) for case in cases if case[:2] != ("three", "outsider")]
     if "starved" in options.part:
         runs += [(bench_starved, shape, options.loops, options.seconds) for shape in options.shape]
     if runs:
