@@ -95,6 +95,9 @@ impl IncomingRows {
 
     /// Merges rows without marking their copy as torn. The write gate may have closed while they waited.
     pub(crate) fn merge_rows(&self, call: &mut Call<'_>, from: NodeId, rows: EarlyRows) {
+        if self.may_split_bundle(&rows) {
+            self.copies.bundle_parts().note_fetch(rows.partition());
+        }
         match rows {
             EarlyRows::Push(id, push, durability) => {
                 self.take_pushes(
@@ -111,6 +114,14 @@ impl IncomingRows {
             EarlyRows::Delta(delta) => self.anti_entropy.take_delta(call, from, delta),
             EarlyRows::FullEnd(end) => self.anti_entropy.take_full_end(call, from, end),
         }
+    }
+
+    /// Whether these rows may bring a part of a bundle that was written in this region.
+    fn may_split_bundle(&self, rows: &EarlyRows) -> bool {
+        let view = self.copies.view();
+        let is_near_node = |name| !view.may_be_group(name) && !view.is_far(name);
+        let brings = |copy: &Partition| rows.bring_writes_of(is_near_node, copy);
+        view.has_regions() && self.copies.copy_is(rows.partition(), brings)
     }
 
     /// Whether merging these rows would tear their copy.

@@ -66,6 +66,7 @@ pub use coordinator::Coordinator;
 pub use coordinator::batch::ShardBatch;
 pub use coordinator::wait::Holder;
 pub use copies::Copies;
+pub use copies::bundle_parts::BundleParts;
 pub use copies::databases::database_order_key;
 pub use copies::durability::FsyncBatch;
 pub use copies::read_ahead::Ahead;

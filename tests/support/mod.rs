@@ -7,6 +7,7 @@
 #![allow(dead_code, reason = "each test and bench uses a part of it")]
 
 pub mod authority;
+pub mod catching_up;
 pub mod client;
 pub mod cuttable;
 pub mod faulty_disk;

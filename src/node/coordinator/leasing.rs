@@ -118,6 +118,23 @@ impl Coordinator {
         self.copies.leases().is_current(Some(id), arrived) && shard.held.first(id).is_none()
     }
 
+    /// Whether requests that have arrived then need no further lease for these copies. If they do, the
+    /// other owners are asked.
+    pub fn are_current(&self, call: &mut Call<'_>, ids: &[PartitionId], arrived: Instant) -> bool {
+        let leases = self.copies.leases();
+        let is_current = |id: &PartitionId| leases.is_current(Some(*id), arrived);
+        let are_current = ids.iter().all(is_current) || !self.can_catch_up();
+        if !are_current {
+            leases.demand(call, arrived);
+        }
+        are_current
+    }
+
+    /// Whether the copies can become current, which they cannot while the gate drops writes.
+    pub fn can_catch_up(&self) -> bool {
+        !self.copies.gate().has_missed()
+    }
+
     /// Whether the primary may decide a request that has arrived then, which uses one partition or any.
     pub(crate) fn may_decide(
         &self,

@@ -1,6 +1,7 @@
 //! A node's copies of partitions under the locks of their shards, the engine below them, and the view
 //! that says which other replicas each has. All other parts of a node are built on these.
 
+pub(crate) mod bundle_parts;
 pub(crate) mod databases;
 mod dot_logs;
 pub(crate) mod durability;
@@ -31,6 +32,7 @@ use netdb_store::{Changes, InjectedFault, Options, Partition, StoreError};
 use rand::Rng;
 use rand::rngs::SmallRng;
 
+use self::bundle_parts::BundleParts;
 use self::databases::KnownOrder;
 use self::install_timer::InstallTimer;
 use crate::collections::read::fingerprint;
@@ -63,6 +65,7 @@ pub struct Copies {
     databases: Arc<KnownOrder>,
     view: ArcSwap<View>,
     leases: Arc<Leases>,
+    bundle_parts: BundleParts,
     /// Since when this node has seen the same members.
     view_since: Ordered<Instant>,
     timeout: Ordered<Duration>,
@@ -99,6 +102,11 @@ impl Copies {
 
     pub(crate) fn leases(&self) -> &Leases {
         &self.leases
+    }
+
+    /// Which copies may lack a part of a bundle.
+    pub fn bundle_parts(&self) -> &BundleParts {
+        &self.bundle_parts
     }
 
     pub(crate) fn installs(&self) -> &InstallTimer {

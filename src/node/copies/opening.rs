@@ -12,6 +12,7 @@ use netdb_store::{Changes, Partition, StoreError};
 use rand::Rng;
 use rand::rngs::SmallRng;
 
+use super::bundle_parts::BundleParts;
 use super::databases::KnownOrder;
 use super::install_timer::InstallTimer;
 use super::{Copies, CopyParams, new_actor};
@@ -76,6 +77,7 @@ impl Copies {
             system_changes,
             view: ArcSwap::new(view),
             leases,
+            bundle_parts: BundleParts::new(options.keyspace),
             view_since: Ordered::new(Rank::Detail, now.mono),
             timeout: Ordered::new(Rank::Detail, timeout),
             installs: InstallTimer::new(now.mono),

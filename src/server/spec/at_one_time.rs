@@ -4,11 +4,13 @@
 //! The reads run in time slices like any command of many parts. If a script has taken effect in
 //! between, they run once more without a pause, while scripts wait. That is short, because the first
 //! run has brought the rows into memory. A node that is catching up passes single reads to other owners,
-//! so there the primary reads the keys again.
+//! so there the primary reads the keys again. With regions the primary may be far, and the reads wait
+//! until the node has caught up.
 //!
 //! Requests that other nodes must handle at one moment travel as a bundle.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use bytes::Bytes;
 use netdb_core::machine::Instant;
@@ -17,13 +19,20 @@ use netdb_node::request::{
     ConsistencyLevel, ELEMENTS_MAX, KEYS_BYTES_MAX, Reply, Request, RequestError,
 };
 use netdb_resp::Value;
-use netdb_runtime::Submitted;
+use netdb_runtime::{BundleCopies, Submitted};
+use tokio::time::sleep;
 
 use super::{BatchContext, Worker};
 use crate::answer::Answer;
 use crate::failure::Failure;
 use crate::outcome::{Outcome, Wait};
 use crate::primary::program::{TurnAnswer, TurnProgram};
+
+/// For so long a command waits for copies that are catching up. Then it runs key by key.
+const CATCHING_UP_MAX: Duration = Duration::from_secs(10);
+
+/// The pause between two looks at copies that are catching up.
+const LOOK_AGAIN: Duration = Duration::from_millis(5);
 
 impl BatchContext<'_, '_> {
     /// Reads each key of the command `name`, and converts the replies with `join`.
@@ -49,19 +58,35 @@ impl BatchContext<'_, '_> {
             return self.joined(reads, join);
         }
         let (mark, kept) = (node.commits().mark(), keys.clone());
+        let has_regions = node.operator().has_regions() && self.reads_one_copy();
+        let partitions = has_regions.then(|| self.partitions_of(&keys));
+        let copies = (partitions.as_ref()).map(|ids| BundleCopies::of(node.requests(), ids));
+        let is_split = || copies.is_some_and(|copies| !copies.are_whole());
         let first = self.joined(keys.into_iter().map(read), join)?;
         match &first {
+            Outcome::Known(Ok(_)) if is_split() => {}
             Outcome::Known(_) if !node.commits().has_committed_since(mark) => return Ok(first),
             Outcome::Known(Ok(_)) => {
                 let reads = kept.iter().cloned().map(read);
-                if let Some(replies) = self.release().worker().read_here(reads, arrived) {
+                let replies = self.release().worker().read_here(reads, arrived);
+                if let Some(replies) = replies.filter(|_| !is_split()) {
                     return Ok(Outcome::Known(Ok(join(replies).into())));
                 }
             }
             Outcome::Later(_, Wait::Replies) if !self.reads_one_copy() => return Ok(first),
             _ => {}
         }
-        let (worker, on_primary) = (self.0.worker(), self.on_primary(name, &kept));
+        let worker = self.0.worker();
+        if let Some(partitions) = partitions {
+            let work = async move {
+                let first = first.settled().await?;
+                let reads = Vec::from_iter(kept.into_iter().map(read));
+                let whole = worker.read_whole(&partitions, reads, arrived, join).await?;
+                Ok(whole.unwrap_or(first))
+            };
+            return Ok(Outcome::Later(Box::pin(work), Wait::Steps));
+        }
+        let on_primary = self.on_primary(name, &kept);
         let work = async move {
             let first = first.settled().await?;
             if !worker.node.commits().has_committed_since(mark) {
@@ -84,16 +109,15 @@ impl BatchContext<'_, '_> {
         Ok(Outcome::Later(Box::pin(work), Wait::Steps))
     }
 
-    /// The run of a command on the primary, which begins when it is awaited. None where that could take
-    /// a far round trip or hold up the commits on this node, and for a client that asks several copies.
+    /// The run of a command on the primary, which begins when it is awaited. None where that could hold
+    /// up the commits on this node, and for a client that asks several copies.
     fn on_primary(
         &self,
         name: &'static str,
         keys: &[Bytes],
     ) -> Option<impl Future<Output = Result<TurnAnswer, RequestError>> + use<>> {
         let context = self.0;
-        let is_in_steps = context.session.transaction.is_running();
-        if context.node.operator().has_regions() || is_in_steps || !self.reads_one_copy() {
+        if context.session.transaction.is_running() || !self.reads_one_copy() {
             return None;
         }
         let words = [Bytes::from(name)].into_iter().chain(keys.iter().cloned());
@@ -119,23 +143,17 @@ impl BatchContext<'_, '_> {
             return self.joined(writes.into_iter(), join);
         }
         let (arrived, worker) = (self.arrival(), self.release().worker());
-        // A write whose copy is not current would be held, and then run by itself. Any read waits for that.
-        let keys = writes.iter().filter_map(Request::key);
-        let mut partitions = BTreeSet::from_iter(keys.map(|key| self.partition_of(key)));
+        let mut partitions = self.partitions_of(writes.iter().filter_map(Request::key));
         partitions.retain(|id| node.requests().owns(*id));
-        let mut batch = node.requests().batch();
-        let mut reads = Vec::from_iter(partitions.into_iter().map(|partition| {
-            let on_disk = false;
-            batch.submit(None, consistency, Request::Progress { partition, on_disk })
-        }));
-        drop(batch);
-        reads.retain(|read| !matches!(read, Submitted::Ready(_)));
-        if reads.is_empty() {
+        // A write whose copy is not current would be held or passed on, and then run by itself.
+        if BundleCopies::of(node.requests(), &partitions).are_current(arrived) {
             return Ok(worker.bundle(writes, arrived, join));
         }
         let work = async move {
-            for read in reads {
-                read.wait().await;
+            let began = tokio::time::Instant::now();
+            let copies = BundleCopies::of(worker.node.requests(), &partitions);
+            while !copies.are_current(arrived) && began.elapsed() < CATCHING_UP_MAX {
+                sleep(LOOK_AGAIN).await;
             }
             worker.bundle(writes, arrived, join).settled().await
         };
@@ -153,6 +171,11 @@ impl BatchContext<'_, '_> {
     fn partition_of(&self, key: &Bytes) -> PartitionId {
         let keyspace = self.0.node.requests().keyspace();
         keyspace.partition_of(&self.0.stored_key(key.clone()))
+    }
+
+    fn partitions_of<'k>(&self, keys: impl IntoIterator<Item = &'k Bytes>) -> Vec<PartitionId> {
+        let partitions = keys.into_iter().map(|key| self.partition_of(key));
+        Vec::from_iter(BTreeSet::from_iter(partitions))
     }
 
     fn share_a_partition(&self, keys: &[Bytes]) -> bool {
@@ -181,6 +204,32 @@ impl Worker {
             };
             reads.map(here).collect()
         })
+    }
+
+    /// Reads as a bundle, at a moment when the copies are current and show no other bundle in part.
+    /// None if the copies do not catch up.
+    async fn read_whole(
+        &self,
+        partitions: &[PartitionId],
+        reads: Vec<Request>,
+        arrived: Instant,
+        join: fn(Vec<Reply>) -> Value,
+    ) -> Result<Option<Answer>, Failure> {
+        let copies = BundleCopies::of(self.node.requests(), partitions);
+        let began = tokio::time::Instant::now();
+        while began.elapsed() < CATCHING_UP_MAX && copies.can_catch_up() {
+            if copies.are_current(arrived) {
+                copies.complete().await;
+                let copies = BundleCopies::of(self.node.requests(), partitions);
+                let bundle = self.clone().bundle(reads.clone(), arrived, join);
+                let answer = bundle.settled().await?;
+                if copies.are_whole() {
+                    return Ok(Some(answer));
+                }
+            }
+            sleep(LOOK_AGAIN).await;
+        }
+        Ok(None)
     }
 
     fn bundle(

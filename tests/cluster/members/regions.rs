@@ -2,6 +2,7 @@
 
 use netdb_resp::Value;
 
+use crate::support::catching_up::torn_reads_after_a_pause;
 use crate::support::client::fields;
 use crate::support::{Cluster, LATER, Node, call, eventually, finish, netdb, same};
 
@@ -72,4 +73,22 @@ fn a_new_cluster_writes_locally_and_a_client_can_wait_for_the_others() {
     eu.signal("CONT");
     assert_eq!(call(us, "NETDB.WAIT 2 0"), Value::Integer(2));
     eu.await_value("key", Some("value"));
+}
+
+/// A node that had woken once showed the keys that it had fetched already beside those that it had not.
+#[test]
+fn an_mget_in_a_region_sees_no_part_of_an_mset_while_a_node_catches_up() {
+    let mut cluster = Cluster::new();
+    for region in ["eu", "us", "us", "us"] {
+        cluster.add_with(&[&format!("--region={region}")]);
+    }
+    cluster.await_whole();
+    let [_, writer, _, late] = &cluster.nodes[..] else {
+        panic!("four nodes")
+    };
+    for node in [writer, late] {
+        await_status(node, "regions_home", "eu");
+        await_status(node, "decisions_primary", "n1");
+    }
+    assert_eq!(torn_reads_after_a_pause(writer, late), []);
 }

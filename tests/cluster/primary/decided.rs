@@ -5,12 +5,12 @@ use std::collections::BTreeSet;
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Barrier};
 use std::thread;
 
 use netdb_resp::Value;
 
+use crate::support::catching_up::torn_reads_after_a_pause;
 use crate::support::client::{Connection, text};
 use crate::support::reshard::{await_death, owners, primary_first, settled_cluster};
 use crate::support::{Cluster, LATER, Node, eventually, number_from_env};
@@ -323,36 +323,5 @@ fn loses(node: &Node, key: &str) {
 fn an_mget_through_a_node_that_catches_up_sees_no_part_of_an_mset() {
     let cluster = primary_first(settled_cluster(3, 3));
     let [primary, late] = [0, 2].map(|at| &cluster.nodes[at]);
-    let keys = Vec::from_iter((0..64).map(|at| format!("key:{at}")));
-    let mget = Vec::from_iter(["MGET"].into_iter().chain(keys.iter().map(String::as_str)));
-    let is_over = AtomicBool::new(false);
-    let mut connection = primary.connect();
-    let write = || {
-        for round in (0..).take_while(|_| !is_over.load(Ordering::SeqCst)) {
-            let value = format!("{round}");
-            let pairs = keys.iter().flat_map(|key| [key.as_str(), &value]);
-            let mset = Vec::from_iter(["MSET"].into_iter().chain(pairs));
-            connection.call(&mset).expect("a reply");
-        }
-    };
-    let torn = thread::scope(|scope| {
-        scope.spawn(write);
-        let mut reader = late.connect();
-        let is_torn = |reply: &Value| match reply {
-            Value::Array(values) => values.iter().any(|value| *value != values[0]),
-            _ => true,
-        };
-        late.signal("STOP");
-        // Writes go on without the node only when its lease has ended.
-        let ballast = "x".repeat(100_000);
-        let stored = (0..100).map(|at| primary.try_call(&["SET", &format!("{at}"), &ballast]));
-        let refused = stored.filter(|reply| *reply != Ok(Value::ok())).count();
-        late.signal("CONT");
-        let replies = (0..60).map(|_| reader.call(&mget));
-        let torn = Vec::from_iter(replies.filter(|reply| reply.as_ref().map_or(true, is_torn)));
-        is_over.store(true, Ordering::SeqCst);
-        assert_eq!(refused, 0);
-        torn
-    });
-    assert_eq!(torn, []);
+    assert_eq!(torn_reads_after_a_pause(primary, late), []);
 }

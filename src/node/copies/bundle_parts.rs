@@ -1,0 +1,83 @@
+//! Which copies may lack a part of a bundle that other copies of this node have (PROTOCOL 3.16).
+//!
+//! Anti-entropy brings one partition at a time, so it may bring a part of a bundle before the rest.
+//! The bundle's own node had all parts by then. So a copy has its part once it has reached the clocks
+//! that the other owners of the region had after that fetch.
+
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::SeqCst;
+
+use netdb_core::placement::{Keyspace, PartitionId};
+
+/// For one partition, the numbers of two fetches.
+#[derive(Default)]
+struct PartitionFetches {
+    /// The last fetch of this partition.
+    own: AtomicU64,
+    /// The last fetch of any partition after which this one has caught up.
+    followed: AtomicU64,
+}
+
+/// The fetches that have brought plain writes of this region. They are numbered from one.
+pub struct BundleParts {
+    last: AtomicU64,
+    partitions: Box<[PartitionFetches]>,
+}
+
+impl BundleParts {
+    pub(super) fn new(keyspace: Keyspace) -> Self {
+        let partitions = keyspace.all().map(|_| PartitionFetches::default());
+        Self {
+            last: AtomicU64::new(0),
+            partitions: partitions.collect(),
+        }
+    }
+
+    fn of(&self, id: PartitionId) -> Option<&PartitionFetches> {
+        self.partitions.get(usize::from(id.0))
+    }
+
+    /// Notes a fetch, before its rows are merged.
+    pub(crate) fn note_fetch(&self, id: PartitionId) {
+        let number = self.last.fetch_add(1, SeqCst) + 1;
+        self.of(id).map(|of| of.own.fetch_max(number, SeqCst));
+    }
+
+    /// The number of the last fetch; zero if there was none.
+    pub fn last_fetch(&self) -> u64 {
+        self.last.load(SeqCst)
+    }
+
+    /// Notes that a copy has all that the other owners had after the fetch with this `number`.
+    pub fn note_caught_up(&self, id: PartitionId, number: u64) {
+        self.of(id).map(|of| of.followed.fetch_max(number, SeqCst));
+    }
+
+    /// Those of these partitions that may lack a part of a bundle which one of them has.
+    pub fn lacking_among(&self, ids: &[PartitionId]) -> Vec<PartitionId> {
+        let all = || ids.iter().filter_map(|id| Some((*id, self.of(*id)?)));
+        let last = all().map(|(_, of)| of.own.load(SeqCst)).max();
+        let lacking = all().filter(|(_, of)| Some(of.followed.load(SeqCst)) < last);
+        lacking.map(|(id, _)| id).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn partitions_that_are_read_together_must_follow_the_last_fetch_among_them() {
+        let parts = BundleParts::new(netdb_store::Options::default().keyspace);
+        let [a, b, c] = [0, 1, 2].map(PartitionId);
+        parts.note_fetch(a);
+        assert_eq!(parts.lacking_among(&[b, c]), []);
+        assert_eq!(parts.lacking_among(&[a, b]), [a, b]);
+        let number = parts.last_fetch();
+        parts.note_fetch(c);
+        parts.note_caught_up(a, number);
+        parts.note_caught_up(b, number);
+        assert_eq!(parts.lacking_among(&[a, b]), []);
+        assert_eq!(parts.lacking_among(&[b, c]), [b, c]);
+    }
+}

@@ -1,0 +1,44 @@
+//! Reads of several keys through a node that is catching up.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
+
+use netdb_resp::Value;
+
+use super::Node;
+
+/// Pauses the node `late` while `writer` makes `MSET`s. Returns the replies of `late` to `MGET` that are
+/// errors or show a part of an `MSET`.
+pub fn torn_reads_after_a_pause(writer: &Node, late: &Node) -> Vec<Result<Value, String>> {
+    let keys = Vec::from_iter((0..64).map(|at| format!("key:{at}")));
+    let mget = Vec::from_iter(["MGET"].into_iter().chain(keys.iter().map(String::as_str)));
+    let is_over = AtomicBool::new(false);
+    let mut connection = writer.connect();
+    let write = || {
+        for round in (0..).take_while(|_| !is_over.load(Ordering::SeqCst)) {
+            let value = format!("{round}");
+            let pairs = keys.iter().flat_map(|key| [key.as_str(), &value]);
+            let mset = Vec::from_iter(["MSET"].into_iter().chain(pairs));
+            connection.call(&mset).expect("a reply");
+        }
+    };
+    thread::scope(|scope| {
+        scope.spawn(write);
+        let mut reader = late.connect();
+        let is_torn = |reply: &Value| match reply {
+            Value::Array(values) => values.iter().any(|value| *value != values[0]),
+            _ => true,
+        };
+        late.signal("STOP");
+        // Writes go on without the node only when its lease has ended.
+        let ballast = "x".repeat(100_000);
+        let stored = (0..100).map(|at| writer.try_call(&["SET", &format!("{at}"), &ballast]));
+        let refused = stored.filter(|reply| *reply != Ok(Value::ok())).count();
+        late.signal("CONT");
+        let replies = (0..60).map(|_| reader.call(&mget));
+        let torn = Vec::from_iter(replies.filter(|reply| reply.as_ref().map_or(true, is_torn)));
+        is_over.store(true, Ordering::SeqCst);
+        assert_eq!(refused, 0);
+        torn
+    })
+}
