@@ -507,10 +507,12 @@ impl Forwards {
                 self.required.forget(partition);
                 (waiting.after, waiting.is_lacked) = (DotSet::new(), false);
             }
+            // A message for which there is no link counts as refused by a busy owner.
+            let awaits_links =
+                matches!(said, None | Some(RequestError::Busy { .. })) && self.leases.is_waking();
             if is_overdue && !waiting.request.is_write() {
                 RequestError::Lacking(partition.0)
-            } else if waiting.to.is_some() || may_come || said.is_none() && self.leases.is_waking()
-            {
+            } else if waiting.to.is_some() || may_come || awaits_links {
                 self.put(call, view, id, waiting);
                 return None;
             } else {
