@@ -24,6 +24,9 @@ use tokio::time::{Instant, timeout};
 use super::queue::{BULKY_BYTES, LONG_BYTES, PeerQueue, room_after, weight};
 use super::stream::{BEAT, Frame, FrameWriter, StreamError};
 
+/// A peer that has sent nothing for this long has missed a heartbeat, and is probably frozen.
+const SILENT_AFTER: Duration = BEAT.saturating_add(Duration::from_millis(200));
+
 /// The links that are up, and the messages that wait for each.
 ///
 /// A link is in the map exactly while its stream works: the link's task adds it after the
@@ -78,7 +81,7 @@ impl Links {
     /// [`SILENCE_MAX`](super::stream::SILENCE_MAX), which ends the wait for it. Cancel-safe.
     pub(crate) async fn eased(&self) {
         while let Some(link) = self.crowded() {
-            link.queue.eased().await;
+            let _ = timeout(SILENT_AFTER / 10, link.queue.eased()).await;
         }
     }
 
@@ -100,17 +103,16 @@ impl Links {
         if !self.may_be_crowded.load(Relaxed) {
             return None;
         }
-        let find = |up: &BTreeMap<NodeId, Arc<Outgoing>>| {
-            up.values().find(|link| link.queue.is_crowded()).cloned()
-        };
-        let found = find(&self.up.read());
-        found.or_else(|| {
-            // Nothing is queued under this lock, so no link becomes crowded unnoticed.
-            let up = self.up.write();
-            let found = find(&up);
-            self.may_be_crowded.store(found.is_some(), Relaxed);
-            found
-        })
+        let is_crowded = |link: &Arc<Outgoing>| link.queue.is_crowded();
+        let up = self.up.read();
+        if up.values().any(is_crowded) {
+            return up.values().find(|link| link.holds_clients()).cloned();
+        }
+        drop(up);
+        // Nothing is queued under this lock, so no link becomes crowded unnoticed.
+        let up = self.up.write();
+        (self.may_be_crowded).store(up.values().any(is_crowded), Relaxed);
+        up.values().find(|link| link.holds_clients()).cloned()
     }
 
     /// Whether more than one message waits for some peer.
@@ -245,6 +247,12 @@ pub(crate) struct Outgoing {
 }
 
 impl Outgoing {
+    /// Whether clients that send much should wait for this link.
+    fn holds_clients(&self) -> bool {
+        let is_silent = || self.heard.lock().elapsed() >= SILENT_AFTER;
+        self.queue.is_crowded() && (!is_silent() || self.queue.is_crowded_in_silence())
+    }
+
     pub(crate) fn new(writer: FrameWriter) -> Self {
         let heard = writer.heard();
         let writing = LinkWriter {
@@ -481,6 +489,21 @@ mod tests {
         assert_eq!(dead.close().await.len(), 2);
         publisher.await.unwrap();
         assert!(!links.are_crowded());
+    }
+
+    /// A `SET` of 20 kB once waited until a frozen peer had lost its link.
+    #[tokio::test]
+    async fn clients_wait_for_a_silent_peer_only_when_much_more_is_queued() {
+        let links = Links::default();
+        open(&links, NodeId(1));
+        let message = PeerMessage::Published {
+            channel: "news".into(),
+            payload: vec![0; CROWDED_BYTES].into(),
+        };
+        assert!(links.send(NodeId(1), message.clone()).is_ok() && links.are_crowded());
+        assert!(timeout(20 * SILENT_AFTER, links.eased()).await.is_ok());
+        (0..8).for_each(|_| assert!(links.send(NodeId(1), message.clone()).is_ok()));
+        assert!(links.are_crowded());
     }
 
     #[test]

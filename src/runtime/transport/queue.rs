@@ -54,6 +54,10 @@ const QUEUE_LONG_BYTES_MAX: usize = QUEUE_BYTES_MAX;
 /// messages behind them by milliseconds.
 pub(crate) const CROWDED_BYTES: usize = 4 * 1024 * 1024;
 
+/// Clients wait for a silent peer only from this many bytes on. Less would hold them up until the
+/// peer has lost its link; more would not fit a node of 256 MiB.
+const CROWDED_BYTES_IN_SILENCE: usize = 32 * 1024 * 1024;
+
 /// No further published message is accepted while this many bytes of them wait. Only publishers
 /// that cannot be made to wait reach this limit: a program around the node, or expiry events.
 const PUBLISHED_BYTES_MAX: usize = 256 * 1024 * 1024;
@@ -150,6 +154,13 @@ impl PeerQueue {
     /// Whether clients that send much should wait.
     pub(crate) fn is_crowded(&self) -> bool {
         self.is_crowded.load(SeqCst)
+    }
+
+    /// Whether those clients should wait even for a peer that is silent. Clients with long values
+    /// always do, because a few of those fill the memory.
+    pub(crate) fn is_crowded_in_silence(&self) -> bool {
+        let waiting = self.waiting.lock();
+        waiting.long_bytes > 0 || waiting.awaited_bytes() >= CROWDED_BYTES_IN_SILENCE
     }
 
     /// Waits, if the queue is crowded, until its messages are taken. Cancel-safe.
