@@ -198,7 +198,8 @@ fn logins_from_before_the_join_are_checked_again() {
         same(is_refused(&mut node.connect()), true)
     });
     for mut stranger in strangers {
-        assert!(is_refused(&mut stranger));
+        let reply = format!("{:?}", stranger.call(&["GET", "a"]));
+        assert!(reply.contains("NOAUTH"), "{reply}");
     }
     assert!(!is_refused(&mut known));
 }
