@@ -156,8 +156,8 @@ impl PeerQueue {
         self.is_crowded.load(SeqCst)
     }
 
-    /// Whether those clients should wait even for a peer that is silent. Clients with long values
-    /// always do, because a few of those fill the memory.
+    /// Whether clients that send much should wait even for a silent peer. That is always so while a
+    /// long message is queued, because a few long messages fill the memory.
     pub(crate) fn is_crowded_in_silence(&self) -> bool {
         let waiting = self.waiting.lock();
         waiting.long_bytes > 0 || waiting.awaited_bytes() >= CROWDED_BYTES_IN_SILENCE
