@@ -162,7 +162,8 @@ impl<R: SystemRecord> SystemMirror<R> {
             .map(Bytes::copy_from_slice)
     }
 
-    fn changed(&self, name: Option<Bytes>) {
+    /// Notes that the record of that name must be read again, or all records.
+    pub(super) fn changed(&self, name: Option<Bytes>) {
         let state = &mut *self.state.lock();
         state.changes += 1;
         (self.reported).fetch_add(name.is_some().into(), Ordering::SeqCst);

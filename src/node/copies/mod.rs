@@ -293,6 +293,11 @@ impl Copies {
             .is_some_and(|shard| shard.lock().serves(&view, id))
     }
 
+    /// Whether this node serves a copy that it is rebuilding, because it reaches no other owner.
+    pub fn serves_incomplete(&self, id: PartitionId) -> bool {
+        self.serves(id) && self.copy_is(id, Partition::is_rebuilding)
+    }
+
     /// Whether this node gets every write of a key, from any node.
     pub fn has_copy(&self, key: &[u8]) -> bool {
         let id = self.keyspace().partition_of(key);

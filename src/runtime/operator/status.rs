@@ -149,12 +149,6 @@ impl Operator {
         self.counters.lookups_missed.reset();
     }
 
-    /// Whether this node's cluster merges with no other by itself.
-    pub fn is_established(&self) -> bool {
-        let (founding, _) = self.node.cluster().founding();
-        !founding.is_some_and(|founding| founding.is_provisional())
-    }
-
     /// Whether this node founded the cluster that it is in.
     pub fn is_founder(&self) -> bool {
         let (founding, _) = self.node.cluster().founding();

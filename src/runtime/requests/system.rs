@@ -57,6 +57,14 @@ impl Requests<'_> {
         SystemData::Elsewhere
     }
 
+    /// Whether the cluster's own data that this node reads may yet give way to other data: the
+    /// cluster may merge into an older one, or the node reaches no owner and reads an incomplete copy.
+    pub fn is_system_provisional(self) -> bool {
+        // A merge marks the copies as incomplete before it changes the view.
+        let node = &self.path.node;
+        node.view().is_provisional || node.copies().serves_incomplete(SYSTEM)
+    }
+
     /// How many members [`ahead_in_system`](Self::ahead_in_system) would ask now.
     pub fn system_reach(self) -> SystemReach {
         let view = self.path.node.view();

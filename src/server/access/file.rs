@@ -71,7 +71,7 @@ impl Access {
     /// false while that must wait.
     pub(super) async fn found_file(&self, node: &Handle) -> Result<bool, RequestError> {
         // A provisional cluster may yet merge into one that has its own users.
-        if self.file.unsettled().is_some() && node.operator().is_established() {
+        if self.file.unsettled().is_some() && !node.requests().is_system_provisional() {
             let _alone = self.changing.lock().await;
             self.found_file_now(node).await?;
         }

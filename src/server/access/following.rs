@@ -69,8 +69,8 @@ async fn refresh(node: &Handle, shared: &ServerState) -> Result<bool, RequestErr
     }
     let access = &shared.access;
     // Apply the local changes first, because other members may take long to answer.
-    catch_up(node, shared).await?;
-    let (source, reach) = (UserSource::of(node), node.requests().system_reach());
+    let source = catch_up(node, shared).await?;
+    let reach = node.requests().system_reach();
     let is_asked = access.mirror.ask_others(node, Object::merge).await?;
     let mut all = access.remake(source);
     if is_asked && !access.doubt.is_over() {
@@ -115,15 +115,22 @@ async fn adopt_password(node: &Handle, shared: &ServerState, password: Option<Pa
     info!("the password has changed since the last start, and is now that of the cluster");
 }
 
-/// Puts the changes of users into effect that have come to this node.
-pub(super) async fn catch_up(node: &Handle, shared: &ServerState) -> Result<(), RequestError> {
+/// Puts the changes of users into effect that have come to this node. Returns their source.
+pub(super) async fn catch_up(
+    node: &Handle,
+    shared: &ServerState,
+) -> Result<UserSource, RequestError> {
     // Clients come in as soon as the users are known, and must find their databases.
     node.requests().learn_database_order().await?;
     let source = UserSource::of(node);
+    if source != shared.access.users().source() {
+        // The users of an older cluster count before any of their records has come to this node.
+        shared.access.mirror.changed(None);
+    }
     shared.access.mirror.read_stale(node).await?;
     shared.access.remake(source);
     end_sessions(shared);
-    Ok(())
+    Ok(source)
 }
 
 /// Has every reachable member put the changes into effect that it has confirmed.
@@ -155,6 +162,6 @@ pub(crate) async fn adopt_change(node: &Handle, shared: &ServerState) -> Result<
     match shared.access.users().source() {
         // A node that is still joining serves nobody.
         UserSource::Settings => Ok(()),
-        UserSource::Provisional | UserSource::Established => read,
+        UserSource::Provisional | UserSource::Established => read.map(drop),
     }
 }

@@ -68,7 +68,8 @@ pub(crate) const UNSURE: u64 = u64::MAX;
 pub(super) enum UserSource {
     /// The settings of this node.
     Settings,
-    /// A cluster that still looks for its seeds, and may become a part of one with other users.
+    /// A cluster that still looks for its seeds, and may become a part of one with other users; or
+    /// an incomplete copy.
     Provisional,
     /// The cluster in which this node stays.
     Established,
@@ -77,10 +78,10 @@ pub(super) enum UserSource {
 impl UserSource {
     /// The source of users that are read from now on.
     pub(super) fn of(node: &Handle) -> Self {
-        if node.operator().is_established() {
-            Self::Established
-        } else {
+        if node.requests().is_system_provisional() {
             Self::Provisional
+        } else {
+            Self::Established
         }
     }
 }
