@@ -95,9 +95,8 @@ impl IncomingRows {
 
     /// Merges rows without marking their copy as torn. The write gate may have closed while they waited.
     pub(crate) fn merge_rows(&self, call: &mut Call<'_>, from: NodeId, rows: EarlyRows) {
-        if self.may_split_bundle(&rows) {
-            self.copies.bundle_parts().note_fetch(rows.partition());
-        }
+        let parts = self.copies.bundle_parts();
+        let _fetch = (self.may_split_bundle(&rows)).then(|| parts.begin_fetch(rows.partition()));
         match rows {
             EarlyRows::Push(id, push, durability) => {
                 self.take_pushes(

@@ -352,8 +352,24 @@ impl Node {
     /// are passed on in a region, and those by which the referee ends a conflict.
     fn receive_bundle(&self, call: &mut Call<'_>, from: NodeId, parts: Vec<PeerMessage>) {
         let mut effects = Vec::new();
-        let within = &mut Call::new(call.now(), &mut effects).of_bundle(true);
-        self.receive_each(within, from, parts);
+        let (mut forwards, mut others) = (Vec::new(), Vec::new());
+        for part in parts {
+            match part {
+                PeerMessage::Forward(forward) => forwards.push(*forward),
+                other => others.push(other),
+            }
+        }
+        let (now, within) = (call.now(), &mut Call::new(call.now(), &mut effects));
+        self.receive_each(within, from, others);
+        let writes = forwards.iter().filter(|it| it.request.is_write());
+        let written = Vec::from_iter(writes.map(|it| it.request.partition(&self.keyspace())));
+        self.copies
+            .write_bundle(now.wall_ms, &written, |timestamp| {
+                let within = &mut within.again().of_bundle(Some(timestamp));
+                for forward in forwards {
+                    self.coordinator.forwarded(within, from, forward);
+                }
+            });
         if !self.copies.breaks(InjectedFault::SplitBundles) {
             effects = bundled(effects);
         }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use netdb_core::clock::NodeId;
+use netdb_core::clock::{Hlc, NodeId};
 use netdb_core::consistency::Durability;
 use netdb_core::machine::Now;
 use netdb_core::object::Lapse;
@@ -293,7 +293,7 @@ impl Asker {
 pub struct Call<'a> {
     now: Now,
     effects: &'a mut Vec<Effect>,
-    is_of_bundle: bool,
+    bundle: Option<Hlc>,
 }
 
 impl<'a> Call<'a> {
@@ -302,21 +302,18 @@ impl<'a> Call<'a> {
         Self {
             now,
             effects,
-            is_of_bundle: false,
+            bundle: None,
         }
     }
 
-    /// Says whether the call runs a part of a command whose keys are written at one moment.
-    pub fn of_bundle(self, is_of_bundle: bool) -> Self {
-        Self {
-            is_of_bundle,
-            ..self
-        }
+    /// Lets the call run a part of the [bundle](PeerMessage::Bundle) with this timestamp, if any.
+    pub fn of_bundle(self, bundle: Option<Hlc>) -> Self {
+        Self { bundle, ..self }
     }
 
-    /// Whether the call runs a part of a [bundle](PeerMessage::Bundle).
-    pub fn is_of_bundle(&self) -> bool {
-        self.is_of_bundle
+    /// The timestamp for writes, if the call runs a part of a bundle.
+    pub fn bundle(&self) -> Option<Hlc> {
+        self.bundle
     }
 
     /// The time of the call.
@@ -334,7 +331,7 @@ impl<'a> Call<'a> {
         Call {
             now: self.now,
             effects: self.effects,
-            is_of_bundle: self.is_of_bundle,
+            bundle: self.bundle,
         }
     }
 

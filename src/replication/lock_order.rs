@@ -48,7 +48,8 @@ pub enum Rank {
     View,
     /// The log of decisions, and the other state of its Raft group.
     Group,
-
+    /// The right to write a bundle, or to merge fetched rows that may have a part of one.
+    Bundle,
     /// The node's state about peers and its own work. A thread holds one such lock at a time.
     Node,
     /// The writes that this node's disk has lost.

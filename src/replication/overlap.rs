@@ -236,8 +236,8 @@ impl Overlap {
                     let [(hidden, hidden_dot), (shown, shown_dot)] = both;
                     let end = |version: &Version| version.expire_at_ms.unwrap_or(u64::MAX);
                     // Two referees must not remove one value each, so the hidden value normally
-                    // stays.
-                    if may_be_rewrite && shown_dot == first {
+                    // stays. A bundle has no rewrites, and its keys may arrive in different orders.
+                    if may_be_rewrite && shown_dot == first && !shown.hlc.is_of_bundle() {
                         self.losers.add(shown_dot);
                     } else if end(shown) < end(hidden) {
                         // When the shown value expires, the hidden value must not become visible.

@@ -184,4 +184,8 @@ pub enum InjectedFault {
     CountStalledTime,
     /// N95: a forwarded request waits for an answer that a replaced stream has lost (R68).
     IgnoreNewStreams,
+    /// N96: the timestamp of a bundle is the time of its node's wall clock (R69).
+    StampByWallClock,
+    /// N97: the referee orders each write of a bundle by its arrival (R69).
+    ReviewBundles,
 }

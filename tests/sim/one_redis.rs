@@ -830,7 +830,7 @@ fn a_bundle_that_came_during_a_lease_waits_behind_no_later_request() {
         let mut reply = None;
         world.with_data(node, |data, now, effects| {
             let (mut batch, get) = (data.batch(), Request::Get { key });
-            let call = Call::new(now, effects).of_bundle(true);
+            let call = Call::new(now, effects).of_bundle(Some(Default::default()));
             let (partition, level) = (get.partition(&data.keyspace()), Consistency::default());
             batch.set_arrival(Some(arrived));
             reply = batch.submit_to(call, partition, get, false, level, || IGNORED);

@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use netdb_core::consistency::{Consistency, ConsistencyLevel};
 use netdb_core::placement::{SplitRule, VoterRegions};
-use netdb_node::replication::{Call, Change, PeerMessage, Reply, Request, bundled};
+use netdb_node::replication::{Call, Change, Effect, PeerMessage, Reply, Request, bundled};
 use netdb_store::InjectedFault;
 
 use crate::canaries::{FAILOVER_MS, GIVEN_UP_MS, Played, notices, play, quiet, stage, with};
@@ -413,26 +413,40 @@ impl World {
         [(); 2].map(|()| keys.next().expect("endless keys"))
     }
 
-    /// Begins an `MSET` of one value, as a node with regions does.
-    fn begin_bundle(&mut self, node: usize, keys: [&Bytes; 2], value: usize) {
+    /// Makes the writes of an `MSET` of one value as a node with regions does, by a clock that is
+    /// `ahead_ms`. Returns the effects.
+    fn write_bundle(
+        &self,
+        node: usize,
+        keys: [&Bytes; 2],
+        value: usize,
+        ahead_ms: u64,
+    ) -> Vec<Effect> {
         let level = Consistency {
             write: LocalQuorum,
             ..Consistency::default()
         };
-        self.with_data(node, |data, now, effects| {
-            let (mut batch, mut own) = (data.batch(), Vec::new());
-            for key in keys {
-                let put = Request::Put {
-                    key: key.clone(),
-                    value: value.to_string().into(),
-                    context: None,
-                };
-                let call = Call::new(now, &mut own).of_bundle(true);
-                let partition = put.partition(&data.keyspace());
-                batch.submit_to(call, partition, put, false, level, || IGNORED);
-            }
-            effects.extend(bundled(own));
-        });
+        let (data, now, mut effects) = (self.data(node), self.now_at(node), Vec::new());
+        let id = data.keyspace().partition_of(keys[0]);
+        data.copies()
+            .write_bundle(now.wall_ms + ahead_ms, &[id], |timestamp| {
+                let mut batch = data.batch();
+                for key in keys {
+                    let put = Request::Put {
+                        key: key.clone(),
+                        value: value.to_string().into(),
+                        context: None,
+                    };
+                    let call = Call::new(now, &mut effects).of_bundle(Some(timestamp));
+                    batch.submit_to(call, id, put, false, level, || IGNORED);
+                }
+            });
+        bundled(effects)
+    }
+
+    fn begin_bundle(&mut self, node: usize, keys: [&Bytes; 2], value: usize) {
+        let written = self.write_bundle(node, keys, value, 0);
+        self.with_data(node, |_, _, effects| effects.extend(written));
     }
 
     /// The values of the pair in a node's copy.
@@ -470,6 +484,48 @@ fn race_two_bundles(world: &mut World) -> Played {
         assert!(x == last("6") || x == last("7"), "{x:?} on {node}");
     }
     Ok(())
+}
+
+/// A node whose clock is ahead sets both keys. One node gets the first key early, as by a fetch, and then
+/// another node sets both keys. In the end every copy must have one value in both.
+fn overtake_a_fetched_part(world: &mut World) -> Played {
+    let (nodes, [x, y]) = (world.plan.profile.nodes_in(1), world.pair());
+    for turn in 0..nodes.len() {
+        let [first, second, third] = [0, 1, 2].map(|at| nodes[(turn + at) % nodes.len()]);
+        for early in [second, third] {
+            for &node in &nodes {
+                world.request(node, put("other"), LocalQuorum)?;
+            }
+            let late = world.write_bundle(first, [&x, &y], 0, 100);
+            let [from, reader] = [first, early].map(|node| world.data(node).view().me);
+            let part = late.iter().find_map(|effect| match effect {
+                Effect::Send { to, message } if *to == reader => message.parts().first().cloned(),
+                _ => None,
+            });
+            // The confirmation is dropped, because a fetch has none.
+            let now = world.now_at(early);
+            (world.data(early)).receive(now, from, part.expect("a push"), &mut Vec::new());
+            world.begin_bundle(second, [&x, &y], 1);
+            world.pass(5)?;
+            world.with_data(first, |_, _, effects| effects.extend(late));
+            world.pass(500)?;
+            let is_whole = |node: &usize| matches!(world.pair_on(*node), [x, y] if x == y);
+            world.demand(WHOLE_BUNDLES, nodes.iter().all(is_whole))?;
+        }
+    }
+    Ok(())
+}
+
+#[test]
+fn a_bundle_must_be_later_than_the_part_of_another_that_it_replaces() {
+    let profiles = with(InjectedFault::StampByWallClock, regions(Home, 100));
+    notices(WHOLE_BUNDLES, profiles, overtake_a_fetched_part);
+}
+
+#[test]
+fn the_referee_must_not_order_the_parts_of_bundles_by_their_arrival() {
+    let profiles = with(InjectedFault::ReviewBundles, regions(Home, 100));
+    notices(WHOLE_BUNDLES, profiles, overtake_a_fetched_part);
 }
 
 #[test]

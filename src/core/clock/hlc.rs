@@ -20,6 +20,9 @@ pub const MAX_DRIFT_MS: u64 = 500;
 /// Bits of the logical counter below the milliseconds.
 const COUNTER_BITS: u32 = 16;
 
+/// The low bits of a timestamp, which are all set in that of a bundle and in no other.
+const BUNDLE_BITS: u64 = 0xff;
+
 /// A hybrid timestamp: 48 bits of milliseconds since the Unix epoch, 16 bits of counter.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
@@ -37,6 +40,22 @@ impl Hlc {
     /// The timestamp's milliseconds since the Unix epoch.
     pub const fn wall_ms(self) -> u64 {
         self.0 >> COUNTER_BITS
+    }
+
+    /// The first later timestamp that the writes of a bundle may have (PROTOCOL 3.16).
+    pub const fn next_of_bundle(self) -> Self {
+        Self(self.0.saturating_add(1) | BUNDLE_BITS)
+    }
+
+    /// Whether this is the timestamp of a bundle. [`HybridClock::next`] issues none of these.
+    pub const fn is_of_bundle(self) -> bool {
+        self.0 & BUNDLE_BITS == BUNDLE_BITS
+    }
+
+    /// The first later timestamp that a single write may have.
+    fn next_single(self) -> Self {
+        let next = Self(self.0.saturating_add(1));
+        Self(next.0.saturating_add(next.is_of_bundle().into()))
     }
 }
 
@@ -65,8 +84,8 @@ impl HybridClock {
     /// but this clock does not follow: the error stays with that key.
     pub fn next(&mut self, wall_ms: u64, floor: Hlc) -> Hlc {
         let last = self.last_at(wall_ms);
-        let own = Hlc(Hlc::at(wall_ms).0.max(last.0.saturating_add(1)));
-        let next = Hlc(own.0.max(floor.0.saturating_add(1)));
+        let own = Hlc::at(wall_ms).max(last.next_single());
+        let next = own.max(floor.next_single());
         self.last = if plausible(next, wall_ms) { next } else { own };
         next
     }

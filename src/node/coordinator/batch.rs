@@ -130,7 +130,7 @@ impl<'a> ShardBatch<'a> {
         let client = &mut ReplyTo::here(waiter);
         let task = &mut Task::new(call, partition, consistency, &held.view, client);
         task.arrived = self.arrived.unwrap_or(task.arrived);
-        task.may_overtake = task.call.is_of_bundle();
+        task.may_overtake = task.call.bundle().is_some();
         let wants_primary = wants_primary
             || request.pushes()
                 && (self.coordinator).decides_push(&held.view, partition, consistency.write);

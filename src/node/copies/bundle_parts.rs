@@ -7,7 +7,34 @@
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::SeqCst;
 
+use netdb_core::clock::Hlc;
 use netdb_core::placement::{Keyspace, PartitionId};
+use netdb_replication::{Ordered, OrderedGuard, Rank};
+use netdb_store::InjectedFault;
+
+use super::Copies;
+
+impl Copies {
+    /// Lets `write` make the writes of a bundle to these partitions, and gives it their timestamp. That is
+    /// later than every version which the bundle replaces, also if a fetch has brought only a part of
+    /// another bundle (R69). The caller must hold no shard lock.
+    pub fn write_bundle<T>(
+        &self,
+        wall_ms: u64,
+        ids: &[PartitionId],
+        write: impl FnOnce(Hlc) -> T,
+    ) -> T {
+        let _no_fetch = (!ids.is_empty()).then(|| self.bundle_parts.changing.lock());
+        let seen = ids
+            .iter()
+            .filter(|_| !self.breaks(InjectedFault::StampByWallClock));
+        let seen = seen.filter_map(|id| self.with_copy(*id, |copy| copy.last_timestamp(wall_ms)));
+        let timestamp = seen.max().unwrap_or(Hlc::at(wall_ms)).next_of_bundle();
+        write(Hlc(
+            timestamp.0 + u64::from(self.breaks(InjectedFault::ReviewBundles))
+        ))
+    }
+}
 
 /// For one partition, the numbers of two fetches.
 #[derive(Default)]
@@ -22,6 +49,8 @@ struct PartitionFetches {
 pub struct BundleParts {
     last: AtomicU64,
     partitions: Box<[PartitionFetches]>,
+    /// Held while a bundle is written, and while such a fetch is merged.
+    changing: Ordered<()>,
 }
 
 impl BundleParts {
@@ -30,6 +59,7 @@ impl BundleParts {
         Self {
             last: AtomicU64::new(0),
             partitions: partitions.collect(),
+            changing: Ordered::new(Rank::Bundle, ()),
         }
     }
 
@@ -37,10 +67,12 @@ impl BundleParts {
         self.partitions.get(usize::from(id.0))
     }
 
-    /// Notes a fetch, before its rows are merged.
-    pub(crate) fn note_fetch(&self, id: PartitionId) {
+    /// Notes a fetch, whose rows are merged before the result is dropped.
+    pub(crate) fn begin_fetch(&self, id: PartitionId) -> OrderedGuard<'_, ()> {
+        let no_bundle = self.changing.lock();
         let number = self.last.fetch_add(1, SeqCst) + 1;
         self.of(id).map(|of| of.own.fetch_max(number, SeqCst));
+        no_bundle
     }
 
     /// The number of the last fetch; zero if there was none.
@@ -70,11 +102,11 @@ mod tests {
     fn partitions_that_are_read_together_must_follow_the_last_fetch_among_them() {
         let parts = BundleParts::new(netdb_store::Options::default().keyspace);
         let [a, b, c] = [0, 1, 2].map(PartitionId);
-        parts.note_fetch(a);
+        drop(parts.begin_fetch(a));
         assert_eq!(parts.lacking_among(&[b, c]), []);
         assert_eq!(parts.lacking_among(&[a, b]), [a, b]);
         let number = parts.last_fetch();
-        parts.note_fetch(c);
+        drop(parts.begin_fetch(c));
         parts.note_caught_up(a, number);
         parts.note_caught_up(b, number);
         assert_eq!(parts.lacking_among(&[a, b]), []);

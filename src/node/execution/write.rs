@@ -144,7 +144,7 @@ impl Executor<'_> {
         let (bytes, wall_ms) = (sent_bytes(&key, &write), self.time_for(task, [&key]));
         let (place, has_context) = (write.place(), known.context.is_some());
         let known = KnownRow {
-            is_of_bundle: task.call.is_of_bundle(),
+            bundle: task.call.bundle(),
             ..known
         };
         let pushes = self.commit(task, |copy| copy.write_knowing(key, write, known, wall_ms))?;

@@ -1,7 +1,7 @@
 //! A batch of requests does the same as the requests one by one.
 
 use bytes::Bytes;
-use netdb_core::clock::NodeId;
+use netdb_core::clock::{Hlc, NodeId};
 use netdb_store::engine::Memory;
 use rand::SeedableRng;
 use rand::rngs::SmallRng;
@@ -74,7 +74,8 @@ fn bundle_of(node: &Node, keys: [&'static str; 2], value: &'static str) -> PeerM
             value,
             context,
         };
-        let call = Call::new(at(1), &mut effects).of_bundle(true);
+        let timestamp = Hlc::at(at(1).wall_ms).next_of_bundle();
+        let call = Call::new(at(1), &mut effects).of_bundle(Some(timestamp));
         let partition = put.partition(&node.keyspace());
         batch.submit_to(call, partition, put, false, Consistency::default(), || "");
     }

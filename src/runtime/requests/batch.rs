@@ -15,6 +15,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use netdb_config::CounterMode;
+use netdb_core::clock::Hlc;
 use netdb_core::machine::{Instant, Now};
 use netdb_core::object::CollectionKind;
 use netdb_core::placement::PartitionId;
@@ -56,28 +57,36 @@ pub struct RequestBatch<'a> {
     /// Joined puts that have not run yet. They run before any other request, under the shard lock
     /// that is held.
     joined: Option<JoinedPuts>,
-    /// The time of arrival, if the requests so far form a [bundle](Requests::bundle). They keep their
-    /// time and their effects until its end.
-    bundle: Option<Instant>,
+    /// The time of arrival and the timestamp, if the requests so far form a [bundle](Requests::bundle).
+    /// They keep their time and their effects until its end.
+    bundle: Option<(Instant, Hlc)>,
 }
 
 impl<'a> Requests<'a> {
-    /// Lets `submit` begin the reads or the `writes` of one command, which every node then makes at one
-    /// moment. None of them is held if its copy was current when the command had
-    /// [`arrived`](RequestBatch::arrival). The caller must hold no shard lock.
+    /// Lets `submit` begin the requests of one command, which every node then makes at one moment. They
+    /// are reads unless some partitions are `written`. None of them is held if its copy was current when
+    /// the command had [`arrived`](RequestBatch::arrival). The caller must hold no shard lock.
     pub fn bundle<T>(
         self,
-        writes: bool,
+        written: &[PartitionId],
         arrived: Instant,
         submit: impl FnOnce(&mut RequestBatch<'a>) -> T,
     ) -> T {
         let (plane, mut batch) = (&self.path.plane, self.batch());
-        batch.bundle = Some(arrived);
+        let run = || {
+            let (copies, wall_ms) = (self.path.node.copies(), batch.now().wall_ms);
+            copies.write_bundle(wall_ms, written, |timestamp| {
+                batch.bundle = Some((arrived, timestamp));
+                let begun = submit(&mut batch);
+                batch.release();
+                begun
+            })
+        };
         let begun = plane.near_disk(|| {
-            if writes {
-                plane.commits().count(0, || submit(&mut batch))
+            if written.is_empty() {
+                plane.commits().hold_off(run)
             } else {
-                plane.commits().hold_off(|| submit(&mut batch))
+                plane.commits().count(0, run)
             }
         });
         (batch.bundle, batch.effects) = (None, bundled(mem::take(&mut batch.effects)));
@@ -256,7 +265,7 @@ impl<'a> RequestBatch<'a> {
     ) -> Option<Reply> {
         let now = self.now();
         let (path, shards, effects) = (self.requests.path, &mut self.shards, &mut self.effects);
-        let call = Call::new(now, effects).of_bundle(self.bundle.is_some());
+        let call = Call::new(now, effects).of_bundle(self.bundle.unzip().1);
         path.plane.near_disk(|| {
             shards.submit_to(call, partition, request, wants_primary, consistency, waiter)
         })
@@ -302,7 +311,7 @@ impl<'a> RequestBatch<'a> {
         let author = session.and_then(|session| session.author());
         let authorship = author.map(|author| Authorship::of(Some(author)));
         let arrived = session.and_then(|session| session.arrival());
-        self.shards.set_arrival(self.bundle.or(arrived));
+        self.shards.set_arrival(self.bundle.unzip().0.or(arrived));
         let reply = self.pass(partition, request, wants_primary, consistency, waiter);
         drop(authorship);
         let mut new = self.effects.iter().skip(before);

@@ -53,7 +53,7 @@ impl BatchContext<'_, '_> {
             let fit = fit_a_bundle(keys.iter().map(Bytes::len)) && self.share_a_partition(&keys);
             let reads = keys.into_iter().map(read);
             if fit {
-                return Ok((self.release().worker()).bundle(reads.collect(), arrived, join));
+                return Ok((self.release().worker()).bundle(reads.collect(), &[], arrived, join));
             }
             return self.joined(reads, join);
         }
@@ -143,11 +143,12 @@ impl BatchContext<'_, '_> {
             return self.joined(writes.into_iter(), join);
         }
         let (arrived, worker) = (self.arrival(), self.release().worker());
-        let mut partitions = self.partitions_of(writes.iter().filter_map(Request::key));
+        let written = self.partitions_of(writes.iter().filter_map(Request::key));
+        let mut partitions = written.clone();
         partitions.retain(|id| node.requests().owns(*id));
         // A write whose copy is not current would be held or passed on, and then run by itself.
         if BundleCopies::of(node.requests(), &partitions).are_current(arrived) {
-            return Ok(worker.bundle(writes, arrived, join));
+            return Ok(worker.bundle(writes, &written, arrived, join));
         }
         let work = async move {
             let began = tokio::time::Instant::now();
@@ -155,7 +156,10 @@ impl BatchContext<'_, '_> {
             while !copies.are_current(arrived) && began.elapsed() < CATCHING_UP_MAX {
                 sleep(LOOK_AGAIN).await;
             }
-            worker.bundle(writes, arrived, join).settled().await
+            worker
+                .bundle(writes, &written, arrived, join)
+                .settled()
+                .await
         };
         Ok(Outcome::Later(Box::pin(work), Wait::Steps))
     }
@@ -196,7 +200,7 @@ impl Worker {
         reads: impl Iterator<Item = Request>,
         arrived: Instant,
     ) -> Option<Vec<Reply>> {
-        self.node.requests().bundle(false, arrived, |batch| {
+        self.node.requests().bundle(&[], arrived, |batch| {
             let here = |read| match self.begin_part_in(batch, read) {
                 Submitted::Ready(Reply::Failed(_)) => None,
                 Submitted::Ready(reply) => Some(reply),
@@ -221,7 +225,7 @@ impl Worker {
             if copies.are_current(arrived) {
                 copies.complete().await;
                 let copies = BundleCopies::of(self.node.requests(), partitions);
-                let bundle = self.clone().bundle(reads.clone(), arrived, join);
+                let bundle = self.clone().bundle(reads.clone(), &[], arrived, join);
                 let answer = bundle.settled().await?;
                 if copies.are_whole() {
                     return Ok(Some(answer));
@@ -235,11 +239,11 @@ impl Worker {
     fn bundle(
         self,
         requests: Vec<Request>,
+        written: &[PartitionId],
         arrived: Instant,
         join: fn(Vec<Reply>) -> Value,
     ) -> Outcome {
-        let writes = requests.iter().any(Request::is_write);
-        let parts = self.node.requests().bundle(writes, arrived, |batch| {
+        let parts = self.node.requests().bundle(written, arrived, |batch| {
             Vec::from_iter(requests.into_iter().map(|part| self.submit_in(batch, part)))
         });
         Outcome::joined(parts, move |replies| {

@@ -104,9 +104,9 @@ pub struct KnownRow<'a> {
     pub context: Option<&'a VersionVector>,
     /// The row, if it was read after the last commit of the partition.
     pub row: Option<Row>,
-    /// Whether other keys are written at the same moment. All get the first timestamp of the
-    /// millisecond, so that of two such commands the same one wins in every key.
-    pub is_of_bundle: bool,
+    /// The timestamp of the bundle, if other keys are written at the same moment. So of two such
+    /// commands the same one wins in every key.
+    pub bundle: Option<Hlc>,
 }
 
 impl<'a> KnownRow<'a> {
@@ -200,7 +200,7 @@ impl Partition {
         KnownRow {
             context,
             row,
-            is_of_bundle,
+            bundle,
         }: KnownRow<'a>,
         wall_ms: u64,
     ) -> Result<Option<Planned<'a>>, StoreError> {
@@ -245,9 +245,10 @@ impl Partition {
         };
         // This timestamp is later than all local writes and than the replaced versions.
         let next = (self.hlc).next(wall_ms, versions.last_hlc().unwrap_or_default());
-        let shares_time = is_of_bundle && !self.breaks(InjectedFault::StampEachWrite);
+        let shared = bundle.filter(|_| !self.breaks(InjectedFault::StampEachWrite));
+        shared.inspect(|shared| self.hlc.observe(*shared, wall_ms));
         let version = Version {
-            hlc: if shares_time { Hlc::at(wall_ms) } else { next },
+            hlc: shared.unwrap_or(next),
             expire_at_ms: new.expire_at_ms,
             value: new.value,
             part: new.part.map(Box::new),

@@ -13,7 +13,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use netdb_core::clock::{ActorId, Dot, VersionVector};
+use netdb_core::clock::{ActorId, Dot, Hlc, VersionVector};
 use netdb_core::object::{end_row, shared_key_of};
 
 use crate::engine::Overlay;
@@ -121,13 +121,18 @@ impl Partition {
     pub fn judged_at(&self, wall_ms: u64) -> u64 {
         match self.drafted {
             Some(_) => wall_ms,
-            None => wall_ms.max(self.hlc.last_at(wall_ms).wall_ms()),
+            None => self.last_timestamp(wall_ms).wall_ms(),
         }
     }
 
     /// The first time from `wall_ms` on that is later than the timestamps of all writes here.
     pub fn time_after_writes(&self, wall_ms: u64) -> u64 {
-        wall_ms.max(self.hlc.last_at(wall_ms).wall_ms()) + 1
+        self.last_timestamp(wall_ms).wall_ms() + 1
+    }
+
+    /// The timestamp of the latest write here, or the first one of `wall_ms` if that is later.
+    pub fn last_timestamp(&self, wall_ms: u64) -> Hlc {
+        Hlc::at(wall_ms).max(self.hlc.last_at(wall_ms))
     }
 
     /// Writes to a draft, and notes the writes in case they must be repeated.

@@ -16,7 +16,7 @@ use crate::partition::DeltaAnswer;
 
 impl InjectedFault {
     /// Each fault with its counterexample on the protocol page and the rule that it breaks.
-    const CATALOGUE: [(Self, &'static str, &'static str); 85] = [
+    const CATALOGUE: [(Self, &'static str, &'static str); 87] = [
         (Self::ReuseActorAfterCrash, "N01", "R1"),
         (Self::ReuseActorAfterDiskLoss, "N01w", "R1"),
         (Self::PushClaimsItsContext, "N02", "R2"),
@@ -102,6 +102,8 @@ impl InjectedFault {
         (Self::SplitBundles, "N93", "R66"),
         (Self::CountStalledTime, "N94", "R67"),
         (Self::IgnoreNewStreams, "N95", "R68"),
+        (Self::StampByWallClock, "N96", "R69"),
+        (Self::ReviewBundles, "N97", "R69"),
     ];
 
     /// The faults of partitions that the simulator's keys can show, in the order of the catalogue.

@@ -77,6 +77,8 @@ fn story(mutation: InjectedFault) -> (&'static str, Story) {
         | InjectedFault::ReportOnlyToAsker
         | InjectedFault::StampEachWrite
         | InjectedFault::SplitBundles
+        | InjectedFault::StampByWallClock
+        | InjectedFault::ReviewBundles
         | InjectedFault::IgnoreNewStreams
         | InjectedFault::CountStalledTime
         | InjectedFault::ForgiveAtOnce
