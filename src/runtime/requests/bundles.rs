@@ -63,15 +63,10 @@ impl<'a> BundleCopies<'a> {
     /// Tries once to get the missing parts of bundles. An owner that does not answer is left out.
     pub async fn complete(self) {
         let requests = self.requests;
-        let (node, view) = (&requests.path.node, requests.path.node.view());
+        let node = &requests.path.node;
         let parts = node.copies().bundle_parts();
         let number = parts.last_fetch();
-        let mut asked = Vec::new();
-        for id in parts.lacking_among(self.partitions) {
-            let owners = view.group(id).near().reachable_owners.iter();
-            let answers = owners.map(|owner| (*owner, requests.ask_progress(*owner, id)));
-            asked.push((id, Vec::from_iter(answers)));
-        }
+        let asked = requests.ask_progress_nearby(parts.lacking_among(self.partitions));
         let (deadline, mut told) = (Instant::now() + OWNER_WAIT, Vec::new());
         for (id, answers) in asked {
             let mut clocks = Vec::new();

@@ -10,10 +10,11 @@ use std::task::Poll;
 use std::time::Duration;
 
 use netdb_core::clock::{ActorId, Dot, DotSet, NodeId};
+use netdb_core::machine::Now;
 use netdb_core::placement::PartitionId;
-use netdb_node::replication::Call;
+use netdb_node::replication::{Call, bundled};
 use netdb_node::request::{Reply, Request, RequestError};
-use netdb_node::{Holder, View};
+use netdb_node::{Effect, Holder, View};
 use thiserror::Error;
 use tokio::sync::oneshot;
 use tokio::task::unconstrained;
@@ -159,6 +160,16 @@ impl Requests<'_> {
     /// Sends a request that changes nothing to one owner, which may be this node. The request is
     /// never forwarded: the owner answers from its own copy.
     pub fn ask_owner(self, owner: NodeId, request: Request) -> Submitted {
+        (self.path.plane).act(|now, effects| self.ask_owner_in(now, effects, owner, request))
+    }
+
+    fn ask_owner_in(
+        self,
+        now: Now,
+        effects: &mut Vec<Effect>,
+        owner: NodeId,
+        request: Request,
+    ) -> Submitted {
         let path = self.path;
         let mut receiver = None;
         let waiter = || {
@@ -166,11 +177,7 @@ impl Requests<'_> {
             receiver = Some(waiting);
             path.waiters.waiter(Recipient::One(sender), None, false)
         };
-        let reply = path.plane.act(|now, effects| {
-            path.node
-                .coordinator()
-                .ask_owner(now, owner, request, waiter, effects)
-        });
+        let reply = (path.node.coordinator()).ask_owner(now, owner, request, waiter, effects);
         Submitted::of(reply, receiver)
     }
 
@@ -178,6 +185,29 @@ impl Requests<'_> {
     pub(super) fn ask_progress(self, owner: NodeId, partition: PartitionId) -> Submitted {
         let on_disk = false;
         self.ask_owner(owner, Request::Progress { partition, on_disk })
+    }
+
+    /// Asks the reachable owners in this region for their clocks of these partitions. The questions
+    /// to one owner form a bundle, so the owner does not answer halfway through writing another bundle.
+    pub(super) fn ask_progress_nearby(
+        self,
+        ids: Vec<PartitionId>,
+    ) -> Vec<(PartitionId, Vec<(NodeId, Submitted)>)> {
+        let view = self.path.node.view();
+        self.path.plane.act(|now, effects| {
+            let of_partition = |partition| {
+                let on_disk = false;
+                let ask = |owner: &NodeId| {
+                    let request = Request::Progress { partition, on_disk };
+                    (*owner, self.ask_owner_in(now, effects, *owner, request))
+                };
+                let owners = view.group(partition).near().reachable_owners.iter();
+                (partition, owners.map(ask).collect())
+            };
+            let asked = ids.into_iter().map(of_partition).collect();
+            *effects = bundled(std::mem::take(effects));
+            asked
+        })
     }
 
     /// Begins [the wait](netdb_node::Node::wait_for_writes). Dropping the result ends it.
