@@ -73,7 +73,7 @@ pub use overlap::{Overlap, RepeatedWrite, Review, WaitingWriter};
 pub use pacer::Pacer;
 pub use refusal::{RequestError, check_elements};
 pub use reply::{KEYS_BYTES_MAX, Reply};
-pub use request::{NamespaceRequest, Request};
+pub use request::{KeyRead, NamespaceRequest, Request};
 pub use row_limits::check_step_names;
 pub use row_limits::{RowLimits, WritePolicy, check_element_row, check_value};
 pub use stream::{

@@ -105,6 +105,9 @@ pub enum Reply {
     Stream(Box<StreamResult>),
     /// Items that this ticket had claimed have returned to their collection, or may have.
     GivenBack(Ticket),
+    /// To `Each`: the values of the first keys, as many as fit in a message. To `KeyRead::Exists`, a key
+    /// that exists has an empty value.
+    Each(Vec<Option<Bytes>>),
 }
 
 impl Reply {
@@ -147,9 +150,9 @@ impl Reply {
             Self::Changed(changed) => total_len(&changed.before),
             Self::Keys { keys, .. } => total_len(keys),
             Self::Lives(lives) => size_of_val(lives.as_slice()),
-            Self::Values(values) | Self::Fields(FieldResult { values, .. }) => {
-                total_len(values.iter().flatten())
-            }
+            Self::Values(values)
+            | Self::Each(values)
+            | Self::Fields(FieldResult { values, .. }) => total_len(values.iter().flatten()),
             Self::Elements { elements, .. } => elements_len(elements),
             Self::Altered(altered) => total_len(&altered.taken),
             Self::Emptied { next, .. } => total_len(next),

@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use crate::change::Change;
 use crate::elements::{CollectionRead, CollectionWrite};
 use crate::lengths::total_len;
+use crate::reply::Reply;
 use crate::stream::StreamWait;
 use crate::wait_queue::{QueuePlace, QueueStep};
 
@@ -205,6 +206,40 @@ pub enum Request {
         /// Whether the key stays unless it has an expiry time.
         only_expiring: bool,
     },
+    /// Read several keys of one partition in one copy, at one moment.
+    Each {
+        /// The keys.
+        keys: Vec<Bytes>,
+        /// What to read of each key.
+        read: KeyRead,
+    },
+}
+
+/// What [`Request::Each`] reads of a key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum KeyRead {
+    /// See [`Request::Find`].
+    Find,
+    /// See [`Request::Exists`].
+    Exists,
+}
+
+impl KeyRead {
+    /// The request for one key.
+    pub fn of(self, key: Bytes) -> Request {
+        match self {
+            Self::Find => Request::Find { key },
+            Self::Exists => Request::Exists { key },
+        }
+    }
+
+    /// The reply for one key, from its part of a [`Reply::Each`].
+    pub fn reply(self, found: Option<Bytes>) -> Reply {
+        match self {
+            Self::Find => Reply::Value(found),
+            Self::Exists => Reply::Exists(found.is_some()),
+        }
+    }
 }
 
 /// What [`Request::InNamespace`] asks for. Each gets the reply of the [`Request`] of the same name.
@@ -274,6 +309,7 @@ macro_rules! only_key {
             | Request::Progress { .. }
             | Request::InNamespace { .. }
             | Request::Empty { .. }
+            | Request::Each { .. }
             | Request::Run { .. } => None,
         }
     };
@@ -296,18 +332,25 @@ impl Request {
         }
     }
 
-    /// The key that the request concerns, if it concerns one.
+    /// The key that the request concerns, or the first of several.
     pub fn key(&self) -> Option<&Bytes> {
+        self.keys().first()
+    }
+
+    /// All keys that the request names.
+    pub fn keys(&self) -> &[Bytes] {
         match self {
-            Self::Run { keys, .. } => keys.first(),
-            other => only_key!(other),
+            Self::Run { keys, .. } | Self::Each { keys, .. } => keys,
+            other => only_key!(other).map_or(&[], std::slice::from_ref),
         }
     }
 
     /// Replaces a client's key by the key under which `namespace` stores it.
     pub fn enter(&mut self, namespace: Namespace) {
         match self {
-            Self::Run { keys, .. } => keys.iter_mut().for_each(|key| namespace.enter(key)),
+            Self::Run { keys, .. } | Self::Each { keys, .. } => {
+                keys.iter_mut().for_each(|key| namespace.enter(key))
+            }
             other => only_key!(other)
                 .into_iter()
                 .for_each(|key| namespace.enter(key)),
@@ -317,7 +360,7 @@ impl Request {
     /// Approximate size of the request in bytes.
     pub fn bytes(&self) -> usize {
         let value = match self {
-            Self::Run { keys, program } => program.len() + total_len(keys),
+            Self::Run { program, .. } => program.len(),
             Self::Put { value, .. } | Self::Replace { value, .. } => value.len(),
             Self::Update { change, .. } => change.bytes(),
             Self::Ask { ask, .. } => ask.bytes(),
@@ -330,7 +373,7 @@ impl Request {
             | Self::Empty { after, .. } => total_len(after),
             _ => 0,
         };
-        total_len(self.key()).saturating_add(value)
+        total_len(self.keys()).saturating_add(value)
     }
 
     /// Approximate number of rows that the request writes.

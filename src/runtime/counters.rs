@@ -151,6 +151,11 @@ impl Counters {
             Reply::Held(held) => held.is_some(),
             Reply::Values(values) => values.iter().any(Option::is_some),
             Reply::Elements { elements, .. } => !elements.is_empty(),
+            Reply::Each(values) => {
+                let found = values.iter().flatten().count();
+                self.lookups_found.add(found);
+                return self.lookups_missed.add(values.len() - found);
+            }
             _ => return,
         };
         if is_found {

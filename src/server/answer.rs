@@ -128,7 +128,9 @@ pub(crate) fn value_of(reply: Reply) -> Result<Value, Failure> {
         Reply::Count(count) | Reply::Number(count) => Value::number(count),
         Reply::Altered(altered) => Value::number(altered.count),
         Reply::Held(held) => Value::Integer(held.is_some().into()),
-        Reply::Values(values) => Value::Array(values.into_iter().map(bulk).collect()),
+        Reply::Values(values) | Reply::Each(values) => {
+            Value::Array(values.into_iter().map(bulk).collect())
+        }
         Reply::Elements { elements, .. } => {
             Value::bulks(elements.into_iter().map(|(element, _)| element))
         }

@@ -9,8 +9,13 @@ use super::Node;
 
 /// Pauses the node `late` while `writer` makes `MSET`s. Returns the replies of `late` to `MGET` that are
 /// errors or show a part of an `MSET`.
-pub fn torn_reads_after_a_pause(writer: &Node, late: &Node) -> Vec<Result<Value, String>> {
-    let keys = Vec::from_iter((0..64).map(|at| format!("key:{at}")));
+pub fn torn_reads_after_a_pause(
+    writer: &Node,
+    late: &Node,
+    prefix: &str,
+    key_count: usize,
+) -> Vec<Result<Value, String>> {
+    let keys = Vec::from_iter((0..key_count).map(|at| format!("{prefix}{at}")));
     let mget = Vec::from_iter(["MGET"].into_iter().chain(keys.iter().map(String::as_str)));
     let is_over = AtomicBool::new(false);
     let mut connection = writer.connect();

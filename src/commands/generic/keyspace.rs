@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use netdb_core::object::{CollectionKind, cursor_of, hash_at};
-use netdb_node::request::{Reply, Request};
+use netdb_node::request::{KeyRead, Reply, Request};
 use netdb_resp::Value;
 use netdb_runtime::Submitted;
 use netdb_server::data_types::DataType;
@@ -38,8 +38,7 @@ const DEL: Spec = OF_KEYS.access(&[DELETE]).run_in_batch(|context, args| {
     context.counted(keys.map(delete))
 });
 const EXISTS: Spec = OF_KEYS.access(&[INSPECT]).run_in_batch(|context, args| {
-    let exists = |key| Request::Exists { key };
-    context.at_one_time("EXISTS", args.take_from(1), exists, |replies| {
+    context.at_one_time("EXISTS", args.take_from(1), KeyRead::Exists, |replies| {
         count_yes(&replies)
     })
 });

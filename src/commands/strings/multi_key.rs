@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use netdb_core::clock::Dot;
 use netdb_node::change::{Changed, OnlyIf, SetExpiry};
-use netdb_node::request::{Reply, Request};
+use netdb_node::request::{KeyRead, Reply, Request};
 use netdb_resp::{Value, pairs, parse_i64};
 use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, BatchContext, Context, Keys, Outcome, Pace, Spec, Worker};
@@ -67,8 +67,7 @@ pub(super) const COMMANDS: &[Spec] = &[
 ];
 
 fn mget(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
-    let find = |key| Request::Find { key };
-    context.at_one_time("MGET", args.take_from(1), find, |replies| {
+    context.at_one_time("MGET", args.take_from(1), KeyRead::Find, |replies| {
         Value::Array(replies.into_iter().map(found).map(value_or_null).collect())
     })
 }

@@ -403,11 +403,13 @@ impl Coordinator {
         // The next owner that the asker reads from must have what this one shows.
         if reads_key(&request)
             && shard.quorums.has_unleased(call.now().mono)
-            && let Some((copy, key)) = shard.partition(id).zip(request.key())
-            && let dots = copy.unspread(key)
-            && !dots.is_empty()
+            && let Some(copy) = shard.partition(id)
         {
-            call.send(from, PrimaryMessage::Preceding(vec![(id, dots)]).into());
+            let mut dots = DotSet::new();
+            (request.keys().iter()).for_each(|key| dots.join(&copy.unspread(key)));
+            if !dots.is_empty() {
+                call.send(from, PrimaryMessage::Preceding(vec![(id, dots)]).into());
+            }
         }
         let (before, client) = (call.effects().len(), &mut || Some(ReplyTo::Peer(asker)));
         let task = &mut Task::new(call.again(), id, forward.consistency, &view, client);

@@ -24,8 +24,8 @@ use netdb_core::object::{VALUE_BYTES_CEILING, VALUE_BYTES_MAX};
 use netdb_core::placement::{Keyspace, PartitionId, SYSTEM};
 use netdb_decisions::Draft;
 use netdb_replication::{
-    Call, Durability, Gate, NodeStorage, Ordered, OrderedGuard, QuestionId, RESENDING_TRIPS, Reply,
-    Request, RowLimits, View,
+    Call, Durability, Gate, KeyRead, NodeStorage, Ordered, OrderedGuard, QuestionId,
+    RESENDING_TRIPS, Reply, Request, RowLimits, View,
 };
 use netdb_store::exchange::Push;
 use netdb_store::{Changes, InjectedFault, Options, Partition, StoreError};
@@ -327,9 +327,11 @@ impl Copies {
 
     /// Notes a read for eviction. Those that only ask whether a key is there do not count, as in Redis.
     pub(crate) fn note_use(&self, request: &Request) {
-        if let Some(key) = request.key()
-            && !matches!(request, Request::Exists { .. } | Request::Describe { .. })
-        {
+        let is_use = match request {
+            Request::Each { read, .. } => *read == KeyRead::Find,
+            _ => !matches!(request, Request::Exists { .. } | Request::Describe { .. }),
+        };
+        for key in request.keys().iter().filter(|_| is_use) {
             let partition = || request.partition(&self.keyspace());
             self.changes.history().note_read(key, partition);
         }

@@ -70,6 +70,10 @@ impl Ahead {
 /// random are not.
 fn read_by(request: &Request, keyspace: &Keyspace) -> Vec<Ahead> {
     let partition = request.partition(keyspace);
+    if let Request::Each { keys, read } = request {
+        let of_key = |key: &Bytes| read_of_key(&read.of(key.clone()), partition, key);
+        return keys.iter().flat_map(of_key).collect();
+    }
     if let Some(key) = request.key() {
         return read_of_key(request, partition, key);
     }

@@ -10,11 +10,11 @@ mod write;
 use bytes::Bytes;
 use netdb_core::clock::VersionVector;
 use netdb_core::machine::Now;
-use netdb_core::object::{Namespace, value_row};
+use netdb_core::object::{Namespace, VALUE_BYTES_MAX, value_row};
 use netdb_core::placement::PartitionId;
 use netdb_replication::{
-    Call, CollectionRead, QueuePlace, QueueStep, Reply, Request, RequestError, StreamWait,
-    WritePolicy,
+    Call, CollectionRead, ConsistencyLevel, KeyRead, QueuePlace, QueueStep, Reply, Request,
+    RequestError, StreamWait, WritePolicy,
 };
 use netdb_store::{KnownRow, Partition, StoreError, VisibleKey, Write};
 
@@ -106,6 +106,7 @@ impl<'a> Executor<'a> {
                 Err(RequestError::WrongType) => Reply::Value(None),
                 _ => return self.read(task, key, ReadQuery::Value),
             },
+            Request::Each { keys, read } => self.read_each(task, keys, read)?,
             Request::Lookup { key } => return self.read(task, key, ReadQuery::Version),
             Request::Exists { key } => return self.read(task, key, ReadQuery::Existence),
             Request::Inspect { key } => return self.read(task, key, ReadQuery::Object),
@@ -163,6 +164,30 @@ impl<'a> Executor<'a> {
             Request::Empty { after, .. } => return self.empty(task, after.as_deref()),
         };
         Ok(Some(reply))
+    }
+
+    /// Reads this copy alone, because the rows of several copies have no common moment.
+    fn read_each(
+        &mut self,
+        task: &mut Task<'_>,
+        keys: Vec<Bytes>,
+        read: KeyRead,
+    ) -> Result<Reply, RequestError> {
+        task.consistency.read = ConsistencyLevel::One;
+        let (mut values, mut bytes) = (Vec::with_capacity(keys.len()), 0);
+        for key in keys {
+            let value = match self.submit(task, read.of(key))? {
+                Some(Reply::Value(value)) => value,
+                Some(Reply::Exists(exists)) => exists.then(Bytes::new),
+                _ => return Err(RequestError::Interrupted),
+            };
+            bytes += value.as_ref().map_or(0, Bytes::len);
+            values.push(value);
+            if bytes >= VALUE_BYTES_MAX {
+                break;
+            }
+        }
+        Ok(Reply::Each(values))
     }
 
     fn put(

@@ -15,7 +15,7 @@ use netdb_core::clock::NodeId;
 use netdb_core::machine::Now;
 use netdb_core::placement::PartitionId;
 use netdb_node::long_traffic::LongTraffic;
-use netdb_node::replication::{PeerMessage, Reply};
+use netdb_node::replication::{PeerMessage, Reply, Request};
 use netdb_node::request::ConsistencyLevel;
 use netdb_node::{Ahead, Effect, Node};
 use parking_lot::RwLock;
@@ -134,10 +134,8 @@ impl DataPlane {
             self.read_ahead(&self.node.copies().missing_for_all(messages));
         }
         let now = self.clock.now();
-        let bundles = messages
-            .iter()
-            .filter(|it| matches!(it, PeerMessage::Bundle(_)));
-        let writes = bundles.flat_map(PeerMessage::parts).map(is_write).max();
+        let wholes = messages.iter().filter(|message| has_several_keys(message));
+        let writes = wholes.flat_map(PeerMessage::parts).map(is_write).max();
         self.near_disk(|| {
             let mut receive = || (self.node).receive_all(now, from, messages.drain(..), effects);
             match writes {
@@ -222,8 +220,12 @@ impl DataPlane {
 
     /// Runs the held requests of a partition whose wait is over.
     fn resume(&self, id: PartitionId) {
-        let coordinator = self.node.coordinator();
-        while self.act(|now, effects| self.near_disk(|| coordinator.resume(now, id, effects))) {}
+        // A request may read several keys, and a bundle gives up the shard lock between its writes.
+        let resume = |now, effects: &mut _| {
+            let resume = || self.node.coordinator().resume(now, id, effects);
+            self.near_disk(|| self.commits.hold_off(resume))
+        };
+        while self.act(resume) {}
         self.make_room();
     }
 
@@ -368,6 +370,14 @@ impl DataPlane {
                 self.near_disk(|| self.node.cluster().note_round_trips(now, measured, effects))
             });
         }
+    }
+}
+
+/// Whether a message reads or writes several keys at one moment.
+fn has_several_keys(message: &PeerMessage) -> bool {
+    match message {
+        PeerMessage::Forward(forward) => matches!(forward.request, Request::Each { .. }),
+        message => matches!(message, PeerMessage::Bundle(_)),
     }
 }
 

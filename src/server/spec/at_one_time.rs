@@ -7,7 +7,8 @@
 //! so there the primary reads the keys again. With regions the primary may be far, and the reads wait
 //! until the node has caught up.
 //!
-//! Requests that other nodes must handle at one moment travel as a bundle.
+//! A node without a copy sends all reads to an owner in one request. Writes that other nodes must handle
+//! at one moment travel as a bundle.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -16,20 +17,23 @@ use bytes::Bytes;
 use netdb_core::machine::Instant;
 use netdb_core::placement::PartitionId;
 use netdb_node::request::{
-    ConsistencyLevel, ELEMENTS_MAX, KEYS_BYTES_MAX, Reply, Request, RequestError,
+    ConsistencyLevel, ELEMENTS_MAX, KEYS_BYTES_MAX, KeyRead, Reply, Request, RequestError,
 };
 use netdb_resp::Value;
-use netdb_runtime::{BundleCopies, Submitted};
+use netdb_runtime::{BundleCopies, Submitted, failure};
 use tokio::time::sleep;
 
 use super::{BatchContext, Worker};
 use crate::answer::Answer;
 use crate::failure::Failure;
-use crate::outcome::{Outcome, Wait};
+use crate::outcome::{Outcome, Wait, succeeded};
 use crate::primary::program::{TurnAnswer, TurnProgram};
 
 /// For so long a command waits for copies that are catching up. Then it runs key by key.
 const CATCHING_UP_MAX: Duration = Duration::from_secs(10);
+
+/// Most keys that an owner reads for another node at one moment. They keep its shard for some milliseconds.
+const FORWARDED_KEYS_MAX: usize = 16_384;
 
 /// The pause between two looks at copies that are catching up.
 const LOOK_AGAIN: Duration = Duration::from_millis(5);
@@ -40,22 +44,22 @@ impl BatchContext<'_, '_> {
         &self,
         name: &'static str,
         keys: Vec<Bytes>,
-        read: fn(Bytes) -> Request,
+        of_each: KeyRead,
         join: fn(Vec<Reply>) -> Value,
     ) -> Result<Outcome, Failure> {
-        let node = self.0.node;
+        let (node, read) = (self.0.node, move |key| of_each.of(key));
         if keys.len() < 2 || node.is_in_turn() {
             return self.joined(keys.into_iter().map(read), join);
         }
         let arrived = self.arrival();
         let is_foreign = |key| !node.requests().owns(self.partition_of(key));
         if node.requests().is_sharded() && keys.iter().any(is_foreign) {
-            let fit = fit_a_bundle(keys.iter().map(Bytes::len)) && self.share_a_partition(&keys);
-            let reads = keys.into_iter().map(read);
-            if fit {
-                return Ok((self.release().worker()).bundle(reads.collect(), &[], arrived, join));
+            let fit = keys.len() <= FORWARDED_KEYS_MAX
+                && keys.iter().map(Bytes::len).sum::<usize>() <= KEYS_BYTES_MAX;
+            if fit && self.reads_one_copy() && self.share_a_partition(&keys) {
+                return Ok(self.on_owner(keys, of_each, join));
             }
-            return self.joined(reads, join);
+            return self.joined(keys.into_iter().map(read), join);
         }
         let (mark, kept) = (node.commits().mark(), keys.clone());
         let has_regions = node.operator().has_regions() && self.reads_one_copy();
@@ -107,6 +111,31 @@ impl BatchContext<'_, '_> {
             }
         };
         Ok(Outcome::Later(Box::pin(work), Wait::Steps))
+    }
+
+    /// Lets an owner read keys of one partition. They travel in one request, so they stay together if the
+    /// owner holds the request, or if another owner is asked.
+    fn on_owner(&self, keys: Vec<Bytes>, read: KeyRead, join: fn(Vec<Reply>) -> Value) -> Outcome {
+        let each = move |keys: &[Bytes]| Request::Each {
+            keys: keys.to_vec(),
+            read,
+        };
+        let (first, worker) = (self.submit(each(&keys)), self.0.worker());
+        let wait = Wait::of(std::slice::from_ref(&first));
+        Outcome::later(wait, async move {
+            let (mut reply, mut replies) = (succeeded(first.wait().await)?, Vec::new());
+            while let Reply::Each(values) = reply {
+                replies.extend(values.into_iter().map(|found| read.reply(found)));
+                worker
+                    .memory
+                    .check(replies.iter().map(Reply::bytes).sum())?;
+                match keys.get(replies.len()..) {
+                    None | Some([]) => return Ok(join(replies)),
+                    Some(rest) => reply = worker.run_part(each(rest)).await?,
+                }
+            }
+            Err(failure(reply).into())
+        })
     }
 
     /// The run of a command on the primary, which begins when it is awaited. None where that could hold

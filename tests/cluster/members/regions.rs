@@ -90,5 +90,5 @@ fn an_mget_in_a_region_sees_no_part_of_an_mset_while_a_node_catches_up() {
         await_status(node, "regions_home", "eu");
         await_status(node, "decisions_primary", "n1");
     }
-    assert_eq!(torn_reads_after_a_pause(writer, late), []);
+    assert_eq!(torn_reads_after_a_pause(writer, late, "key:", 320), []);
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use netdb_resp::Value;
 
+use crate::support::catching_up::torn_reads_after_a_pause;
 use crate::support::client::{Fields, fields, text};
 use crate::support::reshard::{
     Load, addresses, await_death, await_settled, lost, owners, settled_cluster,
@@ -21,6 +22,27 @@ fn keys_of(value: Value) -> Vec<String> {
         panic!("{value:?}");
     };
     keys.iter().map(text).collect()
+}
+
+/// A node without a copy once forwarded a read for each key, and an `MSET` came between them.
+#[test]
+fn an_mget_under_one_tag_sees_no_part_of_an_mset_through_a_node_without_a_copy() {
+    let cluster = settled_cluster(4, 3);
+    let (_, owners) = owners(&cluster.nodes[0], "{tag}");
+    let has_copy = |node: &&Node| owners.contains(&node.name);
+    let (with, without): (Vec<_>, Vec<_>) = cluster.nodes.iter().partition(has_copy);
+    let (owner, guest) = (with[0], without[0]);
+
+    owner.put("{tag}empty", "");
+    assert_eq!(
+        owner.call(&["SADD", "{tag}set", "member"]),
+        Value::Integer(1)
+    );
+    let ask = |name| guest.call(&[name, "{tag}empty", "{tag}never", "{tag}set", "{tag}empty"]);
+    let values = vec![Value::bulk(""), Value::Null, Value::Null, Value::bulk("")];
+    assert_eq!(ask("MGET"), Value::Array(values));
+    assert_eq!(ask("EXISTS"), Value::Integer(3));
+    assert_eq!(torn_reads_after_a_pause(owner, guest, "{tag}", 1_000), []);
 }
 
 #[test]

@@ -323,5 +323,5 @@ fn loses(node: &Node, key: &str) {
 fn an_mget_through_a_node_that_catches_up_sees_no_part_of_an_mset() {
     let cluster = primary_first(settled_cluster(3, 3));
     let [primary, late] = [0, 2].map(|at| &cluster.nodes[at]);
-    assert_eq!(torn_reads_after_a_pause(primary, late), []);
+    assert_eq!(torn_reads_after_a_pause(primary, late, "key:", 64), []);
 }
