@@ -233,6 +233,14 @@ impl KeyRead {
         }
     }
 
+    /// The part of a [`Reply::Each`] for the reply to the request for one key.
+    pub fn found(reply: Reply) -> Option<Bytes> {
+        match reply {
+            Reply::Value(value) => value,
+            reply => (reply == Reply::Exists(true)).then(Bytes::new),
+        }
+    }
+
     /// The reply for one key, from its part of a [`Reply::Each`].
     pub fn reply(self, found: Option<Bytes>) -> Reply {
         match self {

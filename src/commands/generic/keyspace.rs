@@ -38,7 +38,7 @@ const DEL: Spec = OF_KEYS.access(&[DELETE]).run_in_batch(|context, args| {
     context.counted(keys.map(delete))
 });
 const EXISTS: Spec = OF_KEYS.access(&[INSPECT]).run_in_batch(|context, args| {
-    context.at_one_time("EXISTS", args.take_from(1), KeyRead::Exists, |replies| {
+    context.at_one_time(args.take_from(1), KeyRead::Exists, |replies| {
         count_yes(&replies)
     })
 });

@@ -67,7 +67,7 @@ pub(super) const COMMANDS: &[Spec] = &[
 ];
 
 fn mget(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
-    context.at_one_time("MGET", args.take_from(1), KeyRead::Find, |replies| {
+    context.at_one_time(args.take_from(1), KeyRead::Find, |replies| {
         Value::Array(replies.into_iter().map(found).map(value_or_null).collect())
     })
 }

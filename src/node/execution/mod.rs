@@ -176,11 +176,8 @@ impl<'a> Executor<'a> {
         task.consistency.read = ConsistencyLevel::One;
         let (mut values, mut bytes) = (Vec::with_capacity(keys.len()), 0);
         for key in keys {
-            let value = match self.submit(task, read.of(key))? {
-                Some(Reply::Value(value)) => value,
-                Some(Reply::Exists(exists)) => exists.then(Bytes::new),
-                _ => return Err(RequestError::Interrupted),
-            };
+            let reply = self.submit(task, read.of(key))?;
+            let value = KeyRead::found(reply.ok_or(RequestError::Interrupted)?);
             bytes += value.as_ref().map_or(0, Bytes::len);
             values.push(value);
             if bytes >= VALUE_BYTES_MAX {

@@ -4,8 +4,7 @@
 //! The reads run in time slices like any command of many parts. If a script has taken effect in
 //! between, they run once more without a pause, while scripts wait. That is short, because the first
 //! run has brought the rows into memory. A node that is catching up passes single reads to other owners,
-//! so there the primary reads the keys again. With regions the primary may be far, and the reads wait
-//! until the node has caught up.
+//! so there another owner reads all keys again.
 //!
 //! A node without a copy sends all reads to an owner in one request. Writes that other nodes must handle
 //! at one moment travel as a bundle.
@@ -17,32 +16,31 @@ use bytes::Bytes;
 use netdb_core::machine::Instant;
 use netdb_core::placement::PartitionId;
 use netdb_node::request::{
-    ConsistencyLevel, ELEMENTS_MAX, KEYS_BYTES_MAX, KeyRead, Reply, Request, RequestError,
+    ConsistencyLevel, ELEMENTS_MAX, KEYS_BYTES_MAX, KeyRead, Reply, Request,
 };
 use netdb_resp::Value;
-use netdb_runtime::{BundleCopies, Submitted, failure};
+use netdb_runtime::{BundleCopies, Handle, failure};
 use tokio::time::sleep;
 
 use super::{BatchContext, Worker};
-use crate::answer::Answer;
 use crate::failure::Failure;
 use crate::outcome::{Outcome, Wait, succeeded};
-use crate::primary::program::{TurnAnswer, TurnProgram};
+use crate::survey::question::{MemberAnswer, MemberQuestion, answers_of};
 
-/// For so long a command waits for copies that are catching up. Then it runs key by key.
-const CATCHING_UP_MAX: Duration = Duration::from_secs(10);
+/// How often a command looks for copies that are current, which takes at least ten seconds. Then it runs
+/// key by key. A time would also count a pause of this process.
+const LOOKS_MAX: usize = 500;
 
 /// Most keys that an owner reads for another node at one moment. They keep its shard for some milliseconds.
 const FORWARDED_KEYS_MAX: usize = 16_384;
 
 /// The pause between two looks at copies that are catching up.
-const LOOK_AGAIN: Duration = Duration::from_millis(5);
+const LOOK_AGAIN: Duration = Duration::from_millis(20);
 
 impl BatchContext<'_, '_> {
-    /// Reads each key of the command `name`, and converts the replies with `join`.
+    /// Reads each key of a command, and converts the replies with `join`.
     pub fn at_one_time(
         &self,
-        name: &'static str,
         keys: Vec<Bytes>,
         of_each: KeyRead,
         join: fn(Vec<Reply>) -> Value,
@@ -61,18 +59,20 @@ impl BatchContext<'_, '_> {
             }
             return self.joined(keys.into_iter().map(read), join);
         }
-        let (mark, kept) = (node.commits().mark(), keys.clone());
+        let mark = node.commits().mark();
+        let stored = Vec::from_iter(keys.iter().map(|key| self.0.stored_key(key.clone())));
         let has_regions = node.operator().has_regions() && self.reads_one_copy();
-        let partitions = has_regions.then(|| self.partitions_of(&keys));
-        let copies = (partitions.as_ref()).map(|ids| BundleCopies::of(node.requests(), ids));
-        let is_split = || copies.is_some_and(|copies| !copies.are_whole());
+        let copies = has_regions.then(|| BundleCopies::of_keys(node.requests(), &stored));
+        let is_split = || copies.as_ref().is_some_and(|copies| !copies.are_whole());
         let first = self.joined(keys.into_iter().map(read), join)?;
         match &first {
             Outcome::Known(Ok(_)) if is_split() => {}
             Outcome::Known(_) if !node.commits().has_committed_since(mark) => return Ok(first),
             Outcome::Known(Ok(_)) => {
-                let reads = kept.iter().cloned().map(read);
-                let replies = self.release().worker().read_here(reads, arrived);
+                self.release();
+                let replies =
+                    node.requests()
+                        .read_at_once(&stored, of_each, self.0.consistency(), arrived);
                 if let Some(replies) = replies.filter(|_| !is_split()) {
                     return Ok(Outcome::Known(Ok(join(replies).into())));
                 }
@@ -80,35 +80,16 @@ impl BatchContext<'_, '_> {
             Outcome::Later(_, Wait::Replies) if !self.reads_one_copy() => return Ok(first),
             _ => {}
         }
-        let worker = self.0.worker();
-        if let Some(partitions) = partitions {
-            let work = async move {
-                let first = first.settled().await?;
-                let reads = Vec::from_iter(kept.into_iter().map(read));
-                let whole = worker.read_whole(&partitions, reads, arrived, join).await?;
-                Ok(whole.unwrap_or(first))
-            };
-            return Ok(Outcome::Later(Box::pin(work), Wait::Steps));
-        }
-        let on_primary = self.on_primary(name, &kept);
+        // A transaction that runs in steps holds up the commits for which the copies may wait.
+        let may_wait = !self.0.session.transaction.is_running();
+        let node = node.clone();
         let work = async move {
             let first = first.settled().await?;
-            if !worker.node.commits().has_committed_since(mark) {
+            if !has_regions && !node.commits().has_committed_since(mark) {
                 return Ok(first);
             }
-            if let Some(replies) = worker.read_here(kept.into_iter().map(read), arrived) {
-                return Ok(join(replies).into());
-            }
-            let Some(on_primary) = on_primary else {
-                return Ok(first);
-            };
-            match on_primary.await {
-                Ok(TurnAnswer::Replies(mut replies, _)) => {
-                    Answer::received(replies.pop().unwrap_or_default())
-                }
-                // Without a majority no read fails, and keys of different groups have no common moment.
-                _ => Ok(first),
-            }
+            let whole = read_whole(&node, &stored, of_each, arrived, may_wait).await;
+            Ok(whole.map_or(first, |replies| join(replies).into()))
         };
         Ok(Outcome::Later(Box::pin(work), Wait::Steps))
     }
@@ -138,23 +119,6 @@ impl BatchContext<'_, '_> {
         })
     }
 
-    /// The run of a command on the primary, which begins when it is awaited. None where that could hold
-    /// up the commits on this node, and for a client that asks several copies.
-    fn on_primary(
-        &self,
-        name: &'static str,
-        keys: &[Bytes],
-    ) -> Option<impl Future<Output = Result<TurnAnswer, RequestError>> + use<>> {
-        let context = self.0;
-        if context.session.transaction.is_running() || !self.reads_one_copy() {
-            return None;
-        }
-        let words = [Bytes::from(name)].into_iter().chain(keys.iter().cloned());
-        let stored = keys.iter().map(|key| context.stored_key(key.clone()));
-        let program = TurnProgram::of(context, vec![words.collect()], false);
-        Some(program.run(context, stored.collect(), false))
-    }
-
     /// Writes several keys without reading them, and converts the replies with `join`. With regions,
     /// where a decision could take a far round trip, the writes form a bundle.
     pub fn write_at_one_time(
@@ -173,16 +137,19 @@ impl BatchContext<'_, '_> {
         }
         let (arrived, worker) = (self.arrival(), self.release().worker());
         let written = self.partitions_of(writes.iter().filter_map(Request::key));
-        let mut partitions = written.clone();
-        partitions.retain(|id| node.requests().owns(*id));
+        let are_current = move |node: &Handle, written: &[PartitionId]| {
+            let owned = written.iter().filter(|id| node.requests().owns(**id));
+            BundleCopies::of(node.requests(), owned.copied().collect()).are_current(arrived)
+        };
         // A write whose copy is not current would be held or passed on, and then run by itself.
-        if BundleCopies::of(node.requests(), &partitions).are_current(arrived) {
+        if are_current(node, &written) {
             return Ok(worker.bundle(writes, &written, arrived, join));
         }
         let work = async move {
-            let began = tokio::time::Instant::now();
-            let copies = BundleCopies::of(worker.node.requests(), &partitions);
-            while !copies.are_current(arrived) && began.elapsed() < CATCHING_UP_MAX {
+            for _ in 0..LOOKS_MAX {
+                if are_current(&worker.node, &written) {
+                    break;
+                }
                 sleep(LOOK_AGAIN).await;
             }
             worker
@@ -222,49 +189,38 @@ fn fit_a_bundle(bytes: impl ExactSizeIterator<Item = usize>) -> bool {
     bytes.len() <= ELEMENTS_MAX && bytes.sum::<usize>() <= KEYS_BYTES_MAX
 }
 
-impl Worker {
-    /// The replies of this node's copies at one moment; none if a read needs another node.
-    fn read_here(
-        &self,
-        reads: impl Iterator<Item = Request>,
-        arrived: Instant,
-    ) -> Option<Vec<Reply>> {
-        self.node.requests().bundle(&[], arrived, |batch| {
-            let here = |read| match self.begin_part_in(batch, read) {
-                Submitted::Ready(Reply::Failed(_)) => None,
-                Submitted::Ready(reply) => Some(reply),
-                Submitted::Waiting(_) | Submitted::Deferred(_) => None,
-            };
-            reads.map(here).collect()
-        })
-    }
-
-    /// Reads as a bundle, at a moment when the copies are current and show no other bundle in part.
-    /// None if the copies do not catch up.
-    async fn read_whole(
-        &self,
-        partitions: &[PartitionId],
-        reads: Vec<Request>,
-        arrived: Instant,
-        join: fn(Vec<Reply>) -> Value,
-    ) -> Result<Option<Answer>, Failure> {
-        let copies = BundleCopies::of(self.node.requests(), partitions);
-        let began = tokio::time::Instant::now();
-        while began.elapsed() < CATCHING_UP_MAX && copies.can_catch_up() {
-            if copies.are_current(arrived) {
-                copies.complete().await;
-                let copies = BundleCopies::of(self.node.requests(), partitions);
-                let bundle = self.clone().bundle(reads.clone(), &[], arrived, join);
-                let answer = bundle.settled().await?;
-                if copies.are_whole() {
-                    return Ok(Some(answer));
-                }
-            }
-            sleep(LOOK_AGAIN).await;
+/// Reads stored keys at one moment, here or on another owner. None if no owner of all the keys can do that.
+async fn read_whole(
+    node: &Handle,
+    keys: &[Bytes],
+    read: KeyRead,
+    arrived: Instant,
+    may_wait: bool,
+) -> Option<Vec<Reply>> {
+    let copies = BundleCopies::of_keys(node.requests(), keys);
+    let question = MemberQuestion::Read(keys.to_vec(), read);
+    for _ in 0..LOOKS_MAX {
+        if let Some(replies) = copies.read(keys, read, arrived).await {
+            return Some(replies);
         }
-        Ok(None)
+        for owner in copies.other_owners()? {
+            let Some(survey) = question.send_to(node, owner) else {
+                continue;
+            };
+            // An error says that the values are too long for one answer.
+            if let Some(MemberAnswer::Values(values)) =
+                answers_of(&survey.result().await).ok()?.pop()
+            {
+                return Some(values.into_iter().map(|found| read.reply(found)).collect());
+            }
+        }
+        (may_wait && copies.can_catch_up()).then_some(())?;
+        sleep(LOOK_AGAIN).await;
     }
+    None
+}
 
+impl Worker {
     fn bundle(
         self,
         requests: Vec<Request>,

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use netdb_core::clock::NodeId;
 use netdb_core::codec;
 use netdb_core::object::{Namespace, VALUE_BYTES_MAX};
+use netdb_node::request::KeyRead;
 use netdb_runtime::{GroupReport, Handle, Survey, SurveyResult};
 use serde::{Deserialize, Serialize};
 
@@ -64,6 +65,8 @@ pub enum MemberQuestion {
     Sentinel(Bytes, Option<IpAddr>),
     /// How the commands on the member have used a key of a client in this namespace.
     KeyUse(Namespace, Bytes),
+    /// Reads stored keys at one moment, if the member's copies are current.
+    Read(Vec<Bytes>, KeyRead),
 }
 
 /// The answer of one server.
@@ -93,6 +96,8 @@ pub enum MemberAnswer {
     Refusals(Vec<AclLogEntry>),
     /// The uses of one key.
     KeyUse(KeyUse),
+    /// What was [found](KeyRead::found) of each key.
+    Values(Vec<Option<Bytes>>),
 }
 
 impl MemberQuestion {
@@ -117,6 +122,7 @@ impl MemberQuestion {
                 | Self::Subscriptions
                 | Self::Load(_)
                 | Self::Refusals
+                | Self::Read(..)
         )
     }
 }

@@ -4,9 +4,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use netdb_core::codec;
-use netdb_runtime::{Handle, SurveyReturn, own_task};
+use netdb_node::request::{KeyRead, Reply};
+use netdb_runtime::{BundleCopies, Handle, SurveyReturn, own_task};
 
-use super::question::{MemberAnswer, MemberQuestion};
+use super::question::{MemberAnswer, MemberQuestion, SURVEY_BYTES_MAX};
 use crate::access::adopt_change;
 use crate::client_record::listed_line;
 use crate::failure::Failure;
@@ -40,11 +41,25 @@ pub(crate) fn respond(
                 "ERR the user is changed, but the member {} cannot read the change: {error}",
                 node.profile().name
             ))
+        } else if let MemberQuestion::Read(keys, read) = &question {
+            read_keys(&node, keys, *read).await
         } else {
             answer(&node, &shared, &question)
         };
         back.send(answer.encode());
     }));
+}
+
+/// The values of stored keys at one moment, or `Done` if this node cannot read them so now.
+async fn read_keys(node: &Handle, keys: &[Bytes], read: KeyRead) -> MemberAnswer {
+    let copies = BundleCopies::of_keys(node.requests(), keys);
+    match copies.read(keys, read, node.requests().now()).await {
+        Some(replies) if replies.iter().map(Reply::bytes).sum::<usize>() > SURVEY_BYTES_MAX => {
+            MemberAnswer::Failed("ERR the values are too long for one answer".to_owned())
+        }
+        Some(replies) => MemberAnswer::Values(replies.into_iter().map(KeyRead::found).collect()),
+        None => MemberAnswer::Done,
+    }
 }
 
 /// The answer of this node.
@@ -98,7 +113,7 @@ pub(super) fn answer(
             MemberAnswer::Count(shared.clients.get(*client).is_some().into())
         }
         MemberQuestion::Groups => MemberAnswer::Groups(node.operator().decisions().reports()),
-        MemberQuestion::Users => MemberAnswer::Done,
+        MemberQuestion::Users | MemberQuestion::Read(..) => MemberAnswer::Done,
         MemberQuestion::Refusals => MemberAnswer::Refusals(shared.access.log().entries()),
         MemberQuestion::ForgetRefusals => {
             shared.access.log().clear();
