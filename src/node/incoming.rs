@@ -309,17 +309,28 @@ impl IncomingRows {
                 id,
                 durability,
             };
+            // Decisions may have seen a deletion that a delta has brought earlier, or that has reached
+            // a far primary.
+            let is_first = applied == Some(Applied::New) && view.decides_nearby(partition);
+            let review = if is_first {
+                review
+            } else {
+                review.without_rest()
+            };
             let mut overlap = Overlap::new(push, review, writer);
-            let is_judged = match arrival {
-                None => is_drafting && Overlap::may_concern(overlap.push()),
-                Some((_, PushArrival::Overlapping(row)))
-                    if Overlap::may_concern(overlap.push()) =>
-                {
+            let Some(copy) = shard.partitions.get(&partition) else {
+                return;
+            };
+            let mut is_judged = match arrival {
+                None => is_drafting && overlap.may_concern(),
+                Some((_, PushArrival::Overlapping(row))) if overlap.may_concern() => {
                     overlap.meet(&view, &row.versions, wall_ms);
+                    overlap.meet_value(copy, wall_ms);
                     true
                 }
                 Some(_) => false,
             };
+            is_judged |= overlap.meet_rest(&view, copy).is_ok() && !overlap.losers().is_empty();
             if !is_judged || !is_drafting && overlap.losers().is_empty() {
                 shard.quorums.confirm_push(call, overlap, is_behind);
             } else if view.decides_nearby(partition) {

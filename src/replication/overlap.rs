@@ -10,7 +10,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use netdb_core::clock::{Dot, NodeId, VersionVector};
 use netdb_core::consistency::Durability;
-use netdb_core::object::{CollectionKind, Name, Version, VersionKind, Versions};
+use netdb_core::object::{CollectionKind, Name, Version, VersionKind, Versions, shared_key_of};
 use netdb_store::exchange::Push;
 use netdb_store::{Partition, StoreError};
 use serde::{Deserialize, Serialize};
@@ -37,6 +37,19 @@ pub enum Review {
     /// A `Write` that a failed owner may have made too, before this time in milliseconds since the Unix
     /// epoch. Every owner remembers it as a [`RepeatedWrite`].
     Repeat(u64),
+    /// The last push of a `Deletion`. It also removes the elements that decisions have added meanwhile,
+    /// because such a decision may depend on the deleted ones.
+    DeletionEnd,
+}
+
+impl Review {
+    /// The review of a push that decisions may have overtaken, whose elements must then stay.
+    pub fn without_rest(self) -> Self {
+        match self {
+            Self::DeletionEnd => Self::Deletion,
+            other => other,
+        }
+    }
 }
 
 /// The second run of a forwarded write, by which owners recognise the first run (PROTOCOL R61).
@@ -59,6 +72,8 @@ pub struct Overlap {
     review: Review,
     was_there: Option<bool>,
     losers: VersionVector,
+    /// The time of the latest version that loses to a deletion, in milliseconds since the Unix epoch.
+    latest_ms: u64,
     writer: Option<WaitingWriter>,
 }
 
@@ -74,9 +89,11 @@ pub struct WaitingWriter {
 }
 
 impl Overlap {
-    /// Whether a push needs a referee: it sets or deletes a value, a field or a member, or gives a
-    /// counter a new expiry time. Other writes merge by rules of their own, or never share a row.
-    pub fn may_concern(push: &Push) -> bool {
+    /// Whether the write needs a referee: it sets or deletes a value, a field or a member, deletes a
+    /// key, or gives a counter a new expiry time. Other writes merge by rules of their own, or never
+    /// share a row.
+    pub fn may_concern(&self) -> bool {
+        let push = &*self.push;
         let is_plain = |(dot, version): (_, &Version)| dot == push.dot && version.part.is_none();
         let kinds = [
             CollectionKind::Hash,
@@ -86,7 +103,10 @@ impl Overlap {
         let has_name = match Name::of(&push.key) {
             Name::Value => true,
             Name::End | Name::Page | Name::Collection(_) => false,
-            Name::Element { .. } => kinds.iter().any(|kind| kind.is_of(&push.key)),
+            Name::Element { .. } => {
+                kinds.iter().any(|kind| kind.is_of(&push.key))
+                    || self.deleted_collection().is_some()
+            }
         };
         has_name
             && (push.versions.iter().all(is_plain)
@@ -100,6 +120,7 @@ impl Overlap {
             review,
             was_there: None,
             losers: VersionVector::new(),
+            latest_ms: 0,
             writer: Some(writer),
         }
     }
@@ -112,7 +133,8 @@ impl Overlap {
     /// Whether the row had a value before the write; none unless an overlap hid that from the
     /// writer.
     pub fn was_there(&self) -> Option<bool> {
-        self.was_there
+        let deletes_losers = self.emptied_collection().is_some() && !self.losers.is_empty();
+        deletes_losers.then_some(true).or(self.was_there)
     }
 
     /// The versions that a decision must remove before the write is confirmed.
@@ -122,7 +144,18 @@ impl Overlap {
 
     /// The collection that the write belongs to, if the write is part of the deletion of that key.
     fn deleted_collection(&self) -> Option<&[u8]> {
-        Name::collection_of(&self.push.key).filter(|_| self.review == Review::Deletion)
+        let is_deletion = matches!(self.review, Review::Deletion | Review::DeletionEnd);
+        Name::collection_of(&self.push.key).filter(|_| is_deletion)
+    }
+
+    /// The collection that is empty for the writer after this write.
+    pub fn emptied_collection(&self) -> Option<&[u8]> {
+        (self.deleted_collection()).filter(|_| self.review == Review::DeletionEnd)
+    }
+
+    fn delete(&mut self, dot: Dot, version: &Version) {
+        self.losers.add(dot);
+        self.latest_ms = self.latest_ms.max(version.hlc.wall_ms());
     }
 
     /// Removes the losing versions from a copy or draft, and returns the pushes of those removals.
@@ -139,14 +172,23 @@ impl Overlap {
         // A deletion that is ordered after one element of another command must also remove that
         // command's other elements.
         if let Some(collection) = self.deleted_collection() {
-            rows = copy.row_names(collection, Some(collection), ELEMENTS_MAX)?;
-            for row in &rows {
-                for dot in copy.versions(row)?.dots() {
-                    // The writer's own later writes may be here already, and must stay.
-                    if dot.actor != self.push.dot.actor && !is_of_far_member(view, dot) {
+            let all = copy.row_names(collection, Some(collection), ELEMENTS_MAX)?;
+            rows.clear();
+            for row in all {
+                let versions = copy.versions(&row)?;
+                if versions.claims().next().is_some() {
+                    continue;
+                }
+                for (dot, version) in versions.iter() {
+                    // Later writes may be here already, and must stay: the writer's own, and those
+                    // that were acknowledged while this referee stood still.
+                    let is_later =
+                        dot.actor == self.push.dot.actor || version.hlc.wall_ms() > self.latest_ms;
+                    if !is_later && !is_of_far_member(view, dot) {
                         self.losers.add(dot);
                     }
                 }
+                rows.push(row);
             }
         }
         let mut removals = Vec::new();
@@ -167,7 +209,7 @@ impl Overlap {
 
     /// The message that confirms the write.
     pub fn confirmation(&self, id: u64) -> PeerMessage {
-        PeerMessage::Pushed(self.question(id), self.was_there)
+        PeerMessage::Pushed(self.question(id), self.was_there())
     }
 
     /// The writer, until it is confirmed.
@@ -182,7 +224,7 @@ impl Overlap {
 
     /// The row had these versions when the push came, and some of its writes overlap with the push.
     pub fn meet(&mut self, view: &View, versions: &Versions, wall_ms: u64) {
-        let push = &*self.push;
+        let push = Arc::clone(&self.push);
         let own = push.versions.get(push.dot);
         let shown =
             || (versions.unclaimed()).filter(|(dot, of)| *dot != push.dot && !of.expired(wall_ms));
@@ -192,8 +234,11 @@ impl Overlap {
                 .any(|(dot, _)| !push.context.contains(dot))
                 .then_some(true),
         };
-        // A row that a pop has claimed is left to the settling of that claim.
-        if versions.claims().next().is_some() {
+        // A row that a pop has claimed is left to the settling of that claim. The rows of a stream
+        // depend on each other, so only the end of a deletion removes any.
+        let is_in_stream =
+            CollectionKind::Stream.is_of(&push.key) && self.review != Review::DeletionEnd;
+        if versions.claims().next().is_some() || is_in_stream {
             return;
         }
         let (is_rewrite, is_value) = (
@@ -219,7 +264,7 @@ impl Overlap {
             // The dot of the write that is ordered first.
             let first = if is_rewrite { push.dot } else { dot };
             match own {
-                None if takes_all => self.losers.add(dot),
+                None if takes_all => self.delete(dot, version),
                 Some(_) if is_rewrite && is_sum => {}
                 // Of a plain write and a decision, the first one loses. Deleted elements are exempt:
                 // a new value of a key must not remove only some of the fields that a script has set.
@@ -237,7 +282,9 @@ impl Overlap {
                     let end = |version: &Version| version.expire_at_ms.unwrap_or(u64::MAX);
                     // Two referees must not remove one value each, so the hidden value normally
                     // stays. A bundle has no rewrites, and its keys may arrive in different orders.
-                    if may_be_rewrite && shown_dot == first && !shown.hlc.is_of_bundle() {
+                    // The first writer of an element has counted it, so the other's value must stay.
+                    let needs_order = may_be_rewrite || !is_value && shown.value != hidden.value;
+                    if needs_order && shown_dot == first && !shown.hlc.is_of_bundle() {
                         self.losers.add(shown_dot);
                     } else if end(shown) < end(hidden) {
                         // When the shown value expires, the hidden value must not become visible.
@@ -249,15 +296,63 @@ impl Overlap {
         }
     }
 
-    /// Compares the write with a write of a decision, if that is of the same row and overlaps with
-    /// it.
-    pub fn meet_decided(&mut self, view: &View, decided: &Push, wall_ms: u64) {
-        let push = &self.push;
-        if (decided.partition, &decided.key) == (push.partition, &push.key)
+    /// Keeps the writer's count if the element is gone because its key has got a value. Redis would
+    /// refuse the write after that, so the write counts as the earlier one.
+    pub fn meet_value(&mut self, copy: &Partition, wall_ms: u64) {
+        let row = &self.push.key;
+        let has_value = || matches!(copy.value_of(&shared_key_of(row), wall_ms), Ok(Some(_)));
+        if self.was_there == Some(false) && Name::collection_of(row).is_some() && has_value() {
+            self.was_there = None;
+        }
+    }
+
+    /// Compares the end of a deletion with the elements that a copy has left after it.
+    pub fn meet_rest(&mut self, view: &View, copy: &Partition) -> Result<(), StoreError> {
+        let Some(collection) = self.emptied_collection() else {
+            return Ok(());
+        };
+        if let Name::Collection(kind) = Name::of(collection)
+            && copy.elements(kind, &shared_key_of(&self.push.key))?.rows > 0
+        {
+            for row in copy.row_names(collection, Some(collection), ELEMENTS_MAX)? {
+                self.meet_element(view, &copy.versions(&row)?);
+            }
+        }
+        Ok(())
+    }
+
+    /// Another element of the emptied collection has these versions. Those of plain writes depend on
+    /// nothing, so they count as later than the deletion.
+    fn meet_element(&mut self, view: &View, versions: &Versions) {
+        let is_claimed = versions.claims().next().is_some();
+        for (dot, version) in versions.iter().filter(|_| !is_claimed) {
+            if view.may_be_group(dot.actor.node) {
+                self.delete(dot, version);
+            }
+        }
+    }
+
+    /// Compares the write with the writes of decisions that the copy lacked when the write came.
+    /// `last_of` finds the last of them in a row, and `all` has at least that one for each row.
+    pub fn meet_decided<'a>(
+        &mut self,
+        view: &View,
+        last_of: impl FnOnce(&Bytes) -> Option<&'a Push>,
+        all: impl Iterator<Item = &'a Push>,
+        wall_ms: u64,
+    ) {
+        let push = Arc::clone(&self.push);
+        if let Some(decided) = last_of(&push.key)
             && !push.context.contains(decided.dot)
             && !decided.context.contains(push.dot)
         {
             self.meet(view, &decided.versions, wall_ms);
+        }
+        if self.emptied_collection().is_some() {
+            let collection = Name::collection_of(&push.key);
+            let is_other =
+                |of: &&Push| of.key != push.key && Name::collection_of(&of.key) == collection;
+            (all.filter(is_other)).for_each(|decided| self.meet_element(view, &decided.versions));
         }
     }
 }

@@ -12,7 +12,9 @@ use netdb_store::InjectedFault;
 
 use crate::canaries::{FAILOVER_MS, Played, notices, play, quiet, sharded, with};
 use crate::clients::ledger::LedgerUse;
-use crate::clients::pool::Command::{self, Del, Get, Incr, Push, Set};
+use crate::clients::pool::Command::{
+    self, Del, Get, GetField, Incr, Length, Push, PushIfExists, Set, SetField,
+};
 use crate::clients::pool::IGNORED;
 use crate::plan::{Disk, Fault, Profile};
 use crate::search::is_seen;
@@ -282,6 +284,39 @@ fn a_deletion_must_take_what_a_decision_beside_it_has_left() {
             world.send_to_pool(0, &[(primary, Incr), (node, Del)]);
             world.pass(300)?;
             world.command(node, Get)?;
+        }
+        Ok(())
+    });
+}
+
+#[test]
+fn a_deletion_must_take_the_items_that_a_decision_beside_it_has_added() {
+    let profiles = with(InjectedFault::LeaveOverlaps, quiet());
+    notices(INVARIANT, profiles, |world| {
+        let [primary, node, other] = world.warm_up()?;
+        world.command(node, Del)?;
+        for beside in [PushIfExists, Del] {
+            for second in [primary, other] {
+                world.command(node, Push)?;
+                world.send_to_pool(0, &[(second, beside), (node, Del)]);
+                world.pass(300)?;
+                world.command(node, Length)?;
+            }
+        }
+        Ok(())
+    });
+}
+
+#[test]
+fn the_value_of_a_new_field_must_not_be_that_of_the_writer_who_counted_it() {
+    let profiles = with(InjectedFault::LeaveOverlaps, quiet());
+    notices(INVARIANT, profiles, |world| {
+        let [primary, node, other] = world.warm_up()?;
+        for (first, second) in [(primary, node), (primary, other), (node, other)].repeat(5) {
+            world.command(node, Del)?;
+            world.send_to_pool(0, &[(second, SetField(1)), (first, SetField(2))]);
+            world.pass(300)?;
+            world.command(node, GetField)?;
         }
         Ok(())
     });

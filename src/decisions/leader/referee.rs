@@ -58,14 +58,14 @@ impl Leadership {
             return;
         }
         let rows = BTreeSet::<Bytes>::from_iter(overlaps.iter().map(|of| of.push().key.clone()));
+        let has_deletion = overlaps.iter().any(|of| of.emptied_collection().is_some());
         let pending = super::pending(raft, self.open.as_ref());
-        let pending = pending.filter(|push| rows.contains(&push.key));
+        let pending = pending.filter(|push| has_deletion || rows.contains(&push.key));
         // A push has the whole row, so the last one stands for those before it.
         let last = BTreeMap::from_iter(pending.map(|push| (&push.key, push)));
         for overlap in &mut overlaps {
-            if let Some(decided) = last.get(&overlap.push().key) {
-                overlap.meet_decided(context.view, decided, context.now.wall_ms);
-            }
+            let (last_of, all) = (|row: &Bytes| last.get(row).copied(), last.values().copied());
+            overlap.meet_decided(context.view, last_of, all, context.now.wall_ms);
         }
         for overlap in overlaps {
             if overlap.losers().is_empty() || context.breaks(InjectedFault::LeaveOverlaps) {

@@ -363,9 +363,14 @@ impl Copies {
             // Waiting overlaps are compared with these writes now, because the primary later
             // compares them only with unapplied decisions.
             for overlap in &mut shard.overlaps {
-                if let Some(last) = pushes.iter().rfind(|push| push.key == overlap.push().key) {
-                    overlap.meet_decided(&self.current_view(), last, call.now().wall_ms);
-                }
+                let all = pushes.iter().copied();
+                let last_of = |row: &Bytes| all.clone().rfind(|push| push.key == row);
+                overlap.meet_decided(
+                    &self.current_view(),
+                    last_of,
+                    all.clone(),
+                    call.now().wall_ms,
+                );
             }
             self.note_arrived(call, shard, id);
         }

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use netdb_core::clock::Dot;
-use netdb_core::object::value_row;
+use netdb_core::object::{end_row, value_row};
 use netdb_replication::{Call, Reply, RequestError};
 use netdb_store::engine::long_bytes;
 use netdb_store::exchange::{NameRange, Push};
@@ -10,6 +10,7 @@ use netdb_store::{KnownRow, Partition, Place, StoreError, Write};
 
 use super::Executor;
 use crate::collections::clear::{Writes, beside_value};
+use crate::collections::cut::StreamCut;
 use crate::collections::evicting::{KeyRemoval, ends_at_ms, has_claims};
 use crate::shard::task::{Outcome, Task};
 
@@ -30,6 +31,12 @@ impl Executor<'_> {
             task.call.now().wall_ms,
             self.policy.may_cut,
         )?;
+        if let Some(writes) = &beside {
+            let cuts = writes
+                .get(&end_row(&key))
+                .is_some_and(|end| *end != Write::Delete);
+            task.leaves_rows = cuts || StreamCut::of(self.copy, &key)?.is_some();
+        }
         let row = value_row(key);
 
         let Some(mut writes) = beside.or_else(|| self.waits.is_none().then(Writes::new)) else {

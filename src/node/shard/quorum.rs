@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use netdb_core::clock::{DotSet, NodeId};
 use netdb_core::machine::{Instant, Now};
-use netdb_core::object::Object;
+use netdb_core::object::{Name, Object};
 use netdb_core::placement::{PartitionId, SYSTEM};
 use netdb_replication::{
     Call, Confirmed, ConsistencyLevel, Durability, Effect, Overlap, PeerMessage, QuestionId,
@@ -510,15 +510,28 @@ impl Quorums {
         let deletions = all
             .filter(|(at, push)| counted(*at, push) == Counted::Deletion)
             .count();
+        let clears_key = match &done {
+            Reply::Stored(_) | Reply::Changed(_) => review == Review::Write,
+            _ => review == Review::Deletion,
+        };
+        let is_cleared = |push: &Push| {
+            clears_key && push.versions.is_empty() && Name::collection_of(&push.key).is_some()
+        };
+        let last_cleared =
+            (pushes.as_ref().iter().rposition(is_cleared)).filter(|_| !task.leaves_rows);
         let parts = Awaited::parts(count, deletions, client, done);
         for ((at, push), part_of) in pushes.into_iter().enumerate().zip(parts) {
             let counted = counted(at, &push);
+            let review = match review {
+                _ if last_cleared == Some(at) => Review::DeletionEnd,
+                _ if is_cleared(&push) => Review::Deletion,
+                review => review,
+            };
             let (id, kept) = self.spread(task, push, review);
             let mut awaits_referee = false;
             if let Some(KeptWrite::Push(push, durability, _)) = &kept
                 && review != Review::None
                 && task.is_drafting
-                && Overlap::may_concern(push)
             {
                 let (node, durability) = (view.me, *durability);
                 let writer = WaitingWriter {
@@ -526,9 +539,10 @@ impl Quorums {
                     id,
                     durability,
                 };
-                self.own_overlaps
-                    .push(Overlap::new(push.clone(), review, writer));
-                awaits_referee = true;
+                let overlap =
+                    Some(Overlap::new(push.clone(), review, writer)).filter(Overlap::may_concern);
+                awaits_referee = overlap.is_some();
+                self.own_overlaps.extend(overlap);
             }
             let writing = PendingWrite {
                 counted,
@@ -712,12 +726,15 @@ impl Quorums {
             return (id, None);
         }
         let (push, group) = (Arc::new(push), group.at(task.consistency.write));
-        let kept = KeptWrite::Push(push.clone(), durability, review);
+        let first = KeptWrite::Push(push.clone(), durability, review);
         for peer in &group.pushed {
-            task.call.send(*peer, kept.message(id));
+            task.call.send(*peer, first.message(id));
         }
         task.call.push_to_each(&group.relays, &push);
-        (id, Some(kept))
+        (
+            id,
+            Some(KeptWrite::Push(push, durability, review.without_rest())),
+        )
     }
 
     /// Replies `done` once the disk has what is committed, as far as `needs` asks for that.

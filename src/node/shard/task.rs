@@ -26,6 +26,8 @@ pub(crate) struct Task<'a> {
     pub(crate) is_drafting: bool,
     /// Whether the request writes the value again that it finds.
     pub(crate) is_rewrite: bool,
+    /// Whether the request deletes a stream whose rows a cut only hides.
+    pub(crate) leaves_rows: bool,
     /// Whether other owners were asked in vain.
     pub(crate) was_forwarded: bool,
     /// Whether the request is part of a bundle of a client of this node. That client's earlier requests
@@ -56,6 +58,7 @@ impl<'a> Task<'a> {
             may_stage: false,
             is_drafting: false,
             is_rewrite: false,
+            leaves_rows: false,
             was_forwarded: false,
             may_overtake: false,
             first_run_ms: None,

@@ -39,7 +39,7 @@ const THINKING: Duration = Duration::from_micros(20);
 /// Commands that overlap for longer have met a fault, and may merge as in a failover.
 pub const OVERLAP_MAX: Duration = Duration::from_millis(150);
 
-/// The number in a key, or the presence of its one member as a zero.
+/// The number in a key or in its one field, the presence of its one member as a zero, or its length.
 type State = Option<i64>;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -57,6 +57,10 @@ pub enum Command {
     Remove,
     /// To a list, whose length is the state.
     Push,
+    PushIfExists,
+    Length,
+    SetField(i64),
+    GetField,
 }
 
 impl Command {
@@ -64,19 +68,27 @@ impl Command {
     fn in_redis(self, state: State) -> (Option<i64>, State) {
         let yes = |is_so: bool| Some(i64::from(is_so));
         match self {
-            Self::Get => (state, state),
+            Self::Get | Self::GetField => (state, state),
+            Self::Length => (Some(state.unwrap_or(0)), state),
+            Self::PushIfExists if state.is_none() => (Some(0), None),
+            Self::SetField(value) => (yes(state.is_none()), Some(value)),
             Self::Set(value) => (None, Some(value)),
             Self::SetNx(value) => (yes(state.is_none()), state.or(Some(value))),
             Self::GetSet(value) => (state, Some(value)),
             Self::Del | Self::Remove => (yes(state.is_some()), None),
-            Self::Incr | Self::Push => (Some(state.unwrap_or(0) + 1), Some(state.unwrap_or(0) + 1)),
+            Self::Incr | Self::Push | Self::PushIfExists => {
+                (Some(state.unwrap_or(0) + 1), Some(state.unwrap_or(0) + 1))
+            }
             Self::Expire | Self::IsMember => (yes(state.is_some()), state),
             Self::Add => (yes(state.is_none()), Some(0)),
         }
     }
 
     fn is_decision(self) -> bool {
-        matches!(self, Self::SetNx(_) | Self::GetSet(_) | Self::Incr)
+        matches!(
+            self,
+            Self::SetNx(_) | Self::GetSet(_) | Self::Incr | Self::PushIfExists
+        )
     }
 
     pub fn request(self, key: Bytes) -> Request {
@@ -103,6 +115,23 @@ impl Command {
                 let ask = CollectionRead::Count;
                 return Request::Ask { key, kind, ask };
             }
+            Self::Length => {
+                let (kind, ask) = (CollectionKind::List, CollectionRead::Count);
+                return Request::Ask { key, kind, ask };
+            }
+            Self::GetField => {
+                let (kind, elements) = (CollectionKind::Hash, vec![member]);
+                let ask = CollectionRead::Values { elements };
+                return Request::Ask { key, kind, ask };
+            }
+            Self::SetField(value) => {
+                let (elements, only) = (vec![(member, text(value))], PutMode::All);
+                let (kind, alter) = (
+                    CollectionKind::Hash,
+                    CollectionWrite::Put { elements, only },
+                );
+                return Request::Alter { key, kind, alter };
+            }
             Self::Add => {
                 let (elements, only) = (vec![(member, Bytes::new())], PutMode::All);
                 let alter = CollectionWrite::Put { elements, only };
@@ -113,11 +142,11 @@ impl Command {
                 let alter = CollectionWrite::Remove { elements };
                 return Request::Alter { key, kind, alter };
             }
-            Self::Push => {
+            Self::Push | Self::PushIfExists => {
                 let alter = CollectionWrite::Ordered(OrderedWrite::Push {
                     side: Side::Last,
                     items: vec![member],
-                    if_exists: false,
+                    if_exists: self == Self::PushIfExists,
                 });
                 let kind = CollectionKind::List;
                 return Request::Alter { key, kind, alter };
@@ -142,6 +171,7 @@ impl Command {
         Some(match (self, reply) {
             (_, Reply::Failed(_)) => return None,
             (_, Reply::Value(value)) => value.as_deref().map(number),
+            (_, Reply::Values(values)) => values[0].as_deref().map(number),
             (_, Reply::Stored(_)) => None,
             (_, Reply::Deleted(dot)) => Some(dot.is_some().into()),
             (Self::GetSet(_), Reply::Changed(changed)) => changed.before.as_deref().map(number),
@@ -244,19 +274,28 @@ impl World {
     }
 
     fn next_round(&mut self, client: usize) {
-        use Command::{Add, Del, Expire, Get, GetSet, Incr, IsMember, Remove, Set, SetNx};
+        use Command::{
+            Add, Del, Expire, Get, GetField, GetSet, Incr, IsMember, Length, Push, PushIfExists,
+            Remove, Set, SetField, SetNx,
+        };
         let of = &self.pool.clients[client];
         let mut nodes = self.plan.profile.nodes_in(of.region);
         nodes.retain(|node| self.takes_clients(*node) && !self.nodes[*node].leaving);
         if of.rounds_left == 0 || nodes.is_empty() {
             return;
         }
-        let (has_set, mut calls) = (of.has_set, Vec::new());
+        let (has_elements, key, mut calls) = (of.has_set, of.key, Vec::new());
         let overlaps = self.rng.random_bool(0.3);
         for _ in 0..=usize::from(overlaps) {
             let value = 1_000 * self.rng.random_range(1..1_000);
-            let commands = if has_set {
-                vec![IsMember, Add, Add, Remove, Del]
+            let commands = if has_elements {
+                // The reply of a push is the length in the copy of its node.
+                let push = if overlaps { PushIfExists } else { Push };
+                match key % 3 {
+                    0 => vec![IsMember, Add, Add, Remove, Del],
+                    1 => vec![GetField, GetField, SetField(value), SetField(value), Del],
+                    _ => vec![Length, push, push, PushIfExists, Del],
+                }
             } else {
                 vec![
                     Get,
