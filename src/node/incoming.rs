@@ -20,6 +20,24 @@ use crate::shard::Shard;
 use crate::shard::removals::ReceivedRange;
 use crate::shard::task::{Task, conclude};
 
+/// A peer's push, with the id that its confirmation must echo.
+pub(crate) struct ReceivedPush {
+    id: u64,
+    push: Arc<Push>,
+    review: Review,
+}
+
+impl ReceivedPush {
+    pub(crate) fn of(message: PeerMessage) -> Option<Self> {
+        match message {
+            PeerMessage::Push {
+                id, push, review, ..
+            } => Some(Self { id, push, review }),
+            _ => None,
+        }
+    }
+}
+
 /// Merges the rows of peers into the copies.
 pub(crate) struct IncomingRows {
     copies: Arc<Copies>,
@@ -49,28 +67,30 @@ impl IncomingRows {
         from: NodeId,
         partition: PartitionId,
         durability: Durability,
-        review: Review,
-        pushes: &mut Vec<(u64, Arc<Push>)>,
+        pushes: &mut Vec<ReceivedPush>,
     ) {
         self.relay(call, from, pushes);
-        if let Review::Repeat(before_ms) = review
-            && let Some(mut shard) = self.copies.known(partition).map(Ordered::lock)
-        {
-            (pushes.iter()).for_each(|(_, push)| shard.repeats.add_push(push, before_ms));
+        for ReceivedPush { push, review, .. } in pushes.iter() {
+            if let Review::Repeat(before_ms) = review
+                && let Some(mut shard) = self.copies.known(partition).map(Ordered::lock)
+            {
+                shard.repeats.add_push(push, *before_ms);
+            }
         }
         let has_others = |push: &Push| push.versions.dots().any(|of| of.actor != push.dot.actor);
-        if pushes.iter().any(|(_, push)| has_others(push)) {
-            for (id, push) in std::mem::take(pushes) {
+        if pushes.iter().any(|one| has_others(&one.push)) {
+            for ReceivedPush { id, push, review } in std::mem::take(pushes) {
                 let rows = EarlyRows::Push(id, Arc::unwrap_or_clone(push), durability);
                 if self.is_ahead_of_log(&rows) || self.would_tear(&rows) {
                     self.receive_rows(call, from, rows);
                 } else if let EarlyRows::Push(id, push, _) = rows {
-                    pushes.push((id, push.into()));
+                    let push = push.into();
+                    pushes.push(ReceivedPush { id, push, review });
                 }
             }
         }
         if !pushes.is_empty() {
-            self.take_pushes(call, from, partition, durability, review, pushes);
+            self.take_pushes(call, from, partition, durability, pushes);
         }
     }
 
@@ -99,14 +119,9 @@ impl IncomingRows {
         let _fetch = (self.may_split_bundle(&rows)).then(|| parts.begin_fetch(rows.partition()));
         match rows {
             EarlyRows::Push(id, push, durability) => {
-                self.take_pushes(
-                    call,
-                    from,
-                    push.partition,
-                    durability,
-                    Review::None,
-                    &mut vec![(id, push.into())],
-                );
+                let (partition, push, review) = (push.partition, push.into(), Review::None);
+                let pushes = &mut vec![ReceivedPush { id, push, review }];
+                self.take_pushes(call, from, partition, durability, pushes);
                 self.flush_pushes(call);
             }
             _ if self.copies.gate().is_closed() => {}
@@ -173,12 +188,12 @@ impl IncomingRows {
 
     /// Passes on in this region the writes that a far member has made and does not wait for (R51). Only a
     /// write that comes from its own node is passed on, so none goes round in circles.
-    fn relay(&self, call: &mut Call<'_>, from: NodeId, pushes: &[(u64, Arc<Push>)]) {
+    fn relay(&self, call: &mut Call<'_>, from: NodeId, pushes: &[ReceivedPush]) {
         let view = self.copies.current_view();
         if !view.is_far(from) {
             return;
         }
-        for (id, push) in pushes {
+        for ReceivedPush { id, push, .. } in pushes {
             if *id == UNAWAITED && push.dot.actor.node == from {
                 call.push_to_each(&view.group(push.partition).near().pushed, push);
             }
@@ -193,12 +208,11 @@ impl IncomingRows {
         from: NodeId,
         partition: PartitionId,
         durability: Durability,
-        review: Review,
-        pushes: &mut Vec<(u64, Arc<Push>)>,
+        pushes: &mut Vec<ReceivedPush>,
     ) {
         if self.copies.gate().is_closed() {
             let before = pushes.len();
-            pushes.retain(|(_, push)| {
+            pushes.retain(|ReceivedPush { push, .. }| {
                 let deletes = push.versions.unclaimed().next().is_none();
                 self.copies.gate().why_refused(deletes).is_none()
             });
@@ -225,15 +239,13 @@ impl IncomingRows {
                 };
                 referee == Some(view.me) && !view.is_far(from)
             };
-            let review = if review != Review::None && is_referee() {
-                review
-            } else {
-                Review::None
-            };
+            if pushes.iter().any(|one| one.review != Review::None) && !is_referee() {
+                (pushes.iter_mut()).for_each(|one| one.review = Review::None);
+            }
             let has_repeats = shard.repeats.has_any(partition);
             let rows = pushes.iter().take_while(|_| has_repeats);
-            let rows = Vec::from_iter(rows.map(|(_, push)| push.key.clone()));
-            self.apply_pushes(&mut shard, call, from, durability, review, pushes);
+            let rows = Vec::from_iter(rows.map(|one| one.push.key.clone()));
+            self.apply_pushes(&mut shard, call, from, durability, pushes);
             let Shard {
                 partitions,
                 repeats,
@@ -270,19 +282,17 @@ impl IncomingRows {
         call: &mut Call<'_>,
         from: NodeId,
         durability: Durability,
-        review: Review,
-        pushes: &mut Vec<(u64, Arc<Push>)>,
+        pushes: &mut Vec<ReceivedPush>,
     ) {
         let first = pushes.first();
-        let Some(here) = first.and_then(|(_, push)| shard.partitions.get_mut(&push.partition))
-        else {
+        let Some(here) = first.and_then(|one| shard.partitions.get_mut(&one.push.partition)) else {
             return;
         };
         let partition = here.id();
         let (wall_ms, mut arrivals) = (call.now().wall_ms, Vec::new());
-        let is_referee = review != Review::None;
-        for (at, (_, push)) in pushes.iter().enumerate().rev().filter(|_| is_referee) {
-            let is_repeated = || pushes[..at].iter().any(|(_, of)| of.key == push.key);
+        let reviewed = (pushes.iter().enumerate()).filter(|(_, one)| one.review != Review::None);
+        for (at, ReceivedPush { push, .. }) in reviewed.rev() {
+            let is_repeated = || pushes[..at].iter().any(|of| of.push.key == push.key);
             match here.note_arrival(push) {
                 PushArrival::Alone => {}
                 // The row is read before all these pushes, so it says nothing of a later one of its key.
@@ -290,14 +300,15 @@ impl IncomingRows {
                 arrival => arrivals.push((at, arrival)),
             }
         }
-        let writes = pushes.iter().map(|(_, push)| &**push);
+        let writes = pushes.iter().map(|one| &*one.push);
         let applied = here.staging(true, |here| here.apply_pushes(writes, wall_ms));
         let is_behind = here.is_behind();
         let view = self.copies.current_view();
-        let is_drafting =
-            is_referee && view.decides_nearby(partition) && self.inbox.is_drafting(partition);
+        let is_drafting = view.decides_nearby(partition) && self.inbox.is_drafting(partition);
         let listed = shard.overlaps.len();
-        for (at, ((id, push), applied)) in pushes.drain(..).zip(applied).enumerate() {
+        for (at, (ReceivedPush { id, push, review }, applied)) in
+            pushes.drain(..).zip(applied).enumerate()
+        {
             let arrival = arrivals.pop_if(|(of, _)| *of == at);
             // A push never gives `Arriving`: only full syncs and backups do.
             let applied = call.applied(from, partition, applied);
@@ -322,7 +333,7 @@ impl IncomingRows {
                 return;
             };
             let mut is_judged = match arrival {
-                None => is_drafting && overlap.may_concern(),
+                None => review != Review::None && is_drafting && overlap.may_concern(),
                 Some((_, PushArrival::Overlapping(row))) if overlap.may_concern() => {
                     overlap.meet(&view, &row.versions, wall_ms);
                     overlap.meet_value(copy, wall_ms);

@@ -1,5 +1,6 @@
 //! A node: its parts, and the passing of inputs and outputs between them.
 
+use std::iter::{from_fn, once};
 use std::num::NonZeroU64;
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,8 +12,8 @@ use netdb_core::placement::{Keyspace, PartitionId, SYSTEM};
 use netdb_decisions::{DecisionParams, Decisions, GroupInput, Inbox};
 use netdb_replication::{
     Call, Consistency, Durability, EarlyRows, Effect, Gate, LeaseMessage, Ordered, PeerMessage,
-    Primaries, PrimaryMessage, Rank, RecoverError, Reply, Request, Requester, Review, SyncParams,
-    View, WatermarkMessage, bundled,
+    Primaries, PrimaryMessage, Rank, RecoverError, Reply, Request, Requester, SyncParams, View,
+    WatermarkMessage, bundled,
 };
 use netdb_store::engine::Engine;
 use netdb_store::{InjectedFault, Options, StoreError};
@@ -31,7 +32,7 @@ use crate::copies::durability::FsyncBatch;
 use crate::copies::stats::DataStats;
 use crate::copies::{Copies, CopyParams};
 use crate::eviction::Eviction;
-use crate::incoming::IncomingRows;
+use crate::incoming::{IncomingRows, ReceivedPush};
 use crate::replica::LocalReplica;
 use crate::shard::removals::ReceivedRange;
 use crate::transfer::Transfers;
@@ -304,7 +305,7 @@ impl Node {
         effects: &mut Vec<Effect>,
     ) {
         let call = &mut Call::new(now, effects);
-        self.receive_each(call, from, messages);
+        self.receive_each(call, from, messages, TOGETHER_MAX);
         self.incoming.flush_pushes(call);
         // A peer that writes fast may evict before the next timeout, so the reads here are reported
         // now if they are many.
@@ -318,49 +319,39 @@ impl Node {
         call: &mut Call<'_>,
         from: NodeId,
         messages: impl IntoIterator<Item = PeerMessage>,
+        together_max: usize,
     ) {
         let mut messages = messages.into_iter().peekable();
         let mut pushes = Vec::new();
         while let Some(message) = messages.next() {
-            let PeerMessage::Push {
-                id,
-                push,
-                durability,
-                review,
-            } = message
-            else {
+            let Some(of) = pushed_to(&message) else {
                 self.receive_one(call, from, message);
                 self.pass_on_sync_events(call);
                 continue;
             };
-            let of = (push.partition, (durability, review));
+            let others = from_fn(|| messages.next_if(|next| pushed_to(next) == Some(of)));
+            let together = once(message).chain(others).take(together_max);
             pushes.clear();
-            pushes.push((id, push));
-            while pushes.len() < TOGETHER_MAX
-                && let Some(PeerMessage::Push { id, push, .. }) =
-                    messages.next_if(|next| pushed_to(next) == Some(of))
-            {
-                pushes.push((id, push));
-            }
+            pushes.extend(together.filter_map(ReceivedPush::of));
             self.cluster.heard(call, from);
-            self.incoming
-                .receive_pushes(call, from, of.0, durability, review, &mut pushes);
+            (self.incoming).receive_pushes(call, from, of.0, of.1, &mut pushes);
         }
     }
 
-    /// The pushes that follow from a bundle form bundles too: those of forwarded writes, those that
-    /// are passed on in a region, and those by which the referee ends a conflict.
+    /// The pushes of one partition are applied under one lock. The pushes that follow from a bundle form
+    /// bundles too: those of forwarded writes, those that are passed on in a region, and those by which
+    /// the referee ends a conflict.
     fn receive_bundle(&self, call: &mut Call<'_>, from: NodeId, parts: Vec<PeerMessage>) {
-        let mut effects = Vec::new();
-        let (mut forwards, mut others) = (Vec::new(), Vec::new());
-        for part in parts {
-            match part {
-                PeerMessage::Forward(forward) => forwards.push(*forward),
-                other => others.push(other),
+        let (mut forwards, mut effects, now) = (Vec::new(), Vec::new(), call.now());
+        let within = &mut Call::new(now, &mut effects);
+        let others = parts.into_iter().filter_map(|part| match part {
+            PeerMessage::Forward(forward) => {
+                forwards.push(*forward);
+                None
             }
-        }
-        let (now, within) = (call.now(), &mut Call::new(call.now(), &mut effects));
-        self.receive_each(within, from, others);
+            other => Some(other),
+        });
+        self.receive_each(within, from, others, usize::MAX);
         let writes = forwards.iter().filter(|it| it.request.is_write());
         let written = Vec::from_iter(writes.map(|it| it.request.partition(&self.keyspace())));
         self.copies
@@ -706,14 +697,11 @@ fn is_on_duty(now: Now, view: &View) -> bool {
 }
 
 /// What pushes must have in common to be applied together.
-fn pushed_to(message: &PeerMessage) -> Option<(PartitionId, (Durability, Review))> {
+fn pushed_to(message: &PeerMessage) -> Option<(PartitionId, Durability)> {
     match message {
         PeerMessage::Push {
-            push,
-            durability,
-            review,
-            ..
-        } => Some((push.partition, (*durability, *review))),
+            push, durability, ..
+        } => Some((push.partition, *durability)),
         _ => None,
     }
 }

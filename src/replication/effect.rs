@@ -98,6 +98,10 @@ pub fn bundled(effects: Vec<Effect>) -> Vec<Effect> {
                 to,
                 message: message @ (PeerMessage::Push { .. } | PeerMessage::Forward(_)),
             } => bundles.entry(to).or_default().push(message),
+            Effect::Send {
+                to,
+                message: PeerMessage::Bundle(parts),
+            } => bundles.entry(to).or_default().extend(parts),
             other => others.push(other),
         }
     }

@@ -178,7 +178,7 @@ pub enum InjectedFault {
     ReportOnlyToAsker,
     /// N92: each write of a bundle gets a timestamp of its own (R66).
     StampEachWrite,
-    /// N93: the pushes that follow from a bundle travel one by one (R66).
+    /// N93: the pushes of a request, and those that follow from a bundle, travel one by one (R66).
     SplitBundles,
     /// N94: the time for which a process has stalled counts towards the timeouts of its requests (R67).
     CountStalledTime,

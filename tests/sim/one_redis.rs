@@ -3,10 +3,12 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use netdb_core::object::{CollectionKind, Object};
 use netdb_core::placement::Phase;
 use netdb_node::replication::{
-    Call, CollectionRead, Consistency, PeerMessage, Reply, Request, WithinGroup,
+    Call, CollectionRead, CollectionWrite, Consistency, PeerMessage, PutMode, Reply, Request,
+    WithinGroup,
 };
 use netdb_store::InjectedFault;
 
@@ -317,6 +319,47 @@ fn the_value_of_a_new_field_must_not_be_that_of_the_writer_who_counted_it() {
             world.send_to_pool(0, &[(second, SetField(1)), (first, SetField(2))]);
             world.pass(300)?;
             world.command(node, GetField)?;
+        }
+        Ok(())
+    });
+}
+
+#[test]
+fn the_elements_of_one_command_must_reach_each_copy_together() {
+    const WHOLE: &str = "no_copy_shows_a_part_of_a_command";
+    let profiles = with(InjectedFault::SplitBundles, quiet());
+    notices(WHOLE, profiles, |world| {
+        let (nodes, key, kind) = (world.warm_up()?, Bytes::from("set"), CollectionKind::Set);
+        let elements = Vec::from_iter((0..100).map(|at| (at.to_string().into(), Bytes::new())));
+        let alter = CollectionWrite::Put {
+            elements,
+            only: PutMode::All,
+        };
+        let add = Request::Alter {
+            key: key.clone(),
+            kind,
+            alter,
+        };
+        // A bundle is lost as a whole, and a delta then brings all its writes.
+        world.net.leak = Some(Leak(
+            Some(nodes[2]),
+            |message| matches!(message, PeerMessage::Push { push, .. } if push.dot.n % 2 == 0),
+        ));
+        for request in [add, Del.request(key.clone())] {
+            world.with_data(nodes[1], |data, now, effects| {
+                data.submit(now, request, Consistency::default(), || IGNORED, effects);
+            });
+            for _ in 0..1_000 {
+                world.run_until(world.now + Duration::from_micros(100))?;
+                let is_whole = |node: &usize| {
+                    let (data, now) = (world.data(*node), world.now_at(*node));
+                    let (me, count) = (data.view().me, Command::IsMember.request(key.clone()));
+                    let count =
+                        (data.coordinator()).ask_owner(now, me, count, || IGNORED, &mut Vec::new());
+                    matches!(count, Some(Reply::Number(0 | 100)))
+                };
+                world.demand(WHOLE, nodes.iter().all(is_whole))?;
+            }
         }
         Ok(())
     });

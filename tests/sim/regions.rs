@@ -117,7 +117,7 @@ impl World {
         }
     }
 
-    fn demand(&self, invariant: &'static str, holds: bool) -> Played {
+    pub fn demand(&self, invariant: &'static str, holds: bool) -> Played {
         holds.then_some(()).ok_or(Failure {
             at: self.now,
             invariant,

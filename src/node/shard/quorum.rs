@@ -12,7 +12,7 @@ use netdb_core::placement::{PartitionId, SYSTEM};
 use netdb_replication::{
     Call, Confirmed, ConsistencyLevel, Durability, Effect, Overlap, PeerMessage, QuestionId,
     QuorumGoal, QuorumResult, QuorumTracker, QuorumWait, ReplicaSet, Reply, ReplyTo, RequestError,
-    Review, View, WaitingWriter, Within, WriteWait,
+    Review, View, WaitingWriter, Within, WriteWait, bundled,
 };
 use netdb_store::engine::long_bytes;
 use netdb_store::exchange::{Push, RangeDelete};
@@ -462,10 +462,27 @@ impl Quorums {
         check_room(&self.writes)
     }
 
-    /// Pushes the committed writes of a request. Replies `done` once enough replicas have all of
-    /// them. `places` has the places of the fields and members, whose pushes come last. It is
+    /// Pushes the committed writes of a request, in one message to each peer so that no copy shows a
+    /// part of them (R66). Replies `done` once enough replicas have all of them. `places` has the places of the fields and members, whose pushes come last. It is
     /// `None` if the writes are to stay as siblings of concurrent ones, without a referee.
     pub(crate) fn replicate(
+        &mut self,
+        task: &mut Task<'_>,
+        pushes: impl AsRef<[Push]> + IntoIterator<Item = Push>,
+        places: Option<&[Place]>,
+        needs: QuorumGoal,
+        done: Reply,
+    ) -> Option<Reply> {
+        let (before, are_several) = (task.call.effects().len(), pushes.as_ref().len() > 1);
+        let reply = self.push_each(task, pushes, places, needs, done);
+        if are_several && !self.leases.breaks(InjectedFault::SplitBundles) {
+            let effects = task.call.effects().split_off(before);
+            task.call.extend(bundled(effects));
+        }
+        reply
+    }
+
+    fn push_each(
         &mut self,
         task: &mut Task<'_>,
         pushes: impl AsRef<[Push]> + IntoIterator<Item = Push>,

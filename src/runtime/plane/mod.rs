@@ -6,6 +6,7 @@ mod fsync;
 mod notes;
 pub(crate) mod turn;
 
+use std::borrow::Cow;
 use std::mem;
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,6 +14,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use netdb_core::clock::NodeId;
 use netdb_core::machine::Now;
+use netdb_core::object::key_of;
 use netdb_core::placement::PartitionId;
 use netdb_node::long_traffic::LongTraffic;
 use netdb_node::replication::{PeerMessage, Reply, Request};
@@ -373,11 +375,22 @@ impl DataPlane {
     }
 }
 
-/// Whether a message reads or writes several keys at one moment.
+/// Whether a message reads or writes several keys at one moment. For the rows of one key, the lock of its
+/// shard is enough.
 fn has_several_keys(message: &PeerMessage) -> bool {
+    fn pushed_key(part: &PeerMessage) -> Option<Cow<'_, [u8]>> {
+        match part {
+            PeerMessage::Push { push, .. } => Some(key_of(&push.key)),
+            _ => None,
+        }
+    }
     match message {
         PeerMessage::Forward(forward) => matches!(forward.request, Request::Each { .. }),
-        message => matches!(message, PeerMessage::Bundle(_)),
+        PeerMessage::Bundle(parts) => {
+            let first = parts.first().and_then(pushed_key);
+            first.is_none() || parts.iter().any(|part| pushed_key(part) != first)
+        }
+        _ => false,
     }
 }
 

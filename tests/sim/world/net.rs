@@ -100,24 +100,27 @@ impl World {
     }
 
     pub fn send_message(&mut self, from: usize, to: NodeId, message: PeerMessage) {
+        let is_push = matches!(message.parts(), [PeerMessage::Push { .. }, ..]);
         let process = self.nodes[from].process.as_ref();
         let linked = process.is_some_and(|process| process.linked.contains(&to));
         let target = self.nodes.iter().position(|node| node.id == to);
         let Some(target) = target.filter(|_| linked) else {
-            if matches!(message, PeerMessage::Push { .. }) {
+            if is_push {
                 self.met.insert("push without a stream");
             }
-            self.act(from, |process, now| process.dropped(now, to, &message));
+            for part in message.parts() {
+                self.act(from, |process, now| process.dropped(now, to, part));
+            }
             return;
         };
         if let Some(Leak(node, is_lost)) = self.net.leak
             && node.is_none_or(|node| node == from || node == target)
-            && is_lost(&message)
+            && message.parts().iter().any(is_lost)
         {
             return;
         }
         let is_far = !self.plan.profile.round_trip(from, target).is_zero();
-        self.net.far_pushes += usize::from(is_far && matches!(message, PeerMessage::Push { .. }));
+        self.net.far_pushes += usize::from(is_far && is_push);
         let sender = self.nodes[from].id;
         let mut delays = self.fate(from, target);
         // A stream may break, but it delivers nothing twice and nothing to a restarted peer.
@@ -140,9 +143,7 @@ impl World {
             if !is_once && self.rng.random_bool(self.plan.profile.straggling) {
                 delay += STRAGGLING_MAX.mul_f64(self.rng.random());
             }
-            if self.net.late_pushes_to == Some(target)
-                && matches!(message, PeerMessage::Push { .. })
-            {
+            if self.net.late_pushes_to == Some(target) && is_push {
                 delay += PUSH_DELAY;
             }
             let message = message.clone();
