@@ -1,0 +1,164 @@
+#!/usr/bin/env python3
+"""Two commands that reach two nodes at the same moment must end as one of their two orders.
+
+For each type it takes every pair of the commands below, on a key that exists and on one that does not.
+It runs both orders through one connection, and then sends the pair to two nodes at once, many times.
+The two replies and the data on all nodes must be those of one order. The three differences from Redis
+in docs/reference/concurrent-writes.md are printed and counted, but do not fail the run.
+
+Then one node writes all elements of a key again and again, and no node may show a part of a write.
+Needs NETDB_BIN.
+"""
+
+import argparse
+from collections import Counter
+from contextlib import ExitStack
+from itertools import combinations_with_replacement, count, permutations, product
+
+from harness.cluster import Cluster
+from harness.processes import new_folder, run_main
+from harness.resp import Client, Refused
+
+# K is the key, L is a second key with the same tag, and V is a value that differs between the two commands.
+OF_ANY_TYPE = ["DEL K", "SET K V", "EXPIRE K 5000", "EXPIRE K 4000 NX", "PERSIST K", "RENAME K L", "COPY K L REPLACE"]
+
+# What the key has at first, and the commands.
+TYPES = {
+    "string": ("SET K old EX 9000", [
+        "SET K V EX 7000", "SET K V NX", "SET K V XX", "SET K V KEEPTTL", "SET K V GET", "GETDEL K",
+        "GETEX K EX 3000", "APPEND K V", "SETRANGE K 1 V", "SETBIT K 3 1", "MSET K V L V", "MSETNX K V L V",
+        "DEL K L"]),
+    "number": ("INCRBY K 5", ["INCR K", "INCRBYFLOAT K 0.5", "SET K 100", "GETSET K 200", "GETDEL K", "APPEND K 1"]),
+    "set": ("SADD K a b", [
+        "SADD K a", "SADD K c", "SADD K c d", "SREM K a", "SREM K c", "SREM K a b", "SMOVE K L a",
+        "SUNIONSTORE L K", "SINTERSTORE K K L"]),
+    "hash": ("HSET K a 1 b 2", [
+        "HSET K a 10", "HSET K c V", "HSET K a V b V", "HSET K b V a V", "EVAL TOUCH 1 K V", "HSETNX K c V", "HDEL K a", "HDEL K a b", "HDEL K c",
+        "HINCRBY K a 5", "HINCRBY K c 5", "HEXPIRE K 3000 FIELDS 1 a", "HGETDEL K FIELDS 1 a"]),
+    "sorted set": ("ZADD K 1 a 2 b", [
+        "ZADD K 5 a", "ZADD K 0 c", "ZADD K 7 a 8 c", "ZADD K NX 3 c", "ZADD K XX CH 4 a", "ZADD K GT CH 6 a",
+        "ZINCRBY K 10 a", "ZREM K a", "ZREM K c", "ZPOPMIN K", "ZREMRANGEBYSCORE K 0 1", "ZREMRANGEBYRANK K 0 -1"]),
+    "list": ("RPUSH K a b", [
+        "RPUSH K V", "LPUSH K V", "RPUSHX K V", "LPOP K", "RPOP K 2", "LSET K 0 V", "LREM K 0 a", "LTRIM K 0 0",
+        "LINSERT K AFTER a V", "LMOVE K L LEFT RIGHT"]),
+    "stream": ("XADD K 1 f a", ["XADD K 2 f V", "XADD K NOMKSTREAM 3 f V", "XDEL K 1", "XTRIM K MAXLEN 0"]),
+}
+
+TOUCH = "return redis.call('EXISTS', KEYS[1]) == 1 and redis.call('HSET', KEYS[1], 'seen', ARGV[1])"
+
+READS = {
+    "none": "EXISTS K", "string": "GET K", "set": "SORT K ALPHA", "hash": "HGETALL K",
+    "zset": "ZRANGE K 0 -1 WITHSCORES", "list": "LRANGE K 0 -1", "stream": "XRANGE K - +",
+}
+
+TAGS = count()
+
+
+def words(command, tag, value=""):
+    names = {"K": f"{{{tag}}}k", "L": f"{{{tag}}}l", "V": value, "TOUCH": TOUCH}
+    return [names.get(word, word) for word in command.split()]
+
+
+def plain(reply):
+    """A reply that can be compared and counted. Of an error only the code counts."""
+    if isinstance(reply, Refused):
+        return "-" + str(reply).split()[0]
+    return tuple(map(plain, reply)) if isinstance(reply, list) else reply
+
+
+def data(client, tags):
+    """For each tag, the value of both keys and their expiry in thousands of seconds."""
+    keys = [(tag, name) for tag in tags for name in "KL"]
+    kinds = client.all(words(f"TYPE {name}", tag) for tag, name in keys)
+    expiries = client.all(words(f"TTL {name}", tag) for tag, name in keys)
+    reads = (words(READS[kind].replace(" K", f" {name}"), tag) for kind, (tag, name) in zip(kinds, keys))
+    states = []
+    for kind, value, expiry in zip(kinds, client.pipeline(reads), expiries):
+        value = sorted(zip(value[::2], value[1::2])) if kind == "hash" else value
+        states.append(None if kind == "none" else (plain(value), round(expiry / 1000)))
+    return list(zip(states[::2], states[1::2]))
+
+
+def prepared(client, before, number):
+    tags = [next(TAGS) for _ in range(number)]
+    client.all(words(before, tag) for tag in tags)
+    return tags
+
+
+def orders(client, before, pair):
+    """The replies and the data after each of the two orders."""
+    tags = prepared(client, before, 2)
+    replies = []
+    for tag, step in zip(tags, (1, -1)):
+        commands = [words(command, tag, value) for command, value in zip(pair, "xy")]
+        replies.append(plain([client.pipeline([command])[0] for command in commands[::step]][::step]))
+    return set(zip(replies, data(client, tags)))
+
+
+def overlaps(clients, before, pair, rounds):
+    """The replies to the pair, with the data that a node shows afterwards, for each route and round."""
+    routes = list(permutations(clients, 2)) * rounds
+    tags, replies = prepared(clients[0], before, len(routes)), []
+    for tag, route in zip(tags, routes):
+        sends = list(zip(route, pair, "xy"))
+        for client, command, value in sends[:: 1 if tag // len(clients) % 2 else -1]:
+            client.send(*words(command, tag, value))
+        replies.append(plain([client.read() for client in route]))
+    shown = zip(*(data(client, tags) for client in clients))
+    return [(reply, states[0] if len(set(states)) == 1 else states) for reply, states in zip(replies, shown)]
+
+
+def is_known(pair, end, right):
+    """Whether the manual names this difference from Redis."""
+    names = {command.split()[0] for command in pair}
+    has_right_data = any(end[1] == state for _, state in right)
+    is_of_reply = bool(names & {"LPUSH", "RPUSH"}) or names == {"EXPIRE", "RENAME"}
+    return "DEL K L" in pair or is_of_reply and has_right_data
+
+
+def check_pairs(clients, types, rounds):
+    counts = Counter()
+    for existing, commands in types:
+        for pair, before in product(combinations_with_replacement(OF_ANY_TYPE + commands, 2), (existing, "DEL K")):
+            right = orders(clients[0], before, pair)
+            for end, times in Counter(overlaps(clients, before, pair, rounds)).items():
+                verdict = "right" if end in right else "known" if is_known(pair, end, right) else "WRONG"
+                counts[verdict] += times
+                if verdict != "right":
+                    print(f"{verdict}, {times} times: {before}; {' | '.join(pair)}: {end}", flush=True)
+    print(f"{counts['WRONG']} of {sum(counts.values())} overlapping pairs fit no order, and {counts['known']} differ as known")
+    return counts["WRONG"]
+
+
+def check_parts(clients, rounds):
+    parts = reads = 0
+    for size, writer in product((5, 400), clients):
+        names, key = [f"element:{at}" for at in range(size)], f"whole:{next(TAGS)}"
+        fields = [word for name in names for word in (name, 1)]
+        for write, length in ((["SADD", key, *names], "SCARD"), (["RPUSH", key, *names], "LLEN"), (["HSET", key, *fields], "HLEN")):
+            for command in [write, ["DEL", key]] * 25 * rounds:
+                writer.send(*command)
+                lengths = [reader.all([(length, key)] * 20) for reader in clients if reader is not writer]
+                writer.read()
+                reads += 20 * len(lengths)
+                parts += sum(shown not in (0, size) for some in lengths for shown in some)
+    print(f"{parts} of {reads} reads showed a part of a command")
+    return parts
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--type", nargs="+", choices=TYPES, default=list(TYPES), help="only these")
+    parser.add_argument("--rounds", type=int, default=2, help="for each pair of commands and of nodes (2)")
+    parser.add_argument("--sharded", action="store_true", help="four nodes with three replicas")
+    options = parser.parse_args()
+    with ExitStack() as cleanup:
+        shape = {"size": 4, "flags": ["--replicas", "3"]} if options.sharded else {"size": 3}
+        cluster = Cluster(cleanup, new_folder(cleanup, "overlaps"), **shape).found()
+        cluster.steady_primary()
+        clients = [cleanup.enter_context(Client(node.client_port, decode=True)) for node in cluster.nodes.values()]
+        wrong = check_pairs(clients, [TYPES[name] for name in options.type], options.rounds)
+        return int(wrong + check_parts(clients, options.rounds) > 0)
+
+
+run_main(main)
