@@ -250,11 +250,17 @@ impl Overlap {
         }
         // Where decisions are far, a version that the writer has not seen may be a rewrite.
         let may_be_rewrite = is_value && !view.decides_nearby(push.partition);
+        let is_unseen = |dot| !push.context.contains(dot) && !is_of_far_member(view, dot);
+        // A decision has seen the plain versions beside its own. A write that is ordered after that
+        // decision is therefore ordered after those versions too.
+        let follows_decision = !is_rewrite
+            && own.is_none_or(|own| own.part.is_none())
+            && (versions.dots()).any(|dot| is_unseen(dot) && view.may_be_group(dot.actor.node));
         let takes_all =
             self.review == Review::Removal || self.deleted_collection().is_some() || may_be_rewrite;
         for (dot, version) in versions.iter() {
             // A version that the writer has seen does not overlap, and writes of two regions merge.
-            if push.context.contains(dot) || is_of_far_member(view, dot) {
+            if !is_unseen(dot) {
                 continue;
             }
             let is_sum = matches!(
@@ -265,6 +271,9 @@ impl Overlap {
             let first = if is_rewrite { push.dot } else { dot };
             match own {
                 None if takes_all => self.delete(dot, version),
+                _ if follows_decision && dot != push.dot && (own.is_some() || is_value) => {
+                    self.losers.add(dot)
+                }
                 Some(_) if is_rewrite && is_sum => {}
                 // Of a plain write and a decision, the first one loses. Deleted elements are exempt:
                 // a new value of a key must not remove only some of the fields that a script has set.

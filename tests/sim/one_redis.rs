@@ -324,6 +324,38 @@ fn the_value_of_a_new_field_must_not_be_that_of_the_writer_who_counted_it() {
     });
 }
 
+/// The value of a `SET` once came back when a deletion had taken the sum that an `INCR` had added to it.
+#[test]
+fn a_write_after_a_decision_must_replace_the_value_that_the_decision_saw() {
+    const REPLACED: &str = "a_later_write_replaces_an_earlier_one";
+    let profiles = with(InjectedFault::LeaveOverlaps, quiet());
+    notices(REPLACED, profiles, |world| {
+        let [primary, node, _] = world.warm_up()?;
+        let key = Bytes::from("number");
+        let submit = |world: &mut World, node, command: Command| {
+            world.with_data(node, |data, now, effects| {
+                let (request, level) = (command.request(key.clone()), Consistency::default());
+                (data.batch()).submit(now, request, command == Incr, level, || IGNORED, effects);
+            })
+        };
+        for (late, right) in [(Set(7), Some("7".into())), (Del, None)] {
+            submit(world, node, Set(1));
+            world.pass(300)?;
+            world.net.late_pushes_to = Some(primary);
+            submit(world, node, late);
+            world.pass(2)?;
+            submit(world, primary, Set(3));
+            submit(world, primary, Incr);
+            world.pass(1_000)?;
+            let (data, get) = (world.data(primary), Get.request(key.clone()));
+            let (now, me) = (world.now_at(primary), data.view().me);
+            let value = (data.coordinator()).ask_owner(now, me, get, || IGNORED, &mut Vec::new());
+            world.demand(REPLACED, value == Some(Reply::Value(right)))?;
+        }
+        Ok(())
+    });
+}
+
 #[test]
 fn the_elements_of_one_command_must_reach_each_copy_together() {
     const WHOLE: &str = "no_copy_shows_a_part_of_a_command";
