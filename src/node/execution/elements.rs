@@ -81,7 +81,10 @@ impl Executor<'_> {
         at_ms: Option<u64>,
         only_if: ExpiryCondition,
     ) -> Outcome {
-        let (writes, done) = ended(self.copy, key, at_ms, only_if, task.call.now().wall_ms)?;
+        let wall_ms = task.call.now().wall_ms;
+        let (writes, done) = ended(self.copy, key, at_ms, only_if, wall_ms)?;
+        task.is_deletion = at_ms.is_some_and(|at_ms| at_ms <= self.copy.judged_at(wall_ms));
+        task.leaves_rows = task.is_deletion && StreamCut::of(self.copy, key)?.is_some();
         self.write_all(task, writes, |dot| {
             Reply::Changed(Changed {
                 done,

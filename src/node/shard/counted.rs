@@ -38,6 +38,7 @@ impl Counted {
     pub(crate) fn correct(self, reply: &mut Reply, is_last: bool) {
         match (self, reply) {
             (Self::Deletion, Reply::Deleted(dot)) if is_last => *dot = None,
+            (Self::Deletion, Reply::Changed(changed)) if is_last => changed.done = false,
             (Self::Deletion, Reply::Altered(result)) => {
                 result.count = result.count.saturating_sub(1);
                 result.done = result.count > 0;

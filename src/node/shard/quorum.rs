@@ -519,18 +519,24 @@ impl Quorums {
             _ if !is_concerned || places.is_none() => Review::None,
             Reply::Altered(_) if places == Some(&[]) => Review::Removal,
             Reply::Deleted(_) => Review::Deletion,
+            _ if task.is_deletion => Review::Deletion,
             _ if task.is_rewrite && task.first_run_ms.is_none() => Review::Rewrite,
             _ => task.first_run_ms.map_or(Review::Write, Review::Repeat),
         };
-        let counted = |at, push: &Push| Counted::of(push, at, count, places.unwrap_or_default());
+        let is_of_value =
+            review != Review::Deletion && matches!(done, Reply::Stored(_) | Reply::Changed(_));
+        let counted = |at, push: &Push| {
+            if is_of_value {
+                Counted::Not
+            } else {
+                Counted::of(push, at, count, places.unwrap_or_default())
+            }
+        };
         let all = pushes.as_ref().iter().enumerate();
         let deletions = all
             .filter(|(at, push)| counted(*at, push) == Counted::Deletion)
             .count();
-        let clears_key = match &done {
-            Reply::Stored(_) | Reply::Changed(_) => review == Review::Write,
-            _ => review == Review::Deletion,
-        };
+        let clears_key = review == Review::Deletion || is_of_value && review == Review::Write;
         let is_cleared = |push: &Push| {
             clears_key && push.versions.is_empty() && Name::collection_of(&push.key).is_some()
         };

@@ -26,6 +26,8 @@ pub(crate) struct Task<'a> {
     pub(crate) is_drafting: bool,
     /// Whether the request writes the value again that it finds.
     pub(crate) is_rewrite: bool,
+    /// Whether the request deletes its key by an expiry time that has passed.
+    pub(crate) is_deletion: bool,
     /// Whether the request deletes a stream whose rows a cut only hides.
     pub(crate) leaves_rows: bool,
     /// Whether other owners were asked in vain.
@@ -58,6 +60,7 @@ impl<'a> Task<'a> {
             may_stage: false,
             is_drafting: false,
             is_rewrite: false,
+            is_deletion: false,
             leaves_rows: false,
             was_forwarded: false,
             may_overtake: false,
