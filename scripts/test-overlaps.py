@@ -11,16 +11,18 @@ Needs NETDB_BIN.
 """
 
 import argparse
+import time
 from collections import Counter
 from contextlib import ExitStack
+from functools import partial
 from itertools import combinations_with_replacement, count, permutations, product
 
 from harness.cluster import Cluster
-from harness.processes import new_folder, run_main
-from harness.resp import Client, Refused
+from harness.processes import new_folder, run_main, wait_until
+from harness.resp import Client, Refused, encoded
 
 # K is the key, L is a second key with the same tag, and V is a value that differs between the two commands.
-OF_ANY_TYPE = ["DEL K", "SET K V", "EXPIRE K 5000", "EXPIRE K 4000 NX", "PERSIST K", "RENAME K L", "COPY K L REPLACE"]
+OF_ANY_TYPE = ["DEL K", "SET K V", "EXPIRE K 5000", "EXPIRE K 4000 NX", "EXPIRE K 0", "PERSIST K", "RENAME K L", "COPY K L REPLACE"]
 
 # What the key has at first, and the commands.
 TYPES = {
@@ -146,6 +148,32 @@ def check_parts(clients, rounds):
     return parts
 
 
+def check_pipelines(cluster, clients, rounds):
+    """A lock that a pipeline has deleted must be free, although another deletion has yet to reach the primary."""
+    refused = tried = 0
+    key = "lock"
+    primary = cluster.steady_primary(key)
+    others = [clients[number - 1] for number in cluster.owners(0, key) if number != primary]
+    for holder, other in list(permutations(others, 2)) * 10 * rounds:
+        holder("SET", key, "old")
+        cluster.strike("pause", primary)
+        other.send("DEL", key)
+        wait_until(partial(is_absent, holder, key), "the deletion has not come", poll=0.001)
+        holder.socket.sendall(encoded(["DEL", key]) + encoded(["SET", key, "new", "NX"]))
+        # Both commands get the time to leave their node.
+        time.sleep(0.005)
+        cluster.mend("pause", primary)
+        other.read()
+        holder.read()
+        refused, tried = refused + (holder.read() is None), tried + 1
+    print(f"{refused} of {tried} pipelines of DEL and SET NX found the key")
+    return refused
+
+
+def is_absent(client, key):
+    return not client("EXISTS", key)
+
+
 def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--type", nargs="+", choices=TYPES, default=list(TYPES), help="only these")
@@ -158,7 +186,7 @@ def main():
         cluster.steady_primary()
         clients = [cleanup.enter_context(Client(node.client_port, decode=True)) for node in cluster.nodes.values()]
         wrong = check_pairs(clients, [TYPES[name] for name in options.type], options.rounds)
-        return int(wrong + check_parts(clients, options.rounds) > 0)
+        return int(wrong + check_parts(clients, options.rounds) + check_pipelines(cluster, clients, options.rounds) > 0)
 
 
 run_main(main)

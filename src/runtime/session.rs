@@ -145,6 +145,12 @@ impl CausalSession {
         }
     }
 
+    /// Notes a deletion that has found nothing, and waits for the writes of other nodes that have deleted
+    /// it. These reach the primary by other links, as a forwarded write does.
+    pub(crate) fn note_needless_deletion(&self) {
+        (self.has_forwarded_write).fetch_or(self.reads_input.load(Relaxed), Relaxed);
+    }
+
     /// Whether a forwarded write has no reply yet. A decision could overtake it, because the primary
     /// need not be the owner that got the write.
     pub fn has_forwarded_write(&self) -> bool {

@@ -324,6 +324,9 @@ impl<'a> RequestBatch<'a> {
             let since = self.now.filter(|_| is_deferred && !needs_primary);
             session.note_waiting(is_write, since.map(|now| now.mono));
             session.note_forwarded(self.effects.iter().skip(before).find_map(forwarded));
+            if self.effects.iter().skip(before).any(awaits_writes) {
+                session.note_needless_deletion();
+            }
         }
         if !self.shards.is_held() {
             self.release();
@@ -422,6 +425,17 @@ impl Drop for RequestBatch<'_> {
 /// Whether this effect shows that its request has not been applied on this node yet.
 fn defers(effect: &Effect) -> bool {
     forwarded(effect).is_some() || matches!(effect, Effect::Queued | Effect::Run { .. })
+}
+
+/// Whether an effect asks an owner to confirm writes that it gets in other ways.
+fn awaits_writes(effect: &Effect) -> bool {
+    matches!(
+        effect,
+        Effect::Send {
+            message: PeerMessage::Await(..),
+            ..
+        }
+    )
 }
 
 /// The request that an effect sends to an owner, if it sends one.
