@@ -272,7 +272,7 @@ pub(crate) fn expiry_change(args: &mut Args, now_ms: u64) -> Result<Option<Chang
     }
     if let Some((unit, at)) = time {
         let (at_ms, only_if) = (unit.time(args, at, now_ms, "getex")?, ExpiryCondition::Any);
-        change = Some(Change::End { at_ms, only_if });
+        change = Some(Change::end(at_ms, only_if, now_ms));
     }
     Ok(change)
 }

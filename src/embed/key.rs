@@ -210,9 +210,12 @@ impl Key<'_> {
 
     /// Lets the key expire after `lifetime`. Returns whether the key exists.
     pub async fn expire(&self, lifetime: Duration) -> Result<bool, RequestError> {
-        let at_ms = self.end_ms(lifetime);
-        let only_if = ExpiryCondition::Any;
-        Ok(self.change(Change::End { at_ms, only_if }).await?.done)
+        let change = Change::end(
+            self.end_ms(lifetime),
+            ExpiryCondition::Any,
+            self.node.wall_ms(),
+        );
+        Ok(self.change(change).await?.done)
     }
 
     /// Removes the expiry. Returns whether there was one.

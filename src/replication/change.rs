@@ -58,6 +58,13 @@ pub enum Change {
 }
 
 impl Change {
+    /// Sets the expiry time of a key. A time that has passed at `now_ms` deletes the key, also on a primary
+    /// whose clock is behind.
+    pub fn end(at_ms: u64, only_if: ExpiryCondition, now_ms: u64) -> Self {
+        let at_ms = if at_ms <= now_ms { 0 } else { at_ms };
+        Self::End { at_ms, only_if }
+    }
+
     /// Whether the change may add data to the store.
     pub fn adds(&self) -> bool {
         match self {

@@ -123,8 +123,8 @@ fn end(
     command: &str,
 ) -> CommandResult {
     let only_if = condition(args)?;
-    let at_ms = unit.any_time(args, 2, context.release().node.wall_ms(), command)?;
-    let change = Change::End { at_ms, only_if };
+    let now_ms = context.release().node.wall_ms();
+    let change = Change::end(unit.any_time(args, 2, now_ms, command)?, only_if, now_ms);
     Ok(is_done(context.update(args.take(1), change)))
 }
 
