@@ -40,6 +40,9 @@ pub enum Review {
     /// The last push of a `Deletion`. It also removes the elements that decisions have added meanwhile,
     /// because such a decision may depend on the deleted ones.
     DeletionEnd,
+    /// A `Write` whose value must replace those of overlapping writes, whatever their timestamps: the first
+    /// writer has counted the element as new, or the command writes other elements too.
+    InOrder,
 }
 
 impl Review {
@@ -291,8 +294,8 @@ impl Overlap {
                     let end = |version: &Version| version.expire_at_ms.unwrap_or(u64::MAX);
                     // Two referees must not remove one value each, so the hidden value normally
                     // stays. A bundle has no rewrites, and its keys may arrive in different orders.
-                    // The first writer of an element has counted it, so the other's value must stay.
-                    let needs_order = may_be_rewrite || !is_value && shown.value != hidden.value;
+                    let needs_order = may_be_rewrite
+                        || self.review == Review::InOrder && shown.value != hidden.value;
                     if needs_order && shown_dot == first && !shown.hlc.is_of_bundle() {
                         self.losers.add(shown_dot);
                     } else if end(shown) < end(hidden) {

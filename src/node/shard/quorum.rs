@@ -515,12 +515,15 @@ impl Quorums {
                 task.call.send(*peer, copy);
             }
         }
+        let needs_order =
+            places.is_some_and(|all| all.len() > 1 || all.iter().any(|one| one.is_new));
         let review = match &done {
             _ if !is_concerned || places.is_none() => Review::None,
             Reply::Altered(_) if places == Some(&[]) => Review::Removal,
             Reply::Deleted(_) => Review::Deletion,
             _ if task.is_deletion => Review::Deletion,
             _ if task.is_rewrite && task.first_run_ms.is_none() => Review::Rewrite,
+            _ if needs_order && task.first_run_ms.is_none() => Review::InOrder,
             _ => task.first_run_ms.map_or(Review::Write, Review::Repeat),
         };
         let is_of_value =
