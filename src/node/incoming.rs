@@ -28,12 +28,14 @@ pub(crate) struct ReceivedPush {
 }
 
 impl ReceivedPush {
-    pub(crate) fn of(message: PeerMessage) -> Option<Self> {
+    /// Adds the pushes of a message to a list.
+    pub(crate) fn add(message: PeerMessage, list: &mut Vec<Self>) {
         match message {
             PeerMessage::Push {
                 id, push, review, ..
-            } => Some(Self { id, push, review }),
-            _ => None,
+            } => list.push(Self { id, push, review }),
+            PeerMessage::Bundle(parts) => parts.into_iter().for_each(|part| Self::add(part, list)),
+            _ => {}
         }
     }
 }

@@ -1,6 +1,5 @@
 //! A node: its parts, and the passing of inputs and outputs between them.
 
-use std::iter::{from_fn, once};
 use std::num::NonZeroU64;
 use std::sync::Arc;
 use std::time::Duration;
@@ -322,17 +321,21 @@ impl Node {
         together_max: usize,
     ) {
         let mut messages = messages.into_iter().peekable();
-        let mut pushes = Vec::new();
+        let (mut pushes, has_regions) = (Vec::new(), self.copies.current_view().has_regions());
         while let Some(message) = messages.next() {
-            let Some(of) = pushed_to(&message) else {
+            let Some(of) = pushed_to(&message, has_regions) else {
                 self.receive_one(call, from, message);
                 self.pass_on_sync_events(call);
                 continue;
             };
-            let others = from_fn(|| messages.next_if(|next| pushed_to(next) == Some(of)));
-            let together = once(message).chain(others).take(together_max);
             pushes.clear();
-            pushes.extend(together.filter_map(ReceivedPush::of));
+            ReceivedPush::add(message, &mut pushes);
+            while pushes.len() < together_max
+                && let Some(next) =
+                    messages.next_if(|next| pushed_to(next, has_regions) == Some(of))
+            {
+                ReceivedPush::add(next, &mut pushes);
+            }
             self.cluster.heard(call, from);
             (self.incoming).receive_pushes(call, from, of.0, of.1, &mut pushes);
         }
@@ -696,12 +699,20 @@ fn is_on_duty(now: Now, view: &View) -> bool {
     round.wrapping_add(view.me.0).is_multiple_of(rounds)
 }
 
-/// What pushes must have in common to be applied together.
-fn pushed_to(message: &PeerMessage) -> Option<(PartitionId, Durability)> {
-    match message {
+/// The partition and durability of a push, or of a bundle whose pushes can be applied with those beside
+/// it. With regions a bundle stays apart, because further bundles may follow from it.
+fn pushed_to(message: &PeerMessage, has_regions: bool) -> Option<(PartitionId, Durability)> {
+    let of_part = |part: &PeerMessage| match part {
         PeerMessage::Push {
             push, durability, ..
         } => Some((push.partition, *durability)),
         _ => None,
+    };
+    match message {
+        PeerMessage::Bundle(parts) if !has_regions => {
+            let first = parts.first().and_then(of_part);
+            first.filter(|_| parts.iter().all(|part| of_part(part) == first))
+        }
+        message => of_part(message),
     }
 }
