@@ -327,6 +327,11 @@ impl World {
         {
             calls.truncate(1);
         }
+        // The item of a decision stays if a delta brings the deletion to the primary before its push.
+        let has = |command| calls.iter().any(|call| call.1 == command);
+        if has(Del) && has(PushIfExists) {
+            calls.truncate(1);
+        }
         self.pool.clients[client].rounds_left -= 1;
         self.send_to_pool(client, &calls);
     }
