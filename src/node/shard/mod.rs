@@ -14,6 +14,7 @@ pub(crate) mod removals;
 pub(crate) mod repeats;
 mod reports;
 pub(crate) mod required;
+mod reviews;
 pub(crate) mod route;
 pub(crate) mod sync;
 pub(crate) mod task;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use netdb_core::clock::{DotSet, NodeId};
 use netdb_core::machine::{Instant, Now};
-use netdb_core::object::{Name, Object};
+use netdb_core::object::Object;
 use netdb_core::placement::{PartitionId, SYSTEM};
 use netdb_replication::{
     Call, Confirmed, ConsistencyLevel, Durability, Effect, Overlap, PeerMessage, QuestionId,
@@ -23,6 +23,7 @@ use super::Partitions;
 use super::counted::Counted;
 use super::query::ReadQuery;
 use super::reports::REPORTED_BYTES_MAX;
+use super::reviews::RequestReviews;
 use super::task::{Outcome, Task};
 use crate::leases::{BUSY_SILENCE, Leases};
 
@@ -515,44 +516,11 @@ impl Quorums {
                 task.call.send(*peer, copy);
             }
         }
-        let needs_order =
-            places.is_some_and(|all| all.len() > 1 || all.iter().any(|one| one.is_new));
-        let review = match &done {
-            _ if !is_concerned || places.is_none() => Review::None,
-            Reply::Altered(_) if places == Some(&[]) => Review::Removal,
-            Reply::Deleted(_) => Review::Deletion,
-            _ if task.is_deletion => Review::Deletion,
-            _ if task.is_rewrite && task.first_run_ms.is_none() => Review::Rewrite,
-            _ if needs_order && task.first_run_ms.is_none() => Review::InOrder,
-            _ => task.first_run_ms.map_or(Review::Write, Review::Repeat),
-        };
-        let is_of_value =
-            review != Review::Deletion && matches!(done, Reply::Stored(_) | Reply::Changed(_));
-        let counted = |at, push: &Push| {
-            if is_of_value {
-                Counted::Not
-            } else {
-                Counted::of(push, at, count, places.unwrap_or_default())
-            }
-        };
-        let all = pushes.as_ref().iter().enumerate();
-        let deletions = all
-            .filter(|(at, push)| counted(*at, push) == Counted::Deletion)
-            .count();
-        let clears_key = review == Review::Deletion || is_of_value && review == Review::Write;
-        let is_cleared = |push: &Push| {
-            clears_key && push.versions.is_empty() && Name::collection_of(&push.key).is_some()
-        };
-        let last_cleared =
-            (pushes.as_ref().iter().rposition(is_cleared)).filter(|_| !task.leaves_rows);
-        let parts = Awaited::parts(count, deletions, client, done);
+        let places = places.filter(|_| is_concerned);
+        let reviews = RequestReviews::of(task, pushes.as_ref(), places, &done);
+        let parts = Awaited::parts(count, reviews.deletions(pushes.as_ref()), client, done);
         for ((at, push), part_of) in pushes.into_iter().enumerate().zip(parts) {
-            let counted = counted(at, &push);
-            let review = match review {
-                _ if last_cleared == Some(at) => Review::DeletionEnd,
-                _ if is_cleared(&push) => Review::Deletion,
-                review => review,
-            };
+            let (review, counted) = (reviews.review(at, &push), reviews.counted(at, &push));
             let (id, kept) = self.spread(task, push, review);
             let mut awaits_referee = false;
             if let Some(KeptWrite::Push(push, durability, _)) = &kept

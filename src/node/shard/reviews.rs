@@ -1,0 +1,86 @@
+//! What the writer asks of the referee for each push of a request (PROTOCOL 3.14).
+
+use netdb_core::object::Name;
+use netdb_replication::{Reply, Review};
+use netdb_store::Place;
+use netdb_store::exchange::Push;
+
+use super::counted::Counted;
+use super::task::Task;
+
+/// The reviews of the pushes of one request.
+pub(super) struct RequestReviews<'a> {
+    review: Review,
+    count: usize,
+    places: &'a [Place],
+    /// Whether the request writes a value, so that its reply counts no rows.
+    is_of_value: bool,
+    /// The index of the push after which the key has no elements.
+    end_of_deletion: Option<usize>,
+}
+
+impl<'a> RequestReviews<'a> {
+    /// The reviews of a request with the reply `done`. Without `places` it needs no referee.
+    pub(super) fn of(
+        task: &Task<'_>,
+        pushes: &[Push],
+        places: Option<&'a [Place]>,
+        done: &Reply,
+    ) -> Self {
+        let review = match (places, done, task.first_run_ms) {
+            (None, ..) => Review::None,
+            (Some([]), Reply::Altered(_), _) => Review::Removal,
+            (_, Reply::Deleted(_), _) => Review::Deletion,
+            _ if task.is_deletion => Review::Deletion,
+            (.., Some(before_ms)) => Review::Repeat(before_ms),
+            _ if task.is_rewrite => Review::Rewrite,
+            (Some([_, _, ..] | [Place { is_new: true, .. }]), ..) => Review::InOrder,
+            _ => Review::Write,
+        };
+        let mut reviews = Self {
+            review,
+            count: pushes.len(),
+            places: places.unwrap_or_default(),
+            is_of_value: review != Review::Deletion
+                && matches!(done, Reply::Stored(_) | Reply::Changed(_)),
+            end_of_deletion: None,
+        };
+        if !task.leaves_rows {
+            reviews.end_of_deletion = pushes.iter().rposition(|push| reviews.clears(push));
+        }
+        reviews
+    }
+
+    /// Whether a push deletes an element because its key is deleted, or gets a value.
+    fn clears(&self, push: &Push) -> bool {
+        (self.review == Review::Deletion || self.is_of_value && self.review == Review::Write)
+            && push.versions.is_empty()
+            && Name::collection_of(&push.key).is_some()
+    }
+
+    /// The review of the push at an index.
+    pub(super) fn review(&self, at: usize, push: &Push) -> Review {
+        if self.end_of_deletion == Some(at) {
+            Review::DeletionEnd
+        } else if self.clears(push) {
+            Review::Deletion
+        } else {
+            self.review
+        }
+    }
+
+    /// What the push at an index contributes to the count in the reply.
+    pub(super) fn counted(&self, at: usize, push: &Push) -> Counted {
+        if self.is_of_value {
+            return Counted::Not;
+        }
+        Counted::of(push, at, self.count, self.places)
+    }
+
+    /// How many of the pushes count as deletions.
+    pub(super) fn deletions(&self, pushes: &[Push]) -> usize {
+        let is_deletion =
+            |(at, push): &(usize, &Push)| self.counted(*at, push) == Counted::Deletion;
+        pushes.iter().enumerate().filter(is_deletion).count()
+    }
+}
