@@ -21,7 +21,8 @@ use netdb_core::object::CollectionKind;
 use netdb_core::placement::PartitionId;
 use netdb_node::replication::{Call, PeerMessage, PutMode, bundled};
 use netdb_node::request::{
-    CollectionWrite, Consistency, OrderedWrite, Reply, Request, RequestError, ScoreCondition,
+    CollectionWrite, Consistency, KeyRead, OrderedWrite, Reply, Request, RequestError,
+    ScoreCondition,
 };
 use netdb_node::{Effect, ShardBatch};
 use netdb_store::Authorship;
@@ -91,6 +92,30 @@ impl<'a> Requests<'a> {
         });
         (batch.bundle, batch.effects) = (None, bundled(mem::take(&mut batch.effects)));
         begun
+    }
+
+    /// The time of arrival for a request that comes now.
+    pub fn now(self) -> Instant {
+        self.path.plane.clock().now().mono
+    }
+
+    /// What this node's copies have of stored keys at one moment; none if a read has to wait or needs
+    /// another node. The caller must hold no shard lock.
+    pub fn read_at_once(
+        self,
+        keys: &[Bytes],
+        read: KeyRead,
+        level: Consistency,
+        arrived: Instant,
+    ) -> Option<Vec<Reply>> {
+        self.bundle(&[], arrived, |batch| {
+            let here = |key: &Bytes| match batch.submit(None, level, read.of(key.clone())) {
+                Submitted::Ready(Reply::Failed(_)) => None,
+                Submitted::Ready(reply) => Some(reply),
+                Submitted::Waiting(_) | Submitted::Deferred(_) => None,
+            };
+            keys.iter().map(here).collect()
+        })
     }
 
     /// Begins a request batch, which keeps a shard lock between requests.
@@ -323,10 +348,7 @@ impl<'a> RequestBatch<'a> {
         if let Some(session) = session.filter(|_| reply.is_none()) {
             let since = self.now.filter(|_| is_deferred && !needs_primary);
             session.note_waiting(is_write, since.map(|now| now.mono));
-            session.note_forwarded(self.effects.iter().skip(before).find_map(forwarded));
-            if self.effects.iter().skip(before).any(awaits_writes) {
-                session.note_needless_deletion();
-            }
+            note_detours(session, self.effects.get(before..).unwrap_or_default());
         }
         if !self.shards.is_held() {
             self.release();
@@ -427,15 +449,21 @@ fn defers(effect: &Effect) -> bool {
     forwarded(effect).is_some() || matches!(effect, Effect::Queued | Effect::Run { .. })
 }
 
-/// Whether an effect asks an owner to confirm writes that it gets in other ways.
-fn awaits_writes(effect: &Effect) -> bool {
-    matches!(
-        effect,
-        Effect::Send {
-            message: PeerMessage::Await(..),
-            ..
-        }
-    )
+/// Notes by the effects of a request whether a decision could overtake it on the way to the primary.
+fn note_detours(session: &CausalSession, effects: &[Effect]) {
+    session.note_forwarded(effects.iter().find_map(forwarded));
+    let awaits_writes = |effect: &Effect| {
+        matches!(
+            effect,
+            Effect::Send {
+                message: PeerMessage::Await(..),
+                ..
+            }
+        )
+    };
+    if effects.iter().any(awaits_writes) {
+        session.note_needless_deletion();
+    }
 }
 
 /// The request that an effect sends to an owner, if it sends one.

@@ -12,7 +12,7 @@ use netdb_node::replication::Call;
 use netdb_node::request::{Consistency, KeyRead, Reply};
 use tokio::time::Instant;
 
-use super::{Requests, Submitted};
+use super::Requests;
 
 /// How long an owner has to tell its clocks, and then the copies to reach them. A command may meet
 /// both waits when an owner freezes, and must still take less than a second.
@@ -20,32 +20,6 @@ const OWNER_WAIT: Duration = Duration::from_millis(400);
 
 /// How long pushes may be under way. A fetch that overtakes them can bring another bundle in part.
 const PUSH_WAIT: Duration = Duration::from_millis(20);
-
-impl Requests<'_> {
-    /// The time of arrival for a request that comes now.
-    pub fn now(self) -> machine::Instant {
-        self.path.plane.clock().now().mono
-    }
-
-    /// What this node's copies have of stored keys at one moment; none if a read has to wait or needs
-    /// another node. The caller must hold no shard lock.
-    pub fn read_at_once(
-        self,
-        keys: &[Bytes],
-        read: KeyRead,
-        level: Consistency,
-        arrived: machine::Instant,
-    ) -> Option<Vec<Reply>> {
-        self.bundle(&[], arrived, |batch| {
-            let here = |key: &Bytes| match batch.submit(None, level, read.of(key.clone())) {
-                Submitted::Ready(Reply::Failed(_)) => None,
-                Submitted::Ready(reply) => Some(reply),
-                Submitted::Waiting(_) | Submitted::Deferred(_) => None,
-            };
-            keys.iter().map(here).collect()
-        })
-    }
-}
 
 /// This node's copies of the partitions that one command uses.
 pub struct BundleCopies<'a> {
