@@ -229,14 +229,7 @@ impl Overlap {
     pub fn meet(&mut self, view: &View, versions: &Versions, wall_ms: u64) {
         let push = Arc::clone(&self.push);
         let own = push.versions.get(push.dot);
-        let shown =
-            || (versions.unclaimed()).filter(|(dot, of)| *dot != push.dot && !of.expired(wall_ms));
-        self.was_there = match shown().next() {
-            None => Some(false),
-            Some(_) => shown()
-                .any(|(dot, _)| !push.context.contains(dot))
-                .then_some(true),
-        };
+        self.was_there = was_there(&push, versions, wall_ms);
         // A row that a pop has claimed is left to the settling of that claim. The rows of a stream
         // depend on each other, so only the end of a deletion removes any.
         let is_in_stream =
@@ -274,7 +267,9 @@ impl Overlap {
             let first = if is_rewrite { push.dot } else { dot };
             match own {
                 None if takes_all => self.delete(dot, version),
-                _ if follows_decision && dot != push.dot && (own.is_some() || is_value) => {
+                None if follows_decision && is_value => self.losers.add(dot),
+                // A hidden value stays. If a delta has brought it, its own push would remove this one.
+                Some(own) if follows_decision && (version.hlc, dot) > (own.hlc, push.dot) => {
                     self.losers.add(dot)
                 }
                 Some(_) if is_rewrite && is_sum => {}
@@ -369,6 +364,18 @@ impl Overlap {
     }
 }
 
+/// Whether a row with these versions had a value before a push; none if the writer knew that.
+fn was_there(push: &Push, versions: &Versions, wall_ms: u64) -> Option<bool> {
+    let shown =
+        || (versions.unclaimed()).filter(|(dot, of)| *dot != push.dot && !of.expired(wall_ms));
+    match shown().next() {
+        None => Some(false),
+        Some(_) => shown()
+            .any(|(dot, _)| !push.context.contains(dot))
+            .then_some(true),
+    }
+}
+
 fn is_of_far_member(view: &View, dot: Dot) -> bool {
     view.is_far(dot.actor.node) && !view.may_be_group(dot.actor.node)
 }
@@ -376,4 +383,59 @@ fn is_of_far_member(view: &View, dot: Dot) -> bool {
 /// Whether a version gives a counter a new expiry time.
 fn is_base(version: &Version) -> bool {
     matches!(version.part.as_deref(), Some(VersionKind::Base { .. }))
+}
+
+#[cfg(test)]
+mod tests {
+    use netdb_core::clock::{ActorId, Hlc};
+    use netdb_core::placement::{Keyspace, PartitionId, Phase, Placement, Profile, Roster};
+
+    use super::*;
+
+    /// A delta can bring one of the writes before its push, so each push meets the other's version.
+    #[test]
+    fn two_writes_beside_a_decision_do_not_remove_each_other() {
+        let (mut roster, members) = (Roster::default(), [1, 2, 3].map(NodeId));
+        for id in members {
+            roster.join(id, 1, Profile::new(id, "node")).unwrap();
+            roster.advance(id, Phase::Active).unwrap();
+        }
+        let placement = Placement::of(&roster, Keyspace::by_hash(1, 0), 3);
+        let view = View::of(members[0], &roster, placement.into(), None, [].into());
+        let write = |node: u64| {
+            let actor = ActorId {
+                node: NodeId(node),
+                incarnation: 0,
+            };
+            let version = Version {
+                hlc: Hlc::at(node),
+                expire_at_ms: None,
+                value: node.to_string().into(),
+                part: None,
+                added: None,
+            };
+            (Dot { actor, n: 1 }, version)
+        };
+        let [earlier, later, decided] = [2, 3, 9].map(write);
+        let row = Versions::from_iter([earlier.clone(), later.clone(), decided.clone()]);
+        let losers_of = |(dot, version): &(Dot, Version)| {
+            let push = Push {
+                partition: PartitionId(0),
+                dot: *dot,
+                key: "key".into(),
+                versions: Versions::from_iter([(*dot, version.clone())]),
+                context: VersionVector::from_iter([(dot.actor, 1)]),
+            };
+            let writer = WaitingWriter {
+                node: dot.actor.node,
+                id: 1,
+                durability: Durability::default(),
+            };
+            let mut overlap = Overlap::new(push.into(), Review::Write, writer);
+            overlap.meet(&view, &row, 0);
+            [earlier.0, later.0, decided.0].map(|dot| overlap.losers().contains(dot))
+        };
+        assert_eq!(losers_of(&earlier), [false, true, true]);
+        assert_eq!(losers_of(&later), [false, false, true]);
+    }
 }
