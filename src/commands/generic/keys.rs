@@ -53,8 +53,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .summary("Copies the value of a key to a new key.")
         .keys(Keys::FIRST_TWO)
         .access(&[READ_VALUE, OVERWRITE])
-        // The keys of a call do not say that the destination is in another database.
-        .atomic_if(|args| !(3..args.len()).any(|at| args.is(at, "db")))
+        .and(flags!(RATHER_AS_ONE))
         .run(copy),
     BASE.command("move", WRITE_FAST)
         .args(&[KEY, Arg::new("db", "integer")])

@@ -56,10 +56,12 @@ bitflags::bitflags! {
         /// A call that the primary cannot run atomically fails, because in steps it would decide
         /// wrongly.
         const NEVER_IN_STEPS = 1 << 60;
-        /// The command writes several keys without reading them. The primary runs it atomically if
+        /// The command uses several keys, and needs no majority. The primary runs it atomically if
         /// that needs no round trip to another region and a majority can be reached; otherwise its
         /// writes are plain ones.
         const RATHER_AS_ONE = 1 << 61;
+        /// The command writes no more than its arguments have.
+        const WRITES_ARGUMENTS = 1 << 59;
         /// A transaction with this command must run atomically on the primary, unless it is too
         /// large and only adds elements. Commands without this flag ran in steps in the first
         /// release, and still do where that is the only way.

@@ -66,7 +66,7 @@ impl Spec {
             _ if self.blocks.is_some() => Pipelining::Waits,
             false => said,
             true if said == Pipelining::Long || !self.has_steps() => Pipelining::Long,
-            true if self.is(CommandFlags::RATHER_AS_ONE) && is_short(args) => Pipelining::Long,
+            true if self.is(CommandFlags::WRITES_ARGUMENTS) && is_short(args) => Pipelining::Long,
             true => Pipelining::Last,
         }
     }
