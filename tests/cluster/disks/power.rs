@@ -107,18 +107,22 @@ fn run(command: &mut Command) -> Result<(), String> {
     }
 }
 
-/// Writes unique keys at one level until the node is gone; each value equals its key.
+/// A connection that writes at one level of durability.
+fn connect_at(addr: SocketAddr, level: &str) -> Connection {
+    let mut connection = Connection::open(addr).expect("a connection");
+    let chosen = connection.call(&["NETDB", "CONSISTENCY", &format!("durability={level}")]);
+    chosen.expect("a level");
+    connection
+}
+
+/// Writes unique keys until the node is gone; each value equals its key.
 fn write(
-    addr: SocketAddr,
+    mut connection: Connection,
     round: u32,
     writer: usize,
     done: &Mutex<Vec<String>>,
     over: &AtomicBool,
 ) {
-    let mut connection = Connection::open(addr).expect("a connection");
-    let level = format!("durability={}", LEVELS[writer]);
-    let chosen = connection.call(&["NETDB", "CONSISTENCY", &level]);
-    chosen.expect("a level");
     for at in 0.. {
         let key = format!("cut {round} writer {writer} {at}");
         match connection.call(&["SET", &key, &key]) {
@@ -146,8 +150,9 @@ fn write_until_cut(
     let over = AtomicBool::new(false);
     thread::scope(|scope| {
         for (writer, done) in done.iter().enumerate() {
-            let (addr, over) = (node.ports.client, &over);
-            scope.spawn(move || write(addr, round, writer, done, over));
+            // The cut may come before a thread has run at all.
+            let (connection, over) = (connect_at(node.ports.client, LEVELS[writer]), &over);
+            scope.spawn(move || write(connection, round, writer, done, over));
         }
         eventually("writes are acknowledged", LATER, || {
             let count = done[0].lock().unwrap().len();
