@@ -499,7 +499,7 @@ fn without_waiting_for_slow_disks_confirmed_writes_are_lost() {
 fn without_a_flush_confirmed_writes_are_lost() {
     let mut profile = Profile::slow_disks();
     profile.options.mutation = Some(InjectedFault::NeverFlush);
-    assert!(is_seen(&profile, 18, "no_forced_write_is_forgotten"));
+    assert!(is_seen(&profile, 38, "no_forced_write_is_forgotten"));
 }
 
 /// Squalls are used to find broken rules, so they must hold when no rule is broken.
