@@ -210,29 +210,38 @@ fn serve_messages(node: &Handle, shared: &Arc<ServerState>) -> impl Future<Outpu
         began_ms,
         Box::new(move |_, bits| events.set(bits.0)),
     );
+    let limits = follow_limits(node.clone(), Arc::clone(shared), began_ms);
     let (node, shared) = (node.clone(), Arc::clone(shared));
     async move {
-        tokio::join!(
-            shared.event_setting.follow(&node),
-            follow_limits(&node, &shared, began_ms)
-        );
+        tokio::join!(shared.event_setting.follow(&node), limits);
     }
 }
 
-/// Keeps the node's data limits equal to those of the cluster. It starts only after an import,
-/// which verifies all keys that it has written, so none may be evicted earlier.
-async fn follow_limits(node: &Handle, shared: &ServerState, began_ms: u64) {
-    while node.settings().is_importing() {
-        tokio::time::sleep(IMPORT_POLL).await;
+/// Puts the node's data limits into effect before its first client. The returned future keeps them equal
+/// to those of the cluster. An import delays both: it verifies all keys that it has written, so none may
+/// be evicted earlier.
+fn follow_limits(
+    node: Handle,
+    shared: Arc<ServerState>,
+    began_ms: u64,
+) -> impl Future<Output = ()> {
+    let begin = move |node: &Handle, shared: &ServerState| {
+        let apply = Box::new(|node: &Handle, limits| node.operator().limit_data(limits));
+        (shared.data_limits).begin(node, node.profile().server.limits, began_ms, apply);
+    };
+    let imports = node.settings().is_importing();
+    if !imports {
+        begin(&node, &shared);
     }
-    let flags = node.profile().server.limits;
-    shared.data_limits.begin(
-        node,
-        flags,
-        began_ms,
-        Box::new(|node, limits| node.operator().limit_data(limits)),
-    );
-    shared.data_limits.follow(node).await;
+    async move {
+        if imports {
+            while node.settings().is_importing() {
+                tokio::time::sleep(IMPORT_POLL).await;
+            }
+            begin(&node, &shared);
+        }
+        shared.data_limits.follow(&node).await;
+    }
 }
 
 /// Serves the port through which the program imports data at its start, and closes it afterwards. So
