@@ -140,6 +140,16 @@ fn what_was_written_while_an_owner_was_away_waits_for_it_elsewhere() {
     for key in &keys {
         cluster.nodes[other].put(key, "kept");
     }
+    // A write is acknowledged when its owners have it, so a hinted write may still be on its way.
+    eventually("the stand-ins have the keys", LATER, || {
+        let mut held = 0;
+        for at in (0..4).filter(|at| ![first, second].contains(at)) {
+            held += cluster.nodes[at].status()?["keys"]
+                .parse::<usize>()
+                .unwrap();
+        }
+        same(held, keys.len())
+    });
     cluster.nodes[first].kill();
     await_death(&cluster.nodes[other], &pair[0]);
     let refused = cluster.nodes[other].get(keys[0]);
