@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use netdb_core::clock::NodeId;
 use netdb_core::consistency::Durability;
+use netdb_core::object::shared_key_of;
 use netdb_core::placement::{PartitionId, SYSTEM};
 use netdb_decisions::{GroupInput, Inbox};
 use netdb_replication::{
@@ -293,7 +294,10 @@ impl IncomingRows {
         let partition = here.id();
         let (wall_ms, mut arrivals) = (call.now().wall_ms, Vec::new());
         let reviewed = (pushes.iter().enumerate()).filter(|(_, one)| one.review != Review::None);
-        for (at, ReceivedPush { push, .. }) in reviewed.rev() {
+        for (at, ReceivedPush { push, review, .. }) in reviewed.rev() {
+            if *review == Review::DeletionEnd {
+                here.note_deletion(&shared_key_of(&push.key));
+            }
             let is_repeated = || pushes[..at].iter().any(|of| of.push.key == push.key);
             match here.note_arrival(push) {
                 PushArrival::Alone => {}

@@ -84,7 +84,10 @@ impl Executor<'_> {
         let wall_ms = task.call.now().wall_ms;
         let (writes, done) = ended(self.copy, key, at_ms, only_if, wall_ms)?;
         task.is_deletion = at_ms.is_some_and(|at_ms| at_ms <= self.copy.judged_at(wall_ms));
-        task.leaves_rows = task.is_deletion && StreamCut::of(self.copy, key)?.is_some();
+        if task.is_deletion {
+            self.copy.note_deletion(key);
+            task.leaves_rows = StreamCut::of(self.copy, key)?.is_some();
+        }
         self.write_all(task, writes, |dot| {
             Reply::Changed(Changed {
                 done,

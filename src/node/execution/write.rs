@@ -32,6 +32,7 @@ impl Executor<'_> {
             self.policy.may_cut,
         )?;
         if let Some(writes) = &beside {
+            self.copy.note_deletion(&key);
             let cuts = writes
                 .get(&end_row(&key))
                 .is_some_and(|end| *end != Write::Delete);

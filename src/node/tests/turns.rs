@@ -513,6 +513,42 @@ fn set_field(key: &'static str, field: &'static str) -> Request {
     }
 }
 
+/// The field that a turn adds may depend on the deleted ones.
+#[test]
+fn a_turn_runs_again_after_a_deletion_of_a_key_to_which_it_adds() {
+    let (key, context, only_if) = (Bytes::from("hash"), None, ExpiryCondition::Any);
+    let change = Change::End { at_ms: 1, only_if };
+    let expiry = Request::Update {
+        key: key.clone(),
+        change,
+    };
+    let deletions = [Request::Delete { key, context }, put("hash", "1"), expiry];
+    for (size, deleter) in [(1, 0), (3, 0), (3, 2)] {
+        for deletion in &deletions {
+            let mut nodes = if size == 1 {
+                Nodes::starting(1)
+            } else {
+                Nodes::new()
+            };
+            nodes.submit(0, set_field("hash", "old"), Consistency::default());
+            nodes.pass(1);
+            let mut ends_beside = |write: Request| {
+                nodes.ask_for_turn();
+                let mut draft = nodes.drafted();
+                let (node, added) = (nodes.node(0), set_field("hash", "new"));
+                (node.decisions()).submit_draft(nodes.now(), &mut draft, added);
+                nodes.submit(deleter, write, Consistency::default());
+                nodes.deliver();
+                let has_ended = nodes.end(draft);
+                nodes.deliver();
+                has_ended
+            };
+            assert!(ends_beside(set_field("hash", "other")));
+            assert!(!ends_beside(deletion.clone()), "{deletion:?} on {deleter}");
+        }
+    }
+}
+
 fn count_fields(key: &'static str) -> Request {
     Request::Ask {
         key: key.into(),

@@ -233,10 +233,15 @@ impl Overlay {
         self.layer.lock().holders(names, value)
     }
 
+    /// Lets a row count as changed below.
+    pub(crate) fn note_changed_below(&self, row: Bytes) {
+        self.layer.lock().changed_below.insert(row);
+    }
+
     /// Whether any of these rows has changed below.
-    pub(crate) fn has_changed_below<'a>(&self, mut rows: impl Iterator<Item = &'a Bytes>) -> bool {
+    pub(crate) fn has_changed_below(&self, mut rows: impl Iterator<Item = Bytes>) -> bool {
         let changed = &self.layer.lock().changed_below;
-        !changed.is_empty() && rows.any(|row| changed.contains(row))
+        !changed.is_empty() && rows.any(|row| changed.contains(&row))
     }
 
     /// Whether a row for which `is_meant` is true has changed below.

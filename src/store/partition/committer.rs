@@ -57,6 +57,11 @@ impl Committer {
         self.snapshot = Arc::downgrade(snapshot);
     }
 
+    /// The snapshot below the current draft, if there is one.
+    pub(super) fn snapshot(&self) -> Option<Arc<Overlay>> {
+        self.snapshot.upgrade()
+    }
+
     pub(super) fn has_draft(&self) -> bool {
         self.snapshot.strong_count() > 0
     }

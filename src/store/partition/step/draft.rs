@@ -197,11 +197,21 @@ impl Partition {
             .is_some_and(|Drafted { snapshot, .. }| self.committer.has_preserved(snapshot))
     }
 
-    /// Whether this draft has written a row that was also written in the original meanwhile.
+    /// Tells the draft of this partition, if there is one, that a plain write deletes all elements of
+    /// `key`. An element that the draft adds may depend on the deleted ones, although it has another row.
+    pub fn note_deletion(&self, key: &[u8]) {
+        if let Some(snapshot) = self.committer.snapshot() {
+            snapshot.note_changed_below(end_row(key));
+        }
+    }
+
+    /// Whether the original has meanwhile written a row that this draft has written too, or has deleted
+    /// the key of such a row, or changed the expiry of that key.
     pub fn is_overtaken(&self) -> bool {
         self.drafted.as_ref().is_some_and(|drafted| {
             let rows = drafted.writes.iter().map(|(row, ..)| row);
-            drafted.snapshot.has_changed_below(rows)
+            let with_end = |row: &Bytes| [row.clone(), end_row(&shared_key_of(row))];
+            drafted.snapshot.has_changed_below(rows.flat_map(with_end))
         })
     }
 
@@ -219,8 +229,7 @@ impl Partition {
         let keys: BTreeSet<Bytes> = written().map(shared_key_of).collect();
         let ends: Vec<Bytes> = keys.iter().map(|key| end_row(key)).collect();
         let expired = self.table.ending(since_ms + 1, until_ms, usize::MAX)?;
-        Ok(written().chain(&ends).any(|row| expired.contains(row))
-            || drafted.snapshot.has_changed_below(ends.iter()))
+        Ok(written().chain(&ends).any(|row| expired.contains(row)))
     }
 
     /// Repeats the writes of an outdated `draft` in this one, in as few steps as possible.
