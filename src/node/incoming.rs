@@ -329,11 +329,7 @@ impl IncomingRows {
             // Decisions may have seen a deletion that a delta has brought earlier, or that has reached
             // a far primary.
             let is_first = applied == Some(Applied::New) && view.decides_nearby(partition);
-            let review = if is_first {
-                review
-            } else {
-                review.without_rest()
-            };
+            let review = if is_first { review } else { review.when_late() };
             let mut overlap = Overlap::new(push, review, writer);
             let Some(copy) = shard.partitions.get(&partition) else {
                 return;
@@ -347,7 +343,8 @@ impl IncomingRows {
                 }
                 Some(_) => false,
             };
-            is_judged |= overlap.meet_rest(&view, copy).is_ok() && !overlap.losers().is_empty();
+            is_judged |= overlap.meet_remaining_elements(&view, copy).is_ok()
+                && !overlap.losers().is_empty();
             if !is_judged || !is_drafting && overlap.losers().is_empty() {
                 shard.quorums.confirm_push(call, overlap, is_behind);
             } else if view.decides_nearby(partition) {

@@ -47,7 +47,7 @@ pub enum Review {
 
 impl Review {
     /// The review of a push that decisions may have overtaken, whose elements must then stay.
-    pub fn without_rest(self) -> Self {
+    pub fn when_late(self) -> Self {
         match self {
             Self::DeletionEnd => Self::Deletion,
             other => other,
@@ -314,7 +314,11 @@ impl Overlap {
     }
 
     /// Compares the end of a deletion with the elements that a copy has left after it.
-    pub fn meet_rest(&mut self, view: &View, copy: &Partition) -> Result<(), StoreError> {
+    pub fn meet_remaining_elements(
+        &mut self,
+        view: &View,
+        copy: &Partition,
+    ) -> Result<(), StoreError> {
         let Some(collection) = self.emptied_collection() else {
             return Ok(());
         };

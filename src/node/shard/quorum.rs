@@ -727,7 +727,7 @@ impl Quorums {
         task.call.push_to_each(&group.relays, &push);
         (
             id,
-            Some(KeptWrite::Push(push, durability, review.without_rest())),
+            Some(KeptWrite::Push(push, durability, review.when_late())),
         )
     }
 
