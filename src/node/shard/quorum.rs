@@ -136,6 +136,17 @@ impl PendingWrite {
     fn group<'a>(&self, view: &'a View) -> &'a ReplicaSet {
         view.group(self.partition).at(self.level)
     }
+
+    /// The write, if the peer is to confirm it.
+    fn kept_for(&self, view: &View, peer: NodeId) -> Option<&KeptWrite> {
+        let group = self.group(view);
+        self.kept.as_ref().filter(|kept| match kept {
+            KeptWrite::Push(..) => {
+                group.replicas.contains(&peer) || group.guest_primary == Some(peer)
+            }
+            KeptWrite::Range(..) | KeptWrite::Dots(..) => group.owners.contains(&peer),
+        })
+    }
 }
 
 /// A write for replicas that are met later, or whose link was reset. It is kept as long as it
@@ -189,6 +200,11 @@ pub(crate) struct Several {
 }
 
 impl Awaited {
+    /// Whether both writes belong to one request.
+    fn is_with(&self, other: &Self) -> bool {
+        matches!((self, other), (Self::Several(one), Self::Several(other)) if Arc::ptr_eq(one, other))
+    }
+
     /// Changes the reply, unless the client has it already.
     fn correct(&mut self, counted: Counted) {
         match self {
@@ -429,17 +445,16 @@ impl Quorums {
     /// Sends a member the requests that wait for its answer. It confirms a write that it has
     /// already, and its answers count once.
     pub(crate) fn send_again(&self, call: &mut Call<'_>, view: &View, peer: NodeId) {
-        for (id, writing) in self.writes.unanswered_by(peer) {
-            let group = writing.group(view);
-            let is_for_peer = |kept: &&KeptWrite| match kept {
-                KeptWrite::Push(..) => {
-                    group.replicas.contains(&peer) || group.guest_primary == Some(peer)
-                }
-                KeptWrite::Range(..) | KeptWrite::Dots(..) => group.owners.contains(&peer),
-            };
-            if let Some(kept) = writing.kept.as_ref().filter(is_for_peer) {
-                call.send(peer, kept.message(id));
-            }
+        let unanswered = Vec::from_iter(self.writes.unanswered_by(peer));
+        for of_request in unanswered.chunk_by(|one, next| one.1.part_of.is_with(&next.1.part_of)) {
+            let messages = (of_request.iter())
+                .filter_map(|(id, writing)| Some(writing.kept_for(view, peer)?.message(*id)));
+            let sends = Vec::from_iter(messages.map(|message| Effect::Send { to: peer, message }));
+            call.extend(if sends.len() > 1 {
+                bundled(sends)
+            } else {
+                sends
+            });
         }
         for (_, gathering) in self.reads.unanswered_by(peer) {
             if view
@@ -464,8 +479,10 @@ impl Quorums {
     }
 
     /// Pushes the committed writes of a request, in one message to each peer so that no copy shows a
-    /// part of them (R66). Replies `done` once enough replicas have all of them. `places` has the places of the fields and members, whose pushes come last. It is
-    /// `None` if the writes are to stay as siblings of concurrent ones, without a referee.
+    /// part of them (R66). Replies `done` once enough replicas have all of them.
+    ///
+    /// `places` has the places of the fields and members, whose pushes come last. It is `None` if the
+    /// writes are to stay as siblings of concurrent ones, without a referee.
     pub(crate) fn replicate(
         &mut self,
         task: &mut Task<'_>,

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use netdb_core::clock::{ActorId, NodeId};
-use netdb_core::object::Object;
+use netdb_core::object::{CollectionKind, Object};
 use netdb_core::placement::PartitionId;
 use netdb_store::engine::Memory;
 use rand::SeedableRng;
@@ -16,7 +16,7 @@ use rand::rngs::SmallRng;
 use super::support::{at, params, remembering};
 use crate::request::{Consistency, Reply, Request, RequestError};
 use crate::{Effect, Node};
-use netdb_replication::{ConsistencyLevel, PeerMessage, QuestionId};
+use netdb_replication::{CollectionWrite, ConsistencyLevel, PeerMessage, PutMode, QuestionId};
 
 const ME: NodeId = NodeId(1);
 const OTHERS: [NodeId; 2] = [NodeId(2), NodeId(3)];
@@ -181,6 +181,30 @@ fn a_member_whose_link_was_reset_gets_the_requests_that_wait_for_it() {
     assert!(again.iter().all(|effect| lost.contains(effect)));
     node.receive(at(40), OTHERS[1], pushed, &mut again);
     assert!(matches!(reply(&again), Some(Reply::Stored(_))), "{again:?}");
+}
+
+/// Otherwise the peer would show a part of the command.
+#[test]
+fn the_pushes_of_one_request_are_sent_again_in_one_message() {
+    let node = started();
+    let (mut lost, mut again) = (Effects::new(), Effects::new());
+    node.cluster().reach(at(0), OTHERS.into(), &mut lost);
+    for peer in OTHERS {
+        node.receive(at(0), peer, PeerMessage::Root(0), &mut lost);
+    }
+    for members in [["a", "b"], ["c", "d"]] {
+        let elements = members.map(|name| (name.into(), Bytes::new())).into();
+        let (key, kind, only) = ("set".into(), CollectionKind::Set, PutMode::All);
+        let alter = CollectionWrite::Put { elements, only };
+        let (add, level) = (Request::Alter { key, kind, alter }, Consistency::default());
+        assert_eq!(
+            node.submit(at(10), add, level, || "client", &mut lost),
+            None
+        );
+    }
+    node.cluster().relinked(at(20), OTHERS[0], &mut again);
+    assert_eq!(again.len(), 2, "{again:?}");
+    assert!(again.iter().all(|effect| lost.contains(effect)));
 }
 
 #[test]
