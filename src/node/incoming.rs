@@ -338,7 +338,7 @@ impl IncomingRows {
                 None => review != Review::None && is_drafting && overlap.may_concern(),
                 Some((_, PushArrival::Overlapping(row))) if overlap.may_concern() => {
                     overlap.meet(&view, &row.versions, wall_ms);
-                    overlap.meet_value(copy, wall_ms);
+                    overlap.meet_value(|key| matches!(copy.value_of(&key, wall_ms), Ok(Some(_))));
                     true
                 }
                 Some(_) => false,

@@ -305,10 +305,12 @@ impl Overlap {
 
     /// Keeps the writer's count if the element is gone because its key has got a value. Redis would
     /// refuse the write after that, so the write counts as the earlier one.
-    pub fn meet_value(&mut self, copy: &Partition, wall_ms: u64) {
+    pub fn meet_value(&mut self, has_value: impl FnOnce(Bytes) -> bool) {
         let row = &self.push.key;
-        let has_value = || matches!(copy.value_of(&shared_key_of(row), wall_ms), Ok(Some(_)));
-        if self.was_there == Some(false) && Name::collection_of(row).is_some() && has_value() {
+        if self.was_there == Some(false)
+            && Name::collection_of(row).is_some()
+            && has_value(shared_key_of(row))
+        {
             self.was_there = None;
         }
     }

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use netdb_core::machine::Instant;
-use netdb_core::object::Ticket;
+use netdb_core::object::{Ticket, value_row};
 use netdb_core::placement::PartitionId;
 use netdb_replication::{LATE_AFTER, LoggedDecision, Overlap};
 use netdb_store::{InjectedFault, Partition};
@@ -66,6 +66,11 @@ impl Leadership {
         for overlap in &mut overlaps {
             let (last_of, all) = (|row: &Bytes| last.get(row).copied(), last.values().copied());
             overlap.meet_decided(context.view, last_of, all, context.now.wall_ms);
+            overlap.meet_value(|key| {
+                let (row, pending) = (value_row(key), super::pending(raft, self.open.as_ref()));
+                let last = pending.filter(|push| push.key == row).last();
+                last.is_some_and(|push| !push.versions.is_empty())
+            });
         }
         for overlap in overlaps {
             if overlap.losers().is_empty() || context.breaks(InjectedFault::LeaveOverlaps) {

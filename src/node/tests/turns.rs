@@ -549,6 +549,24 @@ fn a_turn_runs_again_after_a_deletion_of_a_key_to_which_it_adds() {
     }
 }
 
+/// The deletion has not removed the new value, so it counts as the earlier write, and has found the hash.
+#[test]
+fn a_deletion_counts_if_an_uncommitted_turn_has_replaced_its_hash_by_a_value() {
+    let mut nodes = Nodes::new();
+    nodes.submit(0, set_field("hash", "old"), Consistency::default());
+    nodes.pass(1);
+    nodes.ask_for_turn();
+    let mut draft = nodes.drafted();
+    (nodes.node(0).decisions()).submit_draft(nodes.now(), &mut draft, put("hash", "new"));
+    let (key, context) = ("hash".into(), None);
+    nodes.submit(2, Request::Delete { key, context }, Consistency::default());
+    assert!(nodes.end(draft));
+    nodes.pass(1);
+    let counts = |(_, reply): &(usize, Reply)| matches!(reply, Reply::Deleted(Some(_)));
+    assert!(nodes.replies.iter().any(counts), "{:?}", nodes.replies);
+    assert_eq!(nodes.submit(2, get("hash"), ALONE), Some(value("new")));
+}
+
 fn count_fields(key: &'static str) -> Request {
     Request::Ask {
         key: key.into(),
