@@ -6,11 +6,15 @@ It runs both orders through one connection, and then sends the pair to two nodes
 The two replies and the data on all nodes must be those of one order. The three differences from Redis
 in docs/reference/concurrent-writes.md are printed and counted, but do not fail the run.
 
+Next, each command runs in a slow script, and each plain write reaches some node while that script runs.
+
 Then one node writes all elements of a key again and again, and no node may show a part of a write.
 Needs NETDB_BIN.
 """
 
 import argparse
+import random
+import re
 import time
 from collections import Counter
 from contextlib import ExitStack
@@ -48,6 +52,13 @@ TYPES = {
 
 TOUCH = "return redis.call('EXISTS', KEYS[1]) == 1 and redis.call('HSET', KEYS[1], 'seen', ARGV[1])"
 
+# Runs a command, and then waits for 30 ms. Such a script gets a thread of its own, so writes pass it.
+SLOW = """local reply = redis.pcall(unpack(ARGV))
+local function ms() local time = redis.call('TIME') return time[1] * 1e3 + time[2] / 1e3 end
+local began = ms() while ms() < began + 30 do end return reply"""
+
+PLAIN_WRITE = re.compile(r"(DEL|SADD|SREM|HSET|HDEL|ZREM|.PUSH|PERSIST) .*|(EXPIRE|ZADD) K \d.*|SET K V")
+
 READS = {
     "none": "EXISTS K", "string": "GET K", "set": "SORT K ALPHA", "hash": "HGETALL K",
     "zset": "ZRANGE K 0 -1 WITHSCORES", "list": "LRANGE K 0 -1", "stream": "XRANGE K - +",
@@ -57,7 +68,7 @@ TAGS = count()
 
 
 def words(command, tag, value=""):
-    names = {"K": f"{{{tag}}}k", "L": f"{{{tag}}}l", "V": value, "TOUCH": TOUCH}
+    names = {"K": f"{{{tag}}}k", "L": f"{{{tag}}}l", "V": value, "TOUCH": TOUCH, "SLOW": SLOW}
     return [names.get(word, word) for word in command.split()]
 
 
@@ -112,23 +123,42 @@ def overlaps(clients, before, pair, rounds):
 
 def is_known(pair, end, right):
     """Whether the manual names this difference from Redis."""
-    names = {command.split()[0] for command in pair}
+    names = {command.removeprefix("EVAL SLOW 2 K L ").split()[0] for command in pair}
     has_right_data = any(end[1] == state for _, state in right)
     is_of_reply = bool(names & {"LPUSH", "RPUSH"}) or names == {"EXPIRE", "RENAME"}
     return "DEL K L" in pair or is_of_reply and has_right_data
 
 
-def check_pairs(clients, types, rounds):
+def beside_script(clients, others, before, pair):
+    """Like `overlaps`, for one route. The second command follows when the script of the first one runs."""
+    (tag,) = prepared(clients[0], before, 1)
+    first, second = random.choice(clients), random.choice(others)
+    first.send(*words(pair[0], tag, "x"))
+    time.sleep(0.01)
+    second.send(*words(pair[1], tag, "y"))
+    return [(plain([first.read(), second.read()]), data(clients[0], [tag])[0])]
+
+
+def pairs_of(commands):
+    return combinations_with_replacement(commands, 2)
+
+
+def slow_pairs_of(commands):
+    scripts = [f"EVAL SLOW 2 K L {command}" for command in commands if not command.startswith("EVAL")]
+    return product(scripts, filter(PLAIN_WRITE.fullmatch, commands))
+
+
+def check_pairs(client, types, what, pairs, run):
     counts = Counter()
     for existing, commands in types:
-        for pair, before in product(combinations_with_replacement(OF_ANY_TYPE + commands, 2), (existing, "DEL K")):
-            right = orders(clients[0], before, pair)
-            for end, times in Counter(overlaps(clients, before, pair, rounds)).items():
+        for pair, before in product(pairs(OF_ANY_TYPE + commands), (existing, "DEL K")):
+            right = orders(client, before, pair)
+            for end, times in Counter(run(before, pair)).items():
                 verdict = "right" if end in right else "known" if is_known(pair, end, right) else "WRONG"
                 counts[verdict] += times
                 if verdict != "right":
                     print(f"{verdict}, {times} times: {before}; {' | '.join(pair)}: {end}", flush=True)
-    print(f"{counts['WRONG']} of {sum(counts.values())} overlapping pairs fit no order, and {counts['known']} differ as known")
+    print(f"{counts['WRONG']} of {sum(counts.values())} {what} fit no order, and {counts['known']} differ as known")
     return counts["WRONG"]
 
 
@@ -184,8 +214,11 @@ def main():
         shape = {"size": 4, "flags": ["--replicas", "3"]} if options.sharded else {"size": 3}
         cluster = Cluster(cleanup, new_folder(cleanup, "overlaps"), **shape).found()
         cluster.steady_primary()
-        clients = [cleanup.enter_context(Client(node.client_port, decode=True)) for node in cluster.nodes.values()]
-        wrong = check_pairs(clients, [TYPES[name] for name in options.type], options.rounds)
+        clients, others = (
+            [cleanup.enter_context(Client(node.client_port, decode=True)) for node in cluster.nodes.values()] for _ in range(2))
+        check = partial(check_pairs, clients[0], [TYPES[name] for name in options.type])
+        wrong = check("overlapping pairs", pairs_of, partial(overlaps, clients, rounds=options.rounds))
+        wrong += check("writes beside a slow script", slow_pairs_of, partial(beside_script, clients, others))
         return int(wrong + check_parts(clients, options.rounds) + check_pipelines(cluster, clients, options.rounds) > 0)
 
 
