@@ -134,7 +134,8 @@ impl Partition {
     }
 
     /// Whether an actor is dead: see `agree`. A node declares its earlier incarnations dead when
-    /// its present one has frozen them.
+    /// its present one has frozen them. If that node is no replica any more, it cannot repeat this, so
+    /// the freeze of any replica counts.
     fn is_dead(&self, actor: ActorId) -> bool {
         if actor.node == self.actor.node {
             return actor != self.actor;
@@ -142,9 +143,10 @@ impl Partition {
         if self.closings.is_retired(actor) {
             return true;
         }
+        let is_of_replica = self.closings.replicas().contains(&actor.node);
         self.closings.voices().any(|voice| {
             let of_its_earlier = voice.from.node == actor.node && voice.from != actor;
-            of_its_earlier && voice.frozen.contains_key(&actor)
+            (of_its_earlier || !is_of_replica) && voice.frozen.contains_key(&actor)
         })
     }
 

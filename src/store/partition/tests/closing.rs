@@ -128,6 +128,27 @@ fn a_replica_that_knows_no_other_closes_nothing() {
     assert_eq!(a.values("k0"), ["a1"]);
 }
 
+/// A has declared its earlier incarnation dead, and is gone before C has heard of that.
+#[test]
+fn a_freeze_ends_although_its_node_has_left() {
+    let (mut a, mut b, mut c, _) = leftover();
+    let nodes = [a.node, b.node, c.node];
+    for _ in 0..5 {
+        a.tend(&nodes, true);
+        b.tend(&nodes, true);
+        if a.partition.stats().frozen == 0 {
+            c.tend(&nodes, true);
+        }
+        talk(&mut [&mut a, &mut b, &mut c]);
+    }
+    assert_eq!([&b, &c].map(|of| of.partition.stats().frozen), [1, 0]);
+    settle(&mut [&mut b, &mut c], 5);
+    for replica in [b, c] {
+        let stats = replica.partition.stats();
+        assert_eq!((stats.residual_rows, stats.frozen, stats.closed), (0, 0, 1));
+    }
+}
+
 /// After the freeze every replica refuses a late push, even before the seal.
 #[test]
 fn what_is_late_is_refused_once_all_have_frozen() {
