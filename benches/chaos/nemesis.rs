@@ -21,6 +21,11 @@ const FAULT_MS: (u64, u64) = (100, 6_000);
 /// Shortest and longest time between faults, in milliseconds.
 const PEACE_MS: (u64, u64) = (50, 2_500);
 
+/// The checker excuses writes that overlap within two seconds after a fault. So after this many rounds
+/// of faults the cluster is left alone for longer.
+const ROUNDS_BEFORE_CALM: usize = 8;
+const CALM_MS: (u64, u64) = (5_000, 7_000);
+
 /// Probability that a second fault begins before the first one ends.
 const OVERLAP: f64 = 0.4;
 
@@ -101,7 +106,7 @@ impl Deeds {
 pub fn attack(cluster: &mut Cluster, options: &Options, until: Instant) -> Result<Deeds, String> {
     let rng = &mut SmallRng::seed_from_u64(options.seed ^ 0xbad);
     let mut deeds = Deeds::default();
-    while Instant::now() < until {
+    for count in (1..).take_while(|_| Instant::now() < until) {
         let may_change = options.needs_majority() && Instant::now() + CHANGE_TAKES < until;
         let node = rng.random_range(0..options.nodes);
         match rng.random_range(0..8) {
@@ -120,6 +125,9 @@ pub fn attack(cluster: &mut Cluster, options: &Options, until: Instant) -> Resul
         }
         round(cluster, rng, &mut deeds, until)?;
         cluster.note_returns();
+        if count % ROUNDS_BEFORE_CALM == 0 {
+            rest(rng, CALM_MS, until);
+        }
     }
     Ok(deeds)
 }
