@@ -51,7 +51,7 @@ mod world;
 #[path = "../checker/mod.rs"]
 mod checker;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::process::Command;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -88,11 +88,12 @@ const SLOW_DISKS_SEEDS: u64 = 3;
 const MORE_SEEDS: u64 = 4;
 const RARE_SEEDS_MAX: u64 = 600;
 
-/// The rarest events, each with the first of the seeds that met it last. Those are tried first.
-const RARE_SEEDS: [(&str, u64); 3] = [
-    ("void dots that were passed on", 78),
-    ("script whose draft was thrown away", 23),
-    ("script whose draft was thrown away", 19),
+/// For each profile, the seeds that met its rarest events last. They run before the search for such seeds.
+const RARE_SEEDS: [(&str, &[u64]); 4] = [
+    ("storm", &[21, 33]),
+    ("resharding", &[7, 8]),
+    ("queues on 3", &[3]),
+    ("queues on 5", &[25]),
 ];
 
 /// Rare events that the storms must have met; otherwise the seeds prove less than they seem to.
@@ -196,14 +197,14 @@ fn on_all_cores<I: Sync, R: Send>(items: &[I], each: impl Fn(&I) -> R + Sync) ->
 }
 
 /// Runs the seeds of a profile. Shrinks the first failing run and panics with its steps. Returns the
-/// rare events that were met.
+/// rare events that were met, each with a seed that met it.
 fn hold(
     name: &str,
     profile: &Profile,
     seeds: impl IntoIterator<Item = u64>,
-) -> BTreeSet<&'static str> {
+) -> BTreeMap<&'static str, u64> {
     let began = Instant::now();
-    let mut reports = Vec::new();
+    let (mut reports, mut met) = (Vec::new(), BTreeMap::new());
     let stories = std::env::var_os("NETDB_SIM_STORIES");
     let results = on_all_cores(&Vec::from_iter(seeds), |&seed| (seed, run(seed, profile)));
     for (seed, failure) in results
@@ -226,7 +227,10 @@ fn hold(
     }
     for (seed, result) in results {
         match result {
-            Ok(report) => reports.push(report),
+            Ok(report) => {
+                met.extend(report.met.iter().map(|event| (*event, seed)));
+                reports.push(report);
+            }
             Err(failure) => {
                 assert!(
                     !telling() && stories.is_none(),
@@ -256,7 +260,7 @@ fn hold(
         healed[healed.len() / 2],
         healed.last().copied().unwrap_or_default(),
     );
-    reports.into_iter().flat_map(|report| report.met).collect()
+    met
 }
 
 /// Like [`hold`], and all these events must be met if there were enough seeds. Any change of the code
@@ -267,17 +271,17 @@ fn hold_and_meet(name: &str, profile: &Profile, enough: u64, sometimes: &[&str])
     if count < enough {
         return;
     }
-
-    for (event, seed) in RARE_SEEDS {
-        if sometimes.contains(&event) && !met.contains(event) {
-            met.extend(hold(name, profile, seed..seed + MORE_SEEDS));
-        }
+    for (_, rare) in RARE_SEEDS.iter().filter(|(of, _)| *of == name) {
+        met.extend(hold(name, profile, rare.iter().copied()));
     }
-    while let Some(missed) = sometimes.iter().find(|what| !met.contains(*what)) {
-        assert!(count < RARE_SEEDS_MAX, "never met: {missed}");
-        println!("{name}: not met before seed {count}: {missed}");
-        met.extend(hold(name, profile, count..count + MORE_SEEDS));
-        count += MORE_SEEDS;
+    let missing = Vec::from_iter(sometimes.iter().filter(|event| !met.contains_key(*event)));
+    for event in missing {
+        while !met.contains_key(event) {
+            assert!(count < RARE_SEEDS_MAX, "never met: {event}");
+            met.extend(hold(name, profile, count..count + MORE_SEEDS));
+            count += MORE_SEEDS;
+        }
+        println!("{name}: remember seed {} for: {event}", met[event]);
     }
 }
 
