@@ -457,7 +457,10 @@ impl World {
         let mut unmet = owners
             .iter()
             .filter(|id| !process.met.contains(id) && !gone.contains(id));
-        if age >= Params::lan().detection_time() || unmet.next().is_none() {
+        // A write that began while a member counted as failed does not wait for that member.
+        let is_since_write = |at| self.now_at(node).mono.since(at) <= self.now - record.began;
+        let has_missed_return = process.member_returned.is_some_and(is_since_write);
+        if age >= Params::lan().detection_time() || has_missed_return || unmet.next().is_none() {
             return;
         }
         let has_it = |node: &Host| node.clocks_on_disk().iter().any(|c| c.contains(dot));

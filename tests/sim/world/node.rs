@@ -53,6 +53,8 @@ pub struct Process {
     pub met: BTreeSet<NodeId>,
     /// Members that had failed or stopped when the data machine was last told.
     gone: BTreeSet<NodeId>,
+    /// When one of those members last turned out to be alive.
+    pub member_returned: Option<Instant>,
     /// The earliest wake-up already scheduled.
     pub wake: Option<Instant>,
     /// When the next step of decisions is due, and how many in a row have asked for another.
@@ -212,6 +214,7 @@ impl Host {
             card: ClusterCard::default(),
             met: BTreeSet::new(),
             gone: BTreeSet::new(),
+            member_returned: None,
             wake: None,
             decides: None,
             restless: 0,
@@ -380,6 +383,9 @@ impl Process {
         let mut actions = Actions::default();
         let gone = self.gone();
         if gone != self.gone {
+            if !self.gone.is_subset(&gone) {
+                self.member_returned = Some(now.mono);
+            }
             self.gone.clone_from(&gone);
             self.data.cluster().gone(now, gone, &mut effects);
         }
