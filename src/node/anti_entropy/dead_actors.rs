@@ -25,8 +25,9 @@ impl AntiEntropy {
         if self.promises_await.load(Acquire) != 0 {
             return Vec::new();
         }
-        // A node that has lost its disk may be alone only until it finds its seeds.
-        let settled = settled && (view.is_single() || !view.members.is_empty());
+        // Nodes that look for their seeds may find a cluster in which the actors of their clients'
+        // contexts are alive.
+        let settled = settled && !view.is_provisional;
         let (mut has_promises, mut gaps) = (false, Vec::new());
         for shard in self.copies.shards() {
             for (id, partition) in &mut shard.lock().partitions {
