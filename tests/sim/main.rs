@@ -305,6 +305,13 @@ fn resharding_then_calm() {
     );
 }
 
+/// In the first seed, the roster changes while a forwarded write is held. In the second, two new nodes
+/// are cut off from their seeds, and their clients' contexts name an actor that they do not know.
+#[test]
+fn changes_of_members_leave_no_write_held_and_close_no_living_actor() {
+    hold("resharding", &Profile::resharding(None), [184, 274]);
+}
+
 #[test]
 fn queues_then_calm() {
     let sometimes = [

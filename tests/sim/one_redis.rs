@@ -559,6 +559,31 @@ fn a_reported_write_that_no_other_owner_has_is_repeated() {
     play("reported-write", sharded(), story).expect("it holds");
 }
 
+/// The owner's other clients once waited for twelve seconds.
+#[test]
+fn a_write_without_a_permit_is_dropped_when_the_link_to_its_asker_closes() {
+    let story = |world: &mut World| {
+        let [owner, second, third, outsider] = world.warm_up_sharded()?;
+        world.net.leak = Some(Leak(Some(outsider), |message| {
+            matches!(message, PeerMessage::Lease(_))
+        }));
+        world.pass(600)?;
+        world.delete_beside(0, outsider);
+        world.pass(5)?;
+        world.crash(outsider, Disk::Kept);
+        world.net.leak = None;
+        let mut took = Duration::ZERO;
+        for node in [owner, second, third] {
+            took += world.command(node, Get)?;
+        }
+        // The simulated machine loses its power, so the link closes only after a silence.
+        let expected = Duration::from_millis(100)..Duration::from_secs(3);
+        assert!(expected.contains(&took), "{took:?}");
+        Ok(())
+    };
+    play("dead-asker", sharded(), story).expect("it holds");
+}
+
 const RUNS_ONCE: &str = "a_write_that_an_owner_has_runs_once";
 
 #[test]

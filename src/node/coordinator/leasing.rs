@@ -28,6 +28,10 @@ use crate::shard::task::{Outcome, Task, conclude};
 /// A request is held for so long at most. By then a node that hears no majority is isolated.
 pub(crate) const HELD_FOR_MAX: Duration = BUSY_SILENCE.saturating_add(Duration::from_secs(2));
 
+/// A forwarded write waits so long for the permit of an asker to which there is no link. The wait is
+/// short, because the later requests of the partition wait too.
+const UNLINKED_PERMIT_WAIT: Duration = Duration::from_millis(500);
+
 /// While the copies lack at most this many clocks, they are compared after each frame of a peer.
 /// More are compared only once in `COMPARING_PAUSE_US`.
 const COMPARED_AT_ONCE: u64 = 16;
@@ -308,6 +312,14 @@ impl Coordinator {
         for shard in self.copies.shards() {
             let shard = &mut *shard.lock();
             let ids = Vec::from_iter(shard.held.partitions());
+            // After a change of the roster, only owners are asked, so an asker would give no permit.
+            for first in ids.iter().filter_map(|id| shard.held.first(*id)) {
+                if let ReplyTo::Peer(asker) = first.client
+                    && self.copies.leases().permit(now, asker) == Permit::Unknown
+                {
+                    self.copies.leases().listen_to(call, asker.node);
+                }
+            }
             let is_over = |id: &PartitionId| self.fate(now, &view, shard, *id).is_some();
             call.extend(ids.into_iter().filter(is_over).map(Effect::Resume));
         }
@@ -350,10 +362,15 @@ impl Coordinator {
         let (serves, leases) = (shard.serves(view, id), self.copies.leases());
         let (first, copy) = (shard.held.first_mut(id)?, shard.partitions.get(&id)?);
         let waited = now.since(first.arrived.max(leases.running_since(now)));
-        let (permit, age) = match first.client {
-            ReplyTo::Peer(asker) => (leases.permit(now, asker), Duration::ZERO),
-            _ => (Permit::Given, waited),
+        let (permit, age, is_linked) = match first.client {
+            ReplyTo::Peer(asker) => {
+                let is_linked = view.reachable.contains(&asker.node);
+                (leases.permit(now, asker), Duration::ZERO, is_linked)
+            }
+            _ => (Permit::Given, waited, true),
         };
+        let is_abandoned =
+            permit == Permit::Unknown && !is_linked && waited >= UNLINKED_PERMIT_WAIT;
         let is_current = !is_leased(&first.request, first.consistency)
             || leases.is_current(Some(id), first.arrived)
             || self.copies.gate().has_missed();
@@ -371,7 +388,7 @@ impl Coordinator {
             (now.since(first.required.since()) >= PASSED_ON_AFTER).then_some(fate)
         } else if is_current && permit == Permit::Given {
             Some(Fate::Runs)
-        } else if waited >= HELD_FOR_MAX {
+        } else if waited >= HELD_FOR_MAX || is_abandoned {
             Some(Fate::Fails)
         } else {
             // The source of a request that has come back is asked again only after a pause.
