@@ -337,6 +337,7 @@ impl World {
         loop {
             self.run_until(self.now + CALM_CHECK)?;
             self.let_join();
+            self.establish();
             match invariants::healed(self) {
                 Ok(()) => return Ok(()),
                 Err(_) if self.now < deadline => {}
@@ -344,6 +345,21 @@ impl World {
                     let what = format!("did not heal: {}", broken.what);
                     return Err(self.failure(Broken { what, ..broken }));
                 }
+            }
+        }
+    }
+
+    /// A provisional cluster that has found all nodes is established, as the runtime does with its seeds.
+    fn establish(&mut self) {
+        let running = Vec::from_iter(self.running().map(|(node, _)| node.id));
+        for id in &running {
+            let node = self.index_of(*id);
+            let view = self.data(node).view();
+            let is_member = |other: &_| other == id || view.members.contains(other);
+            if view.is_provisional && running.iter().all(is_member) {
+                self.with_data(node, |data, now, effects| {
+                    data.cluster().establish(now, effects)
+                });
             }
         }
     }
