@@ -313,7 +313,18 @@ impl World {
         self.check(invariants::finally)?;
         // Leases that expire much later, and queues, would remain.
         if self.leases.is_empty() && self.plan.profile.jobs == 0 {
+            let first = self.history.records.len();
             self.delete_everything();
+            // A deletion may first wait for an earlier write of its node that a disk has lost.
+            let deadline = self.now + self.plan.profile.calm;
+            let is_open = |of: &Self| {
+                of.history.records[first..]
+                    .iter()
+                    .any(|one| one.ended.is_none())
+            };
+            while is_open(&self) && self.now < deadline {
+                self.run_until(self.now + CALM_CHECK)?;
+            }
             self.run_until_healed()?;
             self.check(invariants::deleted)?;
         }
