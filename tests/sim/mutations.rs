@@ -20,7 +20,7 @@ const CAUGHT: [(InjectedFault, u64); 27] = [
     (InjectedFault::ReuseActorAfterDiskLoss, 0),
     (InjectedFault::PushClaimsItsContext, 0),
     (InjectedFault::PushWithoutSiblings, 0),
-    (InjectedFault::ClientContextEntersClock, 0),
+    (InjectedFault::ClientContextEntersClock, 14),
     (InjectedFault::DeltaCoversWholeClock, 0),
     (InjectedFault::DeltaOfTwoSnapshots, 0),
     (InjectedFault::MergeDropsLosers, 0),
