@@ -549,6 +549,29 @@ fn a_turn_runs_again_after_a_deletion_of_a_key_to_which_it_adds() {
     }
 }
 
+/// A `RENAME` would lose the new expiry, but a turn that leaves the key can count as the earlier write.
+#[test]
+fn a_new_expiry_repeats_only_a_turn_that_removes_the_key() {
+    let (key, only_if) = (Bytes::from("hash"), ExpiryCondition::Any);
+    let deletion = Request::Delete {
+        key: key.clone(),
+        context: None,
+    };
+    for (write, is_kept) in [(set_field("hash", "new"), true), (deletion, false)] {
+        let mut nodes = Nodes::new();
+        nodes.submit(0, set_field("hash", "old"), Consistency::default());
+        nodes.pass(1);
+        nodes.ask_for_turn();
+        let mut draft = nodes.drafted();
+        (nodes.node(0).decisions()).submit_draft(nodes.now(), &mut draft, write);
+        let (key, at_ms) = (key.clone(), nodes.now().wall_ms + 60_000);
+        let change = Change::End { at_ms, only_if };
+        nodes.submit(2, Request::Update { key, change }, Consistency::default());
+        nodes.deliver();
+        assert_eq!(nodes.end(draft), is_kept);
+    }
+}
+
 /// The deletion has not removed the new value, so it counts as the earlier write, and has found the hash.
 #[test]
 fn a_deletion_counts_if_an_uncommitted_turn_has_replaced_its_hash_by_a_value() {

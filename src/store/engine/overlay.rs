@@ -238,10 +238,9 @@ impl Overlay {
         self.layer.lock().changed_below.insert(row);
     }
 
-    /// Whether any of these rows has changed below.
-    pub(crate) fn has_changed_below(&self, mut rows: impl Iterator<Item = Bytes>) -> bool {
-        let changed = &self.layer.lock().changed_below;
-        !changed.is_empty() && rows.any(|row| changed.contains(&row))
+    /// Whether a row has changed below.
+    pub(crate) fn has_changed_below(&self, row: &[u8]) -> bool {
+        self.layer.lock().changed_below.contains(row)
     }
 
     /// Whether a row for which `is_meant` is true has changed below.

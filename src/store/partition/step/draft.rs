@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use netdb_core::clock::{ActorId, Dot, Hlc, VersionVector};
-use netdb_core::object::{end_row, shared_key_of};
+use netdb_core::object::{borrowed_value_row, end_row, shared_key_of};
 
 use crate::engine::Overlay;
 use crate::exchange::Push;
@@ -201,17 +201,23 @@ impl Partition {
     /// `key`. An element that the draft adds may depend on the deleted ones, although it has another row.
     pub fn note_deletion(&self, key: &[u8]) {
         if let Some(snapshot) = self.committer.snapshot() {
-            snapshot.note_changed_below(end_row(key));
+            snapshot.note_changed_below(Bytes::copy_from_slice(&borrowed_value_row(key)));
         }
     }
 
     /// Whether the original has meanwhile written a row that this draft has written too, or has deleted
-    /// the key of such a row, or changed the expiry of that key.
+    /// the key of such a row. A new expiry counts only if the draft has removed the key: otherwise
+    /// the expiry is simply the later write.
     pub fn is_overtaken(&self) -> bool {
-        self.drafted.as_ref().is_some_and(|drafted| {
-            let rows = drafted.writes.iter().map(|(row, ..)| row);
-            let with_end = |row: &Bytes| [row.clone(), end_row(&shared_key_of(row))];
-            drafted.snapshot.has_changed_below(rows.flat_map(with_end))
+        let Some(drafted) = self.drafted.as_ref().filter(|_| !self.is_up_to_date()) else {
+            return false;
+        };
+        let has_changed = |row: &[u8]| drafted.snapshot.has_changed_below(row);
+        drafted.writes.iter().any(|(row, _, wall_ms)| {
+            let key = shared_key_of(row);
+            has_changed(row)
+                || has_changed(&borrowed_value_row(&key))
+                || has_changed(&end_row(&key)) && !matches!(self.shown(&key, *wall_ms), Ok(Some(_)))
         })
     }
 
@@ -229,7 +235,10 @@ impl Partition {
         let keys: BTreeSet<Bytes> = written().map(shared_key_of).collect();
         let ends: Vec<Bytes> = keys.iter().map(|key| end_row(key)).collect();
         let expired = self.table.ending(since_ms + 1, until_ms, usize::MAX)?;
-        Ok(written().chain(&ends).any(|row| expired.contains(row)))
+        Ok(written().chain(&ends).any(|row| expired.contains(row))
+            || ends
+                .iter()
+                .any(|end| drafted.snapshot.has_changed_below(end)))
     }
 
     /// Repeats the writes of an outdated `draft` in this one, in as few steps as possible.
