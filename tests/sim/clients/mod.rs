@@ -454,13 +454,14 @@ impl World {
             .group(partition_of(record.operation.key))
             .at(self.plan.profile.quorum())
             .owners;
+        // A write that began while a member counted as failed does not wait for that member.
+        let is_since_write = |at: &_| self.now_at(node).mono.since(*at) <= self.now - record.began;
+        let was_gone =
+            |id| gone.contains(id) || process.returned.get(id).is_some_and(is_since_write);
         let mut unmet = owners
             .iter()
-            .filter(|id| !process.met.contains(id) && !gone.contains(id));
-        // A write that began while a member counted as failed does not wait for that member.
-        let is_since_write = |at| self.now_at(node).mono.since(at) <= self.now - record.began;
-        let has_missed_return = process.member_returned.is_some_and(is_since_write);
-        if age >= Params::lan().detection_time() || has_missed_return || unmet.next().is_none() {
+            .filter(|id| !process.met.contains(id) && !was_gone(*id));
+        if age >= Params::lan().detection_time() || unmet.next().is_none() {
             return;
         }
         let has_it = |node: &Host| node.clocks_on_disk().iter().any(|c| c.contains(dot));

@@ -53,8 +53,8 @@ pub struct Process {
     pub met: BTreeSet<NodeId>,
     /// Members that had failed or stopped when the data machine was last told.
     gone: BTreeSet<NodeId>,
-    /// When one of those members last turned out to be alive.
-    pub member_returned: Option<Instant>,
+    /// When each member that had counted as failed last turned out to be alive.
+    pub returned: BTreeMap<NodeId, Instant>,
     /// The earliest wake-up already scheduled.
     pub wake: Option<Instant>,
     /// When the next step of decisions is due, and how many in a row have asked for another.
@@ -214,7 +214,7 @@ impl Host {
             card: ClusterCard::default(),
             met: BTreeSet::new(),
             gone: BTreeSet::new(),
-            member_returned: None,
+            returned: BTreeMap::new(),
             wake: None,
             decides: None,
             restless: 0,
@@ -383,9 +383,7 @@ impl Process {
         let mut actions = Actions::default();
         let gone = self.gone();
         if gone != self.gone {
-            if !self.gone.is_subset(&gone) {
-                self.member_returned = Some(now.mono);
-            }
+            (self.returned).extend(self.gone.difference(&gone).map(|id| (*id, now.mono)));
             self.gone.clone_from(&gone);
             self.data.cluster().gone(now, gone, &mut effects);
         }
