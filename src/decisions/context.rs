@@ -212,13 +212,14 @@ impl<'a> StepContext<'a> {
         copy.allows_draft() || self.is_alone && !copy.is_arriving()
     }
 
-    /// Whether the group's copies have all writes that were acknowledged before a request `arrived`.
-    pub(crate) fn is_current(&mut self, arrived: Instant) -> bool {
+    /// Whether the group's copies have all writes that were acknowledged before a request of `origin`
+    /// has `arrived`.
+    pub(crate) fn is_current(&mut self, origin: NodeId, arrived: Instant) -> bool {
         let id = match self.scope {
             Whole => None,
             Part(id) => Some(id),
         };
-        self.replica.is_current(self.call(), id, arrived)
+        self.replica.is_current(self.call(), id, origin, arrived)
     }
 
     /// Whether a member owns none of the group's keys, and so holds no lease for them.

@@ -172,8 +172,9 @@ impl OpenProposals {
                     ConsistencyLevel::LocalQuorum if context.view.is_far(to.primary) => true,
                     _ => context.is_guest(to.primary),
                 };
-                self.awaits_region =
-                    names_writes && ask.exposure == 0 && !context.is_current(ask.arrived);
+                self.awaits_region = names_writes
+                    && ask.exposure == 0
+                    && !context.is_current(context.me, ask.arrived);
                 if self.awaits_region {
                     break;
                 }

@@ -138,12 +138,13 @@ pub trait Replica: Send + Sync {
     fn announce_writes(&self) {}
 
     /// Whether the copy of a partition, or each copy, has all writes that were acknowledged before
-    /// a request `arrived`. If not, the group is woken when that may have changed, as when writes
-    /// arrive.
+    /// a request `arrived`, and the earlier writes of the clients of its `origin`. If not, the group
+    /// is woken when that may have changed, as when writes arrive.
     fn is_current(
         &self,
         _call: &mut Call<'_>,
         _id: Option<PartitionId>,
+        _origin: NodeId,
         _arrived: Instant,
     ) -> bool {
         true

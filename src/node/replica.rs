@@ -206,8 +206,14 @@ impl Replica for LocalReplica {
         self.announcer.announce_all_writes();
     }
 
-    fn is_current(&self, call: &mut Call<'_>, id: Option<PartitionId>, arrived: Instant) -> bool {
-        self.coordinator.may_decide(call, id, arrived)
+    fn is_current(
+        &self,
+        call: &mut Call<'_>,
+        id: Option<PartitionId>,
+        origin: NodeId,
+        arrived: Instant,
+    ) -> bool {
+        self.coordinator.may_decide(call, id, origin, arrived)
     }
 
     fn is_suspected(&self, now: Instant) -> bool {

@@ -559,9 +559,8 @@ fn a_reported_write_that_no_other_owner_has_is_repeated() {
     play("reported-write", sharded(), story).expect("it holds");
 }
 
-/// The owner's other clients once waited for twelve seconds.
 #[test]
-fn a_write_without_a_permit_is_dropped_when_the_link_to_its_asker_closes() {
+fn a_write_without_a_permit_delays_no_client_of_another_node() {
     let story = |world: &mut World| {
         let [owner, second, third, outsider] = world.warm_up_sharded()?;
         world.net.leak = Some(Leak(Some(outsider), |message| {
@@ -572,13 +571,12 @@ fn a_write_without_a_permit_is_dropped_when_the_link_to_its_asker_closes() {
         world.pass(5)?;
         world.crash(outsider, Disk::Kept);
         world.net.leak = None;
-        let mut took = Duration::ZERO;
         for node in [owner, second, third] {
-            took += world.command(node, Get)?;
+            for command in [Get, Incr] {
+                let took = world.command(node, command)?;
+                assert!(took < Duration::from_millis(100), "{took:?}");
+            }
         }
-        // The simulated machine loses its power, so the link closes only after a silence.
-        let expected = Duration::from_millis(100)..Duration::from_secs(3);
-        assert!(expected.contains(&took), "{took:?}");
         Ok(())
     };
     play("dead-asker", sharded(), story).expect("it holds");

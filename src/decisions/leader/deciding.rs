@@ -45,7 +45,9 @@ impl Leadership {
             self.settle_all_conflicts(context, raft);
         }
         let mut unparked = 0;
-        let has_lease = self.awaits_lease.is_some_and(|at| context.is_current(at));
+        let has_lease = self
+            .awaits_lease
+            .is_some_and(|(origin, at)| context.is_current(origin, at));
         if self.prerequisites.go_on(context)
             || has_lease
             || context.every(PARKED_FOR, &mut self.unparked)
@@ -76,9 +78,10 @@ impl Leadership {
                 self.refuse(&queued, refusal);
                 continue;
             }
-            let has_lease = level == ConsistencyLevel::One || context.is_current(queued.arrived);
+            let has_lease =
+                level == ConsistencyLevel::One || context.is_current(lane.0, queued.arrived);
             if !has_lease {
-                self.awaits_lease.get_or_insert(queued.arrived);
+                self.awaits_lease.get_or_insert((lane.0, queued.arrived));
             }
             let is_free = has_lease
                 && (lane.1 == 0 || !waiting.contains(&lane))

@@ -124,7 +124,7 @@ pub(crate) struct Leadership {
     parked: Vec<QueuedProposal>,
     unparked: Instant,
     /// The arrival of the first parked request for which the copies were not current.
-    awaits_lease: Option<Instant>,
+    awaits_lease: Option<(NodeId, Instant)>,
     turn: Option<RunningTurn>,
     open: Option<OpenEntry>,
     drafts: DraftsAhead,

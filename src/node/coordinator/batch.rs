@@ -217,7 +217,7 @@ impl<'a> ShardBatch<'a> {
                     && !held.shard.forwards.requires_writes_of(partition)
                     && coordinator.is_current(
                         &held.shard,
-                        partition,
+                        (partition, held.view.me),
                         self.arrived.unwrap_or(now.mono),
                     )
             })

@@ -20,17 +20,13 @@ use super::Coordinator;
 use super::failover::reported_reply;
 use crate::leases::{BUSY_SILENCE, Permit};
 use crate::shard::Shard;
-use crate::shard::held::{HeldRequest, PASSED_ON_AFTER};
+use crate::shard::held::{HeldRequest, PASSED_ON_AFTER, QueueId};
 use crate::shard::required::LACKING_MAX;
 use crate::shard::route::{lacked, reads_key};
 use crate::shard::task::{Outcome, Task, conclude};
 
 /// A request is held for so long at most. By then a node that hears no majority is isolated.
 pub(crate) const HELD_FOR_MAX: Duration = BUSY_SILENCE.saturating_add(Duration::from_secs(2));
-
-/// A forwarded write waits so long for the permit of an asker to which there is no link. The wait is
-/// short, because the later requests of the partition wait too.
-const UNLINKED_PERMIT_WAIT: Duration = Duration::from_millis(500);
 
 /// While the copies lack at most this many clocks, they are compared after each frame of a peer.
 /// More are compared only once in `COMPARING_PAUSE_US`.
@@ -67,7 +63,7 @@ pub(super) fn is_leased(request: &Request, consistency: Consistency) -> bool {
 
 /// What becomes of a held request.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Fate {
+pub(crate) enum Fate {
     Runs,
     PassesOn,
     /// No owner has had the required writes in time.
@@ -118,8 +114,8 @@ impl Coordinator {
     }
 
     /// Whether a request that has arrived then may run on its copy, without overtaking a held one.
-    pub(crate) fn is_current(&self, shard: &Shard, id: PartitionId, arrived: Instant) -> bool {
-        self.copies.leases().is_current(Some(id), arrived) && shard.held.first(id).is_none()
+    pub(crate) fn is_current(&self, shard: &Shard, queue: QueueId, arrived: Instant) -> bool {
+        self.copies.leases().is_current(Some(queue.0), arrived) && shard.held.first(queue).is_none()
     }
 
     /// Whether requests that have arrived then need no further lease for these copies. If they do, the
@@ -139,11 +135,13 @@ impl Coordinator {
         !self.copies.gate().has_missed()
     }
 
-    /// Whether the primary may decide a request that has arrived then, which uses one partition or any.
+    /// Whether the primary may decide a request of `origin` that has arrived then, and that uses one
+    /// partition or any.
     pub(crate) fn may_decide(
         &self,
         call: &mut Call<'_>,
         id: Option<PartitionId>,
+        origin: NodeId,
         arrived: Instant,
     ) -> bool {
         let (leases, view) = (self.copies.leases(), self.copies.view());
@@ -159,12 +157,13 @@ impl Coordinator {
             leases.demand(call, arrived);
             return false;
         }
-        // A decision must not overtake a held request: that may be an earlier plain write of the
-        // same client, forwarded by a peer.
+        // A held request of the same node may be an earlier plain write of the same client.
         let is_earlier = |shard: &Ordered<Shard>| {
             let held = &shard.lock().held;
-            let mut firsts = held.partitions().filter_map(|id| held.first(id));
-            firsts.any(|first| first.arrived <= arrived)
+            let queues = held.queues().filter(|(_, of)| *of == origin);
+            queues
+                .filter_map(|id| held.first(id))
+                .any(|first| first.arrived <= arrived)
         };
         self.held_count.load(Ordering::SeqCst) == 0 || !self.copies.shards().iter().any(is_earlier)
     }
@@ -311,7 +310,7 @@ impl Coordinator {
         let (now, view) = (call.now().mono, self.copies.view());
         for shard in self.copies.shards() {
             let shard = &mut *shard.lock();
-            let ids = Vec::from_iter(shard.held.partitions());
+            let ids = Vec::from_iter(shard.held.queues());
             // After a change of the roster, only owners are asked, so an asker would give no permit.
             for first in ids.iter().filter_map(|id| shard.held.first(*id)) {
                 if let ReplyTo::Peer(asker) = first.client
@@ -320,8 +319,12 @@ impl Coordinator {
                     self.copies.leases().listen_to(call, asker.node);
                 }
             }
-            let is_over = |id: &PartitionId| self.fate(now, &view, shard, *id).is_some();
-            call.extend(ids.into_iter().filter(is_over).map(Effect::Resume));
+            let is_over = |id: &QueueId| self.fate(now, &view, shard, *id).is_some();
+            call.extend(
+                ids.into_iter()
+                    .filter(is_over)
+                    .map(|id| Effect::Resume(id.0)),
+            );
         }
     }
 
@@ -348,7 +351,10 @@ impl Coordinator {
         )?;
         self.held_count.fetch_add(1, Ordering::SeqCst);
         task.call.push(Effect::Queued);
-        if self.fate(now, task.view, shard, id).is_some() {
+        if self
+            .fate(now, task.view, shard, (id, task.origin))
+            .is_some()
+        {
             task.call.push(Effect::Resume(id));
         }
         if needs_lease {
@@ -357,20 +363,28 @@ impl Coordinator {
         Ok(None)
     }
 
-    /// The fate of the first held request of a partition; none if there is none, or it goes on waiting.
-    fn fate(&self, now: Instant, view: &View, shard: &mut Shard, id: PartitionId) -> Option<Fate> {
-        let (serves, leases) = (shard.serves(view, id), self.copies.leases());
-        let (first, copy) = (shard.held.first_mut(id)?, shard.partitions.get(&id)?);
+    /// A queue of this partition whose first request waits no longer, and the fate of that request.
+    pub(crate) fn next_due(
+        &self,
+        now: Instant,
+        view: &View,
+        shard: &mut Shard,
+        id: PartitionId,
+    ) -> Option<(QueueId, Fate)> {
+        let queues = Vec::from_iter(shard.held.queues().filter(|queue| queue.0 == id));
+        (queues.into_iter()).find_map(|queue| Some((queue, self.fate(now, view, shard, queue)?)))
+    }
+
+    /// The fate of the first request of a queue; none if there is none, or it goes on waiting.
+    fn fate(&self, now: Instant, view: &View, shard: &mut Shard, queue: QueueId) -> Option<Fate> {
+        let (id, leases) = (queue.0, self.copies.leases());
+        let serves = shard.serves(view, id);
+        let (first, copy) = (shard.held.first_mut(queue)?, shard.partitions.get(&id)?);
         let waited = now.since(first.arrived.max(leases.running_since(now)));
-        let (permit, age, is_linked) = match first.client {
-            ReplyTo::Peer(asker) => {
-                let is_linked = view.reachable.contains(&asker.node);
-                (leases.permit(now, asker), Duration::ZERO, is_linked)
-            }
-            _ => (Permit::Given, waited, true),
+        let (permit, age) = match first.client {
+            ReplyTo::Peer(asker) => (leases.permit(now, asker), Duration::ZERO),
+            _ => (Permit::Given, waited),
         };
-        let is_abandoned =
-            permit == Permit::Unknown && !is_linked && waited >= UNLINKED_PERMIT_WAIT;
         let is_current = !is_leased(&first.request, first.consistency)
             || leases.is_current(Some(id), first.arrived)
             || self.copies.gate().has_missed();
@@ -388,7 +402,7 @@ impl Coordinator {
             (now.since(first.required.since()) >= PASSED_ON_AFTER).then_some(fate)
         } else if is_current && permit == Permit::Given {
             Some(Fate::Runs)
-        } else if waited >= HELD_FOR_MAX || is_abandoned {
+        } else if waited >= HELD_FOR_MAX {
             Some(Fate::Fails)
         } else {
             // The source of a request that has come back is asked again only after a pause.
@@ -399,17 +413,19 @@ impl Coordinator {
         }
     }
 
-    /// Goes on with the first held request of a partition, after [`Effect::Resume`]. Returns false if
+    /// Goes on with one held request of a partition, after [`Effect::Resume`]. Returns false if
     /// there is none whose wait is over; until then, carry out the effects and call this again.
     pub fn resume(&self, now: Now, id: PartitionId, effects: &mut Vec<Effect>) -> bool {
         let (call, view) = (&mut Call::new(now, effects), self.copies.view());
         let mut locked = self.copies.shard_of(id).lock();
         let shard = &mut *locked;
-        let fate = self.fate(now.mono, &view, shard, id);
-        let Some((fate, held)) = fate.and_then(|fate| Some((fate, shard.held.take_first(id)?)))
-        else {
+        let Some((queue, fate)) = self.next_due(now.mono, &view, shard, id) else {
             return false;
         };
+        let Some(held) = shard.held.take_first(queue) else {
+            return false;
+        };
+        let is_last = shard.held.first(queue).is_none();
         // The first run of a withdrawn write may have come while the write was held.
         if let (Fate::Runs, ReplyTo::Peer(asker), Some(_)) = (fate, &held.client, held.first_run_ms)
             && let Some(reply) = reported_reply(shard, *asker)
@@ -417,9 +433,10 @@ impl Coordinator {
             drop(locked);
             self.reply_when_visible(call, held.client, id, held.consistency.write, reply);
         } else {
-            self.run_held(call, &view, locked, id, fate, held);
+            self.run_held(call, &view, locked, queue, fate, held);
         }
-        if self.held_count.fetch_sub(1, Ordering::SeqCst) == 1 {
+        self.held_count.fetch_sub(1, Ordering::SeqCst);
+        if is_last {
             self.inbox.note_writes(call);
         }
         true
@@ -430,7 +447,7 @@ impl Coordinator {
         call: &mut Call<'_>,
         view: &View,
         mut locked: OrderedGuard<'_, Shard>,
-        id: PartitionId,
+        (id, origin): QueueId,
         fate: Fate,
         held: HeldRequest,
     ) {
@@ -443,7 +460,7 @@ impl Coordinator {
         let mut client = Some(held.client);
         let client = &mut || client.take();
         let task = &mut Task::new(call.again(), id, consistency, view, client);
-        (task.arrived, task.first_run_ms) = (held.arrived, held.first_run_ms);
+        (task.origin, task.arrived, task.first_run_ms) = (origin, held.arrived, held.first_run_ms);
         let may_pass_on = reads_key(&request) && !held.was_forwarded;
         let untorn = may_pass_on
             .then(|| self.untorn_owner(task.group(), id))

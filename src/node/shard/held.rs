@@ -3,13 +3,14 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
+use netdb_core::clock::NodeId;
 use netdb_core::machine::Instant;
 use netdb_core::placement::PartitionId;
 use netdb_replication::{Consistency, ReplyTo, Request, RequestError, WriteWait};
 
 use super::task::{Outcome, Task};
 
-/// Most held requests of one partition. A connection has one command held at a time, but a command may
+/// Most held requests in one queue. A connection has one command held at a time, but a command may
 /// name many keys, and a peer forwards whole pipelines.
 const HELD_MAX: usize = 1_048_576;
 
@@ -27,9 +28,13 @@ pub(crate) struct HeldRequest {
     pub(crate) required: WriteWait,
 }
 
-/// The held requests of each partition, in their order.
+/// A partition, and the node whose clients have made the requests.
+pub(crate) type QueueId = (PartitionId, NodeId);
+
+/// The held requests, in queues. Only the requests of one client must keep their order, so a request
+/// that waits for a failed peer delays nobody but the clients of that peer.
 #[derive(Default)]
-pub(crate) struct HeldRequests(BTreeMap<PartitionId, VecDeque<HeldRequest>>);
+pub(crate) struct HeldRequests(BTreeMap<QueueId, VecDeque<HeldRequest>>);
 
 impl HeldRequests {
     pub(crate) fn add(
@@ -38,7 +43,8 @@ impl HeldRequests {
         request: Request,
         required: WriteWait,
     ) -> Outcome {
-        if (self.0.get(&task.partition)).is_some_and(|queue| queue.len() >= HELD_MAX) {
+        let id = (task.partition, task.origin);
+        if (self.0.get(&id)).is_some_and(|queue| queue.len() >= HELD_MAX) {
             return Err(RequestError::Busy { limit: HELD_MAX });
         }
         if let Some(client) = (task.client)() {
@@ -51,16 +57,16 @@ impl HeldRequests {
                 first_run_ms: task.first_run_ms,
                 required,
             };
-            self.0.entry(task.partition).or_default().push_back(held);
+            self.0.entry(id).or_default().push_back(held);
         }
         Ok(None)
     }
 
-    pub(crate) fn first(&self, id: PartitionId) -> Option<&HeldRequest> {
+    pub(crate) fn first(&self, id: QueueId) -> Option<&HeldRequest> {
         self.0.get(&id)?.front()
     }
 
-    pub(crate) fn first_mut(&mut self, id: PartitionId) -> Option<&mut HeldRequest> {
+    pub(crate) fn first_mut(&mut self, id: QueueId) -> Option<&mut HeldRequest> {
         self.0.get_mut(&id)?.front_mut()
     }
 
@@ -74,11 +80,11 @@ impl HeldRequests {
         open.map(|wait| wait.since() + PASSED_ON_AFTER).min()
     }
 
-    pub(crate) fn partitions(&self) -> impl Iterator<Item = PartitionId> {
+    pub(crate) fn queues(&self) -> impl Iterator<Item = QueueId> {
         self.0.keys().copied()
     }
 
-    pub(crate) fn take_first(&mut self, id: PartitionId) -> Option<HeldRequest> {
+    pub(crate) fn take_first(&mut self, id: QueueId) -> Option<HeldRequest> {
         let queue = self.0.get_mut(&id)?;
         let first = queue.pop_front();
         if queue.is_empty() {

@@ -1,5 +1,6 @@
 //! A client's request on its way through a node.
 
+use netdb_core::clock::NodeId;
 use netdb_core::machine::Instant;
 use netdb_core::placement::PartitionId;
 use netdb_replication::{
@@ -17,6 +18,8 @@ pub(crate) struct Task<'a> {
     pub(crate) call: Call<'a>,
     pub(crate) partition: PartitionId,
     pub(crate) consistency: Consistency,
+    /// The node to which the client is connected.
+    pub(crate) origin: NodeId,
     /// When the request reached this node. It must see all writes that were acknowledged by then.
     pub(crate) arrived: Instant,
     pub(crate) view: &'a View,
@@ -52,6 +55,7 @@ impl<'a> Task<'a> {
         client: &'a mut dyn FnMut() -> Option<ReplyTo>,
     ) -> Self {
         Self {
+            origin: view.me,
             arrived: call.now().mono,
             call,
             partition,

@@ -213,13 +213,16 @@ impl World {
     pub fn resume(&mut self, node: usize, id: PartitionId) {
         let mut goes_on = true;
         while goes_on && let Some(process) = &self.nodes[node].process {
-            let op = process.data.first_held(id).and_then(|waiter| match waiter {
-                Ok(op) => Some(op).filter(|op| *op < self.history.records.len()),
-                Err(forward) => self.underway.get(&forward).copied(),
-            });
+            let (now, mut effects) = (self.now_at(node), Vec::new());
+            let op = process
+                .data
+                .next_held(now, id)
+                .and_then(|waiter| match waiter {
+                    Ok(op) => Some(op).filter(|op| *op < self.history.records.len()),
+                    Err(forward) => self.underway.get(&forward).copied(),
+                });
             let key_of = |op: usize| self.history.records[op].operation.key;
             let before = op.map(|op| (op, self.coordinator(node, key_of(op))));
-            let (now, mut effects) = (self.now_at(node), Vec::new());
             self.see_copies(node);
             goes_on = self.data(node).coordinator().resume(now, id, &mut effects);
             if let Some((op, before)) = before.filter(|_| goes_on) {

@@ -56,11 +56,12 @@ impl Node {
         owned.filter(is_torn).collect()
     }
 
-    /// Who waits for the first held request of a partition: the client with this number, or else a peer
-    /// under this id.
-    pub fn first_held(&self, id: PartitionId) -> Option<Result<usize, u64>> {
-        let shard = self.copies().shard_of(id).lock();
-        match &shard.held.first(id)?.client {
+    /// Who waits for the held request of a partition that is resumed next: the client with this number, or
+    /// else a peer under this id.
+    pub fn next_held(&self, now: Now, id: PartitionId) -> Option<Result<usize, u64>> {
+        let (view, mut shard) = (self.copies().view(), self.copies().shard_of(id).lock());
+        let (queue, _) = (self.coordinator()).next_due(now.mono, &view, &mut shard, id)?;
+        match &shard.held.first(queue)?.client {
             ReplyTo::Here(waiter) => waiter.client().copied().map(Ok),
             ReplyTo::Peer(asker) => Some(Err(asker.forward.id)),
             ReplyTo::Wait(_) => None,
