@@ -233,16 +233,9 @@ impl IncomingRows {
         }
         if let Some(shard) = self.copies.known(partition) {
             let mut shard = shard.lock();
-            let is_referee = || {
-                let view = self.copies.current_view();
-                let referee = if view.decides_nearby(partition) {
-                    self.inbox.primary_of(partition)
-                } else {
-                    view.referee(partition)
-                };
-                referee == Some(view.me) && !view.is_far(from)
-            };
-            if pushes.iter().any(|one| one.review != Review::None) && !is_referee() {
+            if pushes.iter().any(|one| one.review != Review::None)
+                && !self.is_referee(partition, from)
+            {
                 (pushes.iter_mut()).for_each(|one| one.review = Review::None);
             }
             let has_repeats = shard.repeats.has_any(partition);
@@ -261,6 +254,24 @@ impl IncomingRows {
             drop(shard);
             self.copies.storage().note_commit_at(durability);
         }
+    }
+
+    /// Whether this node orders the overlapping writes that a `writer` makes to a partition.
+    fn is_referee(&self, id: PartitionId, writer: NodeId) -> bool {
+        let view = self.copies.current_view();
+        let (group, primary) = (view.group(id), self.inbox.primary_of(id));
+        // Until the group of a newly sharded cluster has divided, its primary misses some writes.
+        let gets_writes = |primary| {
+            primary == view.me
+                || group.replicas.contains(&primary)
+                || group.guest_primary == Some(primary)
+        };
+        let referee = if view.decides_nearby(id) && primary.is_none_or(gets_writes) {
+            primary
+        } else {
+            view.referee(id)
+        };
+        referee == Some(view.me) && !view.is_far(writer)
     }
 
     /// Hands the pushes that were taken to the system. If that fails, none of them is confirmed.
