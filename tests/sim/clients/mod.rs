@@ -378,7 +378,9 @@ impl World {
     fn note_effect(&mut self, op: usize, dot: Dot) {
         let record = &mut self.history.records[op];
         record.served = Some(dot.actor);
-        if let Some(first) = record.dot.replace(dot) {
+        // If lost disks have taken a committed run, a run of an earlier term may take its place.
+        let remains = |first: &Dot| !self.ghost.destroyed.contains(first);
+        if let Some(first) = record.dot.replace(dot).filter(remains) {
             self.fail("one_write_issues_one_dot", format!("{first:?} and {dot:?}"));
         }
     }
