@@ -64,6 +64,8 @@ READS = {
     "zset": "ZRANGE K 0 -1 WITHSCORES", "list": "LRANGE K 0 -1", "stream": "XRANGE K - +",
 }
 
+PUSHES = {"LPUSH", "RPUSH"}
+
 TAGS = count()
 
 
@@ -105,7 +107,9 @@ def orders(client, before, pair):
     for tag, step in zip(tags, (1, -1)):
         commands = [words(command, tag, value) for command, value in zip(pair, "xy")]
         replies.append(plain([client.pipeline([command])[0] for command in commands[::step]][::step]))
-    return set(zip(replies, data(client, tags)))
+    # The items of two pushes may stand in either order, whatever lengths the replies have.
+    combine = product if all(command.split()[0] in PUSHES for command in pair) else zip
+    return set(combine(replies, data(client, tags)))
 
 
 def overlaps(clients, before, pair, rounds):
@@ -125,7 +129,8 @@ def is_known(pair, end, right):
     """Whether the manual names this difference from Redis."""
     names = {command.removeprefix("EVAL SLOW 2 K L ").split()[0] for command in pair}
     has_right_data = any(end[1] == state for _, state in right)
-    is_of_reply = bool(names & {"LPUSH", "RPUSH"}) or names == {"EXPIRE", "RENAME"}
+    has_other_write = bool(names - PUSHES) or pair[0].startswith("EVAL")
+    is_of_reply = bool(names & PUSHES) and has_other_write or names == {"EXPIRE", "RENAME"}
     return "DEL K L" in pair or is_of_reply and has_right_data
 
 

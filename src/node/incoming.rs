@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use netdb_core::clock::NodeId;
 use netdb_core::consistency::Durability;
+use netdb_core::machine::Now;
 use netdb_core::object::shared_key_of;
 use netdb_core::placement::{PartitionId, SYSTEM};
 use netdb_decisions::{GroupInput, Inbox};
@@ -13,11 +14,12 @@ use netdb_replication::{
     ReplyTo, Review, UNAWAITED, WaitingWriter,
 };
 use netdb_store::exchange::Push;
-use netdb_store::{Applied, Partition, PushArrival};
+use netdb_store::{Applied, InjectedFault, Partition, PushArrival, StoreError};
 
 use crate::anti_entropy::AntiEntropy;
 use crate::copies::Copies;
 use crate::shard::Shard;
+use crate::shard::lengths::ListLengths;
 use crate::shard::removals::ReceivedRange;
 use crate::shard::task::{Task, conclude};
 
@@ -320,6 +322,7 @@ impl IncomingRows {
         let writes = pushes.iter().map(|one| &*one.push);
         let applied = here.staging(true, |here| here.apply_pushes(writes, wall_ms));
         let is_behind = here.is_behind();
+        let mut lengths = self.lengths_after(here, call.now(), pushes, &applied);
         let view = self.copies.current_view();
         let is_drafting = view.decides_nearby(partition) && self.inbox.is_drafting(partition);
         let listed = shard.overlaps.len();
@@ -327,6 +330,7 @@ impl IncomingRows {
             pushes.drain(..).zip(applied).enumerate()
         {
             let arrival = arrivals.pop_if(|(of, _)| *of == at);
+            let length = lengths.pop_if(|(of, _)| *of == at).map(|of| of.1);
             // A push never gives `Arriving`: only full syncs and backups do.
             let applied = call.applied(from, partition, applied);
             if id == UNAWAITED || !matches!(applied, Some(Applied::New | Applied::Duplicate)) {
@@ -341,7 +345,7 @@ impl IncomingRows {
             // a far primary.
             let is_first = applied == Some(Applied::New) && view.decides_nearby(partition);
             let review = if is_first { review } else { review.when_late() };
-            let mut overlap = Overlap::new(push, review, writer);
+            let mut overlap = Overlap::new(push, review, writer).with_length(length);
             let Some(copy) = shard.partitions.get(&partition) else {
                 return;
             };
@@ -367,6 +371,30 @@ impl IncomingRows {
         if shard.overlaps.len() > listed {
             self.inbox.post(call, GroupInput::Overlaps(partition));
         }
+    }
+
+    /// The lengths that correct the replies to pushes, each with the index of its push, the last one first.
+    fn lengths_after(
+        &self,
+        copy: &Partition,
+        now: Now,
+        pushes: &[ReceivedPush],
+        applied: &[Result<Applied, StoreError>],
+    ) -> Vec<(usize, u64)> {
+        let asks = |one: &ReceivedPush| matches!(one.review, Review::Length(_));
+        let is_asked = pushes.iter().any(asks)
+            && !copy.is_removing()
+            && !self.copies.breaks(InjectedFault::LeaveOverlaps);
+        let Some(last) = pushes.last().filter(|_| is_asked) else {
+            return Vec::new();
+        };
+        let is_current = self.copies.leases().is_current(Some(copy.id()), now.mono);
+        let mut lengths = ListLengths::after(&last.push, copy, now.wall_ms, is_current);
+        let all = pushes.iter().zip(applied).enumerate().rev();
+        Vec::from_iter(all.filter_map(|(at, (one, applied))| {
+            let is_new = matches!(applied, Ok(Applied::New));
+            Some((at, lengths.visit(&one.push, one.review, is_new)?))
+        }))
     }
 
     /// Where a decision would take a far round trip, the referee removes the losers of a conflict by a

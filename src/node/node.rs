@@ -388,8 +388,8 @@ impl Node {
             // Requests of clients.
             PeerMessage::Push { .. } => invariant!(false, "`receive_each` takes the pushes"),
             PeerMessage::Bundle(parts) => self.receive_bundle(call, from, parts),
-            PeerMessage::Pushed(question, was_there) => {
-                coordinator.push_confirmed(call, from, question, was_there)
+            PeerMessage::Pushed(question, count) => {
+                coordinator.push_confirmed(call, from, question, count)
             }
             PeerMessage::Settling(question) => self.copies.prolong_write(call, question),
             PeerMessage::RangeDelete {

@@ -43,6 +43,9 @@ pub enum Review {
     /// A `Write` whose value must replace those of overlapping writes, whatever their timestamps: the first
     /// writer has counted the element as new, or the command writes other elements too.
     InOrder,
+    /// The last push of a write to a list, with the length that the writer has counted. The referee
+    /// counts again, with the overlapping pushes that have arrived earlier.
+    Length(u64),
 }
 
 impl Review {
@@ -74,6 +77,7 @@ pub struct Overlap {
     push: Arc<Push>,
     review: Review,
     was_there: Option<bool>,
+    length: Option<u64>,
     losers: VersionVector,
     /// The time of the latest version that loses to a deletion, in milliseconds since the Unix epoch.
     latest_ms: u64,
@@ -122,6 +126,7 @@ impl Overlap {
             push,
             review,
             was_there: None,
+            length: None,
             losers: VersionVector::new(),
             latest_ms: 0,
             writer: Some(writer),
@@ -133,11 +138,17 @@ impl Overlap {
         &self.push
     }
 
-    /// Whether the row had a value before the write; none unless an overlap hid that from the
-    /// writer.
-    pub fn was_there(&self) -> Option<bool> {
+    /// What the referee has counted: the length of the list after the write, or 1 if the row had a value
+    /// before the write and 0 if not. None if the writer's own count stands.
+    pub fn count(&self) -> Option<u64> {
         let deletes_losers = self.emptied_collection().is_some() && !self.losers.is_empty();
-        deletes_losers.then_some(true).or(self.was_there)
+        let was_there = deletes_losers.then_some(true).or(self.was_there);
+        self.length.or(was_there.map(u64::from))
+    }
+
+    /// Sets the length that the referee's copy of the list had after the write.
+    pub fn with_length(self, length: Option<u64>) -> Self {
+        Self { length, ..self }
     }
 
     /// The versions that a decision must remove before the write is confirmed.
@@ -212,7 +223,7 @@ impl Overlap {
 
     /// The message that confirms the write.
     pub fn confirmation(&self, id: u64) -> PeerMessage {
-        PeerMessage::Pushed(self.question(id), self.was_there())
+        PeerMessage::Pushed(self.question(id), self.count())
     }
 
     /// The writer, until it is confirmed.

@@ -310,6 +310,21 @@ fn a_deletion_must_take_the_items_that_a_decision_beside_it_has_added() {
 }
 
 #[test]
+fn two_pushes_must_not_answer_with_the_same_length() {
+    let profiles = with(InjectedFault::LeaveOverlaps, quiet());
+    notices(INVARIANT, profiles, |world| {
+        let [primary, node, other] = world.warm_up()?;
+        world.command(node, Del)?;
+        for second in [primary, other].repeat(3) {
+            world.send_to_pool(0, &[(second, Push), (node, Push)]);
+            world.pass(300)?;
+            world.command(node, Length)?;
+        }
+        Ok(())
+    });
+}
+
+#[test]
 fn the_value_of_a_new_field_must_not_be_that_of_the_writer_who_counted_it() {
     let profiles = with(InjectedFault::LeaveOverlaps, quiet());
     notices(INVARIANT, profiles, |world| {

@@ -110,10 +110,10 @@ impl Coordinator {
         call: &mut Call<'_>,
         from: NodeId,
         question: QuestionId,
-        was_there: Option<bool>,
+        count: Option<u64>,
     ) {
         if let Some(mut shard) = self.copies.of_opening(question) {
-            shard.quorums.recount(question.id, was_there);
+            shard.quorums.recount(question.id, count);
             shard.quorums.pushed(
                 call,
                 &self.copies.current_view(),

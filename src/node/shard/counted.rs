@@ -1,5 +1,6 @@
 //! Corrects the counts in replies to concurrent writes. If two writes add or remove the same row at
-//! once, each counts by whether the row was there when the write reached the referee.
+//! once, each counts by whether the row was there when the write reached the referee. A write to a list
+//! answers with the length that the list had there.
 
 use netdb_core::object::Name;
 use netdb_replication::{CollectionResult, OrderedResult, Reply};
@@ -12,6 +13,8 @@ pub(crate) enum Counted {
     Not,
     Deletion,
     Element(Place),
+    /// The reply has the length of a list. After the referee's answer, this is the right length.
+    Length(u64),
 }
 
 impl Counted {
@@ -25,12 +28,14 @@ impl Counted {
         }
     }
 
-    /// Whether the reply is wrong, given whether the row `was_there` on the primary.
-    pub(crate) fn is_wrong(self, was_there: bool) -> bool {
+    /// What to correct in the reply, given the referee's count; none if the reply is right.
+    pub(crate) fn versus(self, count: u64) -> Option<Self> {
+        let was_there = count > 0;
         match self {
-            Self::Not => false,
-            Self::Deletion => !was_there,
-            Self::Element(place) => place.is_new == was_there,
+            Self::Not => None,
+            Self::Deletion => (!was_there).then_some(self),
+            Self::Element(place) => (place.is_new == was_there).then_some(self),
+            Self::Length(_) => Some(Self::Length(count)),
         }
     }
 
@@ -51,6 +56,7 @@ impl Counted {
                 *count = count.saturating_add_signed(if is_new { -1 } else { 1 });
                 *added ^= 1_u64.unbounded_shl(at);
             }
+            (Self::Length(length), Reply::Ordered(result)) => result.length = length,
             _ => {}
         }
     }

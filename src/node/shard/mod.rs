@@ -7,6 +7,7 @@
 pub(crate) mod counted;
 pub(crate) mod forward;
 pub(crate) mod held;
+pub(crate) mod lengths;
 pub(crate) mod lost_writes;
 pub(crate) mod query;
 pub(crate) mod quorum;

@@ -589,7 +589,7 @@ impl Quorums {
             return;
         };
         if node == self.me {
-            self.recount(id, overlap.was_there());
+            self.recount(id, overlap.count());
             if let Some(writing) = self.writes.payload_mut(id) {
                 writing.awaits_referee = false;
             }
@@ -603,15 +603,13 @@ impl Quorums {
         }
     }
 
-    /// Corrects the count in a write's reply, if the referee has said whether the row `was_there`.
-    pub(crate) fn recount(&mut self, id: u64, was_there: Option<bool>) {
-        if let Some(was_there) = was_there
+    /// Corrects a write's reply by the referee's [count](Overlap::count).
+    pub(crate) fn recount(&mut self, id: u64, count: Option<u64>) {
+        if let Some(count) = count
             && let Some(writing) = self.writes.payload_mut(id)
+            && let Some(wrong) = std::mem::replace(&mut writing.counted, Counted::Not).versus(count)
         {
-            let counted = std::mem::replace(&mut writing.counted, Counted::Not);
-            if counted.is_wrong(was_there) {
-                writing.part_of.correct(counted);
-            }
+            writing.part_of.correct(wrong);
         }
     }
 

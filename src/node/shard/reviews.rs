@@ -1,6 +1,6 @@
 //! What the writer asks of the referee for each push of a request (PROTOCOL 3.14).
 
-use netdb_core::object::Name;
+use netdb_core::object::{CollectionKind, Name};
 use netdb_replication::{Reply, Review};
 use netdb_store::Place;
 use netdb_store::exchange::Push;
@@ -17,6 +17,8 @@ pub(super) struct RequestReviews<'a> {
     is_of_value: bool,
     /// The index of the push after which the key has no elements.
     end_of_deletion: Option<usize>,
+    /// The length of the list in the reply, if the last push writes an item.
+    length: Option<u64>,
 }
 
 impl<'a> RequestReviews<'a> {
@@ -37,6 +39,12 @@ impl<'a> RequestReviews<'a> {
             (Some([_, _, ..] | [Place { is_new: true, .. }]), ..) => Review::InOrder,
             _ => Review::Write,
         };
+        let is_item =
+            |push: &Push| CollectionKind::List.is_of(&push.key) && !push.versions.is_empty();
+        let length = match done {
+            Reply::Ordered(result) if review == Review::Write => Some(result.length),
+            _ => None,
+        };
         let mut reviews = Self {
             review,
             count: pushes.len(),
@@ -44,6 +52,7 @@ impl<'a> RequestReviews<'a> {
             is_of_value: review != Review::Deletion
                 && matches!(done, Reply::Stored(_) | Reply::Changed(_)),
             end_of_deletion: None,
+            length: length.filter(|_| pushes.last().is_some_and(is_item)),
         };
         if !task.leaves_rows {
             reviews.end_of_deletion = pushes.iter().rposition(|push| reviews.clears(push));
@@ -64,6 +73,8 @@ impl<'a> RequestReviews<'a> {
             Review::DeletionEnd
         } else if self.clears(push) {
             Review::Deletion
+        } else if let Some(length) = self.length_at(at) {
+            Review::Length(length)
         } else {
             self.review
         }
@@ -74,7 +85,12 @@ impl<'a> RequestReviews<'a> {
         if self.is_of_value {
             return Counted::Not;
         }
-        Counted::of(push, at, self.count, self.places)
+        let length = self.length_at(at).map(Counted::Length);
+        length.unwrap_or_else(|| Counted::of(push, at, self.count, self.places))
+    }
+
+    fn length_at(&self, at: usize) -> Option<u64> {
+        self.length.filter(|_| at + 1 == self.count)
     }
 
     /// How many of the pushes count as deletions.

@@ -289,12 +289,10 @@ impl World {
         for _ in 0..=usize::from(overlaps) {
             let value = 1_000 * self.rng.random_range(1..1_000);
             let commands = if has_elements {
-                // The reply of a push is the length in the copy of its node.
-                let push = if overlaps { PushIfExists } else { Push };
                 match key % 3 {
                     0 => vec![IsMember, Add, Add, Remove, Del],
                     1 => vec![GetField, GetField, SetField(value), SetField(value), Del],
-                    _ => vec![Length, push, push, PushIfExists, Del],
+                    _ => vec![Length, Push, Push, PushIfExists, Del],
                 }
             } else {
                 vec![
@@ -327,9 +325,15 @@ impl World {
         {
             calls.truncate(1);
         }
-        // The item of a decision stays if a delta brings the deletion to the primary before its push.
+        // The length in the reply of a push may not count another kind of write that is under way. And the
+        // item of a decision stays if a delta brings a deletion to the primary before its push.
         let has = |command| calls.iter().any(|call| call.1 == command);
-        if has(Del) && has(PushIfExists) {
+        if [Push, PushIfExists, Del]
+            .into_iter()
+            .filter(|of| has(*of))
+            .count()
+            > 1
+        {
             calls.truncate(1);
         }
         self.pool.clients[client].rounds_left -= 1;
