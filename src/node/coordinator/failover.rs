@@ -33,14 +33,16 @@ impl Coordinator {
         if let Some(mut shard) = self.copies.known(forward.partition).map(Ordered::lock)
             && !self.copies.breaks(InjectedFault::ReportOnlyToAsker)
         {
-            (shard.reports).add(call.now().mono, owner, asker, forward, reply);
+            (shard.quorums.reports()).add(call.now().mono, owner, asker, forward, reply);
         }
     }
 
     /// Tells an asker that a write which it has withdrawn has run, if this node has that report.
     pub(crate) fn pass_report_on(&self, call: &mut Call<'_>, asker: NodeId, forward: ForwardId) {
         let shard = self.copies.known(forward.partition);
-        if let Some(reply) = shard.and_then(|shard| shard.lock().reports.find(asker, forward)) {
+        if let Some(reply) =
+            shard.and_then(|shard| shard.lock().quorums.reports().find(asker, forward))
+        {
             call.send(asker, PeerMessage::Ran(forward, reply));
         }
     }
@@ -89,7 +91,7 @@ pub(super) fn arrived_reply(shard: &Shard, id: PartitionId, reply: Option<Reply>
 
 /// The reply of a withdrawn write, if the copy here has its first run and this node has the report. The
 /// asker may have sent the write again before any report reached it.
-pub(super) fn reported_reply(shard: &Shard, asker: Asker) -> Option<Reply> {
-    let reply = shard.reports.find(asker.node, asker.forward);
+pub(super) fn reported_reply(shard: &mut Shard, asker: Asker) -> Option<Reply> {
+    let reply = shard.quorums.reports().find(asker.node, asker.forward);
     arrived_reply(shard, asker.forward.partition, reply.map(|reply| *reply))
 }

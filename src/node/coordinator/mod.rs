@@ -392,9 +392,9 @@ impl Coordinator {
         }
         let first_run_ms = forward.first_run.as_ref().map(|first| first.before_ms);
         if let Some(reply) = forward.first_run.and_then(|first| first.reply) {
-            (shard.reports).add(call.now().mono, from, from, forward.id, reply.into());
+            (shard.quorums.reports()).add(call.now().mono, from, from, forward.id, reply.into());
         }
-        if let Some(reply) = first_run_ms.and_then(|_| reported_reply(&shard, asker)) {
+        if let Some(reply) = first_run_ms.and_then(|_| reported_reply(&mut shard, asker)) {
             drop(shard);
             let level = forward.consistency.write;
             return self.reply_when_visible(call, ReplyTo::Peer(asker), id, level, reply);

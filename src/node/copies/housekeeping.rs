@@ -59,7 +59,7 @@ impl Copies {
         for mut shard in self.each_shard() {
             let shard = &mut *shard;
             shard.sync.forget_idle(now.mono);
-            shard.reports.forget_old(now.mono);
+            shard.quorums.reports().forget_old(now.mono);
             (shard.repeats).forget_old(now.wall_ms, view, &shard.partitions);
             for partition in shard.partitions.values_mut() {
                 partition.trim();

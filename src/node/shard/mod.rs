@@ -34,7 +34,6 @@ use self::held::HeldRequests;
 use self::quorum::Quorums;
 use self::removals::RangeRemovals;
 use self::repeats::Repeats;
-use self::reports::KeptReports;
 use self::sync::ShardSync;
 use self::wait_queues::WaitQueues;
 use crate::leases::Leases;
@@ -53,7 +52,6 @@ pub(crate) struct Shard {
     pub(crate) removals: RangeRemovals,
     pub(crate) forwards: Forwards,
     pub(crate) repeats: Repeats,
-    pub(crate) reports: KeptReports,
     pub(crate) wait_queues: WaitQueues,
     pub(crate) sync: ShardSync,
 }
@@ -75,7 +73,6 @@ impl Shard {
             overlaps: Vec::new(),
             removals: RangeRemovals::default(),
             repeats: Repeats::default(),
-            reports: KeptReports::default(),
             wait_queues: WaitQueues::new(),
             sync: ShardSync::new(first_id),
         }

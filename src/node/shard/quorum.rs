@@ -22,7 +22,7 @@ use parking_lot::Mutex;
 use super::Partitions;
 use super::counted::Counted;
 use super::query::ReadQuery;
-use super::reports::REPORTED_BYTES_MAX;
+use super::reports::KeptReports;
 use super::reviews::RequestReviews;
 use super::task::{Outcome, Task};
 use crate::leases::{BUSY_SILENCE, Leases};
@@ -356,6 +356,7 @@ pub(crate) struct Quorums {
     me: NodeId,
     awaited: Vec<AwaitedWrites>,
     own_overlaps: Vec<Overlap>,
+    reports: KeptReports,
     unsynced: Vec<Confirmation>,
     /// Until when other owners may lack a write that was acknowledged here without being visible.
     unleased_until: Instant,
@@ -370,6 +371,7 @@ impl Quorums {
             leases,
             awaited: Vec::new(),
             own_overlaps: Vec::new(),
+            reports: KeptReports::default(),
             unsynced: Vec::new(),
             unleased_until: Instant::ZERO,
         }
@@ -383,6 +385,11 @@ impl Quorums {
 
     pub(crate) fn len(&self) -> usize {
         self.writes.payloads().len() + self.reads.payloads().len()
+    }
+
+    /// The replies of the forwarded writes that this node or another owner has lately run.
+    pub(crate) fn reports(&mut self) -> &mut KeptReports {
+        &mut self.reports
     }
 
     pub(crate) fn has_writes(&self) -> bool {
@@ -523,15 +530,7 @@ impl Quorums {
         if let ReplyTo::Peer(asker) = &client
             && asker.forward.epoch.is_some()
         {
-            task.call.send(
-                asker.node,
-                PeerMessage::Ran(asker.forward, done.clone().into()),
-            );
-            let is_short = done.bytes() <= REPORTED_BYTES_MAX;
-            for peer in (task.group().near().reachable_owners.iter()).filter(|_| is_short) {
-                let copy = PeerMessage::RanFor(asker.node, asker.forward, done.clone().into());
-                task.call.send(*peer, copy);
-            }
+            self.reports.report(task, *asker, &done);
         }
         let places = places.filter(|_| is_concerned);
         let reviews = RequestReviews::of(task, pushes.as_ref(), places, &done);

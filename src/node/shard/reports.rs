@@ -1,23 +1,24 @@
-//! Copies of the reports by which other owners tell askers that a forwarded write has run (PROTOCOL
-//! R65).
+//! The reports by which owners tell askers that a forwarded write has run (PROTOCOL R65).
 //!
-//! An owner that cannot reach its asker may still reach this node. Without the report the write would
-//! run again, after a worker has taken its member or a client has deleted its key.
+//! A report may get lost, and the asker then sends the write again, to the same owner or to another.
+//! So every owner keeps a copy. Without one the write would run again, after a worker has taken its
+//! member or a client has deleted its key.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use netdb_core::clock::NodeId;
 use netdb_core::machine::Instant;
-use netdb_replication::{ForwardId, Reply};
+use netdb_replication::{Asker, ForwardId, PeerMessage, Reply};
 
+use super::task::Task;
 use crate::leases::BUSY_SILENCE;
 
 /// Most reports that a shard keeps of one owner: more than the writes that clients have under way for
 /// one shard. The write of a forgotten report runs again.
 const KEPT_MAX: usize = 1_024;
 
-/// The longest reply that is reported to the other owners. Replies of plain writes are counts.
-pub(crate) const REPORTED_BYTES_MAX: usize = 1_024;
+/// The longest reply that the owners keep. Replies of plain writes are counts.
+const REPORTED_BYTES_MAX: usize = 1_024;
 
 struct KeptReport {
     came: Instant,
@@ -31,6 +32,19 @@ struct KeptReport {
 pub(crate) struct KeptReports(BTreeMap<NodeId, VecDeque<KeptReport>>);
 
 impl KeptReports {
+    /// Tells an asker and the other owners that this node has run a forwarded write.
+    pub(crate) fn report(&mut self, task: &mut Task<'_>, asker: Asker, reply: &Reply) {
+        let (Asker { node, forward }, copy) = (asker, || Box::new(reply.clone()));
+        task.call.send(node, PeerMessage::Ran(forward, copy()));
+        if reply.bytes() <= REPORTED_BYTES_MAX {
+            for peer in &task.group().near().reachable_owners {
+                task.call
+                    .send(*peer, PeerMessage::RanFor(node, forward, copy()));
+            }
+            self.add(task.call.now().mono, task.view.me, node, forward, copy());
+        }
+    }
+
     pub(crate) fn add(
         &mut self,
         came: Instant,

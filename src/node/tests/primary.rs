@@ -8,7 +8,7 @@ use bytes::Bytes;
 use netdb_core::clock::{ActorId, Dot, NodeId};
 use netdb_core::object::CollectionKind;
 use netdb_core::placement::{PartitionId, SYSTEM, SYSTEM_KEY};
-use netdb_replication::{Call, ConsistencyLevel, Input, PeerMessage, PrimaryMessage};
+use netdb_replication::{Call, ConsistencyLevel, FirstRun, Input, PeerMessage, PrimaryMessage};
 use netdb_store::engine::{Engine, Memory};
 use rand::SeedableRng;
 use rand::rngs::SmallRng;
@@ -226,6 +226,34 @@ fn declined(forward: &PeerMessage) -> PeerMessage {
         panic!("{forward:?} is no request")
     };
     PeerMessage::Forwarded(forward.id, None)
+}
+
+/// All reports and the answer are lost, and the asker reaches no other owner.
+#[test]
+fn an_owner_that_gets_a_withdrawn_write_again_runs_it_once() {
+    let (mut nodes, key) = (Nodes::sharing(4, 3), Bytes::from("key"));
+    nodes.store(1, "key");
+    nodes.deliver();
+    let request = Request::Delete { key, context: None };
+    nodes.submit(0, request, Consistency::default());
+    let Some((_, owner, PeerMessage::Forward(mut forward))) = nodes.queue.pop_back() else {
+        panic!("the write was not forwarded");
+    };
+    let mut answers = Vec::new();
+    for epoch in [1, 2] {
+        forward.id.epoch = Some(epoch);
+        nodes.deliver_one((0, owner, PeerMessage::Forward(forward.clone())));
+        nodes.deliver_if(|message| {
+            if let PeerMessage::Forwarded(_, reply) = message {
+                answers.push(reply.as_deref().and_then(Reply::dot));
+            }
+            is_push(message) || matches!(message, PeerMessage::Pushed(..) | PeerMessage::Await(..))
+        });
+        let (before_ms, reply) = (nodes.now().wall_ms, None);
+        forward.first_run = Some(FirstRun { before_ms, reply });
+    }
+    assert!(answers[0].is_some());
+    assert_eq!(answers, [answers[0]; 2]);
 }
 
 #[test]
