@@ -352,7 +352,7 @@ impl Coordinator {
         self.held_count.fetch_add(1, Ordering::SeqCst);
         task.call.push(Effect::Queued);
         if self
-            .fate(now, task.view, shard, (id, task.origin))
+            .fate(now, task.view, shard, (id, task.origin()))
             .is_some()
         {
             task.call.push(Effect::Resume(id));
@@ -433,7 +433,7 @@ impl Coordinator {
             drop(locked);
             self.reply_when_visible(call, held.client, id, held.consistency.write, reply);
         } else {
-            self.run_held(call, &view, locked, queue, fate, held);
+            self.run_held(call, &view, locked, id, fate, held);
         }
         self.held_count.fetch_sub(1, Ordering::SeqCst);
         if is_last {
@@ -447,7 +447,7 @@ impl Coordinator {
         call: &mut Call<'_>,
         view: &View,
         mut locked: OrderedGuard<'_, Shard>,
-        (id, origin): QueueId,
+        id: PartitionId,
         fate: Fate,
         held: HeldRequest,
     ) {
@@ -460,7 +460,7 @@ impl Coordinator {
         let mut client = Some(held.client);
         let client = &mut || client.take();
         let task = &mut Task::new(call.again(), id, consistency, view, client);
-        (task.origin, task.arrived, task.first_run_ms) = (origin, held.arrived, held.first_run_ms);
+        (task.asker, task.arrived, task.first_run_ms) = (asker, held.arrived, held.first_run_ms);
         let may_pass_on = reads_key(&request) && !held.was_forwarded;
         let untorn = may_pass_on
             .then(|| self.untorn_owner(task.group(), id))

@@ -178,7 +178,7 @@ impl Coordinator {
         let may_ask = |owner: &NodeId| {
             !task.view.is_far(*owner)
                 || !self.needs_lease(task, &request)
-                || self.is_current(shard, (id, task.origin), task.arrived)
+                || self.is_current(shard, (id, task.origin()), task.arrived)
         };
         let untorn = reads
             .then(|| self.untorn_owner(task.group(), id))
@@ -198,7 +198,7 @@ impl Coordinator {
             (self.copies.leases()).source_for(task.call.now().mono, task.partition, request)?;
         // Held requests go first.
         (self.needs_lease(task, request)
-            && shard.held.first((task.partition, task.origin)).is_none())
+            && shard.held.first((task.partition, task.origin())).is_none())
         .then_some(source)
     }
 
@@ -292,7 +292,7 @@ impl Coordinator {
         let is_current = if task.may_overtake {
             (self.copies.leases()).is_current(Some(task.partition), task.arrived)
         } else {
-            self.is_current(shard, (task.partition, task.origin), task.arrived)
+            self.is_current(shard, (task.partition, task.origin()), task.arrived)
         };
         // A decision must not overtake the pushes of earlier writes.
         if !is_current && self.needs_lease(task, &request)
@@ -414,7 +414,7 @@ impl Coordinator {
         }
         let (before, client) = (call.effects().len(), &mut || Some(ReplyTo::Peer(asker)));
         let task = &mut Task::new(call.again(), id, forward.consistency, &view, client);
-        task.origin = from;
+        task.asker = Some(asker);
         task.first_run_ms = first_run_ms.filter(|_| !leases.breaks(InjectedFault::KeepFirstRuns));
         let outcome = if is_ready {
             self.run(&mut shard, task, request)

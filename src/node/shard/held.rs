@@ -43,7 +43,7 @@ impl HeldRequests {
         request: Request,
         required: WriteWait,
     ) -> Outcome {
-        let id = (task.partition, task.origin);
+        let id = (task.partition, task.origin());
         if (self.0.get(&id)).is_some_and(|queue| queue.len() >= HELD_MAX) {
             return Err(RequestError::Busy { limit: HELD_MAX });
         }

@@ -520,6 +520,9 @@ impl Quorums {
         if !is_concerned {
             self.unleased_until = task.call.now().mono + UNLEASED_FOR;
         }
+        if count > 0 {
+            self.reports.report(task, &done);
+        }
         let is_done = count == 0 || needs.are_met_alone() && !is_concerned;
         let Some(client) = (!is_done).then(&mut task.client).flatten() else {
             for push in pushes {
@@ -527,11 +530,6 @@ impl Quorums {
             }
             return is_done.then_some(done);
         };
-        if let ReplyTo::Peer(asker) = &client
-            && asker.forward.epoch.is_some()
-        {
-            self.reports.report(task, *asker, &done);
-        }
         let places = places.filter(|_| is_concerned);
         let reviews = RequestReviews::of(task, pushes.as_ref(), places, &done);
         let parts = Awaited::parts(count, reviews.deletions(pushes.as_ref()), client, done);

@@ -32,9 +32,13 @@ struct KeptReport {
 pub(crate) struct KeptReports(BTreeMap<NodeId, VecDeque<KeptReport>>);
 
 impl KeptReports {
-    /// Tells an asker and the other owners that this node has run a forwarded write.
-    pub(crate) fn report(&mut self, task: &mut Task<'_>, asker: Asker, reply: &Reply) {
-        let (Asker { node, forward }, copy) = (asker, || Box::new(reply.clone()));
+    /// Tells the asker and the other owners that this node has run a write, if the asker may withdraw it.
+    pub(crate) fn report(&mut self, task: &mut Task<'_>, reply: &Reply) {
+        let Some(Asker { node, forward }) = task.asker.filter(|of| of.forward.epoch.is_some())
+        else {
+            return;
+        };
+        let copy = || Box::new(reply.clone());
         task.call.send(node, PeerMessage::Ran(forward, copy()));
         if reply.bytes() <= REPORTED_BYTES_MAX {
             for peer in &task.group().near().reachable_owners {

@@ -4,7 +4,7 @@ use netdb_core::clock::NodeId;
 use netdb_core::machine::Instant;
 use netdb_core::placement::PartitionId;
 use netdb_replication::{
-    Call, Consistency, ConsistencyLevel, Durability, QuorumGoal, ReplicaSet, Reply, ReplyTo,
+    Asker, Call, Consistency, ConsistencyLevel, Durability, QuorumGoal, ReplicaSet, Reply, ReplyTo,
     RequestError, View,
 };
 
@@ -18,8 +18,8 @@ pub(crate) struct Task<'a> {
     pub(crate) call: Call<'a>,
     pub(crate) partition: PartitionId,
     pub(crate) consistency: Consistency,
-    /// The node to which the client is connected.
-    pub(crate) origin: NodeId,
+    /// The node that has forwarded the request, if any.
+    pub(crate) asker: Option<Asker>,
     /// When the request reached this node. It must see all writes that were acknowledged by then.
     pub(crate) arrived: Instant,
     pub(crate) view: &'a View,
@@ -55,7 +55,7 @@ impl<'a> Task<'a> {
         client: &'a mut dyn FnMut() -> Option<ReplyTo>,
     ) -> Self {
         Self {
-            origin: view.me,
+            asker: None,
             arrived: call.now().mono,
             call,
             partition,
@@ -71,6 +71,11 @@ impl<'a> Task<'a> {
             first_run_ms: None,
             client,
         }
+    }
+
+    /// The node to which the client is connected.
+    pub(crate) fn origin(&self) -> NodeId {
+        self.asker.map_or(self.view.me, |asker| asker.node)
     }
 
     /// The replicas of its partition.
