@@ -291,7 +291,9 @@ impl Overlap {
                 }
                 // A counter's new expiry time loses to a new value, and merges with another expiry
                 // time.
-                Some(own) if is_base(own) && version.part.is_none() => self.losers.add(push.dot),
+                Some(own) if is_base(own) && is_new_value(version, &push.context) => {
+                    self.losers.add(push.dot)
+                }
                 Some(own) if is_base(version) && own.part.is_none() => self.losers.add(dot),
                 Some(own) if version.part.is_none() => {
                     let mut both = [(version, dot), (own, push.dot)];
@@ -395,6 +397,14 @@ fn was_there(push: &Push, versions: &Versions, wall_ms: u64) -> Option<bool> {
 
 fn is_of_far_member(view: &View, dot: Dot) -> bool {
     view.is_far(dot.actor.node) && !view.may_be_group(dot.actor.node)
+}
+
+/// Whether a concurrent version is a value that was set, or gives such a value an expiry time.
+fn is_new_value(version: &Version, seen: &VersionVector) -> bool {
+    match version.part.as_deref() {
+        Some(VersionKind::Base { epoch, .. }) => epoch.is_some_and(|dot| !seen.contains(dot)),
+        part => part.is_none(),
+    }
 }
 
 /// Whether a version gives a counter a new expiry time.
