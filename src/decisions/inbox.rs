@@ -240,14 +240,15 @@ impl Inbox {
         node_in(&of.last_primary).filter(|_| of.has_primary.load(SeqCst))
     }
 
-    /// Whether this node, as the primary, may have decisions for a partition that its copy lacks. This
-    /// becomes true only while the copy is locked.
+    /// Whether this node, as the primary, may have decisions for a partition that its copy lacks, or
+    /// conflicts to settle. This becomes true only while the copy is locked.
     pub fn is_drafting(&self, id: PartitionId) -> bool {
         let flags = self.of(Part(id));
         flags.is_drafting.load(SeqCst)
     }
 
-    pub(crate) fn set_drafting(&self, id: PartitionId, is_drafting: bool) {
+    /// Sets what [`is_drafting`](Self::is_drafting) answers.
+    pub fn set_drafting(&self, id: PartitionId, is_drafting: bool) {
         let flags = self.of(Part(id));
         flags.is_drafting.store(is_drafting, SeqCst);
     }

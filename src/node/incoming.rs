@@ -1,12 +1,11 @@
 //! The rows that peers send: pushes, range deletions, deltas and full syncs. They are merged at once,
 //! or after the log if they may show a part of a decision.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use netdb_core::clock::NodeId;
 use netdb_core::consistency::Durability;
-use netdb_core::machine::Now;
-use netdb_core::object::shared_key_of;
 use netdb_core::placement::{PartitionId, SYSTEM};
 use netdb_decisions::{GroupInput, Inbox};
 use netdb_replication::{
@@ -19,29 +18,11 @@ use netdb_store::{Applied, InjectedFault, Partition, PushArrival, StoreError};
 use crate::anti_entropy::AntiEntropy;
 use crate::copies::Copies;
 use crate::shard::Shard;
+use crate::shard::arrivals::Arrivals;
 use crate::shard::lengths::ListLengths;
+use crate::shard::push_batch::{PushBatch, ReceivedPush};
 use crate::shard::removals::ReceivedRange;
 use crate::shard::task::{Task, conclude};
-
-/// A peer's push, with the id that its confirmation must echo.
-pub(crate) struct ReceivedPush {
-    id: u64,
-    push: Arc<Push>,
-    review: Review,
-}
-
-impl ReceivedPush {
-    /// Adds the pushes of a message to a list.
-    pub(crate) fn add(message: PeerMessage, list: &mut Vec<Self>) {
-        match message {
-            PeerMessage::Push {
-                id, push, review, ..
-            } => list.push(Self { id, push, review }),
-            PeerMessage::Bundle(parts) => parts.into_iter().for_each(|part| Self::add(part, list)),
-            _ => {}
-        }
-    }
-}
 
 /// Merges the rows of peers into the copies.
 pub(crate) struct IncomingRows {
@@ -233,29 +214,75 @@ impl IncomingRows {
         if self.copies.current_view().is_departing {
             return;
         }
-        if let Some(shard) = self.copies.known(partition) {
-            let mut shard = shard.lock();
-            if pushes.iter().any(|one| one.review != Review::None)
-                && !self.is_referee(partition, from)
-            {
-                (pushes.iter_mut()).for_each(|one| one.review = Review::None);
-            }
-            let has_repeats = shard.repeats.has_any(partition);
-            let rows = pushes.iter().take_while(|_| has_repeats);
-            let rows = Vec::from_iter(rows.map(|one| one.push.key.clone()));
-            self.apply_pushes(&mut shard, call, from, durability, pushes);
-            let Shard {
-                partitions,
-                repeats,
-                ..
-            } = &mut *shard;
-            if has_repeats && let Some(copy) = partitions.get_mut(&partition) {
-                repeats.delete_first_runs(call, &self.copies.view(), copy, Some(&rows));
-            }
-            self.copies.note_arrived(call, &mut shard, partition);
-            drop(shard);
-            self.copies.storage().note_commit_at(durability);
+        let Some(mut locked) = self.copies.known(partition).map(Ordered::lock) else {
+            return;
+        };
+        let (shard, view) = (&mut *locked, self.copies.current_view());
+        let mut batch = PushBatch {
+            from,
+            partition,
+            durability,
+            pushes: std::mem::take(pushes),
+        };
+        let is_reviewed = batch.pushes.iter().any(|one| one.review != Review::None);
+        if is_reviewed && !self.is_referee(partition, from) {
+            (batch.pushes.iter_mut()).for_each(|one| one.review = Review::None);
+        } else if let Some(copy) = shard.partitions.get(&partition)
+            && is_reviewed
+            && !self.copies.breaks(InjectedFault::RefereeByArrival)
+        {
+            (shard.causal_buffer).hold_early(call.now().mono, &view, copy, &mut batch);
         }
+        self.take_batch(shard, call, &mut batch);
+        // The caller uses the memory again.
+        *pushes = batch.pushes;
+    }
+
+    /// Applies a batch, and then the waiting pushes that follow from it.
+    fn take_batch(&self, shard: &mut Shard, call: &mut Call<'_>, batch: &mut PushBatch) {
+        let (id, view) = (batch.partition, self.copies.current_view());
+        let mut released;
+        let mut next = Some(batch);
+        while let Some(batch) = next {
+            let has_repeats = shard.repeats.has_any(id);
+            let rows = batch.pushes.iter().take_while(|_| has_repeats);
+            let rows = Vec::from_iter(rows.map(|one| one.push.key.clone()));
+            self.apply_pushes(shard, call, batch);
+            self.copies.storage().note_commit_at(batch.durability);
+            let Some(copy) = shard.partitions.get_mut(&id) else {
+                return;
+            };
+            if has_repeats {
+                (shard.repeats).delete_first_runs(call, &view, copy, Some(&rows));
+            }
+            released = shard.causal_buffer.take_ready(&view, copy);
+            next = released.as_mut();
+        }
+        self.copies.note_arrived(call, shard, id);
+    }
+
+    /// Applies the pushes that have waited in vain for an earlier write, and fetches that write.
+    pub(crate) fn take_late_pushes(&self, call: &mut Call<'_>) {
+        let takes_writes = !self.copies.gate().is_closed() && !self.copies.view().is_departing;
+        for shard in self.copies.shards() {
+            let (mut locked, mut late) = (shard.lock(), BTreeSet::new());
+            while let Some(mut batch) = locked.causal_buffer.take_late(call.now().mono) {
+                late.insert((batch.from, batch.partition));
+                if takes_writes {
+                    self.take_batch(&mut locked, call, &mut batch);
+                }
+            }
+            drop(locked);
+            for (from, id) in late {
+                self.flush_pushes(call);
+                self.anti_entropy.differ(call, from, vec![id], false);
+            }
+        }
+    }
+
+    /// Sends the next plain writes of a partition to the group. The copy must be locked.
+    pub(crate) fn begin_drafting(&self, id: PartitionId) {
+        self.inbox.set_drafting(id, true);
     }
 
     /// Whether this node orders the overlapping writes that a `writer` makes to a partition.
@@ -292,44 +319,30 @@ impl IncomingRows {
     }
 
     /// Applies writes that a peer pushed (PROTOCOL 3.3), each with its id, all of one partition.
-    fn apply_pushes(
-        &self,
-        shard: &mut Shard,
-        call: &mut Call<'_>,
-        from: NodeId,
-        durability: Durability,
-        pushes: &mut Vec<ReceivedPush>,
-    ) {
-        let first = pushes.first();
-        let Some(here) = first.and_then(|one| shard.partitions.get_mut(&one.push.partition)) else {
+    fn apply_pushes(&self, shard: &mut Shard, call: &mut Call<'_>, batch: &mut PushBatch) {
+        let PushBatch {
+            from,
+            partition,
+            durability,
+            ref mut pushes,
+        } = *batch;
+        let here = shard.partitions.get_mut(&partition);
+        let Some(here) = here.filter(|_| !pushes.is_empty()) else {
             return;
         };
-        let partition = here.id();
-        let (wall_ms, mut arrivals) = (call.now().wall_ms, Vec::new());
-        let reviewed = (pushes.iter().enumerate()).filter(|(_, one)| one.review != Review::None);
-        for (at, ReceivedPush { push, review, .. }) in reviewed.rev() {
-            if *review == Review::DeletionEnd {
-                here.note_deletion(&shared_key_of(&push.key));
-            }
-            let is_repeated = || pushes[..at].iter().any(|of| of.push.key == push.key);
-            match here.note_arrival(push) {
-                PushArrival::Alone => {}
-                // The row is read before all these pushes, so it says nothing of a later one of its key.
-                PushArrival::Overlapping(_) if is_repeated() => {}
-                arrival => arrivals.push((at, arrival)),
-            }
-        }
+        let (wall_ms, mut arrivals) = (call.now().wall_ms, Arrivals::note(here, pushes));
         let writes = pushes.iter().map(|one| &*one.push);
         let applied = here.staging(true, |here| here.apply_pushes(writes, wall_ms));
         let is_behind = here.is_behind();
-        let mut lengths = self.lengths_after(here, call.now(), pushes, &applied);
+        let mut lengths = self.lengths_after(here, wall_ms, pushes, &applied);
         let view = self.copies.current_view();
-        let is_drafting = view.decides_nearby(partition) && self.inbox.is_drafting(partition);
+        let mut is_drafting = view.decides_nearby(partition)
+            && (self.inbox.is_drafting(partition) || shard.has_conflict(partition));
         let listed = shard.overlaps.len();
         for (at, (ReceivedPush { id, push, review }, applied)) in
             pushes.drain(..).zip(applied).enumerate()
         {
-            let arrival = arrivals.pop_if(|(of, _)| *of == at);
+            let arrival = arrivals.take(at);
             let length = lengths.pop_if(|(of, _)| *of == at).map(|of| of.1);
             // A push never gives `Arriving`: only full syncs and backups do.
             let applied = call.applied(from, partition, applied);
@@ -349,21 +362,20 @@ impl IncomingRows {
             let Some(copy) = shard.partitions.get(&partition) else {
                 return;
             };
-            let mut is_judged = match arrival {
-                None => review != Review::None && is_drafting && overlap.may_concern(),
-                Some((_, PushArrival::Overlapping(row))) if overlap.may_concern() => {
-                    overlap.meet(&view, &row.versions, wall_ms);
-                    overlap.meet_value(|key| matches!(copy.value_of(&key, wall_ms), Ok(Some(_))));
-                    true
-                }
-                Some(_) => false,
-            };
+            let mut is_judged = review != Review::None
+                && !matches!(arrival, PushArrival::Ordered)
+                && overlap.may_concern();
+            if is_judged {
+                arrivals.compare(&mut overlap, &arrival, &view, copy, wall_ms);
+            }
             is_judged |= overlap.meet_remaining_elements(&view, copy).is_ok()
                 && !overlap.losers().is_empty();
             if !is_judged || !is_drafting && overlap.losers().is_empty() {
                 shard.quorums.confirm_push(call, overlap, is_behind);
             } else if view.decides_nearby(partition) {
+                overlap.note_earlier(copy);
                 shard.overlaps.push(overlap);
+                is_drafting = true;
             } else {
                 self.remove_losers(shard, call, overlap, writer);
             }
@@ -377,19 +389,19 @@ impl IncomingRows {
     fn lengths_after(
         &self,
         copy: &Partition,
-        now: Now,
+        wall_ms: u64,
         pushes: &[ReceivedPush],
         applied: &[Result<Applied, StoreError>],
     ) -> Vec<(usize, u64)> {
-        let asks = |one: &ReceivedPush| matches!(one.review, Review::Length(_));
+        let asks = |one: &ReceivedPush| one.review == Review::Length;
         let is_asked = pushes.iter().any(asks)
             && !copy.is_removing()
             && !self.copies.breaks(InjectedFault::LeaveOverlaps);
         let Some(last) = pushes.last().filter(|_| is_asked) else {
             return Vec::new();
         };
-        let is_current = self.copies.leases().is_current(Some(copy.id()), now.mono);
-        let mut lengths = ListLengths::after(&last.push, copy, now.wall_ms, is_current);
+        let view = self.copies.current_view();
+        let mut lengths = ListLengths::after(&last.push, copy, &view, wall_ms);
         let all = pushes.iter().zip(applied).enumerate().rev();
         Vec::from_iter(all.filter_map(|(at, (one, applied))| {
             let is_new = matches!(applied, Ok(Applied::New));

@@ -31,8 +31,9 @@ use crate::copies::durability::FsyncBatch;
 use crate::copies::stats::DataStats;
 use crate::copies::{Copies, CopyParams};
 use crate::eviction::Eviction;
-use crate::incoming::{IncomingRows, ReceivedPush};
+use crate::incoming::IncomingRows;
 use crate::replica::LocalReplica;
+use crate::shard::push_batch::ReceivedPush;
 use crate::shard::removals::ReceivedRange;
 use crate::transfer::Transfers;
 
@@ -538,6 +539,7 @@ impl Node {
     /// Does all work that is due.
     pub fn handle_timeout(&self, now: Now, effects: &mut Vec<Effect>) {
         let call = &mut Call::new(now, effects);
+        self.incoming.take_late_pushes(call);
         self.coordinator.handle_timeout(call);
         self.copies.report_expired(call);
         if *self.housekeeping_due.lock() <= now.mono {

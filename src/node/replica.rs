@@ -241,6 +241,9 @@ impl Replica for LocalReplica {
             push.partition == id && draft.is_none_or(|draft| draft.clock().contains(push.dot))
         };
         let mut shard = self.copies.shard_of(id).lock();
+        if shard.has_conflict(id) {
+            self.incoming.begin_drafting(id);
+        }
         shard.overlaps.extract_if(.., is_meant).collect()
     }
 

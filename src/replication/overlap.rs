@@ -43,9 +43,9 @@ pub enum Review {
     /// A `Write` whose value must replace those of overlapping writes, whatever their timestamps: the first
     /// writer has counted the element as new, or the command writes other elements too.
     InOrder,
-    /// The last push of a write to a list, with the length that the writer has counted. The referee
-    /// counts again, with the overlapping pushes that have arrived earlier.
-    Length(u64),
+    /// The last push of a write to a list. The referee tells the length of the list after it, in which
+    /// overlapping pushes count by their arrival.
+    Length,
 }
 
 impl Review {
@@ -77,10 +77,14 @@ pub struct Overlap {
     push: Arc<Push>,
     review: Review,
     was_there: Option<bool>,
+    /// Whether the end of a deletion removes elements that decisions have added.
+    deletes_other_rows: bool,
     length: Option<u64>,
     losers: VersionVector,
     /// The time of the latest version that loses to a deletion, in milliseconds since the Unix epoch.
     latest_ms: u64,
+    /// For the deletion of a collection: the writes that had reached the referee before it.
+    earlier: Option<VersionVector>,
     writer: Option<WaitingWriter>,
 }
 
@@ -126,9 +130,11 @@ impl Overlap {
             push,
             review,
             was_there: None,
+            deletes_other_rows: false,
             length: None,
             losers: VersionVector::new(),
             latest_ms: 0,
+            earlier: None,
             writer: Some(writer),
         }
     }
@@ -141,9 +147,25 @@ impl Overlap {
     /// What the referee has counted: the length of the list after the write, or 1 if the row had a value
     /// before the write and 0 if not. None if the writer's own count stands.
     pub fn count(&self) -> Option<u64> {
-        let deletes_losers = self.emptied_collection().is_some() && !self.losers.is_empty();
-        let was_there = deletes_losers.then_some(true).or(self.was_there);
+        let was_there = self.deletes_other_rows.then_some(true).or(self.was_there);
         self.length.or(was_there.map(u64::from))
+    }
+
+    /// Sets whether the row had a value before the write; none if the writer's own count stands.
+    pub fn set_was_there(&mut self, was_there: Option<bool>) {
+        self.was_there = was_there;
+    }
+
+    /// Notes which writes the copy has, because those that come later must outlast a deletion.
+    pub fn note_earlier(&mut self, copy: &Partition) {
+        self.earlier = self
+            .deleted_collection()
+            .map(|_| copy.clock().base_vector());
+    }
+
+    /// Whether the row has a value after the write; none for a rewrite, which leaves that as it was.
+    pub fn leaves_value(&self) -> Option<bool> {
+        (self.review != Review::Rewrite).then(|| self.push.versions.get(self.push.dot).is_some())
     }
 
     /// Sets the length that the referee's copy of the list had after the write.
@@ -194,10 +216,13 @@ impl Overlap {
                     continue;
                 }
                 for (dot, version) in versions.iter() {
-                    // Later writes may be here already, and must stay: the writer's own, and those
-                    // that were acknowledged while this referee stood still.
-                    let is_later =
-                        dot.actor == self.push.dot.actor || version.hlc.wall_ms() > self.latest_ms;
+                    // Later writes may be here already, and must stay: the writer's own, those that
+                    // came after the deletion, and those acknowledged while this referee stood still.
+                    let has_followed = !view.may_be_group(dot.actor.node)
+                        && (self.earlier.as_ref()).is_some_and(|earlier| !earlier.contains(dot));
+                    let is_later = dot.actor == self.push.dot.actor
+                        || has_followed
+                        || version.hlc.wall_ms() > self.latest_ms;
                     if !is_later && !is_of_far_member(view, dot) {
                         self.losers.add(dot);
                     }
@@ -263,8 +288,9 @@ impl Overlap {
         let follows_decision = !is_rewrite
             && own.is_none_or(|own| own.part.is_none())
             && (versions.dots()).any(|dot| is_unseen(dot) && view.may_be_group(dot.actor.node));
-        let takes_all =
-            self.review == Review::Removal || self.deleted_collection().is_some() || may_be_rewrite;
+        let takes_all = matches!(self.review, Review::Removal | Review::Deletion)
+            || self.deleted_collection().is_some()
+            || may_be_rewrite;
         for (dot, version) in versions.iter() {
             // A version that the writer has seen does not overlap, and writes of two regions merge.
             if !is_unseen(dot) {
@@ -353,6 +379,7 @@ impl Overlap {
         let is_claimed = versions.claims().next().is_some();
         for (dot, version) in versions.iter().filter(|_| !is_claimed) {
             if view.may_be_group(dot.actor.node) {
+                self.deletes_other_rows |= !self.losers.contains(dot);
                 self.delete(dot, version);
             }
         }
@@ -369,7 +396,6 @@ impl Overlap {
     ) {
         let push = Arc::clone(&self.push);
         if let Some(decided) = last_of(&push.key)
-            && !push.context.contains(decided.dot)
             && !decided.context.contains(push.dot)
         {
             self.meet(view, &decided.versions, wall_ms);

@@ -188,4 +188,10 @@ pub enum InjectedFault {
     StampByWallClock,
     /// N97: the referee orders each write of a bundle by its arrival (R69).
     ReviewBundles,
+    /// N98: the referee takes a push before the writes that its writer had seen (R70).
+    RefereeByArrival,
+    /// N99: the referee misses a decision that is applied between a write's arrival and its review (R57).
+    ForgetAppliedDecisions,
+    /// N100: the referee counts a write by its copy, which still has the losers of a conflict (R57).
+    CountLosers,
 }

@@ -107,7 +107,10 @@ impl RaftGroup {
                 lead.hear_overlaps(context, raft, overlaps);
                 lead.confirm_overlaps(context);
             }
-            None => context.replica.confirm_overlaps(context.call(), overlaps),
+            None => {
+                context.inbox.set_drafting(id, false);
+                context.replica.confirm_overlaps(context.call(), overlaps);
+            }
         }
     }
 

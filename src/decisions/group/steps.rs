@@ -279,11 +279,14 @@ impl RaftGroup {
             }
             let is_forced = batch.as_ref().map(|batch| batch.is_forced);
             self.proposals.applied(context.awake, index);
-            if batch.is_some_and(|batch| !self.apply_batch(context, &batch)) {
+            if (batch.as_ref()).is_some_and(|batch| !self.apply_batch(context, batch)) {
                 self.proposals.miss_entry();
                 return self.lose_engine(context);
             }
             if let Some(seat) = &mut self.seat {
+                if let Some((lead, batch)) = seat.lead.as_mut().zip(batch) {
+                    lead.hear_overlaps_of(context, &seat.raft, &batch);
+                }
                 seat.raft.mark_applied();
                 // One side of a split may found a new group, and all nodes then drop this log. So
                 // the reply waits until the rows are on the disk: a loss of power could take them,

@@ -126,10 +126,27 @@ impl DraftsAhead {
         }
     }
 
-    /// Clears the drafting flag of the partitions that have no decision after the entry `applied`.
-    /// No turn may be running.
-    pub(crate) fn end_drafting(&mut self, context: &StepContext<'_>, applied: u64) {
-        let is_over = |id: &PartitionId| self.issued.get(id).is_none_or(|of| of.last.1 <= applied);
+    /// The index of the last entry with a write to a partition.
+    pub(crate) fn last_entry(&self, id: PartitionId) -> u64 {
+        self.issued.get(&id).map_or(0, |of| of.last.1)
+    }
+
+    /// Notes that a conflict has set the drafting flag of a partition.
+    pub(crate) fn note_drafting(&mut self, id: PartitionId) {
+        self.drafting.insert(id);
+    }
+
+    /// Clears the drafting flag of the partitions that have no decision after the entry `applied`, and
+    /// no conflict. No turn may be running.
+    pub(crate) fn end_drafting(
+        &mut self,
+        context: &StepContext<'_>,
+        applied: u64,
+        has_conflict: impl Fn(&PartitionId) -> bool,
+    ) {
+        let is_over = |id: &PartitionId| {
+            self.issued.get(id).is_none_or(|of| of.last.1 <= applied) && !has_conflict(id)
+        };
         for id in self.drafting.extract_if(.., is_over) {
             context.inbox.set_drafting(id, false);
         }

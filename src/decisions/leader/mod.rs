@@ -339,7 +339,8 @@ impl Leadership {
     pub(crate) fn answer(&mut self, context: &mut StepContext<'_>, raft: &GroupRaft) {
         self.drafts.drop_up_to(raft.applied());
         if self.turn.is_none() {
-            self.drafts.end_drafting(context, raft.applied());
+            self.drafts
+                .end_drafting(context, raft.applied(), |id| self.referee.has_conflict(id));
         }
         self.confirm_overlaps(context);
         if !self.releases.is_empty() {
@@ -484,7 +485,7 @@ impl Leadership {
             context.call().push(Effect::Publish(messages));
         }
         self.send_results(context);
-        self.drafts.end_drafting(context, u64::MAX);
+        self.drafts.end_drafting(context, u64::MAX, |_| false);
         let overlaps = self
             .releases
             .take_overlaps()

@@ -8,10 +8,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
+use netdb_core::clock::Dot;
 use netdb_core::machine::Instant;
 use netdb_core::object::{Ticket, value_row};
 use netdb_core::placement::PartitionId;
-use netdb_replication::{LATE_AFTER, LoggedDecision, Overlap};
+use netdb_replication::{DecisionBatch, LATE_AFTER, LoggedDecision, Overlap};
 use netdb_store::{InjectedFault, Partition};
 
 use super::{Leadership, OpenEntry};
@@ -30,11 +31,54 @@ pub(super) struct Referee {
     /// The conflicting writes, until their partition has a draft. Each has the time when its writer
     /// was last told to wait.
     conflicts: BTreeMap<PartitionId, Vec<(Overlap, Instant)>>,
+    /// The last plain write of each row whose state the copy does not show yet.
+    last_writes: BTreeMap<Bytes, LastWrite>,
+}
+
+/// What a plain write has left in its row, in the referee's order.
+struct LastWrite {
+    is_there: bool,
+    /// The last pending write of a decision to the row, which the plain write follows.
+    after: Option<Dot>,
+    /// The copy shows the row's state when the entry with this index is applied; none until the
+    /// conflicts of the row are settled.
+    shown_at: Option<u64>,
 }
 
 impl Referee {
     pub(super) fn has_conflicts(&self) -> bool {
         !self.conflicts.is_empty()
+    }
+
+    pub(super) fn has_conflict(&self, id: &PartitionId) -> bool {
+        self.conflicts.contains_key(id)
+    }
+
+    /// Lets a write count by what the plain write before it has left, if the copy does not show that.
+    /// `decided` is the last pending write of a decision to the row, and `last_entry` is the index of
+    /// the last decision of the partition.
+    fn follow_last_write(&mut self, overlap: &mut Overlap, decided: Option<Dot>, last_entry: u64) {
+        let row = overlap.push().key.clone();
+        let before = self.last_writes.remove(&row);
+        let before = before.filter(|of| decided.is_none() || of.after == decided);
+        if let Some(before) = &before {
+            overlap.set_was_there(Some(before.is_there));
+        }
+        let is_settled =
+            overlap.losers().is_empty() && before.as_ref().is_none_or(|of| of.shown_at.is_some());
+        let is_there = overlap
+            .leaves_value()
+            .or(before.as_ref().map(|of| of.is_there));
+        if let Some(is_there) = is_there
+            && (decided.is_some() || before.is_some() || !is_settled)
+        {
+            let last = LastWrite {
+                is_there,
+                after: decided,
+                shown_at: is_settled.then_some(last_entry),
+            };
+            self.last_writes.insert(row, last);
+        }
     }
 
     /// All writes that have not been confirmed.
@@ -63,9 +107,19 @@ impl Leadership {
         let pending = pending.filter(|push| has_deletion || rows.contains(&push.key));
         // A push has the whole row, so the last one stands for those before it.
         let last = BTreeMap::from_iter(pending.map(|push| (&push.key, push)));
+        (self.referee.last_writes).retain(|_, of| of.shown_at.is_none_or(|at| at > raft.applied()));
         for overlap in &mut overlaps {
             let (last_of, all) = (|row: &Bytes| last.get(row).copied(), last.values().copied());
             overlap.meet_decided(context.view, last_of, all, context.now.wall_ms);
+            let (decided, id) = (last_of(&overlap.push().key), overlap.push().partition);
+            (self.referee).follow_last_write(
+                overlap,
+                decided.map(|of| of.dot),
+                self.drafts.last_entry(id),
+            );
+            if context.breaks(InjectedFault::CountLosers) {
+                self.referee.last_writes.clear();
+            }
             overlap.meet_value(|key| {
                 let (row, pending) = (value_row(key), super::pending(raft, self.open.as_ref()));
                 let last = pending.filter(|push| push.key == row).last();
@@ -73,6 +127,9 @@ impl Leadership {
             });
         }
         for overlap in overlaps {
+            if !overlap.losers().is_empty() {
+                self.drafts.note_drafting(overlap.push().partition);
+            }
             if overlap.losers().is_empty() || context.breaks(InjectedFault::LeaveOverlaps) {
                 self.referee.cleared.push(overlap);
             } else {
@@ -80,6 +137,24 @@ impl Leadership {
                 conflicts.or_default().push((overlap, context.awake));
             }
         }
+    }
+
+    /// Compares the writes that reached the copies during this step with a `batch` that has just been
+    /// merged. At the next step that batch would no longer be pending.
+    pub(crate) fn hear_overlaps_of(
+        &mut self,
+        context: &StepContext<'_>,
+        raft: &GroupRaft,
+        batch: &DecisionBatch,
+    ) {
+        if context.breaks(InjectedFault::ForgetAppliedDecisions) {
+            return;
+        }
+        let ids = BTreeSet::from_iter(batch.pushes().map(|push| push.partition));
+        let listed = ids
+            .into_iter()
+            .flat_map(|id| context.replica.take_overlaps(id, None));
+        self.hear_overlaps(context, raft, listed.collect());
     }
 
     /// Confirms the writes that need no decision.
@@ -138,6 +213,11 @@ impl Leadership {
         }
         let index = raft.last_index() + 1;
         self.drafts.note_written(id, &pushes, index);
+        for overlap in &overlaps {
+            if let Some(last) = self.referee.last_writes.get_mut(&overlap.push().key) {
+                last.shown_at = Some(self.drafts.last_entry(id));
+            }
+        }
         let open = self
             .open
             .get_or_insert_with(|| OpenEntry::new(context, Some(BTreeSet::new())));

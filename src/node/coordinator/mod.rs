@@ -131,6 +131,7 @@ impl Coordinator {
                 shard.quorums.deadline(),
                 shard.forwards.deadline(),
                 shard.held.deadline(),
+                shard.causal_buffer.deadline(),
             ]
         };
         let waits = self.copies.shards().iter().flat_map(of_shard);
@@ -346,13 +347,19 @@ impl Coordinator {
         }
         self.eviction.admit(&request)?;
         let removed = request.key().filter(|_| removes(&request)).cloned();
-        task.is_drafting =
-            self.inbox.is_drafting(task.partition) && task.view.decides_nearby(task.partition);
+        task.is_drafting = (self.inbox.is_drafting(task.partition)
+            || shard.has_conflict(task.partition))
+            && task.view.decides_nearby(task.partition);
         task.is_rewrite = request.rewrites();
         let mut executor = Executor::of_copy(shard, task.partition)?;
         let mut outcome = executor.submit(task, request);
         let is_removing = executor.finish_write(&mut task.call);
-        if task.is_drafting && shard.quorums.move_own_overlaps(&mut shard.overlaps) {
+        if let Some(copy) = shard
+            .partitions
+            .get(&task.partition)
+            .filter(|_| task.is_drafting)
+            && shard.quorums.move_own_overlaps(copy, &mut shard.overlaps)
+        {
             (self.inbox).post(&mut task.call, GroupInput::Overlaps(task.partition));
         }
         if let Some((key, copy)) = removed.zip(shard.partitions.get(&task.partition)) {

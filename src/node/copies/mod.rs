@@ -358,21 +358,8 @@ impl Copies {
         if let (Some(id), Err(error)) = (ids.first(), &stored) {
             call.storage_failed(*id, error);
         }
-        for (id, pushes) in of_each {
-            let shard = &mut *self.shard_of(id).lock();
-            // Waiting overlaps are compared with these writes now, because the primary later
-            // compares them only with unapplied decisions.
-            for overlap in &mut shard.overlaps {
-                let all = pushes.iter().copied();
-                let last_of = |row: &Bytes| all.clone().rfind(|push| push.key == row);
-                overlap.meet_decided(
-                    &self.current_view(),
-                    last_of,
-                    all.clone(),
-                    call.now().wall_ms,
-                );
-            }
-            self.note_arrived(call, shard, id);
+        for id in ids {
+            self.note_arrived(call, &mut self.shard_of(id).lock(), id);
         }
         stored
     }

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use netdb_core::clock::{ActorId, Dot};
 use netdb_core::object::{CollectionKind, Name, key_of};
-use netdb_replication::Review;
+use netdb_replication::{Review, View};
 use netdb_store::Partition;
 use netdb_store::exchange::Push;
 
@@ -11,28 +12,27 @@ use netdb_store::exchange::Push;
 /// the last to the first, and the lengths are counted back.
 pub(crate) struct ListLengths<'a> {
     copy: &'a Partition,
+    view: &'a View,
     wall_ms: u64,
     /// Whether the copy has the writer's writes without a gap, and none after the last of the pushes.
     is_in_order: bool,
-    /// Whether the copy has all acknowledged writes.
-    is_current: bool,
     /// The length of each list before the visited pushes; none if one of those is no new item.
     lengths: BTreeMap<&'a [u8], Option<u64>>,
 }
 
 impl<'a> ListLengths<'a> {
-    pub(crate) fn after(last: &Push, copy: &'a Partition, wall_ms: u64, is_current: bool) -> Self {
-        let entry = copy.clock().entry(last.dot.actor).unwrap_or_default();
+    pub(crate) fn after(last: &Push, copy: &'a Partition, view: &'a View, wall_ms: u64) -> Self {
+        let (clock, Dot { actor, n }) = (copy.clock(), last.dot);
         Self {
             copy,
+            view,
             wall_ms,
-            is_in_order: entry.base() == last.dot.n && entry.top() == last.dot.n,
-            is_current,
+            is_in_order: clock.base(actor) == n && clock.top(actor) == n,
             lengths: BTreeMap::new(),
         }
     }
 
-    /// The length after a push, if its writer has asked for one and has counted differently.
+    /// The length after a push, if its writer has asked for one, and the copy has all that the writer had.
     pub(crate) fn visit(&mut self, push: &'a Push, review: Review, is_new: bool) -> Option<u64> {
         let list = Name::collection_of(&push.key).filter(|of| CollectionKind::List.is_of(of))?;
         let (copy, wall_ms) = (self.copy, self.wall_ms);
@@ -43,18 +43,17 @@ impl<'a> ListLengths<'a> {
         });
         let here = length.filter(|length| is_new && !push.versions.is_empty() && *length > 0);
         *length = here.map(|length| length - 1);
-        let (Review::Length(of_writer), true) = (review, is_new) else {
-            return None;
+        // The primary applies each decision before its reply, and the writes of other regions only merge.
+        let may_lack = |node| {
+            if self.view.may_be_group(node) {
+                self.view.decides_nearby(copy.id())
+            } else {
+                self.view.is_far(node)
+            }
         };
-        let knows = |(actor, n)| copy.clock().base(actor) >= n;
-        let has_all = self.is_in_order && (self.is_current || push.context.iter().all(knows));
-        // A copy that may lack some of the writer's writes only adds the items that the writer lacked.
-        let is_item = |row: &&[u8]| {
-            row.starts_with(list) && copy.versions(row).is_ok_and(|of| !of.is_empty())
-        };
-        let unseen = || copy.rows_unseen_by(push).filter(is_item).count() as u64;
-        let length =
-            (here.filter(|_| has_all)).unwrap_or_else(|| of_writer.saturating_add(unseen()));
-        (length != of_writer).then_some(length)
+        let knows =
+            |(actor, n): (ActorId, _)| copy.clock().base(actor) >= n || may_lack(actor.node);
+        let has_all = self.is_in_order && push.context.iter().all(knows);
+        here.filter(|_| review == Review::Length && has_all)
     }
 }

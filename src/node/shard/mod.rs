@@ -4,11 +4,14 @@
 //! effects to be executed after the lock is released. Each kind of waiting has a type of its own,
 //! which is given the copies that it needs.
 
+pub(crate) mod arrivals;
+mod causal_buffer;
 pub(crate) mod counted;
 pub(crate) mod forward;
 pub(crate) mod held;
 pub(crate) mod lengths;
 pub(crate) mod lost_writes;
+pub(crate) mod push_batch;
 pub(crate) mod query;
 pub(crate) mod quorum;
 pub(crate) mod removals;
@@ -29,6 +32,7 @@ use netdb_core::placement::PartitionId;
 use netdb_replication::{Overlap, View, WritePolicy};
 use netdb_store::Partition;
 
+use self::causal_buffer::CausalBuffer;
 use self::forward::Forwards;
 use self::held::HeldRequests;
 use self::quorum::Quorums;
@@ -47,6 +51,7 @@ pub(crate) struct Shard {
     pub(crate) policy: WritePolicy,
     pub(crate) held: HeldRequests,
     pub(crate) quorums: Quorums,
+    pub(crate) causal_buffer: CausalBuffer,
     /// On the primary: plain writes that wait to be compared with its decisions.
     pub(crate) overlaps: Vec<Overlap>,
     pub(crate) removals: RangeRemovals,
@@ -70,6 +75,7 @@ impl Shard {
             held: HeldRequests::default(),
             forwards: Forwards::new(timeout, first_id, Arc::clone(&leases)),
             quorums: Quorums::new(timeout, leases),
+            causal_buffer: CausalBuffer::default(),
             overlaps: Vec::new(),
             removals: RangeRemovals::default(),
             repeats: Repeats::default(),
@@ -80,6 +86,11 @@ impl Shard {
 
     pub(crate) fn partition(&self, id: PartitionId) -> Option<&Partition> {
         self.partitions.get(&id).map(Box::as_ref)
+    }
+
+    /// Whether a plain write waits here whose conflict the primary has yet to settle.
+    pub(crate) fn has_conflict(&self, id: PartitionId) -> bool {
+        (self.overlaps.iter()).any(|of| of.push().partition == id && !of.losers().is_empty())
     }
 
     pub(crate) fn partitions(&self) -> impl Iterator<Item = &Partition> {

@@ -563,8 +563,13 @@ impl Quorums {
     }
 
     /// Moves the writes of the last request that this node has to referee. Returns whether there are any.
-    pub(crate) fn move_own_overlaps(&mut self, overlaps: &mut Vec<Overlap>) -> bool {
+    pub(crate) fn move_own_overlaps(
+        &mut self,
+        copy: &Partition,
+        overlaps: &mut Vec<Overlap>,
+    ) -> bool {
         let has_any = !self.own_overlaps.is_empty();
+        (self.own_overlaps.iter_mut()).for_each(|overlap| overlap.note_earlier(copy));
         overlaps.append(&mut self.own_overlaps);
         has_any
     }

@@ -73,8 +73,8 @@ impl<'a> RequestReviews<'a> {
             Review::DeletionEnd
         } else if self.clears(push) {
             Review::Deletion
-        } else if let Some(length) = self.length_at(at) {
-            Review::Length(length)
+        } else if self.length_at(at).is_some() {
+            Review::Length
         } else {
             self.review
         }

@@ -4,7 +4,6 @@ use bytes::Bytes;
 use netdb_core::clock::{ActorId, DotSet, Entry, RunSet};
 use netdb_core::object::value_row;
 
-use crate::exchange::Push;
 use crate::partition::Partition;
 
 /// How many of the last writes of each actor may still be on their way to other replicas. Fewer
@@ -45,20 +44,6 @@ impl Partition {
             dots.insert_runs(actor, &runs);
         }
         dots
-    }
-
-    /// The rows that other actors have lately written here, and that the writer of a push has not seen.
-    pub fn rows_unseen_by<'a>(&'a self, push: &'a Push) -> impl Iterator<Item = &'a [u8]> {
-        let others = self.log.actors().filter(|actor| *actor != push.dot.actor);
-        let unseen = others.flat_map(|actor| {
-            let seen = push.context.get(actor);
-            (self.log).range(
-                actor,
-                seen.saturating_add(1),
-                seen.saturating_add(UNSPREAD_MAX),
-            )
-        });
-        unseen.filter_map(|(_, row)| row)
     }
 
     /// The dots of the last writes of `key` that other replicas may still lack. The log does not

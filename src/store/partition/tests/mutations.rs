@@ -79,6 +79,9 @@ fn story(mutation: InjectedFault) -> (&'static str, Story) {
         | InjectedFault::SplitBundles
         | InjectedFault::StampByWallClock
         | InjectedFault::ReviewBundles
+        | InjectedFault::RefereeByArrival
+        | InjectedFault::ForgetAppliedDecisions
+        | InjectedFault::CountLosers
         | InjectedFault::IgnoreNewStreams
         | InjectedFault::CountStalledTime
         | InjectedFault::ForgiveAtOnce

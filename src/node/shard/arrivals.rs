@@ -1,0 +1,70 @@
+//! The referee compares each push of a batch with the other writes of its row (PROTOCOL 3.14).
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use netdb_core::object::shared_key_of;
+use netdb_replication::{Overlap, Review, View};
+use netdb_store::{Partition, PushArrival};
+
+use super::push_batch::ReceivedPush;
+
+/// What the pushes of a batch have found in a copy, before any of them was applied.
+pub(crate) struct Arrivals {
+    /// The pushes that were not alone, by their index, the last one first.
+    found: Vec<(usize, PushArrival)>,
+    /// For each row with overlapping writes, whether the last compared push has left a value.
+    left: BTreeMap<Bytes, bool>,
+}
+
+impl Arrivals {
+    pub(crate) fn note(copy: &mut Partition, pushes: &[ReceivedPush]) -> Self {
+        let (mut found, left) = (Vec::new(), BTreeMap::new());
+        let reviewed = (pushes.iter().enumerate()).filter(|(_, one)| one.review != Review::None);
+        for (at, ReceivedPush { push, review, .. }) in reviewed.rev() {
+            if *review == Review::DeletionEnd {
+                copy.note_deletion(&shared_key_of(&push.key));
+            }
+            match copy.note_arrival(push) {
+                PushArrival::Alone => {}
+                arrival => found.push((at, arrival)),
+            }
+        }
+        Self { found, left }
+    }
+
+    /// Takes what the push with this index has found. The indexes must ascend.
+    pub(crate) fn take(&mut self, at: usize) -> PushArrival {
+        let found = self.found.pop_if(|(of, _)| *of == at);
+        found.map_or(PushArrival::Alone, |(_, arrival)| arrival)
+    }
+
+    /// Compares a push with the writes of its row that came before it, in the copy and in the batch.
+    pub(crate) fn compare(
+        &mut self,
+        overlap: &mut Overlap,
+        arrival: &PushArrival,
+        view: &View,
+        copy: &Partition,
+        wall_ms: u64,
+    ) {
+        let push = overlap.push();
+        let (before, deletes) = (self.left.get(&push.key).copied(), push.versions.is_empty());
+        match arrival {
+            PushArrival::Alone if before.is_none() => return,
+            // The row may have versions that an earlier push of the batch removes. That is harmless
+            // only for a push that removes all.
+            PushArrival::Overlapping(row) if before.is_none() || deletes => {
+                overlap.meet(view, &row.versions, wall_ms);
+            }
+            _ => {}
+        }
+        if before.is_some() {
+            overlap.set_was_there(before);
+        }
+        overlap.meet_value(|key| matches!(copy.value_of(&key, wall_ms), Ok(Some(_))));
+        if let Some(is_there) = overlap.leaves_value() {
+            self.left.insert(overlap.push().key.clone(), is_there);
+        }
+    }
+}

@@ -1,0 +1,109 @@
+//! Pushes that have reached the referee before a write that their writer had seen (PROTOCOL R70).
+//!
+//! The referee counts each write by the state that the writes before it have left. A write that arrived
+//! after the write that replaces it would have no place in that order. The missing write is as a rule
+//! on its way over another link, so the later push waits for it.
+
+use std::time::Duration;
+
+use netdb_core::clock::ActorId;
+use netdb_core::machine::Instant;
+use netdb_replication::View;
+use netdb_store::Partition;
+use netdb_store::exchange::Push;
+
+use super::push_batch::{PushBatch, ReceivedPush};
+
+/// After this time the missing write counts as lost. Even with the delay of the node's timer, the
+/// push is then confirmed before its writer takes the referee for late.
+const WAIT_MAX: Duration = Duration::from_millis(30);
+
+/// Most batches that wait in one shard; further ones are applied at once. Each arrival looks at all of
+/// them, and a writer sends one batch for each burst.
+const WAITING_MAX: usize = 256;
+
+/// Longer values never wait, because the memory that was granted to their frame ends with the frame.
+const VALUE_BYTES_MAX: usize = 64 * 1024;
+
+/// The waiting batches of one shard, each with the time of its arrival, the oldest first.
+#[derive(Default)]
+pub(crate) struct CausalBuffer(Vec<(Instant, PushBatch)>);
+
+impl CausalBuffer {
+    /// Takes the pushes out of a batch that must wait. The pushes of one request have the same
+    /// predecessors, so they stay together.
+    pub(crate) fn hold_early(
+        &mut self,
+        now: Instant,
+        view: &View,
+        copy: &Partition,
+        batch: &mut PushBatch,
+    ) {
+        // Pushes that are sent again may come behind newer ones.
+        batch.pushes.sort_by_key(|one| one.push.dot);
+        let ready = count_ready(view, copy, &batch.pushes);
+        // The keys of a bundle must be applied at one moment.
+        let must_go = |one: &ReceivedPush| {
+            let versions = &one.push.versions;
+            versions.value_bytes() > VALUE_BYTES_MAX
+                || versions.iter().any(|(_, of)| of.hlc.is_of_bundle())
+        };
+        // The clock gets the dot of a range only when all its rows are removed.
+        if ready < batch.pushes.len()
+            && !copy.is_removing()
+            && self.0.len() < WAITING_MAX
+            && !batch.pushes.iter().any(must_go)
+        {
+            let pushes = batch.pushes.split_off(ready);
+            self.0.push((now, PushBatch { pushes, ..*batch }));
+        }
+    }
+
+    /// Takes waiting pushes whose predecessors the copy has now.
+    pub(crate) fn take_ready(&mut self, view: &View, copy: &Partition) -> Option<PushBatch> {
+        let mut of_copy =
+            (self.0.iter_mut().enumerate()).filter(|(_, of)| of.1.partition == copy.id());
+        let (at, ready, batch) = of_copy.find_map(|(at, (_, batch))| {
+            let ready = count_ready(view, copy, &batch.pushes);
+            (ready > 0).then_some((at, ready, batch))
+        })?;
+        if ready == batch.pushes.len() {
+            return Some(self.0.remove(at).1);
+        }
+        let pushes = batch.pushes.drain(..ready).collect();
+        Some(PushBatch { pushes, ..*batch })
+    }
+
+    /// Takes the oldest batch, if that has waited for too long.
+    pub(crate) fn take_late(&mut self, now: Instant) -> Option<PushBatch> {
+        (self.deadline()? <= now).then(|| self.0.remove(0).1)
+    }
+
+    pub(crate) fn deadline(&self) -> Option<Instant> {
+        Some(self.0.first()?.0 + WAIT_MAX)
+    }
+}
+
+/// How many of a peer's pushes, from the first one on, follow only writes that the copy has.
+fn count_ready(view: &View, copy: &Partition, pushes: &[ReceivedPush]) -> usize {
+    // Only near members that have a link push their writes here.
+    let lacks = |actor: ActorId, n| {
+        copy.clock().base(actor) < n
+            && view.reachable.contains(&actor.node)
+            && !view.is_far(actor.node)
+    };
+    let has_others = |push: &Push| {
+        !(push.context.iter()).any(|(actor, n)| actor != push.dot.actor && lacks(actor, n))
+    };
+    let in_a_row = pushes
+        .chunk_by(|one, next| next.push.dot.n.wrapping_sub(one.push.dot.n) <= 1)
+        .next();
+    match in_a_row {
+        Some(run @ [first, ..])
+            if !lacks(first.push.dot.actor, first.push.dot.n.saturating_sub(1)) =>
+        {
+            run.partition_point(|one| has_others(&one.push))
+        }
+        _ => 0,
+    }
+}

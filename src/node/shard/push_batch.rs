@@ -1,0 +1,36 @@
+//! The pushes of a peer, on their way into a copy.
+
+use std::sync::Arc;
+
+use netdb_core::clock::NodeId;
+use netdb_core::placement::PartitionId;
+use netdb_replication::{Durability, PeerMessage, Review};
+use netdb_store::exchange::Push;
+
+/// A peer's push, with the id that its confirmation must echo.
+pub(crate) struct ReceivedPush {
+    pub(crate) id: u64,
+    pub(crate) push: Arc<Push>,
+    pub(crate) review: Review,
+}
+
+impl ReceivedPush {
+    /// Adds the pushes of a message to a list.
+    pub(crate) fn add(message: PeerMessage, list: &mut Vec<Self>) {
+        match message {
+            PeerMessage::Push {
+                id, push, review, ..
+            } => list.push(Self { id, push, review }),
+            PeerMessage::Bundle(parts) => parts.into_iter().for_each(|part| Self::add(part, list)),
+            _ => {}
+        }
+    }
+}
+
+/// Consecutive pushes of one peer to one partition.
+pub(crate) struct PushBatch {
+    pub(crate) from: NodeId,
+    pub(crate) partition: PartitionId,
+    pub(crate) durability: Durability,
+    pub(crate) pushes: Vec<ReceivedPush>,
+}
