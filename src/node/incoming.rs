@@ -245,8 +245,14 @@ impl IncomingRows {
         let mut next = Some(batch);
         while let Some(batch) = next {
             let has_repeats = shard.repeats.has_any(id);
-            let rows = batch.pushes.iter().take_while(|_| has_repeats);
-            let rows = Vec::from_iter(rows.map(|one| one.push.key.clone()));
+            let mut rows = Vec::new();
+            for one in batch.pushes.iter_mut().take_while(|_| has_repeats) {
+                rows.push(one.push.key.clone());
+                // A first run is about to be deleted, so no other version must lose to it.
+                if shard.repeats.may_be_first_run(&one.push) {
+                    one.review = Review::None;
+                }
+            }
             self.apply_pushes(shard, call, batch);
             self.copies.storage().note_commit_at(batch.durability);
             let Some(copy) = shard.partitions.get_mut(&id) else {

@@ -95,6 +95,12 @@ impl Repeats {
         times.max().unwrap_or(0)
     }
 
+    /// Whether a push is old enough to be the first run of a repeated write.
+    pub(crate) fn may_be_first_run(&self, push: &Push) -> bool {
+        let earliest_ms = self.earliest_ms(push.partition, &push.key);
+        (push.versions.get(push.dot)).is_some_and(|own| own.hlc.wall_ms() < earliest_ms)
+    }
+
     pub(crate) fn has_any(&self, id: PartitionId) -> bool {
         self.partitions.contains_key(&id)
     }
