@@ -79,14 +79,22 @@ pub fn play(name: &str, profile: Profile, story: impl Fn(&mut World) -> Played) 
 }
 
 #[track_caller]
-pub fn notices(invariant: &str, profiles: [Profile; 2], story: fn(&mut World) -> Played) {
+pub fn notices(
+    invariant: &str,
+    profiles: [Profile; 2],
+    story: impl Fn(&mut World) -> Played + Copy + Sync,
+) {
     notices_any(&[invariant], profiles, story);
 }
 
 /// Plays a mistake that breaks several invariants. Which is checked first depends on the number
 /// of events, and so on any change of the code.
 #[track_caller]
-fn notices_any(invariants: &[&str], [kept, broken]: [Profile; 2], story: fn(&mut World) -> Played) {
+fn notices_any(
+    invariants: &[&str],
+    [kept, broken]: [Profile; 2],
+    story: impl Fn(&mut World) -> Played + Copy + Sync,
+) {
     let name = format!("{}-{:?}", invariants[0], broken.options.mutation);
     let held = play(&format!("{name}-kept"), kept, story);
     let failure = play(&format!("{name}-broken"), broken, story).err();

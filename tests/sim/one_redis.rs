@@ -15,7 +15,7 @@ use netdb_store::InjectedFault;
 use crate::canaries::{FAILOVER_MS, Played, notices, play, quiet, sharded, with};
 use crate::clients::ledger::LedgerUse;
 use crate::clients::pool::Command::{
-    self, Del, Get, GetField, Incr, Length, Push, PushIfExists, Set, SetField,
+    self, Add, Del, Get, GetField, Incr, Length, Push, PushIfExists, Remove, Set, SetField,
 };
 use crate::clients::pool::IGNORED;
 use crate::plan::{Disk, Fault, Profile};
@@ -307,6 +307,61 @@ fn a_deletion_must_take_the_items_that_a_decision_beside_it_has_added() {
         }
         Ok(())
     });
+}
+
+/// With this fault, some round of overlapping commands must fit no order. Each round has the `first`
+/// command alone, and then `calls` on the primary (0) and the two other nodes. From round to round, the
+/// last call comes later by `lag`.
+fn notices_in_rounds(
+    fault: InjectedFault,
+    first: Command,
+    calls: &[(usize, Command)],
+    lag: Duration,
+) {
+    let profile = Profile {
+        pool_clients: 1,
+        ..quiet()
+    };
+    notices(INVARIANT, with(fault, profile), |world| {
+        let nodes = world.warm_up()?;
+        world.command(nodes[0], Del)?;
+        let calls = Vec::from_iter(calls.iter().map(|(at, of)| (nodes[*at], *of)));
+        let ((last, others), checked) = (calls.split_last().expect("some"), world.pool.checked);
+        for round in 0..100 {
+            world.command(nodes[0], first)?;
+            world.send_to_pool(0, others);
+            world.run_until(world.now + lag * round)?;
+            world.send_to_pool(0, &[*last]);
+            world.pass(110)?;
+            world.command(nodes[0], Del)?;
+        }
+        // The network delays some messages for so long that their rounds are not checked.
+        assert!(world.pool.checked - checked >= 70 * (2 + calls.len()));
+        Ok(())
+    });
+}
+
+#[test]
+fn the_referee_must_take_a_write_after_those_that_it_replaces() {
+    let calls = [(0, Add), (1, Add), (1, Remove), (2, Remove)];
+    notices_in_rounds(
+        InjectedFault::RefereeByArrival,
+        Remove,
+        &calls,
+        Duration::ZERO,
+    );
+}
+
+#[test]
+fn the_referee_must_know_a_decision_that_was_applied_after_the_write_came() {
+    let (calls, lag) = ([(0, Incr), (1, Del)], Duration::from_micros(15));
+    notices_in_rounds(InjectedFault::ForgetAppliedDecisions, Set(5), &calls, lag);
+}
+
+#[test]
+fn a_member_whose_removal_is_being_settled_must_count_as_gone() {
+    let calls = [(0, Add), (1, Remove), (2, Remove)];
+    notices_in_rounds(InjectedFault::CountLosers, Add, &calls, Duration::ZERO);
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Clients with a pool of connections: each sends its next command to any node of its region as soon as
 //! it has the last reply. Every reply must be that of one Redis.
 //!
-//! Each client has a key of its own, and at times sends two commands for it at once. It knows the states
+//! Each client has a key of its own, and at times sends several commands for it at once. It knows the states
 //! that the key may have. It takes a new key when a command has failed, or when a node that has
 //! announced its isolation may have served one.
 
@@ -11,15 +11,17 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use netdb_core::clock::NodeId;
-use netdb_core::object::CollectionKind;
+use netdb_core::object::{CollectionKind, key_of};
 use netdb_node::replication::{
     Change, CollectionRead, CollectionWrite, Consistency, ExpiryCondition, OnlyIf, OrderedWrite,
     PutMode, Reply, Request, SetExpiry, Side,
 };
+use netdb_store::exchange::Delta;
 use rand::RngExt;
 use rand::seq::IndexedRandom;
 
 use crate::plan::{Disk, Draw, FORMED, Fault};
+use crate::world::node::Process;
 use crate::world::{Event, World};
 
 /// The request ids of these clients, between those of stories and marks.
@@ -33,11 +35,17 @@ const PREFIX: &str = "pool:";
 /// The commands of one client.
 const ROUNDS: usize = 24;
 
+/// How many commands a client sends at once; each entry is equally likely.
+const AT_ONCE: [usize; 10] = [1, 1, 1, 1, 1, 1, 2, 2, 3, 4];
+
 /// From a reply to the client's next command.
 const THINKING: Duration = Duration::from_micros(20);
 
 /// Commands that overlap for longer have met a fault, and may merge as in a failover.
 pub const OVERLAP_MAX: Duration = Duration::from_millis(150);
+
+/// For so long the referee waits for a write that a later one has overtaken.
+const CAUSAL_WAIT: Duration = Duration::from_millis(30);
 
 /// The number in a key or in its one field, the presence of its one member as a zero, or its length.
 type State = Option<i64>;
@@ -82,6 +90,13 @@ impl Command {
             Self::Expire | Self::IsMember => (yes(state.is_some()), state),
             Self::Add => (yes(state.is_none()), Some(0)),
         }
+    }
+
+    fn is_read(self) -> bool {
+        matches!(
+            self,
+            Self::Get | Self::GetField | Self::IsMember | Self::Length
+        )
     }
 
     fn is_decision(self) -> bool {
@@ -185,6 +200,23 @@ impl Command {
     }
 }
 
+/// Whether the referee can order these commands only if each write reaches it in time, and not by a
+/// delta: they are more than two, or two pushes to a list.
+fn needs_every_push(commands: impl ExactSizeIterator<Item = Command>) -> bool {
+    commands.len() > 2 || commands.filter(|of| *of == Command::Push).count() > 1
+}
+
+/// Adds the states in which Redis ends if it gives these replies in some order.
+fn add_ends(state: State, replies: &[(Command, Option<i64>)], ends: &mut BTreeSet<State>) {
+    ends.extend(replies.is_empty().then_some(state));
+    for (at, (command, got)) in replies.iter().enumerate() {
+        let (reply, next) = command.in_redis(state);
+        if reply == *got {
+            add_ends(next, &[&replies[..at], &replies[at + 1..]].concat(), ends);
+        }
+    }
+}
+
 struct Call {
     id: usize,
     node: usize,
@@ -285,8 +317,7 @@ impl World {
             return;
         }
         let (has_elements, key, mut calls) = (of.has_set, of.key, Vec::new());
-        let overlaps = self.rng.random_bool(0.3);
-        for _ in 0..=usize::from(overlaps) {
+        for _ in 0..*AT_ONCE.choose(&mut self.rng).expect("some") {
             let value = 1_000 * self.rng.random_range(1..1_000);
             let commands = if has_elements {
                 match key % 3 {
@@ -312,6 +343,10 @@ impl World {
             let command = *commands.choose(&mut self.rng).expect("some");
             calls.push((*nodes.choose(&mut self.rng).expect("some"), command));
         }
+        // A read may see one of two writes that are under way before the primary has ordered them.
+        if calls.len() > 2 && calls.iter().any(|call| call.1.is_read()) {
+            calls.truncate(2);
+        }
         // A plain write takes no far round trip, so it merges with a far decision beside it.
         let is_far = |(node, _): &(usize, Command)| {
             let view = self.data(*node).view();
@@ -328,11 +363,22 @@ impl World {
         // The length in the reply of a push may not count another kind of write that is under way. And the
         // item of a decision stays if a delta brings a deletion to the primary before its push.
         let has = |command| calls.iter().any(|call| call.1 == command);
+        let key = self.pool_key(client);
+        let is_outsider = |(node, _): &(usize, Command)| {
+            let data = self.data(*node);
+            !data
+                .view()
+                .group(data.keyspace().partition_of(&key))
+                .is_owner
+        };
+        // A push through a node without a copy is a decision. A referee that lacks a far decision does
+        // not count.
         if [Push, PushIfExists, Del]
             .into_iter()
             .filter(|of| has(*of))
             .count()
             > 1
+            || has(Push) && calls.iter().any(|call| is_outsider(call) || is_far(call))
         {
             calls.truncate(1);
         }
@@ -342,7 +388,8 @@ impl World {
 
     /// A client sends these commands to these nodes at once. A paused node reads them when it wakes.
     pub fn send_to_pool(&mut self, client: usize, calls: &[(usize, Command)]) {
-        let primaries = (calls.len() > 1).then(|| self.settled_primaries());
+        let open = self.pool.clients[client].calls.len();
+        let primaries = (open + calls.len() > 1).then(|| self.settled_primaries());
         self.pool.clients[client].primaries = primaries.flatten();
         for &(node, command) in calls {
             self.pool.next_id += 1;
@@ -465,6 +512,19 @@ impl World {
         }
     }
 
+    /// A delta reaches a node.
+    pub fn see_pool_delta(&mut self, node: usize, delta: &Delta) {
+        let referee = |process: &Process| process.data.view().referee(delta.partition);
+        if self.nodes[node].process.as_ref().and_then(referee) != Some(self.nodes[node].id) {
+            return;
+        }
+        for of in &mut self.pool.clients {
+            let key = format!("{PREFIX}{}", of.key);
+            of.is_excused |= needs_every_push(of.calls.iter().map(|call| call.command))
+                && (delta.rows.iter()).any(|(row, _)| *key_of(row) == *key.as_bytes());
+        }
+    }
+
     /// A command is forwarded.
     pub fn see_pool_forward(&mut self, id: usize, forward: u64) {
         self.excuse_outsider(id);
@@ -518,17 +578,13 @@ impl World {
             && (self.now - of.began > OVERLAP_MAX + self.ledger.script_delay
                 || primaries.is_none()
                 || primaries != of.primaries);
-        let is_excused = std::mem::take(&mut of.is_excused) || has_met_fault;
+        let has_late_push = self.now - of.began >= CAUSAL_WAIT
+            && needs_every_push(calls.iter().map(|call| call.command));
+        let is_excused = std::mem::take(&mut of.is_excused) || has_met_fault || has_late_push;
         let Some(replies) = replies.filter(|_| !is_excused) else {
             self.pool.next_id += 1;
             (of.key, of.states) = (self.pool.next_id, [None].into());
             return;
-        };
-        let after = |mut order: Box<dyn Iterator<Item = &(Command, Option<i64>)> + '_>, state| {
-            order.try_fold(state, |state, (command, got)| {
-                let (reply, state) = command.in_redis(state);
-                (reply == *got).then_some(state)
-            })
         };
         let mut before = std::mem::take(&mut of.states);
         // The count in the reply of a repeated write may be that of its second run (R58).
@@ -537,9 +593,7 @@ impl World {
             before.extend(once);
         }
         for state in &before {
-            of.states.extend(after(Box::new(replies.iter()), *state));
-            of.states
-                .extend(after(Box::new(replies.iter().rev()), *state));
+            add_ends(*state, &replies, &mut of.states);
         }
         self.pool.checked += calls.len();
         if of.states.is_empty() {

@@ -15,6 +15,10 @@ use crate::world::{Event, Failure, World};
 /// How long the task takes to wake up. What arrives meanwhile shares its step.
 pub const WAKING: Duration = Duration::from_micros(100);
 
+/// Other threads of a real node work between the two halves of a step. Where pools of clients check the
+/// order of overlapping writes, the halves are this far apart.
+const HALF_STEP: Duration = Duration::from_micros(600);
+
 /// A task that asks for its next step so often in a row spins.
 const RESTLESS_MAX: u32 = 1_000;
 
@@ -59,17 +63,34 @@ impl World {
 
     /// Takes the step that was due `at`, unless an earlier one has replaced it.
     pub fn decide(&mut self, node: usize, at: Duration) {
-        let process = self.nodes[node].process.as_mut();
-        if process.is_none_or(|process| process.decides.take_if(|due| *due == at).is_none()) {
+        let life = self.nodes[node].life;
+        let Some(process) = &mut self.nodes[node].process else {
+            return;
+        };
+        if process.decides.take_if(|due| *due == at).is_none() {
             return;
         }
+        if process.is_in_step {
+            return self.decide_at(node, self.now + HALF_STEP);
+        }
+        process.is_in_step = true;
         self.with_data(node, |data, now, effects| {
             data.step_decisions(now, effects);
         });
+        if self.plan.profile.pool_clients > 0 {
+            self.schedule(HALF_STEP, Event::Apply { node, life });
+        } else {
+            self.apply_decisions(node);
+        }
+    }
+
+    /// Takes the second half of a step.
+    pub fn apply_decisions(&mut self, node: usize) {
         self.with_data(node, Node::apply_decisions);
         let Some(process) = &mut self.nodes[node].process else {
             return;
         };
+        process.is_in_step = false;
         process.restless = process.decides.map_or(0, |_| process.restless + 1);
         let due = process.data.decisions().due();
         if process.restless > RESTLESS_MAX {

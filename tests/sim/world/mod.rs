@@ -102,6 +102,11 @@ pub enum Event {
         node: usize,
         turn: u64,
     },
+    /// The second half of a step of the task that works on decisions.
+    Apply {
+        node: usize,
+        life: u64,
+    },
     /// A step of the task that works on decisions, which was due at this time.
     Decide {
         node: usize,
@@ -540,6 +545,7 @@ impl World {
             | Event::Script { node, .. }
             | Event::LedgerScript { node, .. }
             | Event::Decide { node, .. }
+            | Event::Apply { node, .. }
             | Event::Pool { node, .. }
             | Event::Resume { node, .. }
             | Event::Sync { node }
@@ -608,6 +614,12 @@ impl World {
         self.decide_at(index, self.now);
     }
 
+    fn tell_message(&mut self, from: NodeId, to: usize, message: &PeerMessage) {
+        if self.story.is_some() {
+            self.tell(|world| format!("{from} to {}: {message:?}", world.nodes[to].id));
+        }
+    }
+
     fn handle(&mut self, event: Event) {
         match event {
             Event::Wake { node, life, at } => self.wake(node, life, at),
@@ -625,16 +637,21 @@ impl World {
                 self.act(to, |process, now| process.membership(now, input));
             }
             Event::Message { to, from, message } => {
-                if self.story.is_some() {
-                    self.tell(|world| format!("{from} to {}: {message:?}", world.nodes[to].id));
-                }
+                self.tell_message(from, to, &message);
                 if matches!(message, PeerMessage::Lease(_)) {
                     return self.deliver_lease(to, from, message);
                 }
                 self.excuse_overtaken_writes(to, &message);
+                if let PeerMessage::Delta(delta) = &message {
+                    self.see_pool_delta(to, delta);
+                }
                 let asked = self.see_forwarded(to, &message);
                 self.see_replied(from, &message);
                 let frame = self.with_others(to, from, message);
+                frame
+                    .iter()
+                    .skip(1)
+                    .for_each(|other| self.tell_message(from, to, other));
                 let news: Vec<_> = frame.iter().map(|m| self.see_push(to, m)).collect();
                 self.act(to, |process, now| process.messages(now, from, frame));
                 news.into_iter().for_each(|news| self.see_pushed(to, news));
@@ -667,11 +684,10 @@ impl World {
             }
             Event::Script { node, turn } => self.end_script(node, turn),
             Event::LedgerScript { node, turn } => self.end_ledger_script(node, turn),
-            Event::Decide { node, life, at } => {
-                if self.nodes[node].life == life {
-                    self.decide(node, at);
-                }
-            }
+            Event::Decide { node, life, .. } | Event::Apply { node, life }
+                if self.nodes[node].life != life => {}
+            Event::Decide { node, at, .. } => self.decide(node, at),
+            Event::Apply { node, .. } => self.apply_decisions(node),
             Event::Pool { node, id } => self.run_pool_call(node, id),
             Event::Resume { node, partition } => self.resume(node, partition),
             Event::LinkCheck => {

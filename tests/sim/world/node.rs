@@ -60,6 +60,8 @@ pub struct Process {
     /// When the next step of decisions is due, and how many in a row have asked for another.
     pub decides: Option<Duration>,
     pub restless: u32,
+    /// Whether a step of decisions has yet to apply what is committed.
+    pub is_in_step: bool,
 }
 
 /// A node: its name, its disk, and its process while it runs.
@@ -218,6 +220,7 @@ impl Host {
             wake: None,
             decides: None,
             restless: 0,
+            is_in_step: false,
         });
     }
 
