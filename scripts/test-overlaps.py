@@ -8,7 +8,8 @@ in docs/reference/concurrent-writes.md are printed and counted, but do not fail 
 
 Next, each command runs in a slow script, and each plain write reaches some node while that script runs.
 
-Then one node writes all elements of a key again and again, and no node may show a part of a write.
+Then clients on all nodes add and remove the same elements for a while, and their counts must add up.
+Last, one node writes all elements of a key again and again, and no node may show a part of a write.
 Needs NETDB_BIN.
 """
 
@@ -17,6 +18,7 @@ import random
 import re
 import time
 from collections import Counter
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from functools import partial
 from itertools import combinations_with_replacement, count, permutations, product
@@ -65,6 +67,12 @@ READS = {
 }
 
 PUSHES = {"LPUSH", "RPUSH"}
+
+# Commands that add and remove an element and count that in their replies, and the command for the total.
+COUNTED = [
+    ("SADD K V", "SREM K V", "SCARD K"), ("HSET K V 1", "HDEL K V", "HLEN K"), ("ZADD K 1 V", "ZREM K V", "ZCARD K"),
+    ("HSETNX K V 1", "HDEL K V", "HLEN K"), ("SETNX K V", "DEL K", "EXISTS K"), ("SADD K a", "DEL K", "EXISTS K"),
+]
 
 TAGS = count()
 
@@ -125,11 +133,12 @@ def overlaps(clients, before, pair, rounds):
     return [(reply, states[0] if len(set(states)) == 1 else states) for reply, states in zip(replies, shown)]
 
 
-def is_known(pair, end, right):
+def is_known(pair, end, right, is_sharded):
     """Whether the manual names this difference from Redis."""
     names = {command.removeprefix("EVAL SLOW 2 K L ").split()[0] for command in pair}
     has_right_data = any(end[1] == state for _, state in right)
-    has_other_write = bool(names - PUSHES) or pair[0].startswith("EVAL")
+    # A push through a node without a copy is a decision.
+    has_other_write = bool(names - PUSHES) or pair[0].startswith("EVAL") or is_sharded
     is_of_reply = bool(names & PUSHES) and has_other_write or names == {"EXPIRE", "RENAME"}
     return "DEL K L" in pair or is_of_reply and has_right_data
 
@@ -153,18 +162,39 @@ def slow_pairs_of(commands):
     return product(scripts, filter(PLAIN_WRITE.fullmatch, commands))
 
 
-def check_pairs(client, types, what, pairs, run):
+def check_pairs(client, types, is_sharded, what, pairs, run):
     counts = Counter()
     for existing, commands in types:
         for pair, before in product(pairs(OF_ANY_TYPE + commands), (existing, "DEL K")):
             right = orders(client, before, pair)
             for end, times in Counter(run(before, pair)).items():
-                verdict = "right" if end in right else "known" if is_known(pair, end, right) else "WRONG"
+                verdict = "right" if end in right else "known" if is_known(pair, end, right, is_sharded) else "WRONG"
                 counts[verdict] += times
                 if verdict != "right":
                     print(f"{verdict}, {times} times: {before}; {' | '.join(pair)}: {end}", flush=True)
     print(f"{counts['WRONG']} of {sum(counts.values())} {what} fit no order, and {counts['known']} differ as known")
     return counts["WRONG"]
+
+
+def balance(commands, tag, depth, client):
+    """The additions less the removals that the replies to some pipelines have counted."""
+    total = 0
+    for _ in range(10):
+        choices = [random.randrange(2) for _ in range(depth)]
+        replies = client.all(words(commands[choice], tag, random.choice("abc")) for choice in choices)
+        total += sum(-reply if choice else reply for choice, reply in zip(choices, replies))
+    return total
+
+
+def check_counts(clients, rounds):
+    """A delta may overtake a write and spoil a count, so two rounds may be wrong."""
+    wrong, cases = 0, list(product(COUNTED, (1, 8), range(10 * rounds)))
+    with ThreadPoolExecutor(len(clients)) as pool:
+        for commands, depth, _ in cases:
+            tag = next(TAGS)
+            wrong += sum(pool.map(partial(balance, commands, tag, depth), clients)) != clients[0](*words(commands[2], tag))
+    print(f"in {wrong} of {len(cases)} rounds the counts of {len(clients)} clients did not add up")
+    return wrong > 2
 
 
 def check_parts(clients, rounds):
@@ -221,9 +251,10 @@ def main():
         cluster.steady_primary()
         clients, others = (
             [cleanup.enter_context(Client(node.client_port, decode=True)) for node in cluster.nodes.values()] for _ in range(2))
-        check = partial(check_pairs, clients[0], [TYPES[name] for name in options.type])
+        check = partial(check_pairs, clients[0], [TYPES[name] for name in options.type], options.sharded)
         wrong = check("overlapping pairs", pairs_of, partial(overlaps, clients, rounds=options.rounds))
         wrong += check("writes beside a slow script", slow_pairs_of, partial(beside_script, clients, others))
+        wrong += check_counts(clients + others, options.rounds)
         return int(wrong + check_parts(clients, options.rounds) + check_pipelines(cluster, clients, options.rounds) > 0)
 
 
