@@ -93,7 +93,7 @@ const RARE_SEEDS: [(&str, &[u64]); 4] = [
     ("storm", &[21, 33]),
     ("resharding", &[7, 8]),
     ("queues on 3", &[3]),
-    ("queues on 5", &[25]),
+    ("queues on 5", &[3, 25]),
 ];
 
 /// Rare events that the storms must have met; otherwise the seeds prove less than they seem to.
@@ -510,7 +510,7 @@ fn without_waiting_for_slow_disks_confirmed_writes_are_lost() {
 fn without_a_flush_confirmed_writes_are_lost() {
     let mut profile = Profile::slow_disks();
     profile.options.mutation = Some(InjectedFault::NeverFlush);
-    assert!(is_seen(&profile, 38, "no_forced_write_is_forgotten"));
+    assert!(is_seen(&profile, 55, "no_forced_write_is_forgotten"));
 }
 
 /// Squalls are used to find broken rules, so they must hold when no rule is broken.
