@@ -445,6 +445,25 @@ mod tests {
 
     use super::*;
 
+    /// `EXPIRE` replaces a number by a base, so the `SET` before it has left no version of its own.
+    #[test]
+    fn a_base_stands_for_the_value_that_began_its_counter() {
+        let actor = ActorId {
+            node: NodeId(1),
+            incarnation: 0,
+        };
+        let (epoch, ends_at_ms) = (Some(Dot { actor, n: 2 }), Some(9));
+        let base = Version {
+            hlc: Hlc::at(1),
+            expire_at_ms: None,
+            value: "5".into(),
+            part: Some(VersionKind::Base { epoch, ends_at_ms }.into()),
+            added: None,
+        };
+        let is_new_after = |n| is_new_value(&base, &VersionVector::from_iter([(actor, n)]));
+        assert_eq!([1, 2].map(is_new_after), [true, false]);
+    }
+
     /// A delta can bring one of the writes before its push, so each push meets the other's version.
     #[test]
     fn two_writes_beside_a_decision_do_not_remove_each_other() {

@@ -231,7 +231,12 @@ fn declined(forward: &PeerMessage) -> PeerMessage {
 /// All reports and the answer are lost, and the asker reaches no other owner.
 #[test]
 fn an_owner_that_gets_a_withdrawn_write_again_runs_it_once() {
-    let (mut nodes, key) = (Nodes::sharing(4, 3), Bytes::from("key"));
+    delete_twice(Nodes::sharing(4, 3));
+    delete_twice(Nodes::sharing(2, 1));
+}
+
+fn delete_twice(mut nodes: Nodes) {
+    let key = Bytes::from("key");
     nodes.store(1, "key");
     nodes.deliver();
     let request = Request::Delete { key, context: None };
