@@ -539,3 +539,27 @@ fn a_bundle_must_stay_whole_on_every_link() {
     let profiles = with(InjectedFault::SplitBundles, regions(Home, 100));
     notices(WHOLE_BUNDLES, profiles, race_two_bundles);
 }
+
+#[test]
+fn a_bundle_that_a_stream_has_lost_arrives_whole() {
+    let story = |world: &mut World| {
+        let (nodes, [x, y]) = (world.plan.profile.nodes_in(1), world.pair());
+        for round in 0..4 {
+            world.request(nodes[0], put("other"), LocalQuorum)?;
+            drop(world.write_bundle(nodes[0], [&x, &y], round, 0));
+            for &node in &nodes[1..] {
+                let peer = world.nodes[node].id;
+                world.act(nodes[0], |process, now| process.link(now, peer, true));
+            }
+            let until = world.now + Duration::from_millis(400);
+            while world.now < until {
+                world.run_until(world.now + Duration::from_micros(100))?;
+                let is_whole = |node: &usize| matches!(world.pair_on(*node), [x, y] if x == y);
+                world.demand(WHOLE_BUNDLES, nodes.iter().all(is_whole))?;
+            }
+            assert_eq!(world.pair_on(nodes[1]), world.pair_on(nodes[0]));
+        }
+        Ok(())
+    };
+    play("lost-bundle", regions(Home, 100), story).expect("it holds");
+}

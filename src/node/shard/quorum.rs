@@ -160,6 +160,27 @@ pub(crate) enum KeptWrite {
 }
 
 impl KeptWrite {
+    /// The message for a replica that may have missed the first one. The other parts of an `MSET` wait in
+    /// other shards, so the replica is asked to fetch such a write: reads then wait for all parts. Only a
+    /// push can ask for an fsync.
+    fn message_again(&self, id: u64) -> PeerMessage {
+        match self {
+            Self::Push(push, durability, _)
+                if *durability != Durability::Always
+                    && (push.versions.get(push.dot)).is_some_and(|own| own.hlc.is_of_bundle()) =>
+            {
+                let (partition, asker) = (push.partition, push.dot.actor);
+                let question = QuestionId {
+                    partition,
+                    id,
+                    asker,
+                };
+                PeerMessage::Await(question, Arc::new([push.dot].into_iter().collect()))
+            }
+            _ => self.message(id),
+        }
+    }
+
     /// The message that asks a replica to apply the write and to confirm `id`.
     pub(crate) fn message(&self, id: u64) -> PeerMessage {
         match self.clone() {
@@ -455,7 +476,7 @@ impl Quorums {
         let unanswered = Vec::from_iter(self.writes.unanswered_by(peer));
         for of_request in unanswered.chunk_by(|one, next| one.1.part_of.is_with(&next.1.part_of)) {
             let messages = (of_request.iter())
-                .filter_map(|(id, writing)| Some(writing.kept_for(view, peer)?.message(*id)));
+                .filter_map(|(id, writing)| Some(writing.kept_for(view, peer)?.message_again(*id)));
             let sends = Vec::from_iter(messages.map(|message| Effect::Send { to: peer, message }));
             call.extend(if sends.len() > 1 {
                 bundled(sends)
