@@ -186,7 +186,7 @@ impl IncomingRows {
         }
     }
 
-    /// Applies pushed writes of one partition, as far as the write gate admits them. They are staged:
+    /// Applies pushed writes of one partition, or holds them in the causal buffer. They are staged:
     /// call [`flush_pushes`](Self::flush_pushes) before the effects leave.
     fn take_pushes(
         &self,
@@ -196,24 +196,6 @@ impl IncomingRows {
         durability: Durability,
         pushes: &mut Vec<ReceivedPush>,
     ) {
-        if self.copies.gate().is_closed() {
-            let before = pushes.len();
-            pushes.retain(|ReceivedPush { push, .. }| {
-                let deletes = push.versions.unclaimed().next().is_none();
-                self.copies.gate().why_refused(deletes).is_none()
-            });
-            if pushes.len() < before {
-                self.copies.gate().miss();
-            }
-            if pushes.is_empty() {
-                return;
-            }
-        }
-        // A departing node takes no writes, because its successors have confirmed only what it
-        // holds now.
-        if self.copies.current_view().is_departing {
-            return;
-        }
         let Some(mut locked) = self.copies.known(partition).map(Ordered::lock) else {
             return;
         };
@@ -238,12 +220,35 @@ impl IncomingRows {
         *pushes = batch.pushes;
     }
 
+    /// Drops the pushes that this node must not store now.
+    fn drop_refused(&self, pushes: &mut Vec<ReceivedPush>) {
+        let (gate, before) = (self.copies.gate(), pushes.len());
+        if gate.is_closed() {
+            pushes.retain(|ReceivedPush { push, .. }| {
+                let deletes = push.versions.unclaimed().next().is_none();
+                gate.why_refused(deletes).is_none()
+            });
+        }
+        if pushes.len() < before {
+            gate.miss();
+        }
+        // A departing node takes no writes, because its successors have confirmed only what it
+        // holds now.
+        if self.copies.current_view().is_departing {
+            pushes.clear();
+        }
+    }
+
     /// Applies a batch, and then the waiting pushes that follow from it.
     fn take_batch(&self, shard: &mut Shard, call: &mut Call<'_>, batch: &mut PushBatch) {
         let (id, view) = (batch.partition, self.copies.current_view());
         let mut released;
         let mut next = Some(batch);
         while let Some(batch) = next {
+            self.drop_refused(&mut batch.pushes);
+            if batch.pushes.is_empty() {
+                break;
+            }
             let has_repeats = shard.repeats.has_any(id);
             let mut rows = Vec::new();
             for one in batch.pushes.iter_mut().take_while(|_| has_repeats) {
@@ -269,14 +274,11 @@ impl IncomingRows {
 
     /// Applies the pushes that have waited in vain for an earlier write, and fetches that write.
     pub(crate) fn take_late_pushes(&self, call: &mut Call<'_>) {
-        let takes_writes = !self.copies.gate().is_closed() && !self.copies.view().is_departing;
         for shard in self.copies.shards() {
             let (mut locked, mut late) = (shard.lock(), BTreeSet::new());
             while let Some(mut batch) = locked.causal_buffer.take_late(call.now().mono) {
                 late.insert((batch.from, batch.partition));
-                if takes_writes {
-                    self.take_batch(&mut locked, call, &mut batch);
-                }
+                self.take_batch(&mut locked, call, &mut batch);
             }
             drop(locked);
             for (from, id) in late {
@@ -332,8 +334,7 @@ impl IncomingRows {
             durability,
             ref mut pushes,
         } = *batch;
-        let here = shard.partitions.get_mut(&partition);
-        let Some(here) = here.filter(|_| !pushes.is_empty()) else {
+        let Some(here) = shard.partitions.get_mut(&partition) else {
             return;
         };
         let (wall_ms, mut arrivals) = (call.now().wall_ms, Arrivals::note(here, pushes));

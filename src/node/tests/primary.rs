@@ -8,7 +8,9 @@ use bytes::Bytes;
 use netdb_core::clock::{ActorId, Dot, NodeId};
 use netdb_core::object::CollectionKind;
 use netdb_core::placement::{PartitionId, SYSTEM, SYSTEM_KEY};
-use netdb_replication::{Call, ConsistencyLevel, FirstRun, Input, PeerMessage, PrimaryMessage};
+use netdb_replication::{
+    Call, ConsistencyLevel, FirstRun, Input, PeerMessage, PrimaryMessage, Review,
+};
 use netdb_store::engine::{Engine, Memory};
 use rand::SeedableRng;
 use rand::rngs::SmallRng;
@@ -333,6 +335,25 @@ fn the_next_owner_decides_while_the_preferred_is_away() {
     nodes.change_record(2, set);
     nodes.hear();
     assert_eq!((nodes.winners(), nodes.last_writer()), (vec![2], Some(0)));
+}
+
+/// A node that has dropped a write must not answer reads as if it had all data.
+#[test]
+fn a_push_that_has_waited_on_the_referee_passes_the_write_gate() {
+    let mut nodes = Nodes::in_a_group(3);
+    nodes.store(1, "lost");
+    nodes.queue.clear();
+    nodes.store(1, "key");
+    for (from, to, mut message) in std::mem::take(&mut nodes.queue) {
+        if let PeerMessage::Push { review, .. } = &mut message {
+            *review = Review::Write;
+        }
+        nodes.deliver_one((from, to, message));
+    }
+    assert_eq!((nodes.get(0), nodes.get(2)), (None, Some("key".into())));
+    nodes.node(0).copies().gate().close("its disk is full");
+    nodes.tick(100);
+    assert!(nodes.node(0).copies().gate().has_missed());
 }
 
 /// No owner before it runs the request. So it runs the request itself, and its client gets a normal
