@@ -288,11 +288,6 @@ impl IncomingRows {
         }
     }
 
-    /// Sends the next plain writes of a partition to the group. The copy must be locked.
-    pub(crate) fn begin_drafting(&self, id: PartitionId) {
-        self.inbox.set_drafting(id, true);
-    }
-
     /// Whether this node orders the overlapping writes that a `writer` makes to a partition.
     fn is_referee(&self, id: PartitionId, writer: NodeId) -> bool {
         let view = self.copies.current_view();
@@ -343,8 +338,7 @@ impl IncomingRows {
         let is_behind = here.is_behind();
         let mut lengths = self.lengths_after(here, wall_ms, pushes, &applied);
         let view = self.copies.current_view();
-        let mut is_drafting = view.decides_nearby(partition)
-            && (self.inbox.is_drafting(partition) || shard.has_conflict(partition));
+        let mut is_drafting = shard.is_drafting(&view, &self.inbox, partition);
         let listed = shard.overlaps.len();
         for (at, (ReceivedPush { id, push, review }, applied)) in
             pushes.drain(..).zip(applied).enumerate()

@@ -191,6 +191,7 @@ impl Node {
             announcer: announcer.clone(),
             incoming: incoming.clone(),
             coordinator: coordinator.clone(),
+            inbox: inbox.clone(),
         });
         let of_decisions = DecisionParams {
             generation: params.member.generation,

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use netdb_core::clock::{NodeId, VersionVector};
 use netdb_core::machine::{Instant, Now};
 use netdb_core::placement::{PartitionId, SYSTEM};
-use netdb_decisions::{DraftRun, Proposal, Replica};
+use netdb_decisions::{DraftRun, Inbox, Proposal, Replica};
 use netdb_replication::{
     Call, Confirmed, Consistency, ConsistencyLevel, EarlyRows, Gate, NodeStorage, Overlap,
     PeerMessage, Reply, Request, RequestError, View, WritePolicy,
@@ -35,6 +35,7 @@ pub(crate) struct LocalReplica {
     pub(crate) announcer: Arc<Announcer>,
     pub(crate) incoming: Arc<IncomingRows>,
     pub(crate) coordinator: Arc<Coordinator>,
+    pub(crate) inbox: Arc<Inbox>,
 }
 
 impl Replica for LocalReplica {
@@ -242,7 +243,7 @@ impl Replica for LocalReplica {
         };
         let mut shard = self.copies.shard_of(id).lock();
         if shard.has_conflict(id) {
-            self.incoming.begin_drafting(id);
+            self.inbox.set_drafting(id, true);
         }
         shard.overlaps.extract_if(.., is_meant).collect()
     }

@@ -29,6 +29,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use netdb_core::placement::PartitionId;
+use netdb_decisions::Inbox;
 use netdb_replication::{Overlap, View, WritePolicy};
 use netdb_store::Partition;
 
@@ -91,6 +92,11 @@ impl Shard {
     /// Whether a plain write waits here whose conflict the primary has yet to settle.
     pub(crate) fn has_conflict(&self, id: PartitionId) -> bool {
         (self.overlaps.iter()).any(|of| of.push().partition == id && !of.losers().is_empty())
+    }
+
+    /// Whether plain writes must be compared with decisions that the copy does not have yet.
+    pub(crate) fn is_drafting(&self, view: &View, inbox: &Inbox, id: PartitionId) -> bool {
+        view.decides_nearby(id) && (inbox.is_drafting(id) || self.has_conflict(id))
     }
 
     pub(crate) fn partitions(&self) -> impl Iterator<Item = &Partition> {
