@@ -13,8 +13,8 @@ pub(crate) enum Counted {
     Not,
     Deletion,
     Element(Place),
-    /// The reply has the length of a list. After the referee's answer, this is the right length.
-    Length(u64),
+    /// The reply has the length of a list.
+    Length,
 }
 
 impl Counted {
@@ -28,19 +28,19 @@ impl Counted {
         }
     }
 
-    /// What to correct in the reply, given the referee's count; none if the reply is right.
-    pub(crate) fn versus(self, count: u64) -> Option<Self> {
+    /// Whether the referee's count calls for a correction of the reply.
+    pub(crate) fn differs_from(self, count: u64) -> bool {
         let was_there = count > 0;
         match self {
-            Self::Not => None,
-            Self::Deletion => (!was_there).then_some(self),
-            Self::Element(place) => (place.is_new == was_there).then_some(self),
-            Self::Length(_) => Some(Self::Length(count)),
+            Self::Not => false,
+            Self::Deletion => !was_there,
+            Self::Element(place) => place.is_new == was_there,
+            Self::Length => true,
         }
     }
 
     /// Corrects a wrong reply. A key counts as deleted until its `last` deletion is taken out.
-    pub(crate) fn correct(self, reply: &mut Reply, is_last: bool) {
+    pub(crate) fn correct(self, reply: &mut Reply, count: u64, is_last: bool) {
         match (self, reply) {
             (Self::Deletion, Reply::Deleted(dot)) if is_last => *dot = None,
             (Self::Deletion, Reply::Changed(changed)) if is_last => changed.done = false,
@@ -56,7 +56,7 @@ impl Counted {
                 *count = count.saturating_add_signed(if is_new { -1 } else { 1 });
                 *added ^= 1_u64.unbounded_shl(at);
             }
-            (Self::Length(length), Reply::Ordered(result)) => result.length = length,
+            (Self::Length, Reply::Ordered(result)) => result.length = count,
             _ => {}
         }
     }

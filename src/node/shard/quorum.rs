@@ -227,13 +227,13 @@ impl Awaited {
     }
 
     /// Changes the reply, unless the client has it already.
-    fn correct(&mut self, counted: Counted) {
+    fn correct(&mut self, counted: Counted, count: u64) {
         match self {
-            Self::One(_, done) => counted.correct(done, true),
+            Self::One(_, done) => counted.correct(done, count, true),
             Self::Several(several) => {
                 if let Some(several) = several.lock().as_mut() {
                     several.deletions -= usize::from(counted == Counted::Deletion);
-                    counted.correct(&mut several.done, several.deletions == 0);
+                    counted.correct(&mut several.done, count, several.deletions == 0);
                 }
             }
         }
@@ -630,9 +630,10 @@ impl Quorums {
     pub(crate) fn recount(&mut self, id: u64, count: Option<u64>) {
         if let Some(count) = count
             && let Some(writing) = self.writes.payload_mut(id)
-            && let Some(wrong) = std::mem::replace(&mut writing.counted, Counted::Not).versus(count)
+            && let counted = std::mem::replace(&mut writing.counted, Counted::Not)
+            && counted.differs_from(count)
         {
-            writing.part_of.correct(wrong);
+            writing.part_of.correct(counted, count);
         }
     }
 

@@ -17,8 +17,8 @@ pub(super) struct RequestReviews<'a> {
     is_of_value: bool,
     /// The index of the push after which the key has no elements.
     end_of_deletion: Option<usize>,
-    /// The length of the list in the reply, if the last push writes an item.
-    length: Option<u64>,
+    /// The index of the push whose confirmation brings the length of a list for the reply.
+    last_item: Option<usize>,
 }
 
 impl<'a> RequestReviews<'a> {
@@ -41,10 +41,9 @@ impl<'a> RequestReviews<'a> {
         };
         let is_item =
             |push: &Push| CollectionKind::List.is_of(&push.key) && !push.versions.is_empty();
-        let length = match done {
-            Reply::Ordered(result) if review == Review::Write => Some(result.length),
-            _ => None,
-        };
+        let has_length = review == Review::Write
+            && matches!(done, Reply::Ordered(_))
+            && pushes.last().is_some_and(is_item);
         let mut reviews = Self {
             review,
             count: pushes.len(),
@@ -52,7 +51,7 @@ impl<'a> RequestReviews<'a> {
             is_of_value: review != Review::Deletion
                 && matches!(done, Reply::Stored(_) | Reply::Changed(_)),
             end_of_deletion: None,
-            length: length.filter(|_| pushes.last().is_some_and(is_item)),
+            last_item: has_length.then(|| pushes.len() - 1),
         };
         if !task.leaves_rows {
             reviews.end_of_deletion = pushes.iter().rposition(|push| reviews.clears(push));
@@ -73,7 +72,7 @@ impl<'a> RequestReviews<'a> {
             Review::DeletionEnd
         } else if self.clears(push) {
             Review::Deletion
-        } else if self.length_at(at).is_some() {
+        } else if self.last_item == Some(at) {
             Review::Length
         } else {
             self.review
@@ -83,14 +82,12 @@ impl<'a> RequestReviews<'a> {
     /// What the push at an index contributes to the count in the reply.
     pub(super) fn counted(&self, at: usize, push: &Push) -> Counted {
         if self.is_of_value {
-            return Counted::Not;
+            Counted::Not
+        } else if self.last_item == Some(at) {
+            Counted::Length
+        } else {
+            Counted::of(push, at, self.count, self.places)
         }
-        let length = self.length_at(at).map(Counted::Length);
-        length.unwrap_or_else(|| Counted::of(push, at, self.count, self.places))
-    }
-
-    fn length_at(&self, at: usize) -> Option<u64> {
-        self.length.filter(|_| at + 1 == self.count)
     }
 
     /// How many of the pushes count as deletions.
