@@ -5,14 +5,17 @@ use std::time::Duration;
 use bytes::Bytes;
 use netdb_core::consistency::{Consistency, ConsistencyLevel};
 use netdb_core::placement::{SplitRule, VoterRegions};
-use netdb_node::replication::{Call, Change, Effect, PeerMessage, Reply, Request, bundled};
+use netdb_node::replication::{
+    Call, Change, Effect, PeerMessage, Reply, Request, WithinGroup, bundled,
+};
 use netdb_store::InjectedFault;
 
 use crate::canaries::{FAILOVER_MS, GIVEN_UP_MS, Played, notices, play, quiet, stage, with};
 use crate::clients::ledger::LedgerUse::Count;
-use crate::clients::pool::IGNORED;
+use crate::clients::pool::{Command, IGNORED};
 use crate::plan::regions::Geography;
 use crate::plan::{Fault, Profile};
+use crate::world::group::within_group;
 use crate::world::net::Leak;
 use crate::world::{Failure, World};
 use crate::{hold, invariants, seeds};
@@ -143,6 +146,40 @@ impl World {
             .region_lags(self.now_at(node), &self.data(node).view());
         lags.iter().map(|lag| lag.time.as_millis()).collect()
     }
+}
+
+/// Such a decision was once acknowledged after a second, and a read in the region then missed it.
+#[test]
+fn a_far_decision_is_not_acknowledged_before_its_region_has_it() {
+    let story = |world: &mut World| {
+        let nodes = world.plan.profile.nodes_in(1);
+        let client = world.add_pool_client(nodes[0], false, 0);
+        let mut by_preference = world.pool_owners(client);
+        by_preference.retain(|node| nodes.contains(node));
+        let (owner, outsider) = (by_preference[0], by_preference[1]);
+        for command in [Command::Set(1), Command::Incr, Command::Get] {
+            world.send_to_pool(client, &[(owner, command)]);
+            world.pass(1_000)?;
+        }
+        let checked = world.pool.checked;
+        world.net.leak = Some(Leak(Some(owner), |message| {
+            message.is_kept() || matches!(within_group(message), Some(WithinGroup::Raft { .. }))
+        }));
+        world.send_to_pool(client, &[(owner, Command::Incr)]);
+        world.pass(1_500)?;
+        assert!(world.is_pool_client_waiting(client));
+        world.net.leak = None;
+        world.pass(1_000)?;
+        world.send_to_pool(client, &[(outsider, Command::Get)]);
+        world.pass(100)?;
+        assert_eq!(world.pool.checked, checked + 2, "a command has failed");
+        Ok(())
+    };
+    let profile = Profile {
+        replicas: 1,
+        ..sharded(regions(Home, 80))
+    };
+    play("far-decision", profile, story).expect("it holds");
 }
 
 /// The home is cut off, and both sides are asked for a number.

@@ -35,8 +35,8 @@ const WAITING_MAX: usize = 16_384;
 /// coordinators' writes time out, but are not undone.
 const UNSYNCED_MAX: usize = 65_536;
 
-/// How long the reply to a decision waits for this node's own copy to get the writes. After that
-/// the client's later requests wait for them instead.
+/// How long the reply to a decision waits for this node's own copy, if the writes are visible without
+/// that copy. After that the client's later requests wait for the writes instead.
 const OWN_COPY_WAIT: Duration = Duration::from_secs(1);
 
 /// Awaited writes that have not come in this time are fetched, and again after each such time.
@@ -109,8 +109,16 @@ struct PendingWrite {
     counted: Counted,
     /// Whether this node, as the primary, has yet to compare the write with its decisions.
     awaits_referee: bool,
-    /// Whether the copy here has yet to get the write.
-    awaits_own_copy: bool,
+    own_copy: OwnCopy,
+}
+
+/// Whether this node's copy has a write. Only a write that was made elsewhere can be missing.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum OwnCopy {
+    Has,
+    Awaits,
+    /// The write has not come within [`OWN_COPY_WAIT`].
+    IsLate,
 }
 
 impl PendingWrite {
@@ -128,7 +136,7 @@ impl PendingWrite {
             kept,
             counted: Counted::Not,
             awaits_referee: false,
-            awaits_own_copy: false,
+            own_copy: OwnCopy::Has,
         }
     }
 
@@ -321,8 +329,18 @@ fn is_visible(
         return true;
     }
     let is_overdue = wait.is_overdue(now, Duration::ZERO);
-    if write.awaits_own_copy || write.awaits_referee && !is_overdue {
+    if write.own_copy == OwnCopy::Awaits || write.awaits_referee && !is_overdue {
         return false;
+    }
+    // A far primary has not waited for this region. A current copy would answer reads without the write,
+    // and an excuse by a node that lacks the write would not make the excused owner fetch it.
+    if write.own_copy == OwnCopy::IsLate && !view.decides_nearby(write.partition) {
+        let mut others = view.group(write.partition).near().owners.iter();
+        if leases.is_current(Some(write.partition), now)
+            || others.any(|id| !wait.has_answer_of(*id))
+        {
+            return false;
+        }
     }
     if let Some(KeptWrite::Push(.., review)) = &write.kept {
         let is_awaited = |id: &NodeId| *id != view.me && !wait.has_answer_of(*id);
@@ -674,8 +692,9 @@ impl Quorums {
             asker: copy.actor(),
         };
         // The reply of a far primary may come before the writes.
-        let awaits_own_copy = view.group(partition).is_owner && !copy.clock().covers(&dots);
-        if awaits_own_copy {
+        let mut own_copy = OwnCopy::Has;
+        if view.group(partition).is_owner && !copy.clock().covers(&dots) {
+            own_copy = OwnCopy::Awaits;
             self.awaited.push(AwaitedWrites::new(
                 call.now().mono,
                 self.me,
@@ -688,7 +707,7 @@ impl Quorums {
             call.send(*peer, kept.message(id));
         }
         let writing = PendingWrite {
-            awaits_own_copy,
+            own_copy,
             ..PendingWrite::new(
                 partition,
                 ConsistencyLevel::LocalQuorum,
@@ -725,11 +744,20 @@ impl Quorums {
                 call.now().mono.since(awaited.wait.since()),
                 awaited.is_in(copies),
             );
-            if awaited.from == self.me && (is_in || waited >= OWN_COPY_WAIT) {
-                if let Some(writing) = self.writes.payload_mut(awaited.question.id) {
-                    writing.awaits_own_copy = false;
+            let id = awaited.question.id;
+            if awaited.from == self.me {
+                let Some(writing) = self.writes.payload_mut(id) else {
+                    continue;
+                };
+                if is_in {
+                    writing.own_copy = OwnCopy::Has;
+                } else if waited >= OWN_COPY_WAIT {
+                    writing.own_copy = OwnCopy::IsLate;
                 }
-                self.review_write(call, &self.leases.view(), awaited.question.id);
+                if !is_in {
+                    self.awaited.push(awaited);
+                }
+                self.review_write(call, &self.leases.view(), id);
             } else if is_in {
                 awaited.confirm(call);
             } else if waited < BUSY_SILENCE {
