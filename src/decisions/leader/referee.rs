@@ -54,7 +54,9 @@ impl Referee {
         self.conflicts.contains_key(id)
     }
 
-    /// Lets a write count by what the plain write before it has left, if the copy does not show that.
+    /// Counts a plain write against the previous plain write of its row, and remembers it for the next
+    /// one. The copy cannot tell whether the row has a value while a decision about that row is pending.
+    ///
     /// `decided` is the last pending write of a decision to the row, and `last_entry` is the index of
     /// the last decision of the partition.
     fn follow_last_write(&mut self, overlap: &mut Overlap, decided: Option<Dot>, last_entry: u64) {

@@ -42,17 +42,17 @@ impl CausalBuffer {
         // Pushes that are sent again may come behind newer ones.
         batch.pushes.sort_by_key(|one| one.push.dot);
         let ready = count_ready(view, copy, &batch.pushes);
-        // The keys of a bundle must be applied at one moment.
-        let must_go = |one: &ReceivedPush| {
+        // The other parts of a bundle are being applied now, and a reader must see all parts or none.
+        let cannot_wait = |one: &ReceivedPush| {
             let versions = &one.push.versions;
             versions.value_bytes() > VALUE_BYTES_MAX
                 || versions.iter().any(|(_, of)| of.hlc.is_of_bundle())
         };
-        // The clock gets the dot of a range only when all its rows are removed.
+        // A range that is being removed is not in the clock yet, so every later push would look early.
         if ready < batch.pushes.len()
             && !copy.is_removing()
             && self.0.len() < WAITING_MAX
-            && !batch.pushes.iter().any(must_go)
+            && !batch.pushes.iter().any(cannot_wait)
         {
             let pushes = batch.pushes.split_off(ready);
             self.0.push((now, PushBatch { pushes, ..*batch }));
