@@ -464,6 +464,18 @@ fn streams_then_calm() {
     );
 }
 
+/// With one primary at a time, a reader must miss no entry on any copy.
+#[test]
+fn streams_under_a_majority_then_calm() {
+    let profile = Profile {
+        jobs: 4,
+        ledger_uses: 1,
+        stream_uses: 400,
+        ..Profile::decisions(3)
+    };
+    hold("streams under a majority", &profile, seeds(STREAMS_SEEDS));
+}
+
 #[test]
 fn a_group_that_skips_late_entries_hides_them() {
     let profile = Profile::streams(Some(InjectedFault::SkipLateEntries));

@@ -66,7 +66,6 @@ pub(super) const COMMANDS: &[Spec] = &[
         .args(&[KEY])
         .access(&[INSPECT])
         .summary("Returns the number of entries of a stream.")
-        .pipelined(|_| Pipelining::StreamRead)
         .run(xlen),
     BASE.command("xrange", READ)
         .lane(LaneBy::FirstArgument)

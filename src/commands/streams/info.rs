@@ -53,7 +53,7 @@ const SUBCOMMANDS: &[Spec] = &[
 ];
 
 fn consumers(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
-    let (mut stream, group) = (StreamWorker::of(context, args.take(2)), args.take(3));
+    let (mut stream, group) = (StreamWorker::reading(context, args.take(2)), args.take(3));
     Ok(Outcome::begin(async move {
         let result = stream
             .consumers(&group)
@@ -82,7 +82,7 @@ fn progress(group: &GroupSummary) -> [(&'static str, Value); 3] {
 }
 
 fn groups(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
-    let mut stream = StreamWorker::of(context, args.take(2));
+    let mut stream = StreamWorker::reading(context, args.take(2));
     Ok(Outcome::begin(async move {
         let groups = stream.read(StreamRead::Groups(Bytes::new())).await?.groups;
         Ok(array_of(groups, |group| {
@@ -105,7 +105,7 @@ fn stream(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
         }
         _ => return Err(bad_subcommand(args)),
     };
-    let stream = StreamWorker::of(context, args.take(2));
+    let stream = StreamWorker::reading(context, args.take(2));
     Ok(Outcome::begin(async move {
         Ok(describe(stream, listed).await?)
     }))

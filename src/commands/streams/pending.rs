@@ -181,7 +181,7 @@ fn xautoclaim(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
 }
 
 fn xpending(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
-    let (mut stream, group) = (StreamWorker::of(context, args.take(1)), args.take(2));
+    let (mut stream, group) = (StreamWorker::reading(context, args.take(1)), args.take(2));
     let (idle_ms, at) = match args.len() {
         3 => {
             return Ok(Outcome::begin(async move {

@@ -80,7 +80,7 @@ struct StreamReading {
 fn read(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     let reading = StreamReading::parse(context, args)?;
     let (blocks, deadline) = (reading.blocks, reading.deadline);
-    let stream = if blocks || reading.member.is_some() {
+    let stream = if reading.member.is_some() {
         StreamWorker::of(context, Bytes::new())
     } else {
         StreamWorker::reading(context, Bytes::new())
@@ -304,6 +304,10 @@ impl Attempt for StreamReader {
         let streams = self.reading.streams.iter();
         let waits = streams.map(|(key, after)| (key.clone(), Some(wait(*after))));
         waits.collect::<BTreeSet<_>>().into_iter().collect()
+    }
+
+    fn begin_to_wait(&mut self) {
+        self.stream.read_on_primary();
     }
 
     async fn run(&mut self, _called: usize) -> Result<Answer, Failure> {

@@ -1,8 +1,10 @@
 //! The requests of one command on streams, and what their replies have in common.
 
 use bytes::Bytes;
+use netdb_core::consistency::{Consistency, ConsistencyLevel};
 use netdb_core::object::CollectionKind::Stream;
 use netdb_core::object::StreamId;
+use netdb_core::placement::SplitRule;
 use netdb_node::request::{
     CollectionRead, CollectionWrite, ConsumerWrite, GroupWrite, Reply, Request, RequestError,
     STREAM_STEP_MAX, StreamEntry, StreamRead, StreamRefusal, StreamResult, StreamSpan, StreamStep,
@@ -57,12 +59,25 @@ impl StreamWorker {
         }
     }
 
-    /// The worker of a command that only reads a stream, and does not block.
+    /// The worker of a command that only reads a stream. Any owner answers it, unless the client asks for
+    /// a quorum.
     pub(super) fn reading(context: &Context<'_>, key: Bytes) -> Self {
+        let Consistency { read, write, .. } = context.consistency();
+        // Where each side of a split decides, a copy may have an entry that no majority has, and whose id
+        // the next primary gives out again. The primary shows a strict client no such entry.
+        let needs_majority = write == ConsistencyLevel::StrictQuorum
+            && context.node.operator().split_rule() == SplitRule::EachSide;
         Self {
-            reads_copy: context.reads_streams_nearby(),
+            reads_copy: matches!(read, ConsistencyLevel::One | ConsistencyLevel::LocalQuorum)
+                && !needs_majority
+                && !context.node.is_in_turn(),
             ..Self::of(context, key)
         }
+    }
+
+    /// Sends the next reads to the primary. It calls a blocked reader before other copies have the entry.
+    pub(super) fn read_on_primary(&mut self) {
+        self.reads_copy = false;
     }
 
     fn request(&self, step: StreamStep) -> Request {

@@ -1,6 +1,6 @@
-//! Reads and writes of streams. The primary runs them, because only the primary is sure to have
-//! every entry before the last one. So a reader that continues from an id misses nothing, whichever
-//! node it asks. The exception is `CollectionRead::StreamCopy`, which any owner answers.
+//! Reads and writes of streams. The primary runs the writes, and the reads of blocked clients. Any owner
+//! answers a `CollectionRead::StreamCopy`. Owners apply entries in the order of the log, so a reader that
+//! continues from an id misses nothing, whichever node it asks.
 //!
 //! Each request does a bounded amount of work. If work remains, the result has a `rest`.
 

@@ -225,6 +225,11 @@ impl Operator {
         }
     }
 
+    /// Who decides while the network is split.
+    pub fn split_rule(&self) -> SplitRule {
+        self.node.view().split_rule
+    }
+
     /// See [`Cluster::set_split_rule`](netdb_node::Cluster::set_split_rule).
     ///
     /// # Errors

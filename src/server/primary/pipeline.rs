@@ -49,8 +49,7 @@ impl PipelinedCall {
     ) -> Option<Self> {
         let mut pipelining = row.pipelining_of(args, is_program);
         let session = &*context.session;
-        let is_local = pipelining == Pipelining::StreamRead && context.reads_streams_nearby()
-            || pipelining == Pipelining::Push && !context.node.requests().is_sharded();
+        let is_local = pipelining == Pipelining::Push && !context.node.requests().is_sharded();
         if pipelining == Pipelining::Waits
             || is_local
             || session.is_scripted

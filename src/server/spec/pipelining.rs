@@ -1,7 +1,5 @@
 //! What a row says about a call in a pipeline of decisions.
 
-use netdb_core::consistency::ConsistencyLevel;
-
 use super::{Args, CommandFlags, Context, Spec};
 use crate::primary::program::stored_keys;
 
@@ -25,9 +23,6 @@ pub enum Pipelining {
     Counter,
     /// `Short` if the call is a push to a list that this node has no copy of, otherwise `Waits`.
     Push,
-    /// A read of a stream, which is one request for the primary unless this client [reads streams
-    /// in its region](Context::reads_streams_nearby).
-    StreamRead,
     /// The call is one request for the primary, whose reply may be of any length.
     ///
     /// An atomic call is such a request, but runs in steps if the primary finds it too large. So an
@@ -81,14 +76,4 @@ fn is_short(args: &Args) -> bool {
         .map(|arg| arg.len() + size_of_val(arg))
         .sum::<usize>()
         <= BYTES_MAX
-}
-
-impl Context<'_> {
-    /// Whether any owner answers plain reads of streams, in place of a primary that may be far.
-    pub fn reads_streams_nearby(&self) -> bool {
-        let level = self.consistency().read;
-        matches!(level, ConsistencyLevel::One | ConsistencyLevel::LocalQuorum)
-            && !self.node.is_in_turn()
-            && self.node.operator().has_regions()
-    }
 }

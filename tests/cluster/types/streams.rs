@@ -74,6 +74,30 @@ fn readers_and_pending_entries_outlast_their_primary() {
     }
 }
 
+/// These reads were once decisions, so they waited for elections and failed without a majority.
+#[test]
+fn the_last_node_reads_streams_from_its_copy() {
+    let mut cluster = primary_first(settled_cluster(3, 3));
+    let reads = [
+        "XLEN s",
+        "XRANGE s - +",
+        "XREVRANGE s + -",
+        "XREAD STREAMS s 0",
+        "XREAD BLOCK 5000 STREAMS s 0",
+        "XPENDING s g",
+        "XINFO GROUPS s",
+        "XINFO STREAM s",
+    ];
+    ask(&cluster.nodes[2], "XADD s 1 n a");
+    ask(&cluster.nodes[2], "XGROUP CREATE s g 0");
+    ask(&cluster.nodes[2], "XREADGROUP GROUP g c STREAMS s >");
+    let before = reads.map(|read| ask(&cluster.nodes[2], read));
+    assert_eq!(before[..2], ["1", "1-0 n a"]);
+    cluster.nodes[0].kill();
+    cluster.nodes[1].kill();
+    assert_eq!(reads.map(|read| ask(&cluster.nodes[2], read)), before);
+}
+
 #[test]
 fn a_wait_ends_with_its_group_a_swap_or_an_operator() {
     let cluster = Cluster::start(1);

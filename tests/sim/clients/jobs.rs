@@ -179,7 +179,7 @@ fn stored(data: &Node, now: Now, profile: &Profile, (name, kind): Queue) -> Opti
 }
 
 impl World {
-    fn is_strict(&self) -> bool {
+    pub fn is_strict(&self) -> bool {
         self.plan.seed.is_multiple_of(2) && !self.plan.profile.is_linearizable()
     }
 

@@ -60,13 +60,14 @@ impl Draw<'_> {
     }
 }
 
-fn request(step: StreamStep) -> Request {
+/// The request for a step, where `ask` says who answers a read.
+fn request(step: StreamStep, ask: fn(Box<StreamRead>) -> CollectionRead) -> Request {
     let (key, kind) = ("stream".into(), CollectionKind::Stream);
     match step {
         StreamStep::Read(read) => Request::Ask {
             key,
             kind,
-            ask: CollectionRead::Stream(read.into()),
+            ask: ask(read.into()),
         },
         StreamStep::Write(write) => Request::Alter {
             key,
@@ -90,7 +91,7 @@ fn entries(result: &StreamResult) -> Vec<(u64, StreamId)> {
 
 impl World {
     pub fn use_stream(&mut self, node: usize, what: StreamUse) {
-        if self.nodes[node].process.is_none() {
+        if !self.takes_clients(node) {
             return;
         }
         let (number, after) = (self.stream.asked.len(), self.stream.followed);
@@ -124,7 +125,12 @@ impl World {
                 })
             }
         };
-        if let Some(reply) = self.ask_primary(node, FIRST + number, request(step)) {
+        let ask = if self.is_strict() {
+            CollectionRead::Stream
+        } else {
+            CollectionRead::StreamCopy
+        };
+        if let Some(reply) = self.ask_primary(node, FIRST + number, request(step, ask)) {
             self.answer_stream(FIRST + number, &reply);
         }
     }
@@ -197,7 +203,7 @@ impl World {
             match data.coordinator().ask_owner(
                 now,
                 data.view().me,
-                request(step),
+                request(step, CollectionRead::StreamCopy),
                 || 0,
                 &mut Vec::new(),
             ) {
