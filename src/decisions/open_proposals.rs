@@ -59,6 +59,16 @@ struct OpenProposal {
     released_by: Option<NodeId>,
 }
 
+impl OpenProposal {
+    /// Whether the reply in the log may be given. Where each side decides, an entry may be applied that
+    /// no majority of the owners has, and only the primary's release tells otherwise.
+    fn may_answer_from_log(&self, context: &StepContext<'_>) -> bool {
+        self.released_by.is_some()
+            || self.proposal.consistency.write != ConsistencyLevel::StrictQuorum
+            || context.scope.needs_majority(context.view, false)
+    }
+}
+
 /// The primary that is asked, and how far this node has its log.
 #[derive(Clone, Copy)]
 pub(crate) struct Addressee {
@@ -223,7 +233,8 @@ impl OpenProposals {
 
     /// Answers the requests that have taken effect, without waiting for a result.
     fn answer_decided(&mut self, context: &mut StepContext<'_>) {
-        let decided = self.open.iter().filter(|(_, ask)| ask.decided.is_some());
+        let decided = (self.open.iter())
+            .filter(|(_, ask)| ask.decided.is_some() && ask.may_answer_from_log(context));
         for number in decided.map(|(number, _)| *number).collect::<Vec<_>>() {
             self.finish(context, number, None);
         }
@@ -405,16 +416,10 @@ impl OpenProposals {
     /// fail, and the others go to another group. `has_applied` says whether this node has applied
     /// the group's last entry.
     pub(crate) fn leave(&mut self, context: &mut StepContext<'_>, has_applied: bool) {
-        // Where each side decides, an entry may be applied that no majority of the owners has.
-        if !has_applied && !context.scope.needs_majority(context.view, false) {
-            let unconfirmed = self.open.values_mut().filter(|ask| {
-                !ask.is_released && ask.proposal.consistency.write == ConsistencyLevel::StrictQuorum
-            });
-            unconfirmed.for_each(|ask| ask.decided = None);
-        }
         self.answer_decided(context);
         while let Some((number, ask)) = self.open.first_key_value() {
-            let is_void = ask.exposure == 0 || has_applied && ask.since >= self.seen.0;
+            let is_void = ask.exposure == 0
+                || has_applied && ask.decided.is_none() && ask.since >= self.seen.0;
             if is_void || ask.proposal.request.may_repeat() {
                 context.pass_on(self.withdraw(*number))
             } else {
@@ -445,7 +450,12 @@ impl OpenProposals {
         number: u64,
         refusal: Option<RequestError>,
     ) {
-        let Some(ask) = self.take(number) else { return };
+        let Some(mut ask) = self.take(number) else {
+            return;
+        };
+        if !ask.may_answer_from_log(context) {
+            ask.decided = None;
+        }
         let waited = context.awake.since(ask.came);
         let failure = || {
             if ask.exposure == 0 || !ask.proposal.request.is_write() {

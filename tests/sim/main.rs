@@ -464,6 +464,13 @@ fn streams_then_calm() {
     );
 }
 
+/// A group of one voter is replaced, and ends. Its primary once acknowledged the strict decisions that no
+/// other owner had applied, so that the next group delivered the same entries again.
+#[test]
+fn a_group_that_ends_acknowledges_no_strict_quorum_by_itself() {
+    hold("streams", &Profile::streams(None), [140]);
+}
+
 /// With one primary at a time, a reader must miss no entry on any copy.
 #[test]
 fn streams_under_a_majority_then_calm() {
