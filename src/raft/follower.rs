@@ -144,15 +144,17 @@ impl<D: Weighed> Raft<D> {
     }
 
     /// Tells the leader what is stored and applied, if an answer is due. One answer serves for all
-    /// messages since the previous answer.
-    pub fn acknowledge(&mut self) {
+    /// messages since the previous answer. The entries after `kept` are reported as applied only by a
+    /// later answer, because the driver may still lose their effects.
+    pub fn acknowledge(&mut self, kept: u64) {
         let RaftRole::Follower(Some(following)) = &mut self.role else {
             return;
         };
-        if std::mem::take(&mut following.owes_answer) {
+        if following.owes_answer {
+            following.owes_answer = kept < self.applied;
             let result = AppendResult::Has {
                 stored: self.stored.min(following.matched),
-                applied: self.applied.min(following.matched),
+                applied: self.applied.min(kept).min(following.matched),
             };
             let (leader, beat) = (following.leader, following.beat);
             self.answer(leader, beat, result);

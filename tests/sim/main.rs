@@ -471,6 +471,13 @@ fn a_group_that_ends_acknowledges_no_strict_quorum_by_itself() {
     hold("streams", &Profile::streams(None), [140]);
 }
 
+/// A follower loses its power, and joins another side's group, so that it drops its log. It once counted for
+/// a strict quorum before its rows were on the disk, and the next primary gave the same id out again.
+#[test]
+fn a_follower_counts_for_a_forced_decision_when_its_rows_are_on_the_disk() {
+    hold("streams", &Profile::streams(None), [58, 408]);
+}
+
 /// With one primary at a time, a reader must miss no entry on any copy.
 #[test]
 fn streams_under_a_majority_then_calm() {

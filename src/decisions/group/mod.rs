@@ -23,7 +23,7 @@ mod status;
 mod steps;
 mod trust;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::mem;
 use std::sync::Arc;
 use std::time::Duration;
@@ -114,6 +114,8 @@ pub(crate) struct GroupSeat {
     /// The last term in which an operator has asked this node to hand over, and when.
     dismissal: Option<(u64, Instant)>,
     held: HeldEntries,
+    /// The number of each awaited fsync, with the applied entry whose rows it is to cover.
+    unsynced: VecDeque<(u64, u64)>,
     election_timer: ElectionTimer,
     /// The last entry that any primary has called committed.
     committed: u64,
@@ -168,6 +170,7 @@ impl GroupSeat {
             duties: PrimaryDuties::default(),
             dismissal: None,
             held: HeldEntries::default(),
+            unsynced: VecDeque::new(),
             election_timer: ElectionTimer::default(),
             noted: (0, None),
             has_noted_lack: false,

@@ -49,6 +49,13 @@ impl GroupSeat {
         self.lead.is_some() && (self.duties.successor.is_some() || self.duties.trial.is_some())
     }
 
+    /// The last applied entry up to which no rows wait for an fsync.
+    fn last_kept(&mut self, context: &StepContext<'_>) -> u64 {
+        (self.unsynced).retain(|(fsync, _)| !context.storage.is_kept(*fsync));
+        let first_unsynced = self.unsynced.front().map_or(u64::MAX, |(_, index)| *index);
+        self.raft.applied().min(first_unsynced - 1)
+    }
+
     /// Drops the log and makes this node an outsider. That is always safe, because the next log
     /// begins with a new incarnation.
     pub(crate) fn give_up_log(&mut self, context: &StepContext<'_>) {
@@ -289,13 +296,13 @@ impl RaftGroup {
                 }
                 seat.raft.mark_applied();
                 // One side of a split may found a new group, and all nodes then drop this log. So
-                // the reply waits until the rows are on the disk: a loss of power could take them,
-                // and so could a kill while the disk is behind.
+                // an owner counts for the reply only when its rows are on the disk: a loss of power
+                // could take them, and so could a kill while the disk is behind.
                 let must_outlast_log = !seat.needs_majority(context.view)
                     && self.journal.is_on_disk()
                     && is_forced.is_some_and(|is| is || context.storage.engine().is_behind());
-                if let Some(lead) = seat.lead.as_mut().filter(|_| must_outlast_log) {
-                    lead.await_fsync(context, index);
+                if must_outlast_log {
+                    seat.unsynced.push_back((context.request_fsync(), index));
                 }
             }
         }
@@ -304,11 +311,11 @@ impl RaftGroup {
     /// Answers clients and the primary, and drops the entries that nobody needs.
     fn answer(&mut self, context: &mut StepContext<'_>) {
         let Some(seat) = &mut self.seat else { return };
-        let raft = &mut seat.raft;
+        let (kept, raft) = (seat.last_kept(context), &mut seat.raft);
         if let Some(lead) = &mut seat.lead {
-            lead.answer(context, raft);
+            lead.answer(context, raft, kept);
         }
-        raft.acknowledge();
+        raft.acknowledge(kept);
         if let Some((to, term)) = seat.owes_clocks.take() {
             context.send(to, seat.id, WithinGroup::Clocks(term, context.clocks()));
         }
@@ -356,8 +363,7 @@ impl RaftGroup {
 
     /// Whether the group needs a step when an fsync ends.
     pub(crate) fn awaits_fsync(&self) -> bool {
-        let lead = self.seat.as_ref().and_then(|seat| seat.lead.as_ref());
-        self.journal.awaits_fsync() || lead.is_some_and(Leadership::awaits_fsync)
+        self.journal.awaits_fsync() || self.seat.iter().any(|seat| !seat.unsynced.is_empty())
     }
 
     fn pause(&self, context: &StepContext<'_>) -> Duration {

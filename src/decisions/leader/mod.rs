@@ -210,10 +210,6 @@ impl Leadership {
         self.gathering.is_enough()
     }
 
-    pub(crate) fn awaits_fsync(&self) -> bool {
-        self.releases.awaits_fsync()
-    }
-
     /// The extra time that the running turn gets for its writes.
     pub(crate) fn earned(&self) -> Duration {
         self.turn
@@ -330,13 +326,8 @@ impl Leadership {
         context.stir_if(!self.queue.is_empty() || batch.is_none());
     }
 
-    /// Holds back the replies from the entry with this index on, until its writes are on the disk.
-    pub(crate) fn await_fsync(&mut self, context: &mut StepContext<'_>, index: u64) {
-        self.releases.await_fsync(context, index);
-    }
-
-    /// Answers the decisions that enough owners have applied.
-    pub(crate) fn answer(&mut self, context: &mut StepContext<'_>, raft: &GroupRaft) {
+    /// Answers the decisions up to the entry `last` that enough owners have applied.
+    pub(crate) fn answer(&mut self, context: &mut StepContext<'_>, raft: &GroupRaft, last: u64) {
         self.drafts.drop_up_to(raft.applied());
         if self.turn.is_none() {
             self.drafts
@@ -344,7 +335,7 @@ impl Leadership {
         }
         self.confirm_overlaps(context);
         if !self.releases.is_empty() {
-            self.releases.release(context, raft, &mut self.told);
+            self.releases.release(context, raft, last, &mut self.told);
         }
         self.send_results(context);
     }

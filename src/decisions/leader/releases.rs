@@ -51,8 +51,6 @@ pub(crate) struct Release {
 #[derive(Default)]
 pub(crate) struct Releases {
     waiting: VecDeque<Release>,
-    /// The number of each awaited fsync, with the applied entry that it is to cover.
-    unsynced: VecDeque<(u64, u64)>,
     results: BTreeMap<NodeId, Vec<(u64, AskingRound, ProposalResult)>>,
 }
 
@@ -90,17 +88,6 @@ impl Releases {
         self.waiting.is_empty()
     }
 
-    /// Holds back the entry that was just applied, and later ones, until its writes are on the disk.
-    pub(crate) fn await_fsync(&mut self, context: &mut StepContext<'_>, index: u64) {
-        self.unsynced
-            .retain(|(of, _)| !context.storage.is_kept(*of));
-        self.unsynced.push_back((context.request_fsync(), index));
-    }
-
-    pub(crate) fn awaits_fsync(&self) -> bool {
-        !self.waiting.is_empty() && !self.unsynced.is_empty()
-    }
-
     pub(crate) fn has(&self, ticket: Ticket) -> bool {
         self.waiting.iter().any(|one| one.ticket == ticket)
     }
@@ -110,18 +97,16 @@ impl Releases {
         results.push((ticket.number, round, result));
     }
 
-    /// Gives a result to the decisions that enough owners have applied. The other decisions wait
-    /// for their owners up to the usual timeout.
+    /// Gives a result to the decisions up to the entry `last` that enough owners have applied. The
+    /// other decisions wait for their owners up to the usual timeout.
     pub(crate) fn release(
         &mut self,
         context: &mut StepContext<'_>,
         raft: &GroupRaft,
+        last: u64,
         told_writes: &mut ToldWrites,
     ) {
-        let storage = context.storage;
-        self.unsynced.retain(|(of, _)| !storage.is_kept(*of));
-        let end = self.unsynced.front().map_or(raft.applied() + 1, |of| of.1);
-        let count = self.waiting.partition_point(|one| one.index < end);
+        let count = self.waiting.partition_point(|one| one.index <= last);
         if count == 0 {
             return;
         }

@@ -235,7 +235,7 @@ fn no_message_makes_a_node_panic() {
             while raft.next_to_apply().is_some() {
                 raft.mark_applied();
             }
-            raft.acknowledge();
+            raft.acknowledge(u64::MAX);
             raft.take_messages();
             assert!(raft.applied() == raft.commit() && raft.commit() <= last.index);
             assert!(last.term <= raft.hard().term);

@@ -394,7 +394,7 @@ impl World {
 
     fn send(&mut self, from: usize) {
         let node = self.node_mut(from);
-        node.raft.acknowledge();
+        node.raft.acknowledge(u64::MAX);
         let messages = node.raft.take_messages();
         // The hard state is stored as late as the contract allows.
         if !messages.is_empty() {
