@@ -478,6 +478,13 @@ fn a_follower_counts_for_a_forced_decision_when_its_rows_are_on_the_disk() {
     hold("streams", &Profile::streams(None), [58, 408]);
 }
 
+/// The first report of a member's new process is lost, or overtaken by the last one of its old process. The
+/// primary once took that member for stopping from then on, and never let it vote again.
+#[test]
+fn a_member_that_was_stopping_is_asked_again() {
+    hold("streams", &Profile::streams(None), [1044, 1505]);
+}
+
 /// With one primary at a time, a reader must miss no entry on any copy.
 #[test]
 fn streams_under_a_majority_then_calm() {

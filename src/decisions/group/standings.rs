@@ -192,10 +192,11 @@ impl RaftGroup {
             let may_know = is_near || asks_all || context.owners.replicas.contains(id);
             let is_unknown = match self.standings.get(id) {
                 // An outsider may have missed the news of this term, and this node the news that a
-                // preferred owner can serve.
+                // preferred owner can serve, or that a member which was stopping has started again.
                 Some((of, _)) => {
                     leads_part && (of.term < standing.term || context.prefers(*id, context.me))
                         || leads && context.is_way_home(*id)
+                        || (leads || context.is_whole) && of.is_stopping
                 }
                 None => gathers,
             };
