@@ -352,6 +352,13 @@ fn decisions_then_calm() {
     hold_and_meet("decisions", &profile, DECISIONS_SEEDS, &sometimes);
 }
 
+/// A voter that is no owner loses its power, and with it its vote. It once dropped its log, which had the
+/// only copy of a forced decision that another voter's lost disk had left.
+#[test]
+fn a_voter_that_has_lost_its_vote_keeps_its_log() {
+    hold("decisions", &Profile::decisions_in_all_shapes(), [1349]);
+}
+
 #[test]
 fn journals_and_checkpoints_then_calm() {
     let sometimes = ["checkpoint that ended", "crash amid a checkpoint"];

@@ -76,7 +76,7 @@ impl RaftGroup {
         self.review_peers(context);
         if let Some(seat) = &mut self.seat {
             // A copy that this node should not hold is not fetched for a snapshot.
-            let is_done = !seat.raft.may_stand() && seat.lead.is_none() && seat.has_log();
+            let is_done = !seat.is_needed() && seat.lead.is_none() && seat.has_log();
             if !context.is_insider && (is_done || seat.held.has_snapshot()) {
                 seat.give_up_log(context);
             }
