@@ -359,6 +359,17 @@ fn a_voter_that_has_lost_its_vote_keeps_its_log() {
     hold("decisions", &Profile::decisions_in_all_shapes(), [1349]);
 }
 
+/// A forwarded write once ran again although its owner had one of several runs (1094), or although its asker
+/// had got a late answer (1641). A replaced value came back, and a job was handed out twice.
+#[test]
+fn a_withdrawn_write_runs_again_only_if_no_run_is_known() {
+    hold(
+        "decisions",
+        &Profile::decisions_in_all_shapes(),
+        [1094, 1641],
+    );
+}
+
 #[test]
 fn journals_and_checkpoints_then_calm() {
     let sometimes = ["checkpoint that ended", "crash amid a checkpoint"];

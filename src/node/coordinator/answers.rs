@@ -10,7 +10,7 @@ use netdb_replication::{
 };
 use netdb_store::{Partition, StoreError, whole_object};
 
-use super::failover::arrived_reply;
+use super::failover::has_run;
 use super::{Coordinator, route};
 use crate::shard::forward::WAITING_MAX;
 use crate::shard::quorum::{Awaited, AwaitedWrites};
@@ -42,6 +42,10 @@ impl Coordinator {
             .filter(|_| is_done);
         let mut shard = shard.lock();
         let Some(asked) = shard.forwards.asked(from, forward) else {
+            // The answer to a withdrawn write stands in for its report, which may be lost.
+            if let (Some(from), Ok(reply), Some(_)) = (from, answer, written) {
+                shard.forwards.note_ran(from, forward, reply);
+            }
             return;
         };
         // Only an owner that waits until a write is visible reports that it has run.
@@ -62,11 +66,9 @@ impl Coordinator {
             .answered(call, &view, route, from, forward.id, answer)
         {
             let first_run_ms = waiting.first_run.as_ref().map(|first| first.before_ms);
-            if let Some(reply) = arrived_reply(
-                &shard,
-                partition,
-                waiting.first_run.and_then(|first| first.reply),
-            ) {
+            if let Some(reply) = waiting.first_run.and_then(|first| first.reply)
+                && has_run(shard.partition(partition), &reply)
+            {
                 drop(shard);
                 let level = waiting.consistency.write;
                 return self.reply_when_visible(call, waiting.client, partition, level, reply);

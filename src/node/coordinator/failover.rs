@@ -7,7 +7,7 @@ use netdb_core::placement::PartitionId;
 use netdb_replication::{
     Asker, Call, ConsistencyLevel, ForwardId, Ordered, PeerMessage, Reply, View,
 };
-use netdb_store::InjectedFault;
+use netdb_store::{InjectedFault, Partition};
 
 use super::Coordinator;
 use crate::shard::Shard;
@@ -40,8 +40,7 @@ impl Coordinator {
     /// Tells an asker that a write which it has withdrawn has run, if this node has that report.
     pub(crate) fn pass_report_on(&self, call: &mut Call<'_>, asker: NodeId, forward: ForwardId) {
         let shard = self.copies.known(forward.partition);
-        if let Some(reply) =
-            shard.and_then(|shard| shard.lock().quorums.reports().find(asker, forward))
+        if let Some(reply) = shard.and_then(|shard| find_report(&mut shard.lock(), asker, forward))
         {
             call.send(asker, PeerMessage::Ran(forward, reply));
         }
@@ -81,17 +80,21 @@ impl Coordinator {
     }
 }
 
-/// The reported reply of a withdrawn write, if the copy here has the first run. With a gap before that
-/// run, an earlier write of the same client may have to run again, and this one after it.
-pub(super) fn arrived_reply(shard: &Shard, id: PartitionId, reply: Option<Reply>) -> Option<Reply> {
-    let reply = reply?;
-    let dot = reply.dot()?;
-    (shard.partition(id)?.clock().base(dot.actor) >= dot.n).then_some(reply)
+/// Whether a copy has the write that got this reply. With a gap before that write, an earlier write of the
+/// same client may have to run again, and this one after it.
+pub(super) fn has_run(copy: Option<&Partition>, reply: &Reply) -> bool {
+    (copy.zip(reply.dot())).is_some_and(|(copy, dot)| copy.clock().base(dot.actor) >= dot.n)
 }
 
-/// The reply of a withdrawn write, if the copy here has its first run and this node has the report. The
+/// A report of a withdrawn write, if possible of a run that the copy here has.
+fn find_report(shard: &mut Shard, asker: NodeId, forward: ForwardId) -> Option<Box<Reply>> {
+    let copy = shard.partitions.get(&forward.partition).map(Box::as_ref);
+    (shard.quorums.reports()).find(asker, forward, |reply| has_run(copy, reply))
+}
+
+/// The reply of a withdrawn write, if the copy here has a run of it and this node has the report. The
 /// asker may have sent the write again before any report reached it.
 pub(super) fn reported_reply(shard: &mut Shard, asker: Asker) -> Option<Reply> {
-    let reply = shard.quorums.reports().find(asker.node, asker.forward);
-    arrived_reply(shard, asker.forward.partition, reply.map(|reply| *reply))
+    let reply = *find_report(shard, asker.node, asker.forward)?;
+    has_run(shard.partition(asker.forward.partition), &reply).then_some(reply)
 }

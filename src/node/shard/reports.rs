@@ -69,11 +69,18 @@ impl KeptReports {
         });
     }
 
-    /// The reply of the first run of a write, whichever attempt `forward` names.
-    pub(crate) fn find(&self, asker: NodeId, forward: ForwardId) -> Option<Box<Reply>> {
+    /// The reply of a run of a write, whichever attempt `forward` names. A write may have run several
+    /// times: this is the first run that `is_here`, or else the first of all.
+    pub(crate) fn find(
+        &self,
+        asker: NodeId,
+        forward: ForwardId,
+        is_here: impl Fn(&Reply) -> bool,
+    ) -> Option<Box<Reply>> {
         let all = self.0.values().flatten();
         let runs = all.filter(|one| (one.asker, one.forward.id) == (asker, forward.id));
-        Some(runs.min_by_key(|one| one.forward.epoch)?.reply.clone())
+        let best = runs.min_by_key(|one| (!is_here(&one.reply), one.forward.epoch))?;
+        Some(best.reply.clone())
     }
 
     /// Forgets the reports of owners that have sent none for longer than any asker waits.
