@@ -376,6 +376,13 @@ fn journals_and_checkpoints_then_calm() {
     hold_and_meet("journals", &Profile::journals(), JOURNALS_SEEDS, &sometimes);
 }
 
+/// The answers of a follower are lost, and its rows tear the copies of the primary. The primary once took
+/// its copies for whole before it had applied its own entries, and showed a part of a script.
+#[test]
+fn a_primary_stays_torn_until_it_has_applied_its_log() {
+    hold("journals", &Profile::journals(), [125]);
+}
+
 /// The directory lacks synced batches, or has only a part of them. That ends the run.
 #[test]
 #[should_panic = "a readable disk"]

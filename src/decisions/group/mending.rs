@@ -5,13 +5,14 @@
 //! are *mended* once they have all decisions of a peer's untorn copies, provided that the peer had
 //! all decisions that were here after the last tear.
 
-use netdb_core::clock::{Clock, DotSet, NodeId};
+use netdb_core::clock::{Clock, DotSet};
 use netdb_core::machine::Instant;
 use netdb_core::placement::PartitionId;
 use netdb_replication::{Frontier, GroupId, WithinGroup, WriteWait};
 
 use crate::context::{DECISION_WAIT, StepContext, decided_in};
 use crate::leader::Leadership;
+use crate::log::GroupRaft;
 
 /// The progress of mending a group's copies after their last tear.
 #[derive(Default)]
@@ -21,6 +22,8 @@ pub(crate) struct Mending {
     tear: u64,
     since: Instant,
     had: Option<Frontier>,
+    /// The last entry of the log when the tear was noticed.
+    last_entry: u64,
     asked: Option<Instant>,
     /// The writes of a peer's untorn copies that the copies here still lack.
     lacking: Option<WriteWait>,
@@ -50,7 +53,7 @@ impl Mending {
         &mut self,
         context: &mut StepContext<'_>,
         group: GroupId,
-        primary: Option<NodeId>,
+        raft: &GroupRaft,
         lead: Option<&Leadership>,
     ) {
         let tears = context.inbox.tears(context.scope);
@@ -60,20 +63,22 @@ impl Mending {
         let Some(tear) = tears.last() else { return };
         if tear != self.tear {
             *self = Self::default();
-            (self.tear, self.since) = (tear, context.awake);
+            (self.tear, self.since, self.last_entry) = (tear, context.awake, raft.last_index());
         }
         let is_mended = self
             .lacking
             .as_mut()
             .is_some_and(|wait| context.has_reached(wait));
         let source = tears.source().filter(|id| context.reaches(*id));
-        // The primary has all committed decisions.
-        let is_measure =
-            lead.is_some_and(|lead| lead.has_all_decisions(context, self.since, source.is_some()));
+        // The primary has all committed decisions. But a follower may know of a commit first, and its rows
+        // may be a part of an entry that the primary has yet to apply.
+        let is_measure = raft.applied() >= self.last_entry.min(raft.last_index())
+            && lead
+                .is_some_and(|lead| lead.has_all_decisions(context, self.since, source.is_some()));
         if is_measure || is_mended {
             return tears.mend(tear);
         }
-        let primary = primary.filter(|id| *id != context.me);
+        let primary = raft.leader().filter(|id| *id != context.me);
         // Writes that were heard of and do not come may have been lost with their node.
         let pause = self
             .lacking

@@ -127,7 +127,7 @@ impl RaftGroup {
         // A group of one knows nothing of the group whose writes have torn its copies.
         if let Some(seat) = self.seat.as_ref().filter(|seat| !seat.is_alone) {
             self.mending
-                .go_on(context, seat.id, seat.raft.leader(), seat.lead.as_ref());
+                .go_on(context, seat.id, &seat.raft, seat.lead.as_ref());
         }
         self.persist_and_send(context);
         self.review_seat(context);
