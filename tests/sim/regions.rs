@@ -166,7 +166,8 @@ fn a_far_decision_is_not_acknowledged_before_its_region_has_it() {
             message.is_kept() || matches!(within_group(message), Some(WithinGroup::Raft { .. }))
         }));
         world.send_to_pool(client, &[(owner, Command::Incr)]);
-        world.pass(1_500)?;
+        // The owner waits a second for its log, and then asks the primary for the reply.
+        world.pass(2_600)?;
         assert!(world.is_pool_client_waiting(client));
         world.net.leak = None;
         world.pass(1_000)?;
