@@ -437,7 +437,7 @@ fn without_a_majority_numbers_are_given_twice() {
         jobs: 4,
         ..Profile::decisions(3)
     };
-    assert!(is_seen(&profile, 1, "numbers_are_unique_and_in_order"));
+    assert!(is_seen(&profile, 5, "numbers_are_unique_and_in_order"));
 }
 
 #[test]
@@ -446,7 +446,7 @@ fn without_claims_items_are_lost() {
         claims_items: false,
         ..Profile::queues(3, None)
     };
-    assert!(is_seen(&profile, 0, "no_item_is_lost"));
+    assert!(is_seen(&profile, 2, "no_item_is_lost"));
 }
 
 #[test]
@@ -490,10 +490,10 @@ fn streams_then_calm() {
 }
 
 /// A group of one voter is replaced, and ends. Its primary once acknowledged the strict decisions that no
-/// other owner had applied, so that the next group delivered the same entries again.
+/// other owner had applied, so that the next group gave the same ids out again.
 #[test]
 fn a_group_that_ends_acknowledges_no_strict_quorum_by_itself() {
-    hold("streams", &Profile::streams(None), [140]);
+    hold("streams", &Profile::streams(None), [1280, 1510, 2316]);
 }
 
 /// A follower loses its power, and joins another side's group, so that it drops its log. It once counted for
