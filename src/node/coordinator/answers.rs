@@ -13,7 +13,8 @@ use netdb_store::{Partition, StoreError, whole_object};
 use super::failover::has_run;
 use super::{Coordinator, route};
 use crate::shard::forward::WAITING_MAX;
-use crate::shard::quorum::{Awaited, AwaitedWrites};
+use crate::shard::pending_write::Awaited;
+use crate::shard::quorum::AwaitedWrites;
 use crate::shard::route::{Answer, lacked, reads_key};
 use crate::shard::task::{Task, conclude};
 

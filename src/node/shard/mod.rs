@@ -11,6 +11,7 @@ pub(crate) mod forward;
 pub(crate) mod held;
 pub(crate) mod lengths;
 pub(crate) mod lost_writes;
+pub(crate) mod pending_write;
 pub(crate) mod push_batch;
 pub(crate) mod query;
 pub(crate) mod quorum;

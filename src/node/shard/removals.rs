@@ -15,7 +15,8 @@ use netdb_replication::{
 use netdb_store::exchange::{NameRange, RangeDelete};
 use netdb_store::{Partition, RangeApplied};
 
-use super::quorum::{Confirmation, KeptWrite, Quorums, own_disk};
+use super::pending_write::KeptWrite;
+use super::quorum::{Confirmation, Quorums, own_disk};
 use super::task::{Outcome, Task};
 
 /// Each row to remove extends the timeout of a request as much as this many bytes would. That

@@ -1,0 +1,276 @@
+//! A write that waits for replicas: what is kept of it, when it is visible, and its reply.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use netdb_core::clock::{DotSet, NodeId};
+use netdb_core::placement::{PartitionId, SYSTEM};
+use netdb_replication::{
+    Call, Confirmed, ConsistencyLevel, Durability, Effect, PeerMessage, QuestionId, QuorumResult,
+    QuorumWait, ReplicaSet, Reply, ReplyTo, RequestError, Review, View,
+};
+use netdb_store::exchange::{Push, RangeDelete};
+use parking_lot::Mutex;
+
+use super::counted::Counted;
+use crate::leases::Leases;
+
+/// How long the reply to a decision waits for this node's own copy, if the writes are visible without
+/// that copy. After that the client's later requests wait for the writes instead.
+pub(super) const OWN_COPY_WAIT: Duration = Duration::from_secs(1);
+
+/// A write that waits for replicas.
+pub(super) struct PendingWrite {
+    pub(super) partition: PartitionId,
+    pub(super) level: ConsistencyLevel,
+    pub(super) part_of: Awaited,
+    /// The write, for sending it again; `None` if no replica gets it.
+    pub(super) kept: Option<KeptWrite>,
+    pub(super) counted: Counted,
+    /// Whether this node, as the primary, has yet to compare the write with its decisions.
+    pub(super) awaits_referee: bool,
+    pub(super) own_copy: OwnCopy,
+}
+
+/// Whether this node's copy has a write. Only a write that was made elsewhere can be missing.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum OwnCopy {
+    Has,
+    Awaits,
+    /// The write has not come within [`OWN_COPY_WAIT`].
+    IsLate,
+}
+
+impl PendingWrite {
+    /// A wait that no referee has a part in.
+    pub(super) fn new(
+        partition: PartitionId,
+        level: ConsistencyLevel,
+        part_of: Awaited,
+        kept: Option<KeptWrite>,
+    ) -> Self {
+        Self {
+            partition,
+            level,
+            part_of,
+            kept,
+            counted: Counted::Not,
+            awaits_referee: false,
+            own_copy: OwnCopy::Has,
+        }
+    }
+
+    /// The replicas whose confirmations count.
+    pub(super) fn group<'a>(&self, view: &'a View) -> &'a ReplicaSet {
+        view.group(self.partition).at(self.level)
+    }
+
+    /// The write, if the peer is to confirm it.
+    pub(super) fn kept_for(&self, view: &View, peer: NodeId) -> Option<&KeptWrite> {
+        let group = self.group(view);
+        self.kept.as_ref().filter(|kept| match kept {
+            KeptWrite::Push(..) => {
+                group.replicas.contains(&peer) || group.guest_primary == Some(peer)
+            }
+            KeptWrite::Range(..) | KeptWrite::Dots(..) => group.owners.contains(&peer),
+        })
+    }
+}
+
+/// A write for replicas that are met later, or whose link was reset. It is kept as long as it
+/// waits, and shares its value with the partition's row.
+#[derive(Clone, Debug)]
+pub(crate) enum KeptWrite {
+    Push(Arc<Push>, Durability, Review),
+    Range(Arc<RangeDelete>, Durability),
+    /// Writes that reach the owners by other ways.
+    Dots(QuestionId, Arc<DotSet>),
+}
+
+impl KeptWrite {
+    /// The message for a replica that may have missed the first one. The other parts of an `MSET` wait in
+    /// other shards, so the replica is asked to fetch such a write: reads then wait for all parts. Only a
+    /// push can ask for an fsync.
+    pub(super) fn message_again(&self, id: u64) -> PeerMessage {
+        match self {
+            Self::Push(push, durability, _)
+                if *durability != Durability::Always
+                    && (push.versions.get(push.dot)).is_some_and(|own| own.hlc.is_of_bundle()) =>
+            {
+                let (partition, asker) = (push.partition, push.dot.actor);
+                let question = QuestionId {
+                    partition,
+                    id,
+                    asker,
+                };
+                PeerMessage::Await(question, Arc::new([push.dot].into_iter().collect()))
+            }
+            _ => self.message(id),
+        }
+    }
+
+    /// The message that asks a replica to apply the write and to confirm `id`.
+    pub(crate) fn message(&self, id: u64) -> PeerMessage {
+        match self.clone() {
+            Self::Push(push, durability, review) => PeerMessage::Push {
+                id,
+                push,
+                durability,
+                review,
+            },
+            Self::Range(deletion, durability) => PeerMessage::RangeDelete {
+                id,
+                deletion,
+                durability,
+            },
+            Self::Dots(question, dots) => PeerMessage::Await(question, dots),
+        }
+    }
+}
+
+/// The reply to give when enough replicas have the write, or all of several writes.
+pub(crate) enum Awaited {
+    /// The client's one write.
+    One(ReplyTo, Reply),
+
+    /// One of several writes. `None` once the client has its reply.
+    Several(Arc<Mutex<Option<Several>>>),
+}
+
+/// Writes of one client that are answered together.
+pub(crate) struct Several {
+    /// How many of the writes still wait for replicas.
+    left: usize,
+    /// How many of the writes are deletions that the referee has not found to be duplicates.
+    deletions: usize,
+    client: ReplyTo,
+    /// The reply when enough replicas have all of them.
+    done: Reply,
+}
+
+impl Awaited {
+    /// Whether both writes belong to one request.
+    pub(super) fn is_with(&self, other: &Self) -> bool {
+        matches!((self, other), (Self::Several(one), Self::Several(other)) if Arc::ptr_eq(one, other))
+    }
+
+    /// Changes the reply, unless the client has it already.
+    pub(super) fn correct(&mut self, counted: Counted, count: u64) {
+        match self {
+            Self::One(_, done) => counted.correct(done, count, true),
+            Self::Several(several) => {
+                if let Some(several) = several.lock().as_mut() {
+                    several.deletions -= usize::from(counted == Counted::Deletion);
+                    counted.correct(&mut several.done, count, several.deletions == 0);
+                }
+            }
+        }
+    }
+
+    /// The waits of so many writes, after the last of which the client gets `done`.
+    pub(crate) fn parts(
+        left: usize,
+        deletions: usize,
+        client: ReplyTo,
+        done: Reply,
+    ) -> impl Iterator<Item = Self> {
+        let (one, several) = if left == 1 {
+            (Some(Self::One(client, done)), None)
+        } else {
+            let several = Mutex::new(Some(Several {
+                left,
+                deletions,
+                client,
+                done,
+            }));
+            (None, Some(Arc::new(several)))
+        };
+        let several = several.into_iter().cycle().take(left);
+        one.into_iter().chain(several.map(Self::Several))
+    }
+
+    /// The client and its reply, if it gets one now.
+    fn answer(self, met: bool) -> Option<(ReplyTo, Reply)> {
+        let several = match self {
+            Self::One(client, done) => return Some((client, done)),
+            Self::Several(several) => several,
+        };
+        let mut several = several.lock();
+        if let Some(waiting) = several.as_mut()
+            && met
+        {
+            waiting.left = waiting.left.saturating_sub(1);
+            if waiting.left > 0 {
+                return None;
+            }
+        }
+        several.take().map(|several| (several.client, several.done))
+    }
+}
+
+/// The reply when the wait of a write ends; none if the client waits for other writes too, or was
+/// already told that one failed.
+pub(super) fn write_reply(ended: QuorumResult<PendingWrite>) -> Option<Effect> {
+    let met = ended.is_met();
+    let (client, done) = ended.payload.part_of.answer(met)?;
+    let reply = if met {
+        done
+    } else {
+        Reply::Failed(RequestError::Unconfirmed {
+            confirmed: ended.answered,
+            needed: ended.needed,
+            waited: ended.waited,
+            dot: done.dot(),
+        })
+    };
+    Some(client.reply(reply))
+}
+
+/// Whether a write that enough replicas have may be acknowledged.
+pub(super) fn is_visible(
+    leases: &Leases,
+    call: &mut Call<'_>,
+    view: &View,
+    wait: &QuorumWait<PendingWrite>,
+) -> bool {
+    let (write, now) = (wait.payload(), call.now().mono);
+    if write.kept.is_none() || write.level == ConsistencyLevel::One || write.partition == SYSTEM {
+        return true;
+    }
+    let is_overdue = wait.is_overdue(now, Duration::ZERO);
+    if write.own_copy == OwnCopy::Awaits || write.awaits_referee && !is_overdue {
+        return false;
+    }
+    // A far primary has not waited for this region. A current copy would answer reads without the write,
+    // and an excuse by a node that lacks the write would not make the excused owner fetch it.
+    if write.own_copy == OwnCopy::IsLate && !view.decides_nearby(write.partition) {
+        let mut others = view.group(write.partition).near().owners.iter();
+        if leases.is_current(Some(write.partition), now)
+            || others.any(|id| !wait.has_answer_of(*id))
+        {
+            return false;
+        }
+    }
+    if let Some(KeptWrite::Push(.., review)) = &write.kept {
+        let is_awaited = |id: &NodeId| *id != view.me && !wait.has_answer_of(*id);
+        // Even a referee that is excused orders the write, as long as it answers in time.
+        let referee = (view.referee(write.partition)).filter(is_awaited);
+        if *review != Review::None && !is_overdue && referee.is_some_and(|id| leases.is_timely(id))
+        {
+            return false;
+        }
+        // A primary that holds no lease here must still know the write when it decides.
+        if let Some(primary) = write.group(view).primary().filter(is_awaited)
+            && !view.group(write.partition).near().owners.contains(&primary)
+            && leases.awaits(now, primary, wait.is_overdue(now, view.round_trip(primary)))
+        {
+            return false;
+        }
+    }
+    let confirmed = Confirmed {
+        by: &|id| wait.has_answer_of(id),
+        at: wait.last_answer(),
+        is_overdue,
+    };
+    leases.is_visible(call, view, write.partition, &confirmed)
+}
