@@ -115,7 +115,7 @@ impl MembershipTask {
     pub(crate) fn new(
         base: &BaseParts,
         outbox: Arc<Outbox>,
-        membership: Membership,
+        mut membership: Membership,
         commands: mpsc::Receiver<Input>,
         inbox: mpsc::Sender<Arrival>,
     ) -> Self {
@@ -128,9 +128,13 @@ impl MembershipTask {
             ..
         } = base.clone();
         let (profile, session) = (members.profile(), members.opening().generation);
+        let mut time = Timekeeping::new(base, outbox.clone());
+        // This task's thread may start after the first clients have written. Their keys would be older than
+        // the steady time, and would get their `expired` events a minute late.
+        time.tick(&mut membership);
         Self {
             opener: DatagramOpener::new(profile.keys.clone(), profile.id, session),
-            time: Timekeeping::new(base, outbox.clone()),
+            time,
             clock: members.clock().clone(),
             lease_datagrams: base.lease_datagrams.clone(),
             counters,
@@ -154,7 +158,6 @@ impl MembershipTask {
     /// Runs until the node has stopped.
     async fn run(mut self, socket: UdpSocket) {
         self.publish();
-        self.time.tick(&mut self.membership);
         let mut buffer = [0; DATAGRAM_BYTES_MAX + 1];
         let stopped = self.tasks.stopped().clone();
         loop {
