@@ -220,13 +220,14 @@ impl Members {
         }
     }
 
-    /// The founding and the former ids of this node's cluster, which tell it from other clusters.
+    /// What tells this node's cluster from other clusters.
     pub(crate) fn card(&self) -> ClusterCard {
         let (founding, former) = self.node.cluster().founding();
         ClusterCard {
             founding,
             former,
-            ..ClusterCard::default()
+            last_start: self.opening.last_start,
+            replicas: Some(self.node.cluster().replicas()),
         }
     }
 

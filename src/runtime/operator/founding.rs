@@ -156,11 +156,7 @@ impl Operator {
 
     /// Tells membership which cluster this node is in, if that has changed.
     async fn tell_cluster(&self, told: &mut ClusterCard) {
-        let card = ClusterCard {
-            last_start: self.members.opening().last_start,
-            replicas: Some(self.node.cluster().replicas()),
-            ..self.members.card()
-        };
+        let card = self.members.card();
         if card != *told {
             // This fails only if the membership task has ended.
             let _ = self

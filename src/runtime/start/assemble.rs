@@ -7,6 +7,7 @@ use std::sync::Arc;
 use netdb_config::log::{info, warn};
 use netdb_config::{Config, Network};
 use netdb_core::clock::NodeId;
+use netdb_core::machine::Machine;
 use netdb_gossip::membership::{Identity, Input, Membership, Params};
 use netdb_gossip::wire::DatagramSealer;
 use tokio::net::TcpListener;
@@ -95,6 +96,10 @@ pub(super) fn assemble(
     };
     let parts = parts(&base, ports);
     announce(&base.profile, &parts.plane, strays);
+    // Without seeds there is no other node to wait for.
+    if base.seeds.ready_wait().is_zero() {
+        parts.operator.found(false);
+    }
     start_gossip(&base, swim, commands, outbox)?;
     (base.tasks).spawn_until_stopped(parts.plane.clone().receive_leases(leases));
     start_data(&base, &parts)?;
@@ -136,10 +141,14 @@ fn parts(base: &BaseParts, ports: ClientPorts) -> Parts {
 /// Starts the tasks that share the UDP socket.
 fn start_gossip(
     base: &BaseParts,
-    swim: Membership,
+    mut swim: Membership,
     commands: mpsc::Receiver<Input>,
     outbox: Arc<Outbox>,
 ) -> io::Result<()> {
+    // Datagrams have been waiting since the socket was bound. A node that does not know its cluster
+    // would admit the members of any other.
+    let members = &base.members;
+    swim.handle(members.clock().now(), Input::Cluster(members.card()));
     let (inbox, arrivals) = mpsc::channel(INBOX_MAX);
     let task = MembershipTask::new(base, outbox.clone(), swim, commands, inbox);
     base.tasks.supervise("membership", membership::spawn(task)?);
@@ -189,10 +198,6 @@ fn start_cluster(base: &BaseParts, parts: &Parts, listener: TcpListener) {
     tasks.spawn_vital("acceptor", peers.accept(listener));
     if let Some(certificates) = parts.ports.certificates().cloned() {
         tasks.spawn_until_stopped(certificates.watch());
-    }
-    // Without seeds there is no other node to wait for.
-    if seeds.ready_wait().is_zero() {
-        parts.operator.found(false);
     }
     tasks.spawn(parts.operator.clone().run_founding(stopping()));
     tasks.spawn(contacts::keep(

@@ -201,6 +201,19 @@ fn a_first_node_that_a_client_has_written_to_stops_deciding_until_it_is_merged()
     await_readyz(first, "ready");
 }
 
+/// A node once learned which cluster it is in only after it had answered its first datagrams.
+#[test]
+fn two_established_clusters_stay_apart_when_their_nodes_restart() {
+    let mut cluster = first_node_lost("SET new value");
+    for at in [0, 1, 0, 1, 0] {
+        await_readyz(&cluster.nodes[0], "another cluster");
+        cluster.nodes[at].kill();
+        cluster.nodes[at].launch();
+    }
+    await_readyz(&cluster.nodes[0], "another cluster");
+    assert_eq!(cluster.nodes[0].get("old"), Ok(None));
+}
+
 #[test]
 fn a_user_that_a_client_has_made_counts_as_a_write() {
     let cluster = first_node_lost("ACL SETUSER worker on");
