@@ -86,6 +86,9 @@ pub enum CollectionRead {
     },
     /// Read a stream on any owner, which answers from the decisions that it has applied.
     StreamCopy(Box<StreamRead>),
+    /// Like `StreamCopy`, but a reply with entries waits until the other owners have those entries. The
+    /// reader may then ask any node for data that was written before them.
+    StreamDelivery(Box<StreamRead>),
 }
 
 /// A change of the elements of a key.
@@ -182,7 +185,9 @@ impl CollectionRead {
             Self::Values { elements } | Self::Lives(elements) => total_len(elements),
             Self::Range { stretch, .. } | Self::CountIn(stretch) => stretch.bytes(),
             Self::Rank { member, .. } => member.len(),
-            Self::Stream(read) | Self::StreamCopy(read) => read.bytes(),
+            Self::Stream(read) | Self::StreamCopy(read) | Self::StreamDelivery(read) => {
+                read.bytes()
+            }
             Self::Pass { item, .. } => item.len(),
             Self::Count | Self::NextEnd | Self::Page { .. } | Self::Sample { .. } => 0,
         }

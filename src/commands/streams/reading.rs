@@ -83,7 +83,7 @@ fn read(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     let stream = if reading.member.is_some() {
         StreamWorker::of(context, Bytes::new())
     } else {
-        StreamWorker::reading(context, Bytes::new())
+        StreamWorker::following(context)
     };
     let mut reader = StreamReader { reading, stream };
     if !blocks || !may_block(context) {

@@ -44,7 +44,8 @@ pub(super) struct StreamWorker {
     key: Bytes,
     /// Why the reply may not grow. Then the command takes no further step.
     no_room: Option<Failure>,
-    reads_copy: bool,
+    /// Makes the request for a read, and so chooses who answers it.
+    ask: fn(Box<StreamRead>) -> CollectionRead,
 }
 
 impl StreamWorker {
@@ -55,36 +56,51 @@ impl StreamWorker {
             worker,
             key,
             no_room: None,
-            reads_copy: false,
+            ask: CollectionRead::Stream,
         }
     }
 
     /// The worker of a command that only reads a stream. Any owner answers it, unless the client asks for
     /// a quorum.
     pub(super) fn reading(context: &Context<'_>, key: Bytes) -> Self {
+        Self::on_any_owner(context, key, CollectionRead::StreamCopy)
+    }
+
+    /// The worker of `XREAD`, whose entries are often jobs that name other keys.
+    pub(super) fn following(context: &Context<'_>) -> Self {
+        Self::on_any_owner(context, Bytes::new(), CollectionRead::StreamDelivery)
+    }
+
+    fn on_any_owner(
+        context: &Context<'_>,
+        key: Bytes,
+        ask: fn(Box<StreamRead>) -> CollectionRead,
+    ) -> Self {
         let Consistency { read, write, .. } = context.consistency();
         // Where each side of a split decides, a copy may have an entry that no majority has, and whose id
         // the next primary gives out again. The primary shows a strict client no such entry.
         let needs_majority = write == ConsistencyLevel::StrictQuorum
             && context.node.operator().split_rule() == SplitRule::EachSide;
-        Self {
-            reads_copy: matches!(read, ConsistencyLevel::One | ConsistencyLevel::LocalQuorum)
-                && !needs_majority
-                && !context.node.is_in_turn(),
-            ..Self::of(context, key)
+        let reads_copy = matches!(read, ConsistencyLevel::One | ConsistencyLevel::LocalQuorum)
+            && !needs_majority
+            && !context.node.is_in_turn();
+        let mut worker = Self::of(context, key);
+        if reads_copy {
+            worker.ask = ask;
         }
+        worker
     }
 
     /// Sends the next reads to the primary. It calls a blocked reader before other copies have the entry.
     pub(super) fn read_on_primary(&mut self) {
-        self.reads_copy = false;
+        self.ask = CollectionRead::Stream;
     }
 
     fn request(&self, step: StreamStep) -> Request {
         let key = self.key.clone();
         match step {
-            StreamStep::Read(read) if self.reads_copy => {
-                Collection { key, kind: Stream }.read(CollectionRead::StreamCopy(read.into()))
+            StreamStep::Read(read) => {
+                Collection { key, kind: Stream }.read((self.ask)(read.into()))
             }
             step => request(key, step),
         }

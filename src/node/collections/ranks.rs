@@ -248,6 +248,23 @@ fn between<T>(
     Ok((start, of(max, true)?.max(start)))
 }
 
+/// The rank of a member of a sorted set, if it has a score.
+pub(super) fn of_member(
+    view: &OrderedView<'_>,
+    member: &[u8],
+    score: Option<Score>,
+    from: Side,
+) -> Result<Reply, StoreError> {
+    let Some(score) = score else {
+        return Ok(Reply::Ranked(None));
+    };
+    let mut rank = view.rank(&score.sort_key(member))?;
+    if from == Side::Last {
+        rank = view.count()?.saturating_sub(rank + 1);
+    }
+    Ok(Reply::Ranked(Some((rank, score))))
+}
+
 /// At most `count` elements of a stretch after the first `skip`, and the next `skip` if they do not
 /// fit in one reply.
 pub(super) fn range(

@@ -20,7 +20,7 @@ use xxhash_rust::xxh3::Xxh3;
 
 use super::ranks;
 use super::streams::StreamView;
-use netdb_replication::CollectionRead::{Stream, StreamCopy};
+use netdb_replication::CollectionRead::{Stream, StreamCopy, StreamDelivery};
 use netdb_replication::{
     CollectionRead, ELEMENTS_MAX, FieldLife, KEYS_BYTES_MAX, KeySummary, Reply, RequestError, Side,
     check_elements,
@@ -105,7 +105,9 @@ pub(crate) fn answer(
     let judged_ms = || partition.judged_at(now.wall_ms);
     let stream = || StreamView::open(partition, kind, key, expiry, judged_ms());
     Ok(match ask {
-        Stream(read) | StreamCopy(read) => Reply::Stream(stream()?.answer(*read)?.into()),
+        Stream(read) | StreamCopy(read) | StreamDelivery(read) => {
+            Reply::Stream(stream()?.answer(*read)?.into())
+        }
         CollectionRead::Range {
             stretch,
             from,
@@ -121,14 +123,8 @@ pub(crate) fn answer(
         }
         CollectionRead::Rank { member, from } => {
             let (view, shown) = (view()?, partition.element(&collection, &member, &expiry)?);
-            let Some(score) = shown.and_then(|version| Score::of_value(&version.value)) else {
-                return Ok(Reply::Ranked(None));
-            };
-            let mut rank = view.rank(&score.sort_key(&member))?;
-            if from == Side::Last {
-                rank = view.count()?.saturating_sub(rank + 1);
-            }
-            Reply::Ranked(Some((rank, score)))
+            let score = shown.and_then(|version| Score::of_value(&version.value));
+            ranks::of_member(&view, &member, score, from)?
         }
         CollectionRead::Page { from, count } if kind == CollectionKind::List => {
             ranks::page(&view()?, from, count)?

@@ -38,7 +38,7 @@ use crate::eviction::Eviction;
 use crate::execution::Executor;
 use crate::leases::Permit;
 use crate::shard::Shard;
-use crate::shard::route::{Role, Route, lacked, reads_key, removes};
+use crate::shard::route::{Role, Route, delivers, lacked, reads_key, removes};
 use crate::shard::task::{Outcome, Task, conclude, replied};
 
 /// Runs the requests of clients here, or forwards them.
@@ -343,7 +343,14 @@ impl Coordinator {
             if !is_strict && self.has_missed(task.group()) {
                 task.consistency.read = ConsistencyLevel::All;
             }
-            return Executor::of_copy(shard, task.partition)?.submit(task, request);
+            let delivered = request.key().filter(|_| delivers(&request)).cloned();
+            let reply = Executor::of_copy(shard, task.partition)?.submit(task, request)?;
+            return Ok(match (delivered, reply) {
+                (Some(key), Some(Reply::Stream(result))) if !result.entries.is_empty() => (shard
+                    .quorums)
+                    .await_unspread(task, &shard.partitions, &key, Reply::Stream(result)),
+                (_, reply) => reply,
+            });
         }
         self.eviction.admit(&request)?;
         let removed = request.key().filter(|_| removes(&request)).cloned();
@@ -360,10 +367,10 @@ impl Coordinator {
         {
             (self.inbox).post(&mut task.call, GroupInput::Overlaps(task.partition));
         }
-        if let Some((key, copy)) = removed.zip(shard.partitions.get(&task.partition)) {
+        if let Some(key) = removed {
             outcome = outcome.map(|reply| match reply? {
                 done if done.dot().is_none() => {
-                    shard.quorums.await_unspread(task, copy, &key, done)
+                    (shard.quorums).await_unspread(task, &shard.partitions, &key, done)
                 }
                 done => Some(done),
             });

@@ -397,20 +397,22 @@ impl Quorums {
         }
     }
 
-    /// Replies `done` to a write that has changed nothing, when the writes that made it needless are
-    /// visible. A second `DEL` must not end before the first has reached every owner.
+    /// Replies `done` when the last writes of `key` are visible. A second `DEL` must not end before the first
+    /// has reached every owner, and `XREAD` must not hand out an entry that another owner lacks.
     pub(crate) fn await_unspread(
         &mut self,
         task: &mut Task<'_>,
-        copy: &Partition,
+        copies: &Partitions,
         key: &Bytes,
         done: Reply,
     ) -> Option<Reply> {
         let is_concerned = (self.leases).concern(task.view, task.partition, task.consistency.write)
             && !self.leases.breaks(InjectedFault::AnswerNeedlessDeletion);
-        let dots = is_concerned.then(|| copy.unspread(key));
-        let Some(dots) = dots.filter(|dots| !dots.is_empty() && self.writes.full().is_none())
-        else {
+        let copy = copies
+            .get(&task.partition)
+            .filter(|_| is_concerned && self.writes.full().is_none());
+        let unspread = copy.map(|copy| (copy, copy.unspread(key)));
+        let Some((copy, dots)) = unspread.filter(|(_, dots)| !dots.is_empty()) else {
             return Some(done);
         };
         let part_of = Awaited::One((task.client)()?, done);

@@ -6,8 +6,8 @@ use netdb_core::clock::{DotSet, NodeId};
 use netdb_core::machine::Instant;
 use netdb_core::placement::{PartitionId, SYSTEM};
 use netdb_replication::{
-    Consistency, ConsistencyLevel, Effect, FirstRun, ForwardId, ForwardedRequest, PeerMessage,
-    QUEUE_WAIT, ReplicaSet, Reply, ReplyTo, Request, RequestError, View, extra_time,
+    CollectionRead, Consistency, ConsistencyLevel, Effect, FirstRun, ForwardId, ForwardedRequest,
+    PeerMessage, QUEUE_WAIT, ReplicaSet, Reply, ReplyTo, Request, RequestError, View, extra_time,
 };
 
 use super::Shard;
@@ -196,6 +196,17 @@ impl Route<'_> {
 /// Whether a request reads a key, on any owner.
 pub(crate) fn reads_key(request: &Request) -> bool {
     !request.is_write() && !request.needs_primary() && request.key().is_some()
+}
+
+/// Whether a read hands entries of a stream to a reader that follows the stream.
+pub(crate) fn delivers(request: &Request) -> bool {
+    matches!(
+        request,
+        Request::Ask {
+            ask: CollectionRead::StreamDelivery(_),
+            ..
+        }
+    )
 }
 
 /// Whether a plain write removes something of a key.

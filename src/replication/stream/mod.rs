@@ -1,5 +1,5 @@
 //! Reads and writes of streams. The primary runs the writes, and the reads of blocked clients. Any owner
-//! answers a `CollectionRead::StreamCopy`. Owners apply entries in the order of the log, so a reader that
+//! answers other reads. Owners apply entries in the order of the log, so a reader that
 //! continues from an id misses nothing, whichever node it asks.
 //!
 //! Each request does a bounded amount of work. If work remains, the result has a `rest`.

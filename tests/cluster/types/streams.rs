@@ -1,5 +1,7 @@
 //! Streams on whole nodes: ids, groups and blocked readers between nodes.
 
+use std::time::Instant;
+
 use netdb_resp::Value;
 
 use super::ordered::{ask, await_all, check_merges, joined, race};
@@ -96,6 +98,29 @@ fn the_last_node_reads_streams_from_its_copy() {
     cluster.nodes[0].kill();
     cluster.nodes[1].kill();
     assert_eq!(reads.map(|read| ask(&cluster.nodes[2], read)), before);
+}
+
+/// The producer does not wait for replies. About one reader in 500 was once faster than the data.
+#[test]
+fn a_reader_finds_the_data_of_an_entry_through_any_node() {
+    let cluster = primary_first(settled_cluster(3, 3));
+    let [mut producer, mut reader, mut other] =
+        [0, 1, 2].map(|at| RawClient::open(cluster.nodes[at].ports.client));
+    for id in 1..2_000 {
+        producer.send(&format!("SET data{id} lamp"));
+        producer.send(&format!("XADD jobs {id} key data"));
+        let (read, end) = (
+            format!("XREAD STREAMS jobs {}", id - 1),
+            Instant::now() + LATER,
+        );
+        while !reader.call(&read).contains("data") {
+            assert!(Instant::now() < end, "entry {id} has not come");
+        }
+        assert!(
+            other.call(&format!("GET data{id}")).contains("lamp"),
+            "{id}"
+        );
+    }
 }
 
 #[test]

@@ -128,7 +128,7 @@ impl World {
         let ask = if self.is_strict() {
             CollectionRead::Stream
         } else {
-            CollectionRead::StreamCopy
+            CollectionRead::StreamDelivery
         };
         if let Some(reply) = self.ask_primary(node, FIRST + number, request(step, ask)) {
             self.answer_stream(FIRST + number, &reply);
