@@ -35,7 +35,7 @@ const OF_KEYS: Spec = BASE.args(&[KEY.multiple()]).keys(Keys::ALL);
 const DEL: Spec = OF_KEYS.access(&[DELETE]).run_in_batch(|context, args| {
     let keys = args.take_from(1).into_iter();
     let delete = |key| Request::Delete { key, context: None };
-    context.counted(keys.map(delete))
+    context.write_at_one_time(keys.map(delete), |replies| count_yes(&replies))
 });
 const EXISTS: Spec = OF_KEYS.access(&[INSPECT]).run_in_batch(|context, args| {
     context.at_one_time(args.take_from(1), KeyRead::Exists, |replies| {

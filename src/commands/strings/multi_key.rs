@@ -79,7 +79,7 @@ fn mset(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Fail
         value,
         context: None,
     });
-    context.write_at_one_time(puts.collect(), |_| Value::ok())
+    context.write_at_one_time(Vec::from_iter(puts).into_iter(), |_| Value::ok())
 }
 
 /// The position of the first option of `MSETEX`.
@@ -111,7 +111,7 @@ fn msetex(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Fa
         key,
         change: setting(value, ends, only_if),
     });
-    context.write_at_one_time(updates.collect(), |_| Value::Integer(1))
+    context.write_at_one_time(Vec::from_iter(updates).into_iter(), |_| Value::Integer(1))
 }
 
 fn msetnx(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome, Failure> {

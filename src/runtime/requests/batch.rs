@@ -30,6 +30,7 @@ use tokio::sync::oneshot;
 use tokio::sync::oneshot::error::TryRecvError;
 use xxhash_rust::xxh3::xxh3_64;
 
+use super::long_commands::ROWS_MAX;
 use super::quorum_read::needs_quorum;
 use super::{Requests, Submitted, reply_of};
 use crate::counters::is_lookup;
@@ -61,6 +62,8 @@ pub struct RequestBatch<'a> {
     /// The time of arrival and the timestamp, if the requests so far form a [bundle](Requests::bundle).
     /// They keep their time and their effects until its end.
     bundle: Option<(Instant, Hlc)>,
+    /// How many rows the requests of that bundle push to a peer.
+    bundled_rows: usize,
 }
 
 impl<'a> Requests<'a> {
@@ -136,6 +139,7 @@ impl<'a> RequestBatch<'a> {
             last_put: 0,
             joined: None,
             bundle: None,
+            bundled_rows: 0,
         }
     }
 
@@ -290,10 +294,20 @@ impl<'a> RequestBatch<'a> {
     ) -> Option<Reply> {
         let now = self.now();
         let (path, shards, effects) = (self.requests.path, &mut self.shards, &mut self.effects);
+        let before = effects.len();
         let call = Call::new(now, effects).of_bundle(self.bundle.unzip().1);
-        path.plane.near_disk(|| {
+        let reply = path.plane.near_disk(|| {
             shards.submit_to(call, partition, request, wants_primary, consistency, waiter)
-        })
+        });
+        if self.bundle.is_some() {
+            self.bundled_rows += effects
+                .iter()
+                .skip(before)
+                .map(sent_parts)
+                .max()
+                .unwrap_or(0);
+        }
+        reply
     }
 
     /// Passes a request to the data.
@@ -415,6 +429,12 @@ impl<'a> RequestBatch<'a> {
         }))
     }
 
+    /// Whether a bundle must end. None of its rows is confirmed before its end, and the deletion of one key
+    /// may write hundreds.
+    pub fn is_bundle_full(&self) -> bool {
+        self.bundled_rows >= ROWS_MAX
+    }
+
     /// Runs joined puts, releases the shard lock, then carries out the effects that were left.
     pub fn release(&mut self) {
         if let Some(joined) = self.joined.take() {
@@ -428,6 +448,14 @@ impl<'a> RequestBatch<'a> {
         if !self.effects.is_empty() {
             self.requests.path.plane.execute(self.effects.drain(..));
         }
+    }
+}
+
+/// How many messages an effect sends, counting each part of a bundle.
+fn sent_parts(effect: &Effect) -> usize {
+    match effect {
+        Effect::Send { message, .. } => message.parts().len(),
+        _ => 0,
     }
 }
 

@@ -16,7 +16,7 @@ use crate::session::CausalSession;
 /// Rows that one command writes before it waits for replicas. A few clients with long commands must
 /// leave room for other requests that wait. With fewer rows, each command would be as slow as the
 /// round trips to the replicas.
-const ROWS_MAX: usize = 1024;
+pub(super) const ROWS_MAX: usize = 1024;
 
 /// Steps that have begun, in their order.
 #[derive(Debug, Default)]

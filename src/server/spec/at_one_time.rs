@@ -27,7 +27,7 @@ use crate::failure::Failure;
 use crate::outcome::{Outcome, Wait, succeeded};
 use crate::survey::question::{MemberAnswer, MemberQuestion, answers_of};
 
-/// How often a command looks for copies that are current, which takes at least ten seconds. Then it runs
+/// How often a command looks for copies that are current, which takes about ten seconds. Then it runs
 /// key by key. A time would also count a pause of this process.
 const LOOKS_MAX: usize = 500;
 
@@ -119,24 +119,28 @@ impl BatchContext<'_, '_> {
         })
     }
 
-    /// Writes several keys without reading them, and converts the replies with `join`. With regions,
-    /// where a decision could take a far round trip, the writes form a bundle.
+    /// Writes several keys without reading them, and converts the replies with `join`. The writes form a
+    /// bundle if their keys share a group.
     pub fn write_at_one_time(
         &self,
-        writes: Vec<Request>,
+        writes: impl ExactSizeIterator<Item = Request> + Send + 'static,
         join: fn(Vec<Reply>) -> Value,
     ) -> Result<Outcome, Failure> {
-        let (node, consistency) = (self.0.node, self.0.consistency());
-        if writes.len() < 2
+        let node = self.0.node;
+        if !(2..=ELEMENTS_MAX).contains(&writes.len())
             || node.is_in_turn()
-            || consistency.write == ConsistencyLevel::One
-            || !node.operator().has_regions()
-            || !fit_a_bundle(writes.iter().map(Request::bytes))
+            || self.0.consistency().write == ConsistencyLevel::One
+        {
+            return self.joined(writes, join);
+        }
+        let writes = Vec::from_iter(writes);
+        let written = self.partitions_of(writes.iter().filter_map(Request::key));
+        if writes.iter().map(Request::bytes).sum::<usize>() > KEYS_BYTES_MAX
+            || written.len() > 1 && node.requests().is_sharded()
         {
             return self.joined(writes.into_iter(), join);
         }
         let (arrived, worker) = (self.arrival(), self.release().worker());
-        let written = self.partitions_of(writes.iter().filter_map(Request::key));
         let are_current = move |node: &Handle, written: &[PartitionId]| {
             let owned = written.iter().filter(|id| node.requests().owns(**id));
             BundleCopies::of(node.requests(), owned.copied().collect()).are_current(arrived)
@@ -146,11 +150,12 @@ impl BatchContext<'_, '_> {
             return Ok(worker.bundle(writes, &written, arrived, join));
         }
         let work = async move {
-            for _ in 0..LOOKS_MAX {
+            for look in 1..=LOOKS_MAX {
+                // The first looks come sooner, because a lease usually takes one round trip.
+                sleep(LOOK_AGAIN.min(Duration::from_millis(look as u64))).await;
                 if are_current(&worker.node, &written) {
                     break;
                 }
-                sleep(LOOK_AGAIN).await;
             }
             worker
                 .bundle(writes, &written, arrived, join)
@@ -182,11 +187,6 @@ impl BatchContext<'_, '_> {
         let mut partitions = keys.iter().map(|key| self.partition_of(key));
         (partitions.next()).is_some_and(|first| partitions.all(|id| id == first))
     }
-}
-
-/// Whether requests of these sizes may form a bundle, which keeps a node for about a millisecond.
-fn fit_a_bundle(bytes: impl ExactSizeIterator<Item = usize>) -> bool {
-    bytes.len() <= ELEMENTS_MAX && bytes.sum::<usize>() <= KEYS_BYTES_MAX
 }
 
 /// Reads stored keys at one moment, here or on another owner. None if no owner of all the keys can do that.
@@ -228,12 +228,16 @@ impl Worker {
         arrived: Instant,
         join: fn(Vec<Reply>) -> Value,
     ) -> Outcome {
+        let mut rest = requests.into_iter();
         let parts = self.node.requests().bundle(written, arrived, |batch| {
-            Vec::from_iter(requests.into_iter().map(|part| self.submit_in(batch, part)))
+            let mut parts = Vec::with_capacity(rest.len());
+            while !batch.is_bundle_full()
+                && let Some(part) = rest.next()
+            {
+                parts.push(self.submit_in(batch, part));
+            }
+            parts
         });
-        Outcome::joined(parts, move |replies| {
-            self.memory.check(replies.iter().map(Reply::bytes).sum())?;
-            Ok(join(replies))
-        })
+        self.continued(parts, rest, join)
     }
 }

@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 use std::time::Duration;
+use std::vec::IntoIter;
 
 use netdb_node::request::{Reply, Request};
 use netdb_resp::Value;
@@ -14,7 +15,7 @@ use tokio::time::Instant;
 use super::{BatchContext, ReplyMemory, Worker};
 use crate::connection::client_memory::SHORT_REPLY_BYTES;
 use crate::failure::Failure;
-use crate::outcome::{Outcome, all_succeeded, count_yes};
+use crate::outcome::{Outcome, all_succeeded};
 
 /// How long a command keeps its thread while other clients wait. Even beside several long commands,
 /// the next client gets its reply within ten milliseconds.
@@ -144,17 +145,34 @@ impl BatchContext<'_, '_> {
             Ok(join(replies))
         }))
     }
-
-    /// Runs the parts of a command, and counts the replies that are yes; an error if one failed.
-    pub fn counted<R>(&self, requests: R) -> Result<Outcome, Failure>
-    where
-        R: Iterator<Item = Request> + Send + 'static,
-    {
-        self.joined(requests, |replies| count_yes(&replies))
-    }
 }
 
 impl Worker {
+    /// The outcome of a command whose first `writes` have begun. The `rest` runs in time slices.
+    pub(super) fn continued(
+        self,
+        writes: Vec<Submitted>,
+        rest: IntoIter<Request>,
+        join: fn(Vec<Reply>) -> Value,
+    ) -> Outcome {
+        if rest.len() == 0 {
+            return Outcome::joined(writes, move |replies| {
+                self.memory.check(replies.iter().map(Reply::bytes).sum())?;
+                Ok(join(replies))
+            });
+        }
+        Outcome::work(async move {
+            let mut begun = Begun {
+                writes: true,
+                ..Begun::default()
+            };
+            for write in writes {
+                begun.add(0, Submitted::Ready(write.wait().await));
+            }
+            self.go_on(begun, rest, join).await
+        })
+    }
+
     /// Begins as many requests as one time slice has time for, or until `begin` returns that there
     /// are enough. Returns whether more may remain.
     pub fn begin_slice<E>(
