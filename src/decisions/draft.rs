@@ -16,8 +16,8 @@ use netdb_store::{Partition, StoreError};
 use super::turn_limits::TurnLimits;
 use crate::replica::{DraftRun, Replica};
 
-/// How often a turn is repeated because plain writes have changed rows that it writes. The next
-/// attempt overwrites those rows: a key that is written all the time must not keep a script from
+/// How often a turn is repeated because plain writes have changed rows that it uses. The next
+/// attempt counts all the same: a key that is written all the time must not keep a script from
 /// ending.
 pub(crate) const ATTEMPTS_MAX: u32 = 8;
 
@@ -40,9 +40,15 @@ pub struct Draft {
     view: Arc<View>,
     /// The drafts of the partitions that the program has used.
     partitions: BTreeMap<PartitionId, (Box<Partition>, WritePolicy)>,
+    /// The partitions that the request is known to use. They get their drafts together with the first one.
+    expected: BTreeSet<PartitionId>,
+    /// The hashes of the keys that the program has used.
+    used_keys: BTreeSet<u64>,
+    /// The hashes of the keys that plain writes had changed when the turn took its last draft.
+    stale_keys: BTreeSet<u64>,
     /// The fingerprints that the program has read.
     watched: BTreeMap<PartitionId, Vec<(Bytes, Reply)>>,
-    /// The partitions that the program needed, and that could have no draft.
+    /// The partitions that the program needed, and that had no draft in time.
     missed: BTreeSet<PartitionId>,
     /// Why the turn cannot succeed.
     failure: Option<RequestError>,
@@ -65,6 +71,7 @@ pub struct Draft {
 #[derive(Default)]
 pub(crate) struct TurnStart {
     pub(crate) anchor: Option<Bytes>,
+    pub(crate) expected: BTreeSet<PartitionId>,
     pub(crate) attempts: u32,
     pub(crate) is_alone: bool,
 }
@@ -79,6 +86,9 @@ impl Draft {
             attempts: start.attempts,
             view,
             partitions: BTreeMap::new(),
+            expected: start.expected,
+            used_keys: BTreeSet::new(),
+            stale_keys: BTreeSet::new(),
             watched: BTreeMap::new(),
             missed: BTreeSet::new(),
             failure: None,
@@ -214,17 +224,51 @@ impl Draft {
         Some(&self.partitions.get(&id)?.0)
     }
 
-    pub(crate) fn has(&self, id: PartitionId) -> bool {
+    /// Whether the turn has taken the draft of a partition.
+    pub fn has(&self, id: PartitionId) -> bool {
         self.partitions.contains_key(&id)
     }
 
-    /// Adds the draft of a partition to the turn. Without `lent`, notes that the partition is
-    /// unavailable.
-    pub(crate) fn include(&mut self, id: PartitionId, lent: Option<(Box<Partition>, WritePolicy)>) {
-        match lent {
-            Some(lent) => drop(self.partitions.insert(id, lent)),
-            None => drop(self.missed.insert(id)),
+    /// Adds the draft of a partition to the turn, and those that it is expected to need. `lend` returns
+    /// none for a partition that is unavailable.
+    ///
+    /// Drafts that are taken together count as one moment, although they are microseconds apart. Comparing
+    /// them too would repeat every transaction on a key that is written all the time.
+    pub(crate) fn include(
+        &mut self,
+        id: PartitionId,
+        mut lend: impl FnMut(PartitionId) -> Result<Option<(Box<Partition>, WritePolicy)>, StoreError>,
+    ) -> Result<(), StoreError> {
+        let (mut wanted, mut lent) = (mem::take(&mut self.expected), Vec::new());
+        wanted.insert(id);
+        for id in wanted {
+            match lend(id)? {
+                Some(draft) => lent.push((id, draft)),
+                None => drop(self.missed.insert(id)),
+            }
         }
+        let keyspace = self.view.placement.keyspace();
+        for (earlier, _) in self.partitions.values() {
+            let keys = earlier.missed_keys();
+            self.stale_keys
+                .extend(keys.iter().map(|key| keyspace.hash_of_name(key)));
+        }
+        self.partitions.extend(lent);
+        Ok(())
+    }
+
+    /// Makes the program run again if it may have seen a plain write and missed an earlier one, because it
+    /// took its drafts at different times (R71). The next turn takes all these drafts at once.
+    pub(crate) fn repeat_if_inconsistent(&mut self) {
+        if self.attempts < ATTEMPTS_MAX && !self.used_keys.is_disjoint(&self.stale_keys) {
+            self.is_repeated = true;
+            self.missed.extend(self.partitions.keys());
+        }
+    }
+
+    /// Whether this turn counts towards [`ATTEMPTS_MAX`]. One that only lacked a draft does not.
+    pub(crate) fn is_attempt(&self) -> bool {
+        self.is_repeated || self.missed.is_empty()
     }
 
     /// Runs a request on a partition that was [included](Self::include).
@@ -239,6 +283,9 @@ impl Draft {
         let Some((draft, policy)) = self.partitions.get_mut(&id).filter(|_| goes_on) else {
             return Reply::Failed(RequestError::Interrupted);
         };
+        let keyspace = self.view.placement.keyspace();
+        self.used_keys
+            .extend(request.keys().iter().map(|key| keyspace.hash_of_name(key)));
         if let Request::Fingerprint { key } = request {
             let reply = replica.fingerprint(draft, now, &key);
             self.watched
@@ -293,7 +340,7 @@ impl Draft {
         }
     }
 
-    /// The partitions that the program needed, and that could have no draft.
+    /// The partitions that the program needed, and that had no draft in time.
     pub(crate) fn take_missed(&mut self) -> BTreeSet<PartitionId> {
         mem::take(&mut self.missed)
     }

@@ -194,4 +194,6 @@ pub enum InjectedFault {
     ForgetAppliedDecisions,
     /// N100: the referee counts a write by its copy, which still has the losers of a conflict (R57).
     CountLosers,
+    /// N101: a script counts although it has seen a plain write and missed an earlier one (R71).
+    KeepInconsistentTurns,
 }

@@ -6,15 +6,17 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use netdb_core::placement::SplitRule;
 use netdb_node::Node;
 use netdb_node::replication::{
-    Consistency, ConsistencyLevel, Durability, PeerMessage, Request, WithinGroup,
+    Consistency, ConsistencyLevel, Durability, PeerMessage, Reply, Request, WithinGroup,
 };
 use netdb_store::InjectedFault;
 
 use crate::checker::decisions::{Object, Step};
 use crate::clients::ledger::LedgerUse::{self, Count, Exactly, Transfer};
+use crate::clients::pool::{Command, IGNORED};
 use crate::clients::scripts::Keys;
 use crate::invariants;
 use crate::plan::{Disk, Fault, Plan, Profile};
@@ -569,4 +571,54 @@ fn no_member_leaves_while_its_group_has_no_primary() {
         Ok(())
     });
     assert!(held.is_ok(), "{held:?}");
+}
+
+/// A client sets a key, and after the reply another. A script reads one before that, and one after it.
+#[test]
+fn a_script_must_not_see_a_write_and_miss_an_earlier_one() {
+    const ONE_MOMENT: &str = "a_script_sees_one_moment";
+    let profiles = with(InjectedFault::KeepInconsistentTurns, quiet());
+    notices(ONE_MOMENT, profiles, |world| {
+        let [primary, node, _] = world.cast();
+        let [first, second] = ["first", "other"].map(Bytes::from);
+        let keyspace = world.data(primary).keyspace();
+        assert_ne!(
+            keyspace.partition_of(&first),
+            keyspace.partition_of(&second)
+        );
+        let submit = |world: &mut World, request| {
+            world.with_data(node, |data, now, effects| {
+                data.submit(now, request, Consistency::default(), || IGNORED, effects);
+            });
+            world.pass(200)
+        };
+        let (keys, program) = (vec![first.clone()], Bytes::new());
+        submit(world, Request::Run { keys, program })?;
+        let mut attempts = 0;
+        while let Some(turn) = world.story_turn.take() {
+            attempts += 1;
+            let now = world.now_at(primary);
+            let mut draft = world.data(primary).decisions().begin_turn(now, turn);
+            let mut read = |world: &World, key: &Bytes| -> Reply {
+                let get = Command::Get.request(key.clone());
+                world
+                    .data(primary)
+                    .decisions()
+                    .submit_draft(now, &mut draft, get)
+            };
+            let early = read(world, &first);
+            submit(world, Command::Set(attempts).request(first.clone()))?;
+            submit(world, Command::Set(attempts).request(second.clone()))?;
+            let (late, mut counts) = (read(world, &second), false);
+            world.with_data(primary, |data, now, effects| {
+                counts = data
+                    .decisions()
+                    .end_turn(now, draft, Ok(Bytes::new()), effects);
+            });
+            world.demand(ONE_MOMENT, !counts || early == late)?;
+            world.pass(200)?;
+        }
+        assert_eq!(attempts, 2, "the second turn takes both drafts at once");
+        Ok(())
+    });
 }

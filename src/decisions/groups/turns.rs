@@ -11,7 +11,9 @@
 
 use bytes::Bytes;
 use netdb_core::machine::Now;
+use netdb_core::placement::PartitionId;
 use netdb_replication::{Call, Effect, Reply, Request, RequestError};
+use netdb_store::StoreError;
 
 use super::{Decisions, Groups};
 use crate::draft::Draft;
@@ -25,7 +27,7 @@ impl Decisions {
         let is_alone = groups.whole.is_alone();
         let start = groups
             .leader_of(turn)
-            .and_then(|lead| lead.describe_turn(turn, is_alone));
+            .and_then(|lead| lead.describe_turn(turn, &self.keyspace, is_alone));
         Draft::new(turn, start.unwrap_or_default(), self.replica.view(), now)
     }
 
@@ -40,20 +42,10 @@ impl Decisions {
         if let Err(error) = draft.admit(&*self.replica, &request) {
             return Reply::Failed(error);
         }
-        if !draft.has(id) {
-            let effects = &mut Vec::new();
-            let lent = self.groups.lock().with(
-                &mut Call::new(now, effects),
-                GroupScope::of_turn(turn),
-                |group, context| {
-                    let (lead, raft) = group.leadership()?;
-                    lead.lend(context, raft, turn, id).transpose()
-                },
-            );
-            match lent.flatten().transpose() {
-                Ok(lent) => draft.include(id, lent),
-                Err(error) => return Reply::Failed(error.into()),
-            }
+        if !draft.has(id)
+            && let Err(error) = self.lend(now, draft, id)
+        {
+            return Reply::Failed(error.into());
         }
         let reply = draft.run(&*self.replica, now, id, request);
         if draft.earned() > before
@@ -62,6 +54,19 @@ impl Decisions {
             lead.extend_turn(turn, draft.earned().saturating_sub(before));
         }
         reply
+    }
+
+    /// Gives a turn the draft of a partition, if this node is still the primary.
+    fn lend(&self, now: Now, draft: &mut Draft, id: PartitionId) -> Result<(), StoreError> {
+        let (turn, effects, mut groups) = (draft.turn(), &mut Vec::new(), self.groups.lock());
+        let (call, scope) = (&mut Call::new(now, effects), GroupScope::of_turn(turn));
+        let included = groups.with(call, scope, |group, context| {
+            let (lead, raft) = group.leadership()?;
+            Some(draft.include(id, |id| lead.lend(context, raft, turn, id)))
+        });
+        included
+            .flatten()
+            .unwrap_or_else(|| draft.include(id, |_| Ok(None)))
     }
 
     /// Ends a turn with the program's answer. Returns whether its writes take effect; if not, the

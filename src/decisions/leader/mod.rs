@@ -77,7 +77,7 @@ struct QueuedProposal {
     /// process is stalled.
     arrived: Instant,
     /// How many turns of the request were discarded. `missed` has the partitions that had no draft
-    /// for them.
+    /// in time for them.
     attempts: u32,
     missed: BTreeSet<PartitionId>,
 }

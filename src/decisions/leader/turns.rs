@@ -4,9 +4,9 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use netdb_core::placement::PartitionId;
+use netdb_core::placement::{Keyspace, PartitionId};
 use netdb_replication::{Reply, RequestError, WritePolicy};
-use netdb_store::{Authorship, Partition, StoreError};
+use netdb_store::{Authorship, InjectedFault, Partition, StoreError};
 
 use super::ahead::NoDraft;
 use super::{Leadership, RunningTurn};
@@ -21,9 +21,21 @@ impl Leadership {
     }
 
     /// The data for the draft of `turn`; `None` if that turn is not running.
-    pub(crate) fn describe_turn(&mut self, turn: u64, is_alone: bool) -> Option<TurnStart> {
+    pub(crate) fn describe_turn(
+        &mut self,
+        turn: u64,
+        keyspace: &Keyspace,
+        is_alone: bool,
+    ) -> Option<TurnStart> {
         let queued = &self.running(turn)?.queued;
+        let named = queued
+            .proposal
+            .request
+            .keys()
+            .iter()
+            .map(|key| keyspace.partition_of(key));
         Some(TurnStart {
+            expected: named.chain(queued.missed.iter().copied()).collect(),
             anchor: queued.proposal.request.key().cloned(),
             attempts: queued.attempts,
             is_alone,
@@ -71,6 +83,9 @@ impl Leadership {
         else {
             return false;
         };
+        if !context.breaks(InjectedFault::KeepInconsistentTurns) {
+            draft.repeat_if_inconsistent();
+        }
         let ended = draft.judge(answer).and_then(|answer| {
             if context.is_alone() {
                 let _authorship = Authorship::of(proposals.author(number));
@@ -97,9 +112,8 @@ impl Leadership {
                 }
             }
             Ok(None) if queued.attempts < 2 * ATTEMPTS_MAX => {
-                let mut missed = draft.take_missed();
-                queued.attempts += u32::from(missed.is_empty());
-                queued.missed.append(&mut missed);
+                queued.attempts += u32::from(draft.is_attempt());
+                queued.missed.append(&mut draft.take_missed());
                 self.queue.push_front(queued);
             }
             Ok(None) => {

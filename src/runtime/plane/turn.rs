@@ -108,15 +108,20 @@ impl DataPlane {
     /// Runs a request on the turn's draft. None for a request to the system partition, which is
     /// never part of a draft.
     pub(crate) fn submit_to_draft(&self, turn: &Turn, request: &Request) -> Option<Reply> {
-        if request.key().is_none_or(|key| is_system_key(key))
-            && request.partition(&self.node.keyspace()) == SYSTEM
-        {
+        let id = request.partition(&self.node.keyspace());
+        if id == SYSTEM && request.key().is_none_or(|key| is_system_key(key)) {
             return None;
         }
         let submit = |draft: &mut Draft| {
-            self.node
-                .decisions()
-                .submit_draft(self.clock.now(), draft, request.clone())
+            let has_draft = draft.has(id);
+            let mut submit =
+                || (self.node.decisions()).submit_draft(self.clock.now(), draft, request.clone());
+            // A draft must not be taken in the middle of a bundle.
+            if has_draft {
+                submit()
+            } else {
+                self.commits.hold_off(submit)
+            }
         };
         let reply = self.near_disk(|| turn.with_draft(submit));
         Some(reply.unwrap_or(Reply::Failed(RequestError::Interrupted)))

@@ -243,6 +243,11 @@ impl Overlay {
         self.layer.lock().changed_below.contains(row)
     }
 
+    /// The rows that have changed below.
+    pub(crate) fn changed_below(&self) -> Vec<Bytes> {
+        self.layer.lock().changed_below.iter().cloned().collect()
+    }
+
     /// Whether a row for which `is_meant` is true has changed below.
     pub(crate) fn has_any_changed_below(&self, is_meant: impl Fn(&Bytes) -> bool) -> bool {
         self.layer.lock().changed_below.iter().any(is_meant)

@@ -184,6 +184,8 @@ pub struct World {
     pub waits: Vec<Wait>,
     /// The replies to the requests of a story about regions.
     pub replies: Vec<Option<Reply>>,
+    /// The turn of an empty program, whose calls a story makes itself.
+    pub story_turn: Option<u64>,
     pub stream: StreamClients,
     /// The dots of conditional writes under a term.
     pub decided: Dots,
@@ -251,6 +253,7 @@ impl World {
             skips_leases: false,
             waits: Vec::new(),
             replies: Vec::new(),
+            story_turn: None,
             stream: StreamClients::default(),
             decided: Dots::new(),
             published: Vec::new(),
@@ -790,6 +793,7 @@ impl World {
                 | Effect::Expired { .. }
                 | Effect::TakeIn
                 | Effect::Queued => {}
+                Effect::Run { turn, program } if program.is_empty() => self.story_turn = Some(turn),
                 Effect::Run { turn, program } => {
                     if !self.begin_ledger_script(index, turn, &program) {
                         self.begin_script(index, turn, &program);

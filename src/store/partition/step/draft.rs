@@ -102,6 +102,15 @@ impl Partition {
         (self.drafted.as_ref()).is_some_and(|of| of.snapshot.has_any_changed_below(is_meant))
     }
 
+    /// The keys of which the original has had a plain write since this draft was made.
+    pub fn missed_keys(&self) -> Vec<Bytes> {
+        let rows = self
+            .drafted
+            .iter()
+            .flat_map(|of| of.snapshot.changed_below());
+        rows.map(|row| shared_key_of(&row)).collect()
+    }
+
     /// Whether a draft of this partition exists.
     pub fn has_draft(&self) -> bool {
         self.committer.has_draft()

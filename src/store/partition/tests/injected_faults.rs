@@ -16,7 +16,7 @@ use crate::partition::DeltaAnswer;
 
 impl InjectedFault {
     /// Each fault with its counterexample on the protocol page and the rule that it breaks.
-    const CATALOGUE: [(Self, &'static str, &'static str); 90] = [
+    const CATALOGUE: [(Self, &'static str, &'static str); 91] = [
         (Self::ReuseActorAfterCrash, "N01", "R1"),
         (Self::ReuseActorAfterDiskLoss, "N01w", "R1"),
         (Self::PushClaimsItsContext, "N02", "R2"),
@@ -107,6 +107,7 @@ impl InjectedFault {
         (Self::RefereeByArrival, "N98", "R70"),
         (Self::ForgetAppliedDecisions, "N99", "R57"),
         (Self::CountLosers, "N100", "R57"),
+        (Self::KeepInconsistentTurns, "N101", "R71"),
     ];
 
     /// The faults of partitions that the simulator's keys can show, in the order of the catalogue.

@@ -82,6 +82,7 @@ fn story(mutation: InjectedFault) -> (&'static str, Story) {
         | InjectedFault::RefereeByArrival
         | InjectedFault::ForgetAppliedDecisions
         | InjectedFault::CountLosers
+        | InjectedFault::KeepInconsistentTurns
         | InjectedFault::IgnoreNewStreams
         | InjectedFault::CountStalledTime
         | InjectedFault::ForgiveAtOnce
