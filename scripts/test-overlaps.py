@@ -9,7 +9,7 @@ in docs/reference/concurrent-writes.md are printed and counted, but do not fail 
 Next, each command runs in a slow script, and each plain write reaches some node while that script runs.
 
 Then clients on all nodes add and remove the same elements for a while, and their counts must add up.
-Last, one node writes all elements of a key again and again, and no node may show a part of a write.
+Last, one node writes all elements of a key, or deletes several keys, again and again, and no node may show a part of a write.
 Needs NETDB_BIN.
 """
 
@@ -140,7 +140,9 @@ def is_known(pair, end, right, is_sharded):
     # A push through a node without a copy is a decision.
     has_other_write = bool(names - PUSHES) or pair[0].startswith("EVAL") or is_sharded
     is_of_reply = bool(names & PUSHES) and has_other_write or names == {"EXPIRE", "RENAME"}
-    return "DEL K L" in pair or is_of_reply and has_right_data
+    # The second key is missing at first, so no deletion of it reaches the primary.
+    misses_new_key = "DEL K L" in pair and bool(names & {"COPY", "MSET", "MSETNX", "RENAME"})
+    return misses_new_key or is_of_reply and has_right_data
 
 
 def beside_script(clients, others, before, pair):
@@ -209,6 +211,15 @@ def check_parts(clients, rounds):
                 writer.read()
                 reads += 20 * len(lengths)
                 parts += sum(shown not in (0, size) for some in lengths for shown in some)
+    for writer in clients:
+        keys = [f"{{{tag}}}{name}" for tag in [next(TAGS)] for name in range(20)]
+        for _ in range(100 * rounds):
+            writer("MSET", *(word for key in keys for word in (key, 1)))
+            writer.send("DEL", *keys)
+            counts = [reader.all([("EXISTS", *keys)] * 20) for reader in clients if reader is not writer]
+            writer.read()
+            reads += 20 * len(counts)
+            parts += sum(shown not in (0, len(keys)) for some in counts for shown in some)
     print(f"{parts} of {reads} reads showed a part of a command")
     return parts
 
