@@ -86,8 +86,8 @@ pub mod request {
     pub use netdb_replication::{
         CollectionRead, CollectionResult, CollectionWrite, Consistency, ConsistencyLevel,
         Durability, ELEMENTS_MAX, KEYS_BYTES_MAX, KeyRead, KeySummary, NamespaceRequest,
-        OrderedResult, OrderedWrite, PASSED_AT_ONCE, PutMode, Reply, Request, RequestError,
-        RowLimits, ScoreCondition, Side, Stretch, check_element_row, check_value,
+        OrderedResult, OrderedWrite, PAGE_MAX, PASSED_AT_ONCE, PutMode, Reply, Request,
+        RequestError, RowLimits, ScoreCondition, Side, Stretch, check_element_row, check_value,
     };
 
     pub use netdb_replication::{FieldFate, FieldLife, FieldResult, FieldWrite};

@@ -14,7 +14,8 @@ pub(super) mod scan_and_random;
 use bytes::Bytes;
 use netdb_core::object::{CollectionKind, IN_ORDER_MAX, Score};
 use netdb_node::request::{
-    CollectionRead, CollectionResult, CollectionWrite, ELEMENTS_MAX, KEYS_BYTES_MAX, Reply, Request,
+    CollectionRead, CollectionResult, CollectionWrite, ELEMENTS_MAX, KEYS_BYTES_MAX, PAGE_MAX,
+    Reply, Request,
 };
 use netdb_resp::{Protocol, Value, parse_i64};
 use netdb_server::data_types::DataType;
@@ -25,7 +26,7 @@ use crate::refusal::bail;
 use crate::report::{array, array_of};
 use crate::rows::CommandResult;
 
-/// Elements per page when all are read: a node returns them in less than a millisecond.
+/// Elements per page of a long read: a node returns them in less than a millisecond.
 pub(crate) const PAGE_ELEMENTS: usize = 256;
 
 /// Elements per request if a command names more than [`ELEMENTS_MAX`]. Up to that number the
@@ -251,7 +252,7 @@ pub(crate) fn whole(
 /// All elements of a key.
 pub(crate) async fn all(worker: &Worker, collection: Collection) -> Result<Elements, Failure> {
     let mut found = Elements::new();
-    let mut pages = Pages::of(worker, collection);
+    let mut pages = Pages::of_all(worker, collection);
     while let Some(page) = pages.next().await? {
         worker.memory().take_all(&page)?;
         found.extend(page);
@@ -289,14 +290,31 @@ pub(crate) struct Pages<'a> {
     collection: Collection,
     /// The hash at which the next page begins, if there is one.
     from: Option<u64>,
+    /// The number of elements in the first page.
+    first_count: usize,
 }
 
 impl<'a> Pages<'a> {
     pub(crate) fn of(worker: &'a Worker, collection: Collection) -> Self {
+        let first_count = if collection.kind.is_ordered() {
+            PAGE_ELEMENTS
+        } else {
+            IN_ORDER_MAX
+        };
         Self {
             worker,
             collection,
             from: Some(0),
+            first_count,
+        }
+    }
+
+    /// The pages for a command that reads every element. Most collections fit into the first page, and are
+    /// then read at one moment.
+    pub(crate) fn of_all(worker: &'a Worker, collection: Collection) -> Self {
+        Self {
+            first_count: PAGE_MAX,
+            ..Self::of(worker, collection)
         }
     }
 
@@ -310,8 +328,8 @@ impl<'a> Pages<'a> {
             tokio::task::yield_now().await;
         }
         let (worker, collection) = (self.worker, &self.collection);
-        let count = if from == 0 && !collection.kind.is_ordered() {
-            IN_ORDER_MAX
+        let count = if from == 0 {
+            self.first_count
         } else {
             PAGE_ELEMENTS
         };

@@ -535,3 +535,59 @@ fn elements_are_read_at_the_strength_that_was_asked_for() {
         }
     });
 }
+
+/// One client sends `writes` of each round again and again. Meanwhile every reply to `read`, through any node,
+/// must be right.
+#[track_caller]
+fn check_reads_beside(
+    nodes: &[Node],
+    writes: impl Fn(usize) -> Vec<String> + Sync,
+    read: &str,
+    is_right: impl Fn(&Value) -> bool,
+) {
+    let words = |command: &String| Vec::from_iter(command.split(' ').map(str::to_owned));
+    let mut writer = nodes[1].connect();
+    let mut write = |round| {
+        writer
+            .call_all(&Vec::from_iter(writes(round).iter().map(words)))
+            .unwrap()
+    };
+    write(0);
+    let (mut readers, read) = (
+        Vec::from_iter(nodes.iter().map(Node::connect)),
+        Vec::from_iter(read.split(' ')),
+    );
+    thread::scope(|scope| {
+        let writing = scope.spawn(move || (1..300).for_each(|round| drop(write(round))));
+        while !writing.is_finished() {
+            for reader in &mut readers {
+                assert!(
+                    is_right(&reader.call(&read).unwrap()),
+                    "{read:?} shows a part of a write"
+                );
+            }
+        }
+    });
+}
+
+#[test]
+fn no_read_shows_a_part_of_a_command() {
+    let cluster = settled_cluster(3, 3);
+    let nodes = &cluster.nodes[..];
+    let deletion = |_| {
+        vec![
+            "MSET a 1 b 1 c 1 d 1 e 1 f 1".into(),
+            "DEL a b c d e f".into(),
+        ]
+    };
+    let is_whole = |count: &Value| matches!(count, Value::Integer(0 | 6));
+    check_reads_beside(nodes, deletion, "EXISTS f e d c b a", is_whole);
+
+    let pairs = (0..2_000).flat_map(|field| [field.to_string(), "0".into()]);
+    call_with(&nodes[0], &["HSET", "hash"], pairs);
+    let update = |round| vec![format!("HSET hash 1 {round} 2 {round} 3 {round} 4 {round}")];
+    check_reads_beside(nodes, update, "HGETALL hash", |reply| {
+        let all = fields(reply.clone()).unwrap();
+        ["2", "3", "4"].iter().all(|field| all[*field] == all["1"])
+    });
+}
