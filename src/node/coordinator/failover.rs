@@ -80,8 +80,8 @@ impl Coordinator {
     }
 }
 
-/// Whether a copy has the write that got this reply. With a gap before that write, an earlier write of the
-/// same client may have to run again, and this one after it.
+/// Whether a copy has the write that got this reply, and all earlier writes of its actor. If the copy lacks
+/// an earlier write, that write may be repeated, and the later write must then be repeated after it.
 pub(super) fn has_run(copy: Option<&Partition>, reply: &Reply) -> bool {
     (copy.zip(reply.dot())).is_some_and(|(copy, dot)| copy.clock().base(dot.actor) >= dot.n)
 }
