@@ -306,10 +306,15 @@ fn resharding_then_calm() {
 }
 
 /// In the first seed, the roster changes while a forwarded write is held. In the second, two new nodes
-/// are cut off from their seeds, and their clients' contexts name an actor that they do not know.
+/// are cut off from their seeds, and their clients' contexts name an actor that they do not know. In the
+/// last two, a context names the actor of a node and of a group on the other side of a split.
 #[test]
 fn changes_of_members_leave_no_write_held_and_close_no_living_actor() {
-    hold("resharding", &Profile::resharding(None), [184, 274]);
+    hold(
+        "resharding",
+        &Profile::resharding(None),
+        [184, 274, 838, 874],
+    );
 }
 
 #[test]

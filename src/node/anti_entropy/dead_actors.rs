@@ -37,7 +37,9 @@ impl AntiEntropy {
                     Ok(promises) => has_promises |= promises,
                     Err(error) => call.storage_failed(*id, &error),
                 }
-                let actors = partition.actors_to_close();
+                // An actor that only a context names may be alive on the other side of a split.
+                let mut actors = partition.actors_to_close();
+                actors.retain(|actor| partition.clock().top(*actor) > 0);
                 gaps.extend((!actors.is_empty()).then_some((*id, actors)));
             }
         }
