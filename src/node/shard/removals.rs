@@ -23,6 +23,10 @@ use super::task::{Outcome, Task};
 /// allows 30,000 rows a second, as on a slow and busy machine.
 const TIMEOUT_BYTES_PER_ROW: u64 = 256;
 
+/// Most range deletions that wait in one partition. Each is a large key that is deleted while this copy
+/// removes another. The oldest one then makes room: it comes by anti-entropy, and its writer times out.
+const EARLY_MAX: usize = 256;
+
 /// A peer's range deletion.
 #[derive(Debug)]
 pub(crate) struct ReceivedRange {
@@ -38,8 +42,9 @@ pub(crate) struct ReceivedRange {
 pub(crate) struct RangeRemovals {
     /// Confirmations to send when the rows of a deleted range are gone.
     removing: BTreeMap<PartitionId, Vec<(Confirmation, Durability)>>,
-    /// Range deletions that arrived before the writes they depend on: the last one per partition.
-    early: BTreeMap<PartitionId, ReceivedRange>,
+    /// Range deletions that arrived before the writes they depend on, or during the removal of another
+    /// range, in the order of their arrival.
+    early: BTreeMap<PartitionId, Vec<ReceivedRange>>,
     /// The peer that has sent a range in answer to a pull, which goes on when the rows are gone.
     pulled: BTreeMap<PartitionId, NodeId>,
 }
@@ -57,9 +62,14 @@ impl RangeRemovals {
     /// Whether a decision would find elements that a range has deleted. Their order has them until
     /// their rows are removed, and the client that deleted them may have its reply by now.
     pub(crate) fn shows_deleted(&self, view: &View, copy: &Partition, request: &Request) -> bool {
-        let early = self.early.get(&copy.id()).filter(|early| {
-            view.reachable.contains(&early.from) && !copy.clock().contains(early.deletion.dot)
-        });
+        let early = self
+            .early
+            .get(&copy.id())
+            .into_iter()
+            .flatten()
+            .filter(|early| {
+                view.reachable.contains(&early.from) && !copy.clock().contains(early.deletion.dot)
+            });
         let early = early.map(|early| &early.deletion.range);
         let mut ranges = copy
             .removed_range()
@@ -172,7 +182,10 @@ impl RangeRemovals {
                 return is_new;
             }
             Ok(RangeApplied::TooEarly) => {
-                self.early.insert(id, range);
+                let early = self.early.entry(id).or_default();
+                early.retain(|other| other.deletion.dot != range.deletion.dot);
+                early.drain(..early.len().saturating_sub(EARLY_MAX - 1));
+                early.push(range);
             }
             Ok(RangeApplied::Refused(refusal)) => call.refused(from, id, refusal),
             Err(error) => call.storage_failed(id, &error),
@@ -180,16 +193,18 @@ impl RangeRemovals {
         false
     }
 
-    /// Retries a range deletion that came too early. Returns whether there are rows to remove.
+    /// Retries the range deletions that came too early. Returns whether there are rows to remove.
     pub(crate) fn try_early(
         &mut self,
         call: &mut Call<'_>,
         quorums: &mut Quorums,
         copy: &mut Partition,
     ) -> bool {
-        self.early
-            .remove(&copy.id())
-            .is_some_and(|early| self.range_deleted(call, quorums, copy, early))
+        let mut removes = false;
+        for range in self.early.remove(&copy.id()).unwrap_or_default() {
+            removes |= self.range_deleted(call, quorums, copy, range);
+        }
+        removes
     }
 
     /// The rows of a range are gone or hidden here: sends the confirmations that waited for it.

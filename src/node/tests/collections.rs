@@ -1036,6 +1036,32 @@ fn a_long_list_is_deleted_as_a_range() {
     pair.verify();
 }
 
+/// The replica is still removing the first range when the others come. It once kept only the last of them.
+#[test]
+fn a_slow_replica_confirms_every_range() {
+    let mut pair = Pair::new();
+    let (keys, kind) = (["a", "b", "c"].map(bytes), CollectionKind::List);
+    for key in keys.iter().cycle().take(3 * keys.len()).cloned() {
+        let (elements, only) = (
+            vec![(Bytes::new(), bytes("item")); ELEMENTS_MAX],
+            PutMode::All,
+        );
+        let alter = CollectionWrite::Put { elements, only };
+        pair.ask(0, Request::Alter { key, kind, alter });
+    }
+    pair.deliver();
+    for key in keys {
+        assert_eq!(
+            pair.submit(0, Request::Clear { key }, Consistency::default()),
+            None
+        );
+        (0..20).for_each(|_| pair.tick(1));
+    }
+    (0..50).for_each(|_| pair.wait(10));
+    assert_eq!(pair.replies, vec![(0, Reply::Cleared(true)); 3]);
+    pair.verify();
+}
+
 #[test]
 fn a_field_keeps_its_place() {
     let mut pair = Pair::new();
