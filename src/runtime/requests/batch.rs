@@ -97,6 +97,17 @@ impl<'a> Requests<'a> {
         begun
     }
 
+    /// On a slow disk, reads the rows of requests into memory. Call this before they run as a bundle, which
+    /// holds up the commits of decisions.
+    pub fn read_ahead(self, requests: impl Iterator<Item = Request>) {
+        if self.path.store.reads_slowly() {
+            let missing = |request| self.path.node.copies().missing_for(&request);
+            self.path
+                .plane
+                .read_ahead(&Vec::from_iter(requests.flat_map(missing)));
+        }
+    }
+
     /// The time of arrival for a request that comes now.
     pub fn now(self) -> Instant {
         self.path.plane.clock().now().mono

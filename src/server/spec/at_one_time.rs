@@ -228,6 +228,11 @@ impl Worker {
         arrived: Instant,
         join: fn(Vec<Reply>) -> Value,
     ) -> Outcome {
+        let stored = requests.iter().cloned().map(|mut request| {
+            request.enter(self.namespace());
+            request
+        });
+        self.node.requests().read_ahead(stored);
         let mut rest = requests.into_iter();
         let parts = self.node.requests().bundle(written, arrived, |batch| {
             let mut parts = Vec::with_capacity(rest.len());
