@@ -64,6 +64,7 @@ pub use collections::parts::{ElementsOfParts, PartsOfElements, kind_of_part};
 pub use collections::streams::is_stream_element;
 pub use coordinator::Coordinator;
 pub use coordinator::batch::ShardBatch;
+pub use coordinator::read_snapshot::{ReadSnapshot, SnapshotTerms};
 pub use coordinator::wait::Holder;
 pub use copies::Copies;
 pub use copies::bundle_parts::BundleParts;
@@ -86,8 +87,8 @@ pub mod request {
     pub use netdb_replication::{
         CollectionRead, CollectionResult, CollectionWrite, Consistency, ConsistencyLevel,
         Durability, ELEMENTS_MAX, KEYS_BYTES_MAX, KeyRead, KeySummary, NamespaceRequest,
-        OrderedResult, OrderedWrite, PAGE_MAX, PASSED_AT_ONCE, PutMode, Reply, Request,
-        RequestError, RowLimits, ScoreCondition, Side, Stretch, check_element_row, check_value,
+        OrderedResult, OrderedWrite, PASSED_AT_ONCE, PutMode, Reply, Request, RequestError,
+        RowLimits, ScoreCondition, Side, Stretch, check_element_row, check_value,
     };
 
     pub use netdb_replication::{FieldFate, FieldLife, FieldResult, FieldWrite};

@@ -14,10 +14,6 @@ use crate::stream::{StreamRead, StreamWrite};
 /// with a key in one step. A full step blocks the key's shard for about a millisecond.
 pub const ELEMENTS_MAX: usize = 512;
 
-/// Most elements in one page of a read. A command that needs only one page sees one state of its key, so
-/// this is above the size of most collections. Such a page blocks its shard for some milliseconds.
-pub const PAGE_MAX: usize = 10_000;
-
 /// Elements deleted per step if a key has too many for one step. Each step blocks the key's shard
 /// for about half a millisecond.
 pub const CLEARED_MAX: usize = 64;

@@ -17,9 +17,10 @@ use crate::lifecycle::Lifecycle;
 use crate::messages::Messages;
 use crate::operator::Operator;
 use crate::plane::DataPlane;
-use crate::plane::commits::{CommandLock, WholeCommits};
+use crate::plane::commits::CommandLock;
 use crate::plane::turn::Turn;
 use crate::profile::NodeProfile;
+use crate::requests::moment::ReadMoment;
 use crate::requests::{RequestPath, Requests, Scope};
 use crate::settings::LiveSettings;
 use crate::surveys::{SurveyReturn, Surveys};
@@ -118,11 +119,6 @@ impl Handle {
         &self.parts.prefetch
     }
 
-    /// Tracks when the writes of scripts and transactions become visible on this node.
-    pub fn commits(&self) -> &WholeCommits {
-        self.parts.plane.commits()
-    }
-
     /// The links to the other members.
     pub fn links(&self) -> &Links {
         &self.parts.links
@@ -195,6 +191,15 @@ impl Handle {
             parts: self.parts.clone(),
             scope: self.scope.paused(&at_ms),
         });
+    }
+
+    /// A handle whose reads belong to `moment`.
+    #[must_use]
+    pub fn at(&self, moment: &Arc<ReadMoment>) -> Self {
+        Self {
+            parts: self.parts.clone(),
+            scope: self.scope.at(moment),
+        }
     }
 
     /// Publishes a message in the whole cluster, without waiting. Returns how many subscribers of

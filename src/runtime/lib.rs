@@ -129,7 +129,7 @@ pub use operator::group::{DecisionsView, GroupReport, MemberShare};
 pub use operator::merge::MergeView;
 pub use operator::regions::{RegionView, RegionsView};
 pub use operator::replica_count::ReplicasView;
-pub use plane::commits::{CommandLock, WholeCommits};
+pub use plane::commits::CommandLock;
 pub use plane::turn::Turn;
 pub use profile::NodeProfile;
 pub use report::Report;
@@ -137,6 +137,7 @@ pub use requests::batch::RequestBatch;
 pub use requests::bundles::BundleCopies;
 pub use requests::delivery::ItemDelivery;
 pub use requests::long_commands::UnderWay;
+pub use requests::moment::{ReadMoment, SNAPSHOT_LOST, SnapshotReader};
 pub use requests::replicas::{Goal, ProgressError, Reached};
 #[cfg(feature = "testing")]
 pub use requests::stand_in::StandIn;

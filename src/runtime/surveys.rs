@@ -69,7 +69,17 @@ pub struct SurveyReturn {
 
 impl Survey {
     /// Waits for the members that show signs of life, but no longer than a write would.
-    pub async fn result(mut self) -> SurveyResult {
+    pub async fn result(self) -> SurveyResult {
+        self.wait(SILENCE_MAX).await
+    }
+
+    /// Like [`result`](Self::result), but gives a member up at its first missed heartbeat. For a question
+    /// that another member can answer too.
+    pub async fn prompt_result(self) -> SurveyResult {
+        self.wait(SUSPECT_SILENCE_MAX).await
+    }
+
+    async fn wait(mut self, silence_max: Duration) -> SurveyResult {
         let (surveys, id) = (&self.surveys, self.id);
         let late = loop {
             let open = surveys
@@ -80,7 +90,7 @@ impl Survey {
                 .map(|open| open.awaited.clone());
             let mut awaited = open.unwrap_or_default();
             awaited.retain(|member| {
-                let may_answer = surveys.may_answer(*member);
+                let may_answer = surveys.may_answer(*member, silence_max);
                 if !may_answer {
                     // Stop awaiting this member, so that the last answer of the others wakes this
                     // task.
@@ -242,7 +252,7 @@ impl Surveys {
             let question = question.clone();
             if !self.send(member, SurveyMessage::Question { id, question }) {
                 self.settle(id, member, None);
-                unsent += usize::from(self.may_answer(member));
+                unsent += usize::from(self.may_answer(member, SILENCE_MAX));
             }
         }
         Some(Survey {
@@ -281,7 +291,7 @@ impl Surveys {
     }
 
     /// Whether an answer of this member can still be expected.
-    fn may_answer(&self, member: NodeId) -> bool {
+    fn may_answer(&self, member: NodeId, silence_max: Duration) -> bool {
         let Some(silence) = self.heard.lock().get(&member).map(Instant::elapsed) else {
             return false;
         };
@@ -291,6 +301,6 @@ impl Surveys {
             known.is_some_and(|known| known.state == State::Alive)
         };
         self.links.is_up(member)
-            && (silence < SUSPECT_SILENCE_MAX || silence < SILENCE_MAX && is_trusted())
+            && (silence < SUSPECT_SILENCE_MAX || silence < silence_max && is_trusted())
     }
 }

@@ -63,6 +63,7 @@ pub mod state;
 pub mod survey;
 
 pub mod pubsub;
+mod reading;
 pub mod transaction;
 
 use std::io;

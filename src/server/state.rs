@@ -28,6 +28,7 @@ use super::transaction::exec_lock::ExecLock;
 use crate::pubsub::subscribers::SubscriptionKind::{Channel, Pattern};
 use crate::sentinel::SentinelInterests;
 use crate::settings::size;
+use crate::survey::snapshots::OpenSnapshots;
 
 pub use super::client_record::{ClientList, ClientProfile, ClientRecord};
 pub use super::settings::ServerSettings;
@@ -110,6 +111,8 @@ pub struct ServerState {
     pub tracking: Arc<Tracking>,
     /// The clients that have sent `MONITOR`.
     pub watchers: Watchers,
+    /// The snapshots that the commands of other members read.
+    pub snapshots: Arc<OpenSnapshots>,
     /// The moves for which clients are blocked.
     pub blocked_moves: Arc<BlockedMoves>,
     /// The keyspace events that are published.
@@ -184,6 +187,7 @@ impl ServerState {
             monitor: Arc::new(Measurements::new(table)),
             sentinel: SentinelInterests::default(),
             watchers: Watchers::default(),
+            snapshots: Arc::default(),
             blocked_moves: Arc::default(),
             event_setting: SharedSetting::default(),
             data_limits: SharedSetting::default(),

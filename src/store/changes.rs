@@ -1,7 +1,8 @@
 //! Notifies listeners of the keys that change on this node, whatever the source of the write.
 
 use std::cell::Cell;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 
 use bytes::Bytes;
 use netdb_core::object::{Row, key_of};
@@ -64,6 +65,12 @@ pub struct Changes {
     is_weighed: AtomicBool,
     weight: AtomicU64,
     history: KeyHistory,
+    /// The last epoch that a reader has begun.
+    epoch: AtomicU64,
+    /// The epoch of each partition's last commit. Beyond 1,024 partitions, several share an entry.
+    commit_epochs: [[AtomicU64; 32]; 32],
+    /// The bytes of old rows that the read snapshots of all partitions keep.
+    snapshot_bytes: Arc<AtomicUsize>,
 }
 
 impl Changes {
@@ -152,6 +159,34 @@ impl Changes {
             }
         }
         written
+    }
+
+    /// Marks the present moment for [`has_changed_since`](Self::has_changed_since).
+    pub fn begin_epoch(&self) -> u64 {
+        self.epoch.fetch_add(1, Ordering::SeqCst) + 1
+    }
+
+    /// Whether a partition may have had a commit since `epoch` began.
+    pub fn has_changed_since(&self, id: PartitionId, epoch: u64) -> bool {
+        self.commit_epoch(id).load(Ordering::SeqCst) >= epoch
+    }
+
+    /// Notes a commit, while its partition is locked. Only the first commit of an epoch writes to shared
+    /// memory.
+    pub(super) fn note_commit(&self, id: PartitionId) {
+        let epoch = self.epoch.load(Ordering::SeqCst);
+        if !self.has_changed_since(id, epoch) {
+            self.commit_epoch(id).fetch_max(epoch, Ordering::SeqCst);
+        }
+    }
+
+    fn commit_epoch(&self, id: PartitionId) -> &AtomicU64 {
+        let all = self.commit_epochs.as_flattened();
+        &all[usize::from(id.0) % all.len()]
+    }
+
+    pub(super) fn snapshot_bytes(&self) -> &Arc<AtomicUsize> {
+        &self.snapshot_bytes
     }
 
     /// Reports that any key may have changed or left this node, without naming the keys.

@@ -196,4 +196,6 @@ pub enum InjectedFault {
     CountLosers,
     /// N101: a script counts although it has seen a plain write and missed an earlier one (R71).
     KeepInconsistentTurns,
+    /// N102: a commit preserves no old rows for the commands that are reading (R72).
+    ReadPastSnapshots,
 }

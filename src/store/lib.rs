@@ -47,9 +47,9 @@ pub use pages::{StringPages, bytes_of, whole_object, whole_version};
 pub use partition::replicas;
 pub use partition::{
     Applied, ApplyError, DeltaAnswer, EXPIRE_KEYS_MAX, ExpirySweep, FullChunk, FullSource,
-    KnownRow, LOG_ROW_BYTES, Options, OrderedView, Page, PageSize, Partition, PartitionStats,
-    Place, PushArrival, RangeApplied, Restore, RestoreEnd, Restored, TakenIn, VisibleKey,
-    WeightCensus, Write, place_of,
+    KnownRow, LOG_ROW_BYTES, Options, OrderedView, Page, PageSize, Partition, PartitionSnapshot,
+    PartitionStats, Place, PushArrival, RangeApplied, Restore, RestoreEnd, Restored, TakenIn,
+    VisibleKey, WeightCensus, Write, place_of,
 };
 pub use verify::verify;
 pub use weights::{ElementMix, Weights};

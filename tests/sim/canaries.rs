@@ -622,3 +622,41 @@ fn a_script_must_not_see_a_write_and_miss_an_earlier_one() {
         Ok(())
     });
 }
+
+/// A command reads two keys. Between its reads, a client of another node sets one after the other.
+#[test]
+fn the_reads_of_a_command_must_see_one_moment() {
+    const ONE_MOMENT: &str = "a_command_reads_one_moment";
+    let profiles = with(InjectedFault::ReadPastSnapshots, quiet());
+    notices(ONE_MOMENT, profiles, |world| {
+        let [_, reader, writer] = world.cast();
+        let keys = ["first", "other"].map(Bytes::from);
+        let set_both = |world: &mut World, node, value| {
+            keys.iter().try_for_each(|key| {
+                let set = Command::Set(value).request(key.clone());
+                world.with_data(node, |data, now, effects| {
+                    data.submit(now, set, Consistency::default(), || IGNORED, effects);
+                });
+                world.pass(200)
+            })
+        };
+        set_both(world, reader, 1)?;
+        let (now, data) = (world.now_at(reader), world.data(reader));
+        let ids = keys.each_ref().map(|key| data.keyspace().partition_of(key));
+        let terms = data
+            .coordinator()
+            .snapshot_terms(&ids, Consistency::default());
+        let after_lease = now.mono + Duration::from_secs(1);
+        assert!(
+            data.coordinator()
+                .read_snapshot(&terms, after_lease)
+                .is_none()
+        );
+        let mut snapshot = data.coordinator().read_snapshot(&terms, now.mono).unwrap();
+        let early = snapshot.read(now, Command::Get.request(keys[0].clone()));
+        assert!(matches!(early, Some(Reply::Value(Some(_)))), "{early:?}");
+        set_both(world, writer, 2)?;
+        let late = snapshot.read(now, Command::Get.request(keys[1].clone()));
+        world.demand(ONE_MOMENT, early == late)
+    });
+}

@@ -2,8 +2,8 @@
 //!
 //! A request names a bounded number of elements, and its reply has a bounded length. A command with
 //! more elements becomes several requests. Each is atomic by itself; they are submitted in order,
-//! and other clients may be served in between. Large collections are read page by page, so such a
-//! read is no snapshot.
+//! and other clients may be served in between. Large collections are read page by page, and the
+//! server lets all pages of a command see one snapshot.
 
 pub(super) mod arguments;
 pub(super) mod field_expiry;
@@ -14,8 +14,7 @@ pub(super) mod scan_and_random;
 use bytes::Bytes;
 use netdb_core::object::{CollectionKind, IN_ORDER_MAX, Score};
 use netdb_node::request::{
-    CollectionRead, CollectionResult, CollectionWrite, ELEMENTS_MAX, KEYS_BYTES_MAX, PAGE_MAX,
-    Reply, Request,
+    CollectionRead, CollectionResult, CollectionWrite, ELEMENTS_MAX, KEYS_BYTES_MAX, Reply, Request,
 };
 use netdb_resp::{Protocol, Value, parse_i64};
 use netdb_server::data_types::DataType;
@@ -26,7 +25,7 @@ use crate::refusal::bail;
 use crate::report::{array, array_of};
 use crate::rows::CommandResult;
 
-/// Elements per page of a long read: a node returns them in less than a millisecond.
+/// Elements per page when all are read: a node returns them in less than a millisecond.
 pub(crate) const PAGE_ELEMENTS: usize = 256;
 
 /// Elements per request if a command names more than [`ELEMENTS_MAX`]. Up to that number the
@@ -217,6 +216,12 @@ pub(crate) fn is_there(member: Option<Bytes>) -> Value {
     Value::number(member.is_some())
 }
 
+/// Whether a read names so many elements, or such long ones, that it may take several requests.
+pub(crate) fn names_many(args: &Args) -> bool {
+    let names = args.from(2);
+    names.len() > ASKED_FIELDS_MAX || names.iter().map(Bytes::len).sum::<usize>() > KEYS_BYTES_MAX
+}
+
 /// Returns `shape` of the value of each of several elements.
 pub(crate) fn several(
     context: &BatchContext<'_, '_>,
@@ -252,7 +257,7 @@ pub(crate) fn whole(
 /// All elements of a key.
 pub(crate) async fn all(worker: &Worker, collection: Collection) -> Result<Elements, Failure> {
     let mut found = Elements::new();
-    let mut pages = Pages::of_all(worker, collection);
+    let mut pages = Pages::of(worker, collection);
     while let Some(page) = pages.next().await? {
         worker.memory().take_all(&page)?;
         found.extend(page);
@@ -282,39 +287,20 @@ where
     }
 }
 
-/// The elements of a key, page by page. An element that is there all the time is returned exactly
-/// once; one that comes or goes meanwhile may be missing. The pages of a list begin at indexes, so
-/// this holds for a list only while it changes at its right end alone.
+/// The elements of a key, page by page. The pages of a list begin at indexes, and all others at hashes.
 pub(crate) struct Pages<'a> {
     worker: &'a Worker,
     collection: Collection,
     /// The hash at which the next page begins, if there is one.
     from: Option<u64>,
-    /// The number of elements in the first page.
-    first_count: usize,
 }
 
 impl<'a> Pages<'a> {
     pub(crate) fn of(worker: &'a Worker, collection: Collection) -> Self {
-        let first_count = if collection.kind.is_ordered() {
-            PAGE_ELEMENTS
-        } else {
-            IN_ORDER_MAX
-        };
         Self {
             worker,
             collection,
             from: Some(0),
-            first_count,
-        }
-    }
-
-    /// The pages for a command that reads every element. Most collections fit into the first page, and are
-    /// then read at one moment.
-    pub(crate) fn of_all(worker: &'a Worker, collection: Collection) -> Self {
-        Self {
-            first_count: PAGE_MAX,
-            ..Self::of(worker, collection)
         }
     }
 
@@ -328,8 +314,8 @@ impl<'a> Pages<'a> {
             tokio::task::yield_now().await;
         }
         let (worker, collection) = (self.worker, &self.collection);
-        let count = if from == 0 {
-            self.first_count
+        let count = if from == 0 && !collection.kind.is_ordered() {
+            IN_ORDER_MAX
         } else {
             PAGE_ELEMENTS
         };

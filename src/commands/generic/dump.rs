@@ -106,7 +106,7 @@ async fn dump_elements(
     } else {
         Dump::of(Some(kind))
     };
-    let (mut pages, empty) = (Pages::of_all(worker, collection.clone()), dump.len());
+    let (mut pages, empty) = (Pages::of(worker, collection.clone()), dump.len());
     while let Some(page) = pages.next().await? {
         if is_timed {
             for (field, value, ends) in collection.timed(worker, page).await? {

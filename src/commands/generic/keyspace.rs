@@ -37,14 +37,18 @@ const DEL: Spec = OF_KEYS.access(&[DELETE]).run_in_batch(|context, args| {
     let delete = |key| Request::Delete { key, context: None };
     context.write_at_one_time(keys.map(delete), |replies| count_yes(&replies))
 });
-const EXISTS: Spec = OF_KEYS.access(&[INSPECT]).run_in_batch(|context, args| {
-    context.at_one_time(args.take_from(1), KeyRead::Exists, |replies| {
-        count_yes(&replies)
-    })
-});
+const EXISTS: Spec = OF_KEYS
+    .access(&[INSPECT])
+    .several_reads_if(|args| args.len() > 2)
+    .run_in_batch(|context, args| {
+        context.read_each(args.take_from(1), KeyRead::Exists, |replies| {
+            count_yes(&replies)
+        })
+    });
 
 pub(super) const COMMANDS: &[Spec] = &[
     BASE.command("dbsize", READ_FAST)
+        .several_reads_if(|_| true)
         .summary("Returns the number of keys in the database.")
         .run(dbsize),
     DEL.command("del", WRITE)
@@ -54,6 +58,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .and(flags!(NO_TOUCH))
         .summary("Determines whether one or more keys exist."),
     BASE.command("keys", READ)
+        .several_reads_if(|_| true)
         .and(flags!(DANGEROUS))
         .args(&[PATTERN])
         .summary("Returns all key names that match a pattern.")

@@ -28,6 +28,7 @@ const STORE: Arg = DESTINATION.token("STORE").optional();
 
 pub(super) const COMMANDS: &[Spec] = &[
     BASE.command("sort", ADD)
+        .several_reads_if(|_| true)
         .and(flags!(SORTS))
         .args(&[KEY, BY, LIMIT, GET, ORDER, ALPHA, STORE])
         .summary("Orders the elements of a key, and returns them or stores them as a list.")

@@ -11,8 +11,8 @@ use netdb_server::spec::{Arg, Args, BatchContext, Keys, Outcome, Pipelining, Spe
 
 use crate::elements::scan_and_random::{SCAN_FIELDS, random, scan};
 use crate::elements::{
-    Collection, Elements, altered, count, counted, divided_pairs, is_there, names, one, remove,
-    several, whole,
+    Collection, Elements, altered, count, counted, divided_pairs, is_there, names, names_many, one,
+    remove, several, whole,
 };
 use crate::report::map_of;
 use crate::rows::{
@@ -86,6 +86,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .access(&[INSPECT])
         .run_in_batch(|context, args| count(context, args, Hash)),
     BASE.command("hmget", READ_FAST)
+        .several_reads_if(names_many)
         .args(&[KEY, FIELD.multiple()])
         .summary("Returns the values of all given fields in a hash.")
         .run_in_batch(|context, args| several(context, args, Hash, value_or_null)),

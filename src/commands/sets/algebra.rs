@@ -1,8 +1,7 @@
 //! Union, intersection and difference of sets.
 //!
 //! Each set is read by itself and page by page, so sets of any size can be compared. For an
-//! intersection or difference one set is read, and the others are asked only for its members. Except
-//! in a turn, a concurrent write may be seen in one set and not in another.
+//! intersection or difference one set is read, and the others are asked only for its members.
 
 use std::collections::BTreeSet;
 

@@ -12,8 +12,8 @@ use rand::RngExt;
 use crate::elements::pops::{pop_count, pop_pipelining};
 use crate::elements::scan_and_random::{SCAN, random, scan};
 use crate::elements::{
-    Collection, Elements, altered, count, counted, divided_names, is_there, one, remove, several,
-    sort_integers, values_of, whole,
+    Collection, Elements, altered, count, counted, divided_names, is_there, names_many, one,
+    remove, several, sort_integers, values_of, whole,
 };
 use crate::report::set_of;
 use crate::rows::{
@@ -50,6 +50,7 @@ pub(super) const COMMANDS: &[Spec] = &[
             })
         }),
     BASE.command("smismember", READ_FAST)
+        .several_reads_if(names_many)
         .args(&[KEY, MEMBER.multiple()])
         .since("6.2.0")
         .summary("Determines whether multiple members belong to a set.")

@@ -15,7 +15,7 @@ use crate::elements::arguments::double;
 use crate::elements::ordered::in_parts;
 use crate::elements::scan_and_random::{SCAN, random, scan};
 use crate::elements::{
-    Collection, count, divided_if_long, one, remove, several, short_if_undivided,
+    Collection, count, divided_if_long, names_many, one, remove, several, short_if_undivided,
 };
 use crate::options::{GT, LT, NX_OR_XX};
 use crate::refusal::bail;
@@ -61,6 +61,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .pipelined(|_| Pipelining::Short)
         .run_in_batch(|context, args| increase(context, args, 2, ScoreCondition::default())),
     BASE.command("zmscore", READ_FAST)
+        .several_reads_if(names_many)
         .args(&[KEY, MEMBER.multiple()])
         .since("6.2.0")
         .summary("Returns the scores of several members of a sorted set.")

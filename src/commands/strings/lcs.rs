@@ -30,6 +30,7 @@ const QUICK_CELLS_MAX: usize = 64 * 1024;
 
 pub(super) const COMMANDS: &[Spec] = &[values::BASE
     .command("lcs", READ)
+    .several_reads_if(|_| true)
     .args(&[
         Arg::new("key1", "key"),
         Arg::new("key2", "key"),

@@ -32,6 +32,7 @@ const DATA: &[Arg] = &[PAIRED];
 
 pub(super) const COMMANDS: &[Spec] = &[
     BASE.command("mget", READ_FAST)
+        .several_reads_if(|args| args.len() > 2)
         .args(&[KEY.multiple()])
         .summary("Returns the string values of one or more keys.")
         .keys(Keys::ALL)
@@ -67,7 +68,7 @@ pub(super) const COMMANDS: &[Spec] = &[
 ];
 
 fn mget(context: &BatchContext<'_, '_>, args: &mut Args) -> Result<Outcome, Failure> {
-    context.at_one_time(args.take_from(1), KeyRead::Find, |replies| {
+    context.read_each(args.take_from(1), KeyRead::Find, |replies| {
         Value::Array(replies.into_iter().map(found).map(value_or_null).collect())
     })
 }

@@ -9,9 +9,7 @@ use rand::SeedableRng;
 use rand::rngs::SmallRng;
 use rand::seq::index;
 
-use netdb_replication::{
-    ELEMENTS_MAX, KEYS_BYTES_MAX, PAGE_MAX, PASSED_AT_ONCE, Reply, Side, Stretch,
-};
+use netdb_replication::{ELEMENTS_MAX, KEYS_BYTES_MAX, PASSED_AT_ONCE, Reply, Side, Stretch};
 
 /// The number of sort keys in the first fetch. A search often ends at one of the first items.
 const FETCHED_MIN: u64 = 16;
@@ -19,7 +17,7 @@ const FETCHED_MIN: u64 = 16;
 /// The most sort keys in each later fetch. Long keys are fetched in smaller numbers.
 const FETCHED_MAX: u64 = 128;
 
-/// The most elements that one request looks at, unless it reads a page. That blocks the shard for about a millisecond.
+/// The most elements that one request looks at. That blocks the shard for about a millisecond.
 const VISITED_MAX: u64 = 4 * ELEMENTS_MAX as u64;
 
 /// The most items that one request searches. That also blocks the shard for about a millisecond.
@@ -46,19 +44,9 @@ pub(super) fn visit(
     view: &OrderedView<'_>,
     from: Side,
     ranks: Range<u64>,
-    each: impl FnMut(Visited) -> bool,
-) -> Result<u64, StoreError> {
-    visit_at_most(VISITED_MAX, view, from, ranks, each)
-}
-
-fn visit_at_most(
-    count_max: u64,
-    view: &OrderedView<'_>,
-    from: Side,
-    ranks: Range<u64>,
     mut each: impl FnMut(Visited) -> bool,
 ) -> Result<u64, StoreError> {
-    let end = ranks.end.min(ranks.start.saturating_add(count_max));
+    let end = ranks.end.min(ranks.start.saturating_add(VISITED_MAX));
     let (mut next, mut bytes) = (ranks.start, 0);
     while next < end {
         let count = (next - ranks.start)
@@ -290,7 +278,7 @@ pub(super) fn range(
     let start = ranks.start.saturating_add(skip);
     let end = ranks.end.min(start.saturating_add(count));
     let mut elements = Vec::new();
-    let reached = visit_at_most(PAGE_MAX as u64, view, from, start..end, |one| {
+    let reached = visit(view, from, start..end, |one| {
         elements.push((one.name, one.value));
         true
     })?;
@@ -303,7 +291,7 @@ pub(super) fn range(
 /// About `count` items of a list from the index `from` on.
 pub(super) fn page(view: &OrderedView<'_>, from: u64, count: usize) -> Result<Reply, StoreError> {
     let (length, mut elements) = (view.count()?, Vec::new());
-    let reached = visit_at_most(PAGE_MAX as u64, view, Side::First, from..length, |one| {
+    let reached = visit(view, Side::First, from..length, |one| {
         elements.push((one.name, one.value));
         elements.len() < count
     })?;

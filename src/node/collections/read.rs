@@ -22,9 +22,12 @@ use super::ranks;
 use super::streams::StreamView;
 use netdb_replication::CollectionRead::{Stream, StreamCopy, StreamDelivery};
 use netdb_replication::{
-    CollectionRead, ELEMENTS_MAX, FieldLife, KEYS_BYTES_MAX, KeySummary, PAGE_MAX, Reply,
-    RequestError, Side, check_elements,
+    CollectionRead, ELEMENTS_MAX, FieldLife, KEYS_BYTES_MAX, KeySummary, Reply, RequestError, Side,
+    check_elements,
 };
+
+/// Most elements in one page, whatever the client asks for.
+const PAGE_MAX: usize = 10_000;
 
 /// Most bytes of values in one reply to [`CollectionRead::Values`]: together they must fit in a
 /// message, as a single value does.

@@ -10,6 +10,7 @@ mod answers;
 pub(crate) mod batch;
 mod failover;
 mod leasing;
+pub(crate) mod read_snapshot;
 mod required;
 pub(crate) mod wait;
 

@@ -13,8 +13,8 @@ use netdb_core::object::{
 };
 use netdb_core::placement::{Keyspace, PartitionId};
 use netdb_replication::{
-    CLEARED_MAX, Change, CollectionRead, CollectionWrite, NamespaceRequest, OrderedWrite, PAGE_MAX,
-    PeerMessage, Request, Side, Stretch,
+    CLEARED_MAX, Change, CollectionRead, CollectionWrite, ELEMENTS_MAX, NamespaceRequest,
+    OrderedWrite, PeerMessage, Request, Side, Stretch,
 };
 use netdb_store::engine::{Index, LONG_NAMES_BYTES_MAX, Reader};
 use netdb_store::{Partition, StringPages, rows_in_order};
@@ -151,7 +151,7 @@ fn read_of_key(request: &Request, partition: PartitionId, key: &Bytes) -> Vec<Ah
         let names = RowNames::ByName {
             after: Some(before_hash(&collection, from)),
             prefix: collection,
-            count: count.min(PAGE_MAX),
+            count: count.min(ELEMENTS_MAX),
         };
         Ahead::rows(partition, names)
     };
@@ -198,7 +198,7 @@ fn read_of_key(request: &Request, partition: PartitionId, key: &Bytes) -> Vec<Ah
             collection: kind.collection(key),
             from,
             skip,
-            count: count.min(PAGE_MAX as u64) as usize,
+            count: count.min(ELEMENTS_MAX as u64) as usize,
         };
         reads.push(Ahead::rows(partition, names));
     }

@@ -69,6 +69,11 @@ impl RequiredWrites {
         (is_bound && (to.is_none() || to != required.holder)).then_some(&required.dots)
     }
 
+    /// The writes that every read of a partition must find.
+    pub(crate) fn of_reads(&self, id: PartitionId) -> DotSet {
+        (self.0.get(&id).map(|required| required.dots.clone())).unwrap_or_default()
+    }
+
     /// The writes that a request must find, if the copy here lacks some of them.
     pub(crate) fn lacked_by(&mut self, copy: &Partition, request: &Request) -> Option<&DotSet> {
         if copy.clock().covers(&self.0.get(&copy.id())?.dots) {

@@ -16,6 +16,7 @@ mod order;
 mod pages;
 mod placement;
 mod primary;
+mod read_snapshots;
 pub(super) mod support;
 mod transfer;
 mod turns;

@@ -135,7 +135,7 @@ impl CommandLock {
 /// Counts the commits of scripts and transactions, and holds them off during a read that must not
 /// see a part of one.
 #[derive(Debug, Default)]
-pub struct WholeCommits {
+pub(crate) struct WholeCommits {
     /// The lock that the commands of clients hold for reading, from the server that started last.
     commands: RwLock<Option<Arc<CommandLock>>>,
     /// Incremented before and after each commit, so it is odd during a commit.
@@ -146,17 +146,12 @@ pub struct WholeCommits {
 
 impl WholeCommits {
     /// Marks the present moment for [`has_committed_since`](Self::has_committed_since).
-    pub fn mark(&self) -> u64 {
+    pub(crate) fn mark(&self) -> u64 {
         self.mark.load(SeqCst)
     }
 
-    /// Notes that another node answers a read, so that its commits may come between the reads here.
-    pub(super) fn note_forwarded_read(&self) {
-        self.mark.fetch_add(2, SeqCst);
-    }
-
     /// Whether reads since `mark` was taken may have seen a script or transaction take effect.
-    pub fn has_committed_since(&self, mark: u64) -> bool {
+    pub(crate) fn has_committed_since(&self, mark: u64) -> bool {
         !mark.is_multiple_of(2) || self.mark() != mark
     }
 

@@ -238,9 +238,6 @@ impl DataPlane {
         if let PeerMessage::Lease(message) = &message {
             self.lease_datagrams.send_copy(to, message);
         }
-        if matches!(&message, PeerMessage::Forward(it) if !it.request.is_write()) {
-            self.commits.note_forwarded_read();
-        }
         if matches!(message, PeerMessage::Bundle(_)) && weight(&message) > LONG_BYTES {
             // The long values of other writers in its rows could make the bundle exceed a frame.
             return (message.parts().iter()).for_each(|part| self.send(to, part.clone()));

@@ -21,8 +21,7 @@ use netdb_core::object::CollectionKind;
 use netdb_core::placement::PartitionId;
 use netdb_node::replication::{Call, PeerMessage, PutMode, bundled};
 use netdb_node::request::{
-    CollectionWrite, Consistency, KeyRead, OrderedWrite, Reply, Request, RequestError,
-    ScoreCondition,
+    CollectionWrite, Consistency, OrderedWrite, Reply, Request, RequestError, ScoreCondition,
 };
 use netdb_node::{Effect, ShardBatch};
 use netdb_store::Authorship;
@@ -67,8 +66,8 @@ pub struct RequestBatch<'a> {
 }
 
 impl<'a> Requests<'a> {
-    /// Lets `submit` begin the requests of one command, which every node then makes at one moment. They
-    /// are reads unless some partitions are `written`. None of them is held if its copy was current when
+    /// Lets `submit` begin the writes of one command to the `written` partitions, which every node then
+    /// makes at one moment. None of the writes is held if its copy was current when
     /// the command had [`arrived`](RequestBatch::arrival). The caller must hold no shard lock.
     pub fn bundle<T>(
         self,
@@ -86,13 +85,7 @@ impl<'a> Requests<'a> {
                 begun
             })
         };
-        let begun = plane.near_disk(|| {
-            if written.is_empty() {
-                plane.commits().hold_off(run)
-            } else {
-                plane.commits().count(0, run)
-            }
-        });
+        let begun = plane.near_disk(|| plane.commits().count(0, run));
         (batch.bundle, batch.effects) = (None, bundled(mem::take(&mut batch.effects)));
         begun
     }
@@ -111,25 +104,6 @@ impl<'a> Requests<'a> {
     /// The time of arrival for a request that comes now.
     pub fn now(self) -> Instant {
         self.path.plane.clock().now().mono
-    }
-
-    /// What this node's copies have of stored keys at one moment; none if a read has to wait or needs
-    /// another node. The caller must hold no shard lock.
-    pub fn read_at_once(
-        self,
-        keys: &[Bytes],
-        read: KeyRead,
-        level: Consistency,
-        arrived: Instant,
-    ) -> Option<Vec<Reply>> {
-        self.bundle(&[], arrived, |batch| {
-            let here = |key: &Bytes| match batch.submit(None, level, read.of(key.clone())) {
-                Submitted::Ready(Reply::Failed(_)) => None,
-                Submitted::Ready(reply) => Some(reply),
-                Submitted::Waiting(_) | Submitted::Deferred(_) => None,
-            };
-            keys.iter().map(here).collect()
-        })
     }
 
     /// Begins a request batch, which keeps a shard lock between requests.
@@ -188,6 +162,16 @@ impl<'a> RequestBatch<'a> {
         if self.is_over {
             return Submitted::Ready(Reply::Failed(RequestError::ShuttingDown));
         }
+        let moment = self.requests.scope.moment.as_ref();
+        let moment = moment.filter(|_| !request.is_write() && !request.needs_primary());
+        let partition = request.partition(&path.node.keyspace());
+        if let Some(moment) = moment
+            && let Some(reader) = moment.reader(partition)
+        {
+            self.release();
+            session.inspect(|session| session.touch([partition], &path.node.keyspace()));
+            return moment.read(self.requests, reader, request);
+        }
         if needs_quorum(&request, consistency) {
             return self
                 .requests
@@ -198,7 +182,9 @@ impl<'a> RequestBatch<'a> {
             path.plane
                 .read_ahead(&path.node.copies().missing_for(&request));
         }
-        self.begin(session, consistency, request)
+        let submitted = self.begin(session, consistency, partition, request);
+        moment.inspect(|moment| moment.note_live(self.requests, partition, &submitted));
+        submitted
     }
 
     /// Like [`submit`](Self::submit), but a put of elements may be joined with the following puts.
@@ -326,12 +312,12 @@ impl<'a> RequestBatch<'a> {
         &mut self,
         session: Option<&Arc<CausalSession>>,
         consistency: Consistency,
+        partition: PartitionId,
         request: Request,
     ) -> Submitted {
         let path = self.requests.path;
         let mut receiver = None;
         let keyspace = path.node.keyspace();
-        let partition = request.partition(&keyspace);
         if let Some(session) = session
             && let Some(refusal) = path.waiters.refusal(session, &request, partition)
         {

@@ -1,18 +1,19 @@
-//! Reads several keys in this node's copies at one moment, when these show no bundle in part.
+//! Takes a snapshot of the copies that one command reads, when these show no bundle in part.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
-use bytes::Bytes;
 use netdb_core::clock::{Clock, DotSet, NodeId};
-use netdb_core::machine;
+use netdb_core::machine::{self, Now};
 use netdb_core::placement::PartitionId;
-use netdb_node::Holder;
 use netdb_node::replication::Call;
-use netdb_node::request::{Consistency, KeyRead, Reply};
+use netdb_node::request::{Consistency, ConsistencyLevel, Reply, Request, RequestError};
+use netdb_node::{Holder, ReadSnapshot, SnapshotTerms};
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use super::Requests;
+use super::moment::{SNAPSHOT_LOST, SnapshotReader};
+use super::{Requests, Submitted};
+use crate::system::background::aside;
 
 /// How long an owner has to tell its clocks, and then the copies to reach them. A command may meet
 /// both waits when an owner freezes, and must still take less than a second.
@@ -25,8 +26,6 @@ const PUSH_WAIT: Duration = Duration::from_millis(20);
 pub struct BundleCopies<'a> {
     requests: Requests<'a>,
     partitions: Vec<PartitionId>,
-    /// The number of the last fetch when this value was made.
-    last_fetch: u64,
 }
 
 impl<'a> BundleCopies<'a> {
@@ -35,43 +34,95 @@ impl<'a> BundleCopies<'a> {
         Self {
             requests,
             partitions,
-            last_fetch: requests.path.node.copies().bundle_parts().last_fetch(),
         }
     }
 
-    /// The copies of the partitions of these stored keys.
-    pub fn of_keys(requests: Requests<'a>, keys: &[Bytes]) -> Self {
-        let keyspace = requests.keyspace();
-        let ids = BTreeSet::from_iter(keys.iter().map(|key| keyspace.partition_of(key)));
-        Self::of(requests, Vec::from_iter(ids))
+    /// What a snapshot of these copies must have for a client of this node.
+    pub fn terms(&self, consistency: Consistency) -> SnapshotTerms {
+        (self.requests.path.node.coordinator()).snapshot_terms(&self.partitions, consistency)
     }
 
-    /// Tries once to read keys of these copies at one moment, for a command that has `arrived` then.
-    pub async fn read(
+    /// Tries once to take a snapshot of these copies, with all writes that are acknowledged by now. Without
+    /// a lease, a copy may also have some later writes and lack others; `needs_lease` rules that out.
+    ///
+    /// # Errors
+    /// A single read has failed, so another attempt is of no use.
+    pub async fn snapshot(
         &self,
-        keys: &[Bytes],
-        read: KeyRead,
-        arrived: machine::Instant,
-    ) -> Option<Vec<Reply>> {
-        let copies = self.requests.path.node.copies();
-        (self.partitions.iter().all(|id| copies.serves(*id)) && self.are_current(arrived))
-            .then_some(())?;
-        self.complete().await;
-        let completed = Self::of(self.requests, self.partitions.clone());
-        (self
-            .requests
-            .read_at_once(keys, read, Consistency::default(), arrived))
-        .filter(|_| completed.are_whole())
+        terms: &SnapshotTerms,
+        needs_lease: bool,
+    ) -> Result<Option<ReadSnapshot>, RequestError> {
+        let (requests, level) = (self.requests, terms.consistency);
+        if level.read == ConsistencyLevel::One
+            && let Some(snapshot) = self.snapshot_now(terms, None)
+        {
+            return Ok(Some(snapshot));
+        }
+        let copies = requests.path.node.copies();
+        if !self.partitions.iter().all(|id| copies.serves(*id)) {
+            return Ok(None);
+        }
+        let arrived = requests.now();
+        // An ordinary read returns when its copy is current, or has turned out to be far behind.
+        let probe = |&partition| {
+            let progress = Request::Progress {
+                partition,
+                on_disk: false,
+            };
+            match level.read {
+                ConsistencyLevel::One => requests.submit_at(level, progress),
+                _ => requests.read_with_quorum(None, level, progress),
+            }
+        };
+        for probe in Vec::from_iter(self.partitions.iter().map(probe)) {
+            if let Reply::Failed(error) = probe.wait().await {
+                return Err(error);
+            }
+        }
+        if self.are_current(arrived) {
+            self.complete().await;
+        }
+        Ok(self.snapshot_now(terms, (!needs_lease).then_some(arrived)))
     }
 
-    /// The reachable owners of this region, or else of any. None if the partitions may have different
-    /// primaries, because their keys then have no common moment.
-    pub fn other_owners(&self) -> Option<Vec<NodeId>> {
+    /// A snapshot, if the copies are current for a command that has `arrived` then, or else now.
+    fn snapshot_now(
+        &self,
+        terms: &SnapshotTerms,
+        arrived: Option<machine::Instant>,
+    ) -> Option<ReadSnapshot> {
+        let (path, plane) = (self.requests.path, &self.requests.path.plane);
+        let parts = path.node.copies().bundle_parts();
+        let last_fetch = parts.last_fetch();
+        self.are_whole().then_some(())?;
+        let take = || {
+            path.node
+                .coordinator()
+                .read_snapshot(terms, arrived.unwrap_or(self.requests.now()))
+        };
+        let snapshot = plane.near_disk(|| plane.commits().hold_off(take));
+        snapshot.filter(|_| parts.last_fetch() == last_fetch)
+    }
+
+    /// The reader of a snapshot, for which keys expire by `wall_ms`.
+    pub fn reader(&self, snapshot: ReadSnapshot, wall_ms: u64) -> SnapshotReader {
+        let (path, snapshot) = (self.requests.path.clone(), Mutex::new(snapshot));
+        let now = Now {
+            wall_ms,
+            ..path.plane.clock().now()
+        };
+        Box::new(move |request| {
+            let read = || path.plane.near_disk(|| snapshot.lock().read(now, request));
+            Submitted::Ready(aside(path.store.reads_slowly(), read).unwrap_or(SNAPSHOT_LOST))
+        })
+    }
+
+    /// The reachable owners of the first partition in this region, or else in any.
+    pub fn other_owners(&self) -> Vec<NodeId> {
         let view = self.requests.path.node.view();
-        (view.is_unsharded || self.partitions.len() == 1).then_some(())?;
-        let all = view.group(*self.partitions.first()?);
+        let all = view.group(self.partitions.first().copied().unwrap_or_default());
         let near = Some(all.near()).filter(|near| !near.reachable_owners.is_empty());
-        Some(near.unwrap_or(all).reachable_owners.clone())
+        near.unwrap_or(all).reachable_owners.clone()
     }
 
     /// Whether requests that have `arrived` then would run on the copies at once. If not, the other
@@ -89,11 +140,10 @@ impl<'a> BundleCopies<'a> {
         self.requests.path.node.coordinator().can_catch_up()
     }
 
-    /// Whether the copies have each bundle of this region whole or not at all, and nothing was fetched
-    /// since this value was made.
+    /// Whether the copies have each bundle of this region whole or not at all.
     pub fn are_whole(&self) -> bool {
         let parts = self.requests.path.node.copies().bundle_parts();
-        parts.lacking_among(&self.partitions).is_empty() && parts.last_fetch() == self.last_fetch
+        parts.lacking_among(&self.partitions).is_empty()
     }
 
     /// Tries once to get the missing parts of bundles. An owner that does not answer is left out.

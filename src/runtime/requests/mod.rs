@@ -9,6 +9,7 @@ pub(crate) mod bundles;
 pub(crate) mod delivery;
 mod keys;
 pub(crate) mod long_commands;
+pub(crate) mod moment;
 mod quorum_read;
 pub(crate) mod replicas;
 pub(crate) mod system;
@@ -42,6 +43,7 @@ use crate::settings::LiveSettings;
 use crate::system::tasks::Tasks;
 use batch::RequestBatch;
 use delivery::WaitingReports;
+use moment::ReadMoment;
 use transit::TransitLoad;
 use wait_queue::Crowds;
 
@@ -112,6 +114,8 @@ impl RequestPath {
 pub(crate) struct Scope {
     /// The script or transaction to whose draft the requests go.
     turn: Option<Arc<Turn>>,
+    /// The state that all reads of the caller must see.
+    moment: Option<Arc<ReadMoment>>,
     /// The fixed time by which keys expire for this caller, for as long as the `Arc` lives.
     paused_at_ms: Weak<u64>,
     #[cfg(feature = "testing")]
@@ -123,6 +127,13 @@ impl Scope {
         Self {
             turn: Some(Arc::new(turn)),
             ..Self::default()
+        }
+    }
+
+    pub(crate) fn at(&self, moment: &Arc<ReadMoment>) -> Self {
+        Self {
+            moment: Some(moment.clone()),
+            ..self.clone()
         }
     }
 
@@ -148,7 +159,11 @@ impl Scope {
     /// The time in milliseconds since the Unix epoch, if it stands still.
     fn standing_ms(&self) -> Option<u64> {
         let paused_at_ms = || self.paused_at_ms.upgrade().map(|at_ms| *at_ms);
-        self.turn().map(Turn::wall_ms).or_else(paused_at_ms)
+        let of_moment = self.moment.as_deref().map(ReadMoment::wall_ms);
+        self.turn()
+            .map(Turn::wall_ms)
+            .or(of_moment)
+            .or_else(paused_at_ms)
     }
 }
 

@@ -15,7 +15,8 @@ use crate::answer::Answer;
 use crate::driver::Driver;
 use crate::failure::{Code, Failure};
 use crate::outcome::Wait;
-use crate::spec::{Args, Blocking, Body, Context, Outcome, Spec};
+use crate::reading::read_at_one_moment;
+use crate::spec::{Args, Blocking, Context, Outcome, Spec};
 
 /// Runs a command once: on the primary if its requests must take effect together.
 pub(crate) fn attempt(
@@ -26,6 +27,10 @@ pub(crate) fn attempt(
     let is_program = row.is_program_in(context, args);
     if (is_program || row.pipelining.is_some()) && !context.session.transaction.is_running() {
         context.session.pipelined = PipelinedCall::of(context, row, args, is_program);
+    }
+    if !is_program && row.has_several_reads(args) && !context.node.is_in_turn() {
+        context.tell_misses(row, args);
+        return read_at_one_moment(context, row, args);
     }
     if !is_program || context.node.is_in_turn() {
         return here(context, row, args);
@@ -68,11 +73,7 @@ fn here(
     args: &mut Args,
 ) -> Result<Outcome, Failure> {
     context.tell_misses(row, args);
-    match row.body {
-        Some(Body::InBatch(run)) => run(&context.in_batch(), args),
-        Some(Body::Unlocked(run)) => run(context, args),
-        None => Err(Failure::arity(row.name)),
-    }
+    row.run_body(context, args)
 }
 
 /// Blocks the client until one of its keys has an element.

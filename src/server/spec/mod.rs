@@ -89,6 +89,9 @@ pub struct Spec {
     pub subcommands: &'static [Spec],
     /// Whether a call writes and takes several requests, which must take effect together.
     pub atomic: Option<fn(&Args) -> bool>,
+    /// Whether a call that is not `atomic` only reads, in several requests that must see one state.
+    /// Without this, that holds for every command that reads named keys outside the shard lock.
+    pub several_reads: Option<fn(&Args) -> bool>,
     /// What a call waits for. The body makes one attempt, whose reply is null if
     /// there is nothing to take. The reply after the timeout is the null array.
     pub blocks: Option<Blocks>,
@@ -140,6 +143,7 @@ impl Spec {
         body: None,
         subcommands: &[],
         atomic: None,
+        several_reads: None,
         blocks: None,
         pipelining: None,
         lane: None,
@@ -169,6 +173,30 @@ impl Spec {
     pub(super) fn takes_memory(&self) -> bool {
         let runs_script = self.group == "scripting" && self.atomic.is_some();
         self.is(CommandFlags::READONLY | CommandFlags::DENYOOM) || runs_script
+    }
+
+    /// Runs the code of the command.
+    pub(super) fn run_body(
+        &self,
+        context: &mut Context<'_>,
+        args: &mut Args,
+    ) -> Result<Outcome, Failure> {
+        match self.body {
+            Some(Body::InBatch(run)) => run(&BatchContext(context), args),
+            Some(Body::Unlocked(run)) => run(context, args),
+            None => Err(Failure::arity(self.name)),
+        }
+    }
+
+    /// See [`several_reads`](Self::several_reads).
+    pub(super) fn has_several_reads(&self, args: &Args) -> bool {
+        if let Some(has_several) = self.several_reads {
+            return has_several(args);
+        }
+        matches!(self.body, Some(Body::Unlocked(_)))
+            && self.is(CommandFlags::READONLY)
+            && !self.is(CommandFlags::BLOCKING)
+            && self.keys != Keys::NONE
     }
 
     /// The row of the subcommand of that name, in any case.
@@ -210,11 +238,6 @@ impl<'a> Context<'a> {
             table: shared.table,
             batch: OpenBatch(RefCell::new(node.requests().batch())),
         }
-    }
-
-    /// The context for a command that runs under the shard lock, which the batch keeps.
-    pub(super) fn in_batch(&self) -> BatchContext<'_, 'a> {
-        BatchContext(self)
     }
 
     /// Releases the shard lock, and sends what earlier requests have left to send.

@@ -118,6 +118,12 @@ impl Spec {
         self
     }
 
+    /// For commands with calls that make [several reads](Self::several_reads).
+    pub const fn several_reads_if(mut self, has_several: fn(&Args) -> bool) -> Self {
+        self.several_reads = Some(has_several);
+        self
+    }
+
     /// For commands with calls that the primary decides.
     pub const fn pipelined(mut self, pipelining: fn(&Args) -> Pipelining) -> Self {
         self.pipelining = Some(pipelining);

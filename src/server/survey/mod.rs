@@ -7,6 +7,7 @@
 mod lags;
 pub mod question;
 pub(crate) mod respondent;
+pub(crate) mod snapshots;
 
 use bytes::Bytes;
 use netdb_resp::Value;

@@ -6,10 +6,11 @@ use bytes::Bytes;
 use netdb_core::clock::NodeId;
 use netdb_core::codec;
 use netdb_core::object::{Namespace, VALUE_BYTES_MAX};
-use netdb_node::request::KeyRead;
+use netdb_node::request::Reply;
 use netdb_runtime::{GroupReport, Handle, Survey, SurveyResult};
 use serde::{Deserialize, Serialize};
 
+use super::snapshots::SnapshotStep;
 use crate::access::AclLogEntry;
 use crate::client_filter::ClientFilter;
 use crate::failure::Failure;
@@ -65,8 +66,8 @@ pub enum MemberQuestion {
     Sentinel(Bytes, Option<IpAddr>),
     /// How the commands on the member have used a key of a client in this namespace.
     KeyUse(Namespace, Bytes),
-    /// Reads stored keys at one moment, if the member's copies are current.
-    Read(Vec<Bytes>, KeyRead),
+    /// A step of the read snapshot with this random number.
+    Snapshot(u64, SnapshotStep),
 }
 
 /// The answer of one server.
@@ -96,8 +97,8 @@ pub enum MemberAnswer {
     Refusals(Vec<AclLogEntry>),
     /// The uses of one key.
     KeyUse(KeyUse),
-    /// What was [found](KeyRead::found) of each key.
-    Values(Vec<Option<Bytes>>),
+    /// The reply from a read snapshot.
+    Reply(Reply),
 }
 
 impl MemberQuestion {
@@ -122,7 +123,6 @@ impl MemberQuestion {
                 | Self::Subscriptions
                 | Self::Load(_)
                 | Self::Refusals
-                | Self::Read(..)
         )
     }
 }

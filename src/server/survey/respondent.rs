@@ -4,10 +4,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use netdb_core::codec;
-use netdb_node::request::{KeyRead, Reply};
-use netdb_runtime::{BundleCopies, Handle, SurveyReturn, own_task};
+use netdb_runtime::{Handle, SurveyReturn, own_task};
 
-use super::question::{MemberAnswer, MemberQuestion, SURVEY_BYTES_MAX};
+use super::question::{MemberAnswer, MemberQuestion};
 use crate::access::adopt_change;
 use crate::client_record::listed_line;
 use crate::failure::Failure;
@@ -28,6 +27,9 @@ pub(crate) fn respond(
     let Ok(question) = codec::decode_message::<MemberQuestion>(question) else {
         return back.send(None);
     };
+    if let MemberQuestion::Snapshot(id, step) = question {
+        return shared.snapshots.respond(node, id, step, back);
+    }
     let is_about_users = question == MemberQuestion::Users;
     if !is_about_users && !question.has_long_answer() {
         let answer = answer(&node, shared, &question);
@@ -41,25 +43,11 @@ pub(crate) fn respond(
                 "ERR the user is changed, but the member {} cannot read the change: {error}",
                 node.profile().name
             ))
-        } else if let MemberQuestion::Read(keys, read) = &question {
-            read_keys(&node, keys, *read).await
         } else {
             answer(&node, &shared, &question)
         };
         back.send(answer.encode());
     }));
-}
-
-/// The values of stored keys at one moment, or `Done` if this node cannot read them so now.
-async fn read_keys(node: &Handle, keys: &[Bytes], read: KeyRead) -> MemberAnswer {
-    let copies = BundleCopies::of_keys(node.requests(), keys);
-    match copies.read(keys, read, node.requests().now()).await {
-        Some(replies) if replies.iter().map(Reply::bytes).sum::<usize>() > SURVEY_BYTES_MAX => {
-            MemberAnswer::Failed("ERR the values are too long for one answer".to_owned())
-        }
-        Some(replies) => MemberAnswer::Values(replies.into_iter().map(KeyRead::found).collect()),
-        None => MemberAnswer::Done,
-    }
 }
 
 /// The answer of this node.
@@ -113,7 +101,7 @@ pub(super) fn answer(
             MemberAnswer::Count(shared.clients.get(*client).is_some().into())
         }
         MemberQuestion::Groups => MemberAnswer::Groups(node.operator().decisions().reports()),
-        MemberQuestion::Users | MemberQuestion::Read(..) => MemberAnswer::Done,
+        MemberQuestion::Users | MemberQuestion::Snapshot(..) => MemberAnswer::Done,
         MemberQuestion::Refusals => MemberAnswer::Refusals(shared.access.log().entries()),
         MemberQuestion::ForgetRefusals => {
             shared.access.log().clear();

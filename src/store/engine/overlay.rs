@@ -6,6 +6,8 @@
 use std::collections::BTreeSet;
 use std::ops::{Bound, RangeInclusive};
 use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::Bytes;
 use netdb_core::object::{CollectionKind, Row};
@@ -25,6 +27,13 @@ use crate::{IndexChange, RowBudget, row_bytes};
 /// The most bytes of old rows that an overlay preserves: a few of the longest values. Beyond that
 /// the overlay is spoiled, and its user must begin again with a new one.
 const PRESERVED_BYTES_MAX: usize = 256 * 1024 * 1024;
+
+/// The most bytes of old rows that all read snapshots of a node preserve together: those of some seconds
+/// of heavy writes, and a quarter of the smallest container.
+const SNAPSHOT_BYTES_MAX: usize = 64 * 1024 * 1024;
+
+/// A read snapshot may always preserve this many bytes, so that long reads do not spoil short ones.
+const SNAPSHOT_BYTES_MIN: usize = 64 * 1024;
 
 const UNSUPPORTED: EngineError = EngineError::Damaged("an overlay has only rows and indexes");
 
@@ -50,10 +59,40 @@ struct Layer {
     /// The rows that plain writes have changed in the base engine since the overlay was made.
     changed_below: BTreeSet<Bytes>,
     preserved_bytes: usize,
+    /// For a read snapshot: the sum of `preserved_bytes` over all read snapshots of the node.
+    shared_bytes: Option<Arc<AtomicUsize>>,
     is_spoiled: bool,
 }
 
+impl Drop for Layer {
+    fn drop(&mut self) {
+        if let Some(shared) = &self.shared_bytes {
+            shared.fetch_sub(self.preserved_bytes, Relaxed);
+        }
+    }
+}
+
 impl Layer {
+    fn count_preserved(&mut self, bytes: usize) {
+        self.preserved_bytes += bytes;
+        if let Some(shared) = &self.shared_bytes {
+            shared.fetch_add(bytes, Relaxed);
+        }
+    }
+
+    /// Spoils a layer that has preserved too much. A read snapshot frees its rows at once, because its
+    /// reader may be waiting for memory.
+    fn spoil_if_full(&mut self) {
+        let is_full = |shared: &Arc<AtomicUsize>| shared.load(Relaxed) > SNAPSHOT_BYTES_MAX;
+        if self.preserved_bytes > SNAPSHOT_BYTES_MIN
+            && self.shared_bytes.as_ref().is_some_and(is_full)
+        {
+            *self = Self::default();
+            self.is_spoiled = true;
+        }
+        self.is_spoiled |= self.preserved_bytes > PRESERVED_BYTES_MAX;
+    }
+
     fn set_row(&mut self, name: &Bytes, row: Option<Row>) {
         let is_there = row.is_some();
         if self.rows.insert(name, row).map(|before| before.is_some()) != Some(is_there) {
@@ -92,13 +131,23 @@ impl Layer {
 }
 
 impl Overlay {
-    /// An empty overlay above `base`. Names are hashed with `seed`.
-    pub(crate) fn above(base: Arc<dyn Engine>, seed: u64) -> Self {
+    /// An empty overlay above `base`. Names are hashed with `seed`. The overlay of a read snapshot counts
+    /// its old rows in `shared_bytes`.
+    pub(crate) fn above(
+        base: Arc<dyn Engine>,
+        seed: u64,
+        shared_bytes: Option<Arc<AtomicUsize>>,
+    ) -> Self {
         let layer = Layer {
             rows: NameMap::new(seed),
             order: NameMap::new(seed),
             stats: NameMap::new(seed),
-            ..Layer::default()
+            names: Masks::default(),
+            indexes: Masks::default(),
+            changed_below: BTreeSet::new(),
+            preserved_bytes: 0,
+            shared_bytes,
+            is_spoiled: false,
         };
         Self {
             base,
@@ -183,7 +232,7 @@ impl Overlay {
         layer.is_spoiled |= batch.clear
             || batch.clear_clock
             || !matches!(batch.unfinished, None | Some(Unfinished::Range(_)));
-        layer.is_spoiled |= layer.preserved_bytes > PRESERVED_BYTES_MAX;
+        layer.spoil_if_full();
         if layer.is_spoiled {
             return;
         }
@@ -193,8 +242,7 @@ impl Overlay {
                 let before = row(name);
                 layer.is_spoiled |= before.is_none();
                 let before = before.flatten();
-                layer.preserved_bytes +=
-                    row_bytes(name, before.as_ref().unwrap_or(&Row::default()));
+                layer.count_preserved(row_bytes(name, before.as_ref().unwrap_or(&Row::default())));
                 layer.set_row(name, before);
             }
         }
@@ -203,7 +251,7 @@ impl Overlay {
         } in &batch.indexes
         {
             if *index != Index::Order {
-                layer.preserved_bytes += size_of::<IndexChange>() + key.len();
+                layer.count_preserved(size_of::<IndexChange>() + key.len());
                 layer.indexes.keep((*index, key.clone()), !is_set);
             } else if layer.order.get(key).is_none() {
                 let before = order(key);

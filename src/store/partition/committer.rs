@@ -1,4 +1,4 @@
-//! Prepares the commits of a partition, and notifies its draft and its change listeners.
+//! Prepares the commits of a partition, and notifies its draft, its read snapshots and its change listeners.
 
 use std::sync::{Arc, Weak};
 
@@ -12,9 +12,18 @@ pub(super) struct Committer {
     changes: Arc<Changes>,
     /// The snapshot below a draft of the partition, while there is one.
     snapshot: Weak<Overlay>,
+    /// The overlays of the read snapshots. A snapshot that has ended leaves a dead entry.
+    readers: Vec<Weak<Overlay>>,
     is_staging: bool,
     /// A commit has failed: see [`StoreError::Poisoned`].
     is_poisoned: bool,
+}
+
+/// The next incarnation of the partition preserves nothing for the readers of this one.
+impl Drop for Committer {
+    fn drop(&mut self) {
+        self.poison();
+    }
 }
 
 impl Committer {
@@ -30,9 +39,12 @@ impl Committer {
         self.is_staging = is_staging;
     }
 
-    /// Refuses all batches from now on.
+    /// Refuses all batches from now on, and spoils the read snapshots.
     pub(super) fn poison(&mut self) {
         self.is_poisoned = true;
+        for overlay in self.readers.drain(..).filter_map(|one| one.upgrade()) {
+            overlay.spoil();
+        }
     }
 
     pub(super) fn check(&self, id: PartitionId) -> Result<(), StoreError> {
@@ -57,6 +69,12 @@ impl Committer {
         self.snapshot = Arc::downgrade(snapshot);
     }
 
+    /// Preserves old records for one more read snapshot from now on.
+    pub(super) fn add_reader(&mut self, overlay: &Arc<Overlay>) {
+        self.readers.retain(|one| one.strong_count() > 0);
+        self.readers.push(Arc::downgrade(overlay));
+    }
+
     /// The snapshot below the current draft, if there is one.
     pub(super) fn snapshot(&self) -> Option<Arc<Overlay>> {
         self.snapshot.upgrade()
@@ -70,19 +88,24 @@ impl Committer {
         self.snapshot.as_ptr() == Arc::as_ptr(snapshot) && !snapshot.is_spoiled()
     }
 
-    /// Marks a batch that is about to be committed, lets a draft `preserve` what it changes, and tells
-    /// the listeners.
+    /// Marks a batch that is about to be committed, lets overlays `preserve` what it changes, and tells
+    /// the listeners. The last argument of `preserve` says whether to note the rows as changed.
     pub(super) fn announce(
-        &self,
+        &mut self,
         batch: &mut Batch,
         is_plain: bool,
-        preserve: impl FnOnce(&Arc<Overlay>, &Batch),
+        preserve: impl Fn(&Overlay, &Batch, bool),
     ) -> Result<(), StoreError> {
         self.check(batch.partition)?;
         batch.is_staged = self.is_staging;
         if let Some(snapshot) = self.snapshot.upgrade() {
-            preserve(&snapshot, batch);
+            preserve(&snapshot, batch, is_plain);
         }
+        self.readers.retain(|one| one.strong_count() > 0);
+        for overlay in self.readers.iter().filter_map(Weak::upgrade) {
+            preserve(&overlay, batch, false);
+        }
+        self.changes.note_commit(batch.partition);
         if is_plain {
             self.changes.note_written(batch.partition);
         }

@@ -89,6 +89,7 @@ pub use self::read::census::WeightCensus;
 pub use self::read::collection::{Page, PageSize, VisibleKey};
 pub use self::read::ordered::OrderedView;
 pub use self::read::overlap::PushArrival;
+pub use self::read::snapshot::PartitionSnapshot;
 pub use self::read::stats::PartitionStats;
 pub use self::sync::arrival::TakenIn;
 pub(crate) use self::sync::arrival::arriving;

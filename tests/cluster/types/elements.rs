@@ -583,11 +583,27 @@ fn no_read_shows_a_part_of_a_command() {
     let is_whole = |count: &Value| matches!(count, Value::Integer(0 | 6));
     check_reads_beside(nodes, deletion, "EXISTS f e d c b a", is_whole);
 
-    let pairs = (0..2_000).flat_map(|field| [field.to_string(), "0".into()]);
+    let pairs = (0..11_000).flat_map(|field| [field.to_string(), "0".into()]);
     call_with(&nodes[0], &["HSET", "hash"], pairs);
     let update = |round| vec![format!("HSET hash 1 {round} 2 {round} 3 {round} 4 {round}")];
     check_reads_beside(nodes, update, "HGETALL hash", |reply| {
         let all = fields(reply.clone()).unwrap();
         ["2", "3", "4"].iter().all(|field| all[*field] == all["1"])
     });
+}
+
+/// One of the nodes has no copy, and reads a snapshot on an owner.
+#[test]
+fn long_reads_see_one_moment_through_a_node_without_a_copy() {
+    let cluster = settled_cluster(3, 2);
+    let nodes = &cluster.nodes[..];
+    let pairs = (0..3_000).flat_map(|member| [member.to_string(), member.to_string()]);
+    call_with(&nodes[0], &["ZADD", "ranks"], pairs);
+    let swap =
+        |round: usize| vec![["ZADD ranks -1 a 1e9 b", "ZADD ranks 1e9 a -1 b"][round % 2].into()];
+    let is_whole = |reply: &Value| {
+        let members = items(reply.clone());
+        members.len() == 3_002 && members.first() != members.last()
+    };
+    check_reads_beside(nodes, swap, "ZRANGE ranks 0 -1", is_whole);
 }

@@ -16,7 +16,7 @@ use netdb_server::spec::{Arg, Args, BatchContext, Outcome, Spec};
 use super::fields::{self, DATA, FIELD, hash};
 use crate::elements::arguments::positive;
 use crate::elements::field_expiry::{FIELD_END_MS_MAX, divided_fields, lives_of};
-use crate::elements::{divided_names, values_of};
+use crate::elements::{divided_names, names_many, values_of};
 use crate::options::{
     AT_MS, AT_SECONDS, CONDITION, EXPIRY_OR_KEEPTTL, EXPIRY_OR_PERSIST, MS, SECONDS, Unit,
     invalid_time, meaning,
@@ -35,7 +35,7 @@ const FIELDS: Arg = Arg::block("fields", &[COUNT, FIELD.multiple()]).token("FIEL
 
 const RETIMING: Spec = BASE.access(&[UPDATE]);
 
-const ASKING: Spec = BASE.args(&[KEY, FIELDS]);
+const ASKING: Spec = BASE.args(&[KEY, FIELDS]).several_reads_if(names_many);
 
 pub(super) const COMMANDS: &[Spec] = &[
     RETIMING
@@ -93,6 +93,7 @@ pub(super) const COMMANDS: &[Spec] = &[
             Retiming::reading(Some(0)).run(context, args.take(1), fields)
         }),
     BASE.command("hgetex", WRITE_FAST)
+        .several_reads_if(|args| names_many(args) && only_reads(args))
         .args(&[KEY, EXPIRY_OR_PERSIST.optional(), FIELDS])
         .since("8.0.0")
         .summary("Returns the values of fields, and may set or remove their expiry.")
@@ -115,6 +116,14 @@ pub(super) const COMMANDS: &[Spec] = &[
 /// Whether a command may take several requests.
 fn is_long(args: &Args) -> bool {
     args.len() > ELEMENTS_MAX || args.all().iter().map(Bytes::len).sum::<usize>() > KEYS_BYTES_MAX
+}
+
+/// Whether an `HGETEX` has nothing but its fields.
+fn only_reads(args: &Args) -> bool {
+    args.is(2, "fields")
+        && args
+            .integer(3)
+            .is_ok_and(|count| count == args.from(4).len() as i64)
 }
 
 fn result_of(reply: Reply) -> FieldResult {

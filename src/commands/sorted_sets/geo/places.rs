@@ -10,7 +10,7 @@ use netdb_server::spec::{Arg, Args, BatchContext, Keys, Spec};
 
 use super::grid::GeoPoint;
 use crate::elements::arguments::double;
-use crate::elements::{several, values_of};
+use crate::elements::{names_many, several, values_of};
 use crate::options::{NX_OR_XX, OptionReader, meaning};
 use crate::refusal::bail;
 use crate::report::array;
@@ -40,10 +40,12 @@ pub(crate) const COMMANDS: &[Spec] = &[
         .summary("Returns the distance between two places.")
         .run_in_batch(geodist),
     BASE.command("geohash", READ)
+        .several_reads_if(names_many)
         .args(&[KEY, MEMBER.optional().multiple()])
         .summary("Returns the geohashes of places.")
         .run_in_batch(|context, args| each(context, args, geohash)),
     BASE.command("geopos", READ)
+        .several_reads_if(names_many)
         .args(&[KEY, MEMBER.optional().multiple()])
         .summary("Returns the longitudes and latitudes of places.")
         .run_in_batch(|context, args| match context.release().session.protocol {

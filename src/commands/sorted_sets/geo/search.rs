@@ -62,6 +62,7 @@ const IN_RADIUS: Spec = BASE.run(|context, args| search(context, GeoQuery::of_ra
 const IN_RADIUS_OR_STORE: Spec = IN_RADIUS
     .keys(Keys::FIRST_AND_STORED)
     .access(&[READ_VALUE, OVERWRITE])
+    .several_reads_if(|_| true)
     .atomic_if(|args: &Args| stored_at(args.all()).is_some());
 
 pub(crate) const COMMANDS: &[Spec] = &[

@@ -10,5 +10,6 @@ mod namespaces;
 pub(super) mod ordered;
 pub(super) mod overlap;
 mod row;
+pub(super) mod snapshot;
 pub(super) mod stats;
 mod unspread;

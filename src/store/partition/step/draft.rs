@@ -30,21 +30,9 @@ impl Partition {
     /// and only if the partition [allows it](Self::allows_draft).
     pub fn draft(&mut self, salt: u64) -> Result<Box<Self>, StoreError> {
         self.check_readable()?;
-        let snapshot = Arc::new(Overlay::above(self.engine.clone(), salt));
+        let snapshot = Arc::new(Overlay::above(self.engine.clone(), salt, None));
         self.committer.preserve_for(&snapshot);
-        let (clock, table) = (self.clock.clone(), self.table.draft(snapshot.clone()));
-        let mut draft = Box::new(Self::of_table(
-            self.id,
-            self.actor,
-            snapshot.clone(),
-            self.options,
-            clock,
-            table,
-        ));
-        draft.hlc = self.hlc.clone();
-        draft.earlier = self.earlier;
-        draft.removing = self.removing.as_ref().map(Removing::for_draft);
-
+        let mut draft = self.above(&snapshot);
         draft.drafted = Some(Drafted {
             salt,
             begun_after: self.clock.base(self.actor),
@@ -56,6 +44,23 @@ impl Partition {
             pushes: Vec::new(),
         });
         Ok(draft)
+    }
+
+    /// A partition with the present state of this one, which reads through `overlay`.
+    pub(in crate::partition) fn above(&self, overlay: &Arc<Overlay>) -> Box<Self> {
+        let (clock, table) = (self.clock.clone(), self.table.draft(overlay.clone()));
+        let mut copy = Box::new(Self::of_table(
+            self.id,
+            self.actor,
+            overlay.clone(),
+            self.options,
+            clock,
+            table,
+        ));
+        copy.hlc = self.hlc.clone();
+        copy.earlier = self.earlier;
+        copy.removing = self.removing.as_ref().map(Removing::for_draft);
+        copy
     }
 
     /// Applies decisions that the original lacks to this new draft, which from now on writes as

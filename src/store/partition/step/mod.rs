@@ -193,8 +193,8 @@ impl Partition {
             (arrival.map(Unfinished::Arrival)).or(removing.map(Unfinished::Range))
         };
         self.committer
-            .announce(batch, is_plain, |snapshot, batch| {
-                self.table.preserve(&self.clock, snapshot, batch, is_plain)
+            .announce(batch, is_plain, |overlay, batch, is_news| {
+                self.table.preserve(&self.clock, overlay, batch, is_news)
             })?;
         #[cfg(any(test, feature = "testing"))]
         self.commit_clock_before(batch);

@@ -83,6 +83,7 @@ fn story(mutation: InjectedFault) -> (&'static str, Story) {
         | InjectedFault::ForgetAppliedDecisions
         | InjectedFault::CountLosers
         | InjectedFault::KeepInconsistentTurns
+        | InjectedFault::ReadPastSnapshots
         | InjectedFault::IgnoreNewStreams
         | InjectedFault::CountStalledTime
         | InjectedFault::ForgiveAtOnce

@@ -1,0 +1,208 @@
+//! Lets a command of several reads see one state of the data, however long it takes (R72).
+//!
+//! The command begins on the live copies. If it ends at once, and no commit has come between its reads,
+//! its answer stands. Otherwise the node takes a snapshot of the command's partitions, or lets another
+//! owner take one. The command goes on in that snapshot if nothing has changed so far, and else runs again.
+//!
+//! Keys with different owners share no moment, so a node that lacks some of them reads each by itself. So
+//! does a node for which no owner can take a snapshot.
+
+use std::future::poll_fn;
+use std::sync::Arc;
+use std::task::Poll;
+use std::time::Duration;
+
+use bytes::Bytes;
+use netdb_core::placement::PartitionId;
+use netdb_node::ReadSnapshot;
+use netdb_node::request::{Consistency, ConsistencyLevel};
+use netdb_runtime::{BundleCopies, Handle, ReadMoment, SnapshotReader};
+use tokio::time::sleep;
+
+use crate::answer::Answer;
+use crate::driver::Driver;
+use crate::failure::Failure;
+use crate::outcome::{Wait, Work};
+use crate::spec::{Args, CommandFlags, Context, Keys, Outcome, Spec};
+use crate::survey::snapshots::RemoteSnapshot;
+
+/// Most snapshots of one command. A snapshot is lost if its owner fails, or if writes replace more rows than
+/// it may keep.
+const SNAPSHOTS_MAX: usize = 4;
+
+/// How often a command asks the owners for a snapshot, and the pause in between. Plain commands must wait
+/// for less than a second.
+const LOOKS_MAX: usize = 25;
+const LOOK_AGAIN: Duration = Duration::from_millis(20);
+
+/// For so many looks, only an owner with a lease may take the snapshot. On a starved machine no owner may
+/// have one.
+const LEASED_LOOKS_MAX: usize = 5;
+
+/// Runs a command that only reads.
+pub(crate) fn read_at_one_moment(
+    context: &mut Context<'_>,
+    row: &'static Spec,
+    args: &mut Args,
+) -> Result<Outcome, Failure> {
+    context.release();
+    let (requests, words) = (context.node.requests(), args.all().to_vec());
+    let (moment, consistency) = (ReadMoment::now(requests), context.consistency());
+    if context.node.operator().has_regions()
+        && !BundleCopies::of(requests, partitions(context, row, &words)).are_whole()
+    {
+        moment.miss();
+    }
+    let node = context.node.at(&moment);
+    let first = row.run_body(
+        &mut Context::new(&node, context.shared, context.session),
+        args,
+    )?;
+    match &first {
+        // A quorum read of values merges several copies, which have no common moment.
+        Outcome::Later(_, Wait::Replies) if consistency.read != ConsistencyLevel::One => {
+            return Ok(first);
+        }
+        Outcome::Later(_, Wait::Steps) => {}
+        _ if moment.is_kept() => return Ok(first),
+        _ => {}
+    }
+    let partitions = partitions(context, row, &words);
+    // Another owner has the client's earlier writes only if each was acknowledged under leases.
+    let may_ask_others = consistency.write != ConsistencyLevel::One
+        && !context.session.transaction.is_running()
+        && (partitions.len() == 1 || !requests.is_sharded());
+    if !may_ask_others && !partitions.iter().all(|id| requests.owns(*id)) {
+        return Ok(first);
+    }
+    let mut driver = Driver::within(context);
+    driver.session_mut().protocol = context.session.protocol;
+    let read = PendingRead { driver, row, words };
+    let source = SnapshotSource {
+        node: context.node.clone(),
+        partitions,
+        consistency,
+        may_ask_others,
+    };
+    let work = read.finish(source, moment, Box::pin(first.settled()));
+    Ok(Outcome::Later(Box::pin(work), Wait::Steps))
+}
+
+/// The partitions that a call may read.
+fn partitions(context: &Context<'_>, row: &Spec, words: &[Bytes]) -> Vec<PartitionId> {
+    let requests = context.node.requests();
+    let has_pattern =
+        row.is(CommandFlags::SORTS) && words.iter().skip(2).any(|word| word.contains(&b'*'));
+    if row.keys == Keys::NONE || has_pattern && !requests.is_sharded() {
+        return requests.keyspace().all().collect();
+    }
+    context.partitions_of(&row.keys.among(words).unwrap_or_default())
+}
+
+/// A command whose first run has not ended at once, or has seen several states.
+struct PendingRead {
+    driver: Driver,
+    row: &'static Spec,
+    words: Vec<Bytes>,
+}
+
+impl PendingRead {
+    async fn finish(
+        mut self,
+        source: SnapshotSource,
+        mut moment: Arc<ReadMoment>,
+        mut run: Work,
+    ) -> Result<Answer, Failure> {
+        // A command that only waits for its first read may need no other.
+        let ended =
+            poll_fn(
+                |task| match (!moment.has_several_reads()).then(|| run.as_mut().poll(task)) {
+                    Some(Poll::Ready(answer)) => Poll::Ready(Some(answer)),
+                    _ if moment.has_several_reads() => Poll::Ready(None),
+                    _ => Poll::Pending,
+                },
+            );
+        match ended.await {
+            Some(answer) if moment.is_kept() => return answer,
+            Some(answer) => run = Box::pin(async { answer }),
+            None => {}
+        }
+        let (node, ids, mut first) = (&source.node, &source.partitions, Some(run));
+        let copies = BundleCopies::of(node.requests(), ids.clone());
+        for _ in 0..SNAPSHOTS_MAX {
+            let Some(snapshot) = source.take(&copies).await else {
+                break;
+            };
+            let lasts =
+                matches!(snapshot, TakenSnapshot::Here(_)) && moment.lasts(node.requests(), ids);
+            let reader = |wall_ms| match snapshot {
+                TakenSnapshot::Here(snapshot) => copies.reader(snapshot, wall_ms),
+                TakenSnapshot::OnOwner(reader) => reader,
+            };
+            let answer = if let Some(run) = first.take().filter(|_| lasts) {
+                moment.pin(ids, reader(moment.wall_ms()));
+                run.await
+            } else {
+                let wall_ms = node.wall_ms();
+                moment = moment.again(wall_ms, ids, reader(wall_ms));
+                self.run_on(&node.at(&moment)).await
+            };
+            if moment.is_kept() {
+                return answer;
+            }
+        }
+        match first {
+            Some(run) => run.await,
+            None => self.run_on(node).await,
+        }
+    }
+
+    async fn run_on(&mut self, node: &Handle) -> Result<Answer, Failure> {
+        let (row, args) = (self.row, &mut Args::new(self.words.clone()));
+        let run = |context: &mut Context<'_>| {
+            row.run_body(
+                &mut Context::new(node, context.shared, context.session),
+                args,
+            )
+        };
+        self.driver.run(run).await
+    }
+}
+
+/// Where one command gets its snapshots.
+struct SnapshotSource {
+    node: Handle,
+    partitions: Vec<PartitionId>,
+    consistency: Consistency,
+    may_ask_others: bool,
+}
+
+enum TakenSnapshot {
+    Here(ReadSnapshot),
+    OnOwner(SnapshotReader),
+}
+
+impl SnapshotSource {
+    async fn take(&self, copies: &BundleCopies<'_>) -> Option<TakenSnapshot> {
+        for look in 0..LOOKS_MAX {
+            let owners = copies.other_owners();
+            let has_choice = self.may_ask_others && !owners.is_empty();
+            let needs_lease = has_choice && look < LEASED_LOOKS_MAX;
+            let terms = copies.terms(self.consistency);
+            if let Some(snapshot) = copies.snapshot(&terms, needs_lease).await.ok()? {
+                return Some(TakenSnapshot::Here(snapshot));
+            }
+            has_choice.then_some(())?;
+            for owner in owners {
+                if let Some(reader) =
+                    RemoteSnapshot::open(&self.node, owner, terms.clone(), needs_lease).await
+                {
+                    return Some(TakenSnapshot::OnOwner(reader));
+                }
+            }
+            copies.can_catch_up().then_some(())?;
+            sleep(LOOK_AGAIN).await;
+        }
+        None
+    }
+}
