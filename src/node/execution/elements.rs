@@ -61,13 +61,21 @@ impl Executor<'_> {
     /// Deletes some rows of a partition.
     pub(crate) fn empty(&mut self, task: &mut Task<'_>, after: Option<&[u8]>) -> Outcome {
         let emptied = |next| move |dot| Reply::Emptied { dot, next };
-        if after.is_none() && self.is_worth_a_range(task, self.copy.stats().rows as u64) {
+        if after.is_none_or(|after| after == BEHIND_ENDS)
+            && self.is_worth_a_range(task, self.copy.stats().rows as u64)
+        {
             // The expiry of elements must outlast the elements, so it is deleted afterwards.
             let range = NameRange {
                 after: Bytes::from_static(BEHIND_ENDS),
                 until: None,
             };
-            return self.delete_range(task, range, emptied(Some(Bytes::new())));
+            // While an earlier range is being removed, this step only waits, and the next begins anew.
+            let next = if self.copy.is_removing() {
+                range.after.clone()
+            } else {
+                Bytes::new()
+            };
+            return self.delete_range(task, range, emptied(Some(next)));
         }
         let (writes, next) = some_of_all(self.copy, after, CLEARED_MAX)?;
         self.write_all(task, writes, emptied(next))

@@ -595,6 +595,44 @@ fn a_large_set_is_deleted_by_few_writes_and_what_was_not_seen_stays() {
     pair.verify();
 }
 
+/// A `FLUSHALL` soon after the `DEL` of a large key once left all other keys of that partition.
+#[test]
+fn a_partition_is_emptied_although_an_earlier_range_is_being_removed() {
+    let mut pair = Pair::new();
+    let names = Vec::from_iter((0..3_000).map(|n| n.to_string()));
+    for names in names.chunks(ELEMENTS_MAX) {
+        pair.sadd(0, &Vec::from_iter(names.iter().map(String::as_str)));
+    }
+    pair.deliver();
+    let (clear, partition) = (Request::Clear { key: bytes("key") }, PartitionId(0));
+    assert_eq!(pair.submit(0, clear, ALONE), None);
+    assert_eq!(
+        pair.submit(
+            0,
+            Request::Empty {
+                partition,
+                after: None
+            },
+            ALONE
+        ),
+        None
+    );
+    (0..100).for_each(|_| pair.wait(10));
+    let mut reply = std::mem::take(&mut pair.replies)
+        .pop()
+        .expect("an answer")
+        .1;
+    while let Reply::Emptied {
+        next: after @ Some(_),
+        ..
+    } = reply
+    {
+        reply = pair.wait_for(0, Request::Empty { partition, after });
+    }
+    pair.deliver();
+    assert_eq!(pair.stored_rows(), [0, 0]);
+}
+
 #[test]
 fn elements_are_found_by_chance_and_page_by_page() {
     let mut pair = Pair::new();
