@@ -61,9 +61,9 @@ impl Collection {
         self.read(CollectionRead::Values { elements })
     }
 
-    /// The reply of one replica to a read.
+    /// The reply to a read at the connection's consistency.
     pub(crate) async fn ask(&self, worker: &Worker, ask: CollectionRead) -> Result<Reply, Failure> {
-        worker.read(self.clone().read(ask)).await
+        worker.run_part(self.clone().read(ask)).await
     }
 }
 

@@ -19,6 +19,7 @@ use rand::RngExt;
 
 use super::copy::{Placing, is_there, put_value, remove_copied};
 use super::databases::database;
+use super::keyspace::check_readable;
 use crate::elements::{Collection, Pages, content};
 use crate::options::OptionReader;
 use crate::refusal::bail;
@@ -247,6 +248,7 @@ fn copy(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
 }
 
 fn randomkey(context: &mut Context<'_>, _: &mut Args) -> CommandResult {
+    check_readable(context)?;
     let namespace = context.namespace();
     context.work(|node, _| async move {
         let mut from = rand::rng().random();

@@ -98,7 +98,13 @@ pub(crate) const NETDB_KEYS: Spec = Spec::subfamily("generic")
     )
     .run(netdb_keys);
 
+/// Fails if the connection's level forbids a read of all keys now.
+pub(super) fn check_readable(context: &Context<'_>) -> Result<(), Failure> {
+    Ok((context.node.requests()).check_all_readable(context.consistency().read)?)
+}
+
 fn dbsize(context: &mut Context<'_>, _: &mut Args) -> CommandResult {
+    check_readable(context)?;
     let namespace = context.namespace();
     context.work(|node, _| async move {
         let count = node.requests().key_count(namespace).await?;
@@ -108,6 +114,7 @@ fn dbsize(context: &mut Context<'_>, _: &mut Args) -> CommandResult {
 
 /// All keys that match a pattern. Other clients are served between two pages.
 fn keys(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
+    check_readable(context)?;
     checked_pattern(args.bytes(1))?;
     let (pattern, worker) = (args.take(1), context.worker());
     Ok(Outcome::work(async move {
@@ -142,6 +149,7 @@ fn keys(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
 }
 
 fn netdb_keys(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
+    check_readable(context)?;
     let (mut after, mut count) = (None, SCAN_COUNT_MAX);
     let mut options = OptionReader::of(args, 3);
     while options.next() {
@@ -171,6 +179,7 @@ pub(crate) struct ScanOptions {
 }
 
 fn scan(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
+    check_readable(context)?;
     let cursor = read_cursor(args.bytes(1))?;
     let options = scan_options(args, 2, None)?;
     let worker = context.worker();

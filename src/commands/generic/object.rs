@@ -74,13 +74,18 @@ enum KeyContent {
 }
 
 async fn content(worker: &Worker, key: &Bytes) -> Result<Option<KeyContent>, Failure> {
-    let held = worker.read(Request::Describe { key: key.clone() }).await?;
+    let held = worker
+        .run_part(Request::Describe { key: key.clone() })
+        .await?;
     let Reply::Held(Some(held)) = held else {
         return Ok(None);
     };
     Ok(match held.kind {
         Some(kind) => Some(KeyContent::Elements(kind, held.size)),
-        None => match worker.read(Request::Lookup { key: key.clone() }).await? {
+        None => match worker
+            .run_part(Request::Lookup { key: key.clone() })
+            .await?
+        {
             Reply::Version(version) => version.map(KeyContent::Value),
             _ => None,
         },
@@ -96,7 +101,7 @@ fn if_exists(
 ) -> Outcome {
     let worker = context.worker();
     Outcome::work(async move {
-        match worker.read(Request::Describe { key }).await? {
+        match worker.run_part(Request::Describe { key }).await? {
             Reply::Held(Some(_)) => reply.await,
             _ => Ok(Value::Null),
         }

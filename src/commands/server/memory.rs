@@ -62,7 +62,7 @@ fn usage(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     let key = args.take(2);
     context.begin(|worker| async move {
         let describe = Request::Describe { key: key.clone() };
-        let Reply::Held(Some(held)) = worker.read(describe).await? else {
+        let Reply::Held(Some(held)) = worker.run_part(describe).await? else {
             return Ok(Value::Null);
         };
         let key_bytes = (key.len() as u64).saturating_add(ROW_OVERHEAD);

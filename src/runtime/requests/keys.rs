@@ -37,6 +37,19 @@ impl Requests<'_> {
         self.keyspace().all().map(begin).collect()
     }
 
+    /// Fails if some partition has too few reachable owners for a read at this level.
+    pub fn check_all_readable(self, level: ConsistencyLevel) -> Result<(), RequestError> {
+        if level != ConsistencyLevel::StrictQuorum {
+            return Ok(());
+        }
+        let view = self.path.node.view();
+        let refusal = self
+            .keyspace()
+            .all()
+            .find_map(|id| view.group(id).refused(level));
+        refusal.map_or(Ok(()), Err)
+    }
+
     /// About `count` keys of a namespace from `cursor` on.
     pub async fn scan(
         self,

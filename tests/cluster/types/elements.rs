@@ -534,6 +534,14 @@ fn elements_are_read_at_the_strength_that_was_asked_for() {
             other => Err(format!("{other:?}")),
         }
     });
+    let reads = "HGETALL hash,SMEMBERS set,SUNION set,SINTER set,OBJECT ENCODING set,KEYS *,SCAN 0,DBSIZE,RANDOMKEY";
+    for read in reads.split(',') {
+        let reply = reader.call(&Vec::from_iter(read.split(' ')));
+        assert!(
+            matches!(&reply, Ok(Value::Error(line)) if line.starts_with("NOQUORUM ")),
+            "{read}: {reply:?}"
+        );
+    }
 }
 
 /// One client sends `writes` of each round again and again. Meanwhile every reply to `read`, through any node,
