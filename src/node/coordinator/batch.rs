@@ -214,6 +214,7 @@ impl<'a> ShardBatch<'a> {
         held.filter(|held| held.has(&coordinator.copies, partition))
             .is_some_and(|held| {
                 held.shard.serves(&held.view, partition)
+                    && !held.shard.quorums.is_crowded()
                     && !held.shard.forwards.requires_writes_of(partition)
                     && coordinator.is_current(
                         &held.shard,

@@ -22,7 +22,7 @@ use crate::leases::{BUSY_SILENCE, Permit};
 use crate::shard::Shard;
 use crate::shard::held::{HeldRequest, PASSED_ON_AFTER, QueueId};
 use crate::shard::required::LACKING_MAX;
-use crate::shard::route::{lacked, reads_key};
+use crate::shard::route::{is_plain_write, lacked, reads_key};
 use crate::shard::task::{Outcome, Task, conclude};
 
 /// A request is held for so long at most. By then a node that hears no majority is isolated.
@@ -401,7 +401,8 @@ impl Coordinator {
             };
             (now.since(first.required.since()) >= PASSED_ON_AFTER).then_some(fate)
         } else if is_current && permit == Permit::Given {
-            Some(Fate::Runs)
+            // Every earlier write is confirmed or times out, so the room comes.
+            (!shard.quorums.is_crowded() || !is_plain_write(&first.request)).then_some(Fate::Runs)
         } else if waited >= HELD_FOR_MAX {
             Some(Fate::Fails)
         } else {

@@ -39,7 +39,7 @@ use crate::eviction::Eviction;
 use crate::execution::Executor;
 use crate::leases::Permit;
 use crate::shard::Shard;
-use crate::shard::route::{Role, Route, delivers, lacked, reads_key, removes};
+use crate::shard::route::{Role, Route, delivers, is_plain_write, lacked, reads_key, removes};
 use crate::shard::task::{Outcome, Task, conclude, replied};
 
 /// Runs the requests of clients here, or forwards them.
@@ -296,8 +296,10 @@ impl Coordinator {
         } else {
             self.is_current(shard, (task.partition, task.origin()), task.arrived)
         };
+        let awaits_room =
+            shard.quorums.is_crowded() && is_plain_write(&request) && !task.may_overtake;
         // A decision must not overtake the pushes of earlier writes.
-        if !is_current && self.needs_lease(task, &request)
+        if (!is_current || awaits_room) && self.needs_lease(task, &request)
             || self.is_decided(shard, task, &request)
             || lacked(shard, task.partition, &request).is_some()
         {

@@ -1,4 +1,5 @@
 //! The requests of one shard that wait until their copy is current, and has the writes that they require.
+//! Writes also wait here while too many earlier ones are unconfirmed.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;

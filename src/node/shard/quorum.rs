@@ -29,9 +29,13 @@ use super::reviews::RequestReviews;
 use super::task::{Outcome, Task};
 use crate::leases::{BUSY_SILENCE, Leases};
 
-/// Requests of one kind and shard that may wait for replicas at the same time. Each holds a small
-/// record and keeps one client waiting.
-const WAITING_MAX: usize = 16_384;
+/// While so many written rows of a shard wait for replicas, further writes are held. That many keep the
+/// replicas busy, and more would only wait in the links.
+const CROWDED_ROWS: usize = 16_384;
+
+/// Rows or reads of one shard that may wait for replicas at the same time. The room above [`CROWDED_ROWS`]
+/// is for what cannot be held, such as the writes of a bundle.
+const WAITING_MAX: usize = 4 * CROWDED_ROWS;
 
 /// Most confirmations of one shard that wait for an fsync. Further ones are dropped: then the
 /// coordinators' writes time out, but are not undone.
@@ -259,6 +263,11 @@ impl Quorums {
     /// Whether other owners may lack a write that was acknowledged here.
     pub(crate) fn has_unleased(&self, now: Instant) -> bool {
         now < self.unleased_until
+    }
+
+    /// Whether new writes are to wait until replicas have confirmed earlier ones.
+    pub(crate) fn is_crowded(&self) -> bool {
+        self.writes.payloads().len() >= CROWDED_ROWS
     }
 
     /// Fails if no further write may wait for replicas.

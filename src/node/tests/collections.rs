@@ -595,6 +595,35 @@ fn a_large_set_is_deleted_by_few_writes_and_what_was_not_seen_stays() {
     pair.verify();
 }
 
+/// Some dozen clients that filled one key once got `BUSY`, and had written a part of their members.
+#[test]
+fn writes_wait_while_many_rows_are_unconfirmed() {
+    const REQUESTS: usize = 140;
+    let mut pair = Pair::new();
+    pair.wait_for(0, Request::Exists { key: bytes("key") });
+    for request in 0..REQUESTS {
+        let member = |at| (format!("{request}:{at}").into(), Bytes::new());
+        let (elements, only) = ((0..ELEMENTS_MAX).map(member).collect(), PutMode::All);
+        let (key, kind) = (bytes("key"), CollectionKind::Set);
+        let alter = CollectionWrite::Put { elements, only };
+        assert_eq!(
+            pair.submit(
+                0,
+                Request::Alter { key, kind, alter },
+                Consistency::default()
+            ),
+            None
+        );
+    }
+    assert!((1..REQUESTS * ELEMENTS_MAX / 2).contains(&pair.stored_rows()[0]));
+    pair.deliver();
+    let done = pair
+        .replies
+        .iter()
+        .filter(|(_, reply)| matches!(reply, Reply::Altered(_)));
+    assert_eq!(done.count(), REQUESTS);
+}
+
 /// A `FLUSHALL` soon after the `DEL` of a large key once left all other keys of that partition.
 #[test]
 fn a_partition_is_emptied_although_an_earlier_range_is_being_removed() {
