@@ -23,7 +23,7 @@ use super::pubsub::tracking::Tracking;
 use super::pubsub::watchers::Watchers;
 use super::scripts::Scripts;
 use super::shared_settings::{EventBits, SharedSetting};
-use super::spec::CommandTable;
+use super::spec::{CommandTable, WriteWindow};
 use super::transaction::exec_lock::ExecLock;
 use crate::pubsub::subscribers::SubscriptionKind::{Channel, Pattern};
 use crate::sentinel::SentinelInterests;
@@ -113,6 +113,8 @@ pub struct ServerState {
     pub watchers: Watchers,
     /// The snapshots that the commands of other members read.
     pub snapshots: Arc<OpenSnapshots>,
+    /// Bounds the unconfirmed rows of the commands that write many elements.
+    pub write_window: WriteWindow,
     /// The moves for which clients are blocked.
     pub blocked_moves: Arc<BlockedMoves>,
     /// The keyspace events that are published.
@@ -188,6 +190,7 @@ impl ServerState {
             sentinel: SentinelInterests::default(),
             watchers: Watchers::default(),
             snapshots: Arc::default(),
+            write_window: WriteWindow::default(),
             blocked_moves: Arc::default(),
             event_setting: SharedSetting::default(),
             data_limits: SharedSetting::default(),

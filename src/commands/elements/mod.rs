@@ -19,7 +19,9 @@ use netdb_node::request::{
 use netdb_resp::{Protocol, Value, parse_i64};
 use netdb_server::data_types::DataType;
 use netdb_server::failure::Failure;
-use netdb_server::spec::{Args, BatchContext, Context, Outcome, Pipelining, ReplyMemory, Worker};
+use netdb_server::spec::{
+    Args, BULK_ROWS_MIN, BatchContext, Context, Outcome, Pipelining, ReplyMemory, Worker,
+};
 
 use crate::refusal::bail;
 use crate::report::{array, array_of};
@@ -160,10 +162,11 @@ pub(crate) fn short_if_undivided(args: &Args) -> Pipelining {
 pub(crate) fn counted(
     context: &BatchContext<'_, '_>,
     collection: Collection,
-    mut parts: impl ExactSizeIterator<Item = CollectionWrite> + Send + 'static,
+    parts: impl ExactSizeIterator<Item = CollectionWrite> + Send + 'static,
 ) -> CommandResult {
+    let mut parts = parts.peekable();
     if parts.len() == 1
-        && let Some(only) = parts.next()
+        && let Some(only) = parts.next_if(|only| only.rows() < BULK_ROWS_MIN)
     {
         return Ok(Outcome::Node(
             context.submit_or_join(collection.write(only)),

@@ -8,7 +8,7 @@ use netdb_node::request::{
 use netdb_resp::Value;
 use netdb_runtime::aside;
 use netdb_server::failure::Failure;
-use netdb_server::spec::{BatchContext, Outcome, Worker};
+use netdb_server::spec::{BULK_ROWS_MIN, BatchContext, Outcome, Worker};
 
 use crate::elements::{Collection, Elements, page_within};
 use crate::rows::CommandResult;
@@ -80,11 +80,12 @@ fn added_up(earlier: OrderedResult, later: OrderedResult) -> OrderedResult {
 pub(crate) fn in_parts(
     context: &BatchContext<'_, '_>,
     collection: Collection,
-    mut parts: impl ExactSizeIterator<Item = OrderedWrite> + Send + 'static,
+    parts: impl ExactSizeIterator<Item = OrderedWrite> + Send + 'static,
     shape: impl FnOnce(OrderedResult) -> Value + Send + 'static,
 ) -> CommandResult {
+    let mut parts = parts.peekable();
     if parts.len() == 1
-        && let Some(only) = parts.next()
+        && let Some(only) = parts.next_if(|only| only.rows() < BULK_ROWS_MIN)
     {
         let submitted = context.submit_or_join(collection.change(only));
         return Ok(Outcome::shaped(submitted, |reply| shape(result_of(reply))));

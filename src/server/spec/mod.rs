@@ -12,6 +12,7 @@ mod row;
 #[cfg(test)]
 pub(super) mod sample;
 mod table;
+mod window;
 
 use std::cell::RefCell;
 use std::sync::Arc;
@@ -39,6 +40,7 @@ pub use flags::CommandFlags;
 pub use parts::{Pace, await_disk};
 pub use pipelining::Pipelining;
 pub use table::{CommandTable, RowSet};
+pub use window::{BULK_ROWS_MIN, WriteWindow};
 
 /// The code of a command, in one of the two styles. It gets arguments whose number is checked.
 #[derive(Clone, Copy, Debug)]

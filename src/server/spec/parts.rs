@@ -3,6 +3,8 @@
 //!
 //! The parts run in order, each by itself. In a transaction no other client runs between them.
 
+use std::collections::VecDeque;
+use std::iter;
 use std::sync::Arc;
 use std::time::Duration;
 use std::vec::IntoIter;
@@ -12,6 +14,7 @@ use netdb_resp::Value;
 use netdb_runtime::{Handle, RequestBatch, Submitted, UnderWay};
 use tokio::time::Instant;
 
+use super::window::{WindowPlace, WriteWindow};
 use super::{BatchContext, ReplyMemory, Worker};
 use crate::connection::client_memory::SHORT_REPLY_BYTES;
 use crate::failure::Failure;
@@ -80,21 +83,67 @@ struct Begun {
     bytes: usize,
     /// Whether the last part writes.
     writes: bool,
+    /// The window that the parts must enter, if any.
+    window: Option<WriteWindow>,
+    /// The places of the parts in that window, each with the number of its part.
+    places: VecDeque<(usize, WindowPlace)>,
+    added: usize,
+    answered: usize,
+    /// The next part, if it has found the window full.
+    waiting: Option<Request>,
 }
 
 impl Begun {
+    /// Begins a part with `submit`, or keeps it until the window has room.
+    fn begin(&mut self, request: Request, submit: impl FnOnce(Request) -> Submitted) {
+        let has_place = self.places.back().is_some_and(|(of, _)| *of == self.added);
+        let window = self.window.as_ref().filter(|_| !has_place);
+        self.writes = request.is_write();
+        match window.map_or(Some(None), |window| window.try_enter(&request)) {
+            Some(place) => {
+                self.places
+                    .extend(place.is_some().then_some((self.added, place)));
+                self.add(request.rows(), submit(request));
+            }
+            None => self.waiting = Some(request),
+        }
+    }
+
+    /// Gets the waiting part its place, and returns that part. The earlier parts must leave the window
+    /// first, and their replies are added to `replies`.
+    async fn enter_window(&mut self, replies: &mut Vec<Reply>) -> Option<Request> {
+        let request = self.waiting.take()?;
+        while !self.places.is_empty() {
+            replies.extend(self.next().await);
+        }
+        if let Some(window) = &self.window {
+            self.places
+                .push_back((self.added, window.enter(&request).await));
+        }
+        Some(request)
+    }
+
     /// Adds a part that has begun and writes about `rows` rows.
     fn add(&mut self, rows: usize, part: Submitted) {
         if let Submitted::Ready(reply) = &part {
             self.bytes = self.bytes.saturating_add(reply.bytes());
         }
         self.parts.add(rows, part);
+        self.added += 1;
     }
 
     /// The reply to the oldest part, if there is one.
     async fn next(&mut self) -> Option<Reply> {
         let is_counted = self.parts.is_ready();
         let reply = self.parts.next().await?;
+        if self
+            .places
+            .front()
+            .is_some_and(|(of, _)| *of == self.answered)
+        {
+            self.places.pop_front();
+        }
+        self.answered += 1;
         if !is_counted {
             self.bytes = self.bytes.saturating_add(reply.bytes());
         }
@@ -121,15 +170,21 @@ impl BatchContext<'_, '_> {
         R: Iterator<Item = Request> + Send + 'static,
         J: FnOnce(Vec<Reply>) -> Value + Send + 'static,
     {
-        let mut begun = Begun::default();
         let is_alone = self.0.session.transaction.is_running();
+        // A pipelined decision must begin at once, and so must the commands of a script or transaction.
+        let may_wait = !is_alone && self.0.session.pipelined.is_none() && !self.0.node.is_in_turn();
+        let mut begun = Begun::default();
         let (pace, client_memory) = (Pace::begin(), &self.0.shared.client_memory);
         let mut has_more = false;
         for (part, request) in (1..).zip(requests.by_ref()) {
-            begun.writes = request.is_write();
-            begun.add(request.rows(), self.submit(request));
+            if may_wait && request.rows() > 1 {
+                begun
+                    .window
+                    .get_or_insert_with(|| self.0.shared.write_window.clone());
+            }
+            begun.begin(request, |request| self.submit(request));
             client_memory.check_reply(begun.bytes)?;
-            has_more = !is_alone && part >= TOGETHER && pace.is_over();
+            has_more = begun.waiting.is_some() || !is_alone && part >= TOGETHER && pace.is_over();
             if has_more {
                 break;
             }
@@ -141,6 +196,7 @@ impl BatchContext<'_, '_> {
         }
         let client_memory = Arc::clone(client_memory);
         Ok(Outcome::joined(begun.parts.into_steps(), move |replies| {
+            drop(begun.places);
             client_memory.check_reply(replies.iter().map(Reply::bytes).sum())?;
             Ok(join(replies))
         }))
@@ -209,11 +265,11 @@ impl Worker {
             if begun.writes {
                 await_disk(&self.node).await;
             }
-            has_more = self.begin_slice(&mut rest, |batch, request| {
-                begun.writes = request.is_write();
-                begun.add(request.rows(), self.submit_in(batch, request));
+            let mut next = iter::chain(begun.enter_window(&mut replies).await, &mut rest);
+            has_more = self.begin_slice(&mut next, |batch, request| {
+                begun.begin(request, |request| self.submit_in(batch, request));
                 self.memory.check(begun.bytes)?;
-                Ok::<_, Failure>(begun.parts.is_full())
+                Ok::<_, Failure>(begun.parts.is_full() || begun.waiting.is_some())
             })?;
         }
         while let Some(reply) = begun.next().await {
