@@ -19,7 +19,7 @@ from harness.processes import new_folder, run_main
 from harness.resp import Client, Refused
 
 
-def cases(size):
+def cases(size, batch):
     """Each case has the commands that fill the keys, the two writes, and the reads. K and L share a tag."""
 
     def each(form, count=size):
@@ -45,6 +45,10 @@ def cases(size):
         "stream": ([], [script("'DEL', KEYS[1]", *(f"'XADD', KEYS[1], {at}, 'f', {to}" for at in range(1, 300))) for to in "12"],
                    ["XRANGE K - +"]),
         "names": (["SET one 1", f"MSET {each('K# 0')}"], ["RENAME one Two", "RENAME Two one"], ["KEYS *", "DBSIZE"]),
+        "long SADD": ([], [f"SADD K {each('#', batch)}", f"SREM K {each('#', batch)}"], ["SCARD K"]),
+        "long HSET": ([], [f"HSET K {each('# v', batch)}", f"HDEL K {each('#', batch)}"], ["HLEN K"]),
+        "long ZADD": ([], [f"ZADD K {each('# #', batch)}", f"ZREM K {each('#', batch)}"], ["ZCARD K"]),
+        "long RPUSH": ([], [f"RPUSH K {each('#', batch)}", "LTRIM K 1 0"], ["LLEN K"]),
     }
 
 
@@ -94,6 +98,7 @@ def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--case", default="", help="only the cases whose names match this pattern")
     parser.add_argument("--size", type=int, default=20_000, help="elements of a key (20000)")
+    parser.add_argument("--batch", type=int, default=10_000, help="elements of a long write (10000; more are not atomic)")
     parser.add_argument("--seconds", type=float, default=3, help="for each read (3)")
     parser.add_argument("--pause", type=float, default=0, help="pause the first node for so many seconds beside each read")
     parser.add_argument("--sharded", action="store_true", help="four nodes with three replicas")
@@ -104,7 +109,7 @@ def main():
         cluster = Cluster(cleanup, new_folder(cleanup, "atomicity"), **shape).found()
         cluster.steady_primary()
         clients = [[cleanup.enter_context(Client(port)) for port in cluster.ports.values()] for _ in range(2)]
-        for name, (filling, writes, reads) in cases(options.size).items():
+        for name, (filling, writes, reads) in cases(options.size, options.batch).items():
             # In a sharded cluster, keys without a common tag share no moment.
             if not re.search(options.case, name) or options.sharded and name == "names":
                 continue

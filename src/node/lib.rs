@@ -86,7 +86,7 @@ pub use replication::{
 pub mod request {
     pub use netdb_replication::{
         CollectionRead, CollectionResult, CollectionWrite, Consistency, ConsistencyLevel,
-        Durability, ELEMENTS_MAX, KEYS_BYTES_MAX, KeyRead, KeySummary, NamespaceRequest,
+        Durability, ELEMENTS_MAX, KEYS_BYTES_MAX, KeyRead, KeySummary, NAMED_MAX, NamespaceRequest,
         OrderedResult, OrderedWrite, PASSED_AT_ONCE, PutMode, Reply, Request, RequestError,
         RowLimits, ScoreCondition, Side, Stretch, check_element_row, check_value,
     };

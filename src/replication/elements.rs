@@ -10,9 +10,13 @@ use crate::lengths::{elements_len, total_len};
 use crate::ordered::{OrderedWrite, Side, Stretch};
 use crate::stream::{StreamRead, StreamWrite};
 
-/// The most elements that one [`CollectionWrite`] names or removes, and the most that are deleted
-/// with a key in one step. A full step blocks the key's shard for about a millisecond.
+/// The most elements that one step of a pop, a trim or the deletion of a key removes. A full step blocks
+/// the key's shard for about a millisecond.
 pub const ELEMENTS_MAX: usize = 512;
+
+/// The most elements that one request names. A request is atomic, so this covers the usual sizes of
+/// batches. Each replica must still apply such a request well within a lease.
+pub const NAMED_MAX: usize = 10_000;
 
 /// Elements deleted per step if a key has too many for one step. Each step blocks the key's shard
 /// for about half a millisecond.
@@ -28,7 +32,7 @@ pub enum CollectionRead {
     Count,
     /// The values of these elements; refused if they are longer together than one value may be.
     Values {
-        /// The elements, at most [`ELEMENTS_MAX`].
+        /// The elements, at most [`NAMED_MAX`].
         elements: Vec<Bytes>,
     },
     /// Elements whose hash is at least `from`, in the order of hashes. A small hash or set is
@@ -96,14 +100,14 @@ pub enum CollectionRead {
 pub enum CollectionWrite {
     /// Add or overwrite elements, each with its value. A member of a set has an empty value.
     Put {
-        /// The elements, at most [`ELEMENTS_MAX`].
+        /// The elements, at most [`NAMED_MAX`].
         elements: Vec<(Bytes, Bytes)>,
         /// Which of the elements are written.
         only: PutMode,
     },
     /// Remove elements.
     Remove {
-        /// The elements, at most [`ELEMENTS_MAX`].
+        /// The elements, at most [`NAMED_MAX`].
         elements: Vec<Bytes>,
     },
     /// Add to the value of a field, which must be a number. A missing field starts at 0. Every

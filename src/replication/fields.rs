@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::change::{ExpiryCondition, OnlyIf, SetExpiry};
 use crate::lengths::total_len;
 
-/// A change of at most [`ELEMENTS_MAX`](super::ELEMENTS_MAX) fields of a hash, one after the other.
+/// A change of at most [`NAMED_MAX`](super::NAMED_MAX) fields of a hash, one after the other.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum FieldWrite {
     /// Give fields values and expiry times: all of them or none.

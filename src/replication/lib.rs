@@ -52,7 +52,7 @@ pub use change::{Change, Changed, ExpiryCondition, OnlyIf, SetExpiry};
 pub use decision::{CLAIM_OVERDUE_AFTER, PrimaryMessage, TURN_MAX};
 pub use elements::{
     CLEARED_MAX, CollectionRead, CollectionResult, CollectionWrite, ELEMENTS_MAX, KeySummary,
-    PASSED_AT_ONCE, PutMode,
+    NAMED_MAX, PASSED_AT_ONCE, PutMode,
 };
 pub use fields::{FieldFate, FieldLife, FieldResult, FieldWrite};
 pub use group::{

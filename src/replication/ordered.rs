@@ -84,7 +84,7 @@ impl ScoreCondition {
 
 /// A change of a list or a sorted set that is answered with an [`OrderedResult`].
 ///
-/// Each write names or removes at most [`ELEMENTS_MAX`](super::ELEMENTS_MAX) elements, and searches
+/// Each write names or removes at most [`NAMED_MAX`](super::NAMED_MAX) elements, and searches
 /// a bounded number. If it stops early, the result has a `rest`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum OrderedWrite {

@@ -8,7 +8,7 @@ use netdb_store::{NoRoom, StoreError};
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
-use crate::elements::ELEMENTS_MAX;
+use crate::elements::NAMED_MAX;
 use crate::stream::StreamRefusal;
 
 /// Why a request was not done as asked, and what it has changed.
@@ -335,7 +335,7 @@ impl From<&StoreError> for RequestError {
 
 /// Refuses a request that names too many elements for one step.
 pub fn check_elements(count: usize) -> Result<(), RequestError> {
-    let limit = ELEMENTS_MAX;
+    let limit = NAMED_MAX;
     if count > limit {
         Err(RequestError::TooManyElements { count, limit })
     } else {

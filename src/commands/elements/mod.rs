@@ -14,7 +14,8 @@ pub(super) mod scan_and_random;
 use bytes::Bytes;
 use netdb_core::object::{CollectionKind, IN_ORDER_MAX, Score};
 use netdb_node::request::{
-    CollectionRead, CollectionResult, CollectionWrite, ELEMENTS_MAX, KEYS_BYTES_MAX, Reply, Request,
+    CollectionRead, CollectionResult, CollectionWrite, ELEMENTS_MAX, KEYS_BYTES_MAX, NAMED_MAX,
+    Reply, Request,
 };
 use netdb_resp::{Protocol, Value, parse_i64};
 use netdb_server::data_types::DataType;
@@ -30,8 +31,11 @@ use crate::rows::CommandResult;
 /// Elements per page when all are read: a node returns them in less than a millisecond.
 pub(crate) const PAGE_ELEMENTS: usize = 256;
 
-/// Elements per request if a command names more than [`ELEMENTS_MAX`]. Up to that number the
-/// command is one atomic request; beyond it, each request takes a node about a millisecond.
+/// Most bytes of a write that is one request, counting its key once for each element. The pushes of such a
+/// request fit one short message.
+const WRITE_BYTES_MAX: usize = 2 * 1024 * 1024;
+
+/// Elements per request of a command that has too many for one. Each takes a node about a millisecond.
 const PART_ELEMENTS: usize = 64;
 
 /// Most fields whose values one request reads: the values must fit one reply together.
@@ -130,6 +134,26 @@ pub fn divided_pairs(elements: Elements) -> Vec<Elements> {
     })
 }
 
+/// Divides the elements that a command writes to `key`, unless they fit one request.
+pub(crate) fn divided_write<T>(
+    key: &[u8],
+    elements: Vec<T>,
+    bytes: impl Fn(&T) -> usize,
+) -> Vec<Vec<T>> {
+    let rows = elements.iter().map(|element| key.len() + bytes(element));
+    if (1..=NAMED_MAX).contains(&elements.len()) && rows.sum::<usize>() <= WRITE_BYTES_MAX {
+        vec![elements]
+    } else {
+        divided_if_long(elements, bytes)
+    }
+}
+
+/// Takes the names behind the key of a write, and divides them among requests.
+pub(crate) fn written_names(args: &mut Args) -> Vec<Vec<Bytes>> {
+    let names = args.take_from(2);
+    divided_write(args.bytes(1), names, Bytes::len)
+}
+
 /// Divides the elements of a command. Nearly always they fit one request, and are not moved.
 pub(crate) fn divided_if_long<T>(elements: Vec<T>, bytes: impl Fn(&T) -> usize) -> Vec<Vec<T>> {
     let count_max = if elements.len() > ELEMENTS_MAX {
@@ -185,7 +209,7 @@ pub(crate) fn remove(
     args: &mut Args,
     kind: CollectionKind,
 ) -> CommandResult {
-    let parts = divided_names(args.take_from(2)).into_iter();
+    let parts = written_names(args).into_iter();
     let parts = parts.map(|elements| CollectionWrite::Remove { elements });
     let key = args.take(1);
     counted(context, Collection { key, kind }, parts)

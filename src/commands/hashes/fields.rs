@@ -11,7 +11,7 @@ use netdb_server::spec::{Arg, Args, BatchContext, Keys, Outcome, Pipelining, Spe
 
 use crate::elements::scan_and_random::{SCAN_FIELDS, random, scan};
 use crate::elements::{
-    Collection, Elements, altered, count, counted, divided_pairs, is_there, names, names_many, one,
+    Collection, Elements, altered, count, counted, divided_write, is_there, names, names_many, one,
     remove, several, whole,
 };
 use crate::report::map_of;
@@ -159,7 +159,10 @@ fn puts(
         return Err(Failure::arity(command));
     }
     let elements = pairs(args.take_from(2)).collect();
-    let parts = divided_pairs(elements).into_iter();
+    let parts = divided_write(args.bytes(1), elements, |(field, value)| {
+        field.len() + value.len()
+    })
+    .into_iter();
     Ok(parts.map(|elements| CollectionWrite::Put {
         elements,
         only: PutMode::All,

@@ -10,7 +10,7 @@ use netdb_server::spec::{Arg, Args, BatchContext, Context, Keys, LaneBy, Pipelin
 use crate::elements::arguments::TIMEOUT;
 use crate::elements::ordered::in_parts;
 use crate::elements::pops::{FirstPop, keys_and_timeout, pop_count, pop_pipelining};
-use crate::elements::{Collection, divided_names, short_if_undivided};
+use crate::elements::{Collection, short_if_undivided, written_names};
 use crate::report::array;
 use crate::rows::{
     ADD_FAST, COUNT, COUNT_OPTION, CommandResult, INSERT, KEY, NUMKEYS, TAKE, WRITE,
@@ -113,7 +113,7 @@ fn push(
     side: Side,
     if_exists: bool,
 ) -> CommandResult {
-    let parts = divided_names(args.take_from(2)).into_iter();
+    let parts = written_names(args).into_iter();
     let parts = parts.map(move |items| OrderedWrite::Push {
         side,
         items,

@@ -12,8 +12,8 @@ use rand::RngExt;
 use crate::elements::pops::{pop_count, pop_pipelining};
 use crate::elements::scan_and_random::{SCAN, random, scan};
 use crate::elements::{
-    Collection, Elements, altered, count, counted, divided_names, is_there, names_many, one,
-    remove, several, sort_integers, values_of, whole,
+    Collection, Elements, altered, count, counted, is_there, names_many, one, remove, several,
+    sort_integers, values_of, whole, written_names,
 };
 use crate::report::set_of;
 use crate::rows::{
@@ -104,7 +104,7 @@ pub(super) fn written(members: Vec<Bytes>) -> Elements {
 }
 
 fn sadd(context: &BatchContext<'_, '_>, args: &mut Args) -> CommandResult {
-    let parts = divided_names(args.take_from(2)).into_iter();
+    let parts = written_names(args).into_iter();
     let parts = parts.map(|members| CollectionWrite::Put {
         elements: written(members),
         only: PutMode::All,

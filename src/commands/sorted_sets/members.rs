@@ -15,7 +15,7 @@ use crate::elements::arguments::double;
 use crate::elements::ordered::in_parts;
 use crate::elements::scan_and_random::{SCAN, random, scan};
 use crate::elements::{
-    Collection, count, divided_if_long, names_many, one, remove, several, short_if_undivided,
+    Collection, count, divided_write, names_many, one, remove, several, short_if_undivided,
 };
 use crate::options::{GT, LT, NX_OR_XX};
 use crate::refusal::bail;
@@ -185,7 +185,7 @@ pub(super) fn give_scores(
     only: ScoreCondition,
     counts_changed: bool,
 ) -> CommandResult {
-    let parts = divided_if_long(members, |(member, _)| member.len() + Score::BYTES).into_iter();
+    let parts = divided_write(&key, members, |(member, _)| member.len() + Score::BYTES).into_iter();
     let parts = parts.map(move |members| OrderedWrite::Score { members, only });
     in_parts(context, sorted_set(key), parts, move |result| {
         Value::number(if counts_changed {

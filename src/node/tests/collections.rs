@@ -20,7 +20,7 @@ use crate::request::{Consistency, Reply, Request, RequestError};
 use crate::{Effect, Node, NodeParams, Waiter};
 use netdb_replication::{
     CLEARED_MAX, CollectionRead, CollectionResult, CollectionWrite, ConsistencyLevel, ELEMENTS_MAX,
-    KEYS_BYTES_MAX, KeySummary, PutMode,
+    KEYS_BYTES_MAX, KeySummary, NAMED_MAX, PutMode,
 };
 
 const ONE: NodeId = NodeId(1);
@@ -871,10 +871,10 @@ fn what_is_too_long_or_too_many_is_refused() {
         refused,
         Reply::Failed(RequestError::ElementTooLong { .. })
     ));
-    let many = (0..=ELEMENTS_MAX).map(|n| (bytes(&n.to_string()), Bytes::new()));
+    let many = (0..=NAMED_MAX).map(|n| (bytes(&n.to_string()), Bytes::new()));
     let alter = put(many.collect());
     let refused = pair.ask(0, Request::Alter { key, kind, alter });
-    let (count, limit) = (ELEMENTS_MAX + 1, ELEMENTS_MAX);
+    let (count, limit) = (NAMED_MAX + 1, NAMED_MAX);
     let too_many = RequestError::TooManyElements { count, limit };
     assert_eq!(refused, Reply::Failed(too_many));
     assert_eq!(pair.members(), "");

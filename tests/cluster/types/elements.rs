@@ -549,6 +549,7 @@ fn elements_are_read_at_the_strength_that_was_asked_for() {
 #[track_caller]
 fn check_reads_beside(
     nodes: &[Node],
+    rounds: usize,
     writes: impl Fn(usize) -> Vec<String> + Sync,
     read: &str,
     is_right: impl Fn(&Value) -> bool,
@@ -566,7 +567,7 @@ fn check_reads_beside(
         Vec::from_iter(read.split(' ')),
     );
     thread::scope(|scope| {
-        let writing = scope.spawn(move || (1..300).for_each(|round| drop(write(round))));
+        let writing = scope.spawn(move || (1..rounds).for_each(|round| drop(write(round))));
         while !writing.is_finished() {
             for reader in &mut readers {
                 assert!(
@@ -589,12 +590,18 @@ fn no_read_shows_a_part_of_a_command() {
         ]
     };
     let is_whole = |count: &Value| matches!(count, Value::Integer(0 | 6));
-    check_reads_beside(nodes, deletion, "EXISTS f e d c b a", is_whole);
+    check_reads_beside(nodes, 300, deletion, "EXISTS f e d c b a", is_whole);
+
+    let members = Vec::from_iter((0..2_000).map(|member| member.to_string())).join(" ");
+    let batch = |round: usize| vec![format!("{} set {members}", ["SADD", "SREM"][round % 2])];
+    check_reads_beside(nodes, 6, batch, "SCARD set", |count| {
+        matches!(count, Value::Integer(0 | 2_000))
+    });
 
     let pairs = (0..11_000).flat_map(|field| [field.to_string(), "0".into()]);
     call_with(&nodes[0], &["HSET", "hash"], pairs);
     let update = |round| vec![format!("HSET hash 1 {round} 2 {round} 3 {round} 4 {round}")];
-    check_reads_beside(nodes, update, "HGETALL hash", |reply| {
+    check_reads_beside(nodes, 300, update, "HGETALL hash", |reply| {
         let all = fields(reply.clone()).unwrap();
         ["2", "3", "4"].iter().all(|field| all[*field] == all["1"])
     });
@@ -613,5 +620,5 @@ fn long_reads_see_one_moment_through_a_node_without_a_copy() {
         let members = items(reply.clone());
         members.len() == 3_002 && members.first() != members.last()
     };
-    check_reads_beside(nodes, swap, "ZRANGE ranks 0 -1", is_whole);
+    check_reads_beside(nodes, 300, swap, "ZRANGE ranks 0 -1", is_whole);
 }

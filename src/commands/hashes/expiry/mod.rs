@@ -16,7 +16,7 @@ use netdb_server::spec::{Arg, Args, BatchContext, Outcome, Spec};
 use super::fields::{self, DATA, FIELD, hash};
 use crate::elements::arguments::positive;
 use crate::elements::field_expiry::{FIELD_END_MS_MAX, divided_fields, lives_of};
-use crate::elements::{divided_names, names_many, values_of};
+use crate::elements::{divided_names, divided_write, names_many, values_of};
 use crate::options::{
     AT_MS, AT_SECONDS, CONDITION, EXPIRY_OR_KEEPTTL, EXPIRY_OR_PERSIST, MS, SECONDS, Unit,
     invalid_time, meaning,
@@ -158,15 +158,17 @@ impl Retiming {
     }
 
     fn run(self, context: &BatchContext<'_, '_>, key: Bytes, fields: Vec<Bytes>) -> CommandResult {
-        let parts = divided_names(fields).into_iter().map(move |fields| {
-            let write = FieldWrite::End {
-                fields,
-                at_ms: self.at_ms,
-                only_if: self.only_if,
-                reads: self.reads,
-            };
-            hash(key.clone()).write(CollectionWrite::Fields(write))
-        });
+        let parts = divided_write(&key, fields, Bytes::len)
+            .into_iter()
+            .map(move |fields| {
+                let write = FieldWrite::End {
+                    fields,
+                    at_ms: self.at_ms,
+                    only_if: self.only_if,
+                    reads: self.reads,
+                };
+                hash(key.clone()).write(CollectionWrite::Fields(write))
+            });
         context.joined(parts, move |replies| {
             let results = replies.into_iter().map(result_of);
             if self.reads {
