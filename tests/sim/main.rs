@@ -317,6 +317,12 @@ fn changes_of_members_leave_no_write_held_and_close_no_living_actor() {
     );
 }
 
+/// No member has a complete copy of some partitions. Their first owners once took minutes to learn that.
+#[test]
+fn a_partition_without_a_complete_copy_soon_gets_one() {
+    hold("resharding", &Profile::resharding(None), [547]);
+}
+
 #[test]
 fn queues_then_calm() {
     let sometimes = [

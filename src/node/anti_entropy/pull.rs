@@ -140,13 +140,26 @@ impl AntiEntropy {
             None if self.copies.is_settled(call.now().mono) => view.placement.target(id).first(),
             first => first,
         };
+        let mut asks_all = false;
         self.on_answer(call, from, id, asker, |call, sync, copy| {
+            asks_all = is_all
+                && first == Some(&view.me)
+                && copy.is_rebuilding()
+                && !sync.has_exhausted(copy);
             if is_all && sync.note_exhausted(from, copy, &view.members) && first == Some(&view.me) {
                 settle(call, copy);
             }
             sync.give_up_full(from, copy);
             Pulled::All(Brought::default())
         });
+        // Random comparisons take long to reach every member, and each new view discards the answers.
+        for peer in view
+            .reachable
+            .iter()
+            .filter(|peer| asks_all && **peer != from)
+        {
+            self.differ(call, *peer, vec![id], false);
+        }
     }
 
     pub(crate) fn take_full_end(&self, call: &mut Call<'_>, from: NodeId, end: FullEnd) {

@@ -190,6 +190,11 @@ impl ShardSync {
         Some(from.peer)
     }
 
+    /// Whether some peer is known to have nothing newer than this copy.
+    pub(crate) fn has_exhausted(&self, partition: &Partition) -> bool {
+        (self.exhausted.get(&partition.id())).is_some_and(|known| known.hash == partition.hash())
+    }
+
     /// `from` has neither newer data than this copy nor a complete one. Returns whether all these
     /// members have said so, and this node never had more either.
     pub(crate) fn note_exhausted(
