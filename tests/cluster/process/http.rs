@@ -5,6 +5,7 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 
 use crate::support::ports::Ports;
+use crate::support::reshard::await_settled;
 use crate::support::{Cluster, LATER, Node, SOON, call, eventually, finish, netdb, same};
 
 /// The status code and the body of a page.
@@ -62,6 +63,7 @@ fn metrics_and_status_show_a_lost_member_and_what_to_do() {
         ("200".to_owned(), "ready\n".to_owned())
     );
 
+    await_settled(&cluster.nodes, LATER);
     cluster.nodes[1].kill();
     let first = &cluster.nodes[0];
     eventually("the loss shows", LATER, || {
@@ -95,7 +97,8 @@ fn metrics_and_status_show_a_lost_member_and_what_to_do() {
     };
     let check = finish(&mut netdb(["status", "--node", &client, "--check"]), "");
     assert_eq!(check.status.code(), Some(1));
-    assert!(String::from_utf8_lossy(&check.stdout).contains("Behind: n2 by "));
+    let said = String::from_utf8_lossy(&check.stdout);
+    assert!(said.contains("Behind: n2 by "), "{said}");
     // A program gets all fields, whatever people get at a terminal.
     assert!(status(&[]).contains("cluster_state"));
     let json: serde_json::Value = serde_json::from_str(&status(&["--json"])).unwrap();
