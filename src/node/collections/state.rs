@@ -4,7 +4,7 @@ use bytes::Bytes;
 use netdb_core::object::{CollectionKind, Expiry, Version, element_row, end_row};
 use netdb_store::{Partition, StoreError, Write};
 
-use super::clear::{Writes, remove_some};
+use super::clear::{Writes, remove_some, rows_of_elements};
 use super::cut::endless;
 use netdb_replication::{ELEMENTS_MAX, RequestError, check_element_row};
 
@@ -52,17 +52,18 @@ impl<'a> CollectionState<'a> {
     }
 
     /// The extra writes for the first element of a key: they delete elements of another kind, and
-    /// an expiry that was set for earlier elements.
+    /// an expiry that was set for earlier elements. An expiry that has passed stays while it hides any row.
     pub(super) fn begin(&self, writes: &mut Writes) -> Result<(), RequestError> {
+        let mut has_rows = false;
         for kind in CollectionKind::ALL {
             if kind != self.kind {
-                remove_some(self.partition, self.key, kind, ELEMENTS_MAX, writes)?;
+                has_rows |= remove_some(self.partition, self.key, kind, ELEMENTS_MAX, writes)?;
             }
         }
         if self.count > 0 || !self.partition.has_end(self.key)? {
             return Ok(());
         }
-        let has_rows = self.partition.elements(self.kind, self.key)?.rows > 0;
+        has_rows |= self.partition.elements(self.kind, self.key)?.rows > 0;
         let usual = match self.expiry.ends_at_ms {
             _ if !has_rows => Write::Delete,
             Some(_) => Write::Expiry(self.expiry.ending(None)),
@@ -76,13 +77,16 @@ impl<'a> CollectionState<'a> {
     /// Deletes the expiry together with the last elements of a key. Returns whether the removed
     /// elements were the last visible ones.
     pub(super) fn finish(&self, writes: &mut Writes, removed: u64) -> Result<bool, RequestError> {
-        let rows = self.partition.elements(self.kind, self.key)?.rows;
-        if removed >= rows && removed > 0 && self.partition.has_end(self.key)? {
+        let is_emptied = removed > 0 && removed >= self.count;
+        if is_emptied
+            && self.partition.has_end(self.key)?
+            && removed >= rows_of_elements(self.partition, self.key)?
+        {
             writes.insert(
                 end_row(self.key),
                 endless(self.partition, self.key, Write::Delete)?,
             );
         }
-        Ok(removed > 0 && removed >= self.count)
+        Ok(is_emptied)
     }
 }

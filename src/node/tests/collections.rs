@@ -624,6 +624,21 @@ fn writes_wait_while_many_rows_are_unconfirmed() {
     assert_eq!(done.count(), REQUESTS);
 }
 
+/// One write deletes only some rows of the old type. It once deleted their expiry too, and the rest returned.
+#[test]
+fn a_large_key_that_has_expired_stays_gone_when_it_gets_another_type() {
+    let mut pair = Pair::new();
+    let names = Vec::from_iter((0..2_000).map(|n| n.to_string()));
+    pair.sadd(0, &Vec::from_iter(names.iter().map(String::as_str)));
+    let end_ms = pair.now().wall_ms + 1_000;
+    assert!(pair.ends(0, end_ms));
+    pair.elapsed = Duration::from_millis(end_ms - START_MS);
+    assert_eq!(pair.put(0, &[("field", "value")]), 1);
+    assert_eq!(pair.key_count(0), Reply::Count(1));
+    assert_eq!(pair.remove(0, CollectionKind::Hash, &["field"]).count, 1);
+    assert_eq!(pair.held(0), None);
+}
+
 /// A `FLUSHALL` soon after the `DEL` of a large key once left all other keys of that partition.
 #[test]
 fn a_partition_is_emptied_although_an_earlier_range_is_being_removed() {
