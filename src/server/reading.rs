@@ -5,7 +5,7 @@
 //! owner take one. The command goes on in that snapshot if nothing has changed so far, and else runs again.
 //!
 //! Keys with different owners share no moment, so a node that lacks some of them reads each by itself. So
-//! does a node for which no owner can take a snapshot.
+//! does a node whose owners are all unable to take a snapshot for a long time.
 
 use std::future::poll_fn;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use netdb_core::placement::PartitionId;
 use netdb_node::ReadSnapshot;
-use netdb_node::request::{Consistency, ConsistencyLevel};
+use netdb_node::request::{Consistency, ConsistencyLevel, RequestError};
 use netdb_runtime::{BundleCopies, Handle, ReadMoment, SnapshotReader};
 use tokio::time::sleep;
 
@@ -24,15 +24,15 @@ use crate::driver::Driver;
 use crate::failure::Failure;
 use crate::outcome::{Wait, Work};
 use crate::spec::{Args, CommandFlags, Context, Keys, Outcome, Spec};
-use crate::survey::snapshots::RemoteSnapshot;
+use crate::survey::snapshots::{NoSnapshot, RemoteSnapshot};
 
 /// Most snapshots of one command. A snapshot is lost if its owner fails, or if writes replace more rows than
 /// it may keep.
 const SNAPSHOTS_MAX: usize = 4;
 
-/// How often a command asks the owners for a snapshot, and the pause in between. Plain commands must wait
-/// for less than a second.
-const LOOKS_MAX: usize = 25;
+/// How often a command asks the owners for a snapshot, and the pause in between. The command then fails
+/// after about ten seconds, as a single read does. A time would also count a pause of this process.
+const LOOKS_MAX: usize = 500;
 const LOOK_AGAIN: Duration = Duration::from_millis(20);
 
 /// For so many looks, only an owner with a lease may take the snapshot. On a starved machine no owner may
@@ -130,7 +130,7 @@ impl PendingRead {
         let (node, ids, mut first) = (&source.node, &source.partitions, Some(run));
         let copies = BundleCopies::of(node.requests(), ids.clone());
         for _ in 0..SNAPSHOTS_MAX {
-            let Some(snapshot) = source.take(&copies).await else {
+            let Some(snapshot) = source.take(&copies).await? else {
                 break;
             };
             let lasts =
@@ -183,26 +183,32 @@ enum TakenSnapshot {
 }
 
 impl SnapshotSource {
-    async fn take(&self, copies: &BundleCopies<'_>) -> Option<TakenSnapshot> {
+    /// Waits until this node or another owner takes a snapshot. None if no wait would help.
+    async fn take(&self, copies: &BundleCopies<'_>) -> Result<Option<TakenSnapshot>, RequestError> {
         for look in 0..LOOKS_MAX {
-            let owners = copies.other_owners();
-            let has_choice = self.may_ask_others && !owners.is_empty();
-            let needs_lease = has_choice && look < LEASED_LOOKS_MAX;
+            let needs_lease = self.may_ask_others && look < LEASED_LOOKS_MAX;
             let terms = copies.terms(self.consistency);
-            if let Some(snapshot) = copies.snapshot(&terms, needs_lease).await.ok()? {
-                return Some(TakenSnapshot::Here(snapshot));
+            if let Some(snapshot) = copies.snapshot(&terms, needs_lease).await? {
+                return Ok(Some(TakenSnapshot::Here(snapshot)));
             }
-            has_choice.then_some(())?;
-            for owner in owners {
-                if let Some(reader) =
-                    RemoteSnapshot::open(&self.node, owner, terms.clone(), needs_lease).await
-                {
-                    return Some(TakenSnapshot::OnOwner(reader));
+            if !self.may_ask_others {
+                return Ok(None);
+            }
+            let mut may_come = copies.may_be_ready_soon();
+            for owner in copies.other_owners() {
+                match RemoteSnapshot::open(&self.node, owner, terms.clone(), needs_lease).await {
+                    Ok(reader) => return Ok(Some(TakenSnapshot::OnOwner(reader))),
+                    Err(NoSnapshot::NotYet) => may_come = true,
+                    Err(NoSnapshot::Unable) => {}
                 }
             }
-            copies.can_catch_up().then_some(())?;
+            if !may_come {
+                return Ok(None);
+            }
             sleep(LOOK_AGAIN).await;
         }
-        None
+        Err(RequestError::Undecided(
+            self.partitions.first().map_or(0, |id| id.0),
+        ))
     }
 }

@@ -2,10 +2,17 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
+use std::time::{Duration, Instant};
 
 use netdb_resp::Value;
 
 use super::Node;
+
+/// Peers close their links to a node that is silent for so long, so the node wakes without any.
+const PAUSE_MIN: Duration = Duration::from_millis(2_400);
+
+/// Several clients make it likely that a read begins before the links are back.
+const READERS: usize = 8;
 
 /// Pauses the node `late` while `writer` makes `MSET`s. Returns the replies of `late` to `MGET` that are
 /// errors or show a part of an `MSET`.
@@ -29,18 +36,25 @@ pub fn torn_reads_after_a_pause(
     };
     thread::scope(|scope| {
         scope.spawn(write);
-        let mut reader = late.connect();
+        let readers = [(); READERS].map(|()| late.connect());
         let is_torn = |reply: &Value| match reply {
             Value::Array(values) => values.iter().any(|value| *value != values[0]),
             _ => true,
         };
         late.signal("STOP");
+        let paused = Instant::now();
         // Writes go on without the node only when its lease has ended.
         let ballast = "x".repeat(100_000);
         let stored = (0..100).map(|at| writer.try_call(&["SET", &format!("{at}"), &ballast]));
         let refused = stored.filter(|reply| *reply != Ok(Value::ok())).count();
+        thread::sleep(PAUSE_MIN.saturating_sub(paused.elapsed()));
+        let mget = &mget;
+        let readers =
+            readers.map(|mut reader| scope.spawn(move || [(); 8].map(|()| reader.call(mget))));
         late.signal("CONT");
-        let replies = (0..60).map(|_| reader.call(&mget));
+        let replies = readers
+            .into_iter()
+            .flat_map(|reader| reader.join().expect("no panic"));
         let torn = Vec::from_iter(replies.filter(|reply| reply.as_ref().map_or(true, is_torn)));
         is_over.store(true, Ordering::SeqCst);
         assert_eq!(refused, 0);

@@ -9,7 +9,7 @@ use netdb_core::placement::PartitionId;
 use netdb_replication::{
     Call, Consistency, ConsistencyLevel, Ordered, Reply, Request, WritePolicy,
 };
-use netdb_store::PartitionSnapshot;
+use netdb_store::{Partition, PartitionSnapshot};
 use serde::{Deserialize, Serialize};
 
 use super::Coordinator;
@@ -43,6 +43,21 @@ impl Coordinator {
             partitions: ids.iter().map(required).collect(),
             consistency,
         }
+    }
+
+    /// Whether these copies lack at most what comes within moments: a lease, or some writes. A copy that
+    /// is fetched or restored whole may allow no snapshot for minutes.
+    pub fn can_snapshot_soon(&self, ids: &[PartitionId]) -> bool {
+        let view = self.copies.view();
+        let is_fit = |id: &PartitionId| {
+            view.group(*id).is_owner && self.copies.copy_is(*id, Partition::can_freeze)
+        };
+        self.can_catch_up() && ids.iter().all(is_fit)
+    }
+
+    /// Whether links may be down only because this process has stalled.
+    pub fn is_waking(&self) -> bool {
+        self.copies.leases().is_waking()
     }
 
     /// A snapshot for a command that has `arrived` then. None unless each copy would answer a single read

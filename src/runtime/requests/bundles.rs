@@ -135,9 +135,11 @@ impl<'a> BundleCopies<'a> {
         })
     }
 
-    /// Whether the copies take the writes of other nodes. They do not while the disk is full.
-    pub fn can_catch_up(&self) -> bool {
-        self.requests.path.node.coordinator().can_catch_up()
+    /// Whether another attempt at a snapshot is worth a short wait, because these copies or the links to
+    /// other owners are about to be ready.
+    pub fn may_be_ready_soon(&self) -> bool {
+        let coordinator = self.requests.path.node.coordinator();
+        coordinator.can_snapshot_soon(&self.partitions) || coordinator.is_waking()
     }
 
     /// Whether the copies have each bundle of this region whole or not at all.

@@ -99,6 +99,8 @@ pub enum MemberAnswer {
     KeyUse(KeyUse),
     /// The reply from a read snapshot.
     Reply(Reply),
+    /// The member can take no read snapshot for a long time.
+    Unable,
 }
 
 impl MemberQuestion {

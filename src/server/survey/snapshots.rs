@@ -87,13 +87,22 @@ async fn serve(
 ) {
     let copies = BundleCopies::of(node.requests(), terms.partitions.keys().copied().collect());
     let Ok(Some(snapshot)) = copies.snapshot(&terms, needs_lease).await else {
-        return back.send(None);
+        let is_unable = !copies.may_be_ready_soon();
+        return back.send(MemberAnswer::Unable.encode().filter(|_| is_unable));
     };
     let reader = copies.reader(snapshot, node.wall_ms());
     back.send(MemberAnswer::Done.encode());
     while let Ok(Some((request, back))) = timeout(IDLE_MAX, reads.recv()).await {
         back.send(MemberAnswer::Reply(reader(*request).wait().await).encode());
     }
+}
+
+/// Why a member has taken no snapshot.
+pub(crate) enum NoSnapshot {
+    /// The member is silent, or is about to catch up.
+    NotYet,
+    /// A wait for this member is of no use.
+    Unable,
 }
 
 /// A snapshot on another member, which is closed on drop.
@@ -110,11 +119,15 @@ impl RemoteSnapshot {
         owner: NodeId,
         terms: SnapshotTerms,
         needs_lease: bool,
-    ) -> Option<SnapshotReader> {
+    ) -> Result<SnapshotReader, NoSnapshot> {
         let (node, id) = (node.clone(), rand::rng().random());
         let remote = Self { node, owner, id };
-        answer(remote.ask(SnapshotStep::Open(terms, needs_lease))).await?;
-        Some(Box::new(move |request| {
+        match answer(remote.ask(SnapshotStep::Open(terms, needs_lease))).await {
+            Some(MemberAnswer::Done) => {}
+            Some(_) => return Err(NoSnapshot::Unable),
+            None => return Err(NoSnapshot::NotYet),
+        }
+        Ok(Box::new(move |request| {
             let asked = remote.ask(SnapshotStep::Read(request.into()));
             Submitted::Waiting(reply_of(async {
                 match answer(asked).await {
