@@ -49,6 +49,9 @@ def cases(size, batch):
         "long HSET": ([], [f"HSET K {each('# v', batch)}", f"HDEL K {each('#', batch)}"], ["HLEN K"]),
         "long ZADD": ([], [f"ZADD K {each('# #', batch)}", f"ZREM K {each('#', batch)}"], ["ZCARD K"]),
         "long RPUSH": ([], [f"RPUSH K {each('#', batch)}", "LTRIM K 1 0"], ["LLEN K"]),
+        "DEL of a hash": ([], [f"HSET K {each('# v', batch)}", "DEL K"], ["HLEN K", "HKEYS K"]),
+        "DEL of a list": ([], [f"RPUSH K {each('#', batch)}", "UNLINK L K"], ["LLEN K", "LINDEX K -1"]),
+        "DEL of a sorted set": ([], [f"ZADD K {each('# #', batch)}", "EXPIRE K 0"], ["ZCARD K", "ZRANGE K 0 9"]),
     }
 
 

@@ -3,10 +3,11 @@
 
 For each type it takes every pair of the commands below, on a key that exists and on one that does not.
 It runs both orders through one connection, and then sends the pair to two nodes at once, many times.
-The two replies and the data on all nodes must be those of one order. The three differences from Redis
+The two replies and the data on all nodes must be those of one order. The four differences from Redis
 in docs/reference/concurrent-writes.md are printed and counted, but do not fail the run.
 
 Next, each command runs in a slow script, and each plain write reaches some node while that script runs.
+Each command also meets the deletion of a key that is large enough for a range.
 
 Then clients on all nodes add and remove the same elements for a while, and their counts must add up.
 Last, one node writes all elements of a key, or deletes several keys, again and again, and no node may show a part of a write.
@@ -51,6 +52,9 @@ TYPES = {
         "LINSERT K AFTER a V", "LMOVE K L LEFT RIGHT"]),
     "stream": ("XADD K 1 f a", ["XADD K 2 f V", "XADD K NOMKSTREAM 3 f V", "XDEL K 1", "XTRIM K MAXLEN 0"]),
 }
+
+# The form of the further elements of a large key, and their number.
+FILLERS, LARGE = {"set": " m#", "hash": " m# 1", "sorted set": " 99 m#", "list": " m#"}, 600
 
 TOUCH = "return redis.call('EXISTS', KEYS[1]) == 1 and redis.call('HSET', KEYS[1], 'seen', ARGV[1])"
 
@@ -133,13 +137,14 @@ def overlaps(clients, before, pair, rounds):
     return [(reply, states[0] if len(set(states)) == 1 else states) for reply, states in zip(replies, shown)]
 
 
-def is_known(pair, end, right, is_sharded):
+def is_known(before, pair, end, right, is_sharded):
     """Whether the manual names this difference from Redis."""
     names = {command.removeprefix("EVAL SLOW 2 K L ").split()[0] for command in pair}
     has_right_data = any(end[1] == state for _, state in right)
     # A push through a node without a copy is a decision.
     has_other_write = bool(names - PUSHES) or pair[0].startswith("EVAL") or is_sharded
     is_of_reply = bool(names & PUSHES) and has_other_write or names == {"EXPIRE", "RENAME"}
+    is_of_reply |= names == {"DEL", "ZADD"} and len(before) > LARGE
     # The second key is missing at first, so no deletion of it reaches the primary.
     misses_new_key = "DEL K L" in pair and bool(names & {"COPY", "MSET", "MSETNX", "RENAME"})
     return misses_new_key or is_of_reply and has_right_data
@@ -164,16 +169,21 @@ def slow_pairs_of(commands):
     return product(scripts, filter(PLAIN_WRITE.fullmatch, commands))
 
 
+def large(name):
+    existing, commands = TYPES[name]
+    return existing + "".join(FILLERS[name].replace("#", str(at)) for at in range(LARGE)), commands
+
+
 def check_pairs(client, types, is_sharded, what, pairs, run):
     counts = Counter()
     for existing, commands in types:
         for pair, before in product(pairs(OF_ANY_TYPE + commands), (existing, "DEL K")):
             right = orders(client, before, pair)
             for end, times in Counter(run(before, pair)).items():
-                verdict = "right" if end in right else "known" if is_known(pair, end, right, is_sharded) else "WRONG"
+                verdict = "right" if end in right else "known" if is_known(before, pair, end, right, is_sharded) else "WRONG"
                 counts[verdict] += times
                 if verdict != "right":
-                    print(f"{verdict}, {times} times: {before}; {' | '.join(pair)}: {end}", flush=True)
+                    print(f"{verdict}, {times} times: {before:.40}; {' | '.join(pair)}: {end!s:.200}", flush=True)
     print(f"{counts['WRONG']} of {sum(counts.values())} {what} fit no order, and {counts['known']} differ as known")
     return counts["WRONG"]
 
@@ -265,6 +275,8 @@ def main():
         check = partial(check_pairs, clients[0], [TYPES[name] for name in options.type], options.sharded)
         wrong = check("overlapping pairs", pairs_of, partial(overlaps, clients, rounds=options.rounds))
         wrong += check("writes beside a slow script", slow_pairs_of, partial(beside_script, clients, others))
+        wrong += check_pairs(clients[0], [large(name) for name in options.type if name in FILLERS], options.sharded,
+                             "deletions of large keys", partial(product, ["DEL K", "SET K V"]), partial(overlaps, clients, rounds=1))
         wrong += check_counts(clients + others, options.rounds)
         return int(wrong + check_parts(clients, options.rounds) + check_pipelines(cluster, clients, options.rounds) > 0)
 

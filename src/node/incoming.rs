@@ -44,10 +44,24 @@ impl IncomingRows {
         }
     }
 
-    /// Takes pushes of one partition. A push with a version of a decision that the log has not
-    /// brought yet waits for the log, and the other pushes overtake it. Few pushes have any version
-    /// of another writer.
+    /// Takes pushes of one partition.
     pub(crate) fn receive_pushes(
+        &self,
+        call: &mut Call<'_>,
+        from: NodeId,
+        partition: PartitionId,
+        durability: Durability,
+        pushes: &mut Vec<ReceivedPush>,
+    ) {
+        self.prepare(call, from, partition, durability, pushes);
+        if !pushes.is_empty() {
+            self.take_pushes(call, from, partition, durability, pushes);
+        }
+    }
+
+    /// Does what new pushes need before they are applied. A push with a version of a decision that the log
+    /// has not brought yet is taken out and waits for the log. Few pushes have any version of another writer.
+    fn prepare(
         &self,
         call: &mut Call<'_>,
         from: NodeId,
@@ -74,9 +88,6 @@ impl IncomingRows {
                     pushes.push(ReceivedPush { id, push, review });
                 }
             }
-        }
-        if !pushes.is_empty() {
-            self.take_pushes(call, from, partition, durability, pushes);
         }
     }
 
@@ -146,29 +157,70 @@ impl IncomingRows {
     }
 
     /// Receives a peer's range deletion.
-    pub(crate) fn receive_range(&self, call: &mut Call<'_>, range: ReceivedRange) {
+    pub(crate) fn receive_range(&self, call: &mut Call<'_>, mut range: ReceivedRange) {
+        let (from, id) = (range.from, range.deletion.partition);
+        self.prepare(call, from, id, range.durability, &mut range.pushes);
         if self.copies.gate().why_refused(true).is_some() {
             return self.copies.gate().miss();
         }
         if self.copies.view().is_departing {
             return;
         }
-        let (id, durability) = (range.deletion.partition, range.durability);
+        // After a concurrent deletion the pushes change no element, and the referee must count them now.
+        let is_second =
+            |copy: &Partition| copy.is_too_early(&range.deletion) && range.follows_deletion(copy);
+        if self.copies.copy_is(id, is_second) || self.copies.breaks(InjectedFault::OvertakeRanges) {
+            self.take_pushes(call, from, id, range.durability, &mut range.pushes);
+        }
         if let Some(mut shard) = self.copies.known(id).map(Ordered::lock) {
-            let Shard {
-                partitions,
-                quorums,
-                removals,
-                ..
-            } = &mut *shard;
-            let removes = partitions
-                .get_mut(&id)
-                .is_some_and(|copy| removals.range_deleted(call, quorums, copy, range));
-            drop(shard);
-            self.copies.storage().note_commit_at(durability);
-            if removes {
-                self.copies.installs().start(call);
+            shard.removals.add(range);
+            self.take_ranges(&mut shard, call, id);
+        }
+    }
+
+    /// Applies the range deletions that came too early, as far as the copies can by now.
+    pub(crate) fn take_early_ranges(&self, call: &mut Call<'_>) {
+        let mut has_any = false;
+        for mut shard in self.copies.shards().iter().map(Ordered::lock) {
+            for id in shard.removals.waiting() {
+                self.take_ranges(&mut shard, call, id);
+                has_any = true;
             }
+        }
+        if has_any {
+            self.flush_pushes(call);
+        }
+    }
+
+    /// Applies the range deletions that are ready, each with its pushes under the same lock (R73).
+    fn take_ranges(&self, shard: &mut Shard, call: &mut Call<'_>, partition: PartitionId) {
+        while let Some(copy) = shard.partitions.get_mut(&partition)
+            && let Some(range) = shard.removals.take_ready(copy)
+        {
+            if !shard.removals.apply(call, &mut shard.quorums, copy, &range) {
+                continue;
+            }
+            let ReceivedRange {
+                from,
+                durability,
+                mut pushes,
+                ..
+            } = range;
+            self.copies.storage().note_commit_at(durability);
+            self.copies.installs().start(call);
+            if !self.is_referee(partition, from) {
+                pushes.iter_mut().for_each(|one| one.review = Review::None);
+            }
+            self.take_batch(
+                shard,
+                call,
+                &mut PushBatch {
+                    from,
+                    partition,
+                    durability,
+                    pushes,
+                },
+            );
         }
     }
 

@@ -306,7 +306,7 @@ impl Node {
         effects: &mut Vec<Effect>,
     ) {
         let call = &mut Call::new(now, effects);
-        self.receive_each(call, from, messages, TOGETHER_MAX);
+        self.receive_each(call, from, messages, false);
         self.incoming.flush_pushes(call);
         // A peer that writes fast may evict before the next timeout, so the reads here are reported
         // now if they are many.
@@ -320,11 +320,36 @@ impl Node {
         call: &mut Call<'_>,
         from: NodeId,
         messages: impl IntoIterator<Item = PeerMessage>,
-        together_max: usize,
+        is_bundle: bool,
     ) {
         let mut messages = messages.into_iter().peekable();
         let (mut pushes, has_regions) = (Vec::new(), self.copies.current_view().has_regions());
         while let Some(message) = messages.next() {
+            if let PeerMessage::RangeDelete {
+                id,
+                deletion,
+                durability,
+            } = message
+            {
+                let (of, mut pushes) = (Some((deletion.partition, durability)), Vec::new());
+                while is_bundle
+                    && let Some(next) = messages.next_if(|next| pushed_to(next, has_regions) == of)
+                {
+                    ReceivedPush::add(next, &mut pushes);
+                }
+                self.cluster.heard(call, from);
+                self.incoming.receive_range(
+                    call,
+                    ReceivedRange {
+                        from,
+                        id,
+                        durability,
+                        deletion,
+                        pushes,
+                    },
+                );
+                continue;
+            }
             let Some(of) = pushed_to(&message, has_regions) else {
                 self.receive_one(call, from, message);
                 self.pass_on_sync_events(call);
@@ -332,7 +357,7 @@ impl Node {
             };
             pushes.clear();
             ReceivedPush::add(message, &mut pushes);
-            while pushes.len() < together_max
+            while (is_bundle || pushes.len() < TOGETHER_MAX)
                 && let Some(next) =
                     messages.next_if(|next| pushed_to(next, has_regions) == Some(of))
             {
@@ -356,7 +381,7 @@ impl Node {
             }
             other => Some(other),
         });
-        self.receive_each(within, from, others, usize::MAX);
+        self.receive_each(within, from, others, true);
         let writes = forwards.iter().filter(|it| it.request.is_write());
         let written = Vec::from_iter(writes.map(|it| it.request.partition(&self.keyspace())));
         self.copies
@@ -388,25 +413,14 @@ impl Node {
         cluster.heard(call, from);
         match message {
             // Requests of clients.
-            PeerMessage::Push { .. } => invariant!(false, "`receive_each` takes the pushes"),
+            PeerMessage::Push { .. } | PeerMessage::RangeDelete { .. } => {
+                invariant!(false, "`receive_each` takes the writes")
+            }
             PeerMessage::Bundle(parts) => self.receive_bundle(call, from, parts),
             PeerMessage::Pushed(question, count) => {
                 coordinator.push_confirmed(call, from, question, count)
             }
             PeerMessage::Settling(question) => self.copies.prolong_write(call, question),
-            PeerMessage::RangeDelete {
-                id,
-                deletion,
-                durability,
-            } => incoming.receive_range(
-                call,
-                ReceivedRange {
-                    from,
-                    id,
-                    durability,
-                    deletion,
-                },
-            ),
             PeerMessage::Read(question, key) => coordinator.answer_read(call, from, question, &key),
             PeerMessage::Known(question, object) => {
                 coordinator.receive_known(call, from, question, &object)
@@ -549,6 +563,7 @@ impl Node {
         }
         self.cluster.handle_timeout(call);
         self.anti_entropy.take_in(call);
+        self.incoming.take_early_ranges(call);
         self.eviction.keep_limits(call);
         self.eviction.tell_reads(call, true);
         self.anti_entropy.handle_timeout(call);

@@ -88,7 +88,7 @@ pub enum Effect {
     Note(Note),
 }
 
-/// Puts the pushes and forwarded requests among `effects` into one [bundle](PeerMessage::Bundle) for
+/// Puts the writes and forwarded requests among `effects` into one [bundle](PeerMessage::Bundle) for
 /// each peer. The bundles follow the other messages, and precede the replies.
 pub fn bundled(effects: Vec<Effect>) -> Vec<Effect> {
     let (mut bundles, mut others) = (BTreeMap::<_, Vec<_>>::new(), Vec::new());
@@ -96,7 +96,10 @@ pub fn bundled(effects: Vec<Effect>) -> Vec<Effect> {
         match effect {
             Effect::Send {
                 to,
-                message: message @ (PeerMessage::Push { .. } | PeerMessage::Forward(_)),
+                message:
+                    message @ (PeerMessage::Push { .. }
+                    | PeerMessage::RangeDelete { .. }
+                    | PeerMessage::Forward(_)),
             } => bundles.entry(to).or_default().push(message),
             Effect::Send {
                 to,

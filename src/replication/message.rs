@@ -209,7 +209,7 @@ pub enum PeerMessage {
     Used(Vec<u64>),
     /// The referee has a push, and will confirm it after a decision that has to wait (PROTOCOL R57).
     Settling(QuestionId),
-    /// The pushes or forwarded requests of one command with several keys, which the receiver handles
+    /// The writes or forwarded requests of one command with several rows, which the receiver handles
     /// at one moment (PROTOCOL 3.16).
     Bundle(#[serde(deserialize_with = "unnested")] Vec<PeerMessage>),
     /// A copy of the [`PeerMessage::Ran`] for this node, which the other owners get before the push.

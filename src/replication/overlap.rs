@@ -373,6 +373,20 @@ impl Overlap {
         Ok(())
     }
 
+    /// A row in the range of this deletion has these concurrent versions. A write that has found its field
+    /// or member present is ordered before the deletion, as if that row had got a push of its own.
+    pub fn meet_in_range(&mut self, view: &View, versions: &Versions) {
+        let is_open = self.emptied_collection().is_some() && versions.claims().next().is_none();
+        for (dot, version) in versions.iter().filter(|_| is_open) {
+            if version.added.is_some()
+                && !self.push.context.contains(dot)
+                && !is_of_far_member(view, dot)
+            {
+                self.delete(dot, version);
+            }
+        }
+    }
+
     /// Another element of the emptied collection has these versions. Those of plain writes depend on
     /// nothing, so they count as later than the deletion.
     fn meet_element(&mut self, view: &View, versions: &Versions) {

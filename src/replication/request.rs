@@ -213,6 +213,12 @@ pub enum Request {
         /// What to read of each key.
         read: KeyRead,
     },
+    /// A [`Clear`](Self::Clear) before a plain write. It deletes nothing if that write can delete all
+    /// elements by a range.
+    ClearIfNeeded {
+        /// The key.
+        key: Bytes,
+    },
 }
 
 /// What [`Request::Each`] reads of a key.
@@ -310,7 +316,8 @@ macro_rules! only_key {
             | Request::Alter { key, .. }
             | Request::WaitQueue { key, .. }
             | Request::Evict { key, .. }
-            | Request::Clear { key } => Some(key),
+            | Request::Clear { key }
+            | Request::ClearIfNeeded { key } => Some(key),
             Request::Count { .. }
             | Request::Scan { .. }
             | Request::Names { .. }
@@ -409,7 +416,17 @@ impl Request {
     /// steps](super::RequestError::InSteps).
     pub fn clearing(&self) -> Self {
         let key = self.key().cloned().unwrap_or_default();
-        Self::Clear { key }
+        let is_for_plain_write = match self {
+            Self::Update { change, .. } => {
+                matches!(change, Change::Set { .. } | Change::End { .. }) && !self.needs_primary()
+            }
+            other => matches!(other, Self::Put { .. } | Self::Delete { .. }),
+        };
+        if is_for_plain_write {
+            Self::ClearIfNeeded { key }
+        } else {
+            Self::Clear { key }
+        }
     }
 
     /// Whether the request may have to delete elements first.
@@ -443,6 +460,7 @@ impl Request {
                 | Self::Update { .. }
                 | Self::Alter { .. }
                 | Self::Clear { .. }
+                | Self::ClearIfNeeded { .. }
                 | Self::Evict { .. }
                 | Self::Run { .. }
                 | Self::Empty { .. }

@@ -198,4 +198,6 @@ pub enum InjectedFault {
     KeepInconsistentTurns,
     /// N102: a commit preserves no old rows for the commands that are reading (R72).
     ReadPastSnapshots,
+    /// N103: a replica applies the pushes of a deletion before its range (R73).
+    OvertakeRanges,
 }

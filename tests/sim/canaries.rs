@@ -7,10 +7,12 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use netdb_core::object::CollectionKind;
 use netdb_core::placement::SplitRule;
 use netdb_node::Node;
 use netdb_node::replication::{
-    Consistency, ConsistencyLevel, Durability, PeerMessage, Reply, Request, WithinGroup,
+    CollectionWrite, Consistency, ConsistencyLevel, Durability, PeerMessage, PutMode, Reply,
+    Request, WithinGroup,
 };
 use netdb_store::InjectedFault;
 
@@ -658,5 +660,59 @@ fn the_reads_of_a_command_must_see_one_moment() {
         set_both(world, writer, 2)?;
         let late = snapshot.read(now, Command::Get.request(keys[1].clone()));
         world.demand(ONE_MOMENT, early == late)
+    });
+}
+
+/// A large set is deleted while one replica lacks its last member, and so cannot apply the range yet.
+#[test]
+fn a_large_key_must_vanish_at_one_moment() {
+    const WHOLE: &str = "no_copy_shows_a_part_of_a_command";
+    let profiles = with(InjectedFault::OvertakeRanges, quiet());
+    notices(WHOLE, profiles, |world| {
+        let (nodes, key) = (world.cast(), Bytes::from("set"));
+        let submit = |world: &mut World, node, request| {
+            world.with_data(node, |data, now, effects| {
+                data.submit(now, request, Consistency::default(), || IGNORED, effects);
+            });
+        };
+        let add = |members: std::ops::Range<u32>| Request::Alter {
+            key: key.clone(),
+            kind: CollectionKind::Set,
+            alter: CollectionWrite::Put {
+                elements: members
+                    .map(|at| (at.to_string().into(), Bytes::new()))
+                    .collect(),
+                only: PutMode::All,
+            },
+        };
+        let sizes = |world: &World| {
+            nodes.map(|node| {
+                let (data, now) = (world.data(node), world.now_at(node));
+                let (me, count) = (data.view().me, Command::IsMember.request(key.clone()));
+                match (data.coordinator()).ask_owner(now, me, count, || IGNORED, &mut Vec::new()) {
+                    Some(Reply::Number(size)) => size,
+                    other => panic!("{other:?}"),
+                }
+            })
+        };
+        submit(world, nodes[0], add(0..300));
+        submit(world, nodes[1], add(300..600));
+        world.pass(1_000)?;
+        world.net.late_pushes_to = Some(nodes[2]);
+        submit(world, nodes[0], add(600..601));
+        while sizes(world)[1] == 600 {
+            world.pass(1)?;
+        }
+        world.net.late_pushes_to = None;
+        assert_eq!(sizes(world), [601, 601, 600]);
+        submit(world, nodes[1], Command::Del.request(key.clone()));
+        for _ in 0..4_000 {
+            world.run_until(world.now + Duration::from_micros(100))?;
+            world.demand(
+                WHOLE,
+                sizes(world).iter().all(|size| [0, 600, 601].contains(size)),
+            )?;
+        }
+        world.demand(WHOLE, sizes(world) == [0; 3])
     });
 }

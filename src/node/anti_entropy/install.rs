@@ -139,7 +139,6 @@ fn take_piece(
         }
         TakenIn::Removed => {
             removals.range_removed(call, quorums, partition);
-            removals.try_early(call, quorums, partition);
             (removals.end_pull(id), Some(Pulled::More(nothing)))
         }
     })

@@ -51,7 +51,7 @@ pub(super) fn placed(value: Bytes, expire_at_ms: Option<u64>, place: Option<Plac
 }
 
 /// Number of elements of a key, visible or not.
-pub(super) fn rows_of_elements(partition: &Partition, key: &Bytes) -> Result<u64, StoreError> {
+pub(crate) fn rows_of_elements(partition: &Partition, key: &Bytes) -> Result<u64, StoreError> {
     let mut rows = 0_u64;
     for kind in CollectionKind::ALL {
         rows = rows.saturating_add(partition.elements(kind, key)?.rows);
@@ -128,7 +128,7 @@ pub(crate) fn some_of_all(
 ///
 /// # Errors
 /// [`RequestError::InSteps`] if that is too much for one step.
-pub(super) fn cleared(partition: &Partition, key: &Bytes) -> Result<Writes, RequestError> {
+pub(crate) fn cleared(partition: &Partition, key: &Bytes) -> Result<Writes, RequestError> {
     cleared_beside(partition, key, StreamCut::of(partition, key)?)
 }
 

@@ -364,12 +364,12 @@ impl Copies {
         stored
     }
 
-    /// Writes of others have arrived in a copy. Calls the clients that wait for its elements, and tries a
-    /// range deletion again that came too early.
+    /// Writes of others have arrived in a copy. Calls the clients that wait for its elements, and wakes the
+    /// timer for a range deletion that came too early.
     pub(crate) fn note_arrived(&self, call: &mut Call<'_>, shard: &mut Shard, id: PartitionId) {
         if let Some(copy) = shard.partitions.get_mut(&id) {
             shard.wait_queues.call(call, copy);
-            if shard.removals.try_early(call, &mut shard.quorums, copy) {
+            if shard.removals.first_ready(copy).is_some() {
                 self.installs.start(call);
             }
         }

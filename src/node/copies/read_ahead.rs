@@ -188,7 +188,7 @@ fn read_of_key(request: &Request, partition: PartitionId, key: &Bytes) -> Vec<Ah
             | CollectionWrite::Stream(_)
             | CollectionWrite::Take { .. } => Vec::new(),
         },
-        Request::Delete { .. } | Request::Clear { .. } => {
+        Request::Delete { .. } | Request::Clear { .. } | Request::ClearIfNeeded { .. } => {
             (CollectionKind::ALL.map(|kind| page_of(kind, 0, CLEARED_MAX))).into()
         }
         _ => Vec::new(),

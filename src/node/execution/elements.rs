@@ -3,12 +3,15 @@
 use bytes::Bytes;
 use netdb_core::object::{BEHIND_ENDS, CollectionKind};
 use netdb_replication::{
-    CLEARED_MAX, Changed, CollectionWrite, ELEMENTS_MAX, ExpiryCondition, Reply,
+    CLEARED_MAX, Changed, CollectionWrite, ELEMENTS_MAX, ExpiryCondition, Reply, RequestError,
 };
 use netdb_store::exchange::NameRange;
+use netdb_store::{StoreError, Write};
 
 use super::Executor;
-use crate::collections::clear::{all_but_some, deletes, some_of_all, some_of_many};
+use crate::collections::clear::{
+    all_but_some, deletes, rows_of_elements, some_of_all, some_of_many,
+};
 use crate::collections::cut::StreamCut;
 use crate::collections::write::{altered, ended, set_dot};
 use crate::shard::task::{Outcome, Task};
@@ -58,6 +61,37 @@ impl Executor<'_> {
         self.write_all(task, writes, |_| Reply::Cleared(has_more))
     }
 
+    /// Deletes some elements of a key, unless a plain write can now delete all of them.
+    pub(crate) fn clear_if_needed(&mut self, task: &mut Task<'_>, key: &Bytes) -> Outcome {
+        // The write of an existing value may become a decision, which cannot delete a range.
+        let has_value = self.copy.value_of(key, task.call.now().wall_ms)?.is_some();
+        if has_value || self.range_within(task, key)?.is_none() {
+            return self.clear(task, key);
+        }
+        Ok(Some(Reply::Cleared(false)))
+    }
+
+    /// A range that would at once leave so few elements of a key that the same request can delete them.
+    pub(super) fn range_within(
+        &self,
+        task: &Task<'_>,
+        key: &Bytes,
+    ) -> Result<Option<NameRange>, StoreError> {
+        let (copy, rows) = (&*self.copy, rows_of_elements(self.copy, key)?);
+        if !copy.is_whole()
+            || !self.is_worth_a_range(task, rows)
+            || StreamCut::of(copy, key)?.is_some()
+        {
+            return Ok(None);
+        }
+        for kind in CollectionKind::ALL {
+            if copy.elements(kind, key)?.rows == rows && copy.can_hide(&kind.collection(key))? {
+                return all_but_some(copy, key, kind, CLEARED_MAX).map(Some);
+            }
+        }
+        Ok(None)
+    }
+
     /// Deletes some rows of a partition.
     pub(crate) fn empty(&mut self, task: &mut Task<'_>, after: Option<&[u8]>) -> Outcome {
         let emptied = |next| move |dot| Reply::Emptied { dot, next };
@@ -90,18 +124,26 @@ impl Executor<'_> {
         only_if: ExpiryCondition,
     ) -> Outcome {
         let wall_ms = task.call.now().wall_ms;
-        let (writes, done) = ended(self.copy, key, at_ms, only_if, wall_ms)?;
+        let changed = |done| {
+            move |dot| {
+                Reply::Changed(Changed {
+                    done,
+                    dot,
+                    ..Changed::default()
+                })
+            }
+        };
         task.is_deletion = at_ms.is_some_and(|at_ms| at_ms <= self.copy.judged_at(wall_ms));
+        let (writes, done) = match ended(self.copy, key, at_ms, only_if, wall_ms) {
+            Err(RequestError::InSteps(_)) => {
+                return self.write_with_range(task, key.clone(), Write::Delete, changed(true));
+            }
+            planned => planned?,
+        };
         if task.is_deletion {
             self.copy.note_deletion(key);
             task.leaves_rows = StreamCut::of(self.copy, key)?.is_some();
         }
-        self.write_all(task, writes, |dot| {
-            Reply::Changed(Changed {
-                done,
-                dot,
-                ..Changed::default()
-            })
-        })
+        self.write_all(task, writes, changed(done))
     }
 }

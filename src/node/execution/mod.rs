@@ -157,6 +157,7 @@ impl<'a> Executor<'a> {
                 ));
             }
             Request::Clear { key } => return self.clear(task, &key),
+            Request::ClearIfNeeded { key } => return self.clear_if_needed(task, &key),
             Request::Evict { key, only_expiring } => return self.evict(task, &key, only_expiring),
             Request::InNamespace {
                 namespace, what, ..

@@ -3,13 +3,13 @@
 use bytes::Bytes;
 use netdb_core::clock::Dot;
 use netdb_core::object::{end_row, value_row};
-use netdb_replication::{Call, Reply, RequestError};
+use netdb_replication::{Call, ELEMENTS_MAX, Effect, Reply, RequestError};
 use netdb_store::engine::long_bytes;
 use netdb_store::exchange::{NameRange, Push};
 use netdb_store::{KnownRow, Partition, Place, StoreError, Write};
 
 use super::Executor;
-use crate::collections::clear::{Writes, beside_value};
+use crate::collections::clear::{Writes, beside_value, cleared};
 use crate::collections::cut::StreamCut;
 use crate::collections::evicting::{KeyRemoval, ends_at_ms, has_claims};
 use crate::shard::task::{Outcome, Task};
@@ -30,7 +30,11 @@ impl Executor<'_> {
             known.context,
             task.call.now().wall_ms,
             self.policy.may_cut,
-        )?;
+        );
+        let beside = match beside {
+            Err(RequestError::InSteps(_)) => return self.write_with_range(task, key, write, done),
+            beside => beside?,
+        };
         if let Some(writes) = &beside {
             self.copy.note_deletion(&key);
             let cuts = writes
@@ -45,6 +49,36 @@ impl Executor<'_> {
         };
         writes.insert(row, write);
         self.write_all(task, writes, done)
+    }
+
+    /// Writes or deletes the value of a key with many elements. A range deletes most of them. The others get
+    /// pushes, by which the referee orders the request, and which replicas apply with the range (R73).
+    pub(super) fn write_with_range(
+        &mut self,
+        task: &mut Task<'_>,
+        key: Bytes,
+        write: Write,
+        done: impl FnOnce(Option<Dot>) -> Reply,
+    ) -> Outcome {
+        let range = self
+            .range_within(task, &key)?
+            .ok_or(RequestError::InSteps(ELEMENTS_MAX))?;
+        let row = value_row(key.clone());
+        self.policy.limits.check_row(&row, write.bytes())?;
+        self.prepare_write(task)?;
+        let (copy, waits) = self.live()?;
+        task.range = Some(waits.removals.begin(task, waits.quorums, copy, range)?);
+        let mut writes = cleared(copy, &key)?;
+        writes.insert(row, write);
+        copy.note_deletion(&key);
+        let outcome = self.write_all(task, writes, done);
+        let (copy, waits) = self.live()?;
+        waits
+            .removals
+            .confirm_if_hidden(&mut task.call, waits.quorums, copy);
+        // The range may wait on a replica, where the client's next request must not overtake it.
+        task.call.push(Effect::Queued);
+        outcome
     }
 
     /// Evicts a key, unless it has changed since its choice so that it must stay.
@@ -134,6 +168,7 @@ impl Executor<'_> {
         if let Some(before_ms) = task.first_run_ms {
             (pushes.as_ref().iter()).for_each(|push| waits.repeats.add_push(push, before_ms));
         }
+        let bytes = bytes.saturating_add(task.range.as_ref().map_or(0, |range| range.needs.bytes));
         let needs = task.needs(bytes, copy.is_behind());
         Ok(waits.quorums.replicate(task, pushes, places, needs, done))
     }

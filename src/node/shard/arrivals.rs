@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use netdb_core::object::shared_key_of;
-use netdb_replication::{Overlap, Review, View};
+use netdb_core::object::{Row, shared_key_of};
+use netdb_replication::{ELEMENTS_MAX, Overlap, Review, View};
 use netdb_store::{Partition, PushArrival};
 
 use super::push_batch::ReceivedPush;
@@ -15,22 +15,28 @@ pub(crate) struct Arrivals {
     found: Vec<(usize, PushArrival)>,
     /// For each row with overlapping writes, whether the last compared push has left a value.
     left: BTreeMap<Bytes, bool>,
+    /// By the row of a deletion's last push, the rows that concurrent writes keep in its range.
+    kept: BTreeMap<Bytes, Vec<Row>>,
 }
 
 impl Arrivals {
     pub(crate) fn note(copy: &mut Partition, pushes: &[ReceivedPush]) -> Self {
-        let (mut found, left) = (Vec::new(), BTreeMap::new());
+        let (mut found, left, mut kept) = (Vec::new(), BTreeMap::new(), BTreeMap::new());
         let reviewed = (pushes.iter().enumerate()).filter(|(_, one)| one.review != Review::None);
         for (at, ReceivedPush { push, review, .. }) in reviewed.rev() {
             if *review == Review::DeletionEnd {
                 copy.note_deletion(&shared_key_of(&push.key));
+                kept.extend(
+                    copy.is_removing()
+                        .then(|| (push.key.clone(), copy.kept_in_range(push, ELEMENTS_MAX))),
+                );
             }
             match copy.note_arrival(push) {
                 PushArrival::Alone => {}
                 arrival => found.push((at, arrival)),
             }
         }
-        Self { found, left }
+        Self { found, left, kept }
     }
 
     /// Takes what the push with this index has found. The indexes must ascend.
@@ -48,6 +54,9 @@ impl Arrivals {
         copy: &Partition,
         wall_ms: u64,
     ) {
+        for row in self.kept.remove(&overlap.push().key).unwrap_or_default() {
+            overlap.meet_in_range(view, &row.versions);
+        }
         let push = overlap.push();
         let (before, deletes) = (self.left.get(&push.key).copied(), push.versions.is_empty());
         match arrival {

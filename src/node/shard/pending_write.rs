@@ -6,13 +6,14 @@ use std::time::Duration;
 use netdb_core::clock::{DotSet, NodeId};
 use netdb_core::placement::{PartitionId, SYSTEM};
 use netdb_replication::{
-    Call, Confirmed, ConsistencyLevel, Durability, Effect, PeerMessage, QuestionId, QuorumResult,
-    QuorumWait, ReplicaSet, Reply, ReplyTo, RequestError, Review, View,
+    Call, Confirmed, ConsistencyLevel, Durability, Effect, PeerMessage, QuestionId, QuorumGoal,
+    QuorumResult, QuorumWait, ReplicaSet, Reply, ReplyTo, RequestError, Review, View,
 };
 use netdb_store::exchange::{Push, RangeDelete};
 use parking_lot::Mutex;
 
 use super::counted::Counted;
+use super::task::Task;
 use crate::leases::Leases;
 
 /// How long the reply to a decision waits for this node's own copy, if the writes are visible without
@@ -74,6 +75,32 @@ impl PendingWrite {
             }
             KeptWrite::Range(..) | KeptWrite::Dots(..) => group.owners.contains(&peer),
         })
+    }
+}
+
+/// The removal of a range for which a client of this node is about to wait.
+pub(crate) struct OwnRange {
+    /// The id with which this node and the replicas confirm the removal.
+    pub(crate) id: u64,
+    /// None if the client only waits for the end of an earlier removal.
+    pub(crate) deletion: Option<Arc<RangeDelete>>,
+    pub(crate) needs: QuorumGoal,
+}
+
+impl OwnRange {
+    pub(super) fn kept(&self, task: &Task<'_>) -> Option<KeptWrite> {
+        Some(KeptWrite::Range(
+            self.deletion.clone()?,
+            task.consistency.durability,
+        ))
+    }
+
+    pub(super) fn send(&self, task: &mut Task<'_>) {
+        if let Some(kept) = self.kept(task) {
+            for peer in &task.group().pushed {
+                task.call.send(*peer, kept.message(self.id));
+            }
+        }
     }
 }
 

@@ -21,7 +21,7 @@ use netdb_store::{InjectedFault, Partition, Place, whole_object};
 use super::Partitions;
 use super::counted::Counted;
 use super::pending_write::{
-    Awaited, KeptWrite, OWN_COPY_WAIT, OwnCopy, PendingWrite, is_visible, write_reply,
+    Awaited, KeptWrite, OWN_COPY_WAIT, OwnCopy, OwnRange, PendingWrite, is_visible, write_reply,
 };
 use super::query::ReadQuery;
 use super::reports::KeptReports;
@@ -288,7 +288,10 @@ impl Quorums {
         needs: QuorumGoal,
         done: Reply,
     ) -> Option<Reply> {
-        let (before, are_several) = (task.call.effects().len(), pushes.as_ref().len() > 1);
+        let (before, are_several) = (
+            task.call.effects().len(),
+            pushes.as_ref().len() > 1 || task.range.is_some(),
+        );
         let reply = self.push_each(task, pushes, places, needs, done);
         if are_several && !self.leases.breaks(InjectedFault::SplitBundles) {
             let effects = task.call.effects().split_off(before);
@@ -313,7 +316,8 @@ impl Quorums {
         if count > 0 {
             self.reports.report(task, &done);
         }
-        let is_done = count == 0 || needs.are_met_alone() && !is_concerned;
+        let range = task.range.take().inspect(|range| range.send(task));
+        let is_done = range.is_none() && (count == 0 || needs.are_met_alone() && !is_concerned);
         let Some(client) = (!is_done).then(&mut task.client).flatten() else {
             for push in pushes {
                 self.spread(task, push, Review::None);
@@ -322,7 +326,14 @@ impl Quorums {
         };
         let places = places.filter(|_| is_concerned);
         let reviews = RequestReviews::of(task, pushes.as_ref(), places, &done);
-        let parts = Awaited::parts(count, reviews.deletions(pushes.as_ref()), client, done);
+        let (waits, deletions) = (
+            count + usize::from(range.is_some()),
+            reviews.deletions(pushes.as_ref()),
+        );
+        let mut parts = Awaited::parts(waits, deletions, client, done);
+        for (range, part_of) in range.into_iter().zip(&mut parts) {
+            self.await_removal(task, &range, part_of);
+        }
         for ((at, push), part_of) in pushes.into_iter().enumerate().zip(parts) {
             let (review, counted) = (reviews.review(at, &push), reviews.counted(at, &push));
             let (id, kept) = self.spread(task, push, review);
@@ -572,24 +583,21 @@ impl Quorums {
         None
     }
 
-    /// Lets a client wait until a range is removed, here and on the replicas that get `kept`. Returns
-    /// the id with which they confirm that.
-    pub(crate) fn await_removal(
-        &mut self,
-        task: &Task<'_>,
-        client: ReplyTo,
-        done: Reply,
-        kept: Option<KeptWrite>,
-        needs: QuorumGoal,
-    ) -> u64 {
-        let (partition, level, id) = (
+    /// An id with which replicas can confirm a write.
+    pub(super) fn next_id(&mut self) -> u64 {
+        self.writes.next_id()
+    }
+
+    /// Lets a client wait until a range is removed or hidden, here and on the replicas.
+    pub(super) fn await_removal(&mut self, task: &Task<'_>, range: &OwnRange, part_of: Awaited) {
+        let writing = PendingWrite::new(
             task.partition,
             task.consistency.write,
-            self.writes.next_id(),
+            part_of,
+            range.kept(task),
         );
-        let writing = PendingWrite::new(partition, level, Awaited::One(client, done), kept);
-        self.writes.wait(task.call.now().mono, id, writing, needs);
-        id
+        self.writes
+            .wait(task.call.now().mono, range.id, writing, range.needs);
     }
 
     /// Lets the timeout of a write begin anew, because its work has made progress.

@@ -7,7 +7,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use netdb_core::clock::{Dot, NodeId};
-use netdb_core::object::behind_elements;
+use netdb_core::invariant;
+use netdb_core::object::{Name, behind_elements};
 use netdb_core::placement::PartitionId;
 use netdb_replication::{
     Call, Durability, PeerMessage, QuestionId, Reply, Request, RequestError, UNAWAITED, View,
@@ -15,26 +16,43 @@ use netdb_replication::{
 use netdb_store::exchange::{NameRange, RangeDelete};
 use netdb_store::{Partition, RangeApplied};
 
-use super::pending_write::KeptWrite;
+use super::pending_write::{Awaited, OwnRange};
+use super::push_batch::ReceivedPush;
 use super::quorum::{Confirmation, Quorums, own_disk};
 use super::task::{Outcome, Task};
 
 /// Each row to remove extends the timeout of a request as much as this many bytes would. That
 /// allows 30,000 rows a second, as on a slow and busy machine.
-const TIMEOUT_BYTES_PER_ROW: u64 = 256;
+const TIMEOUT_BYTES_PER_ROW: usize = 256;
 
 /// Most range deletions that wait in one partition. Each is a large key that is deleted while this copy
 /// removes another. The oldest one then makes room: it comes by anti-entropy, and its writer times out.
 const EARLY_MAX: usize = 256;
 
 /// A peer's range deletion.
-#[derive(Debug)]
 pub(crate) struct ReceivedRange {
     pub(crate) from: NodeId,
     /// The id with which to confirm it.
     pub(crate) id: u64,
     pub(crate) durability: Durability,
     pub(crate) deletion: Arc<RangeDelete>,
+    /// The pushes of the same request, which take effect with the range.
+    pub(crate) pushes: Vec<ReceivedPush>,
+}
+
+impl ReceivedRange {
+    /// Whether the copy is removing the same collection, and has none of the elements that the pushes delete.
+    pub(crate) fn follows_deletion(&self, copy: &Partition) -> bool {
+        let is_gone = |one: &ReceivedPush| {
+            Name::collection_of(&one.push.key).is_none()
+                || copy
+                    .versions(&one.push.key)
+                    .is_ok_and(|left| left.is_empty())
+        };
+        copy.removed_range()
+            .is_some_and(|range| range.until == self.deletion.range.until)
+            && self.pushes.iter().all(is_gone)
+    }
 }
 
 /// The ranges of one shard whose rows are being removed, or that cannot be applied yet.
@@ -105,55 +123,97 @@ impl RangeRemovals {
         range: NameRange,
         done: impl FnOnce(Option<Dot>) -> Reply,
     ) -> Outcome {
-        let (id, durability) = (task.partition, task.consistency.durability);
-
-        let rows = partition.stats().rows as u64;
-        let deletion = if partition.is_removing() {
-            None
-        } else {
-            let deletion = partition.delete_range(range)?;
-            Some(deletion.ok_or(RequestError::Rebuilding(id.0))?)
-        };
-        let is_hidden = deletion.is_some() && partition.hides_removal();
-        let bytes = rows.saturating_mul(TIMEOUT_BYTES_PER_ROW);
-        let bytes = usize::try_from(bytes).unwrap_or(usize::MAX);
-        let needs = match &deletion {
-            Some(_) => task.needs(bytes, true),
-            None => own_disk(bytes),
-        };
-        let Some(client) = (task.client)() else {
-            return Ok(None);
-        };
-
-        let done = done(deletion.as_ref().map(|one| one.dot));
-        let kept = deletion.map(|one| KeptWrite::Range(Arc::new(one), durability));
-        let number = quorums.await_removal(task, client, done, kept.clone(), needs);
-        let confirmation = Confirmation::Own {
-            partition: id,
-            id: number,
-        };
-        self.removing
-            .entry(id)
-            .or_default()
-            .push((confirmation, durability));
-        if let Some(kept) = kept {
-            for peer in &task.group().pushed {
-                task.call.send(*peer, kept.message(number));
-            }
+        let range = self.begin(task, quorums, partition, range)?;
+        range.send(task);
+        let dot = range.deletion.as_ref().map(|deletion| deletion.dot);
+        if let Some(client) = (task.client)() {
+            quorums.await_removal(task, &range, Awaited::One(client, done(dot)));
         }
-        if is_hidden {
-            self.range_removed(&mut task.call, quorums, partition);
+        if dot.is_some() {
+            self.confirm_if_hidden(&mut task.call, quorums, partition);
         }
         Ok(None)
     }
 
-    /// Applies a peer's range deletion. Returns whether there are rows to remove.
-    pub(crate) fn range_deleted(
+    /// Deletes a range in this copy, unless an earlier one is still being removed.
+    pub(crate) fn begin(
+        &mut self,
+        task: &Task<'_>,
+        quorums: &mut Quorums,
+        copy: &mut Partition,
+        range: NameRange,
+    ) -> Result<Box<OwnRange>, RequestError> {
+        let (partition, id) = (task.partition, quorums.next_id());
+        let bytes = copy.stats().rows.saturating_mul(TIMEOUT_BYTES_PER_ROW);
+        let (deletion, needs) = if copy.is_removing() {
+            (None, own_disk(bytes))
+        } else {
+            let deletion = copy.delete_range(range)?;
+            let deletion = deletion.ok_or(RequestError::Rebuilding(partition.0))?;
+            (Some(deletion.into()), task.needs(bytes, true))
+        };
+        let confirmation = (
+            Confirmation::Own { partition, id },
+            task.consistency.durability,
+        );
+        self.removing
+            .entry(partition)
+            .or_default()
+            .push(confirmation);
+        Ok(Box::new(OwnRange {
+            id,
+            deletion,
+            needs,
+        }))
+    }
+
+    /// Confirms a new range at once, if clients notice nothing of its rows.
+    pub(crate) fn confirm_if_hidden(
+        &mut self,
+        call: &mut Call<'_>,
+        quorums: &mut Quorums,
+        copy: &Partition,
+    ) {
+        if copy.hides_removal() {
+            self.range_removed(call, quorums, copy);
+        }
+    }
+
+    /// Keeps a peer's range deletion until the copy can apply it.
+    pub(crate) fn add(&mut self, range: ReceivedRange) {
+        let early = self.early.entry(range.deletion.partition).or_default();
+        // A range that is sent again, or pulled, must not displace the one with the pushes.
+        if !(early.iter()).any(|of| (of.deletion.dot, of.id) == (range.deletion.dot, range.id)) {
+            early.drain(..early.len().saturating_sub(EARLY_MAX - 1));
+            early.push(range);
+        }
+    }
+
+    /// The partitions in which range deletions wait.
+    pub(crate) fn waiting(&self) -> Vec<PartitionId> {
+        self.early.keys().copied().collect()
+    }
+
+    /// The index of the first range deletion that the copy can apply now.
+    pub(crate) fn first_ready(&self, copy: &Partition) -> Option<usize> {
+        let mut early = self.early.get(&copy.id())?.iter();
+        early.position(|range| !copy.is_too_early(&range.deletion))
+    }
+
+    pub(crate) fn take_ready(&mut self, copy: &Partition) -> Option<ReceivedRange> {
+        let at = self.first_ready(copy)?;
+        let range = self.early.get_mut(&copy.id())?.remove(at);
+        self.early.retain(|_, ranges| !ranges.is_empty());
+        Some(range)
+    }
+
+    /// Applies a peer's range deletion that is ready. Returns whether the copy has it now.
+    pub(crate) fn apply(
         &mut self,
         call: &mut Call<'_>,
         quorums: &mut Quorums,
         partition: &mut Partition,
-        range: ReceivedRange,
+        range: &ReceivedRange,
     ) -> bool {
         let (from, id, durability) = (range.from, range.deletion.partition, range.durability);
 
@@ -167,7 +227,6 @@ impl RangeRemovals {
             Ok(RangeApplied::Duplicate) if !partition.is_removing() => call.send(from, confirmed),
             Ok(applied @ (RangeApplied::Removing | RangeApplied::Duplicate)) => {
                 let is_new = applied == RangeApplied::Removing;
-                let is_hidden = is_new && partition.hides_removal();
                 if range.id != UNAWAITED {
                     self.removing
                         .entry(id)
@@ -176,35 +235,15 @@ impl RangeRemovals {
                 } else if is_new {
                     self.pulled.insert(id, from);
                 }
-                if is_hidden {
-                    self.range_removed(call, quorums, partition);
+                if is_new {
+                    self.confirm_if_hidden(call, quorums, partition);
                 }
-                return is_new;
             }
-            Ok(RangeApplied::TooEarly) => {
-                let early = self.early.entry(id).or_default();
-                early.retain(|other| other.deletion.dot != range.deletion.dot);
-                early.drain(..early.len().saturating_sub(EARLY_MAX - 1));
-                early.push(range);
-            }
+            Ok(RangeApplied::TooEarly) => invariant!(false, "the range was ready"),
             Ok(RangeApplied::Refused(refusal)) => call.refused(from, id, refusal),
             Err(error) => call.storage_failed(id, &error),
         }
-        false
-    }
-
-    /// Retries the range deletions that came too early. Returns whether there are rows to remove.
-    pub(crate) fn try_early(
-        &mut self,
-        call: &mut Call<'_>,
-        quorums: &mut Quorums,
-        copy: &mut Partition,
-    ) -> bool {
-        let mut removes = false;
-        for range in self.early.remove(&copy.id()).unwrap_or_default() {
-            removes |= self.range_deleted(call, quorums, copy, range);
-        }
-        removes
+        partition.clock().contains(range.deletion.dot)
     }
 
     /// The rows of a range are gone or hidden here: sends the confirmations that waited for it.

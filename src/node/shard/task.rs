@@ -8,6 +8,7 @@ use netdb_replication::{
     RequestError, View,
 };
 
+use super::pending_write::OwnRange;
 use super::route::after_withdrawal;
 
 /// The reply to a request; `None` if it comes later, as an effect for the client that waits.
@@ -33,6 +34,8 @@ pub(crate) struct Task<'a> {
     pub(crate) is_deletion: bool,
     /// Whether the request deletes a stream whose rows a cut only hides.
     pub(crate) leaves_rows: bool,
+    /// The range that the request has deleted, which leaves with its pushes.
+    pub(crate) range: Option<Box<OwnRange>>,
     /// Whether other owners were asked in vain.
     pub(crate) was_forwarded: bool,
     /// Whether the request is part of a bundle of a client of this node. That client's earlier requests
@@ -66,6 +69,7 @@ impl<'a> Task<'a> {
             is_rewrite: false,
             is_deletion: false,
             leaves_rows: false,
+            range: None,
             was_forwarded: false,
             may_overtake: false,
             first_run_ms: None,

@@ -595,6 +595,30 @@ fn a_large_set_is_deleted_by_few_writes_and_what_was_not_seen_stays() {
     pair.verify();
 }
 
+/// Readers once saw the last 64 members, and a second step deleted what other clients had added meanwhile.
+#[test]
+fn one_request_deletes_a_large_set() {
+    let mut pair = Pair::new();
+    let names = Vec::from_iter((0..3_000).map(|n| n.to_string()));
+    pair.sadd(0, &Vec::from_iter(names.iter().map(String::as_str)));
+    pair.deliver();
+    pair.sadd(1, &["unseen"]);
+    let (key, context) = (bytes("key"), None);
+    assert_eq!(
+        pair.submit(0, Request::Delete { key, context }, ALONE),
+        None
+    );
+    pair.deliver();
+    for n in 0..2 {
+        assert_eq!(pair.held(n).unwrap().size, 1);
+    }
+    (0..20).for_each(|_| pair.wait(10));
+    assert!(matches!(pair.replies[..], [(0, Reply::Deleted(Some(_)))]));
+    assert_eq!(pair.members(), "unseen");
+    assert_eq!(pair.stored_rows(), [1, 1]);
+    pair.verify();
+}
+
 /// Some dozen clients that filled one key once got `BUSY`, and had written a part of their members.
 #[test]
 fn writes_wait_while_many_rows_are_unconfirmed() {

@@ -38,7 +38,7 @@
 //! | R26 | what cannot be read is an error | `table::read`, `mod::open` | `a_damaged_row_stops_what_needs_it_and_nothing_else`, `contradictions_on_disk_are_refused`, `a_database_behind_what_was_synced_is_refused` |
 //! | R27 | a node takes its earlier openings' sums over once all of these are closed everywhere | `earlier::takes_over`, `earlier::look_back` | `n37_sums_are_taken_over_when_all_earlier_openings_are_closed`, `n38_sums_of_other_nodes_stay`, `n39_who_still_holds_a_copy_counts` |
 //! | R28 | a range is deleted where all is that its writer had | `range::apply_range` | `n42_a_range_waits_for_what_its_writer_had`, `three_replicas_with_all_faults` |
-//! | R45 | a range is hidden at once only where its writer had all | `range::begin_removing` | `n61_a_deleted_set_keeps_a_concurrent_member` |
+//! | R45 | a range hides no write that its writer lacked | `range::begin_removing` | `n61_a_deleted_set_keeps_a_concurrent_member` |
 //!
 //! The engine holds all rows, memory some or all of them. Besides that cache, memory use does not
 //! grow with the partition. Opening a partition reads the clock and the sums, not the rows.
@@ -260,7 +260,7 @@ impl Partition {
             is_scattered: loaded.is_scattered,
             ..Self::of_table(id, actor, engine, options, clock, table)
         };
-        partition.find_survivors(false);
+        partition.find_survivors(None);
         Ok(partition)
     }
 

@@ -19,6 +19,7 @@ pub(super) mod recent;
 pub(super) mod removing;
 mod survivors;
 
+use netdb_core::clock::DotSet;
 use netdb_core::object::{ROW_NAME_BYTES_MAX, Row};
 
 use self::removing::{Deleted, Removing};
@@ -32,6 +33,10 @@ use crate::{Refusal, StoreError};
 
 /// Rows removed per step. Clients and peers wait for one step at most.
 const ROWS_MAX: usize = 256;
+
+/// Most rows that are searched for survivors which the log does not name. That holds the partition for
+/// some tens of milliseconds.
+const SEARCHED_MAX: usize = 32_768;
 
 /// The result of applying a peer's deletion of a range.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -100,9 +105,7 @@ impl Partition {
         if self.refuses(deletion.dot) {
             return Ok(RangeApplied::Refused(Refusal::Frozen));
         }
-        let has_all = self.clock.dominates(&deletion.clock)
-            || self.breaks(InjectedFault::DeleteRangeTooEarly);
-        if !has_all || self.is_arriving() || self.is_rebuilding() {
+        if self.is_too_early(&deletion) {
             return Ok(RangeApplied::TooEarly);
         }
         let mut advance = Advance::new(&self.clock);
@@ -113,6 +116,16 @@ impl Partition {
         self.peers.note_writer(deletion.dot.actor);
         self.begin_removing(deletion)?;
         Ok(RangeApplied::Removing)
+    }
+
+    /// Whether a peer's deletion must wait for writes that the peer had, or for another large change.
+    pub fn is_too_early(&self, deletion: &RangeDelete) -> bool {
+        let has_all = self.clock.dominates(&deletion.clock)
+            || self.breaks(InjectedFault::DeleteRangeTooEarly);
+        (!has_all || self.is_arriving() || self.is_rebuilding())
+            && !self.clock.contains(deletion.dot)
+            && !self.refuses(deletion.dot)
+            && self.check_range(deletion).is_ok()
     }
 
     fn check_range(&self, deletion: &RangeDelete) -> Result<(), Refusal> {
@@ -139,11 +152,15 @@ impl Partition {
         let shelf = self.shelves.take();
         shelf.record(RANGE, &deleted)?;
         self.removing = Some(Removing::begin(shelf, deleted));
-        // R45: a write here that the deleter lacked may be in the range, so the range counts as
-        // empty only if the deleter had all writes.
-        if deletion.clock.dominates(&self.clock) || self.breaks(InjectedFault::HideConcurrentWrites)
-        {
-            self.find_survivors(true);
+        // R45: the range is empty except for the writes that the deleter lacked.
+        let mut unseen = self.clock.minus(&deletion.clock);
+        if self.breaks(InjectedFault::HideConcurrentWrites) {
+            unseen = DotSet::new();
+        }
+        if self.log.reaches(&unseen) {
+            self.find_survivors(Some(&unseen));
+        } else if self.stats().rows <= SEARCHED_MAX {
+            self.find_survivors(None);
         }
         self.committer.end_draft();
         self.committer.changes().all();

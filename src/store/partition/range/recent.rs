@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use netdb_core::clock::Dot;
 
-use crate::exchange::{Digest, RangeDelete};
+use crate::exchange::{Digest, Push, RangeDelete};
 
 /// Ranges kept for peers that missed one. A peer that lacks an older range gets a full sync.
 const REMEMBERED_MAX: usize = 4;
@@ -23,6 +23,11 @@ impl RecentRanges {
 
     pub(crate) fn forget(&mut self, is_everywhere: impl Fn(Dot) -> bool) {
         self.0.retain(|deletion| !is_everywhere(deletion.dot));
+    }
+
+    /// Whether a range has deleted the row of a push, and the writer has not seen that.
+    pub(crate) fn has_unseen_by(&self, push: &Push) -> bool {
+        (self.0.iter()).any(|of| of.range.contains(&push.key) && !push.context.contains(of.dot))
     }
 
     /// The first range that the peer lacks, to send it again, if the peer can apply it now.

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::ops::Bound;
 
 use bytes::Bytes;
+use netdb_core::clock::DotSet;
 use netdb_core::invariant;
 use netdb_core::object::{CollectionKind, Name, Row, behind_elements};
 
@@ -95,26 +96,31 @@ impl Partition {
             .filter(|left| left.collection == collection)
     }
 
-    /// Finds the elements that survive the range delete. With `covers_all`, all rows in the range
-    /// count as deleted.
-    pub(crate) fn find_survivors(&mut self, covers_all: bool) {
+    /// Whether a range could hide the elements of a collection at once. The index of expiring fields lists
+    /// deleted fields until their rows are removed, so a hash with such fields cannot be hidden.
+    pub fn can_hide(&self, collection: &[u8]) -> Result<bool, StoreError> {
+        Ok(self.table.next_field_end(collection, 0)?.is_none()
+            && self.table.elements(collection)?.rows <= HIDDEN_ROWS_MAX)
+    }
+
+    /// Finds the elements that survive the range delete. If the log has the `unseen` writes, which the
+    /// deleter lacked, the other rows of the range are not read.
+    pub(crate) fn find_survivors(&mut self, unseen: Option<&DotSet>) {
         // A read error is ignored, because the removal meets the same row and reports the error.
-        let found = self.read_survivors(covers_all).unwrap_or_default();
+        let found = self.read_survivors(unseen).unwrap_or_default();
         if let Some(removing) = &mut self.removing {
             removing.set_survivors(found);
         }
     }
 
-    fn read_survivors(&self, covers_all: bool) -> Result<Option<Survivors>, StoreError> {
+    fn read_survivors(&self, unseen: Option<&DotSet>) -> Result<Option<Survivors>, StoreError> {
         let Some((range, collection)) = self
             .removed_range()
             .and_then(|range| Some((range, Name::collection_of(&range.after)?)))
         else {
             return Ok(None);
         };
-        // The index of expiring fields lists deleted fields until their rows are removed, so the
-        // removal of such a hash cannot be hidden.
-        if covers_all && self.table.next_field_end(collection, 0)?.is_some()
+        if unseen.is_some() && !self.can_hide(collection)?
             || range.until != Some(behind_elements(collection))
             || self.table.elements(collection)?.rows > HIDDEN_ROWS_MAX
         {
@@ -126,13 +132,22 @@ impl Partition {
             rows: BTreeSet::new(),
             order: CollectionKind::ordered_of(collection).map(|_| SubsetOrder::default()),
         };
+        for (actor, start, last) in unseen.into_iter().flat_map(DotSet::runs) {
+            let names = self
+                .log
+                .range(actor, start, last)
+                .filter_map(|(_, name)| name);
+            for name in names.filter(|name| range.contains(name)) {
+                left.follow(&Bytes::copy_from_slice(name), Some(&self.row(name)?));
+            }
+        }
         loop {
             let mut rows = self
                 .engine
                 .reader()
                 .rows(self.id, Some(&after), Piece::SCAN)?;
             rows.retain(|(name, _)| {
-                name.starts_with(collection) && !(covers_all && range.contains(name))
+                name.starts_with(collection) && !(unseen.is_some() && range.contains(name))
             });
             if rows.is_empty() {
                 return Ok(Some(left));

@@ -1,6 +1,6 @@
 //! Detects pushed writes that are concurrent with other writes of their row.
 
-use netdb_core::object::Row;
+use netdb_core::object::{Name, Row};
 
 use crate::exchange::Push;
 use crate::{InjectedFault, Partition};
@@ -32,11 +32,27 @@ impl Partition {
             frontier.retain(|dot| *dot != push.dot && push.context.contains(*dot));
             self.log.include(frontier);
         }
-        match self.log.has_unseen_by(push).then(|| self.row(&push.key)) {
+        let has_unseen = self.log.has_unseen_by(push) || self.ranges.has_unseen_by(push);
+        match has_unseen.then(|| self.row(&push.key)) {
             Some(Ok(row)) if is_known || row.known(push.dot.actor) < push.dot.n => {
                 PushArrival::Overlapping(row)
             }
             _ => PushArrival::Alone,
         }
+    }
+
+    /// The rows that concurrent writes keep in the range which `push` is about to complete. Returns no row
+    /// if the collection has more than `count` left.
+    pub fn kept_in_range(&self, push: &Push, count: usize) -> Vec<Row> {
+        let left = Name::collection_of(&push.key).and_then(|of| self.survivors_of(of));
+        let left =
+            left.filter(|left| left.count() <= count as u64 && !self.clock.contains(push.dot));
+        let Some((left, range)) = left.zip(self.removed_range()) else {
+            return Vec::new();
+        };
+        let names = left.names(Some(&range.after), count);
+        let rows = names.iter().filter_map(|name| self.row(name).ok());
+        rows.filter(|row| row.known(push.dot.actor) < push.dot.n)
+            .collect()
     }
 }

@@ -84,6 +84,7 @@ fn story(mutation: InjectedFault) -> (&'static str, Story) {
         | InjectedFault::CountLosers
         | InjectedFault::KeepInconsistentTurns
         | InjectedFault::ReadPastSnapshots
+        | InjectedFault::OvertakeRanges
         | InjectedFault::IgnoreNewStreams
         | InjectedFault::CountStalledTime
         | InjectedFault::ForgiveAtOnce

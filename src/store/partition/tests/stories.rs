@@ -273,6 +273,7 @@ pub(super) fn n61_a_deleted_set_keeps_a_concurrent_member() {
     }
     assert_eq!([shown(&a), shown(&c)], [[0; 4]; 2]);
     assert!(names(&b).contains(&concurrent.key));
+    assert_eq!(shown(&b), [1; 4]);
     let mut draft = a.partition.draft(1).unwrap();
     let again = element_row(&set, &[7]);
     draft
