@@ -99,7 +99,7 @@ impl Coordinator {
                     .values()
                     .for_each(|copy| wait_queues.call(call, copy));
             }
-            forwards.expire(call);
+            forwards.expire(call, &view);
             let due = forwards.due(call.now().mono);
             let late = quorums.take_late(call.now().mono);
             drop(locked);

@@ -316,9 +316,8 @@ impl Forwards {
         let late_after = self.timeout / LATE_PART;
         let late_owner = |one: &PendingForward| {
             let to = (one.to).filter(|_| one.is_for_any_owner() && !one.is_withdrawn)?;
-            let is_late = now.since(one.since) >= late_after + one.extra_time()
-                && !view.is_far(to)
-                && view.group(one.partition).near().within_reach() > 1;
+            let is_late =
+                now.since(one.since) >= late_after + one.extra_time() && one.is_watched(view);
             (is_late || !view.reachable.contains(&to)).then_some((to, one.may_be_lost))
         };
         self.waiting.values().filter_map(late_owner).collect()
@@ -405,12 +404,15 @@ impl Forwards {
         self.choice.chosen.append(&mut holders);
     }
 
-    /// Ends waits that timed out.
-    pub(crate) fn expire(&mut self, call: &mut Call<'_>) {
+    /// Ends waits that timed out. A watched owner that has not failed is only busy, as with a large
+    /// deletion, and gets more time.
+    pub(crate) fn expire(&mut self, call: &mut Call<'_>, view: &View) {
         let (now, timeout) = (call.now().mono, self.timeout);
         let running_since = self.leases.running_since(now);
         let is_over = |waiting: &PendingForward| {
-            now.since(waiting.since.max(running_since)) >= timeout + waiting.extra_time()
+            let waited = now.since(waiting.since.max(running_since));
+            let overdue = waited.checked_sub(timeout + waiting.extra_time());
+            overdue.is_some_and(|overdue| overdue >= BUSY_SILENCE || !waiting.is_watched(view))
         };
         for id in self.waiting_where(is_over) {
             self.give_up(call, id);

@@ -105,6 +105,15 @@ impl PendingForward {
         self.role == Role::Any && !self.is_personal
     }
 
+    /// Whether leases tell if the asked owner fails, so that no timeout has to. A withdrawn request
+    /// counts if another owner will get it.
+    pub(crate) fn is_watched(&self, view: &View) -> bool {
+        self.is_for_any_owner()
+            && (!self.is_withdrawn || self.can_be_sent_again())
+            && self.to.is_some_and(|to| !view.is_far(to))
+            && view.group(self.partition).near().within_reach() > 1
+    }
+
     /// Whether another owner can get the request if `to` does not answer.
     pub(crate) fn can_be_sent_again(&self) -> bool {
         self.epoch.is_some() || self.is_for_any_owner() && !self.request.is_write()

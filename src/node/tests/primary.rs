@@ -664,6 +664,20 @@ fn a_withdrawn_write_that_finds_no_other_owner_is_not_called_refused() {
     assert_eq!(written, Some(Reply::Value(Some("new".into()))));
 }
 
+/// The deletion of a large key through a node without a copy once got `TIMEOUT`, and was not finished.
+#[test]
+fn a_request_waits_for_an_owner_that_is_only_busy() {
+    let mut nodes = Nodes::opened(4, 3, true);
+    let get = Request::Get { key: "key".into() };
+    nodes.submit(0, get, Consistency::default());
+    let late = nodes.intercept(is_forward);
+    nodes.pass(5);
+    assert_eq!(nodes.replies, []);
+    nodes.queue.extend(late);
+    nodes.pass(1);
+    assert_eq!(nodes.replies, [(0, Reply::Value(None))]);
+}
+
 /// These nodes have no group, so the push cannot be a decision.
 #[test]
 fn a_forwarded_push_whose_owner_is_killed_is_not_repeated() {
