@@ -134,7 +134,7 @@ pub use plane::turn::Turn;
 pub use profile::NodeProfile;
 pub use report::Report;
 pub use requests::batch::RequestBatch;
-pub use requests::bundles::BundleCopies;
+pub use requests::command_copies::CommandCopies;
 pub use requests::delivery::ItemDelivery;
 pub use requests::long_commands::UnderWay;
 pub use requests::moment::{ReadMoment, SNAPSHOT_LOST, SnapshotReader};

@@ -16,7 +16,7 @@ use bytes::Bytes;
 use netdb_core::placement::PartitionId;
 use netdb_node::ReadSnapshot;
 use netdb_node::request::{Consistency, ConsistencyLevel, RequestError};
-use netdb_runtime::{BundleCopies, Handle, ReadMoment, SnapshotReader};
+use netdb_runtime::{CommandCopies, Handle, ReadMoment, SnapshotReader};
 use tokio::time::sleep;
 
 use crate::answer::Answer;
@@ -49,7 +49,7 @@ pub(crate) fn read_at_one_moment(
     let (requests, words) = (context.node.requests(), args.all().to_vec());
     let (moment, consistency) = (ReadMoment::now(requests), context.consistency());
     if context.node.operator().has_regions()
-        && !BundleCopies::of(requests, partitions(context, row, &words)).are_whole()
+        && !CommandCopies::of(requests, partitions(context, row, &words)).are_whole()
     {
         moment.miss();
     }
@@ -128,7 +128,7 @@ impl PendingRead {
             None => {}
         }
         let (node, ids, mut first) = (&source.node, &source.partitions, Some(run));
-        let copies = BundleCopies::of(node.requests(), ids.clone());
+        let copies = CommandCopies::of(node.requests(), ids.clone());
         for _ in 0..SNAPSHOTS_MAX {
             let Some(snapshot) = source.take(&copies).await? else {
                 break;
@@ -184,7 +184,10 @@ enum TakenSnapshot {
 
 impl SnapshotSource {
     /// Waits until this node or another owner takes a snapshot. None if no wait would help.
-    async fn take(&self, copies: &BundleCopies<'_>) -> Result<Option<TakenSnapshot>, RequestError> {
+    async fn take(
+        &self,
+        copies: &CommandCopies<'_>,
+    ) -> Result<Option<TakenSnapshot>, RequestError> {
         for look in 0..LOOKS_MAX {
             let needs_lease = self.may_ask_others && look < LEASED_LOOKS_MAX;
             let terms = copies.terms(self.consistency);

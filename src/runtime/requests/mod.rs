@@ -5,7 +5,7 @@
 //! [`OwnedRequests`].
 
 pub(crate) mod batch;
-pub(crate) mod bundles;
+pub(crate) mod command_copies;
 pub(crate) mod delivery;
 mod keys;
 pub(crate) mod long_commands;

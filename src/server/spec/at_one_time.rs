@@ -13,7 +13,7 @@ use netdb_node::request::{
     ConsistencyLevel, ELEMENTS_MAX, KEYS_BYTES_MAX, KeyRead, Reply, Request,
 };
 use netdb_resp::Value;
-use netdb_runtime::{BundleCopies, Handle, failure};
+use netdb_runtime::{CommandCopies, Handle, failure};
 use tokio::time::sleep;
 
 use super::{BatchContext, Context, Worker};
@@ -100,7 +100,7 @@ impl BatchContext<'_, '_> {
         let (arrived, worker) = (self.0.arrival(), self.release().worker());
         let are_current = move |node: &Handle, written: &[PartitionId]| {
             let owned = written.iter().filter(|id| node.requests().owns(**id));
-            BundleCopies::of(node.requests(), owned.copied().collect()).are_current(arrived)
+            CommandCopies::of(node.requests(), owned.copied().collect()).are_current(arrived)
         };
         // A write whose copy is not current would be held or passed on, and then run by itself.
         if are_current(node, &written) {

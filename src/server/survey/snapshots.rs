@@ -8,8 +8,8 @@ use netdb_core::clock::NodeId;
 use netdb_node::SnapshotTerms;
 use netdb_node::request::Request;
 use netdb_runtime::{
-    BundleCopies, Handle, SNAPSHOT_LOST, SnapshotReader, Submitted, Survey, SurveyReturn, own_task,
-    reply_of,
+    CommandCopies, Handle, SNAPSHOT_LOST, SnapshotReader, Submitted, Survey, SurveyReturn,
+    own_task, reply_of,
 };
 use parking_lot::Mutex;
 use rand::RngExt;
@@ -85,7 +85,7 @@ async fn serve(
     back: SurveyReturn,
     mut reads: mpsc::Receiver<PendingRead>,
 ) {
-    let copies = BundleCopies::of(node.requests(), terms.partitions.keys().copied().collect());
+    let copies = CommandCopies::of(node.requests(), terms.partitions.keys().copied().collect());
     let Ok(Some(snapshot)) = copies.snapshot(&terms, needs_lease).await else {
         let is_unable = !copies.may_be_ready_soon();
         return back.send(MemberAnswer::Unable.encode().filter(|_| is_unable));

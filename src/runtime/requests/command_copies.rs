@@ -23,12 +23,12 @@ const OWNER_WAIT: Duration = Duration::from_millis(400);
 const PUSH_WAIT: Duration = Duration::from_millis(20);
 
 /// This node's copies of the partitions that one command uses.
-pub struct BundleCopies<'a> {
+pub struct CommandCopies<'a> {
     requests: Requests<'a>,
     partitions: Vec<PartitionId>,
 }
 
-impl<'a> BundleCopies<'a> {
+impl<'a> CommandCopies<'a> {
     /// The copies of these partitions.
     pub fn of(requests: Requests<'a>, partitions: Vec<PartitionId>) -> Self {
         Self {
