@@ -1,7 +1,7 @@
 //! Commits the writes of a request, and pushes them.
 
 use bytes::Bytes;
-use netdb_core::clock::Dot;
+use netdb_core::clock::{Dot, NodeId};
 use netdb_core::object::{end_row, value_row};
 use netdb_replication::{Call, ELEMENTS_MAX, Effect, Reply, RequestError};
 use netdb_store::engine::long_bytes;
@@ -199,14 +199,22 @@ impl Executor<'_> {
         self.replicate(task, pushes, places, bytes, done)
     }
 
-    /// Whether to delete a range of a partition as one write: it has many rows, and every member
-    /// that gets the write is an owner.
+    /// Whether to delete a range of a partition as one write: it has many rows, and only owners need
+    /// the write. A stand-in cannot apply a range, and is left out if a second owner gets it.
     pub(crate) fn is_worth_a_range(&self, task: &Task<'_>, rows: u64) -> bool {
         let group = task.group();
+        let is_spare = |peer: &NodeId| {
+            !group.replicas.contains(peer)
+                && group.guest_primary != Some(*peer)
+                && group.within_reach() > 1
+        };
         self.copy.is_worth_a_range(rows)
             && self.waits.is_some()
             && task.view.awaited.is_empty()
-            && group.pushed.iter().all(|peer| group.owners.contains(peer))
+            && group
+                .pushed
+                .iter()
+                .all(|peer| group.owners.contains(peer) || is_spare(peer))
     }
 
     /// Deletes a range as one write, or waits until an earlier range is gone; then replies `done`.

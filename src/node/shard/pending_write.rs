@@ -97,7 +97,7 @@ impl OwnRange {
 
     pub(super) fn send(&self, task: &mut Task<'_>) {
         if let Some(kept) = self.kept(task) {
-            for peer in &task.group().pushed {
+            for peer in &task.group().reachable_owners {
                 task.call.send(*peer, kept.message(self.id));
             }
         }

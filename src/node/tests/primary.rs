@@ -678,6 +678,46 @@ fn a_request_waits_for_an_owner_that_is_only_busy() {
     assert_eq!(nodes.replies, [(0, Reply::Value(None))]);
 }
 
+#[test]
+fn one_request_deletes_a_large_key_while_a_member_stands_in_for_an_owner() {
+    let mut nodes = Nodes::opened(4, 3, true);
+    let (key, kind) = (|| Bytes::from("key"), CollectionKind::List);
+    let alter = CollectionWrite::Ordered(OrderedWrite::Push {
+        side: Side::Last,
+        items: vec!["job".into(); 600],
+        if_exists: false,
+    });
+    nodes.submit(
+        1,
+        Request::Alter {
+            key: key(),
+            kind,
+            alter,
+        },
+        ALONE,
+    );
+    nodes.pass(1);
+    nodes.nodes[3] = None;
+    (0..3).for_each(|at| nodes.reach_all_but(at, &[3]));
+    assert_eq!(
+        nodes.submit(
+            1,
+            Request::Delete {
+                key: key(),
+                context: None
+            },
+            ALONE
+        ),
+        None
+    );
+    nodes.deliver();
+    let (key, ask) = (key(), CollectionRead::Count);
+    assert_eq!(
+        nodes.submit(2, Request::Ask { key, kind, ask }, ALONE),
+        Some(Reply::Number(0))
+    );
+}
+
 /// These nodes have no group, so the push cannot be a decision.
 #[test]
 fn a_forwarded_push_whose_owner_is_killed_is_not_repeated() {
