@@ -178,17 +178,31 @@ impl IncomingRows {
         }
     }
 
-    /// Applies the range deletions that came too early, as far as the copies can by now.
+    /// Applies the range deletions that came too early, or fetches the writes that they wait for.
     pub(crate) fn take_early_ranges(&self, call: &mut Call<'_>) {
-        let mut has_any = false;
+        let (mut has_any, mut late) = (false, Vec::new());
         for mut shard in self.copies.shards().iter().map(Ordered::lock) {
             for id in shard.removals.waiting() {
                 self.take_ranges(&mut shard, call, id);
+                let Shard {
+                    partitions,
+                    removals,
+                    ..
+                } = &mut *shard;
+                let from = partitions
+                    .get(&id)
+                    .and_then(|copy| removals.take_late(call.now().mono, copy));
+                late.extend(from.map(|from| (from, id)));
                 has_any = true;
             }
         }
         if has_any {
             self.flush_pushes(call);
+        }
+        for (from, id) in late {
+            if self.copies.current_view().reachable.contains(&from) {
+                self.anti_entropy.differ(call, from, vec![id], false);
+            }
         }
     }
 

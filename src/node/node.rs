@@ -12,7 +12,7 @@ use netdb_decisions::{DecisionParams, Decisions, GroupInput, Inbox};
 use netdb_replication::{
     Call, Consistency, Durability, EarlyRows, Effect, Gate, LeaseMessage, Ordered, PeerMessage,
     Primaries, PrimaryMessage, Rank, RecoverError, Reply, Request, Requester, SyncParams, View,
-    WatermarkMessage, bundled,
+    WatermarkMessage, WriteWait, bundled,
 };
 use netdb_store::engine::Engine;
 use netdb_store::{InjectedFault, Options, StoreError};
@@ -338,16 +338,19 @@ impl Node {
                     ReceivedPush::add(next, &mut pushes);
                 }
                 self.cluster.heard(call, from);
-                self.incoming.receive_range(
-                    call,
-                    ReceivedRange {
-                        from,
-                        id,
-                        durability,
-                        deletion,
-                        pushes,
-                    },
+                let wait = WriteWait::new(
+                    call.now().mono,
+                    [(deletion.partition, deletion.clock.dots())],
                 );
+                let range = ReceivedRange {
+                    from,
+                    id,
+                    durability,
+                    deletion,
+                    pushes,
+                    wait,
+                };
+                self.incoming.receive_range(call, range);
                 continue;
             }
             let Some(of) = pushed_to(&message, has_regions) else {

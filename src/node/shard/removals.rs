@@ -5,13 +5,16 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use netdb_core::clock::{Dot, NodeId};
 use netdb_core::invariant;
+use netdb_core::machine::Instant;
 use netdb_core::object::{Name, behind_elements};
 use netdb_core::placement::PartitionId;
 use netdb_replication::{
     Call, Durability, PeerMessage, QuestionId, Reply, Request, RequestError, UNAWAITED, View,
+    WriteWait,
 };
 use netdb_store::exchange::{NameRange, RangeDelete};
 use netdb_store::{Partition, RangeApplied};
@@ -29,6 +32,10 @@ const TIMEOUT_BYTES_PER_ROW: usize = 256;
 /// removes another. The oldest one then makes room: it comes by anti-entropy, and its writer times out.
 const EARLY_MAX: usize = 256;
 
+/// The writes before a range are fetched after this time, and again after each such time. It is longer than
+/// other waits, because a peer that has applied the range can answer only with a full sync.
+const FETCH_AFTER: Duration = Duration::from_millis(300);
+
 /// A peer's range deletion.
 pub(crate) struct ReceivedRange {
     pub(crate) from: NodeId,
@@ -38,6 +45,8 @@ pub(crate) struct ReceivedRange {
     pub(crate) deletion: Arc<RangeDelete>,
     /// The pushes of the same request, which take effect with the range.
     pub(crate) pushes: Vec<ReceivedPush>,
+    /// For the writes that the peer had.
+    pub(crate) wait: WriteWait,
 }
 
 impl ReceivedRange {
@@ -198,6 +207,19 @@ impl RangeRemovals {
     pub(crate) fn first_ready(&self, copy: &Partition) -> Option<usize> {
         let mut early = self.early.get(&copy.id())?.iter();
         early.position(|range| !copy.is_too_early(&range.deletion))
+    }
+
+    /// The peer to fetch from now, because the first waiting range follows writes that seem to be lost.
+    pub(crate) fn take_late(&mut self, now: Instant, copy: &Partition) -> Option<NodeId> {
+        let first = self
+            .early
+            .get_mut(&copy.id())?
+            .first_mut()
+            .filter(|_| copy.is_whole())?;
+        let late = (first.wait).take_late(now, FETCH_AFTER, FETCH_AFTER, &|_, dots| {
+            !copy.clock().covers(dots)
+        });
+        (!late.is_empty()).then_some(first.from)
     }
 
     pub(crate) fn take_ready(&mut self, copy: &Partition) -> Option<ReceivedRange> {

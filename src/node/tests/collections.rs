@@ -20,7 +20,7 @@ use crate::request::{Consistency, Reply, Request, RequestError};
 use crate::{Effect, Node, NodeParams, Waiter};
 use netdb_replication::{
     CLEARED_MAX, CollectionRead, CollectionResult, CollectionWrite, ConsistencyLevel, ELEMENTS_MAX,
-    KEYS_BYTES_MAX, KeySummary, NAMED_MAX, PutMode,
+    KEYS_BYTES_MAX, KeySummary, NAMED_MAX, PeerMessage, PutMode,
 };
 
 const ONE: NodeId = NodeId(1);
@@ -617,6 +617,28 @@ fn one_request_deletes_a_large_set() {
     assert_eq!(pair.members(), "unseen");
     assert_eq!(pair.stored_rows(), [1, 1]);
     pair.verify();
+}
+
+/// The deletion once waited for the next comparison of the copies, and its client got `TIMEOUT`.
+#[test]
+fn a_replica_fetches_the_write_that_a_range_waits_for() {
+    let mut pair = Pair::new();
+    let names = Vec::from_iter((0..600).map(|n| n.to_string()));
+    pair.sadd(0, &Vec::from_iter(names.iter().map(String::as_str)));
+    (0..20).for_each(|_| pair.wait(10));
+    pair.sadd(0, &["lost"]);
+    pair.queue.clear();
+    let (key, context) = (bytes("key"), None);
+    pair.submit(0, Request::Delete { key, context }, ALONE);
+    for expected in [Some(600), None] {
+        for _ in 0..20 {
+            pair.tick(10);
+            pair.deliver_if(|message| {
+                !matches!(message, PeerMessage::Root(_) | PeerMessage::Hashes { .. })
+            });
+        }
+        assert_eq!(pair.held(1).map(|held| held.size), expected);
+    }
 }
 
 /// Some dozen clients that filled one key once got `BUSY`, and had written a part of their members.
