@@ -68,6 +68,11 @@ impl<P> QuorumWait<P> {
         self.last_answer
     }
 
+    /// Whether the coordinator has confirmed the write itself.
+    pub fn has_own_answer(&self) -> bool {
+        self.needs.own
+    }
+
     /// Whether a replica with this round trip is late if it has not answered by `now`.
     pub fn is_overdue(&self, now: Instant, round_trip: Duration) -> bool {
         now.since(self.renewed)

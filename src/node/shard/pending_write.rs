@@ -261,6 +261,10 @@ pub(super) fn is_visible(
     wait: &QuorumWait<PendingWrite>,
 ) -> bool {
     let (write, now) = (wait.payload(), call.now().mono);
+    // Other replicas can make a quorum while this copy still shows rows of the range.
+    if matches!(write.kept, Some(KeptWrite::Range(..))) && !wait.has_own_answer() {
+        return false;
+    }
     if write.kept.is_none() || write.level == ConsistencyLevel::One || write.partition == SYSTEM {
         return true;
     }

@@ -641,6 +641,25 @@ fn a_replica_fetches_the_write_that_a_range_waits_for() {
     }
 }
 
+/// `FLUSHALL` once answered when the replicas were done, and its own node still showed the keys.
+#[test]
+fn a_flush_waits_for_the_removal_on_its_own_node() {
+    let mut pair = Pair::new();
+    let names = Vec::from_iter((0..600).map(|n| n.to_string()));
+    pair.sadd(0, &Vec::from_iter(names.iter().map(String::as_str)));
+    let (partition, after) = (PartitionId(0), None);
+    assert_eq!(
+        pair.submit(0, Request::Empty { partition, after }, ALONE),
+        None
+    );
+    for (n, replies) in [(1, 0), (0, 1)] {
+        pair.deliver();
+        pair.call(n, |node, now, effects| node.handle_timeout(now, effects));
+        pair.deliver();
+        assert_eq!((pair.held(n), pair.replies.len()), (None, replies));
+    }
+}
+
 /// Some dozen clients that filled one key once got `BUSY`, and had written a part of their members.
 #[test]
 fn writes_wait_while_many_rows_are_unconfirmed() {
