@@ -75,7 +75,7 @@ fn long_value(at: usize) -> String {
 }
 
 /// Runs `act` while a client writes key after key to `node`, once more than `first` writes were
-/// acknowledged, which may take `within`. `write` makes one write on a connection. Returns the
+/// acknowledged, each hundred `within` a time. `write` makes one write on a connection. Returns the
 /// number of acknowledged writes before `act` and in total.
 fn under_writes(
     node: SocketAddr,
@@ -98,10 +98,12 @@ fn under_writes(
         });
         // After a failure too, or the scope would wait for the writer for ever.
         let _stopping = stop.clone().drop_guard();
-        eventually("some writes", within, || {
-            let some = acknowledged.load(Ordering::Acquire);
-            (some > first).then_some(()).ok_or(format!("{some}"))
-        });
+        for count in (0..first).step_by(100).chain([first]) {
+            eventually("some writes", within, || {
+                let some = acknowledged.load(Ordering::Acquire);
+                (some > count).then_some(()).ok_or(format!("{some}"))
+            });
+        }
         let before = acknowledged.load(Ordering::Acquire);
         act();
         before
