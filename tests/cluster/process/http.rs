@@ -98,7 +98,9 @@ fn metrics_and_status_show_a_lost_member_and_what_to_do() {
     let check = finish(&mut netdb(["status", "--node", &client, "--check"]), "");
     assert_eq!(check.status.code(), Some(1));
     let said = String::from_utf8_lossy(&check.stdout);
-    assert!(said.contains("Behind: n2 by "), "{said}");
+    // The line may first name partitions that were still moving when n2 was last heard.
+    let names_lag = |line: &str| line.starts_with("Behind: ") && line.contains("n2 by ");
+    assert!(said.lines().any(names_lag), "{said}");
     // A program gets all fields, whatever people get at a terminal.
     assert!(status(&[]).contains("cluster_state"));
     let json: serde_json::Value = serde_json::from_str(&status(&["--json"])).unwrap();
