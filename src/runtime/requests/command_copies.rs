@@ -74,15 +74,24 @@ impl<'a> CommandCopies<'a> {
                 _ => requests.read_with_quorum(None, level, progress),
             }
         };
-        for probe in Vec::from_iter(self.partitions.iter().map(probe)) {
+        // All copies get their lease together, and a copy that is far behind would pass each read on.
+        let is_probed = |(id, required): &(&PartitionId, &DotSet)| {
+            !needs_lease
+                || level.read != ConsistencyLevel::One
+                || !required.is_empty()
+                || self.partitions.first() == Some(id)
+        };
+        let probed = terms.partitions.iter().filter(is_probed);
+        for probe in Vec::from_iter(probed.map(|(id, _)| probe(id))) {
             if let Reply::Failed(error) = probe.wait().await {
                 return Err(error);
             }
         }
-        if self.are_current(arrived) {
+        let arrived = (!needs_lease).then_some(arrived);
+        if self.are_current(arrived.unwrap_or(requests.now())) {
             self.complete().await;
         }
-        Ok(self.snapshot_now(terms, (!needs_lease).then_some(arrived)))
+        Ok(self.snapshot_now(terms, arrived))
     }
 
     /// A snapshot, if the copies are current for a command that has `arrived` then, or else now.
