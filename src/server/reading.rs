@@ -129,8 +129,10 @@ impl PendingRead {
         }
         let (node, ids, mut first) = (&source.node, &source.partitions, Some(run));
         let copies = CommandCopies::of(node.requests(), ids.clone());
-        for _ in 0..SNAPSHOTS_MAX {
-            let Some(snapshot) = source.take(&copies).await? else {
+        for lost in 0..SNAPSHOTS_MAX {
+            // On a starved machine every owner misses heartbeats, and each snapshot would be lost.
+            let is_patient = lost > 0;
+            let Some(snapshot) = source.take(&copies, is_patient).await? else {
                 break;
             };
             let lasts =
@@ -187,6 +189,7 @@ impl SnapshotSource {
     async fn take(
         &self,
         copies: &CommandCopies<'_>,
+        is_patient: bool,
     ) -> Result<Option<TakenSnapshot>, RequestError> {
         for look in 0..LOOKS_MAX {
             let needs_lease = self.may_ask_others && look < LEASED_LOOKS_MAX;
@@ -199,7 +202,15 @@ impl SnapshotSource {
             }
             let mut may_come = copies.may_be_ready_soon();
             for owner in copies.other_owners() {
-                match RemoteSnapshot::open(&self.node, owner, terms.clone(), needs_lease).await {
+                match RemoteSnapshot::open(
+                    &self.node,
+                    owner,
+                    terms.clone(),
+                    needs_lease,
+                    is_patient,
+                )
+                .await
+                {
                     Ok(reader) => return Ok(Some(TakenSnapshot::OnOwner(reader))),
                     Err(NoSnapshot::NotYet) => may_come = true,
                     Err(NoSnapshot::Unable) => {}

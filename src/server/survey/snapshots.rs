@@ -113,24 +113,26 @@ pub(crate) struct RemoteSnapshot {
 }
 
 impl RemoteSnapshot {
-    /// The reader of a new snapshot on `owner`, if that member can take one now.
+    /// The reader of a new snapshot on `owner`, if that member can take one now. A reader that
+    /// `is_patient` outlasts a missed heartbeat of the owner.
     pub(crate) async fn open(
         node: &Handle,
         owner: NodeId,
         terms: SnapshotTerms,
         needs_lease: bool,
+        is_patient: bool,
     ) -> Result<SnapshotReader, NoSnapshot> {
         let (node, id) = (node.clone(), rand::rng().random());
         let remote = Self { node, owner, id };
-        match answer(remote.ask(SnapshotStep::Open(terms, needs_lease))).await {
+        match answer(remote.ask(SnapshotStep::Open(terms, needs_lease)), false).await {
             Some(MemberAnswer::Done) => {}
             Some(_) => return Err(NoSnapshot::Unable),
             None => return Err(NoSnapshot::NotYet),
         }
         Ok(Box::new(move |request| {
             let asked = remote.ask(SnapshotStep::Read(request.into()));
-            Submitted::Waiting(reply_of(async {
-                match answer(asked).await {
+            Submitted::Waiting(reply_of(async move {
+                match answer(asked, is_patient).await {
                     Some(MemberAnswer::Reply(reply)) => reply,
                     _ => SNAPSHOT_LOST,
                 }
@@ -149,6 +151,11 @@ impl Drop for RemoteSnapshot {
     }
 }
 
-async fn answer(asked: Option<Survey>) -> Option<MemberAnswer> {
-    answers_of(&asked?.prompt_result().await).ok()?.pop()
+async fn answer(asked: Option<Survey>, is_patient: bool) -> Option<MemberAnswer> {
+    let result = if is_patient {
+        asked?.result().await
+    } else {
+        asked?.prompt_result().await
+    };
+    answers_of(&result).ok()?.pop()
 }
