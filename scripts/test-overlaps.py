@@ -199,14 +199,13 @@ def balance(commands, tag, depth, client):
 
 
 def check_counts(clients, rounds):
-    """A delta may overtake a write and spoil a count, so two rounds may be wrong."""
     wrong, cases = 0, list(product(COUNTED, (1, 8), range(10 * rounds)))
     with ThreadPoolExecutor(len(clients)) as pool:
         for commands, depth, _ in cases:
             tag = next(TAGS)
             wrong += sum(pool.map(partial(balance, commands, tag, depth), clients)) != clients[0](*words(commands[2], tag))
     print(f"in {wrong} of {len(cases)} rounds the counts of {len(clients)} clients did not add up")
-    return wrong > 2
+    return wrong
 
 
 def check_parts(clients, rounds):

@@ -1,21 +1,22 @@
 //! The rows that peers send: pushes, range deletions, deltas and full syncs. They are merged at once,
-//! or after the log if they may show a part of a decision.
+//! unless they have overtaken pushes, or the log of decisions.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use netdb_core::clock::NodeId;
+use netdb_core::clock::{Dot, DotSet, NodeId};
 use netdb_core::consistency::Durability;
+use netdb_core::machine::Instant;
 use netdb_core::placement::{PartitionId, SYSTEM};
 use netdb_decisions::{GroupInput, Inbox};
 use netdb_replication::{
-    Call, Consistency, ConsistencyLevel, EarlyRows, Effect, Ordered, Overlap, PeerMessage, Reply,
-    ReplyTo, Review, UNAWAITED, WaitingWriter,
+    Call, Consistency, ConsistencyLevel, EarlyRows, Effect, Ordered, Overlap, PeerMessage, Rank,
+    Reply, ReplyTo, Review, UNAWAITED, WaitingWriter, WriteWait,
 };
-use netdb_store::exchange::Push;
+use netdb_store::exchange::{Delta, Push};
 use netdb_store::{Applied, InjectedFault, Partition, PushArrival, StoreError};
 
-use crate::anti_entropy::AntiEntropy;
+use crate::anti_entropy::{AntiEntropy, EarlyDeltas};
 use crate::copies::Copies;
 use crate::shard::Shard;
 use crate::shard::arrivals::Arrivals;
@@ -29,6 +30,7 @@ pub(crate) struct IncomingRows {
     copies: Arc<Copies>,
     anti_entropy: Arc<AntiEntropy>,
     inbox: Arc<Inbox>,
+    early_deltas: Ordered<EarlyDeltas>,
 }
 
 impl IncomingRows {
@@ -41,6 +43,7 @@ impl IncomingRows {
             copies,
             anti_entropy,
             inbox,
+            early_deltas: Ordered::new(Rank::Node, EarlyDeltas::default()),
         }
     }
 
@@ -89,6 +92,43 @@ impl IncomingRows {
                 }
             }
         }
+    }
+
+    /// Takes a delta, unless some of its writes may still come as pushes (R74).
+    pub(crate) fn receive_delta(&self, call: &mut Call<'_>, from: NodeId, delta: Delta) {
+        let (id, view) = (delta.partition, self.copies.view());
+        let runs = delta.covers.iter().flat_map(|cover| cover.dots.runs());
+        let pushed = runs
+            .filter(|(actor, ..)| view.gets_pushes_of(actor.node))
+            .map(|(actor, _, n)| (id, DotSet::up_to(Dot { actor, n })));
+        let mut pushes = WriteWait::new(call.now().mono, pushed);
+        let is_early = !pushes.is_over(&|id, dots| self.copies.lacks(id, dots))
+            && id != SYSTEM
+            && self.copies.serves(id)
+            && !self.copies.breaks(InjectedFault::OvertakePushes);
+        let due = if is_early {
+            self.early_deltas.lock().hold(from, delta, pushes)
+        } else {
+            Some(delta)
+        };
+        if let Some(delta) = due {
+            self.receive_rows(call, from, EarlyRows::Delta(delta));
+        }
+    }
+
+    /// Takes the deltas whose wait for pushes is over. Returns whether there were any.
+    pub(crate) fn take_early_deltas(&self, call: &mut Call<'_>) -> bool {
+        let lacks = &|id, dots: &_| self.copies.lacks(id, dots);
+        let due = self.early_deltas.lock().take_due(call.now().mono, lacks);
+        let has_any = !due.is_empty();
+        for (from, delta) in due {
+            self.receive_rows(call, from, EarlyRows::Delta(delta));
+        }
+        has_any
+    }
+
+    pub(crate) fn poll_timeout(&self) -> Option<Instant> {
+        self.early_deltas.lock().deadline()
     }
 
     /// Merges rows, or leaves them to the group if they are ahead of its log.

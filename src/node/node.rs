@@ -307,6 +307,7 @@ impl Node {
     ) {
         let call = &mut Call::new(now, effects);
         self.receive_each(call, from, messages, false);
+        self.incoming.take_early_deltas(call);
         self.incoming.flush_pushes(call);
         // A peer that writes fast may evict before the next timeout, so the reads here are reported
         // now if they are many.
@@ -504,7 +505,7 @@ impl Node {
             }
 
             // The pulls of both nodes.
-            PeerMessage::Delta(delta) => incoming.receive_rows(call, from, EarlyRows::Delta(delta)),
+            PeerMessage::Delta(delta) => incoming.receive_delta(call, from, delta),
             PeerMessage::FullEnd(end) => incoming.receive_rows(call, from, EarlyRows::FullEnd(end)),
             PeerMessage::Digest { .. }
             | PeerMessage::FullRequest(_)
@@ -558,6 +559,10 @@ impl Node {
     pub fn handle_timeout(&self, now: Now, effects: &mut Vec<Effect>) {
         let call = &mut Call::new(now, effects);
         self.incoming.take_late_pushes(call);
+        if self.incoming.take_early_deltas(call) {
+            self.end_waits(call);
+            self.decisions.inbox().note_writes(call);
+        }
         self.coordinator.handle_timeout(call);
         self.copies.report_expired(call);
         if *self.housekeeping_due.lock() <= now.mono {
@@ -580,6 +585,7 @@ impl Node {
             self.eviction.has_work().then(Instant::default),
             self.coordinator.poll_timeout(),
             self.anti_entropy.poll_timeout(),
+            self.incoming.poll_timeout(),
             self.copies.installs().due(),
             Some(housekeeping),
             Some(self.cluster.poll_timeout()),

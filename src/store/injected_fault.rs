@@ -200,4 +200,6 @@ pub enum InjectedFault {
     ReadPastSnapshots,
     /// N103: a replica applies the pushes of a deletion before its range (R73).
     OvertakeRanges,
+    /// N104: a replica merges a delta before the pushes of the same writes (R74).
+    OvertakePushes,
 }

@@ -698,7 +698,7 @@ fn a_large_key_must_vanish_at_one_moment() {
         submit(world, nodes[0], add(0..300));
         submit(world, nodes[1], add(300..600));
         world.pass(1_000)?;
-        world.net.late_pushes_to = Some(nodes[2]);
+        world.net.late_pushes_to = Some((nodes[2], Duration::from_millis(120)));
         submit(world, nodes[0], add(600..601));
         while sizes(world)[1] == 600 {
             world.pass(1)?;

@@ -35,6 +35,9 @@ const PROMPT: &str = "commands_are_answered_in_time";
 /// Longer than any command takes while a majority works.
 const COMMAND_MAX: Duration = Duration::from_secs(5);
 
+/// Long enough for a delta to overtake a push, and too short for anybody to be suspected.
+const PUSH_DELAY: Duration = Duration::from_millis(120);
+
 /// Makes the first node fail, as the second one sees it.
 type Failing = fn(&mut World, usize, usize);
 
@@ -125,6 +128,17 @@ impl World {
         self.command(reader, Get)?;
         assert_eq!(self.pool.checked, checked + 2, "a command was excused");
         Ok(())
+    }
+
+    /// A node asks another for the writes that it lacks, as after a comparison of their copies.
+    fn fetch(&mut self, node: usize, from: usize) {
+        let (peer, mut clocks) = (self.nodes[from].id, Vec::new());
+        (self.data(from)).inspect(|copy| clocks.push((copy.id(), copy.clock().clone())));
+        self.with_data(node, |data, now, effects| {
+            for (id, clock) in &clocks {
+                (data.anti_entropy()).fetch_if_behind(now, peer, *id, clock, effects);
+            }
+        });
     }
 
     /// Cuts one link, and waits until the first of its nodes has noticed that.
@@ -411,7 +425,7 @@ fn a_write_after_a_decision_must_replace_the_value_that_the_decision_saw() {
         for (late, right) in [(Set(7), Some("7".into())), (Del, None)] {
             submit(world, node, Set(1));
             world.pass(300)?;
-            world.net.late_pushes_to = Some(primary);
+            world.net.late_pushes_to = Some((primary, PUSH_DELAY));
             submit(world, node, late);
             world.pass(2)?;
             submit(world, primary, Set(3));
@@ -475,7 +489,7 @@ fn a_conflict_must_wait_for_a_long_script() {
         world.ledger.script_delay = Duration::from_millis(1_500);
         world.command(node, Set(5))?;
         let checked = world.pool.checked;
-        world.net.late_pushes_to = Some(primary);
+        world.net.late_pushes_to = Some((primary, PUSH_DELAY));
         world.send_to_pool(0, &[(primary, Incr), (node, Del)]);
         world.pass(20)?;
         world.net.late_pushes_to = None;
@@ -490,15 +504,35 @@ fn a_conflict_must_wait_for_a_long_script() {
 }
 
 #[test]
+fn a_delta_must_wait_for_the_pushes_of_its_writes() {
+    let profiles = with(InjectedFault::OvertakePushes, quiet());
+    notices(INVARIANT, profiles, |world| {
+        let [referee, one, other] = world.warm_up()?;
+        world.command(one, Del)?;
+        world.net.late_pushes_to = Some((referee, Duration::from_millis(20)));
+        for _ in 0..40 {
+            world.send_to_pool(0, &[(one, Push), (other, Push)]);
+            world.pass(5)?;
+            world.fetch(referee, one);
+            world.pass(125)?;
+            world.command(one, Length)?;
+        }
+        Ok(())
+    });
+}
+
+#[test]
 fn the_referee_must_compare_a_write_that_a_delta_has_brought_first() {
     let profiles = with(InjectedFault::SkipFetchedWrites, quiet());
     notices(INVARIANT, profiles, |world| {
         let [referee, one, other] = world.warm_up()?;
         for value in 0..40 {
             world.command(one, Set(value))?;
-            world.net.late_pushes_to = Some(referee);
+            world.net.late_pushes_to = Some((referee, PUSH_DELAY));
             world.send_to_pool(0, &[(one, Del), (other, Del)]);
-            world.pass(130)?;
+            world.pass(5)?;
+            world.fetch(referee, one);
+            world.pass(125)?;
             world.net.late_pushes_to = None;
             while world.is_pool_client_waiting(0) {
                 world.pass(1)?;

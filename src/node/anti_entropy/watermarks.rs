@@ -193,7 +193,7 @@ impl AntiEntropy {
     }
 
     fn lacks_writes(&self, view: &View, id: PartitionId, dots: &DotSet) -> bool {
-        view.group(id).should_hold && self.copies.copy_is(id, |copy| !copy.clock().covers(dots))
+        view.group(id).should_hold && self.copies.lacks(id, dots)
     }
 
     /// Notes the watermarks that this node has reached. A watermark that is not reached costs a

@@ -227,11 +227,6 @@ impl Coordinator {
         states
     }
 
-    /// Whether the copy of a partition lacks some of these writes.
-    pub(super) fn lacks(&self, id: PartitionId, dots: &DotSet) -> bool {
-        !self.copies.copy_is(id, |copy| copy.clock().covers(dots))
-    }
-
     fn take_answer(&self, call: &mut Call<'_>, from: NodeId, mut answer: LeaseAnswer) {
         let states = answer.grant.as_mut().and_then(|grant| grant.copies.take());
         let (now, view) = (call.now().mono, self.copies.view());
@@ -262,7 +257,7 @@ impl Coordinator {
         let is_due = now_us >= compared_us.load(Ordering::Relaxed) + COMPARING_PAUSE_US;
         if count > 0 && (count <= COMPARED_AT_ONCE || is_due) {
             compared_us.store(now_us, Ordering::Relaxed);
-            if leases.note_reached(call, |id, dots| self.lacks(id, dots)) {
+            if leases.note_reached(call, |id, dots| self.copies.lacks(id, dots)) {
                 self.follow_leases(call);
             }
         }

@@ -169,7 +169,7 @@ impl Coordinator {
         self.compare_lacking(call);
         self.review_held(call);
         for wait in self.paused.take(LOOKED_AT_MAX, |wait| wait.is_here) {
-            if (wait.wanted.lacking().iter()).any(|(id, dots)| self.lacks(*id, dots)) {
+            if (wait.wanted.lacking().iter()).any(|(id, dots)| self.copies.lacks(*id, dots)) {
                 wait.pause();
             } else {
                 // Another copy may serve the clients by now.

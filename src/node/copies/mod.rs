@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use arc_swap::{ArcSwap, Guard};
 use bytes::Bytes;
-use netdb_core::clock::{ActorId, NodeId};
+use netdb_core::clock::{ActorId, DotSet, NodeId};
 use netdb_core::machine::{Instant, Now};
 use netdb_core::object::{VALUE_BYTES_CEILING, VALUE_BYTES_MAX};
 use netdb_core::placement::{Keyspace, PartitionId, SYSTEM};
@@ -248,6 +248,11 @@ impl Copies {
     /// Whether this node has such a partition, and `holds` is true for its copy.
     pub(crate) fn copy_is(&self, id: PartitionId, holds: impl FnOnce(&Partition) -> bool) -> bool {
         self.with_copy(id, |copy| holds(copy)) == Some(true)
+    }
+
+    /// Whether the copy of a partition lacks some of these writes.
+    pub(crate) fn lacks(&self, id: PartitionId, dots: &DotSet) -> bool {
+        !self.copy_is(id, |copy| copy.clock().covers(dots))
     }
 
     /// The locked shard of a question's partition, if the question's asker is still this node's

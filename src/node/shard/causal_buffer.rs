@@ -86,12 +86,7 @@ impl CausalBuffer {
 
 /// How many of a peer's pushes, from the first one on, follow only writes that the copy has.
 fn count_ready(view: &View, copy: &Partition, pushes: &[ReceivedPush]) -> usize {
-    // Only near members that have a link push their writes here.
-    let lacks = |actor: ActorId, n| {
-        copy.clock().base(actor) < n
-            && view.reachable.contains(&actor.node)
-            && !view.is_far(actor.node)
-    };
+    let lacks = |actor: ActorId, n| copy.clock().base(actor) < n && view.gets_pushes_of(actor.node);
     let has_others = |push: &Push| {
         !(push.context.iter()).any(|(actor, n)| actor != push.dot.actor && lacks(actor, n))
     };

@@ -1154,6 +1154,8 @@ fn what_a_copy_lacks_is_fetched_from_the_owner_that_has_it() {
     fetch(&mut pair, 0, TWO);
     assert_eq!(pair.queue, []);
     fetch(&mut pair, 1, ONE);
+    pair.deliver();
+    pair.give_up_pushes();
     assert_eq!(pair.members(), "a");
     fetch(&mut pair, 1, ONE);
     assert_eq!(pair.queue, []);

@@ -293,6 +293,8 @@ fn a_pop_is_answered_when_its_node_has_what_was_acknowledged_before() {
     let mut nodes = popped_while_behind();
     nodes.tick(10);
     nodes.deliver();
+    nodes.give_up_pushes();
+    nodes.deliver();
     assert_eq!(nodes.replies.len(), 1);
     nodes.all_keys_are(2, &value("job"));
 }
@@ -329,7 +331,8 @@ fn a_read_stays_on_a_node_that_has_caught_up_while_it_was_refused() {
             nodes.deliver_one(next);
         }
     }
-    nodes.queue = read;
+    nodes.give_up_pushes();
+    nodes.queue.extend(read);
     assert_eq!(nodes.submit(2, get("a"), ALONE), Some(value("done")));
     nodes.deliver_if(|message| !matches!(message, PeerMessage::Delta(_)));
     assert_eq!(nodes.replies, [(2, value("done"))]);
@@ -437,7 +440,8 @@ fn a_node_that_stays_behind_after_a_pop_has_others_answer_reads() {
     for key in KEYS {
         assert_eq!(nodes.submit(2, get(key), ALONE), None);
     }
-    nodes.deliver();
+    nodes.tick(100);
+    nodes.deliver_if(|message| !matches!(message, PeerMessage::Delta(_)));
     assert_eq!(nodes.replies, KEYS.map(|_| (2, value("job"))));
 }
 

@@ -20,6 +20,11 @@ impl View {
         self.placement.are_apart(self.me, id)
     }
 
+    /// Whether the writes of a member come here at once: the member is near, and has a link.
+    pub fn gets_pushes_of(&self, id: NodeId) -> bool {
+        self.reachable.contains(&id) && !self.is_far(id)
+    }
+
     /// Whether a decision about a partition takes no far round trip, because its voters are near.
     pub fn decides_nearby(&self, id: PartitionId) -> bool {
         self.placement.regions().is_none_or(|regions| {

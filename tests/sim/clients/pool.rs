@@ -512,8 +512,11 @@ impl World {
         }
     }
 
-    /// A delta reaches a node.
+    /// A delta reaches a node. It overtakes pushes only where some were lost or late (R74).
     pub fn see_pool_delta(&mut self, node: usize, delta: &Delta) {
+        if self.plan.profile.weather.is_zero() {
+            return;
+        }
         let referee = |process: &Process| process.data.view().referee(delta.partition);
         if self.nodes[node].process.as_ref().and_then(referee) != Some(self.nodes[node].id) {
             return;

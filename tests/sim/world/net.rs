@@ -21,9 +21,6 @@ pub const LINK_RETRY: Duration = Duration::from_millis(400);
 /// Maximum delay of a straggler: longer than a restart plus the closing of a dead actor.
 const STRAGGLING_MAX: Duration = Duration::from_secs(20);
 
-/// Long enough for a delta to overtake a push, and too short for anybody to be suspected.
-const PUSH_DELAY: Duration = Duration::from_millis(120);
-
 /// The current network faults.
 #[derive(Debug, Default)]
 pub struct Net {
@@ -35,8 +32,8 @@ pub struct Net {
     pub cut: Option<(usize, usize)>,
     /// Messages that vanish although their streams stay up.
     pub leak: Option<Leak>,
-    /// A node that gets pushes [`PUSH_DELAY`] later than other messages.
-    pub late_pushes_to: Option<usize>,
+    /// A node that gets pushes so much later than other messages.
+    pub late_pushes_to: Option<(usize, Duration)>,
     /// A region whose nodes do not start before the calm.
     pub lost_region: Option<usize>,
     /// The pushes that were sent to another region.
@@ -143,8 +140,11 @@ impl World {
             if !is_once && self.rng.random_bool(self.plan.profile.straggling) {
                 delay += STRAGGLING_MAX.mul_f64(self.rng.random());
             }
-            if self.net.late_pushes_to == Some(target) && is_push {
-                delay += PUSH_DELAY;
+            if let Some((node, lag)) = self.net.late_pushes_to
+                && node == target
+                && is_push
+            {
+                delay += lag;
             }
             let message = message.clone();
             let event = Event::Message {

@@ -251,6 +251,11 @@ impl<X> TestCluster<X> {
         }
     }
 
+    /// The time passes for which a delta waits for the pushes of its writes.
+    pub(super) fn give_up_pushes(&mut self) {
+        self.tick(100);
+    }
+
     /// Time passes, and all nodes do the work that is due. No message is delivered yet.
     pub(super) fn tick(&mut self, ms: u64) {
         self.elapsed += Duration::from_millis(ms);

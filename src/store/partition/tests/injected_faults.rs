@@ -16,7 +16,7 @@ use crate::partition::DeltaAnswer;
 
 impl InjectedFault {
     /// Each fault with its counterexample on the protocol page and the rule that it breaks.
-    const CATALOGUE: [(Self, &'static str, &'static str); 93] = [
+    const CATALOGUE: [(Self, &'static str, &'static str); 94] = [
         (Self::ReuseActorAfterCrash, "N01", "R1"),
         (Self::ReuseActorAfterDiskLoss, "N01w", "R1"),
         (Self::PushClaimsItsContext, "N02", "R2"),
@@ -110,6 +110,7 @@ impl InjectedFault {
         (Self::KeepInconsistentTurns, "N101", "R71"),
         (Self::ReadPastSnapshots, "N102", "R72"),
         (Self::OvertakeRanges, "N103", "R73"),
+        (Self::OvertakePushes, "N104", "R74"),
     ];
 
     /// The faults of partitions that the simulator's keys can show, in the order of the catalogue.

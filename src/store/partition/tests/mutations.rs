@@ -85,6 +85,7 @@ fn story(mutation: InjectedFault) -> (&'static str, Story) {
         | InjectedFault::KeepInconsistentTurns
         | InjectedFault::ReadPastSnapshots
         | InjectedFault::OvertakeRanges
+        | InjectedFault::OvertakePushes
         | InjectedFault::IgnoreNewStreams
         | InjectedFault::CountStalledTime
         | InjectedFault::ForgiveAtOnce
