@@ -155,6 +155,11 @@ pub trait Replica: Send + Sync {
         false
     }
 
+    /// For how long this process has just stood still, and so has read no answers.
+    fn recent_delay(&self, _now: Instant) -> Duration {
+        Duration::ZERO
+    }
+
     /// Whether a member has stopped answering requests for leases. The first call begins to ask it.
     fn has_failed(&self, _call: &mut Call<'_>, _id: NodeId) -> bool {
         false

@@ -221,6 +221,10 @@ impl Replica for LocalReplica {
         self.copies.leases().is_suspected(now)
     }
 
+    fn recent_delay(&self, now: Instant) -> Duration {
+        self.copies.leases().recent_delay(now)
+    }
+
     fn has_failed(&self, call: &mut Call<'_>, id: NodeId) -> bool {
         self.copies.leases().suspect_if_silent(call, id)
     }

@@ -73,10 +73,9 @@ impl<P> QuorumWait<P> {
         self.needs.own
     }
 
-    /// Whether a replica with this round trip is late if it has not answered by `now`.
-    pub fn is_overdue(&self, now: Instant, round_trip: Duration) -> bool {
-        now.since(self.renewed)
-            >= LATE_AFTER + extra_time(self.needs.bytes) + round_trip * RESENDING_TRIPS
+    /// Whether a replica that gets so much `more` time than usual is late if it has not answered by `now`.
+    pub fn is_overdue(&self, now: Instant, more: Duration) -> bool {
+        now.since(self.renewed) >= LATE_AFTER + extra_time(self.needs.bytes) + more
     }
 
     /// When the wait times out.

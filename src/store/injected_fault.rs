@@ -202,4 +202,6 @@ pub enum InjectedFault {
     OvertakeRanges,
     /// N104: a replica merges a delta before the pushes of the same writes (R74).
     OvertakePushes,
+    /// N105: a node that was cut off keeps suspecting the other owners (R75).
+    BlameAfterAbsence,
 }

@@ -22,7 +22,7 @@ use crate::plan::{Disk, Fault, Profile};
 use crate::search::is_seen;
 use crate::world::World;
 use crate::world::group::within_group;
-use crate::world::net::Leak;
+use crate::world::net::{LINK_RETRY, Leak};
 use crate::{hold, hold_and_meet, seeds};
 
 const POOL_SEEDS: u64 = 12;
@@ -128,6 +128,15 @@ impl World {
         self.command(reader, Get)?;
         assert_eq!(self.pool.checked, checked + 2, "a command was excused");
         Ok(())
+    }
+
+    /// This node must still be the primary, and decide.
+    fn expect_primary(&mut self, node: usize) -> Played {
+        let status = self.data(node).decisions().group_status();
+        if status.and_then(|of| of.primary) != Some(self.nodes[node].id) {
+            self.fail(PROMPT, "a healthy primary has handed over".to_owned());
+        }
+        self.command(node, Incr).map(drop)
     }
 
     /// A node asks another for the writes that it lacks, as after a comparison of their copies.
@@ -896,6 +905,50 @@ fn a_stall_must_not_count_towards_the_timeouts_of_requests() {
             }
         }
         world.pass(100)
+    });
+}
+
+/// A writer that woke once took the other owners for late, and the primary lost its lease and its role.
+#[test]
+fn a_node_must_not_blame_others_for_its_own_short_stall() {
+    let profiles = with(InjectedFault::CountStalledTime, quiet());
+    notices(PROMPT, profiles, |world| {
+        let [primary, node, _] = world.warm_up()?;
+        let length = Duration::from_millis(300);
+        for value in 0..8 {
+            // A check of the links during the pause might close one.
+            let checks = world.now.div_duration_f64(LINK_RETRY).ceil();
+            world.run_until(LINK_RETRY.mul_f64(checks + 0.1))?;
+            world.send_to_pool(0, &[(node, Set(value))]);
+            world.run_until(world.now + Duration::from_micros(25))?;
+            world.step(Fault::Pause { node, length });
+            world.pass(700)?;
+            world.expect_primary(primary)?;
+        }
+        Ok(())
+    });
+}
+
+/// A node that returned once had the other owners barred, and for longer after each absence.
+#[test]
+fn a_node_must_not_blame_others_for_its_own_absence() {
+    let profiles = with(InjectedFault::BlameAfterAbsence, quiet());
+    notices(PROMPT, profiles, |world| {
+        let [primary, node, _] = world.warm_up()?;
+        for value in 0..5 {
+            world.command(node, Get)?;
+            world.cut_off(node);
+            world.send_to_pool(0, &[(node, Set(value))]);
+            for peer in (0..3).filter(|peer| *peer != node) {
+                let id = world.nodes[peer].id;
+                world.act(node, |process, now| process.link(now, id, false));
+            }
+            world.pass(1_000)?;
+            world.step(Fault::Heal);
+            world.pass(4_000)?;
+            world.expect_primary(primary)?;
+        }
+        Ok(())
     });
 }
 

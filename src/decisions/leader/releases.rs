@@ -126,6 +126,7 @@ impl Releases {
         let others: Vec<_> = others.collect();
         let (applied, mut told): (Vec<_>, Vec<_>) = (self.waiting.drain(..count).collect(), vec![]);
         let (replica, model) = (context.replica, context.scope.model(context.view));
+        let delay = replica.recent_delay(context.now.mono);
         let (mut kept, mut last_fate) = (Vec::new(), None);
         for mut one in applied {
             let waited = awake.since(*one.applied.get_or_insert(awake));
@@ -144,7 +145,7 @@ impl Releases {
             let decision = Confirmed {
                 by: &|id| others.iter().filter(has_it).any(|(of, ..)| *of == id),
                 at: one.confirmed.get_or_insert((count, context.now.mono)).1,
-                is_overdue: waited >= LATE_AFTER + time_for_pending(raft),
+                is_overdue: waited >= LATE_AFTER + delay + time_for_pending(raft),
             };
             // The decisions of one entry and level become visible together.
             let is_visible = match last_fate {

@@ -322,6 +322,14 @@ impl Leases {
         self.stalls.last_end(now)
     }
 
+    /// For how long this process has just stood still. No other owner is late because of that time.
+    pub(crate) fn recent_delay(&self, now: Instant) -> Duration {
+        if self.breaks(InjectedFault::CountStalledTime) {
+            return Duration::ZERO;
+        }
+        self.stalls.recent_delay(now)
+    }
+
     /// Whether links may be down only because this process has stalled. Peers close their links to such
     /// a node, which needs a moment to open new ones.
     pub(crate) fn is_waking(&self) -> bool {
@@ -365,6 +373,9 @@ impl Leases {
     pub(crate) fn follow(&self, call: &mut Call<'_>, view: Arc<View>) {
         self.review(call, |state, call| {
             let now = call.now().mono;
+            if self.has_stalled_within(now, SILENCE) {
+                state.note_absence(now);
+            }
             if state.follow(now, view) && state.is_awake(now) {
                 state.ask(call, |_, _| true);
             }

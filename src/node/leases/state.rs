@@ -14,7 +14,7 @@ use netdb_replication::{
 use netdb_store::{InjectedFault, Options};
 
 use super::former::{FormerOwners, OwnerSets};
-use super::giver::Giver;
+use super::giver::{Giver, SILENCE};
 use super::promises::{Granted, Promises};
 use super::suspects::Suspects;
 use super::{FOREVER, LATE_AFTER, Permit, RENEWAL, Standing};
@@ -48,6 +48,7 @@ pub(super) struct LeaseState {
     /// Whether the links reach no majority for some partition. Even an idle node then counts silence.
     lacks_links: bool,
     suspected_until: Instant,
+    forgives_until: Instant,
     is_stopping: bool,
     #[cfg(test)]
     is_off: bool,
@@ -67,6 +68,7 @@ impl LeaseState {
             wanted: None,
             lacks_links: false,
             suspected_until: Instant::ZERO,
+            forgives_until: Instant::ZERO,
             is_stopping: false,
             #[cfg(test)]
             is_off: false,
@@ -77,6 +79,9 @@ impl LeaseState {
 
     /// Takes a new view. Returns whether owners may now answer differently.
     pub(super) fn follow(&mut self, now: Instant, view: Arc<View>) -> bool {
+        if self.lacks_links {
+            self.note_absence(now);
+        }
         let before = std::mem::replace(&mut self.view, view.clone());
         #[cfg(test)]
         if self.is_off {
@@ -107,8 +112,19 @@ impl LeaseState {
             if let Some(giver) = self.givers.get_mut(id) {
                 giver.note_link();
             }
+            if now < self.forgives_until {
+                self.suspects.forgive(*id);
+            }
         }
         has_new_roster || !view.reachable.is_subset(&before.reachable)
+    }
+
+    /// This node has stalled or was cut off until then, so the other owners are not to blame for the
+    /// links that return in the next moments (R75).
+    pub(super) fn note_absence(&mut self, until: Instant) {
+        if !self.options.breaks(InjectedFault::BlameAfterAbsence) {
+            self.forgives_until = until + SILENCE;
+        }
     }
 
     /// Asks the former owners from now on, unless enough of them have answered.

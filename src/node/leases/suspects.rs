@@ -46,6 +46,11 @@ impl Suspects {
         }
     }
 
+    /// Ends a suspicion, and does not count it towards a relapse.
+    pub(super) fn forgive(&mut self, id: NodeId) {
+        self.0.remove(&id);
+    }
+
     pub(super) fn has(&self, now: Instant, id: NodeId) -> bool {
         self.0.get(&id).is_some_and(|of| now < of.until)
     }

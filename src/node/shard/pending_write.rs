@@ -7,7 +7,8 @@ use netdb_core::clock::{DotSet, NodeId};
 use netdb_core::placement::{PartitionId, SYSTEM};
 use netdb_replication::{
     Call, Confirmed, ConsistencyLevel, Durability, Effect, PeerMessage, QuestionId, QuorumGoal,
-    QuorumResult, QuorumWait, ReplicaSet, Reply, ReplyTo, RequestError, Review, View,
+    QuorumResult, QuorumWait, RESENDING_TRIPS, ReplicaSet, Reply, ReplyTo, RequestError, Review,
+    View,
 };
 use netdb_store::exchange::{Push, RangeDelete};
 use parking_lot::Mutex;
@@ -268,7 +269,8 @@ pub(super) fn is_visible(
     if write.kept.is_none() || write.level == ConsistencyLevel::One || write.partition == SYSTEM {
         return true;
     }
-    let is_overdue = wait.is_overdue(now, Duration::ZERO);
+    let delay = leases.recent_delay(now);
+    let is_overdue = wait.is_overdue(now, delay);
     if write.own_copy == OwnCopy::Awaits || write.awaits_referee && !is_overdue {
         return false;
     }
@@ -293,7 +295,8 @@ pub(super) fn is_visible(
         // A primary that holds no lease here must still know the write when it decides.
         if let Some(primary) = write.group(view).primary().filter(is_awaited)
             && !view.group(write.partition).near().owners.contains(&primary)
-            && leases.awaits(now, primary, wait.is_overdue(now, view.round_trip(primary)))
+            && let way = view.round_trip(primary) * RESENDING_TRIPS
+            && leases.awaits(now, primary, wait.is_overdue(now, delay + way))
         {
             return false;
         }

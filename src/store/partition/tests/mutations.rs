@@ -86,6 +86,7 @@ fn story(mutation: InjectedFault) -> (&'static str, Story) {
         | InjectedFault::ReadPastSnapshots
         | InjectedFault::OvertakeRanges
         | InjectedFault::OvertakePushes
+        | InjectedFault::BlameAfterAbsence
         | InjectedFault::IgnoreNewStreams
         | InjectedFault::CountStalledTime
         | InjectedFault::ForgiveAtOnce
