@@ -15,7 +15,7 @@ const PAUSE_MIN: Duration = Duration::from_millis(2_400);
 const READERS: usize = 8;
 
 /// Pauses the node `late` while `writer` makes `MSET`s. Returns the replies of `late` to `MGET` that are
-/// errors or show a part of an `MSET`.
+/// errors or show a part of an `MSET`, without repeated values.
 pub fn torn_reads_after_a_pause(
     writer: &Node,
     late: &Node,
@@ -37,9 +37,12 @@ pub fn torn_reads_after_a_pause(
     thread::scope(|scope| {
         scope.spawn(write);
         let readers = [(); READERS].map(|()| late.connect());
-        let is_torn = |reply: &Value| match reply {
-            Value::Array(values) => values.iter().any(|value| *value != values[0]),
-            _ => true,
+        let if_torn = |reply| match reply {
+            Ok(Value::Array(mut values)) => {
+                values.dedup();
+                (values.len() != 1).then_some(Ok(Value::Array(values)))
+            }
+            other => Some(other),
         };
         late.signal("STOP");
         let paused = Instant::now();
@@ -55,7 +58,7 @@ pub fn torn_reads_after_a_pause(
         let replies = readers
             .into_iter()
             .flat_map(|reader| reader.join().expect("no panic"));
-        let torn = Vec::from_iter(replies.filter(|reply| reply.as_ref().map_or(true, is_torn)));
+        let torn = Vec::from_iter(replies.filter_map(if_torn));
         is_over.store(true, Ordering::SeqCst);
         assert_eq!(refused, 0);
         torn

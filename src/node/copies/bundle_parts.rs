@@ -70,8 +70,10 @@ impl BundleParts {
     /// Notes a fetch, whose rows are merged before the result is dropped.
     pub(crate) fn begin_fetch(&self, id: PartitionId) -> OrderedGuard<'_, ()> {
         let no_bundle = self.changing.lock();
-        let number = self.last.fetch_add(1, SeqCst) + 1;
+        let number = self.last_fetch() + 1;
+        // A reader that has seen the number of a fetch must also find its partition lacking.
         self.of(id).map(|of| of.own.fetch_max(number, SeqCst));
+        self.last.store(number, SeqCst);
         no_bundle
     }
 

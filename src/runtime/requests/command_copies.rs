@@ -19,6 +19,9 @@ use crate::system::background::aside;
 /// both waits when an owner freezes, and must still take less than a second.
 const OWNER_WAIT: Duration = Duration::from_millis(400);
 
+/// The same wait for a command that no owner with a lease has served, as on a starved machine.
+const PATIENT_WAIT: Duration = Duration::from_secs(2);
+
 /// How long pushes may be under way. A fetch that overtakes them can bring another bundle in part.
 const PUSH_WAIT: Duration = Duration::from_millis(20);
 
@@ -89,7 +92,9 @@ impl<'a> CommandCopies<'a> {
         }
         let arrived = (!needs_lease).then_some(arrived);
         if self.are_current(arrived.unwrap_or(requests.now())) {
-            self.complete().await;
+            let is_patient = !needs_lease && level.write != ConsistencyLevel::One;
+            let wait = if is_patient { PATIENT_WAIT } else { OWNER_WAIT };
+            self.complete(wait).await;
         }
         Ok(self.snapshot_now(terms, arrived))
     }
@@ -157,27 +162,28 @@ impl<'a> CommandCopies<'a> {
         parts.lacking_among(&self.partitions).is_empty()
     }
 
-    /// Tries once to get the missing parts of bundles. An owner that does not answer is left out.
-    async fn complete(&self) {
+    /// Tries once to get the missing parts of bundles.
+    async fn complete(&self, wait: Duration) {
         let requests = self.requests;
         let node = &requests.path.node;
         let parts = node.copies().bundle_parts();
-        let number = parts.last_fetch();
-        let asked = requests.ask_progress_nearby(parts.lacking_among(&self.partitions));
-        let (deadline, mut told) = (Instant::now() + OWNER_WAIT, Vec::new());
-        for (id, answers) in asked {
-            let mut clocks = Vec::new();
-            for (owner, answer) in answers {
-                if let Some(Reply::Progress(clock)) =
-                    requests.in_time(Some(deadline), answer.wait()).await
-                {
-                    clocks.push((owner, clock));
-                }
+        let (number, view) = (parts.last_fetch(), node.view());
+        let mut lacking = parts.lacking_among(&self.partitions);
+        // An owner without a link is left out as failed, unless a stall of this process has closed the link.
+        lacking.retain(|id| {
+            let near = view.group(*id).near();
+            near.reachable_owners.len() == near.owners.len() || !node.coordinator().is_waking()
+        });
+        let (deadline, mut told) = (Instant::now() + wait, Vec::new());
+        for (id, asked) in requests.ask_progress_nearby(lacking) {
+            let mut replies = Vec::new();
+            for (owner, reply) in asked {
+                replies.push((owner, requests.in_time(Some(deadline), reply.wait()).await));
             }
-            told.push((id, clocks));
+            told.extend(all_clocks(replies).map(|clocks| (id, clocks)));
         }
         let began = Instant::now();
-        for wait in [PUSH_WAIT, OWNER_WAIT] {
+        for wait in [PUSH_WAIT, wait] {
             for (id, clocks) in std::mem::take(&mut told) {
                 if self.reaches(id, &clocks, began + wait).await {
                     parts.note_caught_up(id, number);
@@ -207,5 +213,37 @@ impl<'a> CommandCopies<'a> {
             .wait_for_writes(here, id, dots, Some(deadline))
             .wait();
         requests.in_time(Some(deadline), wait).await == Some(Reply::Exists(true))
+    }
+}
+
+/// The clocks of the owners that have a copy. None if one owner has not told its clock, because that owner
+/// may be the only one with the rest of a bundle.
+fn all_clocks(replies: Vec<(NodeId, Option<Reply>)>) -> Option<Vec<(NodeId, Clock)>> {
+    let mut clocks = Vec::new();
+    for (owner, reply) in replies {
+        match reply? {
+            Reply::Progress(clock) => clocks.push((owner, clock)),
+            Reply::Failed(RequestError::OwnerSilent { .. } | RequestError::Busy { .. }) => {
+                return None;
+            }
+            _ => {}
+        }
+    }
+    Some(clocks)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_owner_without_a_copy_is_left_out_but_a_slow_owner_is_not() {
+        let count_beside = |other: Option<RequestError>| {
+            let told = (NodeId(1), Some(Reply::Progress(Clock::default())));
+            all_clocks(vec![told, (NodeId(2), other.map(Reply::Failed))]).map(|all| all.len())
+        };
+        assert_eq!(count_beside(Some(RequestError::Rebuilding(0))), Some(1));
+        assert_eq!(count_beside(Some(RequestError::Busy { limit: 1 })), None);
+        assert_eq!(count_beside(None), None);
     }
 }
