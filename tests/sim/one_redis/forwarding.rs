@@ -1,0 +1,328 @@
+//! Stories of commands that a node without a copy forwards to an owner which then fails.
+
+use std::time::Duration;
+
+use netdb_core::object::{CollectionKind, Object};
+use netdb_node::replication::{CollectionRead, PeerMessage, Reply, Request, WithinGroup};
+use netdb_store::InjectedFault;
+
+use super::{FAULTS, Failing, INVARIANT, PROMPT, rows_are_lost};
+use crate::canaries::{FAILOVER_MS, Played, notices, play, sharded, with};
+use crate::clients::pool::Command::{Del, Get, Incr, Push, Set};
+use crate::clients::pool::IGNORED;
+use crate::plan::{Disk, Fault};
+use crate::world::World;
+use crate::world::group::within_group;
+use crate::world::net::Leak;
+
+#[test]
+fn an_owner_that_wakes_must_not_run_a_write_that_another_has_run() {
+    let profiles = with(InjectedFault::RunWithdrawnWrites, sharded());
+    notices(INVARIANT, profiles, |world| {
+        let [node, other, _, outsider] = world.warm_up_sharded()?;
+        let length = Duration::from_millis(1_500);
+        world.step(Fault::Pause { node, length });
+        world.command(outsider, Set(2))?;
+        world.command(outsider, Set(3))?;
+        world.pass(2_500)?;
+        world.command(other, Get).map(drop)
+    });
+}
+
+/// Nothing of what this node writes leaves it, and it answers no forwarded request.
+fn writes_stay_on(node: usize) -> Option<Leak> {
+    Some(Leak(Some(node), |message| {
+        message.is_kept() || matches!(message, PeerMessage::Ran(..) | PeerMessage::Forwarded(..))
+    }))
+}
+
+/// The owner makes a write and fails. A second owner repeats the write, and a client deletes the key.
+/// Then the first owner returns.
+fn delete_a_repeated_write(world: &mut World, fault: Failing) -> Played {
+    let [owner, second, third, outsider] = world.warm_up_sharded()?;
+    world.net.leak = writes_stay_on(owner);
+    world.send_to_pool(0, &[(outsider, Set(2))]);
+    world.pass(5)?;
+    fault(world, owner, outsider);
+    while world.is_pool_client_waiting(0) {
+        world.pass(1)?;
+    }
+    let checked = world.pool.checked;
+    world.command(second, Del)?;
+    world.pass(2_000)?;
+    world.net.leak = None;
+    for fault in [Fault::Heal, Fault::Cut(None), Fault::Start { node: owner }] {
+        world.step(fault);
+    }
+    while world.data(owner).coordinator().is_isolated() {
+        world.pass(1)?;
+    }
+    for _ in 0..20 {
+        for node in [third, owner, second] {
+            world.command(node, Get)?;
+            world.pass(100)?;
+        }
+    }
+    assert_eq!(world.pool.checked, checked + 61, "a command was excused");
+    Ok(())
+}
+
+#[test]
+fn the_first_run_of_a_repeated_write_must_not_undo_a_deletion() {
+    let profiles = with(InjectedFault::KeepFirstRuns, sharded());
+    notices(INVARIANT, profiles, |world| {
+        delete_a_repeated_write(world, FAULTS[0])
+    });
+    for fault in &FAULTS[1..] {
+        let story = |world: &mut World| delete_a_repeated_write(world, *fault);
+        play("first-run", sharded(), story).expect("it holds");
+    }
+}
+
+/// A node whose clock was behind once had its write deleted as a first run.
+#[test]
+fn a_later_write_of_the_same_value_is_no_first_run() {
+    let story = |world: &mut World| {
+        let [owner, second, node, outsider] = world.warm_up_sharded()?;
+        world.crash(owner, Disk::Kept);
+        world.command(outsider, Set(2))?;
+        world.command(second, Del)?;
+        world.step(Fault::Jump { node, ms: -60_000 });
+        world.write_then_read(node, second)
+    };
+    play("same-value", sharded(), story).expect("it holds");
+}
+
+/// Such a write once got `TIMEOUT`.
+#[test]
+fn a_reported_write_that_no_other_owner_has_is_repeated() {
+    let story = |world: &mut World| {
+        let [owner, second, _, outsider] = world.warm_up_sharded()?;
+        let checked = world.pool.checked;
+        world.net.leak = rows_are_lost(owner);
+        world.send_to_pool(0, &[(outsider, Set(2))]);
+        world.pass(5)?;
+        world.crash(owner, Disk::Kept);
+        world.net.leak = None;
+        world.pass(1_000)?;
+        world.command(second, Get)?;
+        assert_eq!(world.pool.checked, checked + 2, "a command has failed");
+        Ok(())
+    };
+    play("reported-write", sharded(), story).expect("it holds");
+}
+
+#[test]
+fn a_write_without_a_permit_delays_no_client_of_another_node() {
+    let story = |world: &mut World| {
+        let [owner, second, third, outsider] = world.warm_up_sharded()?;
+        world.net.leak = Some(Leak(Some(outsider), |message| {
+            matches!(message, PeerMessage::Lease(_))
+        }));
+        world.pass(600)?;
+        world.delete_beside(0, outsider);
+        world.pass(5)?;
+        world.crash(outsider, Disk::Kept);
+        world.net.leak = None;
+        for node in [owner, second, third] {
+            for command in [Get, Incr] {
+                let took = world.command(node, command)?;
+                assert!(took < Duration::from_millis(100), "{took:?}");
+            }
+        }
+        Ok(())
+    };
+    play("dead-asker", sharded(), story).expect("it holds");
+}
+
+const RUNS_ONCE: &str = "a_write_that_an_owner_has_runs_once";
+
+#[test]
+fn a_write_that_another_owner_has_must_not_run_again() {
+    let profiles = with(InjectedFault::ReportOnlyToAsker, sharded());
+    notices(RUNS_ONCE, profiles, |world| lose_a_report(world, None));
+}
+
+/// On a starved machine, an `SREM` once ran again and answered 0, because the asker had not got the
+/// other owners' copies of the report in time.
+#[test]
+fn an_owner_uses_its_own_copy_of_a_report() {
+    let copies = || Leak(None, |message| matches!(message, PeerMessage::Withdrawn(_)));
+    let story = |world: &mut World| lose_a_report(world, Some(copies()));
+    play("own-report", sharded(), story).expect("it holds");
+}
+
+/// An owner runs a write, which reaches all but its asker, and dies. Then there is another `leak`.
+fn lose_a_report(world: &mut World, leak: Option<Leak>) -> Played {
+    let [owner, second, _, outsider] = world.warm_up_sharded()?;
+    let first_owner = world.nodes[owner].id;
+    world.net.leak = Some(Leak(Some(owner), |message| {
+        matches!(message, PeerMessage::Ran(..) | PeerMessage::Forwarded(..))
+    }));
+    world.send_to_pool(0, &[(outsider, Set(2))]);
+    world.pass(5)?;
+    world.crash(owner, Disk::Kept);
+    world.net.leak = leak;
+    world.pass(1_000)?;
+    assert!(!world.is_pool_client_waiting(0));
+    let (read, data) = (
+        Request::Inspect {
+            key: world.pool_key(0),
+        },
+        world.data(second),
+    );
+    let (now, me) = (world.now_at(second), data.view().me);
+    let row = (data.coordinator()).ask_owner(now, me, read, || IGNORED, &mut Vec::new());
+    let is_first_run = |row: &Object| {
+        row.versions
+            .dots()
+            .map(|dot| dot.actor.node)
+            .eq([first_owner])
+    };
+    if !matches!(&row, Some(Reply::Object(row)) if is_first_run(row)) {
+        world.fail(RUNS_ONCE, format!("{row:?}"));
+    }
+    world.pass(100)
+}
+
+#[test]
+fn a_push_through_a_node_without_a_copy_must_be_a_decision() {
+    const ONCE: &str = "an_item_is_pushed_once";
+    let profiles = with(InjectedFault::RepeatPushes, sharded());
+    notices(ONCE, profiles, |world| {
+        let [owner, second, _, outsider] = world.warm_up_sharded()?;
+        world.command(outsider, Del)?;
+        let (key, kind) = (world.pool_key(0), CollectionKind::List);
+        world.net.leak = Some(Leak(None, |message| {
+            matches!(
+                message,
+                PeerMessage::Ran(..) | PeerMessage::RanFor(..) | PeerMessage::Forwarded(..)
+            ) || matches!(within_group(message), Some(WithinGroup::Results(_)))
+        }));
+        world.ask_primary(outsider, IGNORED, Push.request(key.clone()));
+        world.pass(50)?;
+        world.crash(owner, Disk::Kept);
+        world.net.leak = None;
+        world.pass(FAILOVER_MS)?;
+        let ask = CollectionRead::Count;
+        let (count, data) = (Request::Ask { key, kind, ask }, world.data(second));
+        let (now, me) = (world.now_at(second), data.view().me);
+        let length = (data.coordinator()).ask_owner(now, me, count, || IGNORED, &mut Vec::new());
+        if length != Some(Reply::Number(1)) {
+            world.fail(ONCE, format!("{length:?}"));
+        }
+        world.pass(100)
+    });
+}
+
+/// The primary of a list fails, after the other owners have had no client for `idle_ms`.
+fn push_past_a_failed_primary(world: &mut World, fault: Failing, idle_ms: u64) -> Played {
+    let [primary, .., outsider] = world.warm_up_sharded()?;
+    world.command(outsider, Del)?;
+    world.pass(idle_ms)?;
+    let checked = world.pool.checked;
+    fault(world, primary, outsider);
+    let waited = world.command(outsider, Push)?;
+    if waited >= Duration::from_secs(1) {
+        world.fail(PROMPT, format!("the push has taken {waited:?}"));
+    }
+    world.command(outsider, Push)?;
+    assert_eq!(world.pool.checked, checked + 2, "a push has failed");
+    world.pass(100)
+}
+
+#[test]
+fn a_push_must_not_wait_until_the_link_of_a_frozen_primary_closes() {
+    let profiles = with(InjectedFault::AwaitClosedLink, sharded());
+    notices(PROMPT, profiles, |world| {
+        push_past_a_failed_primary(world, FAULTS[1], 0)
+    });
+    for fault in &FAULTS[..3] {
+        for idle_ms in [50, 12_000] {
+            let story = |world: &mut World| push_past_a_failed_primary(world, *fault, idle_ms);
+            play("failed-primary", sharded(), story).expect("it holds");
+        }
+    }
+}
+
+/// The owner that woke once ran the write under a permit of its asker's next process.
+#[test]
+fn a_restart_permits_no_write_that_was_withdrawn() {
+    let story = |world: &mut World| {
+        let [owner, other, _, outsider] = world.warm_up_sharded()?;
+        world.nodes[owner].paused_until = world.now + Duration::from_secs(4);
+        world.command(outsider, Set(2))?;
+        world.command(other, Del)?;
+        world.crash(outsider, Disk::Kept);
+        world.step(Fault::Start { node: outsider });
+        world.pass(8_000)?;
+        world.command(other, Get).map(drop)
+    };
+    play("restarted-asker", sharded(), story).expect("it holds");
+}
+
+/// The owner is well, and its link is up again before the asker has missed it.
+#[test]
+fn a_request_whose_answer_a_stream_has_lost_must_be_sent_again() {
+    let profiles = with(InjectedFault::IgnoreNewStreams, sharded());
+    notices(PROMPT, profiles, |world| {
+        let [owners @ .., outsider] = world.warm_up_sharded()?;
+        for command in [Get, Set(2), Del, Get] {
+            let checked = world.pool.checked;
+            world.net.leak = Some(Leak(Some(outsider), |message| {
+                !matches!(message, PeerMessage::Lease(_) | PeerMessage::Forward(_))
+            }));
+            world.send_to_pool(0, &[(outsider, command)]);
+            world.pass(20)?;
+            world.net.leak = None;
+            for owner in owners {
+                let peer = world.nodes[owner].id;
+                world.act(outsider, |process, now| process.link(now, peer, true));
+            }
+            world.pass(1_000)?;
+            if world.pool.checked == checked {
+                world.fail(PROMPT, format!("no reply to {command:?}"));
+            }
+        }
+        world.pass(100)
+    });
+}
+
+/// The peers have closed their links, so for a moment the node reaches no owner.
+#[test]
+fn a_node_without_a_copy_serves_the_commands_that_it_reads_when_it_wakes() {
+    let story = |world: &mut World| {
+        world.warm_up_sharded()?;
+        for command in [Get, Set(2), Incr, Del, Push] {
+            let (node, succeeded) = (world.pool_owners(0)[3], world.pool.succeeded);
+            let length = Duration::from_secs(5);
+            world.step(Fault::Pause { node, length });
+            world.pass(4_900)?;
+            world.send_to_pool(0, &[(node, command)]);
+            world.pass(3_000)?;
+            assert_eq!(world.pool.succeeded, succeeded + 1, "{command:?}");
+        }
+        Ok(())
+    };
+    play("waking-outsider", sharded(), story).expect("it holds");
+}
+
+/// A write that was forwarded to the failed owner once got an error.
+#[test]
+fn a_failed_owner_stops_forwarded_commands_for_less_than_a_second() {
+    for (fault, command) in FAULTS
+        .iter()
+        .flat_map(|fault| [Get, Set(2), Del].map(|of| (fault, of)))
+    {
+        let story = |world: &mut World| {
+            let [owner, .., outsider] = world.warm_up_sharded()?;
+            let checked = world.pool.checked;
+            fault(world, owner, outsider);
+            let waited = world.command(outsider, command)?;
+            assert!(waited < Duration::from_secs(1), "{command:?}: {waited:?}");
+            assert_eq!(world.pool.checked, checked + 1, "{command:?} has failed");
+            Ok(())
+        };
+        play("failed-owner", sharded(), story).expect("it holds");
+    }
+}

@@ -1,0 +1,300 @@
+//! Stories of commands that overlap, which must end as one of their orders.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use netdb_core::object::CollectionKind;
+use netdb_node::replication::{CollectionWrite, Consistency, PeerMessage, PutMode, Reply, Request};
+use netdb_store::InjectedFault;
+
+use super::{INVARIANT, rows_are_lost};
+use crate::canaries::{notices, quiet, with};
+use crate::clients::ledger::LedgerUse;
+use crate::clients::pool::Command::{
+    self, Add, Del, Get, GetField, Incr, Length, Push, PushIfExists, Remove, Set, SetField,
+};
+use crate::clients::pool::IGNORED;
+use crate::plan::Profile;
+use crate::world::World;
+use crate::world::net::Leak;
+
+/// Long enough for a delta to overtake a push, and too short for anybody to be suspected.
+const PUSH_DELAY: Duration = Duration::from_millis(120);
+
+impl World {
+    /// A node asks another for the writes that it lacks, as after a comparison of their copies.
+    fn fetch(&mut self, node: usize, from: usize) {
+        let (peer, mut clocks) = (self.nodes[from].id, Vec::new());
+        (self.data(from)).inspect(|copy| clocks.push((copy.id(), copy.clock().clone())));
+        self.with_data(node, |data, now, effects| {
+            for (id, clock) in &clocks {
+                (data.anti_entropy()).fetch_if_behind(now, peer, *id, clock, effects);
+            }
+        });
+    }
+}
+
+#[test]
+fn a_deletion_must_take_what_a_decision_beside_it_has_left() {
+    let profiles = with(InjectedFault::LeaveOverlaps, quiet());
+    notices(INVARIANT, profiles, |world| {
+        let [primary, node, _] = world.warm_up()?;
+        for _ in 0..20 {
+            world.command(node, Set(5))?;
+            world.send_to_pool(0, &[(primary, Incr), (node, Del)]);
+            world.pass(300)?;
+            world.command(node, Get)?;
+        }
+        Ok(())
+    });
+}
+
+#[test]
+fn a_deletion_must_take_the_items_that_a_decision_beside_it_has_added() {
+    let profiles = with(InjectedFault::LeaveOverlaps, quiet());
+    notices(INVARIANT, profiles, |world| {
+        let [primary, node, other] = world.warm_up()?;
+        world.command(node, Del)?;
+        for beside in [PushIfExists, Del] {
+            for second in [primary, other] {
+                world.command(node, Push)?;
+                world.send_to_pool(0, &[(second, beside), (node, Del)]);
+                world.pass(300)?;
+                world.command(node, Length)?;
+            }
+        }
+        Ok(())
+    });
+}
+
+/// With this fault, some round of overlapping commands must fit no order. Each round has the `first`
+/// command alone, and then `calls` on the primary (0) and the two other nodes. From round to round, the
+/// last call comes later by `lag`.
+fn notices_in_rounds(
+    fault: InjectedFault,
+    first: Command,
+    calls: &[(usize, Command)],
+    lag: Duration,
+) {
+    let profile = Profile {
+        pool_clients: 1,
+        ..quiet()
+    };
+    notices(INVARIANT, with(fault, profile), |world| {
+        let nodes = world.warm_up()?;
+        world.command(nodes[0], Del)?;
+        let calls = Vec::from_iter(calls.iter().map(|(at, of)| (nodes[*at], *of)));
+        let ((last, others), checked) = (calls.split_last().expect("some"), world.pool.checked);
+        for round in 0..100 {
+            world.command(nodes[0], first)?;
+            world.send_to_pool(0, others);
+            world.run_until(world.now + lag * round)?;
+            world.send_to_pool(0, &[*last]);
+            world.pass(110)?;
+            world.command(nodes[0], Del)?;
+        }
+        // The network delays some messages for so long that their rounds are not checked.
+        assert!(world.pool.checked - checked >= 70 * (2 + calls.len()));
+        Ok(())
+    });
+}
+
+#[test]
+fn the_referee_must_take_a_write_after_those_that_it_replaces() {
+    let calls = [(0, Add), (1, Add), (1, Remove), (2, Remove)];
+    notices_in_rounds(
+        InjectedFault::RefereeByArrival,
+        Remove,
+        &calls,
+        Duration::ZERO,
+    );
+}
+
+#[test]
+fn the_referee_must_know_a_decision_that_was_applied_after_the_write_came() {
+    let (calls, lag) = ([(0, Incr), (1, Del)], Duration::from_micros(15));
+    notices_in_rounds(InjectedFault::ForgetAppliedDecisions, Set(5), &calls, lag);
+}
+
+#[test]
+fn a_member_whose_removal_is_being_settled_must_count_as_gone() {
+    let calls = [(0, Add), (1, Remove), (2, Remove)];
+    notices_in_rounds(InjectedFault::CountLosers, Add, &calls, Duration::ZERO);
+}
+
+#[test]
+fn two_pushes_must_not_answer_with_the_same_length() {
+    let profiles = with(InjectedFault::LeaveOverlaps, quiet());
+    notices(INVARIANT, profiles, |world| {
+        let [primary, node, other] = world.warm_up()?;
+        world.command(node, Del)?;
+        for second in [primary, other].repeat(3) {
+            world.send_to_pool(0, &[(second, Push), (node, Push)]);
+            world.pass(300)?;
+            world.command(node, Length)?;
+        }
+        Ok(())
+    });
+}
+
+#[test]
+fn the_value_of_a_new_field_must_not_be_that_of_the_writer_who_counted_it() {
+    let profiles = with(InjectedFault::LeaveOverlaps, quiet());
+    notices(INVARIANT, profiles, |world| {
+        let [primary, node, other] = world.warm_up()?;
+        for (first, second) in [(primary, node), (primary, other), (node, other)].repeat(5) {
+            world.command(node, Del)?;
+            world.send_to_pool(0, &[(second, SetField(1)), (first, SetField(2))]);
+            world.pass(300)?;
+            world.command(node, GetField)?;
+        }
+        Ok(())
+    });
+}
+
+/// The value of a `SET` once came back when a deletion had taken the sum that an `INCR` had added to it.
+#[test]
+fn a_write_after_a_decision_must_replace_the_value_that_the_decision_saw() {
+    const REPLACED: &str = "a_later_write_replaces_an_earlier_one";
+    let profiles = with(InjectedFault::LeaveOverlaps, quiet());
+    notices(REPLACED, profiles, |world| {
+        let [primary, node, _] = world.warm_up()?;
+        let key = Bytes::from("number");
+        let submit = |world: &mut World, node, command: Command| {
+            world.with_data(node, |data, now, effects| {
+                let (request, level) = (command.request(key.clone()), Consistency::default());
+                (data.batch()).submit(now, request, command == Incr, level, || IGNORED, effects);
+            })
+        };
+        for (late, right) in [(Set(7), Some("7".into())), (Del, None)] {
+            submit(world, node, Set(1));
+            world.pass(300)?;
+            world.net.late_pushes_to = Some((primary, PUSH_DELAY));
+            submit(world, node, late);
+            world.pass(2)?;
+            submit(world, primary, Set(3));
+            submit(world, primary, Incr);
+            world.pass(1_000)?;
+            let (data, get) = (world.data(primary), Get.request(key.clone()));
+            let (now, me) = (world.now_at(primary), data.view().me);
+            let value = (data.coordinator()).ask_owner(now, me, get, || IGNORED, &mut Vec::new());
+            world.demand(REPLACED, value == Some(Reply::Value(right)))?;
+        }
+        Ok(())
+    });
+}
+
+#[test]
+fn the_elements_of_one_command_must_reach_each_copy_together() {
+    const WHOLE: &str = "no_copy_shows_a_part_of_a_command";
+    let profiles = with(InjectedFault::SplitBundles, quiet());
+    notices(WHOLE, profiles, |world| {
+        let (nodes, key, kind) = (world.warm_up()?, Bytes::from("set"), CollectionKind::Set);
+        let elements = Vec::from_iter((0..100).map(|at| (at.to_string().into(), Bytes::new())));
+        let alter = CollectionWrite::Put {
+            elements,
+            only: PutMode::All,
+        };
+        let add = Request::Alter {
+            key: key.clone(),
+            kind,
+            alter,
+        };
+        // A bundle is lost as a whole, and a delta then brings all its writes.
+        world.net.leak = Some(Leak(
+            Some(nodes[2]),
+            |message| matches!(message, PeerMessage::Push { push, .. } if push.dot.n % 2 == 0),
+        ));
+        for request in [add, Del.request(key.clone())] {
+            world.with_data(nodes[1], |data, now, effects| {
+                data.submit(now, request, Consistency::default(), || IGNORED, effects);
+            });
+            for _ in 0..1_000 {
+                world.run_until(world.now + Duration::from_micros(100))?;
+                let is_whole = |node: &usize| {
+                    let (data, now) = (world.data(*node), world.now_at(*node));
+                    let (me, count) = (data.view().me, Command::IsMember.request(key.clone()));
+                    let count =
+                        (data.coordinator()).ask_owner(now, me, count, || IGNORED, &mut Vec::new());
+                    matches!(count, Some(Reply::Number(0 | 100)))
+                };
+                world.demand(WHOLE, nodes.iter().all(is_whole))?;
+            }
+        }
+        Ok(())
+    });
+}
+
+#[test]
+fn a_conflict_must_wait_for_a_long_script() {
+    let profiles = with(InjectedFault::SettleInSilence, quiet());
+    notices(INVARIANT, profiles, |world| {
+        let [primary, node, _] = world.warm_up()?;
+        world.ledger.script_delay = Duration::from_millis(1_500);
+        world.command(node, Set(5))?;
+        let checked = world.pool.checked;
+        world.net.late_pushes_to = Some((primary, PUSH_DELAY));
+        world.send_to_pool(0, &[(primary, Incr), (node, Del)]);
+        world.pass(20)?;
+        world.net.late_pushes_to = None;
+        world.use_ledger(primary, LedgerUse::Transfer);
+        while world.is_pool_client_waiting(0) {
+            world.pass(1)?;
+        }
+        world.command(node, Get)?;
+        assert_eq!(world.pool.checked, checked + 3, "a command was excused");
+        world.pass(2_000)
+    });
+}
+
+#[test]
+fn a_delta_must_wait_for_the_pushes_of_its_writes() {
+    let profiles = with(InjectedFault::OvertakePushes, quiet());
+    notices(INVARIANT, profiles, |world| {
+        let [referee, one, other] = world.warm_up()?;
+        world.command(one, Del)?;
+        world.net.late_pushes_to = Some((referee, Duration::from_millis(20)));
+        for _ in 0..40 {
+            world.send_to_pool(0, &[(one, Push), (other, Push)]);
+            world.pass(5)?;
+            world.fetch(referee, one);
+            world.pass(125)?;
+            world.command(one, Length)?;
+        }
+        Ok(())
+    });
+}
+
+#[test]
+fn the_referee_must_compare_a_write_that_a_delta_has_brought_first() {
+    let profiles = with(InjectedFault::SkipFetchedWrites, quiet());
+    notices(INVARIANT, profiles, |world| {
+        let [referee, one, other] = world.warm_up()?;
+        for value in 0..40 {
+            world.command(one, Set(value))?;
+            world.net.late_pushes_to = Some((referee, PUSH_DELAY));
+            world.send_to_pool(0, &[(one, Del), (other, Del)]);
+            world.pass(5)?;
+            world.fetch(referee, one);
+            world.pass(125)?;
+            world.net.late_pushes_to = None;
+            while world.is_pool_client_waiting(0) {
+                world.pass(1)?;
+            }
+        }
+        Ok(())
+    });
+}
+
+#[test]
+fn a_deletion_that_finds_nothing_must_wait_for_the_one_before_it() {
+    let profiles = with(InjectedFault::AnswerNeedlessDeletion, quiet());
+    notices(INVARIANT, profiles, |world| {
+        let [first, second, reader] = world.warm_up()?;
+        world.net.leak = rows_are_lost(reader);
+        world.delete_beside(0, first);
+        world.pass(5)?;
+        world.command(second, Del)?;
+        world.command(reader, Get).map(drop)
+    });
+}
