@@ -440,7 +440,10 @@ impl Node {
                 coordinator.owner_answered(call, Some(from), forward, answer);
             }
             PeerMessage::Await(question, dots) => {
-                coordinator.confirm_when_here(call, from, question, &dots)
+                coordinator.confirm_when_here(call, from, question, &dots, Durability::Os)
+            }
+            PeerMessage::AwaitOnDisk(question, dots) => {
+                coordinator.confirm_when_here(call, from, question, &dots, Durability::Always)
             }
             PeerMessage::Lease(message) => {
                 // Leases hold only between nodes with the same roster.

@@ -217,6 +217,8 @@ pub enum PeerMessage {
     /// The sender has withdrawn this write from its owner. Asks for the [`PeerMessage::Ran`], if the
     /// receiver has a copy of it.
     Withdrawn(ForwardId),
+    /// Like [`PeerMessage::Await`], but the receiver confirms only when its disk has the writes.
+    AwaitOnDisk(QuestionId, Arc<DotSet>),
 }
 
 /// Refuses a bundle within a bundle, because deep nesting would overflow the stack of the decoder.

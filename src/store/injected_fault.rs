@@ -204,4 +204,6 @@ pub enum InjectedFault {
     OvertakePushes,
     /// N105: a node that was cut off keeps suspecting the other owners (R75).
     BlameAfterAbsence,
+    /// N106: a write that has run before is acknowledged without its quorum (R76).
+    TrustEarlierRun,
 }

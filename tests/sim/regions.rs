@@ -93,14 +93,14 @@ impl World {
         IDS.contains(&waiter)
     }
 
-    /// Asks a node and waits for the reply, which is no error. Returns it with the milliseconds.
-    pub fn request(
+    /// Sends a request to a node. Returns the index of its reply.
+    pub fn send_request(
         &mut self,
         node: usize,
         request: Request,
         write: ConsistencyLevel,
-    ) -> Result<(Reply, u128), Failure> {
-        let (id, began, counts, mut reply) = (self.replies.len(), self.now, request.counts(), None);
+    ) -> usize {
+        let (id, counts, mut reply) = (self.replies.len(), request.counts(), None);
         let level = Consistency {
             write,
             ..Consistency::default()
@@ -111,13 +111,30 @@ impl World {
                 .batch()
                 .submit(now, request, counts, level, || IDS.start + id, effects);
         });
+        self.replies[id] = reply.or(self.replies[id].take());
+        id
+    }
+
+    pub fn await_reply(&mut self, id: usize) -> Result<Reply, Failure> {
         loop {
-            if let Some(reply) = reply.take().or(self.replies[id].take()) {
-                assert!(!matches!(reply, Reply::Failed(_)), "{reply:?} on {node}");
-                return Ok((reply, (self.now - began).as_millis()));
+            if let Some(reply) = self.replies[id].take() {
+                return Ok(reply);
             }
             self.pass(1)?;
         }
+    }
+
+    /// Asks a node and waits for the reply, which is no error. Returns it with the milliseconds.
+    pub fn request(
+        &mut self,
+        node: usize,
+        request: Request,
+        write: ConsistencyLevel,
+    ) -> Result<(Reply, u128), Failure> {
+        let (began, id) = (self.now, self.send_request(node, request, write));
+        let reply = self.await_reply(id)?;
+        assert!(!matches!(reply, Reply::Failed(_)), "{reply:?} on {node}");
+        Ok((reply, (self.now - began).as_millis()))
     }
 
     pub fn demand(&self, invariant: &'static str, holds: bool) -> Played {

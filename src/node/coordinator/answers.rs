@@ -5,12 +5,12 @@ use netdb_core::machine::Now;
 use netdb_core::object::Object;
 use netdb_core::placement::PartitionId;
 use netdb_replication::{
-    Call, ConsistencyLevel, Effect, ForwardId, Input, PeerMessage, QuestionId, Reply, ReplyTo,
-    RequestError,
+    Call, ConsistencyLevel, Durability, Effect, ForwardId, Input, PeerMessage, QuestionId, Reply,
+    ReplyTo, RequestError,
 };
 use netdb_store::{Partition, StoreError, whole_object};
 
-use super::failover::has_run;
+use super::failover::{answer_from_first_run, has_run};
 use super::{Coordinator, route};
 use crate::shard::forward::WAITING_MAX;
 use crate::shard::pending_write::Awaited;
@@ -67,19 +67,17 @@ impl Coordinator {
             .answered(call, &view, route, from, forward.id, answer)
         {
             let first_run_ms = waiting.first_run.as_ref().map(|first| first.before_ms);
-            if let Some(reply) = waiting.first_run.and_then(|first| first.reply)
-                && has_run(shard.partition(partition), &reply)
-            {
-                drop(shard);
-                let level = waiting.consistency.write;
-                return self.reply_when_visible(call, waiting.client, partition, level, reply);
-            }
             let mut client = Some(waiting.client);
             let client = &mut || client.take();
             let task = &mut Task::new(call.again(), partition, waiting.consistency, &view, client);
             (task.arrived, task.was_forwarded) = (waiting.arrived, true);
             task.first_run_ms = first_run_ms;
-            let outcome = self.hold(&mut shard, task, waiting.request, DotSet::new());
+            let outcome = match waiting.first_run.and_then(|first| first.reply) {
+                Some(reply) if has_run(shard.partition(partition), &reply) => {
+                    answer_from_first_run(&mut shard, task, reply)
+                }
+                _ => self.hold(&mut shard, task, waiting.request, DotSet::new()),
+            };
             conclude(task, outcome);
         }
         drop(shard);
@@ -154,16 +152,17 @@ impl Coordinator {
         from: NodeId,
         question: QuestionId,
         dots: &DotSet,
+        durability: Durability,
     ) {
         if let Some(shard) = self.copies.known(question.partition) {
-            let awaited = AwaitedWrites::new(call.now().mono, from, question, dots);
+            let awaited = AwaitedWrites::new(call.now().mono, from, question, dots, durability);
             let shard = &mut *shard.lock();
             shard.quorums.add_awaited(call, &shard.partitions, awaited);
         }
     }
 
-    /// Gives the reply to a request of `partition` that has run elsewhere, when each owner in this region
-    /// has its writes or is excused.
+    /// Gives the reply to a decision of `partition` when each owner in this region has its
+    /// writes or is excused.
     pub(crate) fn reply_when_visible(
         &self,
         call: &mut Call<'_>,

@@ -2,15 +2,16 @@
 
 use std::collections::BTreeSet;
 
-use netdb_core::clock::NodeId;
+use netdb_core::clock::{DotSet, NodeId};
 use netdb_core::placement::PartitionId;
 use netdb_replication::{
-    Asker, Call, ConsistencyLevel, ForwardId, Ordered, PeerMessage, Reply, View,
+    Asker, Call, ConsistencyLevel, ForwardId, Ordered, PeerMessage, Reply, RequestError, View,
 };
 use netdb_store::{InjectedFault, Partition};
 
 use super::Coordinator;
 use crate::shard::Shard;
+use crate::shard::task::{Outcome, Task};
 
 impl Coordinator {
     /// An owner has run a forwarded write, which is not visible yet. `from` is that owner, or another
@@ -97,4 +98,19 @@ fn find_report(shard: &mut Shard, asker: NodeId, forward: ForwardId) -> Option<B
 pub(super) fn reported_reply(shard: &mut Shard, asker: Asker) -> Option<Reply> {
     let reply = *find_report(shard, asker.node, asker.forward)?;
     has_run(shard.partition(asker.forward.partition), &reply).then_some(reply)
+}
+
+/// Gives a withdrawn write the reply of its first run, which the copy here has.
+pub(super) fn answer_from_first_run(
+    shard: &mut Shard,
+    task: &mut Task<'_>,
+    reply: Reply,
+) -> Outcome {
+    let id = task.partition;
+    let copy = shard
+        .partitions
+        .get(&id)
+        .ok_or(RequestError::Rebuilding(id.0))?;
+    (shard.quorums).await_replicas(task, copy, DotSet::from_iter(reply.dot()), reply);
+    Ok(None)
 }

@@ -17,7 +17,7 @@ use netdb_replication::{
 use netdb_store::{Authorship, InjectedFault, Partition};
 
 use super::Coordinator;
-use super::failover::reported_reply;
+use super::failover::{answer_from_first_run, reported_reply};
 use crate::leases::{BUSY_SILENCE, Permit};
 use crate::shard::Shard;
 use crate::shard::held::{HeldRequest, PASSED_ON_AFTER, QueueId};
@@ -422,15 +422,7 @@ impl Coordinator {
             return false;
         };
         let is_last = shard.held.first(queue).is_none();
-        // The first run of a withdrawn write may have come while the write was held.
-        if let (Fate::Runs, ReplyTo::Peer(asker), Some(_)) = (fate, &held.client, held.first_run_ms)
-            && let Some(reply) = reported_reply(shard, *asker)
-        {
-            drop(locked);
-            self.reply_when_visible(call, held.client, id, held.consistency.write, reply);
-        } else {
-            self.run_held(call, &view, locked, id, fate, held);
-        }
+        self.run_held(call, &view, locked, id, fate, held);
         self.held_count.fetch_sub(1, Ordering::SeqCst);
         if is_last {
             self.inbox.note_writes(call);
@@ -457,6 +449,13 @@ impl Coordinator {
         let client = &mut || client.take();
         let task = &mut Task::new(call.again(), id, consistency, view, client);
         (task.asker, task.arrived, task.first_run_ms) = (asker, held.arrived, held.first_run_ms);
+        // The first run of a withdrawn write may have come while the write was held.
+        if let (Fate::Runs, Some(asker), Some(_)) = (fate, asker, held.first_run_ms)
+            && let Some(reply) = reported_reply(shard, asker)
+        {
+            let outcome = answer_from_first_run(shard, task, reply);
+            return conclude(task, outcome);
+        }
         let may_pass_on = reads_key(&request) && !held.was_forwarded;
         let untorn = may_pass_on
             .then(|| self.untorn_owner(task.group(), id))

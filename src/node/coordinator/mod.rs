@@ -28,7 +28,7 @@ use netdb_replication::{
 };
 use netdb_store::{InjectedFault, Partition};
 
-use self::failover::reported_reply;
+use self::failover::{answer_from_first_run, reported_reply};
 use self::leasing::Leasing;
 use self::required::RegionWrites;
 use self::wait::Paused;
@@ -371,11 +371,11 @@ impl Coordinator {
             (self.inbox).post(&mut task.call, GroupInput::Overlaps(task.partition));
         }
         if let Some(key) = removed {
-            outcome = outcome.map(|reply| match reply? {
-                done if done.dot().is_none() => {
-                    (shard.quorums).await_unspread(task, &shard.partitions, &key, done)
+            outcome = outcome.and_then(|reply| match reply {
+                Some(done) if done.dot().is_none() => {
+                    (shard.quorums).await_earlier_deletion(task, &shard.partitions, &key, done)
                 }
-                done => Some(done),
+                reply => Ok(reply),
             });
         }
         self.copies
@@ -409,11 +409,6 @@ impl Coordinator {
         if let Some(reply) = forward.first_run.and_then(|first| first.reply) {
             (shard.quorums.reports()).add(call.now().mono, from, from, forward.id, reply.into());
         }
-        if let Some(reply) = first_run_ms.and_then(|_| reported_reply(&mut shard, asker)) {
-            drop(shard);
-            let level = forward.consistency.write;
-            return self.reply_when_visible(call, ReplyTo::Peer(asker), id, level, reply);
-        }
         let is_ready = leases.permit(call.now().mono, asker) == Permit::Given
             && (shard.partition(id)).is_some_and(|copy| copy.clock().covers(&forward.after));
         // The next owner that the asker reads from must have what this one shows.
@@ -431,7 +426,10 @@ impl Coordinator {
         let task = &mut Task::new(call.again(), id, forward.consistency, &view, client);
         task.asker = Some(asker);
         task.first_run_ms = first_run_ms.filter(|_| !leases.breaks(InjectedFault::KeepFirstRuns));
-        let outcome = if is_ready {
+        let reported = first_run_ms.and_then(|_| reported_reply(&mut shard, asker));
+        let outcome = if let Some(reply) = reported {
+            answer_from_first_run(&mut shard, task, reply)
+        } else if is_ready {
             self.run(&mut shard, task, request)
         } else {
             if forward.id.epoch.is_some() {

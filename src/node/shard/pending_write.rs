@@ -112,18 +112,16 @@ pub(crate) enum KeptWrite {
     Push(Arc<Push>, Durability, Review),
     Range(Arc<RangeDelete>, Durability),
     /// Writes that reach the owners by other ways.
-    Dots(QuestionId, Arc<DotSet>),
+    Dots(QuestionId, Arc<DotSet>, Durability),
 }
 
 impl KeptWrite {
     /// The message for a replica that may have missed the first one. The other parts of an `MSET` wait in
-    /// other shards, so the replica is asked to fetch such a write: reads then wait for all parts. Only a
-    /// push can ask for an fsync.
+    /// other shards, so the replica is asked to fetch such a write: reads then wait for all parts.
     pub(super) fn message_again(&self, id: u64) -> PeerMessage {
         match self {
             Self::Push(push, durability, _)
-                if *durability != Durability::Always
-                    && (push.versions.get(push.dot)).is_some_and(|own| own.hlc.is_of_bundle()) =>
+                if (push.versions.get(push.dot)).is_some_and(|own| own.hlc.is_of_bundle()) =>
             {
                 let (partition, asker) = (push.partition, push.dot.actor);
                 let question = QuestionId {
@@ -131,7 +129,12 @@ impl KeptWrite {
                     id,
                     asker,
                 };
-                PeerMessage::Await(question, Arc::new([push.dot].into_iter().collect()))
+                Self::Dots(
+                    question,
+                    Arc::new(DotSet::from_iter([push.dot])),
+                    *durability,
+                )
+                .message(id)
             }
             _ => self.message(id),
         }
@@ -151,7 +154,10 @@ impl KeptWrite {
                 deletion,
                 durability,
             },
-            Self::Dots(question, dots) => PeerMessage::Await(question, dots),
+            Self::Dots(question, dots, Durability::Always) => {
+                PeerMessage::AwaitOnDisk(question, dots)
+            }
+            Self::Dots(question, dots, _) => PeerMessage::Await(question, dots),
         }
     }
 }

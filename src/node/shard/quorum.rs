@@ -53,15 +53,23 @@ pub(crate) struct AwaitedWrites {
     from: NodeId,
     question: QuestionId,
     wait: WriteWait,
+    durability: Durability,
 }
 
 impl AwaitedWrites {
-    pub(crate) fn new(now: Instant, from: NodeId, question: QuestionId, dots: &DotSet) -> Self {
+    pub(crate) fn new(
+        now: Instant,
+        from: NodeId,
+        question: QuestionId,
+        dots: &DotSet,
+        durability: Durability,
+    ) -> Self {
         let wait = WriteWait::new(now, [(question.partition, dots.clone())]);
         Self {
             from,
             question,
             wait,
+            durability,
         }
     }
 
@@ -71,10 +79,6 @@ impl AwaitedWrites {
                 .get(&id)
                 .is_none_or(|copy| !copy.clock().covers(dots))
         })
-    }
-
-    fn confirm(&self, call: &mut Call<'_>) {
-        call.send(self.from, PeerMessage::Pushed(self.question, None));
     }
 }
 
@@ -375,8 +379,7 @@ impl Quorums {
         has_any
     }
 
-    /// Confirms a push to its writer. A peer gets the confirmation after the next fsync if it has
-    /// asked for that, or if the disk `is_behind`.
+    /// Confirms a push to its writer.
     pub(crate) fn confirm_push(
         &mut self,
         call: &mut Call<'_>,
@@ -399,10 +402,26 @@ impl Quorums {
             return self.review_write(call, &self.leases.view(), id);
         }
         let confirmed = overlap.confirmation(id);
+        self.confirm_at(
+            call,
+            Confirmation::Peer(node, confirmed),
+            durability,
+            is_behind,
+        );
+    }
+
+    /// Gives a confirmation: after the next fsync if `durability` asks for that, or if the disk `is_behind`.
+    fn confirm_at(
+        &mut self,
+        call: &mut Call<'_>,
+        confirmation: Confirmation,
+        durability: Durability,
+        is_behind: bool,
+    ) {
         if durability == Durability::Always || is_behind {
-            self.confirm_after_fsync(call, Confirmation::Peer(node, confirmed));
+            self.confirm_after_fsync(call, confirmation);
         } else {
-            call.send(node, confirmed);
+            self.confirm(call, confirmation);
         }
     }
 
@@ -415,6 +434,34 @@ impl Quorums {
         {
             writing.part_of.correct(counted, count);
         }
+    }
+
+    /// Replies `done` to a deletion that has found nothing. It may be the retry of a deletion that only this
+    /// copy has, which a strict quorum must not acknowledge.
+    pub(crate) fn await_earlier_deletion(
+        &mut self,
+        task: &mut Task<'_>,
+        copies: &Partitions,
+        key: &Bytes,
+        done: Reply,
+    ) -> Outcome {
+        let level = task.consistency.write;
+        let Some(copy) = copies
+            .get(&task.partition)
+            .filter(|_| level == ConsistencyLevel::StrictQuorum)
+        else {
+            return Ok(self.await_unspread(task, copies, key, done));
+        };
+        if let Some(refused) = task.group().refused(level) {
+            return Err(refused);
+        }
+        let dots = copy.unspread(key);
+        if dots.is_empty() {
+            return Ok(Some(done));
+        }
+        self.check_room()?;
+        self.await_replicas(task, copy, dots, done);
+        Ok(None)
     }
 
     /// Replies `done` when the last writes of `key` are visible. A second `DEL` must not end before the first
@@ -440,6 +487,44 @@ impl Quorums {
         None
     }
 
+    /// Replies `done` to a request whose writes the copy has from an earlier run. That run may have reached
+    /// too few replicas, so the writes must meet the request's level and durability (R76).
+    pub(crate) fn await_replicas(
+        &mut self,
+        task: &mut Task<'_>,
+        copy: &Partition,
+        dots: DotSet,
+        done: Reply,
+    ) {
+        let Some(client) = (task.client)() else {
+            return;
+        };
+        let part_of = Awaited::One(client, done);
+        if self.leases.breaks(InjectedFault::TrustEarlierRun) {
+            return self.await_writes(&mut task.call, task.view, copy, dots, part_of);
+        }
+        let (question, level) = (self.new_question(copy), task.consistency.write);
+        let kept = KeptWrite::Dots(question, dots.into(), task.consistency.durability);
+        for peer in &task.group().at(level).reachable_owners {
+            task.call.send(*peer, kept.message(question.id));
+        }
+        // Only owners are asked, so no copy on a joining member can count.
+        let needs = QuorumGoal {
+            copies: 1,
+            ..task.needs(0, copy.is_behind())
+        };
+        let writing = PendingWrite::new(task.partition, level, part_of, Some(kept));
+        self.wait(task, question.id, writing, needs);
+    }
+
+    fn new_question(&mut self, copy: &Partition) -> QuestionId {
+        QuestionId {
+            partition: copy.id(),
+            id: self.writes.next_id(),
+            asker: copy.actor(),
+        }
+    }
+
     /// Waits until writes that are on their way to the owners are visible.
     pub(crate) fn await_writes(
         &mut self,
@@ -449,12 +534,8 @@ impl Quorums {
         dots: DotSet,
         part_of: Awaited,
     ) {
-        let (id, partition) = (self.writes.next_id(), copy.id());
-        let question = QuestionId {
-            partition,
-            id,
-            asker: copy.actor(),
-        };
+        let question = self.new_question(copy);
+        let QuestionId { id, partition, .. } = question;
         // The reply of a far primary may come before the writes.
         let mut own_copy = OwnCopy::Has;
         if view.group(partition).is_owner && !copy.clock().covers(&dots) {
@@ -464,9 +545,10 @@ impl Quorums {
                 self.me,
                 question,
                 &dots,
+                Durability::Os,
             ));
         }
-        let kept = KeptWrite::Dots(question, dots.into());
+        let kept = KeptWrite::Dots(question, dots.into(), Durability::Os);
         for peer in &view.group(partition).near().reachable_owners {
             call.send(*peer, kept.message(id));
         }
@@ -495,10 +577,23 @@ impl Quorums {
         mut awaited: AwaitedWrites,
     ) {
         if awaited.is_in(copies) {
-            awaited.confirm(call);
+            self.confirm_arrived(call, copies, &awaited);
         } else if self.awaited.len() < WAITING_MAX {
             self.awaited.push(awaited);
         }
+    }
+
+    fn confirm_arrived(
+        &mut self,
+        call: &mut Call<'_>,
+        copies: &Partitions,
+        awaited: &AwaitedWrites,
+    ) {
+        let copy = copies.get(&awaited.question.partition);
+        let is_behind = copy.is_some_and(|copy| copy.is_behind());
+        let confirmation =
+            Confirmation::Peer(awaited.from, PeerMessage::Pushed(awaited.question, None));
+        self.confirm_at(call, confirmation, awaited.durability, is_behind);
     }
 
     /// Gives the confirmations whose writes have come.
@@ -523,7 +618,7 @@ impl Quorums {
                 }
                 self.review_write(call, &self.leases.view(), id);
             } else if is_in {
-                awaited.confirm(call);
+                self.confirm_arrived(call, copies, &awaited);
             } else if waited < BUSY_SILENCE {
                 self.awaited.push(awaited);
             }

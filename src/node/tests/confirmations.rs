@@ -1,7 +1,8 @@
 //! Confirmations: before and after an fsync, and to earlier incarnations of a node.
 
 use bytes::Bytes;
-use netdb_core::clock::{Dot, NodeId};
+use netdb_core::clock::{Dot, DotSet, NodeId};
+use netdb_core::placement::PartitionId;
 use netdb_store::engine::Memory;
 use rand::SeedableRng;
 use rand::rngs::SmallRng;
@@ -9,7 +10,7 @@ use rand::rngs::SmallRng;
 use super::support::{at, params, remembering};
 use crate::request::{Consistency, Reply, Request, RequestError};
 use crate::{Effect, Node, Waiter};
-use netdb_replication::{ConsistencyLevel, Durability, PeerMessage};
+use netdb_replication::{ConsistencyLevel, Durability, PeerMessage, QuestionId};
 
 const ME: NodeId = NodeId(1);
 const PEER: NodeId = NodeId(2);
@@ -199,6 +200,33 @@ fn a_replica_confirms_once_its_disk_has_the_write() {
     let mut ended = Vec::new();
     coordinator.receive(at(2), PEER, message.clone(), &mut ended);
     assert_eq!(ended, [stored(&coordinator, 1)]);
+}
+
+#[test]
+fn a_write_that_has_come_by_another_way_is_confirmed_once_the_disk_has_it() {
+    let (replica, mut told) = (node(PEER), Vec::new());
+    put(
+        &replica,
+        ConsistencyLevel::One,
+        Durability::Os,
+        &mut Vec::new(),
+    );
+    let written = dot(&replica, 1);
+    let question = QuestionId {
+        partition: PartitionId(0),
+        id: 7,
+        asker: written.actor,
+    };
+    let dots = DotSet::from_iter([written]).into();
+    replica.receive(
+        at(1),
+        ME,
+        PeerMessage::AwaitOnDisk(question, dots),
+        &mut told,
+    );
+    assert_eq!(told, [Effect::FsyncNow], "not confirmed yet");
+    let message = PeerMessage::Pushed(question, None);
+    assert_eq!(sync(&replica, true), [Effect::Send { to: ME, message }]);
 }
 
 /// Found by the simulator: request ids begin at one in every incarnation, so a late reply to an

@@ -481,7 +481,7 @@ fn note_detours(session: &CausalSession, effects: &[Effect]) {
         matches!(
             effect,
             Effect::Send {
-                message: PeerMessage::Await(..),
+                message: PeerMessage::Await(..) | PeerMessage::AwaitOnDisk(..),
                 ..
             }
         )

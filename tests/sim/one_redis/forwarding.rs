@@ -3,12 +3,13 @@
 use std::time::Duration;
 
 use netdb_core::object::{CollectionKind, Object};
+use netdb_node::replication::ConsistencyLevel::StrictQuorum;
 use netdb_node::replication::{CollectionRead, PeerMessage, Reply, Request, WithinGroup};
 use netdb_store::InjectedFault;
 
 use super::{FAULTS, Failing, INVARIANT, PROMPT, rows_are_lost};
 use crate::canaries::{FAILOVER_MS, Played, notices, play, sharded, with};
-use crate::clients::pool::Command::{Del, Get, Incr, Push, Set};
+use crate::clients::pool::Command::{Add, Del, Get, Incr, Push, Remove, Set};
 use crate::clients::pool::IGNORED;
 use crate::plan::{Disk, Fault};
 use crate::world::World;
@@ -325,4 +326,54 @@ fn a_failed_owner_stops_forwarded_commands_for_less_than_a_second() {
         };
         play("failed-owner", sharded(), story).expect("it holds");
     }
+}
+
+const STRICT: &str = "a_strict_quorum_needs_a_majority";
+
+/// The asker and one owner are cut off together, so the withdrawn write returns to that owner.
+#[test]
+fn a_write_that_has_run_before_must_still_have_its_quorum() {
+    let profiles = with(InjectedFault::TrustEarlierRun, sharded());
+    notices(STRICT, profiles, |world| {
+        let [owner, second, third, outsider] = world.warm_up_sharded()?;
+        let (side, one_way) = (vec![owner, outsider], false);
+        world.step(Fault::Partition { side, one_way });
+        let id = world.send_request(outsider, Set(2).request(world.pool_key(0)), StrictQuorum);
+        world.pass(20)?;
+        let link = |world: &mut World, node, peer: usize, is_up| {
+            let id = world.nodes[peer].id;
+            world.act(node, |process, now| process.link(now, id, is_up));
+        };
+        // A new stream makes the asker withdraw the write.
+        link(world, outsider, owner, true);
+        for node in [owner, outsider] {
+            link(world, node, second, false);
+            link(world, node, third, false);
+            world.pass(400)?;
+        }
+        let reply = world.await_reply(id)?;
+        world.demand(STRICT, matches!(reply, Reply::Failed(_)))
+    });
+}
+
+/// A client that repeated such a deletion after its timeout once got 0 in place of an error.
+#[test]
+fn a_deletion_that_only_one_owner_has_is_never_acknowledged_by_a_strict_quorum() {
+    let story = |world: &mut World| {
+        let [owner, ..] = world.warm_up_sharded()?;
+        world.command(owner, Del)?;
+        world.command(owner, Add)?;
+        world.cut_off(owner);
+        for _ in 0..5 {
+            let id = world.send_request(owner, Remove.request(world.pool_key(0)), StrictQuorum);
+            let reply = world.await_reply(id)?;
+            world.demand(STRICT, matches!(reply, Reply::Failed(_)))?;
+        }
+        world.step(Fault::Heal);
+        world.pass(20_000)?;
+        world
+            .request(owner, Remove.request(world.pool_key(0)), StrictQuorum)
+            .map(drop)
+    };
+    play("repeated-deletion", sharded(), story).expect("it holds");
 }

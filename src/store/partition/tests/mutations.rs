@@ -87,6 +87,7 @@ fn story(mutation: InjectedFault) -> (&'static str, Story) {
         | InjectedFault::OvertakeRanges
         | InjectedFault::OvertakePushes
         | InjectedFault::BlameAfterAbsence
+        | InjectedFault::TrustEarlierRun
         | InjectedFault::IgnoreNewStreams
         | InjectedFault::CountStalledTime
         | InjectedFault::ForgiveAtOnce
