@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 use netdb_core::clock::{ActorId, NodeId};
 use netdb_core::placement::{Keyspace, PartitionId};
 use netdb_replication::{
-    Call, Consistency, EarlyRows, Effect, GroupMessage, Ordered, Primaries, ReplyTo, Request,
+    Call, Consistency, EarlyRows, Effect, GroupMessage, Ordered, Primaries, ReplyTo, Request, View,
 };
 
 use super::scope::GroupScope::{self, Part, Whole};
@@ -238,6 +238,22 @@ impl Inbox {
     pub fn primary_of(&self, id: PartitionId) -> Option<NodeId> {
         let of = self.of_partition(id);
         node_in(&of.last_primary).filter(|_| of.has_primary.load(SeqCst))
+    }
+
+    /// The node that orders the overlapping writes of this region to a partition; none during an election.
+    pub fn referee_of(&self, view: &View, id: PartitionId) -> Option<NodeId> {
+        let (group, primary) = (view.group(id), self.primary_of(id));
+        // Until the group of a newly sharded cluster has divided, its primary misses some writes.
+        let gets_writes = |primary| {
+            primary == view.me
+                || group.replicas.contains(&primary)
+                || group.guest_primary == Some(primary)
+        };
+        if view.decides_nearby(id) && primary.is_none_or(gets_writes) {
+            primary
+        } else {
+            view.referee(id)
+        }
     }
 
     /// Whether this node, as the primary, may have decisions for a partition that its copy lacks, or

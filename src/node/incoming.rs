@@ -397,19 +397,7 @@ impl IncomingRows {
     /// Whether this node orders the overlapping writes that a `writer` makes to a partition.
     fn is_referee(&self, id: PartitionId, writer: NodeId) -> bool {
         let view = self.copies.current_view();
-        let (group, primary) = (view.group(id), self.inbox.primary_of(id));
-        // Until the group of a newly sharded cluster has divided, its primary misses some writes.
-        let gets_writes = |primary| {
-            primary == view.me
-                || group.replicas.contains(&primary)
-                || group.guest_primary == Some(primary)
-        };
-        let referee = if view.decides_nearby(id) && primary.is_none_or(gets_writes) {
-            primary
-        } else {
-            view.referee(id)
-        };
-        referee == Some(view.me) && !view.is_far(writer)
+        self.inbox.referee_of(&view, id) == Some(view.me) && !view.is_far(writer)
     }
 
     /// Hands the pushes that were taken to the system. If that fails, none of them is confirmed.

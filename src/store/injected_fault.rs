@@ -206,4 +206,6 @@ pub enum InjectedFault {
     BlameAfterAbsence,
     /// N106: a write that has run before is acknowledged without its quorum (R76).
     TrustEarlierRun,
+    /// N107: a writer takes the count of a former referee (R77).
+    TrustAnyReferee,
 }

@@ -8,7 +8,7 @@ use netdb_replication::{
     Call, ConsistencyLevel, Durability, Effect, ForwardId, Input, PeerMessage, QuestionId, Reply,
     ReplyTo, RequestError,
 };
-use netdb_store::{Partition, StoreError, whole_object};
+use netdb_store::{InjectedFault, Partition, StoreError, whole_object};
 
 use super::failover::{answer_from_first_run, has_run};
 use super::{Coordinator, route};
@@ -114,14 +114,18 @@ impl Coordinator {
         count: Option<u64>,
     ) {
         if let Some(mut shard) = self.copies.of_opening(question) {
-            shard.quorums.recount(question.id, count);
-            shard.quorums.pushed(
-                call,
-                &self.copies.current_view(),
-                from,
-                question.partition,
-                question.id,
-            );
+            let view = self.copies.current_view();
+            // A primary that has not heard of its successor counts without the successor's decisions (R77).
+            let is_of_referee = |_: &u64| {
+                self.inbox.referee_of(&view, question.partition) == Some(from)
+                    || self.copies.breaks(InjectedFault::TrustAnyReferee)
+            };
+            shard
+                .quorums
+                .recount(question.id, count.filter(is_of_referee));
+            shard
+                .quorums
+                .pushed(call, &view, from, question.partition, question.id);
         }
     }
 

@@ -8,7 +8,7 @@ use netdb_node::replication::{CollectionWrite, Consistency, PeerMessage, PutMode
 use netdb_store::InjectedFault;
 
 use super::{INVARIANT, rows_are_lost};
-use crate::canaries::{notices, quiet, with};
+use crate::canaries::{FAILOVER_MS, notices, quiet, with};
 use crate::clients::ledger::LedgerUse;
 use crate::clients::pool::Command::{
     self, Add, Del, Get, GetField, Incr, Length, Push, PushIfExists, Remove, Set, SetField,
@@ -296,5 +296,30 @@ fn a_deletion_that_finds_nothing_must_wait_for_the_one_before_it() {
         world.pass(5)?;
         world.command(second, Del)?;
         world.command(reader, Get).map(drop)
+    });
+}
+
+#[test]
+fn a_writer_must_ignore_the_count_of_a_replaced_primary() {
+    let profiles = with(InjectedFault::TrustAnyReferee, quiet());
+    notices(INVARIANT, profiles, |world| {
+        let [primary, node, other] = world.warm_up()?;
+        world.command(node, Del)?;
+        world.command(node, Push)?;
+        world.nodes[primary].paused_until = world.now + Duration::from_millis(FAILOVER_MS);
+        world.net.leak = Some(Leak(Some(primary), |message| {
+            matches!(message, PeerMessage::Group(_) | PeerMessage::Delta(_))
+        }));
+        world.command(node, PushIfExists)?;
+        while !world
+            .data(node)
+            .view()
+            .reachable
+            .contains(&world.nodes[primary].id)
+        {
+            world.pass(1)?;
+        }
+        world.net.late_pushes_to = Some((other, PUSH_DELAY));
+        world.command(node, Push).map(drop)
     });
 }

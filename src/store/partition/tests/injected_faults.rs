@@ -16,7 +16,7 @@ use crate::partition::DeltaAnswer;
 
 impl InjectedFault {
     /// Each fault with its counterexample on the protocol page and the rule that it breaks.
-    const CATALOGUE: [(Self, &'static str, &'static str); 96] = [
+    const CATALOGUE: [(Self, &'static str, &'static str); 97] = [
         (Self::ReuseActorAfterCrash, "N01", "R1"),
         (Self::ReuseActorAfterDiskLoss, "N01w", "R1"),
         (Self::PushClaimsItsContext, "N02", "R2"),
@@ -113,6 +113,7 @@ impl InjectedFault {
         (Self::OvertakePushes, "N104", "R74"),
         (Self::BlameAfterAbsence, "N105", "R75"),
         (Self::TrustEarlierRun, "N106", "R76"),
+        (Self::TrustAnyReferee, "N107", "R77"),
     ];
 
     /// The faults of partitions that the simulator's keys can show, in the order of the catalogue.

@@ -88,6 +88,7 @@ fn story(mutation: InjectedFault) -> (&'static str, Story) {
         | InjectedFault::OvertakePushes
         | InjectedFault::BlameAfterAbsence
         | InjectedFault::TrustEarlierRun
+        | InjectedFault::TrustAnyReferee
         | InjectedFault::IgnoreNewStreams
         | InjectedFault::CountStalledTime
         | InjectedFault::ForgiveAtOnce
