@@ -42,6 +42,17 @@ fn regions_then_calm() {
     }
 }
 
+/// Two of four voters have missed the division, and the other two do not own the partition. Neither of
+/// those once ranked first, so the partition never got a primary.
+#[test]
+fn one_of_two_equal_members_founds_a_new_group() {
+    hold(
+        "writes in regions",
+        &Profile::squall(None).in_regions(),
+        [823],
+    );
+}
+
 /// Three regions without weather, each with three nodes that have all data.
 fn regions(voters: VoterRegions, round_trip_ms: u64) -> Profile {
     let round_trip = Duration::from_millis(round_trip_ms);

@@ -149,6 +149,8 @@ impl RaftGroup {
                 of.last,
                 of.fitness,
                 Reverse(place),
+                // Members that are no owners share the last place, and would wait for each other.
+                Reverse(id),
             )
         };
         let own = rank(context.me, &self.standing(context, false));
