@@ -163,9 +163,13 @@ impl Overlap {
             .map(|_| copy.clock().base_vector());
     }
 
-    /// Whether the row has a value after the write; none for a rewrite, which leaves that as it was.
+    /// Whether the row has a value after the write. A rewrite leaves the row as it was, so the answer is
+    /// none unless the referee has found the row empty.
     pub fn leaves_value(&self) -> Option<bool> {
-        (self.review != Review::Rewrite).then(|| self.push.versions.get(self.push.dot).is_some())
+        if self.review == Review::Rewrite {
+            return self.was_there.filter(|was_there| !was_there);
+        }
+        Some(self.push.versions.get(self.push.dot).is_some())
     }
 
     /// Sets the length that the referee's copy of the list had after the write.

@@ -65,13 +65,23 @@ fn a_decision_is_visible_while_the_cluster_becomes_sharded() {
     hold("pools", &Profile::pools(), [131]);
 }
 
-#[test]
-fn pools_in_regions_then_calm() {
-    let profile = Profile {
+fn pools_in_regions() -> Profile {
+    Profile {
         has_shapes: false,
         ..Profile::pools().in_regions()
-    };
-    hold("pools in regions", &profile, seeds(REGION_SEEDS));
+    }
+}
+
+#[test]
+fn pools_in_regions_then_calm() {
+    hold("pools in regions", &pools_in_regions(), seeds(REGION_SEEDS));
+}
+
+/// An `EXPIRE` beside a `DEL` keeps the value in its own copy for a moment, where a second `DEL` once
+/// counted it again.
+#[test]
+fn a_value_that_only_an_expiry_has_kept_is_not_deleted_twice() {
+    hold("pools in regions", &pools_in_regions(), [203]);
 }
 
 /// Only leases bring a node the news of a write, and not the write.
