@@ -21,7 +21,7 @@ const CAUGHT: [(InjectedFault, u64); 27] = [
     (InjectedFault::PushClaimsItsContext, 0),
     (InjectedFault::PushWithoutSiblings, 0),
     (InjectedFault::ClientContextEntersClock, 14),
-    (InjectedFault::DeltaCoversWholeClock, 0),
+    (InjectedFault::DeltaCoversWholeClock, 1),
     (InjectedFault::DeltaOfTwoSnapshots, 0),
     (InjectedFault::MergeDropsLosers, 0),
     (InjectedFault::LogLiveDotsOnly, 3),
@@ -30,7 +30,7 @@ const CAUGHT: [(InjectedFault, u64); 27] = [
     (InjectedFault::PruneDeadActors, 0),
     (InjectedFault::CommitClockBeforeRows, 12),
     (InjectedFault::ReuseActorAfterDrop, 0),
-    (InjectedFault::CloseWithoutFreeze, 0),
+    (InjectedFault::CloseWithoutFreeze, 6),
     (InjectedFault::StripUpToMaximum, 2),
     (InjectedFault::FillUpToMaximum, 2),
     (InjectedFault::FullSyncWithoutRows, 2),
@@ -40,9 +40,9 @@ const CAUGHT: [(InjectedFault, u64); 27] = [
     (InjectedFault::FullSyncRowsBeforeEnd, 16),
     (InjectedFault::DeltaSplitsKey, 3),
     (InjectedFault::TakeOverSumsTooEarly, 42),
-    (InjectedFault::WriteMissesArrivingRows, 4),
+    (InjectedFault::WriteMissesArrivingRows, 12),
     (InjectedFault::DeleteClaimsUnseenWrites, 219),
-    (InjectedFault::DeleteRangeTooEarly, 4),
+    (InjectedFault::DeleteRangeTooEarly, 16),
 ];
 
 /// A mutation that the simulator need not catch.
