@@ -83,7 +83,8 @@ pub struct Overlap {
     losers: VersionVector,
     /// The time of the latest version that loses to a deletion, in milliseconds since the Unix epoch.
     latest_ms: u64,
-    /// For the deletion of a collection: the writes that had reached the referee before it.
+    /// For the deletion of a collection, or a push to a list: the writes that had reached the referee
+    /// before it.
     earlier: Option<VersionVector>,
     writer: Option<WaitingWriter>,
 }
@@ -101,9 +102,12 @@ pub struct WaitingWriter {
 
 impl Overlap {
     /// Whether the write needs a referee: it sets or deletes a value, a field or a member, deletes a
-    /// key, or gives a counter a new expiry time. Other writes merge by rules of their own, or never
-    /// share a row.
+    /// key, gives a counter a new expiry time, or answers with the length of a list. Other writes merge by
+    /// rules of their own, or never share a row.
     pub fn may_concern(&self) -> bool {
+        if self.length.is_some() {
+            return true;
+        }
         let push = &*self.push;
         let is_plain = |(dot, version): (_, &Version)| dot == push.dot && version.part.is_none();
         let kinds = [
@@ -156,11 +160,22 @@ impl Overlap {
         self.was_there = was_there;
     }
 
-    /// Notes which writes the copy has, because those that come later must outlast a deletion.
+    /// Notes which writes the copy has, because those that come later must outlast a deletion, and
+    /// are missing from the length of a list.
     pub fn note_earlier(&mut self, copy: &Partition) {
-        self.earlier = self
-            .deleted_collection()
-            .map(|_| copy.clock().base_vector());
+        let is_needed = self.deleted_collection().is_some() || self.length.is_some();
+        self.earlier = is_needed.then(|| copy.clock().base_vector());
+    }
+
+    /// Adds to the length of the list by how much decisions have grown it that the copy lacked.
+    pub fn count_decided(&mut self, growths: impl Iterator<Item = (Dot, i64)>) {
+        if let Some((length, earlier)) = self.length.as_mut().zip(self.earlier.as_ref()) {
+            let lacked = growths.filter(|(dot, _)| !earlier.contains(*dot));
+            // The list has the pushed item, whatever else a plain write has removed beside a pop.
+            *length = length
+                .saturating_add_signed(lacked.map(|of| of.1).sum())
+                .max(1);
+        }
     }
 
     /// Whether the row has a value after the write. A rewrite leaves the row as it was, so the answer is

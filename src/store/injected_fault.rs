@@ -208,4 +208,6 @@ pub enum InjectedFault {
     TrustEarlierRun,
     /// N107: a writer takes the count of a former referee (R77).
     TrustAnyReferee,
+    /// N110: the referee counts a list without the decisions that its copy lacks (R57).
+    CountListInCopy,
 }

@@ -8,6 +8,7 @@
 mod ahead;
 mod deciding;
 mod gathering;
+mod list_changes;
 mod recording;
 mod referee;
 mod releases;
@@ -30,6 +31,7 @@ use netdb_store::exchange::Push;
 
 use self::ahead::DraftsAhead;
 use self::gathering::Gathering;
+use self::list_changes::ListChanges;
 use self::referee::Referee;
 use self::releases::{Release, Releases};
 use self::told::ToldWrites;
@@ -129,6 +131,7 @@ pub(crate) struct Leadership {
     open: Option<OpenEntry>,
     drafts: DraftsAhead,
     referee: Referee,
+    list_changes: ListChanges,
     releases: Releases,
     told: ToldWrites,
     gathering: Gathering,
@@ -255,6 +258,7 @@ impl Leadership {
         mandate: &Mandate<'_>,
     ) -> bool {
         self.is_established = raft.is_established();
+        self.list_changes.forget_up_to(raft.applied());
         self.gathering
             .go_on(context, self.group, self.term, mandate, self.is_established);
         let has_majority = raft.has_majority() || context.breaks(InjectedFault::AnswerBeforeCommit);

@@ -113,6 +113,9 @@ impl Leadership {
         for overlap in &mut overlaps {
             let (last_of, all) = (|row: &Bytes| last.get(row).copied(), last.values().copied());
             overlap.meet_decided(context.view, last_of, all, context.now.wall_ms);
+            if !context.breaks(InjectedFault::CountListInCopy) {
+                self.list_changes.meet(overlap);
+            }
             let (decided, id) = (last_of(&overlap.push().key), overlap.push().partition);
             (self.referee).follow_last_write(
                 overlap,

@@ -36,11 +36,10 @@ impl<'a> ListLengths<'a> {
     pub(crate) fn visit(&mut self, push: &'a Push, review: Review, is_new: bool) -> Option<u64> {
         let list = Name::collection_of(&push.key).filter(|of| CollectionKind::List.is_of(of))?;
         let (copy, wall_ms) = (self.copy, self.wall_ms);
-        let length = self.lengths.entry(list).or_insert_with(|| {
-            let key = key_of(&push.key);
-            let expiry = copy.expiry(&key, wall_ms).ok()?;
-            (copy.count_elements(CollectionKind::List, &key, &expiry)).ok()
-        });
+        let length = self
+            .lengths
+            .entry(list)
+            .or_insert_with(|| copy.list_length(&key_of(&push.key), wall_ms).ok());
         let here = length.filter(|length| is_new && !push.versions.is_empty() && *length > 0);
         *length = here.map(|length| length - 1);
         // The primary applies each decision before its reply, and the writes of other regions only merge.

@@ -352,8 +352,9 @@ impl Quorums {
                     id,
                     durability,
                 };
-                let overlap =
-                    Some(Overlap::new(push.clone(), review, writer)).filter(Overlap::may_concern);
+                let overlap = Overlap::new(push.clone(), review, writer)
+                    .with_length(reviews.length_after(at));
+                let overlap = Some(overlap).filter(Overlap::may_concern);
                 awaits_referee = overlap.is_some();
                 self.own_overlaps.extend(overlap);
             }

@@ -17,8 +17,9 @@ pub(super) struct RequestReviews<'a> {
     is_of_value: bool,
     /// The index of the push after which the key has no elements.
     end_of_deletion: Option<usize>,
-    /// The index of the push whose confirmation brings the length of a list for the reply.
-    last_item: Option<usize>,
+    /// The index of the push whose confirmation brings the length of a list for the reply, and the length
+    /// in the writer's copy.
+    last_item: Option<(usize, u64)>,
 }
 
 impl<'a> RequestReviews<'a> {
@@ -41,9 +42,10 @@ impl<'a> RequestReviews<'a> {
         };
         let is_item =
             |push: &Push| CollectionKind::List.is_of(&push.key) && !push.versions.is_empty();
-        let has_length = review == Review::Write
-            && matches!(done, Reply::Ordered(_))
-            && pushes.last().is_some_and(is_item);
+        let length = match done {
+            Reply::Ordered(result) if review == Review::Write => Some(result.length),
+            _ => None,
+        };
         let mut reviews = Self {
             review,
             count: pushes.len(),
@@ -51,7 +53,8 @@ impl<'a> RequestReviews<'a> {
             is_of_value: review != Review::Deletion
                 && matches!(done, Reply::Stored(_) | Reply::Changed(_)),
             end_of_deletion: None,
-            last_item: has_length.then(|| pushes.len() - 1),
+            last_item: (length.filter(|_| pushes.last().is_some_and(is_item)))
+                .map(|length| (pushes.len() - 1, length)),
         };
         if !task.leaves_rows {
             reviews.end_of_deletion = pushes.iter().rposition(|push| reviews.clears(push));
@@ -66,13 +69,20 @@ impl<'a> RequestReviews<'a> {
             && Name::collection_of(&push.key).is_some()
     }
 
+    /// The length of the list in the writer's copy, if the push at an index is the last one to a list.
+    pub(super) fn length_after(&self, at: usize) -> Option<u64> {
+        self.last_item
+            .filter(|(last, _)| *last == at)
+            .map(|of| of.1)
+    }
+
     /// The review of the push at an index.
     pub(super) fn review(&self, at: usize, push: &Push) -> Review {
         if self.end_of_deletion == Some(at) {
             Review::DeletionEnd
         } else if self.clears(push) {
             Review::Deletion
-        } else if self.last_item == Some(at) {
+        } else if self.length_after(at).is_some() {
             Review::Length
         } else {
             self.review
@@ -83,7 +93,7 @@ impl<'a> RequestReviews<'a> {
     pub(super) fn counted(&self, at: usize, push: &Push) -> Counted {
         if self.is_of_value {
             Counted::Not
-        } else if self.last_item == Some(at) {
+        } else if self.length_after(at).is_some() {
             Counted::Length
         } else {
             Counted::of(push, at, self.count, self.places)

@@ -360,26 +360,11 @@ impl World {
         {
             calls.truncate(1);
         }
-        // The length in the reply of a push may not count another kind of write that is under way. And the
-        // item of a decision stays if a delta brings a deletion to the primary before its push.
+        // The length in the reply of a push may not count a deletion that is under way. And the item of a
+        // decision stays if a delta brings a deletion to the primary before its push. A referee that lacks
+        // a far decision does not count.
         let has = |command| calls.iter().any(|call| call.1 == command);
-        let key = self.pool_key(client);
-        let is_outsider = |(node, _): &(usize, Command)| {
-            let data = self.data(*node);
-            !data
-                .view()
-                .group(data.keyspace().partition_of(&key))
-                .is_owner
-        };
-        // A push through a node without a copy is a decision. A referee that lacks a far decision does
-        // not count.
-        if [Push, PushIfExists, Del]
-            .into_iter()
-            .filter(|of| has(*of))
-            .count()
-            > 1
-            || has(Push) && calls.iter().any(|call| is_outsider(call) || is_far(call))
-        {
+        if has(Del) && (has(Push) || has(PushIfExists)) || has(Push) && calls.iter().any(is_far) {
             calls.truncate(1);
         }
         self.pool.clients[client].rounds_left -= 1;

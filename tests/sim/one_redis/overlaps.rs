@@ -100,6 +100,19 @@ fn notices_in_rounds(
 }
 
 #[test]
+fn the_length_after_a_push_must_count_the_pending_decisions() {
+    let lag = Duration::from_micros(20);
+    for node in [0, 1] {
+        notices_in_rounds(
+            InjectedFault::CountListInCopy,
+            Push,
+            &[(2, PushIfExists), (node, Push)],
+            lag,
+        );
+    }
+}
+
+#[test]
 fn the_referee_must_take_a_write_after_those_that_it_replaces() {
     let calls = [(0, Add), (1, Add), (1, Remove), (2, Remove)];
     notices_in_rounds(

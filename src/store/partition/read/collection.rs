@@ -204,6 +204,11 @@ impl Partition {
         Ok(count)
     }
 
+    /// The number of items that a list shows at this time.
+    pub fn list_length(&self, key: &[u8], wall_ms: u64) -> Result<u64, StoreError> {
+        self.count_elements(CollectionKind::List, key, &self.expiry(key, wall_ms)?)
+    }
+
     /// The visible version of an element.
     ///
     /// # Errors
