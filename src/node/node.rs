@@ -614,7 +614,13 @@ impl Node {
                 .sweep(call, &view, is_on_duty(now, &view), is_in_step);
             self.decisions.claims().review(call, &view);
             let inbox = self.decisions.inbox();
-            for (id, mut actors) in self.anti_entropy.close_dead_actors(call, &view, may_close) {
+            let gaps = (self.anti_entropy).close_dead_actors(
+                call,
+                &view,
+                may_close,
+                self.cluster.has_former_members(),
+            );
+            for (id, mut actors) in gaps {
                 // An actor of a group belongs to no node, so the primary must declare it dead.
                 actors.retain(|actor| !self.cluster.has_record_of(actor.node));
                 if !actors.is_empty() && inbox.has_group() && id != SYSTEM {

@@ -15,12 +15,14 @@ use super::AntiEntropy;
 impl AntiEntropy {
     /// Takes the closing of dead actors one step further in every partition. Promises exist only
     /// after a crash. They are sent only after [the next fsync](Self::confirm_promises), and no
-    /// further step is taken until then. Returns the actors that have left gaps.
+    /// further step is taken until then. Returns the actors that have left gaps. Former members may
+    /// live on as another cluster, in which an actor is alive that only a context names here.
     pub(crate) fn close_dead_actors(
         &self,
         call: &mut Call<'_>,
         view: &View,
         settled: bool,
+        has_former_members: bool,
     ) -> Vec<(PartitionId, BTreeSet<ActorId>)> {
         if self.promises_await.load(Acquire) != 0 {
             return Vec::new();
@@ -37,9 +39,8 @@ impl AntiEntropy {
                     Ok(promises) => has_promises |= promises,
                     Err(error) => call.storage_failed(*id, &error),
                 }
-                // An actor that only a context names may be alive on the other side of a split.
                 let mut actors = partition.actors_to_close();
-                actors.retain(|actor| partition.clock().top(*actor) > 0);
+                actors.retain(|actor| !has_former_members || partition.clock().top(*actor) > 0);
                 gaps.extend((!actors.is_empty()).then_some((*id, actors)));
             }
         }

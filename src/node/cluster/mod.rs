@@ -120,6 +120,15 @@ impl Cluster {
         }
     }
 
+    /// Whether any member has left the cluster, or was removed from it.
+    pub(crate) fn has_former_members(&self) -> bool {
+        let member = self.local_member.lock();
+        member
+            .roster()
+            .nodes()
+            .any(|id| member.roster().member(id).is_none())
+    }
+
     /// Whether the roster has ever named this node. The name of a group is in no roster.
     pub(crate) fn has_record_of(&self, id: NodeId) -> bool {
         self.local_member.lock().roster().record(id).is_some()

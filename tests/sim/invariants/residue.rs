@@ -25,7 +25,12 @@ pub fn nothing_is_left_over(world: &World) -> Verdict {
             continue;
         }
         if residual_rows > 0 {
-            return Err(format!("{} still holds {stats:?}", node.id));
+            let mut actors = Vec::new();
+            process.inspect(|partition| actors.extend(partition.actors_to_close()));
+            return Err(format!(
+                "{} still has contexts of {actors:?}: {stats:?}",
+                node.id
+            ));
         }
         let mut arrives = false;
         process.inspect(|partition| arrives |= partition.has_arrivals());
