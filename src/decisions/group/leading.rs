@@ -11,6 +11,7 @@ use netdb_core::placement::PartitionId;
 use netdb_replication::{
     EntryPayload, Fitness, GroupNote, HandoverReason, LossReason, RequestError, SelfReport,
 };
+use netdb_store::InjectedFault;
 
 use super::{GroupSeat, PrimaryDuties, RaftGroup};
 use crate::context::StepContext;
@@ -181,15 +182,7 @@ impl RaftGroup {
         if duties.ending.is_some() {
             return;
         }
-        if let Some((to, since, is_asked)) = &mut duties.successor {
-            if lead.has_turn() {
-                *since = context.awake;
-            }
-            *is_asked = *is_asked || is_drained(*since) && raft.hand_over(*to);
-            if context.has_passed(DRAIN_MAX * context.slowness, *since) {
-                (duties.successor, duties.no_handover_until) =
-                    (None, context.awake + 2 * DRAIN_MAX);
-            }
+        if go_on_handing_over(context, raft, duties, lead.has_turn(), is_drained) {
             return;
         }
         let successor = successor(
@@ -221,6 +214,29 @@ impl RaftGroup {
             change_voters(context, raft, &self.standings, needs_majority);
         }
     }
+}
+
+/// Takes the next step of a handover. Returns false if none is under way.
+fn go_on_handing_over(
+    context: &StepContext<'_>,
+    raft: &mut GroupRaft,
+    duties: &mut PrimaryDuties,
+    has_turn: bool,
+    is_drained: impl Fn(Instant) -> bool,
+) -> bool {
+    // Nothing is decided during a handover, so it ends with the link to the successor.
+    duties.successor.take_if(|(to, ..)| !context.reaches(*to));
+    let Some((to, since, is_asked)) = &mut duties.successor else {
+        return false;
+    };
+    if has_turn {
+        *since = context.awake;
+    }
+    *is_asked = *is_asked || is_drained(*since) && raft.hand_over(*to);
+    if context.has_passed(DRAIN_MAX * context.slowness, *since) {
+        (duties.successor, duties.no_handover_until) = (None, context.awake + 2 * DRAIN_MAX);
+    }
+    true
 }
 
 /// Makes the next change of the voters, if any is due.
@@ -314,11 +330,14 @@ fn successor(
             && context.prefers(id, context.me)
             && reaches_as_many(&id)
             && raft.log().bytes_between(stored, raft.commit()) <= CURRENT_WITHIN_BYTES;
-        // A node that keeps stalling takes over only from a primary that cannot stay.
-        if raft.is_voter()
-            && standings.get(&id)?.0.fitness == Fitness::Stalling
-            && fitness >= Fitness::Stalling
-        {
+        // A member that does not reach the primary gets no decision at all, so links count more than
+        // stalls. Otherwise a node that keeps stalling takes over only from a primary that cannot stay.
+        let is_worse = if standings.get(&id)?.0.fitness == Fitness::Stalling {
+            offered != Some(id) || context.breaks(InjectedFault::ShunStallingVoters)
+        } else {
+            fitness == Fitness::Stalling && !reaches_as_many(&id)
+        };
+        if is_worse && raft.is_voter() && fitness >= Fitness::Stalling {
             return None;
         }
         let reason = if fitness != Fitness::Fit || !raft.is_voter() {
