@@ -208,6 +208,8 @@ pub enum InjectedFault {
     TrustEarlierRun,
     /// N107: a writer takes the count of a former referee (R77).
     TrustAnyReferee,
+    /// N108: a node refuses a request at once although its links are about to open (R78).
+    RefuseWithoutLinks,
     /// N109: a voter that has stalled never takes over, even if no other reaches all members (R59).
     ShunStallingVoters,
     /// N110: the referee counts a list without the decisions that its copy lacks (R57).

@@ -174,9 +174,9 @@ impl<'a> ShardBatch<'a> {
 
     /// Passes a request to the group, or to the first owner that serves, which may be this node.
     fn ask_primary(&self, task: &mut Task<'_>, request: Request, role: Role) -> Option<Reply> {
-        // A shard without any owner in reach is refused at once, for decisions as for all else.
+        // A shard without any owner in reach is refused, for decisions as for all else, unless links may open.
         let group = task.group();
-        let may_come = task.view.is_unsharded || self.coordinator.copies.leases().is_waking();
+        let may_come = task.view.is_unsharded || self.coordinator.copies.leases().awaits_links();
         let has_owner = may_come && group.size() > 0 || group.within_reach() > 0;
         if role != Role::Decision || !has_owner {
             return self.coordinator.ask_first_owner(task, request, role);

@@ -325,14 +325,18 @@ impl Coordinator {
     /// Whether a write that could merge should rather be decided: a majority can be reached, none of it
     /// in another region, and the client has not chosen to wait for nobody.
     pub fn can_decide(&self, view: &View, id: PartitionId, level: ConsistencyLevel) -> bool {
-        let owners = view.group(id).near();
+        let (owners, leases) = (view.group(id).near(), self.copies.leases());
+        let may_reach_majority = match owners.within_reach() {
+            0 => leases.awaits_links(),
+            reached => reached > owners.size() / 2 || leases.is_waking(),
+        };
         id != SYSTEM
             && level != ConsistencyLevel::One
             && view.decides_nearby(id)
             && !owners.owners.is_empty()
-            && (owners.within_reach() > owners.size() / 2 || self.copies.leases().is_waking())
+            && may_reach_majority
             && self.inbox.has_group()
-            && !self.copies.leases().is_isolated(Some(id))
+            && !leases.is_isolated(Some(id))
     }
 
     fn run_current(&self, shard: &mut Shard, task: &mut Task<'_>, request: Request) -> Outcome {

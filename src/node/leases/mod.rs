@@ -111,6 +111,7 @@ pub(crate) struct Leases {
     due: AtomicU64,
     stalls: Stalls,
     is_waking: AtomicBool,
+    is_linking: AtomicBool,
     state: Ordered<LeaseState>,
 }
 
@@ -129,6 +130,7 @@ impl Leases {
             due: AtomicU64::new(0),
             stalls: Stalls::new(now),
             is_waking: AtomicBool::new(false),
+            is_linking: AtomicBool::new(false),
             state: Ordered::new(Rank::Detail, LeaseState::new(options, view, now, random)),
         };
         leases.publish(now, &mut leases.state.lock());
@@ -164,6 +166,7 @@ impl Leases {
     fn plan(&self, now: Instant, state: &LeaseState) -> bool {
         (self.has_suspects).store(state.has_suspects(now), Ordering::Release);
         (self.is_waking).store(self.has_stalled_within(now, SILENCE), Ordering::Release);
+        (self.is_linking).store(state.is_linking(now), Ordering::Release);
         let due = state.due(now).map_or(u64::MAX, micros);
         due < self.due.swap(due, Ordering::AcqRel)
     }
@@ -334,6 +337,12 @@ impl Leases {
     /// a node, which needs a moment to open new ones.
     pub(crate) fn is_waking(&self) -> bool {
         self.is_waking.load(Ordering::Acquire)
+    }
+
+    /// Whether a request that reaches no owner should wait for a link (PROTOCOL R78). Links need a moment
+    /// to open after a start, a stall or a reset.
+    pub(crate) fn awaits_links(&self) -> bool {
+        self.is_waking() || self.is_linking.load(Ordering::Acquire)
     }
 
     fn has_stalled_within(&self, now: Instant, time: Duration) -> bool {

@@ -49,6 +49,8 @@ pub(super) struct LeaseState {
     lacks_links: bool,
     suspected_until: Instant,
     forgives_until: Instant,
+    /// When this process started, or last lost a link.
+    unlinked_at: Instant,
     is_stopping: bool,
     #[cfg(test)]
     is_off: bool,
@@ -69,6 +71,7 @@ impl LeaseState {
             lacks_links: false,
             suspected_until: Instant::ZERO,
             forgives_until: Instant::ZERO,
+            unlinked_at: now,
             is_stopping: false,
             #[cfg(test)]
             is_off: false,
@@ -86,6 +89,9 @@ impl LeaseState {
         #[cfg(test)]
         if self.is_off {
             return false;
+        }
+        if !before.reachable.is_subset(&view.reachable) {
+            self.unlinked_at = now;
         }
         let has_new_roster = before.roster_fingerprint != view.roster_fingerprint;
         if has_new_roster && !self.options.breaks(InjectedFault::ForgetFormerOwners) {
@@ -125,6 +131,16 @@ impl LeaseState {
         if !self.options.breaks(InjectedFault::BlameAfterAbsence) {
             self.forgives_until = until + SILENCE;
         }
+    }
+
+    /// Whether this process has just started or lost a link, so that missing links may be about to open.
+    pub(super) fn is_linking(&self, now: Instant) -> bool {
+        #[cfg(test)]
+        if self.is_off {
+            return false;
+        }
+        now.since(self.unlinked_at) < SILENCE
+            && !self.options.breaks(InjectedFault::RefuseWithoutLinks)
     }
 
     /// Asks the former owners from now on, unless enough of them have answered.

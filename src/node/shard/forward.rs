@@ -117,8 +117,8 @@ impl Forwards {
         self.waiting.len()
     }
 
-    /// Asks an owner that comes before this node. Fails at once if none can be asked, unless this node is
-    /// waking.
+    /// Asks an owner that comes before this node. Fails at once if none can be asked, unless links may
+    /// be about to open.
     pub(crate) fn send(
         &mut self,
         task: &mut Task<'_>,
@@ -129,8 +129,8 @@ impl Forwards {
         let id = task.partition;
         let to = self.choose(route, id, role, &[]);
         let may_wait = match role {
-            Role::Any => route.serves || self.leases.is_waking(),
-            Role::Preferred => self.leases.is_waking(),
+            Role::Any => route.serves || self.leases.awaits_links(),
+            Role::Preferred => self.leases.awaits_links(),
             Role::Decision => false,
         };
         if to.is_none() && !may_wait {
@@ -510,8 +510,8 @@ impl Forwards {
                 (waiting.after, waiting.is_lacked) = (DotSet::new(), false);
             }
             // A message for which there is no link counts as refused by a busy owner.
-            let awaits_links =
-                matches!(said, None | Some(RequestError::Busy { .. })) && self.leases.is_waking();
+            let awaits_links = matches!(said, None | Some(RequestError::Busy { .. }))
+                && self.leases.awaits_links();
             if is_overdue && !waiting.request.is_write() {
                 RequestError::Lacking(partition.0)
             } else if waiting.to.is_some() || may_come || awaits_links {

@@ -657,6 +657,8 @@ fn a_withdrawn_write_that_finds_no_other_owner_is_not_called_refused() {
     nodes.deliver_if(|message| !matches!(message, PeerMessage::Forwarded(..)));
     nodes.reach_all_but(0, &[1, 2, 3]);
     nodes.pass(1);
+    assert_eq!(nodes.replies, [], "a link may open again");
+    nodes.pass(2);
     let [(0, Reply::Failed(RequestError::OwnerSilent { .. }))] = &nodes.replies[..] else {
         panic!("{:?}", nodes.replies);
     };

@@ -16,7 +16,7 @@ use crate::partition::DeltaAnswer;
 
 impl InjectedFault {
     /// Each fault with its counterexample on the protocol page and the rule that it breaks.
-    const CATALOGUE: [(Self, &'static str, &'static str); 99] = [
+    const CATALOGUE: [(Self, &'static str, &'static str); 100] = [
         (Self::ReuseActorAfterCrash, "N01", "R1"),
         (Self::ReuseActorAfterDiskLoss, "N01w", "R1"),
         (Self::PushClaimsItsContext, "N02", "R2"),
@@ -114,6 +114,7 @@ impl InjectedFault {
         (Self::BlameAfterAbsence, "N105", "R75"),
         (Self::TrustEarlierRun, "N106", "R76"),
         (Self::TrustAnyReferee, "N107", "R77"),
+        (Self::RefuseWithoutLinks, "N108", "R78"),
         (Self::ShunStallingVoters, "N109", "R59"),
         (Self::CountListInCopy, "N110", "R57"),
     ];

@@ -89,6 +89,7 @@ fn story(mutation: InjectedFault) -> (&'static str, Story) {
         | InjectedFault::BlameAfterAbsence
         | InjectedFault::TrustEarlierRun
         | InjectedFault::TrustAnyReferee
+        | InjectedFault::RefuseWithoutLinks
         | InjectedFault::ShunStallingVoters
         | InjectedFault::CountListInCopy
         | InjectedFault::IgnoreNewStreams
