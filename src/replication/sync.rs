@@ -9,7 +9,8 @@
 //! comparisons find many differences, because under load those are only writes on their way. A
 //! partition that also differs from a peer in the same region is first pulled from that peer.
 //!
-//! A pull without progress is given up after a timeout; the next comparison finds the difference
+//! A pull from a peer that has fallen silent makes way for other pulls, because requests may wait for
+//! those. A pull without progress is given up after a timeout; the next comparison finds the difference
 //! again. Data is safe even if everything in this module fails.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -69,6 +70,8 @@ pub struct Pull {
 pub enum Input {
     /// All peers that are reachable now.
     Reachable(BTreeSet<NodeId>),
+    /// The peers that have stopped answering, although their links may be open.
+    Late(BTreeSet<NodeId>),
     /// A push to this peer was dropped; compare soon.
     PushDropped(NodeId),
     /// This node and the peer have the same data.
@@ -126,6 +129,7 @@ pub struct FetchTotals {
 struct Active {
     peer: NodeId,
     deadline: Instant,
+    has_progress: bool,
 }
 
 /// Decides when to compare with which peer and what to fetch next.
@@ -134,6 +138,7 @@ pub struct Synchronizer {
     params: SyncParams,
     rng: SmallRng,
     reachable: BTreeSet<NodeId>,
+    late: BTreeSet<NodeId>,
     /// Peers to compare with at the next opportunity.
     soon: BTreeSet<NodeId>,
     next_round: Instant,
@@ -163,6 +168,7 @@ impl Synchronizer {
             params,
             rng,
             reachable: BTreeSet::new(),
+            late: BTreeSet::new(),
             soon: BTreeSet::new(),
             far: BTreeSet::new(),
             last_far: NodeId(0),
@@ -267,8 +273,10 @@ impl Synchronizer {
             let mut others = self
                 .queued
                 .range((partition, NodeId(0))..=(partition, NodeId(u64::MAX)));
-            let is_neighbour = |(_, other): &(_, NodeId)| !self.far.contains(other);
+            let is_neighbour =
+                |(_, other): &(_, NodeId)| !self.far.contains(other) && !self.late.contains(other);
             if self.active.contains_key(&partition)
+                || self.late.contains(&peer)
                 || is_far && self.far.contains(&peer) && others.any(is_neighbour)
             {
                 queue.push_back(pull);
@@ -277,9 +285,33 @@ impl Synchronizer {
             room -= 1;
             self.queued.remove(&(partition, peer));
             let deadline = now + self.params.pull_timeout;
-            self.active.insert(partition, Active { peer, deadline });
+            self.active.insert(
+                partition,
+                Active {
+                    peer,
+                    deadline,
+                    has_progress: false,
+                },
+            );
             self.tallies.entry(peer).or_default().partitions += 1;
             self.outputs.push_back(Output::Pull(pull));
+        }
+    }
+
+    /// Queues the pulls from late peers again, if others wait. A pull with progress stays: it may be a
+    /// full sync, which another peer would begin anew.
+    fn make_way(&mut self) {
+        if self.late.is_empty() || self.queued.iter().all(|(_, peer)| self.late.contains(peer)) {
+            return;
+        }
+        let is_stuck = |_: &_, of: &mut Active| !of.has_progress && self.late.contains(&of.peer);
+        for (partition, Active { peer, .. }) in Vec::from_iter(self.active.extract_if(.., is_stuck))
+        {
+            self.enqueue(Pull {
+                partition,
+                peer,
+                mutual: false,
+            });
         }
     }
 
@@ -324,6 +356,7 @@ impl Machine for Synchronizer {
     fn handle(&mut self, now: Now, input: Input) {
         match input {
             Input::Reachable(reachable) => self.reachable_changed(reachable),
+            Input::Late(late) => self.late = late,
             Input::PushDropped(peer) => {
                 if self.reachable.contains(&peer) {
                     self.soon.insert(peer);
@@ -365,6 +398,7 @@ impl Machine for Synchronizer {
                 let active = self.active.get_mut(&partition);
                 if let Some(active) = active.filter(|active| active.peer == peer) {
                     active.deadline = next + self.params.pull_timeout;
+                    active.has_progress = true;
                     self.tallies.entry(peer).or_default().keys += keys;
                 }
             }
@@ -385,6 +419,7 @@ impl Machine for Synchronizer {
             self.tallies.remove(&stalled.peer);
         }
         self.compare_when_due(now.mono);
+        self.make_way();
         self.start_pulls(now.mono, false);
         self.start_pulls(now.mono, true);
     }

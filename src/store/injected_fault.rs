@@ -214,4 +214,6 @@ pub enum InjectedFault {
     ShunStallingVoters,
     /// N110: the referee counts a list without the decisions that its copy lacks (R57).
     CountListInCopy,
+    /// N113: a partition is fetched from no other peer while a silent one owes a delta (R81).
+    PullFromLatePeers,
 }

@@ -10,7 +10,7 @@ use netdb_core::machine::{Instant, Now};
 use netdb_core::placement::{PartitionId, SplitRule};
 use netdb_decisions::{GroupInput, Proposal};
 use netdb_replication::{
-    Call, Consistency, ConsistencyLevel, CopyState, Effect, LeaseAnswer, LeaseMessage,
+    Call, Consistency, ConsistencyLevel, CopyState, Effect, Input, LeaseAnswer, LeaseMessage,
     LeaseRequest, Note, Ordered, OrderedGuard, Rank, Reply, ReplyTo, Request, RequestError, View,
     WriteWait,
 };
@@ -267,6 +267,10 @@ impl Coordinator {
     pub(super) fn renew_leases(&self, call: &mut Call<'_>) {
         self.compare_lacking(call);
         let asked = self.copies.leases().renew(call);
+        if !self.copies.breaks(InjectedFault::PullFromLatePeers) {
+            self.anti_entropy
+                .handle(call, Input::Late(self.copies.leases().late()));
+        }
         for (giver, lacking) in asked.into_iter().flatten() {
             if !lacking.is_empty() && self.copies.current_view().reachable.contains(&giver) {
                 self.anti_entropy.differ(call, giver, lacking, false);

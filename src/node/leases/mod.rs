@@ -25,6 +25,7 @@ mod stalls;
 mod state;
 mod suspects;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
@@ -310,6 +311,11 @@ impl Leases {
     /// Whether an owner answers in time, as far as this node knows.
     pub(crate) fn is_timely(&self, id: NodeId) -> bool {
         !self.has_suspects.load(Ordering::Acquire) || self.state.lock().is_timely(id)
+    }
+
+    /// The owners that answer no request in time.
+    pub(crate) fn late(&self) -> BTreeSet<NodeId> {
+        self.state.lock().late()
     }
 
     /// Whether most owners have lately refused this node a promise for longer than one stall would cause.

@@ -455,6 +455,11 @@ impl LeaseState {
         self.givers.get(&id).is_some_and(|giver| !giver.is_late())
     }
 
+    pub(super) fn late(&self) -> BTreeSet<NodeId> {
+        let late = self.givers.iter().filter(|(_, giver)| giver.is_late());
+        late.map(|(id, _)| *id).collect()
+    }
+
     pub(super) fn is_suspected(&mut self, now: Instant) -> bool {
         let refusing = self.givers.values().filter(|of| of.keeps_refusing(now));
         if refusing.count() > self.givers.len() / 2 {
