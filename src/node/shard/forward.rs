@@ -467,8 +467,12 @@ impl Forwards {
     ) -> Option<PendingForward> {
         let mut waiting = self.waiting.remove(&id)?;
         let (partition, now) = (waiting.partition, call.now().mono);
-        let untorn =
-            (route.untorn).filter(|_| said.is_none() && now.since(waiting.since) < UNTORN_WAIT);
+        // A withdrawal renews the wait, so a dead primary would be asked again until its link closes.
+        let untorn = route.untorn.filter(|owner| {
+            said.is_none()
+                && now.since(waiting.since) < UNTORN_WAIT
+                && !self.choice.failed.contains_key(owner)
+        });
         let error = if waiting.is_personal {
             said.unwrap_or(RequestError::Rebuilding(partition.0))
         } else if let Some(owner) = untorn {
@@ -560,7 +564,8 @@ struct OwnerChoice {
     /// Owners that are asked only if no other can be: a write that is on its way when they end has to wait.
     stopping: BTreeSet<NodeId>,
     far: BTreeSet<NodeId>,
-    /// The owners from which requests were lately withdrawn, and when.
+    /// The owners from which requests were lately withdrawn, and when. After its own absence a node has
+    /// withdrawn requests from all, so the last one to fail is asked last.
     failed: BTreeMap<NodeId, Instant>,
 }
 
@@ -583,7 +588,7 @@ impl OwnerChoice {
             (
                 self.stopping.contains(id),
                 self.far.contains(id),
-                self.failed.contains_key(id),
+                self.failed.get(id).copied(),
             )
         };
         let best = owners.clone().min_by_key(drawbacks)?;
