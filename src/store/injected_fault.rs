@@ -214,6 +214,8 @@ pub enum InjectedFault {
     ShunStallingVoters,
     /// N110: the referee counts a list without the decisions that its copy lacks (R57).
     CountListInCopy,
+    /// N111: any owner rewrites a value of several versions, although the referee may have removed one (R79).
+    RewriteSiblingsAnywhere,
     /// N113: a partition is fetched from no other peer while a silent one owes a delta (R81).
     PullFromLatePeers,
 }

@@ -54,7 +54,7 @@ fn one_of_two_equal_members_founds_a_new_group() {
 }
 
 /// Three regions without weather, each with three nodes that have all data.
-fn regions(voters: VoterRegions, round_trip_ms: u64) -> Profile {
+pub fn regions(voters: VoterRegions, round_trip_ms: u64) -> Profile {
     let round_trip = Duration::from_millis(round_trip_ms);
     Profile {
         nodes: 9,

@@ -460,10 +460,10 @@ impl Coordinator {
             let outcome = answer_from_first_run(shard, task, reply);
             return conclude(task, outcome);
         }
-        let may_pass_on = reads_key(&request) && !held.was_forwarded;
-        let untorn = may_pass_on
+        let untorn = reads_key(&request)
             .then(|| self.untorn_owner(task.group(), id))
             .flatten();
+        let better = untorn.or_else(|| self.referee_for(shard, task, &request));
         let is_lacking = !held.required.lacking().is_empty();
         let outcome = match (fate, asker) {
             (Fate::Runs, _) if self.is_decided(shard, task, &request) => {
@@ -475,8 +475,8 @@ impl Coordinator {
                 (self.inbox).post(&mut task.call, GroupInput::Request(proposal));
                 Ok(None)
             }
-            (Fate::Runs, None) if untorn.is_some() => {
-                self.pass_on(shard, task, request, untorn, untorn)
+            (Fate::Runs, None) if better.is_some() && !held.was_forwarded => {
+                self.pass_on(shard, task, request, better, untorn)
             }
             (Fate::Runs, _) => self.run_current(shard, task, request),
             (Fate::PassesOn, None) => {

@@ -20,6 +20,7 @@ use std::sync::atomic::AtomicUsize;
 use bytes::Bytes;
 use netdb_core::clock::{Dot, DotSet, NodeId};
 use netdb_core::machine::{Instant, Now};
+use netdb_core::object::value_row;
 use netdb_core::placement::{PartitionId, SYSTEM};
 use netdb_decisions::{GroupInput, Inbox, Proposal};
 use netdb_replication::{
@@ -232,6 +233,7 @@ impl Coordinator {
         }
         let route = Route {
             untorn,
+            better,
             ..route(shard, task.view, id, true)
         };
         shard.forwards.send(task, route, request, Role::Any)
@@ -301,6 +303,7 @@ impl Coordinator {
         // A decision must not overtake the pushes of earlier writes.
         if (!is_current || awaits_room) && self.needs_lease(task, &request)
             || self.is_decided(shard, task, &request)
+            || self.referee_for(shard, task, &request).is_some()
             || lacked(shard, task.partition, &request).is_some()
         {
             return self.hold(shard, task, request, DotSet::new());
@@ -320,6 +323,28 @@ impl Coordinator {
                 .partition(id)
                 .zip(request.key())
                 .is_some_and(has_value)
+    }
+
+    /// The referee of this region, if it is to run a client's rewrite in place of this node (R79). The
+    /// row has several versions, and the one that it shows may be a loser whose removal is on its way.
+    fn referee_for(&self, shard: &Shard, task: &Task<'_>, request: &Request) -> Option<NodeId> {
+        let (view, id, leases) = (task.view, task.partition, self.copies.leases());
+        if !request.rewrites()
+            || view.decides_nearby(id)
+            || task.asker.is_some()
+            || !leases.concern(view, id, task.consistency.write)
+            || leases.breaks(InjectedFault::RewriteSiblingsAnywhere)
+        {
+            return None;
+        }
+        let versions = shard
+            .partition(id)?
+            .versions(&value_row(request.key()?.clone()))
+            .ok()?;
+        let referee = view
+            .referee(id)
+            .filter(|id| *id != view.me && leases.is_timely(*id));
+        referee.filter(|_| versions.len() > 1)
     }
 
     /// Whether a write that could merge should rather be decided: a majority can be reached, none of it
@@ -552,5 +577,6 @@ fn route<'a>(shard: &Shard, view: &'a View, id: PartitionId, is_behind: bool) ->
         serves: shard.serves(view, id),
         is_behind,
         untorn: None,
+        better: None,
     }
 }

@@ -529,8 +529,8 @@ impl Forwards {
         None
     }
 
-    /// The owner to ask. A worse one stays chosen if it is the untorn one, or while
-    /// the next request could overtake earlier ones.
+    /// The owner to ask. A worse one stays chosen if the route names it, or while the next request could
+    /// overtake earlier ones.
     fn choose(
         &mut self,
         route: Route<'_>,
@@ -547,7 +547,7 @@ impl Forwards {
             untried.clone().next()
         } else {
             self.choice.among(untried, partition, |id| {
-                route.untorn == Some(id) || self.has_any_of(partition)
+                route.better == Some(id) || self.has_any_of(partition)
             })
         }?;
         self.choice.chosen.insert(partition, owner);

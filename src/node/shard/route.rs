@@ -175,6 +175,8 @@ pub(crate) struct Route<'a> {
     pub(crate) is_behind: bool,
     /// The owner that is to answer a read, because the copy here is torn.
     pub(crate) untorn: Option<NodeId>,
+    /// The owner that is to get the request first, even if it has failed lately.
+    pub(crate) better: Option<NodeId>,
 }
 
 impl Route<'_> {

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use netdb_core::object::CollectionKind;
+use netdb_core::placement::VoterRegions;
 use netdb_node::replication::{CollectionWrite, Consistency, PeerMessage, PutMode, Reply, Request};
 use netdb_store::InjectedFault;
 
@@ -11,10 +12,11 @@ use super::{INVARIANT, rows_are_lost};
 use crate::canaries::{FAILOVER_MS, notices, quiet, with};
 use crate::clients::ledger::LedgerUse;
 use crate::clients::pool::Command::{
-    self, Add, Del, Get, GetField, Incr, Length, Push, PushIfExists, Remove, Set, SetField,
+    self, Add, Del, Expire, Get, GetField, Incr, Length, Push, PushIfExists, Remove, Set, SetField,
 };
 use crate::clients::pool::IGNORED;
 use crate::plan::Profile;
+use crate::regions::regions;
 use crate::world::World;
 use crate::world::net::Leak;
 
@@ -110,6 +112,37 @@ fn the_length_after_a_push_must_count_the_pending_decisions() {
             lag,
         );
     }
+}
+
+/// A `SET` and the referee's `EXPIRE` overlap. The node of the `SET` shows the old value until the referee
+/// has removed it, and gets a second `EXPIRE` meanwhile.
+#[test]
+fn only_the_referee_of_a_region_may_rewrite_a_value_with_siblings() {
+    let profiles = with(
+        InjectedFault::RewriteSiblingsAnywhere,
+        regions(VoterRegions::Home, 80),
+    );
+    notices(INVARIANT, profiles, |world| {
+        world.add_pool_client(1, false, 0);
+        world.pass(2_000)?;
+        let mut near = world.plan.profile.nodes_in(1);
+        let (data, key) = (world.data(near[0]), world.pool_key(0));
+        let referee = data.view().referee(data.keyspace().partition_of(&key));
+        let referee = world.index_of(referee.expect("an owner"));
+        near.retain(|node| *node != referee);
+        world.net.late_pushes_to = Some((referee, Duration::from_millis(8)));
+        for value in 0..5 {
+            world.command(referee, Set(value))?;
+            world.command(near[0], Get)?;
+            for call in [(near[0], Set(9)), (referee, Expire), (near[0], Expire)] {
+                world.send_to_pool(0, &[call]);
+                world.pass(2)?;
+            }
+            world.pass(500)?;
+            world.command(near[1], Get)?;
+        }
+        Ok(())
+    });
 }
 
 #[test]

@@ -92,6 +92,7 @@ fn story(mutation: InjectedFault) -> (&'static str, Story) {
         | InjectedFault::RefuseWithoutLinks
         | InjectedFault::ShunStallingVoters
         | InjectedFault::CountListInCopy
+        | InjectedFault::RewriteSiblingsAnywhere
         | InjectedFault::PullFromLatePeers
         | InjectedFault::IgnoreNewStreams
         | InjectedFault::CountStalledTime
