@@ -344,10 +344,29 @@ impl Inbox {
         draft: &netdb_store::Partition,
         pushes: &[netdb_store::exchange::Push],
     ) {
-        if let Some((observed, last)) = self.observed.lock().as_mut().zip(pushes.last())
-            && !matches!(request, Request::Run { .. })
-        {
-            observed.push((request.clone(), last.dot, draft.clock_to_be()));
+        use netdb_replication::CollectionWrite::Remove;
+        let mut observed = self.observed.lock();
+        let Some((observed, last)) = observed.as_mut().zip(pushes.last()) else {
+            return;
+        };
+        match request {
+            Request::Run { .. } => {}
+            // Each row counts as deleted by itself.
+            Request::Delete { context: None, .. }
+            | Request::Alter {
+                alter: Remove { .. },
+                ..
+            } => {
+                observed.extend(pushes.iter().map(|push| {
+                    let (key, context) = (push.key.clone(), None);
+                    (
+                        Request::Delete { key, context },
+                        push.dot,
+                        draft.clock_to_be(),
+                    )
+                }));
+            }
+            _ => observed.push((request.clone(), last.dot, draft.clock_to_be())),
         }
     }
 

@@ -216,6 +216,8 @@ pub enum InjectedFault {
     CountListInCopy,
     /// N111: any owner rewrites a value of several versions, although the referee may have removed one (R79).
     RewriteSiblingsAnywhere,
+    /// N112: an owner that is far behind forwards writes to another owner (R80).
+    ForwardWritesOfOwners,
     /// N113: a partition is fetched from no other peer while a silent one owes a delta (R81).
     PullFromLatePeers,
 }

@@ -5,12 +5,15 @@ use std::collections::BTreeSet;
 use netdb_core::clock::{DotSet, NodeId};
 use netdb_core::placement::PartitionId;
 use netdb_replication::{
-    Asker, Call, ConsistencyLevel, ForwardId, Ordered, PeerMessage, Reply, RequestError, View,
+    Asker, Call, ConsistencyLevel, ForwardId, Ordered, PeerMessage, Reply, ReplyTo, Request,
+    RequestError, View,
 };
 use netdb_store::{InjectedFault, Partition};
 
 use super::Coordinator;
 use crate::shard::Shard;
+use crate::shard::forward::Forwards;
+use crate::shard::held::HeldRequest;
 use crate::shard::task::{Outcome, Task};
 
 impl Coordinator {
@@ -78,6 +81,59 @@ impl Coordinator {
         !view.group(id).is_owner
             && self.can_decide(view, id, level)
             && !self.copies.breaks(InjectedFault::RepeatPushes)
+    }
+
+    /// Whether a held request may leave a copy that is far behind `source` now. A client's write cannot be
+    /// sent again, so it waits for the copy rather than follow other requests to an owner that may have failed.
+    pub(super) fn may_pass_on(
+        &self,
+        view: &View,
+        forwards: &Forwards,
+        id: PartitionId,
+        held: &HeldRequest,
+        source: NodeId,
+    ) -> bool {
+        let mut others = forwards.waiting_of(id);
+        if !held.request.is_write() || matches!(held.client, ReplyTo::Peer(_)) {
+            true
+        } else if self.passes_as_decision(view, id, &held.request, held.consistency.write) {
+            let is_late = |primary| primary != view.me && !self.copies.leases().is_timely(primary);
+            // A decision must not overtake an earlier read of its pipeline.
+            !self.inbox.primary_of(id).is_some_and(is_late)
+                && others.all(|of| of.arrived > held.arrived)
+        } else {
+            others.all(|of| of.to == Some(source))
+        }
+    }
+
+    /// Whether an owner that is far behind passes a request on as a decision (R80). A write that it
+    /// forwarded could not be sent again, and would fail with its stream.
+    pub(super) fn passes_as_decision(
+        &self,
+        view: &View,
+        id: PartitionId,
+        request: &Request,
+        level: ConsistencyLevel,
+    ) -> bool {
+        use Request::{Alter, Delete, Put, Update};
+        let (owners, leases) = (view.group(id).near(), self.copies.leases());
+        // This node stores no entry before it has caught up, so the others must be a majority.
+        let timely = || {
+            owners
+                .reachable_owners
+                .iter()
+                .filter(|id| leases.is_timely(**id))
+        };
+        // Only a plain write can delete a range, add to a local counter, or leave siblings for a client.
+        let can_be_decided = match request {
+            Put { context, .. } | Delete { context, .. } => context.is_none(),
+            Update { .. } | Alter { .. } => !request.counts(),
+            _ => false,
+        };
+        can_be_decided
+            && self.can_decide(view, id, level)
+            && (timely().count() > owners.size() / 2 || leases.is_waking())
+            && !leases.breaks(InjectedFault::ForwardWritesOfOwners)
     }
 }
 

@@ -402,14 +402,17 @@ impl Coordinator {
         } else if is_current && permit == Permit::Given {
             // Every earlier write is confirmed or times out, so the room comes.
             (!shard.quorums.is_crowded() || !is_plain_write(&first.request)).then_some(Fate::Runs)
-        } else if waited >= HELD_FOR_MAX {
-            Some(Fate::Fails)
         } else {
             // The source of a request that has come back is asked again only after a pause.
-            let is_due =
-                !first.was_forwarded || now.since(first.required.since()) >= PASSED_ON_AFTER;
+            let is_due = !first.was_forwarded
+                || now.since(first.required.since()) >= PASSED_ON_AFTER && waited < HELD_FOR_MAX;
             let source = leases.source_for(now, id, &first.request);
-            source.filter(|_| is_due).map(|_| Fate::PassesOn)
+            let may_pass_on = |source| self.may_pass_on(view, &shard.forwards, id, first, source);
+            if is_due && source.is_some_and(may_pass_on) {
+                Some(Fate::PassesOn)
+            } else {
+                (waited >= HELD_FOR_MAX).then_some(Fate::Fails)
+            }
         }
     }
 
@@ -465,8 +468,15 @@ impl Coordinator {
             .flatten();
         let better = untorn.or_else(|| self.referee_for(shard, task, &request));
         let is_lacking = !held.required.lacking().is_empty();
+        let is_decision = match (fate, asker) {
+            (Fate::Runs, _) => self.is_decided(shard, task, &request),
+            (Fate::PassesOn, None) => {
+                !is_lacking && self.passes_as_decision(view, id, &request, consistency.write)
+            }
+            _ => false,
+        };
         let outcome = match (fate, asker) {
-            (Fate::Runs, _) if self.is_decided(shard, task, &request) => {
+            _ if is_decision => {
                 let proposal = Proposal {
                     request,
                     consistency,
@@ -500,13 +510,20 @@ impl Coordinator {
         conclude(task, outcome);
         drop(locked);
         if is_lacking {
-            // A node that has just ceased to be an owner may be the only one with its last writes.
-            let sources = view
-                .group(id)
-                .replicas
-                .iter()
-                .chain(asker.as_ref().map(|of| &of.node));
-            self.fetch_from(call, id, sources.filter(|id| view.reachable.contains(id)));
+            self.fetch_required(call, view, id, asker.map(|of| of.node));
         }
+    }
+
+    /// Fetches the required writes that a request has lacked. Its `asker` may have just ceased to be an
+    /// owner, and be the only node with its last writes.
+    fn fetch_required(
+        &self,
+        call: &mut Call<'_>,
+        view: &View,
+        id: PartitionId,
+        asker: Option<NodeId>,
+    ) {
+        let sources = view.group(id).replicas.iter().chain(&asker);
+        self.fetch_from(call, id, sources.filter(|id| view.reachable.contains(id)));
     }
 }

@@ -195,12 +195,12 @@ impl Coordinator {
         self.pass_on(shard, task, request, better, untorn)
     }
 
-    /// The owner that is to run a request in place of this node, whose copy is far behind.
+    /// The owner that is to run a read in place of this node, whose copy is far behind.
     fn source_for(&self, shard: &Shard, task: &Task<'_>, request: &Request) -> Option<NodeId> {
-        let source =
-            (self.copies.leases()).source_for(task.call.now().mono, task.partition, request)?;
-        // Held requests go first.
-        (self.needs_lease(task, request)
+        let source = self.copies.leases().source(task.partition)?;
+        // Held requests go first. A write is held too, because it may become a decision.
+        (!request.is_write()
+            && self.needs_lease(task, request)
             && shard.held.first((task.partition, task.origin())).is_none())
         .then_some(source)
     }

@@ -110,7 +110,16 @@ impl Forwards {
     }
 
     fn has_any_of(&self, partition: PartitionId) -> bool {
-        self.waiting.values().any(|one| one.partition == partition)
+        self.waiting_of(partition).next().is_some()
+    }
+
+    pub(crate) fn waiting_of(
+        &self,
+        partition: PartitionId,
+    ) -> impl Iterator<Item = &PendingForward> {
+        self.waiting
+            .values()
+            .filter(move |one| one.partition == partition)
     }
 
     pub(crate) fn len(&self) -> usize {

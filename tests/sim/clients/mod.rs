@@ -292,17 +292,22 @@ impl World {
         }
     }
 
-    /// Records the conditional writes that a node has made as the primary. It makes them when it
-    /// has met the others and has a term, not when it is asked.
+    /// Records the writes that a node has made as the primary: conditional ones, and those of an owner
+    /// that is behind. It makes them when it has met the others and has a term, not when it is asked.
     pub fn note_decisions(&mut self, node: usize) {
         let Some(process) = &self.nodes[node].process else {
             return;
         };
         for (request, dot, clock) in process.data.take_decisions() {
+            let is_register = |key| self.plan.profile.registers().any(|of| key_bytes(of) == key);
             let value = match &request {
-                Request::Update { key, .. } if scripts::is_of_ledger(key) => continue,
-                _ if request.key().is_some_and(|key| pool::is_of_pool(key)) => continue,
-                Request::Update {
+                Request::Delete { key, context } => {
+                    self.note_removal(key, context.as_deref(), dot, &clock);
+                    continue;
+                }
+                _ if !request.key().is_some_and(is_register) => continue,
+                Request::Put { value, .. }
+                | Request::Update {
                     change: Change::Set { value, .. },
                     ..
                 } => decode(value),
@@ -310,13 +315,6 @@ impl World {
                     alter: CollectionWrite::Put { elements, .. },
                     ..
                 } => decode(&elements[0].1),
-                Request::Delete {
-                    key,
-                    context: Some(losers),
-                } => {
-                    self.note_removal(key, losers, dot, &clock);
-                    continue;
-                }
                 _ => continue,
             };
             self.decided.insert(dot);
@@ -337,19 +335,26 @@ impl World {
         }
     }
 
-    /// Records a decision with which a primary removes the versions of a row that a plain write has
+    /// Records a decision with which a primary deletes a row, or only the `losers` that a plain write has
     /// overlapped with.
-    fn note_removal(&mut self, row: &Bytes, losers: &VersionVector, dot: Dot, clock: &Clock) {
+    fn note_removal(
+        &mut self,
+        row: &Bytes,
+        losers: Option<&VersionVector>,
+        dot: Dot,
+        clock: &Clock,
+    ) {
         let mut keys = self.plan.profile.registers().chain(NUMBERS);
         if let Some(key) = keys.find(|key| row_bytes(*key) == row) {
-            self.met.insert("decision that a plain write replaced");
+            self.met
+                .extend(losers.map(|_| "decision that a plain write replaced"));
             let (known, seen) = (
                 self.ghost.knowledge(clock, key),
-                self.ghost.included(losers, key),
+                losers.map(|losers| self.ghost.included(losers, key)),
             );
             self.decided.insert(dot);
             self.ghost.drafted.insert(dot);
-            if !self.ghost.issue(dot, key, None, known, Some(seen)) {
+            if !self.ghost.issue(dot, key, None, known, seen) {
                 self.fail("no_dot_is_issued_twice", format!("{dot:?}"));
             }
         }
@@ -400,6 +405,13 @@ impl World {
         self.trace(format_args!("reply {op} {reply:?}\n"));
         self.tell(|_| format!("operation {op}: {reply:?}"));
         self.see_read(op, &reply);
+        // A deletion that was decided has no value by which its dot could be told earlier.
+        if let Some(dot) = reply.dot().filter(|dot| self.decided.contains(dot))
+            && !self.removals.contains_key(&op)
+        {
+            let record = &mut self.history.records[op];
+            (record.dot, record.served) = (Some(dot), Some(dot.actor));
+        }
         let is_conditional = self.history.records[op].operation.kind == Kind::PutAbsent;
         let outcome = match &reply {
             Reply::Failed(RequestError::Unconfirmed { .. } | RequestError::Unanswered { .. }) => {

@@ -255,10 +255,6 @@ pub struct Pool {
     isolated: BTreeSet<usize>,
 }
 
-pub fn is_of_pool(key: &[u8]) -> bool {
-    key.starts_with(PREFIX.as_bytes())
-}
-
 impl Draw<'_> {
     /// Adds the clients, and faults that leave a majority. All crashes must have been drawn.
     pub fn pool(&mut self) {

@@ -126,11 +126,6 @@ impl Keys {
     }
 }
 
-/// Whether a key is that of a register, a lock or a counter of the ledger.
-pub fn is_of_ledger(key: &[u8]) -> bool {
-    key.ends_with(VALUE.as_bytes())
-}
-
 fn account(number: usize) -> String {
     format!("account{number}")
 }

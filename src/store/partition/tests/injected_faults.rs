@@ -16,7 +16,7 @@ use crate::partition::DeltaAnswer;
 
 impl InjectedFault {
     /// Each fault with its counterexample on the protocol page and the rule that it breaks.
-    const CATALOGUE: [(Self, &'static str, &'static str); 102] = [
+    const CATALOGUE: [(Self, &'static str, &'static str); 103] = [
         (Self::ReuseActorAfterCrash, "N01", "R1"),
         (Self::ReuseActorAfterDiskLoss, "N01w", "R1"),
         (Self::PushClaimsItsContext, "N02", "R2"),
@@ -118,6 +118,7 @@ impl InjectedFault {
         (Self::ShunStallingVoters, "N109", "R59"),
         (Self::CountListInCopy, "N110", "R57"),
         (Self::RewriteSiblingsAnywhere, "N111", "R79"),
+        (Self::ForwardWritesOfOwners, "N112", "R80"),
         (Self::PullFromLatePeers, "N113", "R81"),
     ];
 

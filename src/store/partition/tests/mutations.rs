@@ -93,6 +93,7 @@ fn story(mutation: InjectedFault) -> (&'static str, Story) {
         | InjectedFault::ShunStallingVoters
         | InjectedFault::CountListInCopy
         | InjectedFault::RewriteSiblingsAnywhere
+        | InjectedFault::ForwardWritesOfOwners
         | InjectedFault::PullFromLatePeers
         | InjectedFault::IgnoreNewStreams
         | InjectedFault::CountStalledTime
