@@ -15,7 +15,8 @@
 //! decides, and counters and a bank must be linearizable (`clients::ledger`).
 //!
 //! `canaries` has short stories in which a rule of decisions is broken, and `eviction` those of a cache.
-//! `one_redis` has clients whose commands go to changing nodes, and the stories of the leases.
+//! `one_redis` has clients whose commands go to changing nodes, and the stories of the leases. In its
+//! profile `strikes`, no command may fail or wait long while one node has a fault.
 //! `regions` has stories and seeds with regions that are slow, cut off and lost.
 //! `room` runs nodes without SWIM, for the transcripts and the samples of the log.
 //!

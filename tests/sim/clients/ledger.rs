@@ -246,7 +246,8 @@ impl World {
         if self.ledger.fresh_writes.contains(&id) {
             self.excuse_troubled_write(id);
         }
-        if self.ledger.unanswered.remove(&id).is_none() {
+        let asked = self.ledger.unanswered.remove(&id).map(|(node, _)| node);
+        if asked.is_none() {
             self.fail("each_call_has_one_answer", format!("call {id}: {reply:?}"));
         }
         let outcome = match reply {
@@ -257,7 +258,7 @@ impl World {
                     _ => numbers(reply),
                 };
                 let end_us = self.now.as_micros() as u64;
-                self.excuse_lost_writes(id);
+                self.excuse_lost_writes(id, asked);
                 self.see_answer(id, &answer);
                 Outcome::Answered { answer, end_us }
             }
@@ -326,14 +327,20 @@ impl World {
     }
 
     /// A call was answered. If a disk was replaced since a plain write of its object began, and no
-    /// decision had followed that write, a majority may have lacked the write for a while.
-    fn excuse_lost_writes(&mut self, id: usize) {
+    /// decision had followed that write, a majority may have lacked the write for a while. A decision may
+    /// also lack the write if its `asked` node has announced its isolation.
+    fn excuse_lost_writes(&mut self, id: usize, asked: Option<usize>) {
+        let process = asked.and_then(|node| self.nodes[node].process.as_ref());
+        let is_isolated = process.is_some_and(|of| of.data.coordinator().is_isolated());
         let lost_at = self.forgot_at.filter(|_| self.disk_replaced);
         let (calls, excuses) = (self.ledger.decisions.calls(), &mut self.ledger.excuses);
         let (object, step) = calls[id].operation;
         self.ledger.fresh_writes.retain(|index| {
             let write = &calls[*index];
-            if lost_at.is_some_and(|at| at >= Duration::from_micros(write.start_us)) {
+            let may_be_missed = is_isolated && !step.is_plain() && write.operation.0 == object;
+            if may_be_missed
+                || lost_at.is_some_and(|at| at >= Duration::from_micros(write.start_us))
+            {
                 excuses.insert((*index, Excuse::Late));
             }
             let has_ended =

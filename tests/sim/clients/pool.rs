@@ -44,8 +44,8 @@ const THINKING: Duration = Duration::from_micros(20);
 /// Commands that overlap for longer have met a fault, and may merge as in a failover.
 pub const OVERLAP_MAX: Duration = Duration::from_millis(150);
 
-/// For so long the referee waits for a write that a later one has overtaken.
-const CAUSAL_WAIT: Duration = Duration::from_millis(30);
+/// For so long the referee waits for a write that a later one has overtaken: 30 ms on the fastest clock.
+const CAUSAL_WAIT: Duration = Duration::from_micros(28_800);
 
 /// The number in a key or in its one field, the presence of its one member as a zero, or its length.
 type State = Option<i64>;
@@ -99,7 +99,7 @@ impl Command {
         )
     }
 
-    fn is_decision(self) -> bool {
+    pub fn is_decision(self) -> bool {
         matches!(
             self,
             Self::SetNx(_) | Self::GetSet(_) | Self::Incr | Self::PushIfExists
@@ -203,7 +203,8 @@ impl Command {
 /// Whether the referee can order these commands only if each write reaches it in time, and not by a
 /// delta: they are more than two, or two pushes to a list.
 fn needs_every_push(commands: impl ExactSizeIterator<Item = Command>) -> bool {
-    commands.len() > 2 || commands.filter(|of| *of == Command::Push).count() > 1
+    let is_push = |of: &Command| matches!(of, Command::Push | Command::PushIfExists);
+    commands.len() > 2 || commands.filter(is_push).count() > 1
 }
 
 /// Adds the states in which Redis ends if it gives these replies in some order.
@@ -538,6 +539,10 @@ impl World {
         self.tell(|_| format!("pool {id}: {reply:?}"));
         self.pool.succeeded += usize::from(!matches!(reply, Reply::Failed(_)));
         self.excuse_outsider(id);
+        if self.plan.profile.has_strikes {
+            let of = &self.pool.clients[client];
+            self.check_service(of.calls[call].node, of.calls[call].command, of.began, reply);
+        }
         let of = &mut self.pool.clients[client];
         // The step that announces an isolation first ends the waits.
         let process = self.nodes[of.calls[call].node].process.as_ref();
@@ -589,6 +594,13 @@ impl World {
             self.fail("replies_are_those_of_one_redis", what);
         } else if calls.len() > 1 {
             self.met.insert("commands that overlapped");
+        }
+    }
+
+    /// Notes a failover that may be over before the open commands end.
+    pub fn see_failover(&mut self) {
+        if self.settled_primaries().is_none() {
+            (self.pool.clients.iter_mut()).for_each(|client| client.primaries = None);
         }
     }
 

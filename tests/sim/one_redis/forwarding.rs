@@ -15,6 +15,7 @@ use crate::plan::{Disk, Fault};
 use crate::world::World;
 use crate::world::group::within_group;
 use crate::world::net::Leak;
+use crate::world::strikes::Strike;
 
 #[test]
 fn an_owner_that_wakes_must_not_run_a_write_that_another_has_run() {
@@ -31,7 +32,7 @@ fn an_owner_that_wakes_must_not_run_a_write_that_another_has_run() {
 }
 
 /// Nothing of what this node writes leaves it, and it answers no forwarded request.
-fn writes_stay_on(node: usize) -> Option<Leak> {
+pub(super) fn writes_stay_on(node: usize) -> Option<Leak> {
     Some(Leak(Some(node), |message| {
         message.is_kept() || matches!(message, PeerMessage::Ran(..) | PeerMessage::Forwarded(..))
     }))
@@ -326,6 +327,27 @@ fn a_failed_owner_stops_forwarded_commands_for_less_than_a_second() {
         };
         play("failed-owner", sharded(), story).expect("it holds");
     }
+}
+
+/// The asker had withdrawn requests from every owner, and once kept asking the dead one.
+#[test]
+fn the_owner_that_has_failed_last_is_asked_last() {
+    let story = |world: &mut World| {
+        let [owner, .., outsider] = world.warm_up_sharded()?;
+        world.net.leak = Some(Leak(Some(outsider), |_| true));
+        world.send_to_pool(0, &[(outsider, Get)]);
+        world.pass(1_200)?;
+        world.net.leak = None;
+        world.pass(1_000)?;
+        world.plan.profile.has_strikes = true;
+        for node in [owner, world.pool_owners(0)[1], world.pool_owners(0)[2]] {
+            world.strike(node, Strike::Pause, Duration::from_millis(1_500));
+            world.command(outsider, Get)?;
+            world.pass(1_600)?;
+        }
+        Ok(())
+    };
+    play("failed-last", sharded(), story).expect("it holds");
 }
 
 const STRICT: &str = "a_strict_quorum_needs_a_majority";

@@ -3,6 +3,7 @@
 
 mod forwarding;
 mod overlaps;
+mod recovery;
 
 use std::time::Duration;
 
@@ -22,6 +23,7 @@ use crate::world::net::{LINK_RETRY, Leak};
 use crate::{hold, hold_and_meet, seeds};
 
 const POOL_SEEDS: u64 = 12;
+const STRIKE_SEEDS: u64 = 6;
 const REGION_SEEDS: u64 = 4;
 
 const INVARIANT: &str = "replies_are_those_of_one_redis";
@@ -49,6 +51,11 @@ fn pools_then_calm() {
         "commands that overlapped",
     ];
     hold_and_meet("pools", &Profile::pools(), POOL_SEEDS, &sometimes);
+}
+
+#[test]
+fn strikes_then_calm() {
+    hold("strikes", &Profile::strikes(), seeds(STRIKE_SEEDS));
 }
 
 /// It takes a split in the moment after a newcomer has got its data.

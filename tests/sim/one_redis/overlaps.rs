@@ -25,7 +25,7 @@ const PUSH_DELAY: Duration = Duration::from_millis(120);
 
 impl World {
     /// A node asks another for the writes that it lacks, as after a comparison of their copies.
-    fn fetch(&mut self, node: usize, from: usize) {
+    pub(super) fn fetch(&mut self, node: usize, from: usize) {
         let (peer, mut clocks) = (self.nodes[from].id, Vec::new());
         (self.data(from)).inspect(|copy| clocks.push((copy.id(), copy.clock().clone())));
         self.with_data(node, |data, now, effects| {

@@ -9,6 +9,7 @@ mod shapes;
 pub mod shrink;
 
 use std::fmt;
+use std::num::NonZeroU64;
 use std::ops::Range;
 use std::time::Duration;
 
@@ -22,6 +23,7 @@ use crate::clients::jobs::Work;
 use crate::clients::ledger::LedgerUse;
 use crate::clients::marks::MarkKind;
 use crate::clients::streams::StreamUse;
+use crate::world::strikes::Strike;
 
 /// The kinds and rates of faults in a run, and how long they last.
 #[derive(Clone, Debug)]
@@ -63,6 +65,10 @@ pub struct Profile {
     pub ledger_uses: usize,
     /// Clients whose commands go to changing nodes, at times two at once.
     pub pool_clients: usize,
+    /// Whether the only faults are strikes, through which every command must be served (`strikes`).
+    pub has_strikes: bool,
+    /// Most bytes per second that a node fetches to catch up.
+    pub sync_rate: NonZeroU64,
     /// Whether the monotonic clocks of the nodes run at different rates.
     pub has_drift: bool,
     /// The rule that is set before the weather of a profile with a ledger.
@@ -155,6 +161,8 @@ impl Profile {
             stream_uses: 0,
             ledger_uses: 0,
             pool_clients: 0,
+            has_strikes: false,
+            sync_rate: NonZeroU64::MAX,
             has_drift: false,
             split_rule: SplitRule::EachSide,
             durability: Durability::Always,
@@ -286,6 +294,18 @@ impl Profile {
         }
     }
 
+    /// The same clusters and clients on a good network, where one node at a time fails.
+    pub fn strikes() -> Self {
+        Self {
+            has_strikes: true,
+            sync_rate: NonZeroU64::new(2_000).expect("above zero"),
+            loss: 0.0,
+            duplication: 0.0,
+            weather: Duration::from_secs(40),
+            ..Self::pools()
+        }
+    }
+
     /// A squall over few workers, beside clients of bitmaps, places and fields that expire.
     pub fn marks() -> Self {
         Self {
@@ -372,6 +392,12 @@ pub enum Fault {
     Cut(Option<(usize, usize)>),
     /// A client with a pool begins, in the region of this node. Its key is a set or a number.
     Pool { node: usize, has_set: bool },
+    /// One node has a fault for a while, and recovers.
+    Strike {
+        node: usize,
+        strike: Strike,
+        length: Duration,
+    },
     /// The process stalls for a while.
     Pause { node: usize, length: Duration },
     /// All messages from and to the node are late for a while.
@@ -487,30 +513,12 @@ impl Plan {
             draw.geography(seed);
         }
         let turnover = profile.has_shapes.then(|| draw.shape(seed));
-        draw.rates();
-        draw.partition(false);
-        draw.crash(Disk::Kept);
-        if profile.resharding {
-            draw.resharding();
-        } else if profile.storm {
-            draw.storm();
+        if profile.has_strikes {
+            draw.profile.nodes = draw.profile.members;
+            draw.strikes();
+        } else {
+            draw.weather(profile.resharding, turnover);
         }
-        if profile.leases > 0 {
-            draw.leases();
-        }
-        if profile.slow_disks {
-            draw.slow_disks();
-        }
-        draw.jobs();
-        draw.ledger();
-        draw.marks();
-        draw.stream_uses();
-        draw.operations();
-        if let Some(turnover) = turnover {
-            draw.turnover(turnover);
-        }
-        draw.troubles_of_regions();
-        draw.pool();
         let (profile, mut steps) = (draw.profile, draw.steps);
         steps.sort_by_key(|step| step.at);
         Self {
@@ -535,6 +543,34 @@ pub struct Draw<'a> {
 }
 
 impl Draw<'_> {
+    /// Draws the faults and the requests. `is_resharding` is that of the profile before it got its shape.
+    fn weather(&mut self, is_resharding: bool, turnover: Option<shapes::Turnover>) {
+        self.rates();
+        self.partition(false);
+        self.crash(Disk::Kept);
+        if is_resharding {
+            self.resharding();
+        } else if self.profile.storm {
+            self.storm();
+        }
+        if self.profile.leases > 0 {
+            self.leases();
+        }
+        if self.profile.slow_disks {
+            self.slow_disks();
+        }
+        self.jobs();
+        self.ledger();
+        self.marks();
+        self.stream_uses();
+        self.operations();
+        if let Some(turnover) = turnover {
+            self.turnover(turnover);
+        }
+        self.troubles_of_regions();
+        self.pool();
+    }
+
     /// Fault rates differ between seeds, so that each fault also occurs with few others.
     fn rates(&mut self) {
         if self.profile.storm {

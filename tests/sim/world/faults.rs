@@ -68,6 +68,11 @@ impl World {
             }
             Fault::Cut(link) => self.net.cut = link,
             Fault::Pool { node, has_set } => self.start_pool_client(node, has_set),
+            Fault::Strike {
+                node,
+                strike,
+                length,
+            } => self.strike(node, strike, length),
             Fault::Heal => self.net.side.clear(),
             Fault::Pause { node, length } => {
                 self.nodes[node].paused_until = self.now + length;

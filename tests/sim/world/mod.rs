@@ -10,6 +10,7 @@ pub mod node;
 pub mod replicas;
 mod resizing;
 mod slow_disks;
+pub mod strikes;
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
@@ -122,6 +123,11 @@ pub enum Event {
     Resume {
         node: usize,
         partition: PartitionId,
+    },
+    /// The end of a strike.
+    Recover {
+        node: usize,
+        strike: strikes::Strike,
     },
     LinkCheck,
     Stop {
@@ -554,7 +560,9 @@ impl World {
             | Event::Sync { node }
             | Event::FsyncNow { node, .. } => *node,
             Event::Packet { to, .. } | Event::Message { to, .. } | Event::Time { to, .. } => *to,
-            Event::LinkCheck | Event::Stop { .. } | Event::Step(_) => return None,
+            Event::Recover { .. } | Event::LinkCheck | Event::Stop { .. } | Event::Step(_) => {
+                return None;
+            }
         };
         let until = self.nodes[node].paused_until;
         (until > self.now).then_some(until)
@@ -693,6 +701,7 @@ impl World {
             Event::Apply { node, .. } => self.apply_decisions(node),
             Event::Pool { node, id } => self.run_pool_call(node, id),
             Event::Resume { node, partition } => self.resume(node, partition),
+            Event::Recover { node, strike } => self.recover(node, strike),
             Event::LinkCheck => {
                 self.report_deliveries();
                 self.check_links();

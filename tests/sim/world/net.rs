@@ -10,6 +10,7 @@ use netdb_node::replication::{PeerMessage, WithinGroup};
 use rand::RngExt;
 
 use crate::world::group::within_group;
+use crate::world::node::Host;
 use crate::world::{Event, World};
 
 /// A broken stream is detected after about this long without a byte.
@@ -36,6 +37,8 @@ pub struct Net {
     pub late_pushes_to: Option<(usize, Duration)>,
     /// A region whose nodes do not start before the calm.
     pub lost_region: Option<usize>,
+    /// When the last strike began. Its dead streams close in time, because commands are timed.
+    pub struck_at: Duration,
     /// The pushes that were sent to another region.
     pub far_pushes: usize,
 }
@@ -173,11 +176,27 @@ impl World {
         });
     }
 
+    /// The runtime shields the members that it hears from the old verdicts of a node that returns. Only
+    /// strikes need that: in other profiles the data must outlast false verdicts too.
+    fn tell_audible(&mut self, node: usize) {
+        let is_heard = |(peer, of): &(usize, &Host)| {
+            self.net.passes(*peer, node) && of.process.is_some() && of.paused_until <= self.now
+        };
+        let heard = self.nodes.iter().enumerate().filter(is_heard);
+        let heard = BTreeSet::from_iter(heard.map(|(_, of)| of.id));
+        if let Some(process) = &mut self.nodes[node].process
+            && self.plan.profile.has_strikes
+        {
+            process.membership.set_audible(&heard & &process.linked);
+        }
+    }
+
     /// Connects a stream when both ends run, know each other and can communicate. Disconnects it
     /// some time after that has ended.
     pub fn check_links(&mut self) {
         for a in 0..self.nodes.len() {
             self.tell_round_trips(a);
+            self.tell_audible(a);
             for b in 0..self.nodes.len() {
                 let peer = self.nodes[b].id;
                 let Some(process) = self.nodes[a].process.as_ref().filter(|_| a != b) else {
@@ -193,6 +212,8 @@ impl World {
                         .all(|node| self.nodes[*node].paused_until <= self.now);
                 let changes = if possible {
                     !up
+                } else if self.plan.profile.has_strikes {
+                    up && self.now >= self.net.struck_at + LINK_DEADLINE
                 } else {
                     up && self.rng.random_bool(chance_to_notice())
                 };

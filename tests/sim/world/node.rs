@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
-use std::num::NonZeroU64;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -85,6 +84,8 @@ pub struct Host {
     /// How fast its monotonic clock runs, in thousandths.
     pub clock_rate: u32,
     pub paused_until: Duration,
+    /// The last strike, and by when the node has recovered from it.
+    pub struck: Option<(super::strikes::Strike, Duration)>,
     pub slow_until: Duration,
     pub leaving: bool,
     /// The member that the node is to replace.
@@ -137,6 +138,7 @@ impl Host {
             skew_ms: 0,
             clock_rate: 1_000,
             paused_until: Duration::ZERO,
+            struck: None,
             slow_until: Duration::ZERO,
             leaving: false,
             replace: None,
@@ -242,7 +244,7 @@ impl Host {
             timeout: Duration::from_secs(2),
             sync: SyncParams::default(),
             durability: Durability::default(),
-            sync_rate: NonZeroU64::MAX,
+            sync_rate: profile.sync_rate,
             options: profile.options,
         };
         if !profile.awaits_disks {

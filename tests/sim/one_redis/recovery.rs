@@ -1,0 +1,218 @@
+//! Stories of nodes that recover from a fault, or go round one, while every command must be served.
+
+use std::time::Duration;
+
+use netdb_core::clock::{ActorId, NodeId, VersionVector};
+use netdb_node::replication::{ConsistencyLevel, PeerMessage, Request};
+use netdb_store::InjectedFault;
+
+use super::forwarding::writes_stay_on;
+use super::{PROMPT, rows_are_lost};
+use crate::canaries::{Played, notices, play, quiet, sharded, with};
+use crate::clients::pool::Command::{self, Add, Del, Expire, Get, Incr, Length, Push, Set};
+use crate::clients::pool::IGNORED;
+use crate::plan::{Disk, Fault, Profile};
+use crate::world::World;
+use crate::world::net::Leak;
+use crate::world::strikes::{SERVED, Strike};
+
+/// Three nodes whose every reply is checked, and whose links outlast a short pause.
+fn with_strikes() -> Profile {
+    Profile {
+        has_strikes: true,
+        ..quiet()
+    }
+}
+
+impl World {
+    /// A command must get a reply that is no error, within so many milliseconds.
+    fn expect_service(&mut self, node: usize, command: Command, ms: u128) -> Played {
+        let succeeded = self.pool.succeeded;
+        let took = self.command(node, command)?;
+        self.demand(
+            PROMPT,
+            self.pool.succeeded > succeeded && took.as_millis() < ms,
+        )
+    }
+
+    /// Two nodes see the link between them close.
+    fn close_link(&mut self, one: usize, other: usize) {
+        for (node, peer) in [(one, self.nodes[other].id), (other, self.nodes[one].id)] {
+            self.act(node, |process, now| process.link(now, peer, false));
+        }
+    }
+}
+
+/// Such a write once got `TIMEOUT`, as on a primary that had woken from a pause.
+#[test]
+fn a_write_that_an_owner_passes_on_must_outlast_a_reset_of_its_streams() {
+    for (command, read) in [(Set(2), Get), (Add, Del), (Push, Length), (Expire, Get)] {
+        let profiles = with(InjectedFault::ForwardWritesOfOwners, quiet());
+        notices(PROMPT, profiles, |world| {
+            let [writer, _, node] = world.warm_up()?;
+            world.net.leak = rows_are_lost(node);
+            world.command(writer, if read == Get { Set(3) } else { Del })?;
+            world.pass(1_000)?;
+            world.net.leak = writes_stay_on(node);
+            let checked = world.pool.checked;
+            world.send_to_pool(0, &[(node, command)]);
+            world.pass(150)?;
+            world.recover(node, Strike::Reset);
+            world.net.leak = None;
+            world.pass(3_000)?;
+            world.command(writer, read)?;
+            world.demand(PROMPT, world.pool.checked == checked + 2)
+        });
+    }
+}
+
+/// As in a rolling restart that does not wait. No decision can be made until the node has caught up.
+#[test]
+fn an_owner_that_is_behind_serves_writes_while_another_is_down() {
+    let story = |world: &mut World| {
+        let [primary, other, node] = world.warm_up()?;
+        world.net.leak = Some(Leak(Some(node), |message| {
+            matches!(message, PeerMessage::Digest { .. })
+        }));
+        world.net.late_pushes_to = Some((node, Duration::from_secs(20)));
+        world.command(primary, Set(2))?;
+        world.net.late_pushes_to = None;
+        world.crash(other, Disk::Kept);
+        world.pass(3_000)?;
+        world.expect_service(node, Set(3), 1_000)?;
+        world.net.leak = None;
+        Ok(())
+    };
+    play("behind-and-down", quiet(), story).expect("it holds");
+}
+
+#[test]
+fn a_node_without_a_copy_must_wait_for_its_links() {
+    let restart: fn(&mut World, usize) = |world, node| {
+        world.crash(node, Disk::Kept);
+        world.step(Fault::Start { node });
+    };
+    let reset: fn(&mut World, usize) = |world, node| {
+        let peers = (0..world.nodes.len()).filter(|peer| *peer != node);
+        peers.for_each(|peer| world.close_link(node, peer));
+    };
+    for fault in [restart, reset] {
+        let profiles = with(InjectedFault::RefuseWithoutLinks, sharded());
+        notices(PROMPT, profiles, |world| {
+            let [.., outsider] = world.warm_up_sharded()?;
+            for command in [Get, Set(2), Incr, Del, Push] {
+                fault(world, outsider);
+                world.expect_service(outsider, command, 2_000)?;
+                world.pass(3_000)?;
+            }
+            Ok(())
+        });
+    }
+}
+
+/// A node counts as stalling for some seconds after its last stall. Meanwhile it is the only node that
+/// reaches both ends of a cut link.
+#[test]
+fn a_voter_that_has_stalled_must_take_over_from_a_primary_with_a_cut_link() {
+    let profiles = with(InjectedFault::ShunStallingVoters, with_strikes());
+    notices(SERVED, profiles, |world| {
+        let [primary, middle, node] = world.warm_up()?;
+        for value in 0..6 {
+            world.command(middle, Get)?;
+            world.strike(middle, Strike::Pause, Duration::from_millis(400));
+            world.command(node, Set(value))?;
+            world.pass(1_200)?;
+        }
+        world.expect_primary(primary)?;
+        world.strike(node, Strike::CutFrom(primary), Duration::from_secs(8));
+        world.send_to_pool(0, &[(node, Incr)]);
+        // The middle node hears the busy primary, and so votes for no other.
+        for _ in 0..30 {
+            world.ask_primary(primary, IGNORED, Incr.request("other".into()));
+            world.pass(200)?;
+        }
+        Ok(())
+    });
+}
+
+/// The primary once decided nothing for a second, although the link to its successor had closed.
+#[test]
+fn a_handover_ends_with_the_link_to_the_successor() {
+    let story = |world: &mut World| {
+        let [primary, one, other] = world.warm_up()?;
+        let (successor, node) = (one.min(other), one.max(other));
+        world.cut_off(successor);
+        world.with_data(primary, |data, now, effects| {
+            assert!(data.fail_over(now, effects));
+        });
+        world.pass(50)?;
+        world.close_link(primary, successor);
+        world.expect_service(node, Incr, 800)
+    };
+    play("cut-successor", quiet(), story).expect("it holds");
+}
+
+/// The read was once given to the frozen primary again and again, until the link closed.
+#[test]
+fn a_torn_copy_asks_a_failed_primary_only_once() {
+    let story = |world: &mut World| {
+        let [primary, node, _] = world.warm_up()?;
+        world.strike(primary, Strike::Pause, Duration::from_secs(4));
+        let (data, key) = (world.data(node), world.pool_key(0));
+        let id = data.keyspace().partition_of(&key);
+        data.decisions().inbox().tears_of(id).tear(None);
+        world.command(node, Get).map(drop)
+    };
+    play("torn-read", with_strikes(), story).expect("it holds");
+}
+
+/// A node lacks a write whose writer is silent towards it, and asks that writer first.
+#[test]
+fn a_silent_peer_must_not_keep_a_partition_from_being_fetched() {
+    let profiles = with(InjectedFault::PullFromLatePeers, with_strikes());
+    notices(PROMPT, profiles, |world| {
+        let [_, writer, node] = world.warm_up()?;
+        world.strike(node, Strike::CutFrom(writer), Duration::from_secs(4));
+        world.send_to_pool(0, &[(writer, Set(2))]);
+        world.pass(5)?;
+        world.fetch(node, writer);
+        world.pass(700)?;
+        world.command(node, Get)?;
+        world.pass(300)?;
+        let [written, fetched] = [writer, node].map(|of| {
+            let mut clocks = Vec::new();
+            world
+                .data(of)
+                .inspect(|copy| clocks.push(copy.clock().clone()));
+            clocks
+        });
+        world.demand(PROMPT, written == fetched)
+    });
+}
+
+/// All writes of a group's actor were lost with one disk, and only a context still names that actor. Such a
+/// context once stayed for good.
+#[test]
+fn the_context_of_a_lost_group_is_removed() {
+    let story = |world: &mut World| {
+        let [_, node, _] = world.warm_up()?;
+        let lost = ActorId {
+            node: NodeId(99),
+            incarnation: 1,
+        };
+        let context = Some(VersionVector::from_iter([(lost, 2)]).into());
+        let (key, value) = ("key".into(), "value".into());
+        world.request(
+            node,
+            Request::Put {
+                key,
+                value,
+                context,
+            },
+            ConsistencyLevel::Quorum,
+        )?;
+        assert_eq!(world.data(node).stats().rows_residual, 1);
+        Ok(())
+    };
+    play("lost-group", quiet(), story).expect("it holds");
+}
