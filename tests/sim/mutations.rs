@@ -30,7 +30,7 @@ const CAUGHT: [(InjectedFault, u64); 27] = [
     (InjectedFault::PruneDeadActors, 0),
     (InjectedFault::CommitClockBeforeRows, 12),
     (InjectedFault::ReuseActorAfterDrop, 0),
-    (InjectedFault::CloseWithoutFreeze, 6),
+    (InjectedFault::CloseWithoutFreeze, 0),
     (InjectedFault::StripUpToMaximum, 2),
     (InjectedFault::FillUpToMaximum, 2),
     (InjectedFault::FullSyncWithoutRows, 2),
@@ -39,10 +39,10 @@ const CAUGHT: [(InjectedFault, u64); 27] = [
     (InjectedFault::AcceptStaleWholeClock, 0),
     (InjectedFault::FullSyncRowsBeforeEnd, 16),
     (InjectedFault::DeltaSplitsKey, 3),
-    (InjectedFault::TakeOverSumsTooEarly, 42),
-    (InjectedFault::WriteMissesArrivingRows, 12),
+    (InjectedFault::TakeOverSumsTooEarly, 38),
+    (InjectedFault::WriteMissesArrivingRows, 7),
     (InjectedFault::DeleteClaimsUnseenWrites, 219),
-    (InjectedFault::DeleteRangeTooEarly, 16),
+    (InjectedFault::DeleteRangeTooEarly, 45),
 ];
 
 /// A mutation that the simulator need not catch.
