@@ -10,7 +10,7 @@ use netdb_replication::{
 };
 use netdb_store::{InjectedFault, Partition, StoreError, whole_object};
 
-use super::failover::{answer_from_first_run, has_run};
+use super::failover::answer_from_first_run;
 use super::{Coordinator, route};
 use crate::shard::forward::WAITING_MAX;
 use crate::shard::pending_write::Awaited;
@@ -66,18 +66,15 @@ impl Coordinator {
             .forwards
             .answered(call, &view, route, from, forward.id, answer)
         {
-            let first_run_ms = waiting.first_run.as_ref().map(|first| first.before_ms);
             let mut client = Some(waiting.client);
             let client = &mut || client.take();
             let task = &mut Task::new(call.again(), partition, waiting.consistency, &view, client);
             (task.arrived, task.was_forwarded) = (waiting.arrived, true);
-            task.first_run_ms = first_run_ms;
-            let outcome = match waiting.first_run.and_then(|first| first.reply) {
-                Some(reply) if has_run(shard.partition(partition), &reply) => {
-                    answer_from_first_run(&mut shard, task, reply)
-                }
-                _ => self.hold(&mut shard, task, waiting.request, DotSet::new()),
-            };
+            task.first_run = waiting.first_run.map(Box::new);
+            if answer_from_first_run(&mut shard, task) {
+                return;
+            }
+            let outcome = self.hold(&mut shard, task, waiting.request, DotSet::new());
             conclude(task, outcome);
         }
         drop(shard);

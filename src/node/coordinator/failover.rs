@@ -5,8 +5,7 @@ use std::collections::BTreeSet;
 use netdb_core::clock::{DotSet, NodeId};
 use netdb_core::placement::PartitionId;
 use netdb_replication::{
-    Asker, Call, ConsistencyLevel, ForwardId, Ordered, PeerMessage, Reply, ReplyTo, Request,
-    RequestError, View,
+    Call, ConsistencyLevel, ForwardId, Ordered, PeerMessage, Reply, ReplyTo, Request, View,
 };
 use netdb_store::{InjectedFault, Partition};
 
@@ -14,7 +13,7 @@ use super::Coordinator;
 use crate::shard::Shard;
 use crate::shard::forward::Forwards;
 use crate::shard::held::HeldRequest;
-use crate::shard::task::{Outcome, Task};
+use crate::shard::task::Task;
 
 impl Coordinator {
     /// An owner has run a forwarded write, which is not visible yet. `from` is that owner, or another
@@ -96,6 +95,9 @@ impl Coordinator {
         let mut others = forwards.waiting_of(id);
         if !held.request.is_write() || matches!(held.client, ReplyTo::Peer(_)) {
             true
+        } else if held.first_run.is_some() {
+            // The primary could not tell whether a withdrawn write has run.
+            false
         } else if self.passes_as_decision(view, id, &held.request, held.consistency.write) {
             let is_late = |primary| primary != view.me && !self.copies.leases().is_timely(primary);
             // A decision must not overtake an earlier read of its pipeline.
@@ -139,7 +141,7 @@ impl Coordinator {
 
 /// Whether a copy has the write that got this reply, and all earlier writes of its actor. If the copy lacks
 /// an earlier write, that write may be repeated, and the later write must then be repeated after it.
-pub(super) fn has_run(copy: Option<&Partition>, reply: &Reply) -> bool {
+fn has_run(copy: Option<&Partition>, reply: &Reply) -> bool {
     (copy.zip(reply.dot())).is_some_and(|(copy, dot)| copy.clock().base(dot.actor) >= dot.n)
 }
 
@@ -149,24 +151,18 @@ fn find_report(shard: &mut Shard, asker: NodeId, forward: ForwardId) -> Option<B
     (shard.quorums.reports()).find(asker, forward, |reply| has_run(copy, reply))
 }
 
-/// The reply of a withdrawn write, if the copy here has a run of it and this node has the report. The
-/// asker may have sent the write again before any report reached it.
-pub(super) fn reported_reply(shard: &mut Shard, asker: Asker) -> Option<Reply> {
-    let reply = *find_report(shard, asker.node, asker.forward)?;
-    has_run(shard.partition(asker.forward.partition), &reply).then_some(reply)
-}
-
-/// Gives a withdrawn write the reply of its first run, which the copy here has.
-pub(super) fn answer_from_first_run(
-    shard: &mut Shard,
-    task: &mut Task<'_>,
-    reply: Reply,
-) -> Outcome {
-    let id = task.partition;
-    let copy = shard
-        .partitions
-        .get(&id)
-        .ok_or(RequestError::Rebuilding(id.0))?;
+/// Gives a withdrawn write the reply of its first run, and returns true, if the copy has that run. The
+/// asker may have sent the write again before any report reached it, so the reports here count too.
+pub(super) fn answer_from_first_run(shard: &mut Shard, task: &mut Task<'_>) -> bool {
+    let Some(first_run) = &task.first_run else {
+        return false;
+    };
+    let kept = (task.asker).and_then(|asker| find_report(shard, asker.node, asker.forward));
+    let copy = shard.partitions.get(&task.partition).map(Box::as_ref);
+    let mut replies = kept.as_deref().into_iter().chain(&first_run.reply);
+    let Some((copy, reply)) = copy.zip(replies.find(|reply| has_run(copy, reply)).cloned()) else {
+        return false;
+    };
     (shard.quorums).await_replicas(task, copy, DotSet::from_iter(reply.dot()), reply);
-    Ok(None)
+    true
 }

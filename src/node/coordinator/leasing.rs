@@ -17,7 +17,7 @@ use netdb_replication::{
 use netdb_store::{Authorship, InjectedFault, Partition};
 
 use super::Coordinator;
-use super::failover::{answer_from_first_run, reported_reply};
+use super::failover::answer_from_first_run;
 use crate::leases::{BUSY_SILENCE, Permit};
 use crate::shard::Shard;
 use crate::shard::held::{HeldRequest, PASSED_ON_AFTER, QueueId};
@@ -455,13 +455,10 @@ impl Coordinator {
         let mut client = Some(held.client);
         let client = &mut || client.take();
         let task = &mut Task::new(call.again(), id, consistency, view, client);
-        (task.asker, task.arrived, task.first_run_ms) = (asker, held.arrived, held.first_run_ms);
+        (task.asker, task.arrived, task.first_run) = (asker, held.arrived, held.first_run);
         // The first run of a withdrawn write may have come while the write was held.
-        if let (Fate::Runs, Some(asker), Some(_)) = (fate, asker, held.first_run_ms)
-            && let Some(reply) = reported_reply(shard, asker)
-        {
-            let outcome = answer_from_first_run(shard, task, reply);
-            return conclude(task, outcome);
+        if fate == Fate::Runs && answer_from_first_run(shard, task) {
+            return;
         }
         let untorn = reads_key(&request)
             .then(|| self.untorn_owner(task.group(), id))

@@ -29,7 +29,7 @@ use netdb_replication::{
 };
 use netdb_store::{InjectedFault, Partition};
 
-use self::failover::{answer_from_first_run, reported_reply};
+use self::failover::answer_from_first_run;
 use self::leasing::Leasing;
 use self::required::RegionWrites;
 use self::wait::Paused;
@@ -434,10 +434,6 @@ impl Coordinator {
         if is_unfit || !shard.serves(&view, id) {
             return call.push(asker.answer(None));
         }
-        let first_run_ms = forward.first_run.as_ref().map(|first| first.before_ms);
-        if let Some(reply) = forward.first_run.and_then(|first| first.reply) {
-            (shard.quorums.reports()).add(call.now().mono, from, from, forward.id, reply.into());
-        }
         let is_ready = leases.permit(call.now().mono, asker) == Permit::Given
             && (shard.partition(id)).is_some_and(|copy| copy.clock().covers(&forward.after));
         // The next owner that the asker reads from must have what this one shows.
@@ -454,10 +450,10 @@ impl Coordinator {
         let (before, client) = (call.effects().len(), &mut || Some(ReplyTo::Peer(asker)));
         let task = &mut Task::new(call.again(), id, forward.consistency, &view, client);
         task.asker = Some(asker);
-        task.first_run_ms = first_run_ms.filter(|_| !leases.breaks(InjectedFault::KeepFirstRuns));
-        let reported = first_run_ms.and_then(|_| reported_reply(&mut shard, asker));
-        let outcome = if let Some(reply) = reported {
-            answer_from_first_run(&mut shard, task, reply)
+        task.first_run = (forward.first_run.map(Box::new))
+            .filter(|_| !leases.breaks(InjectedFault::KeepFirstRuns));
+        let outcome = if answer_from_first_run(&mut shard, task) {
+            Ok(None)
         } else if is_ready {
             self.run(&mut shard, task, request)
         } else {

@@ -196,7 +196,7 @@ impl Forwards {
                 may_be_lost: false,
                 ran: None,
                 holder: None,
-                first_run: None,
+                first_run: task.first_run.take().map(|first| *first),
             };
             self.ask(&mut task.call, task.view, waiting);
         }

@@ -4,8 +4,8 @@ use netdb_core::clock::NodeId;
 use netdb_core::machine::Instant;
 use netdb_core::placement::PartitionId;
 use netdb_replication::{
-    Asker, Call, Consistency, ConsistencyLevel, Durability, QuorumGoal, ReplicaSet, Reply, ReplyTo,
-    RequestError, View,
+    Asker, Call, Consistency, ConsistencyLevel, Durability, FirstRun, QuorumGoal, ReplicaSet,
+    Reply, ReplyTo, RequestError, View,
 };
 
 use super::pending_write::OwnRange;
@@ -41,8 +41,8 @@ pub(crate) struct Task<'a> {
     /// Whether the request is part of a bundle of a client of this node. That client's earlier requests
     /// have run, so the request need not wait behind those that are held.
     pub(crate) may_overtake: bool,
-    /// If a failed owner may have run the write: before when, in milliseconds since the Unix epoch.
-    pub(crate) first_run_ms: Option<u64>,
+    /// Set if the request is a write that a failed owner may have run.
+    pub(crate) first_run: Option<Box<FirstRun>>,
     /// Gives the client, once, if the reply comes later. It is a `dyn` type because each closure
     /// type would compile the whole path of a request again.
     pub(crate) client: &'a mut dyn FnMut() -> Option<ReplyTo>,
@@ -72,7 +72,7 @@ impl<'a> Task<'a> {
             range: None,
             was_forwarded: false,
             may_overtake: false,
-            first_run_ms: None,
+            first_run: None,
             client,
         }
     }
@@ -110,7 +110,7 @@ pub(crate) fn replied(outcome: Outcome) -> Option<Reply> {
 /// Gives the client of a task the reply of an outcome, if that has one.
 pub(crate) fn conclude(task: &mut Task<'_>, outcome: Outcome) {
     if let Some(mut reply) = replied(outcome) {
-        if task.first_run_ms.is_some() {
+        if task.first_run.is_some() {
             reply = after_withdrawal(reply, task.call.now().mono.since(task.arrived));
         }
         task.call
