@@ -11,7 +11,7 @@ use netdb_core::clock::NodeId;
 use netdb_core::machine::Instant;
 use netdb_replication::{
     AskingRound, ConsistencyLevel, DecisionBatch, GroupId, LoggedDecision, ProposalResult,
-    RESENDING_TRIPS, Reminder, Reply, ReplyTo, RequestError, SentProposal, SentProposals,
+    RESENDING_TRIPS, Reminder, Reply, ReplyTo, Request, RequestError, SentProposal, SentProposals,
     WithinGroup,
 };
 use netdb_store::InjectedFault;
@@ -77,7 +77,7 @@ pub(crate) struct Addressee {
     pub(crate) term: u64,
     /// The last entry that is known to be committed.
     pub(crate) committed: u64,
-    /// Whether this node gets no log, can store nothing, or waits for a snapshot.
+    /// Whether this node gets no log, can store nothing, or is catching up.
     pub(crate) is_behind: bool,
 }
 
@@ -98,7 +98,7 @@ pub(crate) struct OpenProposals {
     served: Instant,
     reminded: Instant,
     applied: Instant,
-    /// When the owners were last told that a push waits.
+    /// When the owners were last told that a plain write waits.
     alerted: Instant,
     /// Whether this round asks for whole replies, and whether the next one should.
     is_behind: bool,
@@ -268,19 +268,22 @@ impl OpenProposals {
         }
     }
 
-    /// An outsider's push is a decision only so that it runs once. Like a plain write it must not wait
-    /// until the links of a failed primary close, so the owners are asked to watch their primary (R63).
+    /// On a node without a current copy, a plain write may be a decision only so that it runs once. It must
+    /// not wait until the links of a failed primary close, so the owners are asked to watch their primary (R63).
     pub(crate) fn alert_owners(&mut self, context: &mut StepContext<'_>, group: GroupId) {
         let is_late = |ask: &OpenProposal| context.has_passed(context.beat(), ask.came);
         let mut late = self.open.values().take_while(|ask| is_late(ask));
-        if !context.is_insider
-            && context.has_passed(context.beat(), self.served.max(self.alerted))
-            && late.any(|ask| ask.proposal.request.pushes())
+        let is_plain = |request: &Request| {
+            request.is_plain_write() && !request.counts() && !request.rewrites()
+        };
+        if context.has_passed(context.beat(), self.served.max(self.alerted))
+            && late.any(|ask| is_plain(&ask.proposal.request))
             && !context.breaks(InjectedFault::AwaitClosedLink)
         {
             self.alerted = context.awake;
-            for id in &context.owners.near().reachable_owners {
-                context.send(*id, group, WithinGroup::Unanswered);
+            let others = context.owners.near().reachable_owners.iter().copied();
+            for id in others.chain(context.is_insider.then_some(context.me)) {
+                context.send(id, group, WithinGroup::Unanswered);
             }
         }
     }

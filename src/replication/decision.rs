@@ -75,6 +75,11 @@ impl Request {
         )
     }
 
+    /// Whether the request is a write that any owner can run.
+    pub fn is_plain_write(&self) -> bool {
+        self.is_write() && !self.needs_primary()
+    }
+
     /// Whether the request adds to a number, and is answered with the sum.
     pub fn counts(&self) -> bool {
         matches!(

@@ -220,4 +220,6 @@ pub enum InjectedFault {
     ForwardWritesOfOwners,
     /// N113: a partition is fetched from no other peer while a silent one owes a delta (R81).
     PullFromLatePeers,
+    /// N114: a node that is catching up makes requests wait for writes and entries that it lacks (R82).
+    AwaitOwnCopy,
 }

@@ -11,7 +11,8 @@ use std::time::Duration;
 use netdb_core::clock::{Clock, NodeId};
 use netdb_core::placement::PartitionId;
 use netdb_raft::RaftMessage;
-use netdb_replication::{DecisionBatch, EntryPayload, GroupNote, WriteWait};
+use netdb_replication::{DecisionBatch, EntryPayload, GroupNote, LATE_AFTER, WriteWait};
+use netdb_store::InjectedFault;
 
 use crate::context::{DECISION_WAIT, StepContext};
 use crate::log::GroupRaft;
@@ -52,6 +53,14 @@ impl HeldEntries {
     /// Whether the writes that the first message needs are late, and being fetched.
     pub(crate) fn is_fetching(&self) -> bool {
         self.wait.as_ref().is_some_and(WriteWait::has_fetched)
+    }
+
+    /// Whether the log will not advance soon, because the copies must first catch up (R82).
+    pub(crate) fn is_catching_up(&self, context: &StepContext<'_>) -> bool {
+        let is_late = |wait: &WriteWait| context.has_passed(LATE_AFTER, wait.since());
+        self.has_snapshot()
+            || self.wait.as_ref().is_some_and(is_late)
+                && !context.breaks(InjectedFault::AwaitOwnCopy)
     }
 
     pub(crate) fn has_snapshot(&self) -> bool {

@@ -171,7 +171,7 @@ impl RaftGroup {
             primary,
             term: seat.raft.term(),
             committed: seat.committed.max(seat.raft.commit()),
-            is_behind: cannot_store || seat.held.has_snapshot() || seat.is_outsider(),
+            is_behind: cannot_store || seat.held.is_catching_up(context) || seat.is_outsider(),
         };
         let bytes = self.proposals.unanswered().map_or(0, |(_, bytes)| bytes);
         let bytes = bytes + cost_of_pending(&seat.raft);

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use netdb_core::clock::{DotSet, NodeId};
+use netdb_core::machine::Instant;
 use netdb_core::placement::PartitionId;
 use netdb_replication::{
     Call, ConsistencyLevel, ForwardId, Ordered, PeerMessage, Reply, ReplyTo, Request, View,
@@ -10,6 +11,7 @@ use netdb_replication::{
 use netdb_store::{InjectedFault, Partition};
 
 use super::Coordinator;
+use super::leasing::Fate;
 use crate::shard::Shard;
 use crate::shard::forward::Forwards;
 use crate::shard::held::HeldRequest;
@@ -82,60 +84,85 @@ impl Coordinator {
             && !self.copies.breaks(InjectedFault::RepeatPushes)
     }
 
-    /// Whether a held request may leave a copy that is far behind `source` now. A client's write cannot be
-    /// sent again, so it waits for the copy rather than follow other requests to an owner that may have failed.
-    pub(super) fn may_pass_on(
+    /// Whether the other owners can decide a write without this node, which stores no entry of the log
+    /// before it has caught up.
+    pub fn can_decide_elsewhere(
         &self,
         view: &View,
-        forwards: &Forwards,
+        id: PartitionId,
+        level: ConsistencyLevel,
+    ) -> bool {
+        let (owners, leases) = (view.group(id).near(), self.copies.leases());
+        let timely = (owners.reachable_owners.iter()).filter(|id| leases.is_timely(**id));
+        self.can_decide(view, id, level)
+            && (timely.count() > owners.size() / 2 || leases.is_waking())
+            && !leases.breaks(InjectedFault::ForwardWritesOfOwners)
+    }
+
+    /// Whether another owner has had writes of a partition for so long that requests do not wait for them.
+    pub fn is_far_behind(&self, id: PartitionId) -> bool {
+        self.copies.leases().source(id).is_some()
+    }
+
+    /// How a held request leaves this node. A client's write becomes a decision if it can, because a write
+    /// that an owner has forwarded cannot be sent again, and would fail with its stream (R80).
+    pub(super) fn fate_elsewhere(
+        &self,
+        view: &View,
+        forwards: &mut Forwards,
         id: PartitionId,
         held: &HeldRequest,
-        source: NodeId,
-    ) -> bool {
+    ) -> Fate {
+        use Request::{Alter, Delete, Put, Update};
+        // Only a plain write can delete a range, add to a local counter, or leave siblings for a client.
+        let can_be_decided = match &held.request {
+            Put { context, .. } | Delete { context, .. } => context.is_none(),
+            Update { .. } | Alter { .. } => !held.request.counts(),
+            _ => false,
+        };
+        // A proposal names no required writes and no first run.
+        let has_requirement = !held.required.lacking().is_empty()
+            && (forwards.required())
+                .of(id, &held.request, self.inbox.primary_of(id))
+                .is_some();
+        if can_be_decided
+            && !has_requirement
+            && held.first_run.is_none()
+            && !matches!(held.client, ReplyTo::Peer(_))
+            && self.can_decide_elsewhere(view, id, held.consistency.write)
+        {
+            Fate::GoesToPrimary
+        } else {
+            Fate::PassesOn
+        }
+    }
+
+    /// The fate of a held request whose copy is far behind; none if the copy is not, or if the request
+    /// cannot leave yet.
+    pub(super) fn fate_if_far_behind(
+        &self,
+        now: Instant,
+        view: &View,
+        forwards: &mut Forwards,
+        id: PartitionId,
+        held: &HeldRequest,
+    ) -> Option<Fate> {
+        let leases = self.copies.leases();
+        let source = leases.source_for(now, id, &held.request)?;
+        let fate = self.fate_elsewhere(view, forwards, id, held);
         let mut others = forwards.waiting_of(id);
-        if !held.request.is_write() || matches!(held.client, ReplyTo::Peer(_)) {
-            true
-        } else if held.first_run.is_some() {
-            // The primary could not tell whether a withdrawn write has run.
-            false
-        } else if self.passes_as_decision(view, id, &held.request, held.consistency.write) {
-            let is_late = |primary| primary != view.me && !self.copies.leases().is_timely(primary);
+        let can_leave = if fate == Fate::GoesToPrimary {
+            let is_late = |primary| primary != view.me && !leases.is_timely(primary);
             // A decision must not overtake an earlier read of its pipeline.
             !self.inbox.primary_of(id).is_some_and(is_late)
                 && others.all(|of| of.arrived > held.arrived)
         } else {
-            others.all(|of| of.to == Some(source))
-        }
-    }
-
-    /// Whether an owner that is far behind passes a request on as a decision (R80). A write that it
-    /// forwarded could not be sent again, and would fail with its stream.
-    pub(super) fn passes_as_decision(
-        &self,
-        view: &View,
-        id: PartitionId,
-        request: &Request,
-        level: ConsistencyLevel,
-    ) -> bool {
-        use Request::{Alter, Delete, Put, Update};
-        let (owners, leases) = (view.group(id).near(), self.copies.leases());
-        // This node stores no entry before it has caught up, so the others must be a majority.
-        let timely = || {
-            owners
-                .reachable_owners
-                .iter()
-                .filter(|id| leases.is_timely(**id))
+            // A client's write cannot be sent again, so it follows no request to an owner that may have failed.
+            !held.request.is_write()
+                || matches!(held.client, ReplyTo::Peer(_))
+                || others.all(|of| of.to == Some(source))
         };
-        // Only a plain write can delete a range, add to a local counter, or leave siblings for a client.
-        let can_be_decided = match request {
-            Put { context, .. } | Delete { context, .. } => context.is_none(),
-            Update { .. } | Alter { .. } => !request.counts(),
-            _ => false,
-        };
-        can_be_decided
-            && self.can_decide(view, id, level)
-            && (timely().count() > owners.size() / 2 || leases.is_waking())
-            && !leases.breaks(InjectedFault::ForwardWritesOfOwners)
+        can_leave.then_some(fate)
     }
 }
 

@@ -22,7 +22,7 @@ use crate::leases::{BUSY_SILENCE, Permit};
 use crate::shard::Shard;
 use crate::shard::held::{HeldRequest, PASSED_ON_AFTER, QueueId};
 use crate::shard::required::LACKING_MAX;
-use crate::shard::route::{is_plain_write, lacked, reads_key};
+use crate::shard::route::{lacked, reads_key};
 use crate::shard::task::{Outcome, Task, conclude};
 
 /// A request is held for so long at most. By then a node that hears no majority is isolated.
@@ -66,6 +66,7 @@ pub(super) fn is_leased(request: &Request, consistency: Consistency) -> bool {
 pub(crate) enum Fate {
     Runs,
     PassesOn,
+    GoesToPrimary,
     /// No owner has had the required writes in time.
     GivesUpWrites,
     Fails,
@@ -387,32 +388,29 @@ impl Coordinator {
         let is_current = !is_leased(&first.request, first.consistency)
             || leases.is_current(Some(id), first.arrived)
             || self.copies.gate().has_missed();
+        let has_required = (first.required).is_over(&|_, dots| !copy.clock().covers(dots));
         if !serves || permit == Permit::Withdrawn {
-            Some(Fate::PassesOn)
-        } else if !first
-            .required
-            .is_over(&|_, dots| !copy.clock().covers(dots))
-        {
-            let fate = if age < LACKING_MAX {
-                Fate::PassesOn
-            } else {
-                Fate::GivesUpWrites
-            };
-            (now.since(first.required.since()) >= PASSED_ON_AFTER).then_some(fate)
-        } else if is_current && permit == Permit::Given {
+            return Some(self.fate_elsewhere(view, &mut shard.forwards, id, first));
+        }
+        if has_required && is_current && permit == Permit::Given {
             // Every earlier write is confirmed or times out, so the room comes.
-            (!shard.quorums.is_crowded() || !is_plain_write(&first.request)).then_some(Fate::Runs)
+            let has_room = !shard.quorums.is_crowded() || !first.request.is_plain_write();
+            return has_room.then_some(Fate::Runs);
+        }
+        // The source of a request that has come back is asked again only after a pause.
+        let has_paused = now.since(first.required.since()) >= PASSED_ON_AFTER;
+        let is_due = !first.was_forwarded || has_required && has_paused && waited < HELD_FOR_MAX;
+        if is_due
+            && (has_required || !leases.breaks(InjectedFault::AwaitOwnCopy))
+            && let Some(fate) = self.fate_if_far_behind(now, view, &mut shard.forwards, id, first)
+        {
+            Some(fate)
+        } else if has_required {
+            (waited >= HELD_FOR_MAX).then_some(Fate::Fails)
+        } else if age < LACKING_MAX {
+            has_paused.then_some(Fate::PassesOn)
         } else {
-            // The source of a request that has come back is asked again only after a pause.
-            let is_due = !first.was_forwarded
-                || now.since(first.required.since()) >= PASSED_ON_AFTER && waited < HELD_FOR_MAX;
-            let source = leases.source_for(now, id, &first.request);
-            let may_pass_on = |source| self.may_pass_on(view, &shard.forwards, id, first, source);
-            if is_due && source.is_some_and(may_pass_on) {
-                Some(Fate::PassesOn)
-            } else {
-                (waited >= HELD_FOR_MAX).then_some(Fate::Fails)
-            }
+            has_paused.then_some(Fate::GivesUpWrites)
         }
     }
 
@@ -465,15 +463,14 @@ impl Coordinator {
             .flatten();
         let better = untorn.or_else(|| self.referee_for(shard, task, &request));
         let is_lacking = !held.required.lacking().is_empty();
-        let is_decision = match (fate, asker) {
-            (Fate::Runs, _) => self.is_decided(shard, task, &request),
-            (Fate::PassesOn, None) => {
-                !is_lacking && self.passes_as_decision(view, id, &request, consistency.write)
-            }
-            _ => false,
+        let is_rewrite = fate == Fate::Runs && self.is_decided(shard, task, &request);
+        let fate = if is_rewrite {
+            Fate::GoesToPrimary
+        } else {
+            fate
         };
         let outcome = match (fate, asker) {
-            _ if is_decision => {
+            (Fate::GoesToPrimary, _) => {
                 let proposal = Proposal {
                     request,
                     consistency,

@@ -40,7 +40,7 @@ use crate::eviction::Eviction;
 use crate::execution::Executor;
 use crate::leases::Permit;
 use crate::shard::Shard;
-use crate::shard::route::{Role, Route, delivers, is_plain_write, lacked, reads_key, removes};
+use crate::shard::route::{Role, Route, delivers, lacked, reads_key, removes};
 use crate::shard::task::{Outcome, Task, conclude, replied};
 
 /// Runs the requests of clients here, or forwards them.
@@ -299,7 +299,7 @@ impl Coordinator {
             self.is_current(shard, (task.partition, task.origin()), task.arrived)
         };
         let awaits_room =
-            shard.quorums.is_crowded() && is_plain_write(&request) && !task.may_overtake;
+            shard.quorums.is_crowded() && request.is_plain_write() && !task.may_overtake;
         // A decision must not overtake the pushes of earlier writes.
         if (!is_current || awaits_room) && self.needs_lease(task, &request)
             || self.is_decided(shard, task, &request)
@@ -488,8 +488,7 @@ impl Coordinator {
             && !group.owners.contains(&asker.node)
             && (self.untorn_owner(group, id))
                 .is_some_and(|at| Some(at) == self.inbox.primary_of(id));
-        let is_far_behind =
-            leasing::is_leased(request, consistency) && self.copies.leases().source(id).is_some();
+        let is_far_behind = leasing::is_leased(request, consistency) && self.is_far_behind(id);
         is_behind || is_torn || is_far_behind || self.is_stale(group, request)
     }
 

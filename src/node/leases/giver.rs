@@ -18,7 +18,10 @@ pub(super) const SILENCE: Duration = Duration::from_secs(2);
 pub(crate) const BUSY_SILENCE: Duration = Duration::from_secs(10);
 
 /// A snapshot that the copies have not reached in this time is replaced: its giver may have lost it.
+/// A snapshot without a promise serves no later request, not even on the copies that have reached it, so
+/// it is replaced sooner.
 const SNAPSHOT_MAX: Duration = Duration::from_secs(1);
+const UNPROMISED_SNAPSHOT_MAX: Duration = LEASE;
 
 /// After lacking a giver's writes for this long, the copy counts as far behind: fetching them may
 /// take minutes.
@@ -104,8 +107,12 @@ impl Giver {
         }
         self.asked = Some(now);
         let is_fetching = !self.lacking().is_empty();
+        let age_max = match self.word.refused_since {
+            Some(_) => UNPROMISED_SNAPSHOT_MAX,
+            None => SNAPSHOT_MAX,
+        };
         match self.word.snapshot {
-            Some((id, came)) if !is_fetching || now.since(came) < SNAPSHOT_MAX => {
+            Some((id, came)) if !is_fetching || now.since(came) < age_max => {
                 (Some(id), is_fetching)
             }
             _ => (None, false),

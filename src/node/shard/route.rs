@@ -220,14 +220,9 @@ pub(crate) fn delivers(request: &Request) -> bool {
     )
 }
 
-/// Whether a request writes, on any owner.
-pub(crate) fn is_plain_write(request: &Request) -> bool {
-    request.is_write() && !request.needs_primary()
-}
-
 /// Whether a plain write removes something of a key.
 pub(crate) fn removes(request: &Request) -> bool {
-    is_plain_write(request) && !request.adds() && request.key().is_some()
+    request.is_plain_write() && !request.adds() && request.key().is_some()
 }
 
 /// The required writes that the copy of a partition lacks for a request.

@@ -216,3 +216,49 @@ fn the_context_of_a_lost_group_is_removed() {
     };
     play("lost-group", quiet(), story).expect("it holds");
 }
+
+/// A node misses a write, and cannot fetch it. Returns the primary, another node, and that node.
+fn fall_behind(world: &mut World) -> Result<[usize; 3], crate::Failure> {
+    let [primary, other, node] = world.warm_up()?;
+    world.net.leak = rows_are_lost(node);
+    world.command(primary, Set(2))?;
+    world.pass(1_000)?;
+    Ok([primary, other, node])
+}
+
+#[test]
+fn a_node_that_is_catching_up_must_not_wait_for_replies_in_its_own_log() {
+    notices(
+        PROMPT,
+        with(InjectedFault::AwaitOwnCopy, quiet()),
+        |world| {
+            let [.., node] = fall_behind(world)?;
+            world.expect_service(node, Set(3), 1_000)?;
+            for command in [Incr, Get, Del, Get, Set(4)] {
+                world.expect_service(node, command, 100)?;
+            }
+            world.net.leak = None;
+            Ok(())
+        },
+    );
+}
+
+/// The write becomes a decision just as the primary freezes, and the node then catches up.
+#[test]
+fn the_write_of_an_owner_must_not_wait_until_the_link_of_a_frozen_primary_closes() {
+    notices(
+        PROMPT,
+        with(InjectedFault::AwaitClosedLink, quiet()),
+        |world| {
+            let [primary, _, node] = fall_behind(world)?;
+            world.command(node, Get)?;
+            world.nodes[primary].paused_until = world.now + Duration::from_secs(4);
+            let succeeded = world.pool.succeeded;
+            world.send_to_pool(0, &[(node, Set(3))]);
+            world.pass(5)?;
+            world.net.leak = None;
+            world.pass(995)?;
+            world.demand(PROMPT, world.pool.succeeded > succeeded)
+        },
+    );
+}

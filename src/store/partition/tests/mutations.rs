@@ -95,6 +95,7 @@ fn story(mutation: InjectedFault) -> (&'static str, Story) {
         | InjectedFault::RewriteSiblingsAnywhere
         | InjectedFault::ForwardWritesOfOwners
         | InjectedFault::PullFromLatePeers
+        | InjectedFault::AwaitOwnCopy
         | InjectedFault::IgnoreNewStreams
         | InjectedFault::CountStalledTime
         | InjectedFault::ForgiveAtOnce
