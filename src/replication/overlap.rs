@@ -167,14 +167,23 @@ impl Overlap {
         self.earlier = is_needed.then(|| copy.clock().base_vector());
     }
 
-    /// Adds to the length of the list by how much decisions have grown it that the copy lacked.
+    /// Whether the writer waits for the length of a list.
+    pub fn has_length(&self) -> bool {
+        self.length.is_some()
+    }
+
+    /// Adds to the length of the list by how much decisions have grown it, unless they are counted already.
     pub fn count_decided(&mut self, growths: impl Iterator<Item = (Dot, i64)>) {
-        if let Some((length, earlier)) = self.length.as_mut().zip(self.earlier.as_ref()) {
-            let lacked = growths.filter(|(dot, _)| !earlier.contains(*dot));
+        if let Some((length, counted)) = self.length.as_mut().zip(self.earlier.as_mut()) {
+            let mut sum = 0;
+            for (dot, growth) in growths {
+                if !counted.contains(dot) {
+                    counted.add(dot);
+                    sum += growth;
+                }
+            }
             // The list has the pushed item, whatever else a plain write has removed beside a pop.
-            *length = length
-                .saturating_add_signed(lacked.map(|of| of.1).sum())
-                .max(1);
+            *length = length.saturating_add_signed(sum).max(1);
         }
     }
 

@@ -11,7 +11,6 @@ use netdb_replication::{
 use netdb_store::Partition;
 
 use super::ahead::NoDraft;
-use super::list_changes::ListBefore;
 use super::{Leadership, QueuedProposal, RunningTurn};
 use crate::context::{DECISION_WAIT, StepContext};
 use crate::draft::Executed;
@@ -239,7 +238,6 @@ impl Leadership {
             }
         };
         let (replica, now) = (context.replica, context.now);
-        let list = ListBefore::of(request, &draft, now.wall_ms);
         // A later request may have to stay behind one that is parked.
         let later = self.queue.iter().take_while(|next| {
             self.parked.is_empty()
@@ -264,9 +262,6 @@ impl Leadership {
             return Some(queued);
         }
         let pushes = draft.take_drafted();
-        if let Some((list, last)) = list.zip(pushes.last()) {
-            (self.list_changes).add(list, &draft, now.wall_ms, last.dot, raft.last_index() + 1);
-        }
         let reply = context
             .returned
             .borrow_mut()

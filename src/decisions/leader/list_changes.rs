@@ -7,14 +7,14 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 use netdb_core::clock::Dot;
-use netdb_core::object::{CollectionKind, key_of};
-use netdb_replication::{Overlap, Request};
+use netdb_core::object::key_of;
+use netdb_replication::Overlap;
 use netdb_store::Partition;
 
-/// The change of one list by one step of a draft.
+/// The change of one list by one decision.
 struct ListChange {
     key: Bytes,
-    /// The last write of the step, and the index of its entry.
+    /// The last write of the decision, and the index of its entry.
     dot: Dot,
     index: u64,
     growth: i64,
@@ -24,43 +24,16 @@ struct ListChange {
 #[derive(Default)]
 pub(super) struct ListChanges(VecDeque<ListChange>);
 
-/// A list, and its length in a draft before a decision.
-pub(super) struct ListBefore(Bytes, u64);
-
-impl ListBefore {
-    /// The list that a request writes, if it writes one.
-    pub(super) fn of(request: &Request, draft: &Partition, wall_ms: u64) -> Option<Self> {
-        match request {
-            Request::Alter {
-                key,
-                kind: CollectionKind::List,
-                ..
-            } => Some(Self(key.clone(), draft.list_length(key, wall_ms).ok()?)),
-            _ => None,
-        }
-    }
-}
-
 impl ListChanges {
-    /// Notes what a decision with the last write `dot` has made of a list. Its entry will get `index`.
-    pub(super) fn add(
-        &mut self,
-        before: ListBefore,
-        draft: &Partition,
-        wall_ms: u64,
-        dot: Dot,
-        index: u64,
-    ) {
-        let ListBefore(key, length) = before;
-        let after = draft.list_length(&key, wall_ms).ok();
-        if let Some(growth) = after.and_then(|after| after.checked_signed_diff(length)) {
-            self.0.push_back(ListChange {
-                key,
-                dot,
-                index,
-                growth,
-            });
-        }
+    /// Notes what a decision with the last write `dot` has made of a draft's lists. Its entry will get `index`.
+    pub(super) fn add(&mut self, draft: &mut Partition, dot: Dot, index: u64) {
+        let change = |(key, growth)| ListChange {
+            key,
+            dot,
+            index,
+            growth,
+        };
+        self.0.extend(draft.take_list_growths().map(change));
     }
 
     pub(super) fn forget_up_to(&mut self, applied: u64) {

@@ -51,11 +51,14 @@ impl Leadership {
         open.used
             .take_if(|_| request.hands_out() || !request.is_write());
         let mut pushes = Vec::new();
-        for (draft, mut own) in executed.drafts {
+        for (mut draft, mut own) in executed.drafts {
             #[cfg(feature = "testing")]
             context.inbox.observe(request, &draft, &own);
             if let Some(used) = &mut open.used {
                 used.insert(draft.id());
+            }
+            if let Some(last) = own.last() {
+                self.list_changes.add(&mut draft, last.dot, index);
             }
             self.drafts.keep(draft, &own, index);
             if pushes.is_empty() {

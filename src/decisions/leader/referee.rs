@@ -2,7 +2,8 @@
 //!
 //! An overlapping write has not replaced the versions that those decisions left in its row. So the
 //! primary removes these versions by a decision of its own, before any other decision sees the row,
-//! and then confirms the write.
+//! and then confirms the write. A push to a list also conflicts with a running script that names the list,
+//! because the length in its reply must count that script.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -10,7 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use netdb_core::clock::Dot;
 use netdb_core::machine::Instant;
-use netdb_core::object::{Ticket, value_row};
+use netdb_core::object::{Ticket, shared_key_of, value_row};
 use netdb_core::placement::PartitionId;
 use netdb_replication::{DecisionBatch, LATE_AFTER, LoggedDecision, Overlap};
 use netdb_store::{InjectedFault, Partition};
@@ -132,16 +133,25 @@ impl Leadership {
             });
         }
         for overlap in overlaps {
-            if !overlap.losers().is_empty() {
+            let is_conflict = !overlap.losers().is_empty()
+                || self.awaits_turn(&overlap) && !context.breaks(InjectedFault::CountListInCopy);
+            if is_conflict {
                 self.drafts.note_drafting(overlap.push().partition);
             }
-            if overlap.losers().is_empty() || context.breaks(InjectedFault::LeaveOverlaps) {
+            if !is_conflict || context.breaks(InjectedFault::LeaveOverlaps) {
                 self.referee.cleared.push(overlap);
             } else {
                 let conflicts = self.referee.conflicts.entry(overlap.push().partition);
                 conflicts.or_default().push((overlap, context.awake));
             }
         }
+    }
+
+    /// Whether a write is a push to a list that the running script or transaction names.
+    fn awaits_turn(&self, overlap: &Overlap) -> bool {
+        let turn = self.turn.as_ref().filter(|_| overlap.has_length());
+        let key = || shared_key_of(&overlap.push().key);
+        turn.is_some_and(|turn| turn.queued.proposal.request.keys().contains(&key()))
     }
 
     /// Compares the writes that reached the copies during this step with a `batch` that has just been
@@ -209,6 +219,13 @@ impl Leadership {
             Vec::from_iter(conflicts.into_iter().map(|of| of.0)),
             Vec::new(),
         );
+        for mut overlap in overlaps.extract_if(.., |of| of.losers().is_empty()) {
+            self.list_changes.meet(&mut overlap);
+            self.referee.cleared.push(overlap);
+        }
+        if overlaps.is_empty() {
+            return;
+        }
         for overlap in &mut overlaps {
             let mut removals =
                 (overlap.settle(context.view, draft, context.now.wall_ms)).unwrap_or_default();

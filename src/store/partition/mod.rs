@@ -76,6 +76,7 @@ mod upkeep;
 mod write;
 
 use std::cell::Cell;
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -199,6 +200,8 @@ struct Drafted {
     bytes: usize,
     /// The pushes of the draft's writes.
     pushes: Vec<Push>,
+    /// For each list that those writes have changed, its length before them and the time of that count.
+    list_lengths: BTreeMap<Bytes, (u64, u64)>,
 }
 
 impl Partition {

@@ -218,12 +218,17 @@ impl World {
             watches_apart: self.plan.profile.watches_apart,
         };
         let answer = script.run(step);
+        self.end_script_later(node, turn, draft, answer);
+        true
+    }
+
+    /// Lets a script that has made all its calls take some time.
+    pub fn end_script_later(&mut self, node: usize, turn: u64, draft: Draft, answer: Bytes) {
         let running = (self.nodes[node].life, draft, answer);
         self.ledger.turns.insert((node, turn), running);
         let takes = Duration::from_millis(self.rng.random_range(0..10));
         let takes = takes + self.ledger.script_delay;
         self.schedule(takes, Event::LedgerScript { node, turn });
-        true
     }
 
     pub fn end_ledger_script(&mut self, node: usize, turn: u64) {

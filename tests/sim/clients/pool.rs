@@ -66,6 +66,7 @@ pub enum Command {
     /// To a list, whose length is the state.
     Push,
     PushIfExists,
+    PushInScript,
     Length,
     SetField(i64),
     GetField,
@@ -84,7 +85,7 @@ impl Command {
             Self::SetNx(value) => (yes(state.is_none()), state.or(Some(value))),
             Self::GetSet(value) => (state, Some(value)),
             Self::Del | Self::Remove => (yes(state.is_some()), None),
-            Self::Incr | Self::Push | Self::PushIfExists => {
+            Self::Incr | Self::Push | Self::PushIfExists | Self::PushInScript => {
                 (Some(state.unwrap_or(0) + 1), Some(state.unwrap_or(0) + 1))
             }
             Self::Expire | Self::IsMember => (yes(state.is_some()), state),
@@ -102,7 +103,7 @@ impl Command {
     pub fn is_decision(self) -> bool {
         matches!(
             self,
-            Self::SetNx(_) | Self::GetSet(_) | Self::Incr | Self::PushIfExists
+            Self::SetNx(_) | Self::GetSet(_) | Self::Incr | Self::PushIfExists | Self::PushInScript
         )
     }
 
@@ -166,6 +167,10 @@ impl Command {
                 let kind = CollectionKind::List;
                 return Request::Alter { key, kind, alter };
             }
+            Self::PushInScript => {
+                let (keys, program) = (vec![key.clone()], key);
+                return Request::Run { keys, program };
+            }
             Self::SetNx(value) => set(value, OnlyIf::Absent, false),
             Self::GetSet(value) => set(value, OnlyIf::Always, true),
             Self::Incr => Change::Add {
@@ -195,6 +200,7 @@ impl Command {
             (_, Reply::Number(count)) => Some(*count as i64),
             (_, Reply::Altered(altered)) => Some(altered.count as i64),
             (_, Reply::Ordered(pushed)) => Some(pushed.length as i64),
+            (_, Reply::Ran { answer, .. }) => Some(number(answer)),
             _ => panic!("{self:?} got {reply:?}"),
         })
     }
@@ -203,7 +209,12 @@ impl Command {
 /// Whether the referee can order these commands only if each write reaches it in time, and not by a
 /// delta: they are more than two, or two pushes to a list.
 fn needs_every_push(commands: impl ExactSizeIterator<Item = Command>) -> bool {
-    let is_push = |of: &Command| matches!(of, Command::Push | Command::PushIfExists);
+    let is_push = |of: &Command| {
+        matches!(
+            of,
+            Command::Push | Command::PushIfExists | Command::PushInScript
+        )
+    };
     commands.len() > 2 || commands.filter(is_push).count() > 1
 }
 
@@ -305,7 +316,7 @@ impl World {
     fn next_round(&mut self, client: usize) {
         use Command::{
             Add, Del, Expire, Get, GetField, GetSet, Incr, IsMember, Length, Push, PushIfExists,
-            Remove, Set, SetField, SetNx,
+            PushInScript, Remove, Set, SetField, SetNx,
         };
         let of = &self.pool.clients[client];
         let mut nodes = self.plan.profile.nodes_in(of.region);
@@ -320,7 +331,7 @@ impl World {
                 match key % 3 {
                     0 => vec![IsMember, Add, Add, Remove, Del],
                     1 => vec![GetField, GetField, SetField(value), SetField(value), Del],
-                    _ => vec![Length, Push, Push, PushIfExists, Del],
+                    _ => vec![Length, Push, Push, Push, PushIfExists, PushInScript, Del],
                 }
             } else {
                 vec![
@@ -361,7 +372,9 @@ impl World {
         // decision stays if a delta brings a deletion to the primary before its push. A referee that lacks
         // a far decision does not count.
         let has = |command| calls.iter().any(|call| call.1 == command);
-        if has(Del) && (has(Push) || has(PushIfExists)) || has(Push) && calls.iter().any(is_far) {
+        if has(Del) && (has(Push) || has(PushIfExists) || has(PushInScript))
+            || has(Push) && calls.iter().any(is_far)
+        {
             calls.truncate(1);
         }
         self.pool.clients[client].rounds_left -= 1;
@@ -420,6 +433,20 @@ impl World {
         if let Some(reply) = reply {
             self.answer_pool(id, &reply);
         }
+    }
+
+    /// Runs the script of a pool's client, whose program is its key. Returns false for any other program.
+    pub fn begin_pool_script(&mut self, node: usize, turn: u64, program: &Bytes) -> bool {
+        if !program.starts_with(PREFIX.as_bytes()) {
+            return false;
+        }
+        let (decisions, now) = (self.data(node).decisions(), self.now_at(node));
+        let mut draft = decisions.begin_turn(now, turn);
+        let reply = decisions.submit_draft(now, &mut draft, Command::Push.request(program.clone()));
+        // A turn whose call has failed is thrown away with its answer.
+        let length = Command::Push.read(&reply).flatten().unwrap_or_default();
+        self.end_script_later(node, turn, draft, length.to_string().into());
+        true
     }
 
     /// A node has announced that it is isolated, or that it is not any more.

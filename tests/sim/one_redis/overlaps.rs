@@ -12,7 +12,8 @@ use super::{INVARIANT, rows_are_lost};
 use crate::canaries::{FAILOVER_MS, notices, quiet, with};
 use crate::clients::ledger::LedgerUse;
 use crate::clients::pool::Command::{
-    self, Add, Del, Expire, Get, GetField, Incr, Length, Push, PushIfExists, Remove, Set, SetField,
+    self, Add, Del, Expire, Get, GetField, Incr, Length, Push, PushIfExists, PushInScript, Remove,
+    Set, SetField,
 };
 use crate::clients::pool::IGNORED;
 use crate::plan::Profile;
@@ -104,11 +105,16 @@ fn notices_in_rounds(
 #[test]
 fn the_length_after_a_push_must_count_the_pending_decisions() {
     let lag = Duration::from_micros(20);
-    for node in [0, 1] {
+    for (node, decision) in [
+        (0, PushIfExists),
+        (1, PushIfExists),
+        (0, PushInScript),
+        (1, PushInScript),
+    ] {
         notices_in_rounds(
             InjectedFault::CountListInCopy,
             Push,
-            &[(2, PushIfExists), (node, Push)],
+            &[(2, decision), (node, Push)],
             lag,
         );
     }

@@ -804,7 +804,9 @@ impl World {
                 | Effect::Queued => {}
                 Effect::Run { turn, program } if program.is_empty() => self.story_turn = Some(turn),
                 Effect::Run { turn, program } => {
-                    if !self.begin_ledger_script(index, turn, &program) {
+                    if !self.begin_pool_script(index, turn, &program)
+                        && !self.begin_ledger_script(index, turn, &program)
+                    {
                         self.begin_script(index, turn, &program);
                     }
                 }

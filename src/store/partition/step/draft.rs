@@ -9,12 +9,12 @@
 //! original, however far the hybrid clock has advanced: the timestamp of an element decides whether
 //! the element expires with its key.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
 use netdb_core::clock::{ActorId, Dot, Hlc, VersionVector};
-use netdb_core::object::{borrowed_value_row, end_row, shared_key_of};
+use netdb_core::object::{CollectionKind, borrowed_value_row, end_row, shared_key_of};
 
 use crate::engine::Overlay;
 use crate::exchange::Push;
@@ -42,6 +42,7 @@ impl Partition {
             writes: Vec::new(),
             bytes: 0,
             pushes: Vec::new(),
+            list_lengths: BTreeMap::new(),
         });
         Ok(draft)
     }
@@ -94,6 +95,15 @@ impl Partition {
         drafted.writes.clear();
         drafted.bytes = 0;
         std::mem::take(&mut drafted.pushes)
+    }
+
+    /// By how many items the writes since the last call have grown each list, in a draft that is ahead.
+    pub fn take_list_growths(&mut self) -> impl Iterator<Item = (Bytes, i64)> {
+        let lengths = (self.drafted.as_mut()).map(|of| std::mem::take(&mut of.list_lengths));
+        (lengths.into_iter().flatten()).filter_map(|(key, (before, wall_ms))| {
+            let after = self.list_length(&key, wall_ms).ok()?;
+            Some((key, after.checked_signed_diff(before)?))
+        })
     }
 
     /// Whether the original has had no plain write since this draft was made.
@@ -156,7 +166,7 @@ impl Partition {
         writes: Vec<(Bytes, Write)>,
         wall_ms: u64,
     ) -> Result<Option<Dot>, StoreError> {
-        let mut pushes = self.write_as_of(writes.iter().cloned(), wall_ms)?;
+        let mut pushes = self.write_as_of(&writes, wall_ms)?;
         let last = pushes.last().map(|push| push.dot);
         if let Some(drafted) = self.drafted.as_mut().filter(|_| last.is_some()) {
             let bytes = |(row, write): &(Bytes, Write)| PUSH_BYTES + row.len() + write.bytes();
@@ -264,25 +274,38 @@ impl Partition {
         for (row, write, wall_ms) in writes.unwrap_or_default() {
             // A step has one time, and writes each row once.
             if wall_ms != step_ms || rows.contains(&row) {
-                pushes.extend(self.write_as_of(step.drain(..), step_ms)?);
+                pushes.extend(self.write_as_of(&step, step_ms)?);
+                step.clear();
                 rows.clear();
                 step_ms = wall_ms;
             }
             rows.insert(row.clone());
             step.push((row, write));
         }
-        pushes.extend(self.write_as_of(step.into_iter(), step_ms)?);
+        pushes.extend(self.write_as_of(&step, step_ms)?);
         Ok(pushes)
     }
 
     /// Writes with timestamps of `wall_ms`, or just after the versions that are replaced.
     fn write_as_of(
         &mut self,
-        writes: impl ExactSizeIterator<Item = (Bytes, Write)>,
+        writes: &[(Bytes, Write)],
         wall_ms: u64,
     ) -> Result<Vec<Push>, StoreError> {
+        let items = writes
+            .iter()
+            .filter(|(row, _)| CollectionKind::List.is_of(row));
+        for key in items.map(|(row, _)| shared_key_of(row)) {
+            let is_uncounted = |of: &Drafted| of.is_ahead && !of.list_lengths.contains_key(&key);
+            if self.drafted.as_ref().is_some_and(is_uncounted)
+                && let length = self.list_length(&key, wall_ms)?
+                && let Some(drafted) = &mut self.drafted
+            {
+                drafted.list_lengths.insert(key, (length, wall_ms));
+            }
+        }
         let mut running = std::mem::take(&mut self.hlc);
-        let pushes = self.write_step(writes, wall_ms, Some(&mut running));
+        let pushes = self.write_step(writes.iter().cloned(), wall_ms, Some(&mut running));
         if self.hlc.last_at(u64::MAX) < running.last_at(u64::MAX) {
             self.hlc = running;
         }
