@@ -242,7 +242,17 @@ impl Inbox {
 
     /// The node that orders the overlapping writes of this region to a partition; none during an election.
     pub fn referee_of(&self, view: &View, id: PartitionId) -> Option<NodeId> {
-        let (group, primary) = (view.group(id), self.primary_of(id));
+        Self::referee_with(view, id, self.primary_of(id))
+    }
+
+    /// The last referee that this node has known. A node that has lost its link to the primary knows no
+    /// present one for a moment, although nothing has changed.
+    pub fn last_referee_of(&self, view: &View, id: PartitionId) -> Option<NodeId> {
+        Self::referee_with(view, id, node_in(&self.of_partition(id).last_primary))
+    }
+
+    fn referee_with(view: &View, id: PartitionId, primary: Option<NodeId>) -> Option<NodeId> {
+        let group = view.group(id);
         // Until the group of a newly sharded cluster has divided, its primary misses some writes.
         let gets_writes = |primary| {
             primary == view.me

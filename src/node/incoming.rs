@@ -22,8 +22,10 @@ use crate::shard::Shard;
 use crate::shard::arrivals::Arrivals;
 use crate::shard::lengths::ListLengths;
 use crate::shard::push_batch::{PushBatch, ReceivedPush};
+use crate::shard::quorum::Confirmation;
 use crate::shard::removals::ReceivedRange;
 use crate::shard::task::{Task, conclude};
+use crate::shard::verdicts::Verdict;
 
 /// Merges the rows of peers into the copies.
 pub(crate) struct IncomingRows {
@@ -454,6 +456,11 @@ impl IncomingRows {
             let is_first = applied == Some(Applied::New) && view.decides_nearby(partition);
             let review = if is_first { review } else { review.when_late() };
             let mut overlap = Overlap::new(push, review, writer).with_length(length);
+            if applied == Some(Applied::Duplicate)
+                && self.repeat_verdict(shard, call, &overlap, is_behind)
+            {
+                continue;
+            }
             let Some(copy) = shard.partitions.get(&partition) else {
                 return;
             };
@@ -465,9 +472,16 @@ impl IncomingRows {
             }
             is_judged |= overlap.meet_remaining_elements(&view, copy).is_ok()
                 && !overlap.losers().is_empty();
+            let (now, dot) = (call.now().mono, overlap.push().dot);
+            if overlap.count().is_some() && !is_drafting {
+                shard
+                    .verdicts
+                    .add(now, dot, Verdict::Confirmed(overlap.count()));
+            }
             if !is_judged || !is_drafting && overlap.losers().is_empty() {
                 shard.quorums.confirm_push(call, overlap, is_behind);
             } else if view.decides_nearby(partition) {
+                shard.verdicts.add(now, dot, Verdict::Pending);
                 overlap.note_earlier(copy);
                 shard.overlaps.push(overlap);
                 is_drafting = true;
@@ -478,6 +492,26 @@ impl IncomingRows {
         if shard.overlaps.len() > listed {
             self.inbox.post(call, GroupInput::Overlaps(partition));
         }
+    }
+
+    /// Answers a push that was sent again as its first copy is answered. Returns false if that has no verdict.
+    fn repeat_verdict(
+        &self,
+        shard: &mut Shard,
+        call: &mut Call<'_>,
+        overlap: &Overlap,
+        is_behind: bool,
+    ) -> bool {
+        let verdict = (shard.verdicts.of(overlap.push().dot))
+            .filter(|_| !self.copies.breaks(InjectedFault::ForgetCounts));
+        if let (Some(Verdict::Confirmed(count)), Some(writer)) = (verdict, overlap.writer()) {
+            let message = PeerMessage::Pushed(overlap.question(writer.id), count);
+            let confirmation = Confirmation::Peer(writer.node, message);
+            shard
+                .quorums
+                .confirm_at(call, confirmation, writer.durability, is_behind);
+        }
+        verdict.is_some()
     }
 
     /// The lengths that correct the replies to pushes, each with the index of its push, the last one first.

@@ -26,6 +26,7 @@ use crate::execution::Executor;
 use crate::execution::joined::{JOINED_MAX, joins};
 use crate::incoming::IncomingRows;
 use crate::shard::task::{Task, replied};
+use crate::shard::verdicts::Verdict;
 
 /// Serves [`Decisions`](netdb_decisions::Decisions) from the parts of a node.
 pub(crate) struct LocalReplica {
@@ -260,6 +261,10 @@ impl Replica for LocalReplica {
         let is_behind = self.storage().engine().is_behind();
         for overlap in overlaps {
             let mut shard = self.copies.shard_of(overlap.push().partition).lock();
+            let verdict = Verdict::Confirmed(overlap.count());
+            shard
+                .verdicts
+                .add(call.now().mono, overlap.push().dot, verdict);
             shard.quorums.confirm_push(call, overlap, is_behind);
         }
     }

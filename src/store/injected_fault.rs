@@ -222,4 +222,6 @@ pub enum InjectedFault {
     PullFromLatePeers,
     /// N114: a node that is catching up makes requests wait for writes and entries that it lacks (R82).
     AwaitOwnCopy,
+    /// N115: the referee confirms a push that was sent again without its count (R83).
+    ForgetCounts,
 }

@@ -114,7 +114,7 @@ impl Coordinator {
             let view = self.copies.current_view();
             // A primary that has not heard of its successor counts without the successor's decisions (R77).
             let is_of_referee = |_: &u64| {
-                self.inbox.referee_of(&view, question.partition) == Some(from)
+                self.inbox.last_referee_of(&view, question.partition) == Some(from)
                     || self.copies.breaks(InjectedFault::TrustAnyReferee)
             };
             shard

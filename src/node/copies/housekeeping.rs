@@ -60,6 +60,7 @@ impl Copies {
             let shard = &mut *shard;
             shard.sync.forget_idle(now.mono);
             shard.quorums.reports().forget_old(now.mono);
+            shard.verdicts.forget_old(now.mono);
             (shard.repeats).forget_old(now.wall_ms, view, &shard.partitions);
             for partition in shard.partitions.values_mut() {
                 partition.trim();

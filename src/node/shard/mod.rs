@@ -15,6 +15,7 @@ pub(crate) mod pending_write;
 pub(crate) mod push_batch;
 pub(crate) mod query;
 pub(crate) mod quorum;
+mod recent;
 pub(crate) mod removals;
 pub(crate) mod repeats;
 mod reports;
@@ -23,6 +24,7 @@ mod reviews;
 pub(crate) mod route;
 pub(crate) mod sync;
 pub(crate) mod task;
+pub(crate) mod verdicts;
 pub(crate) mod wait_queues;
 
 use std::collections::BTreeMap;
@@ -41,6 +43,7 @@ use self::quorum::Quorums;
 use self::removals::RangeRemovals;
 use self::repeats::Repeats;
 use self::sync::ShardSync;
+use self::verdicts::Verdicts;
 use self::wait_queues::WaitQueues;
 use crate::leases::Leases;
 
@@ -58,6 +61,7 @@ pub(crate) struct Shard {
     pub(crate) overlaps: Vec<Overlap>,
     pub(crate) removals: RangeRemovals,
     pub(crate) forwards: Forwards,
+    pub(crate) verdicts: Verdicts,
     pub(crate) repeats: Repeats,
     pub(crate) wait_queues: WaitQueues,
     pub(crate) sync: ShardSync,
@@ -80,6 +84,7 @@ impl Shard {
             causal_buffer: CausalBuffer::default(),
             overlaps: Vec::new(),
             removals: RangeRemovals::default(),
+            verdicts: Verdicts::default(),
             repeats: Repeats::default(),
             wait_queues: WaitQueues::new(),
             sync: ShardSync::new(first_id),

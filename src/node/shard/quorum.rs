@@ -412,7 +412,7 @@ impl Quorums {
     }
 
     /// Gives a confirmation: after the next fsync if `durability` asks for that, or if the disk `is_behind`.
-    fn confirm_at(
+    pub(crate) fn confirm_at(
         &mut self,
         call: &mut Call<'_>,
         confirmation: Confirmation,

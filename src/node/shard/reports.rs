@@ -4,32 +4,25 @@
 //! So every owner keeps a copy. Without one the write would run again, after a worker has taken its
 //! member or a client has deleted its key.
 
-use std::collections::{BTreeMap, VecDeque};
-
 use netdb_core::clock::NodeId;
 use netdb_core::machine::Instant;
 use netdb_replication::{Asker, ForwardId, PeerMessage, Reply};
 
+use super::recent::RecentWrites;
 use super::task::Task;
-use crate::leases::BUSY_SILENCE;
-
-/// Most reports that a shard keeps of one owner: more than the writes that clients have under way for
-/// one shard. The write of a forgotten report runs again.
-const KEPT_MAX: usize = 1_024;
 
 /// The longest reply that the owners keep. Replies of plain writes are counts.
 const REPORTED_BYTES_MAX: usize = 1_024;
 
 struct KeptReport {
-    came: Instant,
     asker: NodeId,
     forward: ForwardId,
     reply: Box<Reply>,
 }
 
-/// The latest reports of each owner, for one shard.
+/// The latest reports of each owner, for one shard. The write of a forgotten report runs again.
 #[derive(Default)]
-pub(crate) struct KeptReports(BTreeMap<NodeId, VecDeque<KeptReport>>);
+pub(crate) struct KeptReports(RecentWrites<KeptReport>);
 
 impl KeptReports {
     /// Tells the asker and the other owners that this node has run a write, if the asker may withdraw it.
@@ -57,16 +50,15 @@ impl KeptReports {
         forward: ForwardId,
         reply: Box<Reply>,
     ) {
-        let reports = self.0.entry(owner).or_default();
-        if reports.len() >= KEPT_MAX {
-            reports.pop_front();
-        }
-        reports.push_back(KeptReport {
+        self.0.add(
             came,
-            asker,
-            forward,
-            reply,
-        });
+            owner,
+            KeptReport {
+                asker,
+                forward,
+                reply,
+            },
+        );
     }
 
     /// The reply of a run of a write, whichever attempt `forward` names. A write may have run several
@@ -77,16 +69,15 @@ impl KeptReports {
         forward: ForwardId,
         is_here: impl Fn(&Reply) -> bool,
     ) -> Option<Box<Reply>> {
-        let all = self.0.values().flatten();
-        let runs = all.filter(|one| (one.asker, one.forward.id) == (asker, forward.id));
+        let runs = self
+            .0
+            .iter()
+            .filter(|one| (one.asker, one.forward.id) == (asker, forward.id));
         let best = runs.min_by_key(|one| (!is_here(&one.reply), one.forward.epoch))?;
         Some(best.reply.clone())
     }
 
-    /// Forgets the reports of owners that have sent none for longer than any asker waits.
     pub(crate) fn forget_old(&mut self, now: Instant) {
-        let is_recent = |last: &KeptReport| now.since(last.came) < 2 * BUSY_SILENCE;
-        self.0
-            .retain(|_, reports| reports.back().is_some_and(is_recent));
+        self.0.forget_old(now);
     }
 }

@@ -254,6 +254,8 @@ struct Client {
     is_excused: bool,
     /// The primaries when two commands began together; none during a failover.
     primaries: Option<Vec<NodeId>>,
+    /// The primary of the key at that moment, if it was [unharmed](World::unharmed_primary).
+    unharmed_primary: Option<NodeId>,
 }
 
 #[derive(Default)]
@@ -304,6 +306,7 @@ impl World {
             began: self.now,
             is_excused: false,
             primaries: None,
+            unharmed_primary: None,
         });
         self.pool.clients.len() - 1
     }
@@ -386,6 +389,7 @@ impl World {
         let open = self.pool.clients[client].calls.len();
         let primaries = (open + calls.len() > 1).then(|| self.settled_primaries());
         self.pool.clients[client].primaries = primaries.flatten();
+        self.pool.clients[client].unharmed_primary = self.unharmed_primary(&self.pool_key(client));
         for &(node, command) in calls {
             self.pool.next_id += 1;
             let id = IDS.start + self.pool.next_id;
@@ -585,6 +589,7 @@ impl World {
     fn end_round(&mut self, client: usize) {
         let overlaps = self.pool.clients[client].calls.len() > 1;
         let primaries = overlaps.then(|| self.settled_primaries()).flatten();
+        let primary = self.unharmed_primary(&self.pool_key(client));
         let of = &mut self.pool.clients[client];
         let calls = std::mem::take(&mut of.calls);
         let replies: Option<Vec<_>> = (calls.iter())
@@ -596,7 +601,9 @@ impl World {
                 || primaries != of.primaries);
         let has_late_push = self.now - of.began >= CAUSAL_WAIT
             && needs_every_push(calls.iter().map(|call| call.command));
-        let is_excused = std::mem::take(&mut of.is_excused) || has_met_fault || has_late_push;
+        let has_kept_primary = primary.is_some() && primary == of.unharmed_primary;
+        let is_excused = std::mem::take(&mut of.is_excused)
+            || (has_met_fault || has_late_push) && !has_kept_primary;
         let Some(replies) = replies.filter(|_| !is_excused) else {
             self.pool.next_id += 1;
             (of.key, of.states) = (self.pool.next_id, [None].into());

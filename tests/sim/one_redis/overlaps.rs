@@ -20,6 +20,7 @@ use crate::plan::Profile;
 use crate::regions::regions;
 use crate::world::World;
 use crate::world::net::Leak;
+use crate::world::strikes::Strike;
 
 /// Long enough for a delta to overtake a push, and too short for anybody to be suspected.
 const PUSH_DELAY: Duration = Duration::from_millis(120);
@@ -374,4 +375,33 @@ fn a_writer_must_ignore_the_count_of_a_replaced_primary() {
         world.net.late_pushes_to = Some((other, PUSH_DELAY));
         world.command(node, Push).map(drop)
     });
+}
+
+/// The referee's confirmations are lost with a stream, so the writer sends its push again.
+#[test]
+fn a_push_that_is_sent_again_must_get_its_first_count() {
+    let profile = Profile {
+        has_strikes: true,
+        ..quiet()
+    };
+    for (first, command) in [(Set(2), Del), (Del, Add), (Del, Push)] {
+        notices(
+            INVARIANT,
+            with(InjectedFault::ForgetCounts, profile.clone()),
+            |world| {
+                let [primary, node, _] = world.warm_up()?;
+                world.command(node, first)?;
+                world.net.late_pushes_to = Some((node, Duration::from_millis(5)));
+                world.net.leak = Some(Leak(Some(node), |message| {
+                    matches!(message, PeerMessage::Pushed(..))
+                }));
+                world.send_to_pool(0, &[(primary, command)]);
+                world.send_to_pool(0, &[(node, command)]);
+                world.pass(50)?;
+                world.net.leak = None;
+                world.strike(node, Strike::Reset, Duration::ZERO);
+                world.pass(1_000)
+            },
+        );
+    }
 }

@@ -2,12 +2,14 @@
 
 use std::time::Duration;
 
+use netdb_core::clock::NodeId;
 use netdb_node::replication::Reply;
 use rand::RngExt;
 
 use crate::clients::pool::Command;
 use crate::plan::{Disk, Draw, FORMED, Fault};
 use crate::world::faults::LEAVE_WAIT;
+use crate::world::node::Host;
 use crate::world::{Event, World};
 
 /// A node has its links and its leases again so long after a strike.
@@ -114,6 +116,19 @@ impl World {
             let what = format!("{command:?} on {} took {took:?}: {reply:?}", host.id);
             self.fail(SERVED, what);
         }
+    }
+
+    /// The primary of a key, if strikes have spared it lately, and all nodes that they have spared agree on it.
+    /// There is no failover then, so the fault of another node excuses no wrong order.
+    pub fn unharmed_primary(&self, key: &[u8]) -> Option<NodeId> {
+        let is_spared = |host: &Host| host.struck.is_none_or(|(_, until)| until < self.now);
+        let spared =
+            (self.running()).filter(|(node, _)| self.plan.profile.has_strikes && is_spared(node));
+        let id = self.plan.profile.keyspace().partition_of(key);
+        let mut known = spared.map(|(_, process)| process.data.decisions().inbox().primary_of(id));
+        let first = known.next()??;
+        (is_spared(&self.nodes[self.index_of(first)]) && known.all(|other| other == Some(first)))
+            .then_some(first)
     }
 
     pub fn strike(&mut self, node: usize, strike: Strike, length: Duration) {

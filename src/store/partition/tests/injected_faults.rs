@@ -16,7 +16,7 @@ use crate::partition::DeltaAnswer;
 
 impl InjectedFault {
     /// Each fault with its counterexample on the protocol page and the rule that it breaks.
-    const CATALOGUE: [(Self, &'static str, &'static str); 104] = [
+    const CATALOGUE: [(Self, &'static str, &'static str); 105] = [
         (Self::ReuseActorAfterCrash, "N01", "R1"),
         (Self::ReuseActorAfterDiskLoss, "N01w", "R1"),
         (Self::PushClaimsItsContext, "N02", "R2"),
@@ -121,6 +121,7 @@ impl InjectedFault {
         (Self::ForwardWritesOfOwners, "N112", "R80"),
         (Self::PullFromLatePeers, "N113", "R81"),
         (Self::AwaitOwnCopy, "N114", "R82"),
+        (Self::ForgetCounts, "N115", "R83"),
     ];
 
     /// The faults of partitions that the simulator's keys can show, in the order of the catalogue.

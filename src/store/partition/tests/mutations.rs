@@ -96,6 +96,7 @@ fn story(mutation: InjectedFault) -> (&'static str, Story) {
         | InjectedFault::ForwardWritesOfOwners
         | InjectedFault::PullFromLatePeers
         | InjectedFault::AwaitOwnCopy
+        | InjectedFault::ForgetCounts
         | InjectedFault::IgnoreNewStreams
         | InjectedFault::CountStalledTime
         | InjectedFault::ForgiveAtOnce
