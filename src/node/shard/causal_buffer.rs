@@ -14,9 +14,9 @@ use netdb_store::exchange::Push;
 
 use super::push_batch::{PushBatch, ReceivedPush};
 
-/// After this time the missing write counts as lost. Even with the delay of the node's timer, the
-/// push is then confirmed before its writer takes the referee for late.
-const WAIT_MAX: Duration = Duration::from_millis(30);
+/// After this time the missing write counts as lost. That is long enough for a busy machine, and the
+/// push is still confirmed before its writer takes the referee for late.
+const WAIT_MAX: Duration = Duration::from_millis(130);
 
 /// Most batches that wait in one shard; further ones are applied at once. Each arrival looks at all of
 /// them, and a writer sends one batch for each burst.

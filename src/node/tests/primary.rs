@@ -352,7 +352,7 @@ fn a_push_that_has_waited_on_the_referee_passes_the_write_gate() {
     }
     assert_eq!((nodes.get(0), nodes.get(2)), (None, Some("key".into())));
     nodes.node(0).copies().gate().close("its disk is full");
-    nodes.tick(100);
+    nodes.tick(130);
     assert!(nodes.node(0).copies().gate().has_missed());
 }
 

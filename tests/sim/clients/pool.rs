@@ -44,8 +44,8 @@ const THINKING: Duration = Duration::from_micros(20);
 /// Commands that overlap for longer have met a fault, and may merge as in a failover.
 pub const OVERLAP_MAX: Duration = Duration::from_millis(150);
 
-/// For so long the referee waits for a write that a later one has overtaken: 30 ms on the fastest clock.
-const CAUSAL_WAIT: Duration = Duration::from_micros(28_800);
+/// For so long the referee waits for a write that a later one has overtaken: 130 ms on the fastest clock.
+const CAUSAL_WAIT: Duration = Duration::from_micros(124_800);
 
 /// The number in a key or in its one field, the presence of its one member as a zero, or its length.
 type State = Option<i64>;
