@@ -32,11 +32,9 @@ const TYPE_BYTES_MAX: usize = 64;
 const BASE: Spec = Spec::family("generic");
 
 const OF_KEYS: Spec = BASE.args(&[KEY.multiple()]).keys(Keys::ALL);
-const DEL: Spec = OF_KEYS.access(&[DELETE]).run_in_batch(|context, args| {
-    let keys = args.take_from(1).into_iter();
-    let delete = |key| Request::Delete { key, context: None };
-    context.write_at_one_time(keys.map(delete), |replies| count_yes(&replies))
-});
+const DEL: Spec = OF_KEYS
+    .access(&[DELETE])
+    .run_in_batch(|context, args| context.delete_at_one_time(args, |replies| count_yes(&replies)));
 const EXISTS: Spec = OF_KEYS
     .access(&[INSPECT])
     .several_reads_if(|args| args.len() > 2)

@@ -149,6 +149,19 @@ impl<'a> CommandCopies<'a> {
         })
     }
 
+    /// Whether one of the copies is so far behind that requests should not wait for it.
+    pub fn is_any_far_behind(&self) -> bool {
+        let coordinator = self.requests.path.node.coordinator();
+        (self.partitions.iter()).any(|id| coordinator.is_far_behind(*id))
+    }
+
+    /// Whether the other owners can decide a write of these partitions without this node.
+    pub fn can_decide_elsewhere(&self, level: ConsistencyLevel) -> bool {
+        let (node, view) = (&self.requests.path.node, self.requests.path.node.view());
+        (self.partitions.iter())
+            .all(|id| node.coordinator().can_decide_elsewhere(&view, *id, level))
+    }
+
     /// Whether another attempt at a snapshot is worth a short wait, because these copies or the links to
     /// other owners are about to be ready.
     pub fn may_be_ready_soon(&self) -> bool {

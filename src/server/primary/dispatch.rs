@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use super::blocking::{Attempt, block, check_awaited};
 use super::moves::BlockedMove;
 use super::pipeline::PipelinedCall;
-use super::program::{TurnAnswer, TurnProgram, may_work_in_steps, stored_keys};
+use super::program::{TurnProgram, may_work_in_steps, stored_keys};
 use crate::answer::Answer;
 use crate::driver::Driver;
 use crate::failure::{Code, Failure};
@@ -48,13 +48,7 @@ pub(crate) fn attempt(
     let cache = context.session.filled_cache().cloned();
     let work = async move {
         match (ran.await, in_steps) {
-            (Ok(TurnAnswer::Replies(mut replies, traces)), _) => {
-                for trace in traces {
-                    trace.deliver(&shared, cache.as_ref());
-                }
-                Answer::received(replies.pop().unwrap_or_default())
-            }
-            (Ok(TurnAnswer::Aborted(reply)), _) => Answer::received(reply),
+            (Ok(answer), _) => answer.of_command(&shared, cache.as_ref()),
             (Err(error), Some((mut call, permit)))
                 if may_work_in_steps(&error) && permit.claim() =>
             {

@@ -11,10 +11,13 @@ use netdb_resp::Protocol;
 use serde::{Deserialize, Serialize};
 
 use crate::access::turn_refusals::AclRefusal;
+use crate::answer::Answer;
 use crate::connection::client_memory::SHORT_REPLY_BYTES;
+use crate::failure::Failure;
 use crate::pubsub::script_trace::{ScriptTrace, TraceOptions};
-use crate::pubsub::tracked::Tracked;
+use crate::pubsub::tracked::{ClientCache, Tracked};
 use crate::spec::{Args, Context, Spec};
+use crate::state::ServerState;
 
 /// Commands, and what they need of their client's session.
 #[derive(Debug, Serialize, Deserialize)]
@@ -44,6 +47,25 @@ pub(crate) enum TurnAnswer {
     Replies(Vec<Bytes>, Vec<ScriptTrace>),
     /// Nothing has taken effect, and this is the only reply.
     Aborted(Bytes),
+}
+
+impl TurnAnswer {
+    /// The answer of a program that is one command. Its traces go to monitors, and to the client's `cache`.
+    pub(crate) fn of_command(
+        self,
+        shared: &ServerState,
+        cache: Option<&ClientCache>,
+    ) -> Result<Answer, Failure> {
+        Answer::received(match self {
+            Self::Replies(mut replies, traces) => {
+                for trace in traces {
+                    trace.deliver(shared, cache);
+                }
+                replies.pop().unwrap_or_default()
+            }
+            Self::Aborted(reply) => reply,
+        })
+    }
 }
 
 impl TurnProgram {

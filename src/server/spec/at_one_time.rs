@@ -1,9 +1,10 @@
 //! Commands of several keys whose requests must stay together on their way to other nodes.
 //!
 //! A node without a copy sends all reads to an owner in one request. Writes that other nodes must handle
-//! at one moment travel as a bundle.
+//! at one moment travel as a bundle. A node that is far behind has the primary delete the keys.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -16,9 +17,10 @@ use netdb_resp::Value;
 use netdb_runtime::{CommandCopies, Handle, failure};
 use tokio::time::sleep;
 
-use super::{BatchContext, Context, Worker};
+use super::{Args, BatchContext, Context, Worker};
 use crate::failure::Failure;
 use crate::outcome::{Outcome, Wait, succeeded};
+use crate::primary::program::{TurnProgram, may_work_in_steps};
 
 /// How often a command looks for copies that are current, which takes about ten seconds. Then it runs
 /// key by key. A time would also count a pause of this process.
@@ -76,11 +78,35 @@ impl BatchContext<'_, '_> {
         })
     }
 
+    /// Deletes the keys of a call, and converts the replies with `join`.
+    pub fn delete_at_one_time(
+        &self,
+        args: &mut Args,
+        join: fn(Vec<Reply>) -> Value,
+    ) -> Result<Outcome, Failure> {
+        let delete = |key| Request::Delete { key, context: None };
+        self.write_together(
+            args.take_from(1).into_iter().map(delete),
+            args.all().first(),
+            join,
+        )
+    }
+
     /// Writes several keys without reading them, and converts the replies with `join`. The writes form a
     /// bundle if their keys share a group.
     pub fn write_at_one_time(
         &self,
         writes: impl ExactSizeIterator<Item = Request> + Send + 'static,
+        join: fn(Vec<Reply>) -> Value,
+    ) -> Result<Outcome, Failure> {
+        self.write_together(writes, None, join)
+    }
+
+    /// `command` is the name of a command that makes the same writes if it is called with their keys.
+    fn write_together(
+        &self,
+        writes: impl ExactSizeIterator<Item = Request> + Send + 'static,
+        command: Option<&Bytes>,
         join: fn(Vec<Reply>) -> Value,
     ) -> Result<Outcome, Failure> {
         let node = self.0.node;
@@ -98,20 +124,27 @@ impl BatchContext<'_, '_> {
             return self.joined(writes.into_iter(), join);
         }
         let (arrived, worker) = (self.0.arrival(), self.release().worker());
-        let are_current = move |node: &Handle, written: &[PartitionId]| {
-            let owned = written.iter().filter(|id| node.requests().owns(**id));
-            CommandCopies::of(node.requests(), owned.copied().collect()).are_current(arrived)
-        };
         // A write whose copy is not current would be held or passed on, and then run by itself.
-        if are_current(node, &written) {
+        if own_copies(node, &written).are_current(arrived) {
             return Ok(worker.bundle(writes, &written, arrived, join));
         }
+        let on_primary = command.map(|name| {
+            let keys = writes.iter().filter_map(Request::key).cloned();
+            let call = Vec::from_iter([name.clone()].into_iter().chain(keys.clone()));
+            let keys = keys.map(|key| self.0.stored_key(key)).collect();
+            TurnProgram::of(self.0, vec![call], false).run(self.0, keys, false)
+        });
+        let (level, shared) = (self.0.consistency().write, Arc::clone(self.0.shared));
         let work = async move {
-            for look in 1..=LOOKS_MAX {
-                // The first looks come sooner, because a lease usually takes one round trip.
-                sleep(LOOK_AGAIN.min(Duration::from_millis(look as u64))).await;
-                if are_current(&worker.node, &written) {
-                    break;
+            let copies = own_copies(&worker.node, &written);
+            let can_leave = || copies.is_any_far_behind() && copies.can_decide_elsewhere(level);
+            let has_program = on_primary.is_some();
+            if !become_current(&copies, arrived, || has_program && can_leave()).await
+                && let Some(on_primary) = on_primary.filter(|_| copies.can_decide_elsewhere(level))
+            {
+                match on_primary.await {
+                    Err(error) if may_work_in_steps(&error) => {}
+                    answer => return answer?.of_command(&shared, None),
                 }
             }
             worker
@@ -121,6 +154,31 @@ impl BatchContext<'_, '_> {
         };
         Ok(Outcome::Later(Box::pin(work), Wait::Steps))
     }
+}
+
+/// The copies that a node has of these partitions.
+fn own_copies<'a>(node: &'a Handle, partitions: &[PartitionId]) -> CommandCopies<'a> {
+    let owned = partitions.iter().filter(|id| node.requests().owns(**id));
+    CommandCopies::of(node.requests(), owned.copied().collect())
+}
+
+/// Waits until copies are current for a command that has `arrived` then. Returns whether they are.
+async fn become_current(
+    copies: &CommandCopies<'_>,
+    arrived: Instant,
+    gives_up: impl Fn() -> bool,
+) -> bool {
+    for look in 1..=LOOKS_MAX {
+        if gives_up() {
+            break;
+        }
+        // The first looks come sooner, because a lease usually takes one round trip.
+        sleep(LOOK_AGAIN.min(Duration::from_millis(look as u64))).await;
+        if copies.are_current(arrived) {
+            return true;
+        }
+    }
+    false
 }
 
 impl Context<'_> {
