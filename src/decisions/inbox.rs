@@ -76,6 +76,8 @@ struct GroupFlags {
     votes: AtomicBool,
     /// Whether this node has drafted decisions for the partition that its copy may lack.
     is_drafting: AtomicBool,
+    /// Whether this node has made a plain write to the partition that no request has named to the primary.
+    is_written: AtomicBool,
     tears: Tears,
 }
 
@@ -271,6 +273,21 @@ impl Inbox {
     pub fn is_drafting(&self, id: PartitionId) -> bool {
         let flags = self.of(Part(id));
         flags.is_drafting.load(SeqCst)
+    }
+
+    /// Notes a plain write of this node, which its later decisions must see. The copy must be locked.
+    pub fn note_written(&self, id: PartitionId) {
+        let is_written = &self.of(Part(id)).is_written;
+        // Most calls only read the flag, whose cache line all cores share.
+        if !is_written.load(SeqCst) {
+            is_written.store(true, SeqCst);
+        }
+    }
+
+    /// Whether this node has made a plain write to a partition since the last call.
+    pub(crate) fn take_written(&self, id: PartitionId) -> bool {
+        let is_written = &self.of(Part(id)).is_written;
+        is_written.load(SeqCst) && is_written.swap(false, SeqCst)
     }
 
     /// Sets what [`is_drafting`](Self::is_drafting) answers.

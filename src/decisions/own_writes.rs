@@ -1,8 +1,9 @@
-//! A decision sees the earlier writes of its client's region (R47).
+//! A decision sees the earlier writes of its client, and of its client's region (R47).
 //!
-//! A primary that is far, or no owner, holds no lease of that region's owners and may lack a plain write.
-//! So requests to such a primary name the last writes of their region, as their node has them or has
-//! heard of them, and the primary runs the requests when it has those writes.
+//! A client that pipelines does not wait for its plain writes, whose pushes may be lost or held back. And a
+//! primary that is far, or no owner, holds no lease of the region's owners. So requests name the last
+//! writes of their node, and for such a primary those of their region. The primary runs the requests when it
+//! has those writes.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,7 +12,7 @@ use netdb_core::clock::{Dot, DotSet, NodeId, VersionVector};
 use netdb_core::machine::Instant;
 use netdb_core::placement::PartitionId;
 use netdb_replication::{Frontier, SentProposals, WriteWait};
-use netdb_store::InjectedFault;
+use netdb_store::{InjectedFault, Partition};
 
 use super::context::StepContext;
 
@@ -27,6 +28,8 @@ const FETCH_AFTER: Duration = Duration::from_millis(20);
 pub(crate) struct OwnWrites {
     /// What the primary was told in this round.
     told: BTreeMap<PartitionId, DotSet>,
+    /// Whether this round has looked at every partition once.
+    has_told_all: bool,
     /// The writes that other owners have made, kept until a request that named them has run.
     forwarded: BTreeMap<PartitionId, VersionVector>,
     /// The number of the request whose run clears `forwarded`.
@@ -37,6 +40,7 @@ pub(crate) struct OwnWrites {
 impl OwnWrites {
     pub(crate) fn begin_round(&mut self) {
         self.told.clear();
+        self.has_told_all = false;
     }
 
     /// The writes that `primary` has not been told of, for requests up to the number `last`.
@@ -48,11 +52,19 @@ impl OwnWrites {
     ) -> Frontier {
         let (view, mut writes) = (context.view, Vec::new());
         let is_guest = context.is_guest(primary);
-        if !view.has_regions() && !is_guest || context.breaks(InjectedFault::DecideWithoutOwnWrites)
+        let names_region = view.has_regions() || is_guest;
+        if primary == context.me && !names_region
+            || context.breaks(InjectedFault::DecideWithoutOwnWrites)
         {
             return writes;
         }
-        for id in context.scope.partitions(context.keyspace) {
+        let needs_all = !std::mem::replace(&mut self.has_told_all, true) || names_region;
+        let may_have_news = |id: &PartitionId| context.inbox.take_written(*id) || needs_all;
+        for id in context
+            .scope
+            .partitions(context.keyspace)
+            .filter(may_have_news)
+        {
             if let Some(writes) = context.replica.take_forwarded(id) {
                 self.forwarded.entry(id).or_default().join(&writes);
                 self.forwarded_before = last;
@@ -161,7 +173,14 @@ impl Prerequisites {
             sources.retain(|id| id != asker && !view.placement.are_apart(*id, *asker));
             sources.extend(view.reachable.get(asker));
             waits.retain_mut(|Prerequisite { wait, .. }| {
-                let is_over = context.has_reached(wait);
+                // A clock shows a range only after its removal, which may take seconds. Meanwhile a near
+                // node's pushes are applied as they come.
+                let is_exempt = |id| {
+                    !view.is_far(*asker)
+                        && !context.is_guest(context.me)
+                        && context.replica.copy_is(id, Partition::is_removing)
+                };
+                let is_over = wait.is_over(&|id, dots| context.lacks(id, dots) && !is_exempt(id));
                 context.fetch_late(wait, FETCH_AFTER, &sources);
                 has_ended |= is_over;
                 !is_over

@@ -387,6 +387,7 @@ impl Coordinator {
         self.eviction.admit(&request)?;
         let removed = request.key().filter(|_| removes(&request)).cloned();
         task.is_drafting = shard.is_drafting(task.view, &self.inbox, task.partition);
+        self.inbox.note_written(task.partition);
         task.is_rewrite = request.rewrites();
         let mut executor = Executor::of_copy(shard, task.partition)?;
         let mut outcome = executor.submit(task, request);

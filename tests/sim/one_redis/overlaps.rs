@@ -5,6 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use netdb_core::object::CollectionKind;
 use netdb_core::placement::VoterRegions;
+use netdb_node::replication::ConsistencyLevel::Quorum;
 use netdb_node::replication::{CollectionWrite, Consistency, PeerMessage, PutMode, Reply, Request};
 use netdb_store::InjectedFault;
 
@@ -404,4 +405,25 @@ fn a_push_that_is_sent_again_must_get_its_first_count() {
             },
         );
     }
+}
+
+/// A client pipelines a `SET` and a decision, and the push of the `SET` reaches the primary late.
+#[test]
+fn a_decision_must_not_overtake_the_write_before_it() {
+    const IN_ORDER: &str = "a_pipeline_runs_in_its_order";
+    notices(
+        IN_ORDER,
+        with(InjectedFault::DecideWithoutOwnWrites, quiet()),
+        |world| {
+            let [primary, node, _] = world.warm_up()?;
+            world.net.late_pushes_to = Some((primary, PUSH_DELAY));
+            for key in ["one", "two", "one"].map(Bytes::from) {
+                world.request(node, Del.request(key.clone()), Quorum)?;
+                world.send_request(node, Set(5).request(key.clone()), Quorum);
+                let (reply, _) = world.request(node, Expire.request(key), Quorum)?;
+                world.demand(IN_ORDER, matches!(reply, Reply::Changed(of) if of.done))?;
+            }
+            Ok(())
+        },
+    );
 }
