@@ -45,6 +45,9 @@ pub struct CausalSession {
     /// replace.
     has_forwarded_write: AtomicBool,
     replaced_keys: Mutex<BTreeSet<u64>>,
+    /// Whether a forwarded read has no reply yet, and the hashes of the keys of such reads.
+    has_forwarded_read: AtomicBool,
+    read_keys: Mutex<BTreeSet<u64>>,
     /// When a request first had to wait since the client's input was last read. All commands of that
     /// input had arrived by then.
     arrived: Mutex<Option<Instant>>,
@@ -133,15 +136,18 @@ impl CausalSession {
         self.has_pending_write.load(Relaxed)
     }
 
-    /// Notes the request that a connection has forwarded to an owner, if there is one and it writes.
+    /// Notes the request that a connection has forwarded to an owner, if there is one.
     pub(crate) fn note_forwarded(&self, request: Option<&Request>) {
-        if let Some(request) = request.filter(|of| of.is_write() && self.reads_input.load(Relaxed))
-        {
+        let Some(request) = request.filter(|_| self.reads_input.load(Relaxed)) else {
+            return;
+        };
+        let hashes = request.keys().iter().map(|key| xxh3_64(key));
+        if request.is_write() {
             self.has_forwarded_write.store(true, Relaxed);
-            let key = request.key().filter(|_| request.may_clear());
-            self.replaced_keys
-                .lock()
-                .extend(key.map(|key| xxh3_64(key)));
+            (self.replaced_keys.lock()).extend(hashes.filter(|_| request.may_clear()));
+        } else {
+            self.has_forwarded_read.store(true, Relaxed);
+            self.read_keys.lock().extend(hashes);
         }
     }
 
@@ -163,12 +169,27 @@ impl CausalSession {
         self.replaced_keys.lock().contains(&xxh3_64(key))
     }
 
+    /// Whether a forwarded read has no reply yet. Another owner may get that read again, and would show
+    /// the client's later writes.
+    pub fn has_forwarded_read(&self) -> bool {
+        self.has_forwarded_read.load(Relaxed)
+    }
+
+    /// Whether a forwarded read of this stored key has no reply yet.
+    pub fn is_reading(&self, key: &[u8]) -> bool {
+        self.read_keys.lock().contains(&xxh3_64(key))
+    }
+
     /// Notes that all requests so far have their replies.
     pub fn settled(&self) {
         self.has_pending_write.store(false, Relaxed);
         if self.has_forwarded_write() {
             self.has_forwarded_write.store(false, Relaxed);
             self.replaced_keys.lock().clear();
+        }
+        if self.has_forwarded_read() {
+            self.has_forwarded_read.store(false, Relaxed);
+            self.read_keys.lock().clear();
         }
     }
 

@@ -118,23 +118,27 @@ impl PipelinedCall {
     }
 }
 
-/// Whether a command could take effect before an earlier write of its connection, which this node has
+/// Whether a command could take effect before an earlier request of its connection, which this node has
 /// forwarded to an owner. Such a command waits for the earlier replies.
 pub(crate) fn may_overtake_forwarded(context: &Context<'_>, command: &[Bytes]) -> bool {
     let session = &context.session.causal_session;
-    let row = (session.has_forwarded_write()).then(|| context.table.row_of(command));
+    let has_write = session.has_forwarded_write();
+    let row = (has_write || session.has_forwarded_read()).then(|| context.table.row_of(command));
     let Some(row) = row.flatten().filter(|row| row.accepts(command.len())) else {
         return false;
     };
     if context.session.transaction.is_queueing() {
         return row.name == "exec";
     }
-    let args = Args::new(command.to_vec());
-    let is_replaced = |key: &Bytes| session.is_replacing(key);
-    row.is(CommandFlags::WRITE) && !matches!(row.body, Some(Body::InBatch(_)))
+    if !has_write && row.is(CommandFlags::READONLY) {
+        return false;
+    }
+    let (args, writes) = (Args::new(command.to_vec()), row.is(CommandFlags::WRITE));
+    let is_in_use = |key: &Bytes| session.is_replacing(key) || writes && session.is_reading(key);
+    writes && !matches!(row.body, Some(Body::InBatch(_)))
         || row.is_program_in(context, &args)
-        || PipelinedCall::of(context, row, &args, false).is_some()
-        || stored_keys(context, row, &args).iter().any(is_replaced)
+        || has_write && PipelinedCall::of(context, row, &args, false).is_some()
+        || stored_keys(context, row, &args).iter().any(is_in_use)
 }
 
 /// The partition of a request with this first stored key.
