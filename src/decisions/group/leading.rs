@@ -58,8 +58,8 @@ impl GroupSeat {
         if let Some(lead) = self.lead.take_if(|lead| Some(lead.term()) != term) {
             lead.resign(context);
         }
-        if let (Some(term), None) = (term, &self.lead) {
-            self.lead = Some(Leadership::new(context, self.id, term));
+        if term.is_some() && self.lead.is_none() {
+            self.lead = Some(Leadership::new(context, self.id, &self.raft));
             self.duties = Default::default();
         }
     }

@@ -121,6 +121,10 @@ pub(crate) struct Leadership {
     term: u64,
     /// For each node that asks, its round and the last number that has arrived in it.
     arrived: BTreeMap<NodeId, (AskingRound, u64)>,
+    /// For each node that asks, its latest start and the highest number of that start in any round.
+    highest: BTreeMap<NodeId, (u64, u64)>,
+    /// The last index of the log when this term began.
+    first_index: u64,
     queue: VecDeque<QueuedProposal>,
     /// Requests that cannot run now, and the later ones of their lanes.
     parked: Vec<QueuedProposal>,
@@ -148,10 +152,11 @@ pub(crate) struct Leadership {
 }
 
 impl Leadership {
-    pub(crate) fn new(context: &StepContext<'_>, group: GroupId, term: u64) -> Self {
+    pub(crate) fn new(context: &StepContext<'_>, group: GroupId, raft: &GroupRaft) -> Self {
         Self {
             group,
-            term,
+            term: raft.term(),
+            first_index: raft.last_index(),
             unparked: context.awake,
             drafts: DraftsAhead::new(group.name),
             untold: context.scope.partitions(context.keyspace).collect(),
@@ -370,13 +375,16 @@ impl Leadership {
         let Some(last) = asked.proposals.last().filter(|_| is_next) else {
             return;
         };
-        *arrived = (round, last.number);
+        let last = last.number;
+        *arrived = (round, last);
         self.prerequisites.add(context.awake, node, &asked);
         if let Some(since) = asked.proposals.iter().filter_map(|one| one.since).min()
             && !context.breaks(InjectedFault::RepeatWithoutTicket)
         {
             self.drop_known(context, raft, node, since, &mut asked);
         }
+        let highest = self.highest.entry(node).or_default();
+        *highest = (round.start, last).max(*highest);
         self.queue
             .extend(asked.proposals.into_iter().map(|proposal| QueuedProposal {
                 ticket: Ticket {
@@ -433,7 +441,11 @@ impl Leadership {
         asked.proposals.retain(|proposal| {
             let number = proposal.number;
             let ticket = Ticket { node, number };
-            let may_be_gone = proposal.since.is_some_and(|since| since < base)
+            // The dropped entries of this term cannot have a request that has never arrived here.
+            let has_arrived = self.highest.get(&node) >= Some(&(round.start, number));
+            let may_be_gone = proposal
+                .since
+                .is_some_and(|since| since < base && (has_arrived || since < self.first_index))
                 && !context.breaks(InjectedFault::RepeatBeyondLog);
             match decided.get(&number) {
                 _ if known.contains(&number) => {}
