@@ -104,8 +104,8 @@ impl Coordinator {
         self.copies.leases().source(id).is_some()
     }
 
-    /// How a held request leaves this node. A client's write becomes a decision if it can, because a write
-    /// that an owner has forwarded cannot be sent again, and would fail with its stream (R80).
+    /// How a held request leaves this node. A client's write becomes a decision if it can, because a
+    /// decision runs once even if a stream or an owner fails (R80).
     pub(super) fn fate_elsewhere(
         &self,
         view: &View,
@@ -157,7 +157,7 @@ impl Coordinator {
             !self.inbox.primary_of(id).is_some_and(is_late)
                 && others.all(|of| of.arrived > held.arrived)
         } else {
-            // A client's write cannot be sent again, so it follows no request to an owner that may have failed.
+            // A client's push cannot be sent again, so a write follows no request to an owner that may have failed.
             !held.request.is_write()
                 || matches!(held.client, ReplyTo::Peer(_))
                 || others.all(|of| of.to == Some(source))

@@ -121,12 +121,11 @@ impl PendingForward {
 
     /// Whether the request is a write that this node can withdraw from its owner. That takes a lease of
     /// the owner, so it holds only within a region. A write may run twice that way, so additions and
-    /// pushes are never withdrawn. Nor is a write that an owner has passed on because it is behind.
+    /// pushes are never withdrawn.
     pub(crate) fn can_be_withdrawn(&self, view: &View, repeats_pushes: bool) -> bool {
         self.request.is_write()
             && !self.request.counts()
             && (!self.request.pushes() || repeats_pushes)
-            && !view.group(self.partition).is_owner
             && self.is_for_any_owner()
             && self.consistency.write != ConsistencyLevel::One
             && self.to.is_some_and(|to| !view.is_far(to))

@@ -48,7 +48,7 @@ impl World {
 fn a_write_that_an_owner_passes_on_must_outlast_a_reset_of_its_streams() {
     for (command, read) in [(Set(2), Get), (Add, Del), (Push, Length), (Expire, Get)] {
         let profiles = with(InjectedFault::ForwardWritesOfOwners, quiet());
-        notices(PROMPT, profiles, |world| {
+        let story = |world: &mut World| {
             let [writer, _, node] = world.warm_up()?;
             world.net.leak = rows_are_lost(node);
             world.command(writer, if read == Get { Set(3) } else { Del })?;
@@ -62,7 +62,15 @@ fn a_write_that_an_owner_passes_on_must_outlast_a_reset_of_its_streams() {
             world.pass(3_000)?;
             world.command(writer, read)?;
             world.demand(PROMPT, world.pool.checked == checked + 2)
-        });
+        };
+        if command == Push {
+            notices(PROMPT, profiles, story);
+        } else {
+            // Other writes are sent again if they cannot be decisions.
+            for profile in profiles {
+                play("passed-on", profile, story).expect("it holds");
+            }
+        }
     }
 }
 
