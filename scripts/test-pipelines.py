@@ -30,8 +30,14 @@ TYPES = {
     "sorted set": ["ZADD K N E", "ZADD K N E N E", "ZREM K E", "ZPOPMIN K", "ZINCRBY K 1 E", "ZRANGE K 0 -1 WITHSCORES", "ZCARD K"],
     "list": [
         "RPUSH K N", "LPUSH K N N", "RPUSHX K N", "RPOP K", "LLEN K", "LRANGE K 0 -1", "LTRIM K 0 2", "LMOVE K L LEFT RIGHT",
-        "MULTI; RPUSH K N; LLEN L; EXEC"],
+        "MULTI; RPUSH K N; LLEN L; EXEC", "RPUSH K N; BLPOP K 30"],
+    "stream": ["XADD K N E N", "XADD K MAXLEN 2 N E N", "XLEN K", "XRANGE K - +", "XREAD STREAMS K 0", "XTRIM K MAXLEN 1"],
+    "sketch": ["PFADD K N", "PFADD L N N", "PFCOUNT K", "PFCOUNT K L", "PFMERGE K L"],
+    "long string": ["SET K LONG", "SET K N", "APPEND K N", "SETRANGE K N E", "SETBIT K N 1", "STRLEN K", "GETRANGE K 0 5", "BITCOUNT K"],
+    "large set": ["SADD K MANY", "SADD K N", "SREM K N", "SCARD K", "SISMEMBER K N", "SMOVE K L N", "SET K N", "SET K N NX", "EXPIRE K 0"],
 }
+
+CONSTANTS = {"CALL": "return redis.call(unpack(ARGV))", "LONG": "x" * 100_000}
 
 # How many pipelines use the same keys. After a difference the rest of such a history says nothing.
 HISTORY = 10
@@ -39,11 +45,13 @@ HISTORY = 10
 
 def random_pipeline(templates, prefix):
     def filled(word):
-        return {"K": f"{prefix}k", "L": f"{prefix}l", "E": random.choice("abc"), "N": random.randrange(1000),
-                "CALL": "return redis.call(unpack(ARGV))"}.get(word, word)
+        if word == "MANY":
+            return range(600)
+        words = {"K": f"{prefix}k", "L": f"{prefix}l", "E": random.choice("abc"), "N": random.randrange(1000), **CONSTANTS}
+        return [words.get(word, word)]
 
-    chosen = random.choices(templates, k=random.randint(2, 8))
-    return [[filled(word) for word in command.split()] for command in ";".join(chosen).split(";")]
+    chosen = ";".join(random.choices(templates, k=random.randint(2, 8)))
+    return [[part for word in command.split() for part in filled(word)] for command in chosen.split(";")]
 
 
 def plain(reply):
@@ -52,14 +60,14 @@ def plain(reply):
     return [plain(part) for part in reply] if isinstance(reply, list) else reply
 
 
-def record(number, ports, is_sharded, stop):
+def record(number, ports, options, stop):
     """The histories of one client. Each is a list of the node, the commands and the replies of its pipelines."""
     histories = []
     with ExitStack() as cleanup:
         clients = [(node, cleanup.enter_context(Client(port, decode=True))) for node, port in ports.items()]
         while not stop.is_set():
-            tag = random.choice(["{a}", "{b}"] if is_sharded else ["{a}", "{a}", ""])
-            templates, prefix = OF_ANY_TYPE + 2 * random.choice(list(TYPES.values())), f"{tag}{number}:{len(histories)}"
+            tag = random.choice(["{a}", "{b}"] if options.sharded else ["{a}", "{a}", ""])
+            templates, prefix = OF_ANY_TYPE + 2 * TYPES[random.choice(options.type)], f"{tag}{number}:{len(histories)}"
             history = []
             # A client that stays with one node goes on while another node is paused.
             for node, client in random.choices(clients if number % 2 else [clients[number // 2 % len(clients)]], k=HISTORY):
@@ -70,17 +78,17 @@ def record(number, ports, is_sharded, stop):
 
 
 def differs(lone, history):
-    """Replays a history, and prints it up to the first reply that differs."""
+    """Replays a history, and prints it up to the first pipeline with a reply that differs."""
     lines = []
     for node, commands, replies in history:
-        lines.append(f"  node {node}:")
-        for command, reply in zip(commands, replies):
-            (right,) = plain(lone.pipeline([command]))
-            lines[-1] += f" {' '.join(map(str, command))} = {reply};"
-            if reply != right:
-                print(f"WRONG, the last reply should be {right}:", *lines[-3:], sep="\n", flush=True)
-                lone("RESET")
-                return True
+        right = [plain(lone.pipeline([command])[0]) for command in commands]
+        calls = (
+            f"{' '.join(map(str, command)):.70} = {reply}" + (f", NOT {expected}" if reply != expected else "")
+            for command, reply, expected in zip(commands, replies, right))
+        lines.append(f"  node {node}: {'; '.join(calls)}")
+        if replies != right:
+            print("WRONG", *lines, sep="\n", flush=True)
+            return True
     return False
 
 
@@ -88,17 +96,19 @@ def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--seconds", type=float, default=30, help="how long the clients work (30)")
     parser.add_argument("--clients", type=int, default=24, help="(24)")
+    parser.add_argument("--type", nargs="+", choices=TYPES, default=list(TYPES), help="only these")
     parser.add_argument("--sharded", action="store_true", help="four nodes with three replicas")
     parser.add_argument("--pauses", action="store_true", help="pause one node at a time, for up to 5 s")
+    parser.add_argument("flags", nargs="*", help="further flags of the nodes, after --")
     options = parser.parse_args()
     with ExitStack() as cleanup:
         folder, stop = new_folder(cleanup, "pipelines"), Event()
-        shape = {"size": 4, "flags": ["--replicas", "3"]} if options.sharded else {"size": 3}
-        cluster = Cluster(cleanup, folder / "cluster", **shape).found()
+        size, flags = (4, ["--replicas", "3"]) if options.sharded else (3, [])
+        cluster = Cluster(cleanup, folder / "cluster", size, flags + options.flags).found()
         cluster.steady_primary()
         pool = cleanup.enter_context(ThreadPoolExecutor(options.clients))
         cleanup.callback(stop.set)
-        clients = [pool.submit(record, number, cluster.ports, options.sharded, stop) for number in range(options.clients)]
+        clients = [pool.submit(record, number, cluster.ports, options, stop) for number in range(options.clients)]
         end = time.monotonic() + options.seconds
         while time.monotonic() < end:
             time.sleep(min(3, options.seconds))

@@ -45,8 +45,8 @@ pub struct CausalSession {
     /// replace.
     has_forwarded_write: AtomicBool,
     replaced_keys: Mutex<BTreeSet<u64>>,
-    /// Whether a forwarded read has no reply yet, and the hashes of the keys of such reads.
-    has_forwarded_read: AtomicBool,
+    /// Whether a read waits for other owners, and the hashes of the keys of such reads.
+    has_pending_read: AtomicBool,
     read_keys: Mutex<BTreeSet<u64>>,
     /// When a request first had to wait since the client's input was last read. All commands of that
     /// input had arrived by then.
@@ -136,17 +136,17 @@ impl CausalSession {
         self.has_pending_write.load(Relaxed)
     }
 
-    /// Notes the request that a connection has forwarded to an owner, if there is one.
-    pub(crate) fn note_forwarded(&self, request: Option<&Request>) {
-        let Some(request) = request.filter(|_| self.reads_input.load(Relaxed)) else {
+    /// Notes a request of a connection that other owners answer, or help to answer.
+    pub(crate) fn note_forwarded(&self, request: &Request) {
+        if !self.reads_input.load(Relaxed) {
             return;
-        };
+        }
         let hashes = request.keys().iter().map(|key| xxh3_64(key));
         if request.is_write() {
             self.has_forwarded_write.store(true, Relaxed);
             (self.replaced_keys.lock()).extend(hashes.filter(|_| request.may_clear()));
         } else {
-            self.has_forwarded_read.store(true, Relaxed);
+            self.has_pending_read.store(true, Relaxed);
             self.read_keys.lock().extend(hashes);
         }
     }
@@ -169,13 +169,13 @@ impl CausalSession {
         self.replaced_keys.lock().contains(&xxh3_64(key))
     }
 
-    /// Whether a forwarded read has no reply yet. Another owner may get that read again, and would show
-    /// the client's later writes.
-    pub fn has_forwarded_read(&self) -> bool {
-        self.has_forwarded_read.load(Relaxed)
+    /// Whether a read waits for other owners. Such a read may run late or again, and would then show the
+    /// client's later writes.
+    pub fn has_pending_read(&self) -> bool {
+        self.has_pending_read.load(Relaxed)
     }
 
-    /// Whether a forwarded read of this stored key has no reply yet.
+    /// Whether a read of this stored key waits for other owners.
     pub fn is_reading(&self, key: &[u8]) -> bool {
         self.read_keys.lock().contains(&xxh3_64(key))
     }
@@ -187,8 +187,8 @@ impl CausalSession {
             self.has_forwarded_write.store(false, Relaxed);
             self.replaced_keys.lock().clear();
         }
-        if self.has_forwarded_read() {
-            self.has_forwarded_read.store(false, Relaxed);
+        if self.has_pending_read() {
+            self.has_pending_read.store(false, Relaxed);
             self.read_keys.lock().clear();
         }
     }

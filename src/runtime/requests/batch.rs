@@ -21,7 +21,8 @@ use netdb_core::object::CollectionKind;
 use netdb_core::placement::PartitionId;
 use netdb_node::replication::{Call, PeerMessage, PutMode, bundled};
 use netdb_node::request::{
-    CollectionWrite, Consistency, OrderedWrite, Reply, Request, RequestError, ScoreCondition,
+    CollectionWrite, Consistency, ConsistencyLevel, OrderedWrite, Reply, Request, RequestError,
+    ScoreCondition,
 };
 use netdb_node::{Effect, ShardBatch};
 use netdb_store::Authorship;
@@ -171,6 +172,9 @@ impl<'a> RequestBatch<'a> {
             self.release();
             session.inspect(|session| session.touch([partition], &path.node.keyspace()));
             return moment.read(self.requests, reader, request);
+        }
+        if consistency.read != ConsistencyLevel::One && !request.is_write() {
+            session.inspect(|session| session.note_forwarded(&request));
         }
         if needs_quorum(&request, consistency) {
             return self
@@ -476,7 +480,9 @@ fn defers(effect: &Effect) -> bool {
 
 /// Notes by the effects of a request whether a decision could overtake it on the way to the primary.
 fn note_detours(session: &CausalSession, effects: &[Effect]) {
-    session.note_forwarded(effects.iter().find_map(forwarded));
+    if let Some(request) = effects.iter().find_map(forwarded) {
+        session.note_forwarded(request);
+    }
     let awaits_writes = |effect: &Effect| {
         matches!(
             effect,

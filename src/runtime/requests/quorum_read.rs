@@ -34,8 +34,8 @@ pub(super) fn needs_quorum(request: &Request, consistency: Consistency) -> bool 
 }
 
 impl Requests<'_> {
-    /// Runs a read for which `needs_quorum` holds. It changes nothing, so other requests need not
-    /// wait for it.
+    /// Runs a read for which `needs_quorum` holds. Other reads need not wait for it, but a later write of
+    /// its key must.
     pub(super) fn read_with_quorum(
         self,
         session: Option<Arc<CausalSession>>,

@@ -123,7 +123,7 @@ impl PipelinedCall {
 pub(crate) fn may_overtake_forwarded(context: &Context<'_>, command: &[Bytes]) -> bool {
     let session = &context.session.causal_session;
     let has_write = session.has_forwarded_write();
-    let row = (has_write || session.has_forwarded_read()).then(|| context.table.row_of(command));
+    let row = (has_write || session.has_pending_read()).then(|| context.table.row_of(command));
     let Some(row) = row.flatten().filter(|row| row.accepts(command.len())) else {
         return false;
     };

@@ -140,3 +140,23 @@ fn a_pipeline_keeps_its_order_through_any_node_of_a_sharded_cluster() {
         assert_eq!(node.connect().call_all(&commands), Ok(expected.clone()));
     }
 }
+
+/// Such a read first asks the other owners, and once showed the writes behind it.
+#[test]
+fn a_quorum_read_shows_no_later_write_of_its_pipeline() {
+    let mut cluster = Cluster::new();
+    cluster.more = words(&["--read=quorum"]);
+    for _ in 0..3 {
+        cluster.add();
+    }
+    cluster.await_whole();
+    let round = |n: i64| {
+        [
+            words(&["SCARD", "k"]),
+            words(&["SADD", "k", &n.to_string()]),
+        ]
+    };
+    let commands = Vec::from_iter((0..20).flat_map(round));
+    let expected = (0..20).flat_map(|n| [n, 1]).map(Value::Integer).collect();
+    assert_eq!(cluster.nodes[0].connect().call_all(&commands), Ok(expected));
+}
