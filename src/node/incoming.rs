@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use netdb_core::clock::{Dot, DotSet, NodeId};
 use netdb_core::consistency::Durability;
-use netdb_core::machine::Instant;
+use netdb_core::machine::{Instant, Now};
 use netdb_core::placement::{PartitionId, SYSTEM};
 use netdb_decisions::{GroupInput, Inbox};
 use netdb_replication::{
@@ -432,7 +432,7 @@ impl IncomingRows {
         let writes = pushes.iter().map(|one| &*one.push);
         let applied = here.staging(true, |here| here.apply_pushes(writes, wall_ms));
         let is_behind = here.is_behind();
-        let mut lengths = self.lengths_after(here, wall_ms, pushes, &applied);
+        let mut lengths = self.lengths_after(here, call.now(), pushes, &applied);
         let view = self.copies.current_view();
         let mut is_drafting = shard.is_drafting(&view, &self.inbox, partition);
         let listed = shard.overlaps.len();
@@ -518,7 +518,7 @@ impl IncomingRows {
     fn lengths_after(
         &self,
         copy: &Partition,
-        wall_ms: u64,
+        now: Now,
         pushes: &[ReceivedPush],
         applied: &[Result<Applied, StoreError>],
     ) -> Vec<(usize, u64)> {
@@ -530,7 +530,11 @@ impl IncomingRows {
             return Vec::new();
         };
         let view = self.copies.current_view();
-        let mut lengths = ListLengths::after(&last.push, copy, &view, wall_ms);
+        let (leases, id) = (self.copies.leases(), copy.id());
+        let is_current = view.group(id).is_owner
+            && !leases.is_isolated(Some(id))
+            && leases.is_current(Some(id), now.mono);
+        let mut lengths = ListLengths::after(&last.push, copy, &view, now.wall_ms, is_current);
         let all = pushes.iter().zip(applied).enumerate().rev();
         Vec::from_iter(all.filter_map(|(at, (one, applied))| {
             let is_new = matches!(applied, Ok(Applied::New));

@@ -16,23 +16,32 @@ pub(crate) struct ListLengths<'a> {
     wall_ms: u64,
     /// Whether the copy has the writer's writes without a gap, and none after the last of the pushes.
     is_in_order: bool,
+    /// Whether the copy has all acknowledged writes, so that any write that it lacks may count as a later one.
+    is_current: bool,
     /// The length of each list before the visited pushes; none if one of those is no new item.
     lengths: BTreeMap<&'a [u8], Option<u64>>,
 }
 
 impl<'a> ListLengths<'a> {
-    pub(crate) fn after(last: &Push, copy: &'a Partition, view: &'a View, wall_ms: u64) -> Self {
+    pub(crate) fn after(
+        last: &Push,
+        copy: &'a Partition,
+        view: &'a View,
+        wall_ms: u64,
+        is_current: bool,
+    ) -> Self {
         let (clock, Dot { actor, n }) = (copy.clock(), last.dot);
         Self {
             copy,
             view,
             wall_ms,
             is_in_order: clock.base(actor) == n && clock.top(actor) == n,
+            is_current,
             lengths: BTreeMap::new(),
         }
     }
 
-    /// The length after a push, if its writer has asked for one, and the copy has all that the writer had.
+    /// The length after a push, if its writer has asked for one, and the copy has all earlier writes.
     pub(crate) fn visit(&mut self, push: &'a Push, review: Review, is_new: bool) -> Option<u64> {
         let list = Name::collection_of(&push.key).filter(|of| CollectionKind::List.is_of(of))?;
         let (copy, wall_ms) = (self.copy, self.wall_ms);
@@ -52,7 +61,7 @@ impl<'a> ListLengths<'a> {
         };
         let knows =
             |(actor, n): (ActorId, _)| copy.clock().base(actor) >= n || may_lack(actor.node);
-        let has_all = self.is_in_order && push.context.iter().all(knows);
+        let has_all = self.is_in_order && (self.is_current || push.context.iter().all(knows));
         here.filter(|_| review == Review::Length && has_all)
     }
 }

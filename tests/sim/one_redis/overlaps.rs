@@ -10,7 +10,7 @@ use netdb_node::replication::{CollectionWrite, Consistency, PeerMessage, PutMode
 use netdb_store::InjectedFault;
 
 use super::{INVARIANT, rows_are_lost};
-use crate::canaries::{FAILOVER_MS, notices, quiet, with};
+use crate::canaries::{FAILOVER_MS, notices, play, quiet, with};
 use crate::clients::ledger::LedgerUse;
 use crate::clients::pool::Command::{
     self, Add, Del, Expire, Get, GetField, Incr, Length, Push, PushIfExists, PushInScript, Remove,
@@ -426,4 +426,34 @@ fn a_decision_must_not_overtake_the_write_before_it() {
             Ok(())
         },
     );
+}
+
+/// A node dies when its write has reached only the node that pushes next. The referee once gave no count then.
+#[test]
+fn the_referee_counts_a_push_although_it_lacks_an_unacknowledged_write() {
+    let story = |world: &mut World| {
+        let [primary, node, dying] = world.warm_up()?;
+        world.command(node, Del)?;
+        let (keyspace, key) = (world.data(node).keyspace(), world.pool_key(0));
+        let mut others = (0..).map(|n| Bytes::from(n.to_string()));
+        let neighbour = others.find(|of| keyspace.partition_of(of) == keyspace.partition_of(&key));
+        world.net.leak = rows_are_lost(primary);
+        world.send_request(dying, Set(1).request(neighbour.expect("a key")), Quorum);
+        world.pass(5)?;
+        world.strike(dying, Strike::Kill, Duration::from_secs(2));
+        (world.net.leak, world.net.late_pushes_to) = (None, Some((node, PUSH_DELAY)));
+        let checked = world.pool.checked;
+        world.send_to_pool(0, &[(primary, Push), (node, Push)]);
+        world.pass(3_000)?;
+        world.demand(INVARIANT, world.pool.checked == checked + 2)
+    };
+    play(
+        "lacking-referee",
+        Profile {
+            has_strikes: true,
+            ..quiet()
+        },
+        story,
+    )
+    .expect("it holds");
 }
