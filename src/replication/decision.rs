@@ -105,6 +105,12 @@ impl Request {
         )
     }
 
+    /// Whether a second owner could not tell that a first one has run the request. A worker may have popped
+    /// the item of a push, and an owner passes a rewrite on to the primary without a report.
+    pub fn is_unrepeatable(&self) -> bool {
+        self.pushes() || self.rewrites()
+    }
+
     /// Whether the request may give its client an item of a queue, or an entry of a stream.
     pub fn hands_out(&self) -> bool {
         match self {

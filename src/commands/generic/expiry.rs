@@ -37,6 +37,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .summary("Returns the expiration time of a key as a Unix timestamp.")
         .run_in_batch(|context, args| when(context, args, |at_ms, _| seconds(at_ms))),
     BASE.command("persist", WRITE_FAST)
+        .pipelined(|_| Pipelining::WaitsForAll)
         .args(&[KEY])
         .since("2.2.0")
         .summary("Removes the expiration time of a key.")
@@ -111,7 +112,7 @@ fn condition(args: &Args) -> Result<ExpiryCondition, Failure> {
 /// The primary decides an expiry that has a condition.
 fn end_pipelining(args: &Args) -> Pipelining {
     match condition(args) {
-        Ok(ExpiryCondition::Any) | Err(_) => Pipelining::Waits,
+        Ok(ExpiryCondition::Any) | Err(_) => Pipelining::WaitsForAll,
         Ok(_) => Pipelining::Short,
     }
 }

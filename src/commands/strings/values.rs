@@ -34,6 +34,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .pipelined(|_| Pipelining::Long)
         .run_in_batch(|context, args| update(context, args.take(1), Change::Take, before)),
     BASE.command("getex", WRITE_FAST)
+        .pipelined(|_| Pipelining::WaitsForAll)
         .args(&[KEY, EXPIRY_OR_PERSIST.optional()])
         .since("6.2.0")
         .summary("Returns the string value of a key after setting its expiration time.")

@@ -20,6 +20,7 @@ use netdb_replication::{
 use netdb_store::{InjectedFault, Partition};
 
 use super::Coordinator;
+use super::leasing::is_leased;
 use crate::copies::Copies;
 use crate::shard::Shard;
 use crate::shard::route::Role;
@@ -54,6 +55,18 @@ struct LockedShard<'a> {
 }
 
 impl LockedShard<'_> {
+    /// Whether a write may meet a collection. Only a current copy can rule that out.
+    fn may_have_elements(&self, copies: &Copies, task: &Task<'_>, request: &Request) -> bool {
+        let id = task.partition;
+        let is_current = || {
+            self.shard.serves(&self.view, id)
+                && (!is_leased(request, task.consistency)
+                    || copies.leases().is_current(Some(id), task.arrived))
+        };
+        (self.shard.partition(id)).is_some_and(Partition::has_collections)
+            || !request.counts() && !is_current()
+    }
+
     /// Whether the locked shard has this partition.
     fn has(&self, copies: &Copies, partition: PartitionId) -> bool {
         std::ptr::eq(copies.shard_of(self.of), copies.shard_of(partition))
@@ -115,12 +128,6 @@ impl<'a> ShardBatch<'a> {
             shard: copies.shard_of(partition).lock(),
             left: REQUESTS_MAX,
         });
-        let may_clear = request.may_clear()
-            && held
-                .shard
-                .partition(partition)
-                .is_some_and(Partition::has_collections);
-        self.again = may_clear.then(|| request.clone());
         let has_regions = held.view.has_regions() && !copies.breaks(InjectedFault::AwaitFarOwners);
         let consistency = if has_regions {
             consistency
@@ -131,9 +138,15 @@ impl<'a> ShardBatch<'a> {
         let task = &mut Task::new(call, partition, consistency, &held.view, client);
         task.arrived = self.arrived.unwrap_or(task.arrived);
         task.may_overtake = task.call.bundle().is_some();
+        self.again = (request.may_clear() && held.may_have_elements(copies, task, &request))
+            .then(|| request.clone());
         let wants_primary = wants_primary
-            || request.pushes()
-                && (self.coordinator).decides_push(&held.view, partition, consistency.write);
+            || request.is_unrepeatable()
+                && (self.coordinator).decides_unrepeatable(
+                    &held.view,
+                    partition,
+                    consistency.write,
+                );
         let role = Role::of(partition, &request, wants_primary);
         // In a group of one, a decision runs like a plain request unless a script or transaction is
         // using its partition.

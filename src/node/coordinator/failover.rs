@@ -75,10 +75,14 @@ impl Coordinator {
         }
     }
 
-    /// Whether a request that any owner could run is a decision on this node (R62). A push to a list
-    /// cannot be given to a second owner, which could not tell whether a worker has already popped the
-    /// item of the first run. The log of decisions runs each request once.
-    pub fn decides_push(&self, view: &View, id: PartitionId, level: ConsistencyLevel) -> bool {
+    /// Whether an [unrepeatable](Request::is_unrepeatable) request is a decision on this node, which has no
+    /// copy (R62). The log of decisions runs each request once.
+    pub fn decides_unrepeatable(
+        &self,
+        view: &View,
+        id: PartitionId,
+        level: ConsistencyLevel,
+    ) -> bool {
         !view.group(id).is_owner
             && self.can_decide(view, id, level)
             && !self.copies.breaks(InjectedFault::RepeatPushes)

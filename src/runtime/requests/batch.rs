@@ -337,10 +337,7 @@ impl<'a> RequestBatch<'a> {
             path.waiters
                 .waiter(Recipient::One(sender), session, is_lookup)
         };
-        // `EXEC` compares a watched key on the primary, so `WATCH` must look there too.
-        let wants_primary = matches!(request, Request::Fingerprint { .. })
-            || request.counts() && self.requests.counter_mode(session) == CounterMode::Primary
-            || request.pushes() && self.requests.decides_push(partition, consistency.write);
+        let wants_primary = self.wants_primary(session, consistency, partition, &request);
         let needs_primary = wants_primary || request.needs_primary();
         if needs_primary && !self.effects.is_empty() {
             // Another task sends the request, which must not overtake the pushes of earlier writes.
@@ -391,6 +388,22 @@ impl<'a> RequestBatch<'a> {
             }
             submitted => submitted,
         }
+    }
+
+    /// Whether the primary is to run a request that any owner could run.
+    fn wants_primary(
+        &self,
+        session: Option<&Arc<CausalSession>>,
+        consistency: Consistency,
+        partition: PartitionId,
+        request: &Request,
+    ) -> bool {
+        let requests = self.requests;
+        // `EXEC` compares a watched key on the primary, so `WATCH` must look there too.
+        matches!(request, Request::Fingerprint { .. })
+            || request.counts() && requests.counter_mode(session) == CounterMode::Primary
+            || request.is_unrepeatable()
+                && requests.decides_unrepeatable(partition, consistency.write)
     }
 
     /// Wraps the reply of a request that waits for the primary, or for an owner that must receive

@@ -98,9 +98,16 @@ impl Requests<'_> {
         consistency: Consistency,
         request: &Request,
     ) -> Result<Option<RequestError>, RequestError> {
+        let (node, id) = (&self.path.node, request.partition(&self.keyspace()));
+        // Without a current copy here the request is a decision, which cannot delete a range by itself.
+        let is_decided = !node.copies().serves(id) || node.coordinator().is_far_behind(id);
+        let clearing = match request.key().filter(|_| is_decided) {
+            Some(key) => Request::Clear { key: key.clone() },
+            None => request.clearing(),
+        };
         let mut deletion = Deletion::default();
         while !deletion.is_over {
-            let step = self.submit_step(session, consistency, request.clearing());
+            let step = self.submit_step(session, consistency, clearing.clone());
             deletion.is_over = matches!(step, Submitted::Ready(Reply::Cleared(false)));
             deletion.steps.add(CLEARED_MAX, step);
             while deletion.steps.is_full() {

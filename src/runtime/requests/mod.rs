@@ -350,10 +350,10 @@ impl Requests<'_> {
         keys.first().is_some_and(can_decide) && !self.lie_apart(keys)
     }
 
-    /// Whether a push to a list of this partition is a decision, because this node has no copy of it.
-    pub fn decides_push(self, partition: PartitionId, level: ConsistencyLevel) -> bool {
+    /// Whether pushes and changes of expiry are decisions, because this node has no copy of the partition.
+    pub fn decides_unrepeatable(self, partition: PartitionId, level: ConsistencyLevel) -> bool {
         let node = &self.path.node;
-        (node.coordinator()).decides_push(&node.view(), partition, level)
+        (node.coordinator()).decides_unrepeatable(&node.view(), partition, level)
     }
 
     /// Whether a Raft group decides for the partition, and this node knows no primary of that

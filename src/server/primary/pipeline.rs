@@ -50,7 +50,7 @@ impl PipelinedCall {
         let mut pipelining = row.pipelining_of(args, is_program);
         let session = &*context.session;
         let is_local = pipelining == Pipelining::Push && !context.node.requests().is_sharded();
-        if pipelining == Pipelining::Waits
+        if matches!(pipelining, Pipelining::Waits | Pipelining::WaitsForAll)
             || is_local
             || session.is_scripted
             || context.node.is_in_turn()
@@ -85,7 +85,8 @@ impl PipelinedCall {
         };
         let partition = partition_of(context, first_key.as_ref());
         let is_decided = pipelining != Pipelining::Push
-            || (context.node.requests()).decides_push(partition, context.consistency().write);
+            || (context.node.requests())
+                .decides_unrepeatable(partition, context.consistency().write);
         is_decided.then_some(Self {
             name: row.name,
             is_program,
@@ -137,6 +138,7 @@ pub(crate) fn may_overtake_forwarded(context: &Context<'_>, command: &[Bytes]) -
     let is_in_use = |key: &Bytes| session.is_replacing(key) || writes && session.is_reading(key);
     writes && !matches!(row.body, Some(Body::InBatch(_)))
         || row.is_program_in(context, &args)
+        || has_write && row.pipelining_of(&args, false) == Pipelining::WaitsForAll
         || has_write && PipelinedCall::of(context, row, &args, false).is_some()
         || stored_keys(context, row, &args).iter().any(is_in_use)
 }

@@ -14,6 +14,8 @@ pub enum Pipelining {
     /// The call waits, because it may use this node's copy, which must have the effects of earlier
     /// decisions.
     Waits,
+    /// The call waits, and also for forwarded writes, because it may become a decision.
+    WaitsForAll,
     /// The call does not wait, but more requests may follow its first one, so later calls wait for
     /// it.
     Last,

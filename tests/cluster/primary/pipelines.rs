@@ -4,8 +4,8 @@ use std::collections::VecDeque;
 
 use netdb_resp::Value;
 
-use crate::support::Cluster;
-use crate::support::reshard::{await_partition_groups, settled_cluster};
+use crate::support::reshard::{await_group, await_partition_groups, owners, settled_cluster};
+use crate::support::{Cluster, SOON, call, eventually, same};
 
 fn words(line: &[&str]) -> Vec<String> {
     line.iter().map(|&word| word.into()).collect()
@@ -139,6 +139,20 @@ fn a_pipeline_keeps_its_order_through_any_node_of_a_sharded_cluster() {
     for node in &cluster.nodes {
         assert_eq!(node.connect().call_all(&commands), Ok(expected.clone()));
     }
+
+    // The primary deletes so large a key in steps, which a node without a copy once refused to take.
+    let (_, owners) = owners(&cluster.nodes[0], "k");
+    let outsider = (cluster.nodes.iter()).find(|node| !owners.contains(&node.name));
+    let mut add = words(&["SADD", "k"]);
+    add.extend((2..17_002).map(|member| member.to_string()));
+    let replace = words(&["SET", "k", "v", "XX"]);
+    let commands = [add.clone(), words(&["EXPIRE", "k", "0"]), add, replace];
+    let mut expected = [17_000, 1, 17_000].map(Value::Integer).to_vec();
+    expected.push(Value::ok());
+    assert_eq!(
+        outsider.unwrap().connect().call_all(&commands),
+        Ok(expected)
+    );
 }
 
 /// Such a read first asks the other owners, and once showed the writes behind it.
@@ -159,4 +173,38 @@ fn a_quorum_read_shows_no_later_write_of_its_pipeline() {
     let commands = Vec::from_iter((0..20).flat_map(round));
     let expected = (0..20).flat_map(|n| [n, 1]).map(Value::Integer).collect();
     assert_eq!(cluster.nodes[0].connect().call_all(&commands), Ok(expected));
+}
+
+/// Such a `DEL` once waited ten seconds for the node's copy.
+#[test]
+fn a_node_that_is_far_behind_has_the_primary_delete_several_keys() {
+    let mut cluster = Cluster::new();
+    cluster.more = words(&["--partitions=1", "--sync-rate=1MB"]);
+    for _ in 0..3 {
+        cluster.add();
+    }
+    cluster.await_whole();
+    await_group(&cluster.nodes);
+    cluster.nodes[2].kill();
+    let large = "x".repeat(500_000);
+    for n in 0..80 {
+        cluster.nodes[0].put(&n.to_string(), &large);
+    }
+    cluster.nodes[2].launch();
+    let [one, other, behind] = &cluster.nodes[..] else {
+        unreachable!("three nodes");
+    };
+    eventually("the node has its links", SOON, || {
+        same(
+            behind.try_call(&["SET", "a", "1", "GET"])?,
+            Value::bulk("1"),
+        )
+    });
+    for _ in 0..8 {
+        call(one, "MSET a 1 b 1");
+        assert_eq!(call(behind, "DEL a b c"), Value::Integer(2));
+        assert_eq!(call(other, "EXISTS a b"), Value::Integer(0));
+    }
+    let keys: u64 = behind.status().unwrap()["keys"].parse().unwrap();
+    assert!(keys < 80, "the deletions have waited for all {keys} keys");
 }

@@ -3,8 +3,10 @@
 use std::time::Duration;
 
 use netdb_core::object::{CollectionKind, Object};
-use netdb_node::replication::ConsistencyLevel::StrictQuorum;
-use netdb_node::replication::{CollectionRead, PeerMessage, Reply, Request, WithinGroup};
+use netdb_node::replication::ConsistencyLevel::{Quorum, StrictQuorum};
+use netdb_node::replication::{
+    Change, CollectionRead, ExpiryCondition, PeerMessage, Reply, Request, WithinGroup,
+};
 use netdb_store::InjectedFault;
 
 use super::{FAULTS, Failing, INVARIANT, PROMPT, rows_are_lost};
@@ -398,4 +400,31 @@ fn a_deletion_that_only_one_owner_has_is_never_acknowledged_by_a_strict_quorum()
             .map(drop)
     };
     play("repeated-deletion", sharded(), story).expect("it holds");
+}
+
+/// The answers to a node without a copy are lost with its streams, after the key was deleted.
+#[test]
+fn an_expiry_through_a_node_without_a_copy_must_run_once() {
+    notices(
+        RUNS_ONCE,
+        with(InjectedFault::RepeatPushes, sharded()),
+        |world| {
+            let [.., outsider] = world.warm_up_sharded()?;
+            let key = world.pool_key(0);
+            let change = Change::End {
+                at_ms: 1,
+                only_if: ExpiryCondition::Any,
+            };
+            world.net.leak = Some(Leak(None, |message| {
+                matches!(message, PeerMessage::Forwarded(..))
+                    || matches!(within_group(message), Some(WithinGroup::Results(_)))
+            }));
+            let id = world.send_request(outsider, Request::Update { key, change }, Quorum);
+            world.pass(150)?;
+            world.net.leak = None;
+            world.recover(outsider, Strike::Reset);
+            let reply = world.await_reply(id)?;
+            world.demand(RUNS_ONCE, matches!(reply, Reply::Changed(of) if of.done))
+        },
+    );
 }
