@@ -70,7 +70,7 @@ READS = {
     "zset": "ZRANGE K 0 -1 WITHSCORES", "list": "LRANGE K 0 -1", "stream": "XRANGE K - +",
 }
 
-PUSHES = {"LPUSH", "RPUSH"}
+PUSHES = {"LPUSH", "RPUSH", "RPUSHX"}
 
 # Commands that add and remove an element and count that in their replies, and the command for the total.
 COUNTED = [
@@ -137,13 +137,12 @@ def overlaps(clients, before, pair, rounds):
     return [(reply, states[0] if len(set(states)) == 1 else states) for reply, states in zip(replies, shown)]
 
 
-def is_known(before, pair, end, right, is_sharded):
+def is_known(before, pair, end, right):
     """Whether the manual names this difference from Redis."""
     names = {command.removeprefix("EVAL SLOW 2 K L ").split()[0] for command in pair}
     has_right_data = any(end[1] == state for _, state in right)
-    # A push through a node without a copy is a decision.
-    has_other_write = bool(names - PUSHES) or pair[0].startswith("EVAL") or is_sharded
-    is_of_reply = bool(names & PUSHES) and has_other_write or names == {"EXPIRE", "RENAME"}
+    deletes = any(command in ("DEL K", "SET K V", "EXPIRE K 0") for command in pair)
+    is_of_reply = bool(names & {"LPUSH", "RPUSH"}) and deletes or names == {"EXPIRE", "RENAME"}
     is_of_reply |= names == {"DEL", "ZADD"} and len(before) > LARGE
     # The second key is missing at first, so no deletion of it reaches the primary.
     misses_new_key = "DEL K L" in pair and bool(names & {"COPY", "MSET", "MSETNX", "RENAME"})
@@ -174,13 +173,13 @@ def large(name):
     return existing + "".join(FILLERS[name].replace("#", str(at)) for at in range(LARGE)), commands
 
 
-def check_pairs(client, types, is_sharded, what, pairs, run):
+def check_pairs(client, types, what, pairs, run):
     counts = Counter()
     for existing, commands in types:
         for pair, before in product(pairs(OF_ANY_TYPE + commands), (existing, "DEL K")):
             right = orders(client, before, pair)
             for end, times in Counter(run(before, pair)).items():
-                verdict = "right" if end in right else "known" if is_known(before, pair, end, right, is_sharded) else "WRONG"
+                verdict = "right" if end in right else "known" if is_known(before, pair, end, right) else "WRONG"
                 counts[verdict] += times
                 if verdict != "right":
                     print(f"{verdict}, {times} times: {before:.40}; {' | '.join(pair)}: {end!s:.200}", flush=True)
@@ -271,10 +270,10 @@ def main():
         cluster.steady_primary()
         clients, others = (
             [cleanup.enter_context(Client(node.client_port, decode=True)) for node in cluster.nodes.values()] for _ in range(2))
-        check = partial(check_pairs, clients[0], [TYPES[name] for name in options.type], options.sharded)
+        check = partial(check_pairs, clients[0], [TYPES[name] for name in options.type])
         wrong = check("overlapping pairs", pairs_of, partial(overlaps, clients, rounds=options.rounds))
         wrong += check("writes beside a slow script", slow_pairs_of, partial(beside_script, clients, others))
-        wrong += check_pairs(clients[0], [large(name) for name in options.type if name in FILLERS], options.sharded,
+        wrong += check_pairs(clients[0], [large(name) for name in options.type if name in FILLERS],
                              "deletions of large keys", partial(product, ["DEL K", "SET K V"]), partial(overlaps, clients, rounds=1))
         wrong += check_counts(clients + others, options.rounds)
         return int(wrong + check_parts(clients, options.rounds) + check_pipelines(cluster, clients, options.rounds) > 0)

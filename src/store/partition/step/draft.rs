@@ -20,7 +20,7 @@ use crate::engine::Overlay;
 use crate::exchange::Push;
 use crate::partition::Drafted;
 use crate::partition::range::removing::Removing;
-use crate::{KnownRow, Partition, StoreError, Write};
+use crate::{KnownRow, Partition, StoreError, VisibleKey, Write};
 
 /// About how many bytes a push takes besides its row's name and value.
 const PUSH_BYTES: usize = 256;
@@ -101,6 +101,11 @@ impl Partition {
     pub fn take_list_growths(&mut self) -> impl Iterator<Item = (Bytes, i64)> {
         let lengths = (self.drafted.as_mut()).map(|of| std::mem::take(&mut of.list_lengths));
         (lengths.into_iter().flatten()).filter_map(|(key, (before, wall_ms))| {
+            // Redis would refuse a push to a key of another type, so a push counts as earlier than such a write.
+            let shown = self.shown(&key, wall_ms).ok()?;
+            if shown.is_some_and(|shown| shown != VisibleKey::Elements(CollectionKind::List)) {
+                return None;
+            }
             let after = self.list_length(&key, wall_ms).ok()?;
             Some((key, after.checked_signed_diff(before)?))
         })
