@@ -18,7 +18,7 @@ use netdb_replication::{
 use netdb_store::InjectedFault;
 
 use super::time_for_pending;
-use super::told::ToldWrites;
+use super::told::{ToldWrites, is_covered_by_leases};
 use crate::context::StepContext;
 use crate::log::GroupRaft;
 
@@ -168,15 +168,15 @@ impl Releases {
                 dot: None,
             });
             let asker = one.ticket.node;
-            if failure.is_none() && one.reply.is_some() && !told.contains(&asker) {
+            let needs_telling =
+                one.reply.is_some() && !is_covered_by_leases(context, asker, one.level, confirmed);
+            if failure.is_none() && needs_telling && !told.contains(&asker) {
                 told.push(asker);
                 told_writes.tell(context, asker);
             }
             self.conclude(context, one, failure);
         }
-        for one in kept.into_iter().rev() {
-            self.waiting.push_front(one);
-        }
+        (kept.into_iter().rev()).for_each(|one| self.waiting.push_front(one));
     }
 
     /// Publishes what a decision has published, and gives it its result.

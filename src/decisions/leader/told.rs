@@ -5,10 +5,27 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use netdb_core::clock::NodeId;
 use netdb_core::placement::PartitionId;
-use netdb_replication::PrimaryMessage;
+use netdb_replication::{ConsistencyLevel, PrimaryMessage};
 
 use crate::context::StepContext;
 use crate::scope::GroupScope::{Part, Whole};
+
+/// Whether leases ensure that the reads of `asker` find all that a decision has seen, which so many owners have
+/// `confirmed`. Such a node is told nothing, because the last writes of a primary that fails may never come.
+pub(super) fn is_covered_by_leases(
+    context: &StepContext<'_>,
+    asker: NodeId,
+    level: ConsistencyLevel,
+    confirmed: usize,
+) -> bool {
+    let half = context.owners.size() / 2;
+    // With more than three owners, an owner can reach the primary and still be isolated.
+    let may_be_isolated = half > 1 && context.owners.owners.contains(&asker);
+    level != ConsistencyLevel::One
+        && !context.view.has_regions()
+        && confirmed > half
+        && !may_be_isolated
+}
 
 /// For each node that the primary of the whole group has told of its writes, the partitions that
 /// were written since.

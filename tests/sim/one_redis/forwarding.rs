@@ -428,3 +428,30 @@ fn an_expiry_through_a_node_without_a_copy_must_run_once() {
         },
     );
 }
+
+/// The primary freezes with a write that no other owner has, just after it has answered a decision. Reads
+/// through the asking node once waited for that write, and failed.
+#[test]
+fn a_reply_makes_no_read_wait_for_a_write_that_only_the_primary_has() {
+    let story = |world: &mut World| {
+        let [primary, .., outsider] = world.warm_up_sharded()?;
+        world.net.leak = rows_are_lost(primary);
+        world.send_to_pool(0, &[(outsider, Incr)]);
+        let id = world
+            .data(primary)
+            .keyspace()
+            .partition_of(&world.pool_key(0));
+        while !world.data(primary).decisions().inbox().is_drafting(id) {
+            world.run_until(world.now + Duration::from_micros(20))?;
+        }
+        world.run_until(world.now + Duration::from_micros(100))?;
+        world.send_request(primary, Set(1).request(world.neighbour_key()), Quorum);
+        world.pass(20)?;
+        assert!(!world.is_pool_client_waiting(0));
+        world.nodes[primary].paused_until = world.now + Duration::from_secs(4);
+        world.net.leak = None;
+        let took = world.command(outsider, Get)?;
+        world.demand(PROMPT, took < Duration::from_secs(1))
+    };
+    play("told-writes", sharded(), story).expect("it holds");
+}

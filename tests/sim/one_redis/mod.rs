@@ -7,6 +7,7 @@ mod recovery;
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use netdb_core::placement::Phase;
 use netdb_node::replication::{Call, Consistency, PeerMessage, Reply, Request, WithinGroup};
 use netdb_store::InjectedFault;
@@ -129,6 +130,14 @@ impl World {
         (0..4).try_for_each(|node| self.command(node, Get).map(drop))?;
         self.pass(1_000)?;
         Ok(nodes)
+    }
+
+    /// Another key in the partition of the client's key.
+    fn neighbour_key(&self) -> Bytes {
+        let partition = |key: &Bytes| self.plan.profile.keyspace().partition_of(key);
+        let mut keys = (0..10_000).map(|n| Bytes::from(n.to_string()));
+        keys.find(|key| partition(key) == partition(&self.pool_key(0)))
+            .expect("few partitions")
     }
 
     /// One node acknowledges a write, and another is asked at once.
