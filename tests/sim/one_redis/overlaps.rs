@@ -342,15 +342,20 @@ fn the_referee_must_compare_a_write_that_a_delta_has_brought_first() {
 
 #[test]
 fn a_deletion_that_finds_nothing_must_wait_for_the_one_before_it() {
-    let profiles = with(InjectedFault::AnswerNeedlessDeletion, quiet());
-    notices(INVARIANT, profiles, |world| {
-        let [first, second, reader] = world.warm_up()?;
-        world.net.leak = rows_are_lost(reader);
-        world.delete_beside(0, first);
-        world.pass(5)?;
-        world.command(second, Del)?;
-        world.command(reader, Get).map(drop)
-    });
+    // The set is the last collection of its partition.
+    for (write, read) in [(Set(2), Get), (Add, Command::IsMember)] {
+        let profiles = with(InjectedFault::AnswerNeedlessDeletion, quiet());
+        notices(INVARIANT, profiles, |world| {
+            let [first, second, reader] = world.warm_up()?;
+            world.command(first, Del)?;
+            world.command(first, write)?;
+            world.net.leak = rows_are_lost(reader);
+            world.delete_beside(0, first);
+            world.pass(5)?;
+            world.command(second, Del)?;
+            world.command(reader, read).map(drop)
+        });
+    }
 }
 
 #[test]
@@ -434,11 +439,8 @@ fn the_referee_counts_a_push_although_it_lacks_an_unacknowledged_write() {
     let story = |world: &mut World| {
         let [primary, node, dying] = world.warm_up()?;
         world.command(node, Del)?;
-        let (keyspace, key) = (world.data(node).keyspace(), world.pool_key(0));
-        let mut others = (0..).map(|n| Bytes::from(n.to_string()));
-        let neighbour = others.find(|of| keyspace.partition_of(of) == keyspace.partition_of(&key));
         world.net.leak = rows_are_lost(primary);
-        world.send_request(dying, Set(1).request(neighbour.expect("a key")), Quorum);
+        world.send_request(dying, Set(1).request(world.neighbour_key()), Quorum);
         world.pass(5)?;
         world.strike(dying, Strike::Kill, Duration::from_secs(2));
         (world.net.leak, world.net.late_pushes_to) = (None, Some((node, PUSH_DELAY)));
@@ -456,4 +458,18 @@ fn the_referee_counts_a_push_although_it_lacks_an_unacknowledged_write() {
         story,
     )
     .expect("it holds");
+}
+
+#[test]
+fn a_deletion_that_finds_nothing_waits_for_no_write_of_another_key() {
+    let story = |world: &mut World| {
+        let [node, ..] = world.warm_up()?;
+        world.command(node, Del)?;
+        world.net.leak = rows_are_lost(node);
+        world.send_request(node, Add.request(world.neighbour_key()), Quorum);
+        world.command(node, Remove)?;
+        world.net.leak = None;
+        Ok(())
+    };
+    play("needless-deletion", quiet(), story).expect("it holds");
 }

@@ -9,6 +9,7 @@ use std::time::Duration;
 use netdb_core::clock::{ActorId, Clock, Dot, DotSet, VersionVector};
 use netdb_core::invariant;
 use netdb_core::machine::Instant;
+use netdb_core::object::{Name, key_of};
 
 use self::line::ActorLog;
 pub use self::line::LOG_ROW_BYTES;
@@ -26,6 +27,8 @@ pub(super) struct DotLog {
     rows: BTreeMap<ActorId, ActorLog>,
 
     len: usize,
+    /// Whether the write of an element was logged since the log was last empty.
+    has_elements: bool,
     /// About how many bytes all rows take.
     bytes: usize,
     /// The largest logged counter of each actor at past moments, oldest first. When a moment is too
@@ -63,7 +66,14 @@ impl DotLog {
 
     /// Logs the key of `dot`; none marks the dot as void.
     pub(super) fn insert(&mut self, dot: Dot, key: Option<&[u8]>) {
+        self.has_elements = self.has_elements && self.len > 0
+            || key.is_some_and(|row| Name::collection_of(row).is_some());
         self.change(dot.actor, |line| line.insert(dot.n, key));
+    }
+
+    /// Whether the log may have writes of elements, even if the partition has no collection left.
+    pub(super) fn has_elements(&self) -> bool {
+        self.has_elements
     }
 
     /// The rows of `actor` from `start` to `last`.
@@ -87,12 +97,16 @@ impl DotLog {
         })
     }
 
-    /// The last dots that have a row, about `count` of each actor.
-    pub(super) fn newest(&self, count: u64) -> impl Iterator<Item = Dot> + '_ {
+    /// Of about the last `count` dots of each actor, those that may have written a row of a client's `key`.
+    /// If there are earlier dots, the oldest of the last ones stands for them, because pushes keep their order.
+    pub(super) fn newest_of<'a>(&'a self, key: &'a [u8], count: u64) -> impl Iterator<Item = Dot> {
         self.rows.iter().flat_map(move |(&actor, line)| {
-            let last = line.last();
-            let range = line.range(last.saturating_sub(count), last);
-            range.map(move |row| row.dot(actor))
+            let (last, has_earlier) = (line.last(), line.len() as u64 > count);
+            let rows = line.range(last.saturating_sub(count), last).enumerate();
+            rows.filter(move |(at, row)| {
+                *at == 0 && has_earlier || row.key().is_none_or(|row| *key_of(row) == *key)
+            })
+            .map(move |(_, row)| row.dot(actor))
         })
     }
 

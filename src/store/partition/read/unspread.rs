@@ -46,9 +46,9 @@ impl Partition {
         dots
     }
 
-    /// The dots of the last writes of `key` that other replicas may still lack. The log does not
-    /// map a key to the rows of its elements. So for a key without a value, in a partition that has
-    /// collections, the last writes of all keys are added. So are all writes whose key is unknown.
+    /// The dots of the last writes of `key` that other replicas may still lack, and of all writes whose key
+    /// is unknown. The log does not map a key to the rows of its elements, so the last writes of all keys are
+    /// searched for those.
     pub fn unspread(&self, key: &Bytes) -> DotSet {
         let mut dots = self.unlogged();
         if self.log.len() == 0 {
@@ -56,8 +56,8 @@ impl Partition {
         }
         let row = value_row(key.clone());
         let has_value = || self.versions(&row).is_ok_and(|found| !found.is_empty());
-        let is_more = self.has_collections() && !has_value();
-        let others = is_more.then(|| self.log.newest(UNSPREAD_MAX));
+        let is_more = (self.has_collections() || self.log.has_elements()) && !has_value();
+        let others = is_more.then(|| self.log.newest_of(key, UNSPREAD_MAX));
         let own = self.log.dots_of(&row);
         dots.join(&own.chain(others.into_iter().flatten()).collect());
         dots
