@@ -16,7 +16,7 @@ use crate::shard::forward::WAITING_MAX;
 use crate::shard::pending_write::Awaited;
 use crate::shard::quorum::AwaitedWrites;
 use crate::shard::route::{Answer, lacked, reads_key};
-use crate::shard::task::{Task, conclude};
+use crate::shard::task::{Task, WithdrawnWrite, conclude};
 
 impl Coordinator {
     /// The owner `from` has answered a forwarded request, or did not run it. Without `from`, the request
@@ -70,7 +70,7 @@ impl Coordinator {
             let client = &mut || client.take();
             let task = &mut Task::new(call.again(), partition, waiting.consistency, &view, client);
             (task.arrived, task.was_forwarded) = (waiting.arrived, true);
-            task.first_run = waiting.first_run.map(Box::new);
+            task.withdrawn = WithdrawnWrite::of(forward, waiting.first_run);
             if answer_from_first_run(&mut shard, task) {
                 return;
             }

@@ -131,7 +131,7 @@ impl Coordinator {
                 .is_some();
         if can_be_decided
             && !has_requirement
-            && held.first_run.is_none()
+            && held.withdrawn.is_none()
             && !matches!(held.client, ReplyTo::Peer(_))
             && self.can_decide_elsewhere(view, id, held.consistency.write)
         {
@@ -185,12 +185,15 @@ fn find_report(shard: &mut Shard, asker: NodeId, forward: ForwardId) -> Option<B
 /// Gives a withdrawn write the reply of its first run, and returns true, if the copy has that run. The
 /// asker may have sent the write again before any report reached it, so the reports here count too.
 pub(super) fn answer_from_first_run(shard: &mut Shard, task: &mut Task<'_>) -> bool {
-    let Some(first_run) = &task.first_run else {
+    let Some(withdrawn) = &task.withdrawn else {
         return false;
     };
-    let kept = (task.asker).and_then(|asker| find_report(shard, asker.node, asker.forward));
+    let kept = find_report(shard, task.origin(), withdrawn.forward);
     let copy = shard.partitions.get(&task.partition).map(Box::as_ref);
-    let mut replies = kept.as_deref().into_iter().chain(&first_run.reply);
+    let mut replies = kept
+        .as_deref()
+        .into_iter()
+        .chain(&withdrawn.first_run.reply);
     let Some((copy, reply)) = copy.zip(replies.find(|reply| has_run(copy, reply)).cloned()) else {
         return false;
     };

@@ -453,7 +453,7 @@ impl Coordinator {
         let mut client = Some(held.client);
         let client = &mut || client.take();
         let task = &mut Task::new(call.again(), id, consistency, view, client);
-        (task.asker, task.arrived, task.first_run) = (asker, held.arrived, held.first_run);
+        (task.asker, task.arrived, task.withdrawn) = (asker, held.arrived, held.withdrawn);
         // The first run of a withdrawn write may have come while the write was held.
         if fate == Fate::Runs && answer_from_first_run(shard, task) {
             return;

@@ -41,7 +41,7 @@ use crate::execution::Executor;
 use crate::leases::Permit;
 use crate::shard::Shard;
 use crate::shard::route::{Role, Route, delivers, lacked, reads_key, removes};
-use crate::shard::task::{Outcome, Task, conclude, replied};
+use crate::shard::task::{Outcome, Task, WithdrawnWrite, conclude, replied};
 
 /// Runs the requests of clients here, or forwards them.
 pub struct Coordinator {
@@ -451,7 +451,7 @@ impl Coordinator {
         let (before, client) = (call.effects().len(), &mut || Some(ReplyTo::Peer(asker)));
         let task = &mut Task::new(call.again(), id, forward.consistency, &view, client);
         task.asker = Some(asker);
-        task.first_run = (forward.first_run.map(Box::new))
+        task.withdrawn = WithdrawnWrite::of(forward.id, forward.first_run)
             .filter(|_| !leases.breaks(InjectedFault::KeepFirstRuns));
         let outcome = if answer_from_first_run(&mut shard, task) {
             Ok(None)

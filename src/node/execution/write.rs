@@ -165,9 +165,9 @@ impl Executor<'_> {
         done: Reply,
     ) -> Outcome {
         let (copy, waits) = self.live()?;
-        if let Some(first_run) = &task.first_run {
+        if let Some(withdrawn) = &task.withdrawn {
             (pushes.as_ref().iter())
-                .for_each(|push| waits.repeats.add_push(push, first_run.before_ms));
+                .for_each(|push| waits.repeats.add_push(push, withdrawn.first_run.before_ms));
         }
         let bytes = bytes.saturating_add(task.range.as_ref().map_or(0, |range| range.needs.bytes));
         let needs = task.needs(bytes, copy.is_behind());

@@ -177,6 +177,11 @@ impl Forwards {
             return Err(RequestError::Busy { limit: WAITING_MAX });
         }
         if let Some(client) = (task.client)() {
+            let (id, first_run) = task
+                .withdrawn
+                .take()
+                .map(|of| (of.forward.id, of.first_run))
+                .unzip();
             let waiting = PendingForward {
                 client,
                 partition: task.partition,
@@ -196,9 +201,12 @@ impl Forwards {
                 may_be_lost: false,
                 ran: None,
                 holder: None,
-                first_run: task.first_run.take().map(|first| *first),
+                first_run,
             };
-            self.ask(&mut task.call, task.view, waiting);
+            match id {
+                Some(id) => self.put(&mut task.call, task.view, id, waiting),
+                None => self.ask(&mut task.call, task.view, waiting),
+            }
         }
         Ok(None)
     }
@@ -490,9 +498,13 @@ impl Forwards {
             return None;
         } else {
             self.choice.chosen.remove(&partition);
-            // Another owner may lack what this copy has got meanwhile.
-            let is_best_here =
-                route.serves && !route.is_behind && waiting.role == Role::Any && said.is_none();
+            // Another owner may lack what this copy has got meanwhile. But a withdrawn write goes to another
+            // owner first, because this node may have missed the report of its run.
+            let is_best_here = route.serves
+                && !route.is_behind
+                && waiting.role == Role::Any
+                && said.is_none()
+                && waiting.first_run.is_none();
             waiting.to = if is_best_here {
                 None
             } else {

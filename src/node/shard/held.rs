@@ -7,9 +7,9 @@ use std::time::Duration;
 use netdb_core::clock::NodeId;
 use netdb_core::machine::Instant;
 use netdb_core::placement::PartitionId;
-use netdb_replication::{Consistency, FirstRun, ReplyTo, Request, RequestError, WriteWait};
+use netdb_replication::{Consistency, ReplyTo, Request, RequestError, WriteWait};
 
-use super::task::{Outcome, Task};
+use super::task::{Outcome, Task, WithdrawnWrite};
 
 /// Most held requests in one queue. A connection has one command held at a time, but a command may
 /// name many keys, and a peer forwards whole pipelines.
@@ -25,7 +25,7 @@ pub(crate) struct HeldRequest {
     pub(crate) consistency: Consistency,
     pub(crate) arrived: Instant,
     pub(crate) was_forwarded: bool,
-    pub(crate) first_run: Option<Box<FirstRun>>,
+    pub(crate) withdrawn: Option<Box<WithdrawnWrite>>,
     pub(crate) required: WriteWait,
 }
 
@@ -55,7 +55,7 @@ impl HeldRequests {
                 consistency: task.consistency,
                 arrived: task.arrived,
                 was_forwarded: task.was_forwarded,
-                first_run: task.first_run.take(),
+                withdrawn: task.withdrawn.take(),
                 required,
             };
             self.0.entry(id).or_default().push_back(held);

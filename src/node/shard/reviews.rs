@@ -30,12 +30,12 @@ impl<'a> RequestReviews<'a> {
         places: Option<&'a [Place]>,
         done: &Reply,
     ) -> Self {
-        let review = match (places, done, &task.first_run) {
+        let review = match (places, done, &task.withdrawn) {
             (None, ..) => Review::None,
             (Some([]), Reply::Altered(_), _) => Review::Removal,
             (_, Reply::Deleted(_), _) => Review::Deletion,
             _ if task.is_deletion => Review::Deletion,
-            (.., Some(first_run)) => Review::Repeat(first_run.before_ms),
+            (.., Some(withdrawn)) => Review::Repeat(withdrawn.first_run.before_ms),
             _ if task.is_rewrite => Review::Rewrite,
             (Some([_, _, ..] | [Place { is_new: true, .. }]), ..) => Review::InOrder,
             _ => Review::Write,

@@ -4,8 +4,8 @@ use netdb_core::clock::NodeId;
 use netdb_core::machine::Instant;
 use netdb_core::placement::PartitionId;
 use netdb_replication::{
-    Asker, Call, Consistency, ConsistencyLevel, Durability, FirstRun, QuorumGoal, ReplicaSet,
-    Reply, ReplyTo, RequestError, View,
+    Asker, Call, Consistency, ConsistencyLevel, Durability, FirstRun, ForwardId, QuorumGoal,
+    ReplicaSet, Reply, ReplyTo, RequestError, View,
 };
 
 use super::pending_write::OwnRange;
@@ -13,6 +13,19 @@ use super::route::after_withdrawal;
 
 /// The reply to a request; `None` if it comes later, as an effect for the client that waits.
 pub(crate) type Outcome = Result<Option<Reply>, RequestError>;
+
+/// A forwarded write that its asker has taken back from an owner.
+pub(crate) struct WithdrawnWrite {
+    /// Names the write in the reports of all its runs.
+    pub(crate) forward: ForwardId,
+    pub(crate) first_run: FirstRun,
+}
+
+impl WithdrawnWrite {
+    pub(crate) fn of(forward: ForwardId, first_run: Option<FirstRun>) -> Option<Box<Self>> {
+        first_run.map(|first_run| Box::new(Self { forward, first_run }))
+    }
+}
 
 /// What every step of a client's request needs.
 pub(crate) struct Task<'a> {
@@ -42,7 +55,7 @@ pub(crate) struct Task<'a> {
     /// have run, so the request need not wait behind those that are held.
     pub(crate) may_overtake: bool,
     /// Set if the request is a write that a failed owner may have run.
-    pub(crate) first_run: Option<Box<FirstRun>>,
+    pub(crate) withdrawn: Option<Box<WithdrawnWrite>>,
     /// Gives the client, once, if the reply comes later. It is a `dyn` type because each closure
     /// type would compile the whole path of a request again.
     pub(crate) client: &'a mut dyn FnMut() -> Option<ReplyTo>,
@@ -72,7 +85,7 @@ impl<'a> Task<'a> {
             range: None,
             was_forwarded: false,
             may_overtake: false,
-            first_run: None,
+            withdrawn: None,
             client,
         }
     }
@@ -110,7 +123,7 @@ pub(crate) fn replied(outcome: Outcome) -> Option<Reply> {
 /// Gives the client of a task the reply of an outcome, if that has one.
 pub(crate) fn conclude(task: &mut Task<'_>, outcome: Outcome) {
     if let Some(mut reply) = replied(outcome) {
-        if task.first_run.is_some() {
+        if task.withdrawn.is_some() {
             reply = after_withdrawal(reply, task.call.now().mono.since(task.arrived));
         }
         task.call
