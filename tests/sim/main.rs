@@ -91,9 +91,9 @@ const RARE_SEEDS_MAX: u64 = 600;
 
 /// For each profile, the seeds that met its rarest events last. They run before the search for such seeds.
 const RARE_SEEDS: [(&str, &[u64]); 4] = [
-    ("storm", &[21, 33, 78]),
+    ("storm", &[21, 33, 78, 210]),
     ("resharding", &[7, 8]),
-    ("queues on 3", &[3]),
+    ("queues on 3", &[3, 4]),
     ("queues on 5", &[3, 18]),
 ];
 
