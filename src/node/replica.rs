@@ -170,7 +170,7 @@ impl Replica for LocalReplica {
         if primary != self.copies.me() {
             (self.copies.shard_of(partition).lock().forwards).prefer(partition, primary);
         }
-        call.push(client.reply(reply));
+        call.push(client.remote_reply(reply));
     }
 
     fn admit(&self, request: &Request) -> Result<(), RequestError> {

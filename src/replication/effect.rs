@@ -275,6 +275,14 @@ impl ReplyTo {
             Self::Wait(go_on) => go_on(reply),
         }
     }
+
+    /// Sends a reply that [another owner has made](Requester::note_remote_reply).
+    pub fn remote_reply(mut self, reply: Reply) -> Effect {
+        if let Self::Here(waiter) = &mut self {
+            waiter.note_remote_reply();
+        }
+        self.reply(reply)
+    }
 }
 
 /// A node that has forwarded a request.

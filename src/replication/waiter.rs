@@ -24,6 +24,9 @@ pub trait Requester: Any + Debug + Send + Sync {
     fn lane(&self) -> u64 {
         0
     }
+
+    /// The reply comes from another owner, and may show writes that the copy here lacks.
+    fn note_remote_reply(&mut self) {}
 }
 
 /// For a caller that keeps its clients in a table of its own, and identifies them by number.
@@ -46,6 +49,10 @@ impl Waiter {
 
     pub(crate) fn requester(&self) -> &dyn Requester {
         &*self.0
+    }
+
+    pub(crate) fn note_remote_reply(&mut self) {
+        self.0.note_remote_reply();
     }
 
     /// The client, if it is of this type.

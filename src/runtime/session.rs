@@ -20,6 +20,8 @@ use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use xxhash_rust::xxh3::xxh3_64;
 
+use crate::system::clock::TimeSource;
+
 /// Most entries (one per partition and actor) in one session: some for each of a thousand
 /// partitions. They take about 300 KiB.
 pub const PAST_WRITERS_MAX: usize = 4_096;
@@ -52,6 +54,8 @@ pub struct CausalSession {
     /// input had arrived by then.
     arrived: Mutex<Option<Instant>>,
     has_arrival: AtomicBool,
+    /// When the client last got a reply that another owner had made.
+    remote_reply: Mutex<Instant>,
     /// Whether the session is that of a connection, which tells when it reads input.
     reads_input: AtomicBool,
 }
@@ -194,10 +198,12 @@ impl CausalSession {
     }
 
     /// A time by which the client's next command had arrived, if one is known. A node without a lease
-    /// then asks the other owners once for a whole pipeline.
+    /// then asks the other owners once for a whole pipeline. It asks again after a reply of another
+    /// owner, because the next command must see what that reply has shown or written.
     pub(crate) fn arrival(&self) -> Option<Instant> {
         let is_known = self.has_arrival.load(Relaxed);
-        is_known.then(|| *self.arrived.lock())?
+        let arrived = is_known.then(|| *self.arrived.lock())??;
+        Some(arrived.max(*self.remote_reply.lock()))
     }
 
     /// Notes that a request has no reply yet. If it has been held `since` some time, then all
@@ -299,6 +305,7 @@ pub(crate) struct ReplyWaiter {
     session: Option<(Arc<CausalSession>, PartitionId)>,
     /// See [`is_lookup`](crate::counters::is_lookup).
     is_lookup: bool,
+    is_remote: bool,
     /// Its strong count is the number of waiting requests.
     waiters: Waiters,
 }
@@ -324,6 +331,7 @@ impl Waiters {
             recipient,
             session,
             is_lookup,
+            is_remote: false,
             waiters: self.clone(),
         }
     }
@@ -367,6 +375,10 @@ impl Requester for ReplyWaiter {
             .as_ref()
             .map_or(0, |(session, _)| Arc::as_ptr(session).addr() as u64)
     }
+
+    fn note_remote_reply(&mut self) {
+        self.is_remote = true;
+    }
 }
 
 impl ReplyWaiter {
@@ -375,10 +387,14 @@ impl ReplyWaiter {
     }
 
     /// Hands the reply over. Returns false if the client has gone.
-    pub(crate) fn send(self, reply: Reply) -> bool {
+    pub(crate) fn send(self, reply: Reply, clock: &TimeSource) -> bool {
         let caller = self.session.as_ref().map(|(session, _)| &**session);
         self.waiters.hear(&reply, caller);
         if let Some((session, own)) = self.session {
+            if self.is_remote {
+                let mut remote_reply = session.remote_reply.lock();
+                *remote_reply = clock.now().mono;
+            }
             for (partition, dot) in reply.dots(own) {
                 session.note(partition, dot);
             }

@@ -133,7 +133,7 @@ impl PendingForward {
 
     /// Gives the client its reply.
     pub(crate) fn reply(self, now: Instant, reply: Reply) -> Effect {
-        self.client.reply(match self.first_run {
+        self.client.remote_reply(match self.first_run {
             Some(_) => after_withdrawal(reply, now.since(self.arrived)),
             None => reply,
         })

@@ -196,7 +196,7 @@ impl DataPlane {
                         reply => reply,
                     };
                     self.counters.looked_up(waiter.is_lookup(), &reply);
-                    if !waiter.send(reply) {
+                    if !waiter.send(reply, self.clock()) {
                         self.counters.replies_unclaimed.one();
                     }
                 }

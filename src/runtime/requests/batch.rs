@@ -265,7 +265,7 @@ impl<'a> RequestBatch<'a> {
         self.shards.admit_next();
         if let Some(reply) = self.pass(partition, request, false, consistency, &mut waiter) {
             self.shards.release();
-            waiter().send(reply);
+            waiter().send(reply, path.plane.clock());
         }
     }
 
