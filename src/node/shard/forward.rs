@@ -104,13 +104,11 @@ impl Forwards {
 
     /// The next requests for a partition go to this owner, unless they could overtake earlier ones.
     pub(crate) fn prefer(&mut self, partition: PartitionId, owner: NodeId) {
-        if self.choice.chosen.get(&partition) != Some(&owner) && !self.has_any_of(partition) {
+        if self.choice.chosen.get(&partition) != Some(&owner)
+            && self.waiting_of(partition).next().is_none()
+        {
             self.choice.chosen.insert(partition, owner);
         }
-    }
-
-    fn has_any_of(&self, partition: PartitionId) -> bool {
-        self.waiting_of(partition).next().is_some()
     }
 
     pub(crate) fn waiting_of(
@@ -497,7 +495,6 @@ impl Forwards {
             self.put(call, view, id, waiting);
             return None;
         } else {
-            self.choice.chosen.remove(&partition);
             // Another owner may lack what this copy has got meanwhile. But a withdrawn write goes to another
             // owner first, because this node may have missed the report of its run.
             let is_best_here = route.serves
@@ -568,7 +565,7 @@ impl Forwards {
             untried.clone().next()
         } else {
             self.choice.among(untried, partition, |id| {
-                route.better == Some(id) || self.has_any_of(partition)
+                route.better == Some(id) || self.waiting_of(partition).any(|one| one.to == Some(id))
             })
         }?;
         self.choice.chosen.insert(partition, owner);

@@ -159,7 +159,6 @@ fn an_owner_uses_its_own_copy_of_a_report() {
 /// An owner runs a write, which reaches all but its asker, and dies. Then there is another `leak`.
 fn lose_a_report(world: &mut World, leak: Option<Leak>) -> Played {
     let [owner, second, _, outsider] = world.warm_up_sharded()?;
-    let first_owner = world.nodes[owner].id;
     world.net.leak = Some(Leak(Some(owner), |message| {
         matches!(message, PeerMessage::Ran(..) | PeerMessage::Forwarded(..))
     }));
@@ -167,15 +166,35 @@ fn lose_a_report(world: &mut World, leak: Option<Leak>) -> Played {
     world.pass(5)?;
     world.crash(owner, Disk::Kept);
     world.net.leak = leak;
+    expect_first_run(world, owner, second)
+}
+
+/// The asker once preferred the next owner in the list, which ran the write again.
+#[test]
+fn a_withdrawn_write_goes_to_the_owner_that_has_it() {
+    let story = |world: &mut World| {
+        let [owner, second, third, outsider] = world.warm_up_sharded()?;
+        world.net.cut = Some((owner, second));
+        world.send_to_pool(0, &[(outsider, Set(2))]);
+        world.pass(5)?;
+        world.crash(owner, Disk::Kept);
+        expect_first_run(world, owner, third)
+    };
+    play("holder", sharded(), story).expect("it holds");
+}
+
+/// The client must get its reply, and a `survivor` must have only the write that the `owner` has made.
+fn expect_first_run(world: &mut World, owner: usize, survivor: usize) -> Played {
+    let first_owner = world.nodes[owner].id;
     world.pass(1_000)?;
     assert!(!world.is_pool_client_waiting(0));
     let (read, data) = (
         Request::Inspect {
             key: world.pool_key(0),
         },
-        world.data(second),
+        world.data(survivor),
     );
-    let (now, me) = (world.now_at(second), data.view().me);
+    let (now, me) = (world.now_at(survivor), data.view().me);
     let row = (data.coordinator()).ask_owner(now, me, read, || IGNORED, &mut Vec::new());
     let is_first_run = |row: &Object| {
         row.versions
