@@ -18,8 +18,8 @@ use netdb_node::Requester;
 use netdb_node::request::{CollectionResult, OrderedResult, Reply, Request, RequestError};
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
-use xxhash_rust::xxh3::xxh3_64;
 
+use crate::pending_keys::{KeyAccess, PendingKeys};
 use crate::system::clock::TimeSource;
 
 /// Most entries (one per partition and actor) in one session: some for each of a thousand
@@ -43,13 +43,11 @@ pub struct CausalSession {
     author: AtomicU64,
     /// Whether a write still waits for other owners, while later commands go on.
     has_pending_write: AtomicBool,
-    /// Whether such a write was forwarded to an owner, and the hashes of the keys that forwarded writes
-    /// replace.
+    /// Whether such a write was forwarded to an owner.
     has_forwarded_write: AtomicBool,
-    replaced_keys: Mutex<BTreeSet<u64>>,
-    /// Whether a read waits for other owners, and the hashes of the keys of such reads.
+    /// Whether a read waits for other owners.
     has_pending_read: AtomicBool,
-    read_keys: Mutex<BTreeSet<u64>>,
+    pending_keys: Mutex<PendingKeys>,
     /// When a request first had to wait since the client's input was last read. All commands of that
     /// input had arrived by then.
     arrived: Mutex<Option<Instant>>,
@@ -145,13 +143,11 @@ impl CausalSession {
         if !self.reads_input.load(Relaxed) {
             return;
         }
-        let hashes = request.keys().iter().map(|key| xxh3_64(key));
+        self.pending_keys.lock().add(request);
         if request.is_write() {
             self.has_forwarded_write.store(true, Relaxed);
-            (self.replaced_keys.lock()).extend(hashes.filter(|_| request.may_clear()));
         } else {
             self.has_pending_read.store(true, Relaxed);
-            self.read_keys.lock().extend(hashes);
         }
     }
 
@@ -167,33 +163,24 @@ impl CausalSession {
         self.has_forwarded_write.load(Relaxed)
     }
 
-    /// Whether a forwarded write that deletes or replaces this stored key has no reply yet. Any request
-    /// could overtake it, because the elements of a large key are deleted in several steps.
-    pub fn is_replacing(&self, key: &[u8]) -> bool {
-        self.replaced_keys.lock().contains(&xxh3_64(key))
-    }
-
     /// Whether a read waits for other owners. Such a read may run late or again, and would then show the
     /// client's later writes.
     pub fn has_pending_read(&self) -> bool {
         self.has_pending_read.load(Relaxed)
     }
 
-    /// Whether a read of this stored key waits for other owners.
-    pub fn is_reading(&self, key: &[u8]) -> bool {
-        self.read_keys.lock().contains(&xxh3_64(key))
+    /// Whether a command with this stored key must wait for a request that other owners answer.
+    pub fn conflicts_with(&self, key: &[u8], access: KeyAccess<'_>) -> bool {
+        self.pending_keys.lock().conflict_with(key, access)
     }
 
     /// Notes that all requests so far have their replies.
     pub fn settled(&self) {
         self.has_pending_write.store(false, Relaxed);
-        if self.has_forwarded_write() {
+        if self.has_forwarded_write() || self.has_pending_read() {
             self.has_forwarded_write.store(false, Relaxed);
-            self.replaced_keys.lock().clear();
-        }
-        if self.has_pending_read() {
             self.has_pending_read.store(false, Relaxed);
-            self.read_keys.lock().clear();
+            *self.pending_keys.lock() = PendingKeys::default();
         }
     }
 

@@ -15,6 +15,7 @@
 use bytes::Bytes;
 use netdb_config::CounterMode;
 use netdb_core::placement::PartitionId;
+use netdb_runtime::KeyAccess;
 
 use super::program::stored_keys;
 use crate::pubsub::keyspace_events::Events;
@@ -135,7 +136,13 @@ pub(crate) fn may_overtake_forwarded(context: &Context<'_>, command: &[Bytes]) -
         return false;
     }
     let (args, writes) = (Args::new(command.to_vec()), row.is(CommandFlags::WRITE));
-    let is_in_use = |key: &Bytes| session.is_replacing(key) || writes && session.is_reading(key);
+    let access = match row.group {
+        _ if !writes => KeyAccess::Read,
+        // The writes of these types that do not name their elements are decisions.
+        "hash" | "set" | "sorted-set" | "geo" | "list" => KeyAccess::Elements(command),
+        _ => KeyAccess::Write,
+    };
+    let is_in_use = |key: &Bytes| session.conflicts_with(key, access);
     writes && !matches!(row.body, Some(Body::InBatch(_)))
         || row.is_program_in(context, &args)
         || has_write && row.pipelining_of(&args, false) == Pipelining::WaitsForAll

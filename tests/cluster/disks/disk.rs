@@ -8,7 +8,7 @@ use std::thread;
 
 use crate::support::client::{Connection, text};
 use crate::support::faulty_disk::{Fault, FaultyDisk};
-use crate::support::reshard::primary_first;
+use crate::support::reshard::{await_settled, owners, primary_first};
 use crate::support::{Cluster, LATER, Node, SOON, eventually, finish, netdb, same};
 use netdb_resp::Value;
 
@@ -449,4 +449,40 @@ fn a_restore_waits_for_a_slow_disk() {
         assert!(done.status.success(), "{done:?}");
     });
     assert_eq!(node.get("restored"), Ok(Some("value".to_owned())));
+}
+
+/// Another owner gets the refused write. The first one once answered the read behind that write.
+#[test]
+fn a_pipeline_keeps_its_order_when_an_owner_refuses_its_writes() {
+    let mut cluster = Cluster::new();
+    cluster.more = vec!["--replicas=3".to_owned()];
+    for _ in 0..3 {
+        cluster.add();
+    }
+    let mut node = cluster.prepare();
+    let disk = FaultyDisk::under(&mut node);
+    node.start_first();
+    cluster.nodes.push(node);
+    cluster.await_whole();
+    await_settled(&cluster.nodes, LATER);
+    let (asker, failing) = (&cluster.nodes[0], &cluster.nodes[3]);
+    let is_forwarded = |key: &String| {
+        let (_, owners) = owners(asker, key);
+        owners[0] == failing.name && !owners.contains(&asker.name)
+    };
+    let key = (0..10_000)
+        .map(|n| n.to_string())
+        .find(is_forwarded)
+        .unwrap();
+    disk.fail(Fault::Write);
+    eventually("stopped writes", LATER, || {
+        failing.try_call(&["SET", &format!("{{{key}}}"), "v"])?;
+        same(failing.status()?["disk"].as_str(), "failed")
+    });
+    let commands = [&["SADD", &key, "a"][..], &["EXISTS", &key]];
+    let commands = commands.map(|words| words.iter().map(|&word| word.to_owned()).collect());
+    assert_eq!(
+        asker.connect().call_all(&commands),
+        Ok(vec![Value::Integer(1); 2])
+    );
 }
