@@ -92,7 +92,7 @@ class Cluster:
 
         def is_whole(node: Node) -> bool:
             return (
-                node.member_states() == ["alive"] * len(self.nodes)
+                [state for state in node.member_states() if state != "left"] == ["alive"] * len(self.nodes)
                 and node.report("DECISIONS")["mode"] not in ("forming", "few-voters")
                 and bool(node.report("REBALANCE")["is_settled"])
             )
