@@ -277,9 +277,9 @@ impl ReplyTo {
     }
 
     /// Sends a reply that [another owner has made](Requester::note_remote_reply).
-    pub fn remote_reply(mut self, reply: Reply) -> Effect {
-        if let Self::Here(waiter) = &mut self {
-            waiter.note_remote_reply();
+    pub fn remote_reply(self, reply: Reply) -> Effect {
+        if let Self::Here(waiter) = &self {
+            waiter.requester().note_remote_reply();
         }
         self.reply(reply)
     }

@@ -26,7 +26,7 @@ pub trait Requester: Any + Debug + Send + Sync {
     }
 
     /// The reply comes from another owner, and may show writes that the copy here lacks.
-    fn note_remote_reply(&mut self) {}
+    fn note_remote_reply(&self) {}
 }
 
 /// For a caller that keeps its clients in a table of its own, and identifies them by number.
@@ -49,10 +49,6 @@ impl Waiter {
 
     pub(crate) fn requester(&self) -> &dyn Requester {
         &*self.0
-    }
-
-    pub(crate) fn note_remote_reply(&mut self) {
-        self.0.note_remote_reply();
     }
 
     /// The client, if it is of this type.

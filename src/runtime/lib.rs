@@ -79,6 +79,7 @@
 //! - No part holds a handle, and no part holds one below it in the table. So the data directory is
 //!   released when the tasks have ended and the last handle is dropped.
 
+mod arrival;
 mod base;
 mod counters;
 mod directory;

@@ -12,15 +12,14 @@ use std::sync::{Arc, OnceLock, Weak};
 use hashbrown::HashTable;
 use netdb_config::CounterMode;
 use netdb_core::clock::{Dot, VersionVector};
-use netdb_core::machine::Instant;
 use netdb_core::placement::{Keyspace, PartitionId};
 use netdb_node::Requester;
 use netdb_node::request::{CollectionResult, OrderedResult, Reply, Request, RequestError};
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
+use crate::arrival::SharedArrival;
 use crate::pending_keys::{KeyAccess, PendingKeys};
-use crate::system::clock::TimeSource;
 
 /// Most entries (one per partition and actor) in one session: some for each of a thousand
 /// partitions. They take about 300 KiB.
@@ -48,12 +47,7 @@ pub struct CausalSession {
     /// Whether a read waits for other owners.
     has_pending_read: AtomicBool,
     pending_keys: Mutex<PendingKeys>,
-    /// When a request first had to wait since the client's input was last read. All commands of that
-    /// input had arrived by then.
-    arrived: Mutex<Option<Instant>>,
-    has_arrival: AtomicBool,
-    /// When the client last got a reply that another owner had made.
-    remote_reply: Mutex<Instant>,
+    arrival: SharedArrival,
     /// Whether the session is that of a connection, which tells when it reads input.
     reads_input: AtomicBool,
 }
@@ -177,6 +171,7 @@ impl CausalSession {
     /// Notes that all requests so far have their replies.
     pub fn settled(&self) {
         self.has_pending_write.store(false, Relaxed);
+        self.arrival.settled();
         if self.has_forwarded_write() || self.has_pending_read() {
             self.has_forwarded_write.store(false, Relaxed);
             self.has_pending_read.store(false, Relaxed);
@@ -184,35 +179,16 @@ impl CausalSession {
         }
     }
 
-    /// A time by which the client's next command had arrived, if one is known. A node without a lease
-    /// then asks the other owners once for a whole pipeline. It asks again after a reply of another
-    /// owner, because the next command must see what that reply has shown or written.
-    pub(crate) fn arrival(&self) -> Option<Instant> {
-        let is_known = self.has_arrival.load(Relaxed);
-        let arrived = is_known.then(|| *self.arrived.lock())??;
-        Some(arrived.max(*self.remote_reply.lock()))
-    }
-
-    /// Notes that a request has no reply yet. If it has been held `since` some time, then all
-    /// commands that run before the next [`note_input`](Self::note_input) had arrived by that time.
-    pub(crate) fn note_waiting(&self, is_write: bool, since: Option<Instant>) {
-        if is_write {
-            self.note_pending_write();
-        }
-        if let Some(since) = since.filter(|_| self.reads_input.load(Relaxed)) {
-            self.arrived.lock().get_or_insert(since);
-            self.has_arrival.store(true, Relaxed);
-        }
+    /// The arrival of a pipeline. Only a connection has one, because other callers do not tell of their input.
+    pub(crate) fn arrival(&self) -> Option<&SharedArrival> {
+        self.reads_input.load(Relaxed).then_some(&self.arrival)
     }
 
     /// Notes that more of the client's input was read. A caller that calls this once must call it
     /// after every read.
     pub fn note_input(&self) {
         self.reads_input.store(true, Relaxed);
-        if self.has_arrival.load(Relaxed) {
-            self.has_arrival.store(false, Relaxed);
-            *self.arrived.lock() = None;
-        }
+        self.arrival.note_input();
     }
 
     /// A snapshot of the session.
@@ -292,7 +268,6 @@ pub(crate) struct ReplyWaiter {
     session: Option<(Arc<CausalSession>, PartitionId)>,
     /// See [`is_lookup`](crate::counters::is_lookup).
     is_lookup: bool,
-    is_remote: bool,
     /// Its strong count is the number of waiting requests.
     waiters: Waiters,
 }
@@ -318,7 +293,6 @@ impl Waiters {
             recipient,
             session,
             is_lookup,
-            is_remote: false,
             waiters: self.clone(),
         }
     }
@@ -363,8 +337,10 @@ impl Requester for ReplyWaiter {
             .map_or(0, |(session, _)| Arc::as_ptr(session).addr() as u64)
     }
 
-    fn note_remote_reply(&mut self) {
-        self.is_remote = true;
+    fn note_remote_reply(&self) {
+        if let Some((session, _)) = &self.session {
+            session.arrival.forget();
+        }
     }
 }
 
@@ -374,14 +350,10 @@ impl ReplyWaiter {
     }
 
     /// Hands the reply over. Returns false if the client has gone.
-    pub(crate) fn send(self, reply: Reply, clock: &TimeSource) -> bool {
+    pub(crate) fn send(self, reply: Reply) -> bool {
         let caller = self.session.as_ref().map(|(session, _)| &**session);
         self.waiters.hear(&reply, caller);
         if let Some((session, own)) = self.session {
-            if self.is_remote {
-                let mut remote_reply = session.remote_reply.lock();
-                *remote_reply = clock.now().mono;
-            }
             for (partition, dot) in reply.dots(own) {
                 session.note(partition, dot);
             }

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::PathBuf;
 
-use super::reshard::{await_partition_groups, await_settled};
+use super::reshard::await_groups;
 use super::{Cluster, LATER, eventually};
 
 /// Nodes, and the files by which their links are cut.
@@ -15,7 +15,7 @@ pub struct Cuttable {
 }
 
 impl Cuttable {
-    /// `count` nodes with fewer `replicas` and these further arguments, when they have settled.
+    /// `count` nodes with so many `replicas` and these further arguments, when they have settled.
     #[track_caller]
     pub fn start(count: usize, replicas: u8, more: &[&str]) -> Self {
         let mut cluster = Cluster::new();
@@ -32,8 +32,7 @@ impl Cuttable {
             cluster.nodes.push(node);
             blocked.push(file);
         }
-        await_settled(&cluster.nodes, LATER);
-        await_partition_groups(&cluster.nodes, replicas);
+        await_groups(&cluster.nodes, replicas);
         Self { cluster, blocked }
     }
 

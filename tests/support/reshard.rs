@@ -235,13 +235,19 @@ pub fn settled_cluster(count: usize, replicas: u8) -> Cluster {
         cluster.add();
     }
     cluster.await_whole();
-    await_settled(&cluster.nodes, LATER);
-    if count > usize::from(replicas) {
-        await_partition_groups(&cluster.nodes, replicas);
-    } else if count > 1 {
-        await_group(&cluster.nodes);
-    }
+    await_groups(&cluster.nodes, replicas);
     cluster
+}
+
+/// Waits until no data moves, and every key has a primary.
+#[track_caller]
+pub fn await_groups(nodes: &[Node], replicas: u8) {
+    await_settled(nodes, LATER);
+    if nodes.len() > usize::from(replicas) {
+        await_partition_groups(nodes, replicas);
+    } else if nodes.len() > 1 {
+        await_group(nodes);
+    }
 }
 
 /// Waits until these nodes, which are all members and have all data, follow one primary and have

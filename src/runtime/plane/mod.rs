@@ -196,7 +196,7 @@ impl DataPlane {
                         reply => reply,
                     };
                     self.counters.looked_up(waiter.is_lookup(), &reply);
-                    if !waiter.send(reply, self.clock()) {
+                    if !waiter.send(reply) {
                         self.counters.replies_unclaimed.one();
                     }
                 }

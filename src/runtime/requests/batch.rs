@@ -33,6 +33,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::long_commands::ROWS_MAX;
 use super::quorum_read::needs_quorum;
 use super::{Requests, Submitted, reply_of};
+use crate::arrival::Access;
 use crate::counters::is_lookup;
 use crate::session::{Callers, CausalSession, Recipient, ReplyWaiter};
 
@@ -170,7 +171,10 @@ impl<'a> RequestBatch<'a> {
             && let Some(reader) = moment.reader(partition)
         {
             self.release();
-            session.inspect(|session| session.touch([partition], &path.node.keyspace()));
+            if let Some(session) = session {
+                session.touch([partition], &path.node.keyspace());
+                session.arrival().inspect(|arrival| arrival.forget());
+            }
             return moment.read(self.requests, reader, request);
         }
         if consistency.read != ConsistencyLevel::One && !request.is_write() {
@@ -265,14 +269,24 @@ impl<'a> RequestBatch<'a> {
         self.shards.admit_next();
         if let Some(reply) = self.pass(partition, request, false, consistency, &mut waiter) {
             self.shards.release();
-            waiter().send(reply, path.plane.clock());
+            waiter().send(reply);
         }
     }
 
-    /// A time by which the present command of a client had arrived. No request that the command
+    /// A time by which the present write command of a client had arrived. No request that the command
     /// begins from now on counts as having arrived earlier.
     pub fn arrival(&mut self, session: &CausalSession) -> Instant {
-        session.arrival().unwrap_or_else(|| self.now().mono)
+        self.shared_arrival(session, Access::Write)
+            .unwrap_or_else(|| self.now().mono)
+    }
+
+    fn shared_arrival(&mut self, session: &CausalSession, access: Access) -> Option<Instant> {
+        let changes = self.requests.path.node.copies().changes();
+        session.arrival()?.of_next(changes, access, || {
+            // The request for a lease must not seem earlier than the arrival.
+            let (mono, now) = (self.requests.now(), self.now());
+            self.now.insert(Now { mono, ..now }).mono
+        })
     }
 
     /// The time of the batch, which stands still until the next release.
@@ -343,11 +357,11 @@ impl<'a> RequestBatch<'a> {
             // Another task sends the request, which must not overtake the pushes of earlier writes.
             self.release();
         }
-        let (before, is_write) = (self.effects.len(), request.is_write());
-        self.has_written |= is_write;
+        let (before, access) = (self.effects.len(), Access::of(&request, partition));
+        self.has_written |= access == Access::Write;
         let author = session.and_then(|session| session.author());
         let authorship = author.map(|author| Authorship::of(Some(author)));
-        let arrived = session.and_then(|session| session.arrival());
+        let arrived = session.and_then(|session| self.shared_arrival(session, access));
         self.shards.set_arrival(self.bundle.unzip().0.or(arrived));
         let reply = self.pass(partition, request, wants_primary, consistency, waiter);
         drop(authorship);
@@ -358,9 +372,11 @@ impl<'a> RequestBatch<'a> {
             new.any(|effect| matches!(effect, Effect::Queued))
         };
         if let Some(session) = session.filter(|_| reply.is_none()) {
-            let since = self.now.filter(|_| is_deferred && !needs_primary);
-            session.note_waiting(is_write, since.map(|now| now.mono));
-            note_detours(session, self.effects.get(before..).unwrap_or_default());
+            let effects = self.effects.get(before..).unwrap_or_default();
+            note_waiting(session, access, effects);
+            if let Some(arrival) = session.arrival().filter(|_| is_deferred && !needs_primary) {
+                arrival.note_held();
+            }
         }
         if !self.shards.is_held() {
             self.release();
@@ -491,8 +507,11 @@ fn defers(effect: &Effect) -> bool {
     forwarded(effect).is_some() || matches!(effect, Effect::Queued | Effect::Run { .. })
 }
 
-/// Notes by the effects of a request whether a decision could overtake it on the way to the primary.
-fn note_detours(session: &CausalSession, effects: &[Effect]) {
+/// Notes a request without a reply. Its effects tell whether later requests could overtake it.
+fn note_waiting(session: &CausalSession, access: Access, effects: &[Effect]) {
+    if access == Access::Write {
+        session.note_pending_write();
+    }
     if let Some(request) = effects.iter().find_map(forwarded) {
         session.note_forwarded(request);
     }

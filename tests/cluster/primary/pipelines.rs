@@ -1,9 +1,12 @@
 //! Pipelines of decisions: each command sees those before it, on whichever node.
 
 use std::collections::VecDeque;
+use std::thread;
 
 use netdb_resp::Value;
 
+use crate::support::client::text;
+use crate::support::cuttable::Cuttable;
 use crate::support::reshard::{await_group, await_partition_groups, owners, settled_cluster};
 use crate::support::{Cluster, SOON, call, eventually, same};
 
@@ -207,4 +210,42 @@ fn a_node_that_is_far_behind_has_the_primary_delete_several_keys() {
     }
     let keys: u64 = behind.status().unwrap()["keys"].parse().unwrap();
     assert!(keys < 80, "the deletions have waited for all {keys} keys");
+}
+
+/// The two ends of a cut link have no lease. Such a node once asked the others only once for a pipeline,
+/// although a reply of the primary, or a newer write in its own copy, had told the client more.
+#[test]
+fn a_pipeline_on_a_node_without_a_lease_never_goes_back_in_time() {
+    let net = Cuttable::start(3, 3, &[]);
+    let [middle, far, near] = &net.cluster.nodes[..] else {
+        unreachable!("three nodes");
+    };
+    call(middle, "MSET {t}data 0 {t}flag 0");
+    net.cut(1, &[2]);
+    let read_in_pairs = |first: [&str; 2], second: [&str; 2]| {
+        let commands = Vec::from_iter((0..20).flat_map(|_| [words(&first), words(&second)]));
+        let replies = near.connect().call_all(&commands).unwrap();
+        let numbers = Vec::from_iter(
+            replies
+                .iter()
+                .map(|reply| text(reply).parse::<u64>().unwrap()),
+        );
+        assert!(
+            numbers.chunks(2).all(|pair| pair[0] <= pair[1]),
+            "{first:?}, {second:?}: {numbers:?}"
+        );
+    };
+    thread::scope(|scope| {
+        let (mut far, mut middle) = (far.connect(), middle.connect());
+        let writer = scope.spawn(move || {
+            for n in (1..=1_000).map(|n| n.to_string()) {
+                assert_eq!(far.call(&["SET", "{t}data", &n]), Ok(Value::ok()));
+                assert_eq!(middle.call(&["SET", "{t}flag", &n]), Ok(Value::ok()));
+            }
+        });
+        while !writer.is_finished() {
+            read_in_pairs(["GET", "{t}flag"], ["GET", "{t}data"]);
+            read_in_pairs(["INCR", "count"], ["GET", "count"]);
+        }
+    });
 }
