@@ -10,14 +10,13 @@ Needs NETDB_BIN.
 
 import argparse
 import random
-import shutil
-import time
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack
 from threading import Event
 
 from harness.cluster import Cluster
-from harness.processes import WAIT, new_folder, run_main
+from harness.faults import Connections, FaultyCluster, Restarting, add_options
+from harness.processes import new_folder, run_main
 from harness.resp import Client, Refused
 
 # K and L are keys, E is one of a few elements, and N is a number. A semicolon separates commands.
@@ -34,23 +33,25 @@ TYPES = {
         "RPUSH K N", "LPUSH K N N", "RPUSHX K N", "RPOP K", "LLEN K", "LRANGE K 0 -1", "LTRIM K 0 2", "LMOVE K L LEFT RIGHT",
         "MULTI; RPUSH K N; LLEN L; EXEC", "RPUSH K N; BLPOP K 30"],
     "stream": ["XADD K N E N", "XADD K MAXLEN 2 N E N", "XLEN K", "XRANGE K - +", "XREAD STREAMS K 0", "XTRIM K MAXLEN 1"],
+    "group": [
+        "XADD K N E N", "XGROUP CREATE K g 0 MKSTREAM", "XREADGROUP GROUP g E COUNT 1 STREAMS K >", "XPENDING K g",
+        "XREADGROUP GROUP g E STREAMS K 0", "XAUTOCLAIM K g E 0 0 JUSTID", "XGROUP DELCONSUMER K g E", "XLEN K"],
+    "expiring fields": [
+        "HSET K E N", "HSETEX K EXAT FAR FIELDS 1 E N", "HEXPIREAT K FAR FIELDS 1 E", "HPERSIST K FIELDS 1 E",
+        "HEXPIRETIME K FIELDS 1 E", "HGETDEL K FIELDS 1 E", "HEXPIRE K 0 FIELDS 1 E", "HMGET K a b c"],
+    "places": ["GEOADD K 1 2 E", "GEOADD K 3 4 E", "GEOHASH K E", "GEOSEARCHSTORE L K FROMLONLAT 1 2 BYRADIUS N km", "ZCARD L"],
+    "keys": [
+        "SET K N", "SADD K a", "KEYS K", "SSCAN K 0", "TOUCH K L", "UNLINK K", "MOVE K 1", "SELECT 1; DEL K; SELECT 0",
+        "EXPIREAT K FAR; EXPIRETIME K", "RENAMENX K L", "OBJECT REFCOUNT K", "PUBLISH K N"],
     "sketch": ["PFADD K N", "PFADD L N N", "PFCOUNT K", "PFCOUNT K L", "PFMERGE K L"],
     "long string": ["SET K LONG", "SET K N", "APPEND K N", "SETRANGE K N E", "SETBIT K N 1", "STRLEN K", "GETRANGE K 0 5", "BITCOUNT K"],
     "large set": ["SADD K MANY", "SADD K N", "SREM K N", "SCARD K", "SISMEMBER K N", "SMOVE K L N", "SET K N", "SET K N NX", "EXPIRE K 0"],
 }
 
-CONSTANTS = {"CALL": "return redis.call(unpack(ARGV))", "LONG": "x" * 100_000}
+CONSTANTS = {"CALL": "return redis.call(unpack(ARGV))", "LONG": "x" * 100_000, "FAR": 4_000_000_000}
 
 # How many pipelines use the same keys. After a difference the rest of such a history says nothing.
 HISTORY = 10
-
-FAULTS = {
-    "pause": "a node is paused for up to 5 s",
-    "kill": "a node is killed, and starts again",
-    "stop": "a node stops in order, and starts again",
-    "link": "the link between two nodes is cut",
-    "leave": "a node leaves, and joins again without data",
-}
 
 
 def random_pipeline(templates, prefix):
@@ -70,69 +71,23 @@ def plain(reply):
     return [plain(part) for part in reply] if isinstance(reply, list) else reply
 
 
-class Faults:
-    """Strikes the nodes of a cluster, and tells which node may refuse its clients."""
-
-    def __init__(self, cluster):
-        self.cluster, self.began = cluster, time.monotonic()
-        # For each node, the time from which its present process has been ready.
-        self.ready = dict.fromkeys(cluster.nodes, 0.0)
-
-    def now(self):
-        return time.monotonic() - self.began
-
-    def strike(self, fault):
-        cluster, seconds = self.cluster, random.choice([0.3, 1, 2, 5])
-        number, other = random.sample(list(cluster.nodes), 2)
-        node = cluster.nodes[number]
-        print(f"{self.now():.1f} s: {fault} {number}{f' to {other}' * (fault == 'link')} for {seconds} s", flush=True)
-        if fault == "pause":
-            cluster.strike("pause", number)
-            time.sleep(seconds)
-            cluster.mend("pause", number)
-        elif fault == "link":
-            cluster.relay.cut(node, cluster.nodes[other])
-            time.sleep(seconds)
-            cluster.relay.cut()
-        else:
-            self.ready[number] = float("inf")
-            if fault == "leave":
-                node.ask("NETDB", "LEAVE")
-                node.process.wait(WAIT)
-                shutil.rmtree(node.data)
-            node.stop(kill=fault == "kill")
-            time.sleep(seconds)
-            cluster.start(number)
-            self.ready[number] = self.now()
-        cluster.await_whole()
-
-
-def record(number, faults, options, stop):
+def record(number, faulty, options, stop):
     """The histories of one client. Each is a list of the place, the commands and the replies of its pipelines."""
-    histories, clients, nodes = [], {}, list(faults.ready)
-    with ExitStack() as cleanup:
+    histories, nodes = [], faulty.nodes
+    with Connections(faulty) as connections:
         while not stop.is_set():
             tag = random.choice(["{a}", "{b}"] if options.sharded else ["{a}", "{a}", ""])
             templates, prefix = OF_ANY_TYPE + 2 * TYPES[random.choice(options.type)], f"{tag}{number}:{len(histories)}"
             histories.append(history := [])
             # A client that stays with one node goes on while another node is paused.
             for node in random.choices(nodes if number % 2 else [nodes[number // 2 % len(nodes)]], k=HISTORY):
-                commands, began, process = random_pipeline(templates, prefix), faults.now(), (node, faults.ready[node])
-                replies = ["-no reply"] * len(commands)
-                with suppress(OSError):
-                    if process not in clients:
-                        clients[process] = cleanup.enter_context(Client(faults.cluster.ports[node], decode=True))
-                    replies = plain(clients[process].pipeline(commands))
-                if began < faults.ready[node] and any(map(is_refusal, replies)):
-                    clients.pop(process, None)
-                    stop.wait(0.2)
+                commands, began = random_pipeline(templates, prefix), faulty.now()
+                try:
+                    replies = plain(connections.pipeline(node, commands))
+                except Restarting:
                     break
-                history.append((f"node {node}, {began:.1f} to {faults.now():.1f} s", commands, replies))
+                history.append((f"node {node}, {began:.1f} to {faulty.now():.1f} s", commands, replies))
     return list(filter(None, histories))
-
-
-def is_refusal(reply):
-    return str(reply).startswith(("-no reply", "-SHUTDOWN", "-LOADING", "-NOTREADY", "-TIMEOUT"))
 
 
 def differs(lone, history):
@@ -152,29 +107,17 @@ def differs(lone, history):
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--seconds", type=float, default=30, help="how long the clients work (30)")
     parser.add_argument("--clients", type=int, default=24, help="(24)")
     parser.add_argument("--type", nargs="+", choices=TYPES, default=list(TYPES), help="only these")
-    parser.add_argument("--nodes", type=int, help="(3, or 4 if sharded)")
-    parser.add_argument("--sharded", action="store_true", help="each key has three replicas")
-    parser.add_argument(
-        "--fault", nargs="+", choices=FAULTS, help="; ".join(f"{name}: {what}" for name, what in FAULTS.items()))
-    parser.add_argument("flags", nargs="*", help="further flags of the nodes, after --")
+    add_options(parser)
     options = parser.parse_args()
     with ExitStack() as cleanup:
         folder, stop = new_folder(cleanup, "pipelines"), Event()
-        size, flags = (4, ["--replicas", "3"]) if options.sharded else (3, [])
-        round_trip_ms = 0 if "link" in (options.fault or []) else None
-        cluster = Cluster(cleanup, folder / "cluster", options.nodes or size, flags + options.flags, None, round_trip_ms)
-        cluster.found().steady_primary()
-        faults = Faults(cluster)
+        faulty = FaultyCluster(cleanup, folder / "cluster", options)
         pool = cleanup.enter_context(ThreadPoolExecutor(options.clients))
         cleanup.callback(stop.set)
-        clients = [pool.submit(record, number, faults, options, stop) for number in range(options.clients)]
-        while faults.now() < options.seconds:
-            time.sleep(min(3, options.seconds))
-            if options.fault:
-                faults.strike(random.choice(options.fault))
+        clients = [pool.submit(record, number, faulty, options, stop) for number in range(options.clients)]
+        faulty.run()
         stop.set()
         histories = [history for client in clients for history in client.result()]
         lone = cleanup.enter_context(Client(Cluster(cleanup, folder / "lone", size=1).found().ports[1], decode=True))
