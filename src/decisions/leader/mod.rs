@@ -121,7 +121,7 @@ pub(crate) struct Leadership {
     term: u64,
     /// For each node that asks, its round and the last number that has arrived in it.
     arrived: BTreeMap<NodeId, (AskingRound, u64)>,
-    /// For each node that asks, its latest start and the highest number of that start in any round.
+    /// For each node that asks, its latest process and the highest request number that has come from that process.
     highest: BTreeMap<NodeId, (u64, u64)>,
     /// The last index of the log when this term began.
     first_index: u64,

@@ -10,8 +10,9 @@ use netdb_replication::{ConsistencyLevel, PrimaryMessage};
 use crate::context::StepContext;
 use crate::scope::GroupScope::{Part, Whole};
 
-/// Whether leases ensure that the reads of `asker` find all that a decision has seen, which so many owners have
-/// `confirmed`. Such a node is told nothing, because the last writes of a primary that fails may never come.
+/// Whether leases ensure that the reads of `asker` find the writes that a decision has seen. `confirmed` is the
+/// number of owners that have the decision. If so, the primary does not name its writes to the asker, which
+/// would wait for them in vain if the primary failed.
 pub(super) fn is_covered_by_leases(
     context: &StepContext<'_>,
     asker: NodeId,

@@ -161,7 +161,8 @@ impl Coordinator {
             !self.inbox.primary_of(id).is_some_and(is_late)
                 && others.all(|of| of.arrived > held.arrived)
         } else {
-            // A client's push cannot be sent again, so a write follows no request to an owner that may have failed.
+            // A write goes to the owner that has the earlier requests. If that owner is not the source, it may
+            // have failed, and a push to a list could not be withdrawn from it.
             !held.request.is_write()
                 || matches!(held.client, ReplyTo::Peer(_))
                 || others.all(|of| of.to == Some(source))

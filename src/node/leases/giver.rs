@@ -17,10 +17,10 @@ pub(super) const SILENCE: Duration = Duration::from_secs(2);
 /// value or script, or hangs.
 pub(crate) const BUSY_SILENCE: Duration = Duration::from_secs(10);
 
-/// A snapshot that the copies have not reached in this time is replaced: its giver may have lost it.
-/// A snapshot without a promise serves no later request, not even on the copies that have reached it, so
-/// it is replaced sooner.
+/// A snapshot that the copies have not reached in this time is replaced: its giver may have lost the writes.
 const SNAPSHOT_MAX: Duration = Duration::from_secs(1);
+
+/// A snapshot without a promise is replaced sooner, because every later request waits for the next snapshot.
 const UNPROMISED_SNAPSHOT_MAX: Duration = LEASE;
 
 /// After lacking a giver's writes for this long, the copy counts as far behind: fetching them may

@@ -97,8 +97,9 @@ impl DotLog {
         })
     }
 
-    /// Of about the last `count` dots of each actor, those that may have written a row of a client's `key`.
-    /// If there are earlier dots, the oldest of the last ones stands for them, because pushes keep their order.
+    /// The recent dots that may have written a row of a client's `key`. Only about `count` dots of each actor
+    /// are examined. If the actor has more, the oldest examined dot is included too: pushes keep their order, so
+    /// a replica with that dot has the earlier ones.
     pub(super) fn newest_of<'a>(&'a self, key: &'a [u8], count: u64) -> impl Iterator<Item = Dot> {
         self.rows.iter().flat_map(move |(&actor, line)| {
             let (last, has_earlier) = (line.last(), line.len() as u64 > count);
