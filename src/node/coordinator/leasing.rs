@@ -244,8 +244,31 @@ impl Coordinator {
             Some((id, state.clock.minus(copy.clock())))
         };
         let lacking = states.map(|all| WriteWait::new(now, all.into_iter().filter_map(missing)));
+        if let Some(lacking) = &lacking {
+            self.fetch_unpushed(call, from, lacking);
+        }
         (self.copies.leases()).take_answer(call, from, answer, lacking);
         self.follow_leases(call);
+    }
+
+    /// Most writes that a giver has are on their way here, and are fetched only after a pause. No push will
+    /// bring the writes of a late owner, so those are fetched at once.
+    fn fetch_unpushed(&self, call: &mut Call<'_>, giver: NodeId, writes: &WriteWait) {
+        let late = self.copies.leases().late();
+        let is_unpushed = |(_, dots): &(&PartitionId, &DotSet)| {
+            dots.actors()
+                .any(|(actor, _)| actor.node != giver && late.contains(&actor.node))
+        };
+        let ids = Vec::from_iter(
+            writes
+                .lacking()
+                .iter()
+                .filter(is_unpushed)
+                .map(|(id, _)| *id),
+        );
+        if !ids.is_empty() && self.copies.current_view().reachable.contains(&giver) {
+            self.anti_entropy.differ(call, giver, ids, false);
+        }
     }
 
     /// Writes have arrived, with which the copies may have reached the clocks of a promise.

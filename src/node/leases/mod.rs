@@ -497,8 +497,8 @@ impl Leases {
             !writes.is_empty()
         });
         if !reached.is_empty() {
-            self.review(call, |state, _| {
-                (reached.iter()).for_each(|(from, writes)| state.reach(*from, writes));
+            self.review(call, |state, call| {
+                (reached.iter()).for_each(|(from, writes)| state.reach(call, *from, writes));
             });
         }
         !reached.is_empty()

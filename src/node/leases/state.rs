@@ -231,10 +231,7 @@ impl LeaseState {
         let since = in_micros(since);
         if self.wanted < Some(since) {
             self.wanted = Some(since);
-            let has_answered = |giver: &Giver| !giver.owes_answer() && giver.asked() < Some(since);
-            self.ask(call, |_, giver| {
-                has_answered(giver) && giver.lacking().is_empty() && !giver.vouches_for(since)
-            });
+            self.ask_if_awaited(call, None);
         }
     }
 
@@ -384,14 +381,21 @@ impl LeaseState {
         grant.is_promise &= !self.is_stopping;
         let counts_late = self.options.breaks(InjectedFault::CountFromReceipt);
         giver.take(now, if counts_late { now } else { sent }, &grant, lacking);
-        let is_outdated = |wanted| sent < wanted && !giver.vouches_for(wanted);
-        if self.wanted.is_some_and(is_outdated)
-            && !giver.owes_answer()
-            && giver.lacking().is_empty()
-        {
-            self.ask(call, |id, _| id == from);
-        }
+        self.ask_if_awaited(call, Some(from));
         self.settle_former_owners();
+    }
+
+    /// Asks one giver, or each, if a request has arrived since the last question. A giver that owes an answer,
+    /// or whose writes are being fetched, is asked when that has ended.
+    fn ask_if_awaited(&mut self, call: &mut Call<'_>, only: Option<NodeId>) {
+        let Some(wanted) = self.wanted else { return };
+        self.ask(call, |id, giver| {
+            only.is_none_or(|only| id == only)
+                && !giver.owes_answer()
+                && giver.asked() < Some(wanted)
+                && giver.lacking().is_empty()
+                && !giver.vouches_for(wanted)
+        });
     }
 
     /// The writes that the copies lack, for each giver that has any.
@@ -400,10 +404,16 @@ impl LeaseState {
         all.filter(|(_, writes)| !writes.is_empty())
     }
 
-    pub(super) fn reach(&mut self, from: NodeId, reached: &BTreeMap<PartitionId, DotSet>) {
+    pub(super) fn reach(
+        &mut self,
+        call: &mut Call<'_>,
+        from: NodeId,
+        reached: &BTreeMap<PartitionId, DotSet>,
+    ) {
         if let Some(giver) = self.givers.get_mut(&from) {
             giver.reach(reached);
         }
+        self.ask_if_awaited(call, Some(from));
         self.settle_former_owners();
     }
 

@@ -270,3 +270,28 @@ fn the_write_of_an_owner_must_not_wait_until_the_link_of_a_frozen_primary_closes
         },
     );
 }
+
+/// Such a read once waited 10 ms for a push that could not come.
+#[test]
+fn a_node_fetches_the_writes_from_behind_a_cut_link_at_once() {
+    let story = |world: &mut World| {
+        let [_, writer, reader] = world.warm_up()?;
+        world.strike(reader, Strike::CutFrom(writer), Duration::from_secs(8));
+        world.command(writer, Set(2))?;
+        world.pass(3_000)?;
+        let mut times = Vec::new();
+        for value in 3..24 {
+            world.command(writer, Set(value))?;
+            times.push(world.command(reader, Get)?);
+            world.pass(130)?;
+        }
+        // The network delays a few messages for much longer.
+        times.sort();
+        assert!(
+            times[times.len() / 2] < Duration::from_millis(5),
+            "{times:?}"
+        );
+        Ok(())
+    };
+    play("behind-a-cut", with_strikes(), story).expect("it holds");
+}
