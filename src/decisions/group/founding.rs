@@ -160,14 +160,34 @@ impl RaftGroup {
 
     /// Whether the voters that can be reached, and that have their logs, are a majority.
     pub(super) fn reaches_majority(&self, context: &StepContext<'_>, seat: &GroupSeat) -> bool {
-        seat.raft.voters().agree(|id, incarnation| {
+        let can_vote = |id, incarnation| {
             let has_log = |(of, _): &(SelfReport, _)| of.seat == Some((seat.id, incarnation));
             if id == context.me {
                 seat.raft.is_voter()
             } else {
                 context.reaches(id) && self.standings.get(&id).is_none_or(has_log)
             }
-        })
+        };
+        let voters = seat.raft.voters();
+        if seat.raft.may_stand() || seat.raft.leader().is_some() {
+            return voters.agree(can_vote);
+        }
+        // This node cannot be elected, and may be the only one with the last change of the voters. A
+        // candidate counts votes by its own log.
+        let candidates = voters
+            .nodes
+            .iter()
+            .filter(|(id, incarnation)| can_vote(**id, **incarnation));
+        let last_of = |(id, _)| {
+            self.standings
+                .get(id)
+                .map_or(seat.raft.log().last(), |(of, _)| of.last)
+        };
+        let known = match candidates.map(last_of).max() {
+            Some(best) if best < seat.raft.log().last() => seat.raft.log().voters_at(best.index),
+            _ => voters,
+        };
+        voters.agree(can_vote) && known.agree(can_vote)
     }
 
     fn reason_to_found(&self, context: &StepContext<'_>) -> Option<FoundingReason> {
