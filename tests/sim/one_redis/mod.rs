@@ -63,7 +63,7 @@ fn strikes_then_calm() {
 #[test]
 fn new_owners_must_wait_for_the_earlier_ones() {
     let [_, broken] = with(InjectedFault::ForgetFormerOwners, Profile::pools());
-    assert!(is_seen(&broken, 626, INVARIANT));
+    assert!(is_seen(&broken, 100, INVARIANT));
 }
 
 /// Four full copies become three of each key. A decision of the group that had yet to divide was once
