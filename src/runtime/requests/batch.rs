@@ -365,14 +365,11 @@ impl<'a> RequestBatch<'a> {
         self.shards.set_arrival(self.bundle.unzip().0.or(arrived));
         let reply = self.pass(partition, request, wants_primary, consistency, waiter);
         drop(authorship);
-        let mut new = self.effects.iter().skip(before);
-        let is_deferred = if needs_primary {
-            new.any(defers)
-        } else {
-            new.any(|effect| matches!(effect, Effect::Queued))
-        };
+        let effects = self.effects.get(before..).unwrap_or_default();
+        let is_deferred = effects
+            .iter()
+            .any(|effect| self.defers(effect, partition, needs_primary));
         if let Some(session) = session.filter(|_| reply.is_none()) {
-            let effects = self.effects.get(before..).unwrap_or_default();
             note_waiting(session, access, effects);
             if let Some(arrival) = session.arrival().filter(|_| is_deferred && !needs_primary) {
                 arrival.note_held();
@@ -403,6 +400,24 @@ impl<'a> RequestBatch<'a> {
                 self.decided(session, consistency, receiver, is_deferred)
             }
             submitted => submitted,
+        }
+    }
+
+    /// Whether an effect of a request means that the client's next command must wait for the reply.
+    fn defers(&self, effect: &Effect, partition: PartitionId, needs_primary: bool) -> bool {
+        match effect {
+            Effect::Queued => true,
+            Effect::Run { .. } => needs_primary,
+            // A lagging owner may run the next command on its own copy, before this one. That is accepted only
+            // where each wait would take a far round trip.
+            Effect::Send {
+                to,
+                message: PeerMessage::Forward(_),
+            } => {
+                let view = self.requests.path.node.view();
+                needs_primary || view.group(partition).is_owner && !view.is_far(*to)
+            }
+            _ => false,
         }
     }
 
@@ -500,11 +515,6 @@ impl Drop for RequestBatch<'_> {
             self.requests.path.plane.make_room();
         }
     }
-}
-
-/// Whether this effect shows that its request has not been applied on this node yet.
-fn defers(effect: &Effect) -> bool {
-    forwarded(effect).is_some() || matches!(effect, Effect::Queued | Effect::Run { .. })
 }
 
 /// Notes a request without a reply. Its effects tell whether later requests could overtake it.
