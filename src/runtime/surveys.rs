@@ -120,6 +120,11 @@ impl Drop for Survey {
 }
 
 impl SurveyReturn {
+    /// The member that has asked.
+    pub fn asker(&self) -> NodeId {
+        self.asker
+    }
+
     /// Sends the answer; none if the question was not understood.
     pub fn send(self, answer: Option<Bytes>) {
         let Self { surveys, asker, id } = self;

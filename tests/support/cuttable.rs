@@ -44,8 +44,13 @@ impl Cuttable {
 
     /// Cuts the links between a node and `others`, in both directions, and mends all other links.
     pub fn cut(&self, at: usize, others: &[usize]) {
+        self.cut_links(&Vec::from_iter(others.iter().map(|other| (at, *other))));
+    }
+
+    /// Cuts the links between these pairs of nodes, and mends all other links.
+    pub fn cut_links(&self, links: &[(usize, usize)]) {
         let address = |at: usize| self.cluster.nodes[at].ports.cluster.to_string();
-        let is_cut = |one: usize, two: usize| one == at && others.contains(&two);
+        let is_cut = |one: usize, two: usize| links.contains(&(one, two));
         for (n, node) in self.cluster.nodes.iter().enumerate() {
             let peers = 0..self.blocked.len();
             let cut = peers.filter(|peer| is_cut(n, *peer) || is_cut(*peer, n));

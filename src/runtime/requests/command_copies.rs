@@ -169,6 +169,14 @@ impl<'a> CommandCopies<'a> {
         coordinator.can_snapshot_soon(&self.partitions) || coordinator.is_waking()
     }
 
+    /// Whether a member may read these copies. An isolated node may lack acknowledged writes, so another
+    /// owner must rather wait for its own copy.
+    pub fn may_serve(&self, member: NodeId) -> bool {
+        let node = &self.requests.path.node;
+        let is_owner = |id: &PartitionId| node.view().group(*id).owners.contains(&member);
+        !(node.coordinator().is_isolated() && self.partitions.iter().all(is_owner))
+    }
+
     /// Whether the copies have each bundle of this region whole or not at all.
     pub fn are_whole(&self) -> bool {
         let parts = self.requests.path.node.copies().bundle_parts();

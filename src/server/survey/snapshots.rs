@@ -90,6 +90,9 @@ async fn serve(
         let is_unable = !copies.may_be_ready_soon();
         return back.send(MemberAnswer::Unable.encode().filter(|_| is_unable));
     };
+    if !copies.may_serve(back.asker()) {
+        return back.send(MemberAnswer::Unable.encode());
+    }
     let reader = copies.reader(snapshot, node.wall_ms());
     back.send(MemberAnswer::Done.encode());
     while let Ok(Some((request, back))) = timeout(IDLE_MAX, reads.recv()).await {

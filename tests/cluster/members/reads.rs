@@ -5,7 +5,7 @@ use netdb_resp::Value;
 use crate::support::client::{Connection, text};
 use crate::support::cuttable::Cuttable;
 use crate::support::reshard::owners;
-use crate::support::{LATER, eventually, same};
+use crate::support::{LATER, call, eventually, same};
 
 /// The value that a read returns, or its error.
 fn get(connection: &mut Connection, key: &str) -> Result<String, String> {
@@ -54,4 +54,26 @@ fn what_was_read_and_is_lost_is_told_before_an_older_value_is() {
             }
         }
     });
+}
+
+/// The reader and the other nodes that it reaches have each lost a link, and so their leases. The isolated
+/// node needs no lease, and once was the first to take the snapshot.
+#[test]
+fn an_owner_reads_no_snapshot_of_an_isolated_node() {
+    let net = Cuttable::start(5, 5, &[]);
+    let [isolated, writer, one, other, reader] = &net.cluster.nodes[..] else {
+        unreachable!("five nodes");
+    };
+    net.cut_links(&[(0, 1), (0, 2), (0, 3), (1, 4), (2, 3)]);
+    eventually("an isolated node", LATER, || {
+        isolated.get("any")?;
+        same(isolated.log().contains("cannot reach a majority"), true)
+    });
+    one.put("one", "v");
+    other.put("other", "v");
+    for n in 0..10 {
+        writer.put(&format!("{{{n}}}a"), "v");
+        let found = call(reader, &format!("MGET {{{n}}}a {{{n}}}b"));
+        assert_eq!(found, Value::Array(vec![Value::bulk("v"), Value::Null]));
+    }
 }
