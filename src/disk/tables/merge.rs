@@ -11,7 +11,7 @@ use netdb_store::engine::EngineError;
 
 use super::garbage::Garbage;
 use super::list::{Tables, bytes_of, entry_in, latest_entries, range_of};
-use super::{ONLY_LATEST, TableTree, table_error};
+use super::{FormerLists, ONLY_LATEST, TableTree, table_error};
 
 /// The young tables of a keyspace that are merged at once. Twice fjall's default loads faster. More
 /// would slow down reads of ranges, which look into every one of these tables.
@@ -121,16 +121,18 @@ impl TableMerge {
         (self.live_bytes + self.read_bytes / ERROR_PART).min(self.read_bytes)
     }
 
-    /// Merges the tables. No other merge of `tree` may run.
-    pub(crate) fn run(self, tree: &TableTree) -> Result<(), EngineError> {
+    /// Merges the tables. No other merge of `tree` may run. The files of the old tables are removed
+    /// with the returned lists, unless those have readers.
+    pub(crate) fn run(self, tree: &TableTree) -> Result<FormerLists, EngineError> {
         let merged = match self.way {
             MergeWay::Whole => tree.tree.major_compact(tree.table_bytes, ONLY_LATEST),
             MergeWay::Down(strategy) => tree.tree.compact(strategy, ONLY_LATEST),
             MergeWay::Rewrite(range) => rewrite(tree, &range),
         };
         merged.map_err(table_error)?;
-        tree.show(&tree.changing.lock());
-        Ok(())
+        let mut former = tree.changing.lock();
+        tree.show(&mut former);
+        Ok(std::mem::take(&mut former))
     }
 }
 

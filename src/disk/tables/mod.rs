@@ -17,7 +17,7 @@ use std::sync::Arc;
 use fjall::{AbstractTree, AnyTree, Keyspace, SeqNo};
 use lsm_tree::InternalValue;
 use netdb_store::engine::EngineError;
-use parking_lot::{Mutex, MutexGuard, RwLock};
+use parking_lot::{Mutex, RwLock};
 
 pub(crate) use self::garbage::Garbage;
 pub(crate) use self::list::{StoredRecords, Tables};
@@ -35,7 +35,17 @@ pub(crate) struct TableTree {
     table_bytes: u64,
     tables: RwLock<Arc<Tables>>,
     /// Held while a table is added, and while `tables` is brought up to date.
-    changing: Mutex<()>,
+    changing: Mutex<FormerLists>,
+}
+
+/// Lists of tables that were replaced, and that readers may still use.
+#[derive(Default)]
+pub(crate) struct FormerLists(Vec<Arc<Tables>>);
+
+impl FormerLists {
+    pub(crate) fn have_readers(&self) -> bool {
+        self.0.iter().any(|list| Arc::strong_count(list) > 1)
+    }
 }
 
 impl TableTree {
@@ -80,20 +90,21 @@ impl TableTree {
         if tables.is_empty() {
             return Ok(());
         }
-        let changing = self.changing.lock();
+        let mut former = self.changing.lock();
+        former.0.retain(|list| Arc::strong_count(list) > 1);
         (self.tree)
             .register_tables(&tables, None, None, &[], ONLY_LATEST)
             .map_err(table_error)?;
-        self.show(&changing);
+        self.show(&mut former);
         Ok(())
     }
 
     /// Lets reads use the tables that fjall has now.
-    fn show(&self, _changing: &MutexGuard<'_, ()>) {
+    fn show(&self, former: &mut FormerLists) {
         let tables = Arc::new(Tables::of(&self.tree));
-        let before = std::mem::replace(&mut *self.tables.write(), tables);
-        // The old list is dropped outside the lock, because dropping it may remove files.
-        drop(before);
+        former
+            .0
+            .push(std::mem::replace(&mut *self.tables.write(), tables));
     }
 
     /// The number that the next table gets.

@@ -1,12 +1,14 @@
 //! The room of deleted and replaced data comes back.
 
 use std::fs;
+use std::time::Instant;
 
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 
 use super::*;
 use crate::tables::{Garbage, TableMerge, Tables};
+use crate::writes::queue::merging::READERS_WAIT_MAX;
 
 const MB: u64 = 1_000_000;
 
@@ -101,6 +103,38 @@ fn short_keys_that_came_and_went_leave_no_tombstones() {
     assert_eq!(row_tables(&engine).tombstones(), 3_000);
     routine(&engine, 0);
     assert_eq!(row_tables(&engine).entries(), 0);
+}
+
+/// A half-empty disk once refused writes, because the files of a finished merge counted as data.
+#[test]
+fn merged_tables_that_a_reader_keeps_count_as_available_space() {
+    let dir = tempfile::tempdir().unwrap();
+    let engine = open(dir.path()).unwrap();
+    write(&engine, 0..50, Some(100_000));
+    engine.queue.checkpoint_now();
+    let reader = row_tables(&engine);
+    write(&engine, 0..20, None);
+    let began = Instant::now();
+    engine.reclaim(Reclaim::All).unwrap();
+    eventually("the tables are not merged", || {
+        row_tables(&engine).bytes() < 4 * MB
+    });
+    while began.elapsed() < READERS_WAIT_MAX {
+        let space = engine.space().unwrap().unwrap();
+        assert!(
+            space.merging_bytes >= 3 * MB || began.elapsed() >= READERS_WAIT_MAX,
+            "{space:?}"
+        );
+        std::thread::sleep(READERS_WAIT_MAX / 100);
+    }
+    engine.queue.await_rest();
+    assert_eq!(
+        engine.space().unwrap().unwrap().merging_bytes,
+        0,
+        "a backup keeps the space"
+    );
+    drop(reader);
+    assert!(bytes_under(dir.path()) < 4 * MB);
 }
 
 /// Rewrites are what a disk gets that has no room for a merge of all tables.

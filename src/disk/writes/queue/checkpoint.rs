@@ -167,10 +167,12 @@ fn records_of(
     tree: &TableTree,
     layer: &SharedLayer,
 ) -> impl Iterator<Item = lsm_tree::Result<InternalValue>> {
-    let tables = tree.tables();
     let is_absent = move |place: &[u8]| match tree.id() {
         id if id == view.keyspaces.rows.id() => {
-            tables.get(place).is_ok_and(|record| record.is_none())
+            // Each lookup takes the list anew, because a merge waits for the readers of old lists.
+            tree.tables()
+                .get(place)
+                .is_ok_and(|record| record.is_none())
         }
         id => {
             id == view.keyspaces.indexes.id()

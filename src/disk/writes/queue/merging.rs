@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use netdb_store::engine::{EngineError, Space};
 use parking_lot::Mutex;
@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use super::{POLL, WriteQueue};
 use crate::failure::guarded;
 use crate::files::room_of;
-use crate::tables::{Garbage, TableMerge, TableTree, Tables};
+use crate::tables::{FormerLists, Garbage, TableMerge, TableTree, Tables};
 use crate::view::{DatabaseView, KEYSPACES};
 
 /// Less garbage in a keyspace is not worth a merge, in bytes.
@@ -46,6 +46,10 @@ const MARGIN_BUFFERS: u64 = 2 * WAITING_BUFFERS + 1;
 /// For how long a checkpoint keeps batches in the queue to preserve the margin. Such batches come
 /// from other nodes, whose clients wait for them and get an error after some seconds.
 const MARGIN_PATIENCE: Duration = Duration::from_millis(250);
+
+/// For how long a merge waits for the readers of its old tables. Commands end sooner. A backup may take
+/// minutes, so the tables that a backup keeps count as used space.
+pub(crate) const READERS_WAIT_MAX: Duration = Duration::from_secs(2);
 
 /// Garbage is worth a merge if it is at least one part in this many of the tables.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -251,16 +255,24 @@ impl WriteQueue {
                 break;
             };
             pass_bytes = pass_bytes.saturating_sub(merge.read_bytes());
-            let before = tree.tables();
-            let merged = merge.run(tree);
-            // The pause lets running reads end first, so that this thread drops the old tables and
-            // spends the milliseconds to remove their files.
-            thread::sleep(POLL);
-            drop(before);
+            let merged = merge.run(tree).map(|former| self.remove_old_tables(former));
             merges.lock().running = None;
             merged?;
         }
         Ok(())
+    }
+
+    /// Waits for the readers of merged tables, and removes the files. The merge must count as running until
+    /// then, or the disk would seem full. Also, no reader should spend milliseconds on the removal.
+    fn remove_old_tables(&self, former: FormerLists) {
+        let began = Instant::now();
+        while former.have_readers()
+            && began.elapsed() < READERS_WAIT_MAX
+            && !self.state.lock().is_closing
+        {
+            thread::sleep(POLL);
+        }
+        drop(former);
     }
 
     /// The merges that are worth their work now, the best first.
