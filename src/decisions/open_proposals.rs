@@ -470,7 +470,8 @@ impl OpenProposals {
         // As a rule the primary has waited until every node shows the decision.
         let is_plain = ask.released_by.is_some()
             && ask.proposal.consistency.write != ConsistencyLevel::One
-            && !context.view.has_regions();
+            && !context.view.has_regions()
+            && !context.replica.has_warnings();
         let reply = match (refusal, ask.decided) {
             (None, Some(reply)) if !is_plain => {
                 let (replica, call) = (context.replica, context.call());

@@ -160,6 +160,11 @@ pub trait Replica: Send + Sync {
         Duration::ZERO
     }
 
+    /// Whether a member has lately warned that it hears no majority.
+    fn has_warnings(&self) -> bool {
+        false
+    }
+
     /// Whether a member has stopped answering requests for leases. The first call begins to ask it.
     fn has_failed(&self, _call: &mut Call<'_>, _id: NodeId) -> bool {
         false

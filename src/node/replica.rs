@@ -159,9 +159,12 @@ impl Replica for LocalReplica {
         let Some(client) = proposal.client else {
             return;
         };
-        // A primary waits only for its own region, and for nobody at `write=one`.
-        let has_waited =
-            |id: &NodeId| level != ConsistencyLevel::One && !self.copies.current_view().is_far(*id);
+        // A primary waits only for its own region, and for nobody at `write=one` or while it is isolated.
+        let has_waited = |id: &NodeId| {
+            level != ConsistencyLevel::One
+                && !self.copies.current_view().is_far(*id)
+                && !self.copies.leases().avoids(partition, *id)
+        };
         let near = primary.filter(has_waited);
         (self.coordinator).note_own_writes(primary, near.is_some(), reply.dots(partition));
         let Some(primary) = near else {
@@ -224,6 +227,10 @@ impl Replica for LocalReplica {
 
     fn recent_delay(&self, now: Instant) -> Duration {
         self.copies.leases().recent_delay(now)
+    }
+
+    fn has_warnings(&self) -> bool {
+        self.copies.leases().has_warnings()
     }
 
     fn has_failed(&self, call: &mut Call<'_>, id: NodeId) -> bool {

@@ -9,19 +9,28 @@ use serde::{Deserialize, Serialize};
 
 use crate::RepeatedWrite;
 
-/// A request for a lease, or its answer.
+/// A message about leases.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LeaseMessage {
     /// Asks for a lease.
     Request(LeaseRequest),
     /// Answers a request for a lease.
     Answer(LeaseAnswer),
+    /// The sender owns these partitions, and no majority of their owners answers it in time.
+    NoMajority(BTreeSet<PartitionId>),
 }
 
 impl LeaseMessage {
-    /// Whether the message names writes that the receiver must have.
-    pub fn has_clocks(&self) -> bool {
-        matches!(self, Self::Answer(LeaseAnswer { grant: Some(grant), .. }) if grant.copies.is_some())
+    /// Whether the message only renews a lease. Such a message is short, and may overtake writes.
+    pub fn is_renewal(&self) -> bool {
+        match self {
+            Self::Request(_) => true,
+            Self::Answer(answer) => answer
+                .grant
+                .as_ref()
+                .is_none_or(|grant| grant.copies.is_none()),
+            Self::NoMajority(_) => false,
+        }
     }
 }
 

@@ -8,16 +8,18 @@
 //! does a node whose owners are all unable to take a snapshot for a long time.
 
 use std::future::poll_fn;
+use std::pin::pin;
 use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
 use bytes::Bytes;
+use netdb_core::clock::NodeId;
 use netdb_core::placement::PartitionId;
 use netdb_node::ReadSnapshot;
 use netdb_node::request::{Consistency, ConsistencyLevel, RequestError};
 use netdb_runtime::{CommandCopies, Handle, ReadMoment, SnapshotReader};
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use crate::answer::Answer;
 use crate::driver::Driver;
@@ -202,15 +204,9 @@ impl SnapshotSource {
             }
             let mut may_come = copies.may_be_ready_soon();
             for owner in copies.other_owners() {
-                match RemoteSnapshot::open(
-                    &self.node,
-                    owner,
-                    terms.clone(),
-                    needs_lease,
-                    is_patient,
-                )
-                .await
-                {
+                let open =
+                    RemoteSnapshot::open(&self.node, owner, terms.clone(), needs_lease, is_patient);
+                match unless_avoided(copies, owner, open).await {
                     Ok(reader) => return Ok(Some(TakenSnapshot::OnOwner(reader))),
                     Err(NoSnapshot::NotYet) => may_come = true,
                     Err(NoSnapshot::Unable) => {}
@@ -225,4 +221,21 @@ impl SnapshotSource {
             self.partitions.first().map_or(0, |id| id.0),
         ))
     }
+}
+
+/// Waits for a snapshot on `owner`, but not if that owner warns that it hears no majority.
+async fn unless_avoided(
+    copies: &CommandCopies<'_>,
+    owner: NodeId,
+    open: impl Future<Output = Result<SnapshotReader, NoSnapshot>>,
+) -> Result<SnapshotReader, NoSnapshot> {
+    let mut open = pin!(open);
+    while !copies.avoid(owner) {
+        match timeout(LOOK_AGAIN, &mut open).await {
+            Ok(_) if copies.avoid(owner) => break,
+            Ok(opened) => return opened,
+            Err(_) => {}
+        }
+    }
+    Err(NoSnapshot::NotYet)
 }

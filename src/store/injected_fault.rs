@@ -224,4 +224,6 @@ pub enum InjectedFault {
     AwaitOwnCopy,
     /// N115: the referee confirms a push that was sent again without its count (R83).
     ForgetCounts,
+    /// N116: a node passes requests to an owner that hears no majority (R84).
+    AskIsolatedOwners,
 }

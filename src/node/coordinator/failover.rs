@@ -51,18 +51,15 @@ impl Coordinator {
         }
     }
 
-    /// Withdraws the requests of owners that are silent, or whose stream may have lost one (R68), and gives
-    /// them to others.
+    /// Withdraws the requests of owners that are silent, that hear no majority (R84), or whose stream may
+    /// have lost a request (R68). Other owners get those requests.
     pub(super) fn fail_over(&self, call: &mut Call<'_>, view: &View) {
         let (now, leases, shards) = (call.now().mono, self.copies.leases(), self.copies.shards());
         let mut late = BTreeSet::new();
         for shard in shards {
             late.append(&mut shard.lock().forwards.late_owners(now, view));
         }
-        let heeds_streams = !leases.breaks(InjectedFault::IgnoreNewStreams);
-        late.retain(|(owner, may_be_lost)| {
-            leases.has_failed(call, *owner) || *may_be_lost && heeds_streams
-        });
+        late.retain(|(owner, is_given_up)| leases.has_failed(call, *owner) || *is_given_up);
         for owner in BTreeSet::from_iter(late.into_iter().map(|(owner, _)| owner)) {
             let epoch = leases.withdraw(owner);
             for shard in shards {
@@ -73,6 +70,16 @@ impl Coordinator {
             let may_begin_writes = |owner| leases.may_begin_withdrawn(now, owner);
             (shard.lock().forwards).fail_over(call.now(), view, may_begin_writes);
         }
+    }
+
+    /// Whether an owner is not to be asked for a partition, because that owner hears no majority.
+    pub fn avoids(&self, id: PartitionId, owner: NodeId) -> bool {
+        self.copies.leases().avoids(id, owner)
+    }
+
+    /// Makes sure that a member which is about to be served can [avoid](Self::avoids) this node.
+    pub fn warn_if_isolated(&self, call: &mut Call<'_>, member: NodeId) {
+        self.copies.leases().warn(call, member);
     }
 
     /// Whether an [unrepeatable](Request::is_unrepeatable) request is a decision on this node, which has no

@@ -174,6 +174,10 @@ impl Coordinator {
         match message {
             LeaseMessage::Request(request) => self.answer_request(call, from, request),
             LeaseMessage::Answer(answer) => self.take_answer(call, from, answer),
+            LeaseMessage::NoMajority(partitions) => {
+                self.copies.leases().take_warning(call, from, partitions);
+                self.fail_over(call, &self.copies.view());
+            }
         }
     }
 

@@ -430,6 +430,7 @@ impl Coordinator {
             return;
         }
         let (view, leases) = (self.copies.view(), self.copies.leases());
+        leases.warn(call, from);
         let is_unfit = self.is_unfit_for(call.now(), &view, asker, &request, forward.consistency);
         let mut shard = self.copies.shard_of(id).lock();
         if is_unfit || !shard.serves(&view, id) {

@@ -20,6 +20,7 @@
 
 mod former;
 mod giver;
+mod minority;
 mod promises;
 mod stalls;
 mod state;
@@ -82,6 +83,8 @@ struct Standing {
     agreed_until: Option<Instant>,
     /// An owner that is far ahead of the copy.
     source: Option<NodeId>,
+    /// Whether no majority of the owners answers in time. That begins well before isolation.
+    is_in_minority: bool,
     is_isolated: bool,
 }
 
@@ -104,6 +107,7 @@ pub(crate) struct Leases {
     /// Whether a request has come since the timer last looked.
     is_used: AtomicBool,
     has_suspects: AtomicBool,
+    has_warnings: AtomicBool,
     /// How many clocks of givers the copies have yet to reach.
     lacking_count: AtomicU64,
     /// Whether a write waits for something else than confirmations.
@@ -126,6 +130,7 @@ impl Leases {
             is_isolated: AtomicBool::new(false),
             is_used: AtomicBool::new(false),
             has_suspects: AtomicBool::new(false),
+            has_warnings: AtomicBool::new(false),
             lacking_count: AtomicU64::new(0),
             is_awaited: AtomicBool::new(false),
             due: AtomicU64::new(0),
@@ -141,7 +146,10 @@ impl Leases {
     /// Copies the standing of each partition to the atomics that requests read without a lock.
     fn publish(&self, now: Instant, state: &mut LeaseState) {
         let (mut all_until, mut is_isolated) = (Some(FOREVER), false);
-        for (shared, standing) in self.partitions.iter().zip(state.standings(now)) {
+        let mut in_minority = BTreeSet::new();
+        let partitions = self.options.keyspace.all().zip(&self.partitions);
+        for ((id, shared), standing) in partitions.zip(state.standings(now)) {
+            in_minority.extend(standing.is_in_minority.then_some(id));
             store(&shared.current_until, encoded(standing.current_until));
             store(&shared.agreed_until, encoded(standing.agreed_until));
             store(&shared.source, standing.source.unwrap_or_default().0);
@@ -149,6 +157,7 @@ impl Leases {
             all_until = all_until.min(standing.current_until);
             is_isolated |= standing.is_isolated;
         }
+        state.warnings().set_own(in_minority);
         if state.is_recovering() && all_until.is_some() && !is_isolated {
             state.promises().set_recovering(false);
         }
@@ -164,7 +173,8 @@ impl Leases {
     }
 
     /// Notes when to ask next. Returns whether that is earlier than before.
-    fn plan(&self, now: Instant, state: &LeaseState) -> bool {
+    fn plan(&self, now: Instant, state: &mut LeaseState) -> bool {
+        (self.has_warnings).store(state.warnings().has_received(), Ordering::Release);
         (self.has_suspects).store(state.has_suspects(now), Ordering::Release);
         (self.is_waking).store(self.has_stalled_within(now, SILENCE), Ordering::Release);
         (self.is_linking).store(state.is_linking(now), Ordering::Release);
@@ -428,16 +438,52 @@ impl Leases {
     pub(crate) fn renew(&self, call: &mut Call<'_>) -> Option<Vec<(NodeId, Vec<PartitionId>)>> {
         let (now, state) = (call.now().mono, &mut *self.state.lock());
         self.stalls.tick(now);
+        state.warnings().expire(now);
         if self.is_used.swap(false, Ordering::Relaxed) {
             state.note_use(now);
         }
         let asked = state.ask_due(call);
         if asked.is_some() {
             self.publish(now, state);
+            let view = state.view();
+            for member in view.reachable.iter().filter(|id| !view.is_far(**id)) {
+                state.warnings().send(call, *member);
+            }
         } else {
             self.plan(now, state);
         }
         asked
+    }
+
+    /// Warns a member if this node is isolated. Call it before that member is served, because a member with a
+    /// new link has had no warning yet.
+    pub(crate) fn warn(&self, call: &mut Call<'_>, member: NodeId) {
+        if self.is_isolated(None) {
+            self.state.lock().warnings().send(call, member);
+        }
+    }
+
+    /// Takes the warning of an owner that hears no majority for these partitions.
+    pub(crate) fn take_warning(
+        &self,
+        call: &mut Call<'_>,
+        from: NodeId,
+        partitions: BTreeSet<PartitionId>,
+    ) {
+        if !self.breaks(InjectedFault::AskIsolatedOwners) {
+            self.review(call, |state, call| {
+                state.warnings().receive(call.now().mono, from, partitions)
+            });
+        }
+    }
+
+    pub(crate) fn has_warnings(&self) -> bool {
+        self.has_warnings.load(Ordering::Acquire)
+    }
+
+    /// Whether an owner is to get no requests, because it hears no majority and another owner may (R84).
+    pub(crate) fn avoids(&self, id: PartitionId, owner: NodeId) -> bool {
+        self.has_warnings() && (self.state.lock()).avoids(id, owner, self.is_isolated(Some(id)))
     }
 
     /// Answers a lease request. The caller adds the clocks if the answer needs them.

@@ -15,6 +15,7 @@ use netdb_store::{InjectedFault, Options};
 
 use super::former::{FormerOwners, OwnerSets};
 use super::giver::{Giver, SILENCE};
+use super::minority::MinorityWarnings;
 use super::promises::{Granted, Promises};
 use super::suspects::Suspects;
 use super::{FOREVER, LATE_AFTER, Permit, RENEWAL, Standing};
@@ -42,6 +43,7 @@ pub(super) struct LeaseState {
     former_owners: FormerOwners,
     promises: Promises,
     suspects: Suspects,
+    warnings: MinorityWarnings,
     /// When a request was last seen, and when the last one arrived that had to wait.
     used: Option<Instant>,
     wanted: Option<Instant>,
@@ -66,6 +68,7 @@ impl LeaseState {
             former_owners: FormerOwners::default(),
             promises: Promises::new(options, now, random),
             suspects: Suspects::default(),
+            warnings: MinorityWarnings::default(),
             used: None,
             wanted: None,
             lacks_links: false,
@@ -421,6 +424,18 @@ impl LeaseState {
         &mut self.promises
     }
 
+    pub(super) fn warnings(&mut self) -> &mut MinorityWarnings {
+        &mut self.warnings
+    }
+
+    /// Whether `owner` has warned, and this node or another owner within reach may have a majority.
+    pub(super) fn avoids(&self, id: PartitionId, owner: NodeId, is_isolated: bool) -> bool {
+        let owners = self.view.group(id).near();
+        let has_warned = |owner: &NodeId| self.warnings.has_warned(id, *owner);
+        let is_better_here = owners.is_owner && !is_isolated;
+        has_warned(&owner) && (is_better_here || !owners.reachable_owners.iter().all(has_warned))
+    }
+
     /// Asks a member from now on, as if it shared a partition with this node.
     pub(super) fn listen_to(&mut self, now: Instant, id: NodeId) {
         #[cfg(test)]
@@ -515,11 +530,16 @@ impl LeaseState {
         let heard = givers().filter(is_heard).count();
         let is_isolated =
             owners.is_owner && (heard < needed || !self.former_owners.are_heard(id, may_answer));
+        let timely = givers().filter(|(_, giver)| !giver.is_late()).count();
+        // If one of two owners lacks a majority, so does the other.
+        let is_in_minority =
+            owners.is_owner && owners.size() > 2 && (is_isolated || timely < needed);
         if !owners.is_owner || needed == 0 || is_isolated {
             return Standing {
                 current_until: Some(FOREVER),
                 agreed_until: Some(FOREVER),
                 source: None,
+                is_in_minority,
                 is_isolated,
             };
         }
@@ -539,13 +559,16 @@ impl LeaseState {
         });
         let current_until = by_majority.max(by(heard, &|giver| giver.current_until(id)));
         let is_source = |(peer, giver): &(NodeId, &Giver)| {
-            giver.is_ahead_in(id, now) && !giver.is_late() && self.view.reachable.contains(peer)
+            giver.is_ahead_in(id, now)
+                && !self.has_failed(*peer)
+                && !self.warnings.has_warned(id, *peer)
         };
         let source = givers().find(is_source).map(|(peer, _)| peer);
         Standing {
             current_until,
             agreed_until: by(needed, &Giver::agreed_until),
             source: source.filter(|_| current_until < Some(now)),
+            is_in_minority,
             is_isolated,
         }
     }

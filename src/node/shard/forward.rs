@@ -209,13 +209,16 @@ impl Forwards {
         Ok(None)
     }
 
-    /// The request with this id, if it was last sent to this owner and in this epoch.
+    /// The request with this id, if it was last sent to this owner and in this epoch. An answer to a withdrawn
+    /// request counts too, unless the owner has warned that it hears no majority.
     pub(crate) fn asked(
         &mut self,
         to: Option<NodeId>,
         forward: ForwardId,
     ) -> Option<&mut PendingForward> {
-        (self.waiting.get_mut(&forward.id)).filter(|one| one.to == to && one.epoch == forward.epoch)
+        (self.waiting.get_mut(&forward.id))
+            .filter(|one| one.to == to && one.epoch == forward.epoch)
+            .filter(|one| !(one.is_withdrawn && one.must_leave_owner(&self.leases)))
     }
 
     fn ask(&mut self, call: &mut Call<'_>, view: &View, waiting: PendingForward) {
@@ -322,7 +325,7 @@ impl Forwards {
     }
 
     /// The owners that have left a request unanswered for long or cannot be reached, unless all their
-    /// requests are withdrawn already. With each comes whether a stream may have lost that request.
+    /// requests are withdrawn already. With each comes whether to give it up even if it answers lease requests.
     pub(crate) fn late_owners(&mut self, now: Instant, view: &View) -> BTreeSet<(NodeId, bool)> {
         self.watched = now;
         self.choice
@@ -333,7 +336,10 @@ impl Forwards {
             let to = (one.to).filter(|_| one.is_for_any_owner() && !one.is_withdrawn)?;
             let is_late =
                 now.since(one.since) >= late_after + one.extra_time() && one.is_watched(view);
-            (is_late || !view.reachable.contains(&to)).then_some((to, one.may_be_lost))
+            let is_lost =
+                is_late && one.may_be_lost && !self.leases.breaks(InjectedFault::IgnoreNewStreams);
+            let is_given_up = is_lost || one.must_leave_owner(&self.leases);
+            (is_late || is_given_up || !view.reachable.contains(&to)).then_some((to, is_given_up))
         };
         self.waiting.values().filter_map(late_owner).collect()
     }
@@ -487,6 +493,7 @@ impl Forwards {
             said.is_none()
                 && now.since(waiting.since) < UNTORN_WAIT
                 && !self.choice.failed.contains_key(owner)
+                && !self.leases.avoids(partition, *owner)
         });
         let error = if waiting.is_personal {
             said.unwrap_or(RequestError::Rebuilding(partition.0))
@@ -564,7 +571,8 @@ impl Forwards {
         let owner = if role.needs_primary() {
             untried.clone().next()
         } else {
-            self.choice.among(untried, partition, |id| {
+            let usable = untried.filter(|id| !self.leases.avoids(partition, *id));
+            self.choice.among(usable, partition, |id| {
                 route.better == Some(id) || self.waiting_of(partition).any(|one| one.to == Some(id))
             })
         }?;

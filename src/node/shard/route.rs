@@ -11,6 +11,7 @@ use netdb_replication::{
 };
 
 use super::Shard;
+use crate::leases::Leases;
 
 /// Which owner runs a request, and how.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -117,6 +118,11 @@ impl PendingForward {
     /// Whether another owner can get the request if `to` does not answer.
     pub(crate) fn can_be_sent_again(&self) -> bool {
         self.epoch.is_some() || self.is_for_any_owner() && !self.request.is_write()
+    }
+
+    /// Whether another owner is to get the request, because `to` hears no majority.
+    pub(crate) fn must_leave_owner(&self, leases: &Leases) -> bool {
+        self.to.is_some_and(|to| leases.avoids(self.partition, to)) && self.can_be_sent_again()
     }
 
     /// Whether the request is a write that this node can withdraw from its owner. That takes a lease of

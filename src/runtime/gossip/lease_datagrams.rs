@@ -51,7 +51,7 @@ impl LeaseDatagrams {
     /// is sent only on the stream, which first flushes the writes that those clocks name.
     pub(crate) fn send_copy(&self, to: NodeId, message: &LeaseMessage) {
         if self.are_streams_busy.load(Ordering::Relaxed)
-            && !message.has_clocks()
+            && message.is_renewal()
             && let Some(member) = self.members.snapshot().members.get(&to)
             && let Ok(bytes) = codec::encode(message)
         {

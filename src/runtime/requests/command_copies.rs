@@ -169,12 +169,22 @@ impl<'a> CommandCopies<'a> {
         coordinator.can_snapshot_soon(&self.partitions) || coordinator.is_waking()
     }
 
-    /// Whether a member may read these copies. An isolated node may lack acknowledged writes, so another
-    /// owner must rather wait for its own copy.
-    pub fn may_serve(&self, member: NodeId) -> bool {
-        let node = &self.requests.path.node;
-        let is_owner = |id: &PartitionId| node.view().group(*id).owners.contains(&member);
-        !(node.coordinator().is_isolated() && self.partitions.iter().all(is_owner))
+    /// Whether an owner has warned that its copies may lack acknowledged writes.
+    pub fn avoid(&self, owner: NodeId) -> bool {
+        let coordinator = self.requests.path.node.coordinator();
+        self.partitions
+            .iter()
+            .any(|id| coordinator.avoids(*id, owner))
+    }
+
+    /// Sends that warning to a member which is about to read these copies, if this node is isolated.
+    pub fn warn_if_isolated(&self, member: NodeId) {
+        let path = self.requests.path;
+        path.plane.act(|now, effects| {
+            path.node
+                .coordinator()
+                .warn_if_isolated(&mut Call::new(now, effects), member)
+        });
     }
 
     /// Whether the copies have each bundle of this region whole or not at all.

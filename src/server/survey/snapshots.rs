@@ -90,9 +90,7 @@ async fn serve(
         let is_unable = !copies.may_be_ready_soon();
         return back.send(MemberAnswer::Unable.encode().filter(|_| is_unable));
     };
-    if !copies.may_serve(back.asker()) {
-        return back.send(MemberAnswer::Unable.encode());
-    }
+    copies.warn_if_isolated(back.asker());
     let reader = copies.reader(snapshot, node.wall_ms());
     back.send(MemberAnswer::Done.encode());
     while let Ok(Some((request, back))) = timeout(IDLE_MAX, reads.recv()).await {
@@ -102,7 +100,7 @@ async fn serve(
 
 /// Why a member has taken no snapshot.
 pub(crate) enum NoSnapshot {
-    /// The member is silent, or is about to catch up.
+    /// The member is silent, hears no majority, or is about to catch up.
     NotYet,
     /// A wait for this member is of no use.
     Unable,

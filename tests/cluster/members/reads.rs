@@ -77,3 +77,24 @@ fn an_owner_reads_no_snapshot_of_an_isolated_node() {
         assert_eq!(found, Value::Array(vec![Value::bulk("v"), Value::Null]));
     }
 }
+
+/// The asker has all its links. Its write once stayed with the owner, and ended in `TIMEOUT`.
+#[test]
+fn a_node_without_a_copy_leaves_an_owner_that_loses_the_majority() {
+    let net = Cuttable::start(4, 3, &[]);
+    let (nodes, asker) = (&net.cluster.nodes, &net.cluster.nodes[0]);
+    let is_elsewhere = |key: &String| !owners(asker, key).1.contains(&asker.name);
+    let key = &(0..100)
+        .map(|n| format!("{{{n}}}"))
+        .find(is_elsewhere)
+        .unwrap();
+    let names = owners(asker, key).1;
+    let [first, second, third] = [0, 1, 2].map(|at| net.at(&names[at]));
+    asker.put(key, "old");
+    net.cut(first, &[second, third]);
+    asker.put(key, "new");
+    let both = Value::Array(vec![Value::bulk("new"), Value::Null]);
+    for reader in [&nodes[third], asker] {
+        assert_eq!(call(reader, &format!("MGET {key} {key}b")), both);
+    }
+}

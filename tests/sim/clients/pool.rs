@@ -494,18 +494,29 @@ impl World {
         self.pool.isolated.remove(&node);
     }
 
-    /// Excuses the open commands that an isolated node may serve. In a sharded cluster that is any.
+    /// Excuses the open commands of isolated nodes, and of nodes for which isolated owners make the majority.
     fn excuse_pool_clients(&mut self) {
-        let profile = &self.plan.profile;
-        let may_forward = profile.resharding || profile.may_be_sharded;
-        for client in &mut self.pool.clients {
-            client.is_excused |= self.pool.isolated.iter().any(|node| {
-                let may_serve = |call: &Call| {
-                    call.node == *node || may_forward && profile.region_of(*node) == client.region
-                };
-                client.calls.iter().any(may_serve)
-            });
+        for client in 0..self.pool.clients.len() {
+            let is_excused = |call: &Call| {
+                self.pool.isolated.contains(&call.node)
+                    || self.relies_on_isolated(call.node, client)
+            };
+            let is_excused = self.pool.clients[client].calls.iter().any(is_excused);
+            self.pool.clients[client].is_excused |= is_excused;
         }
+    }
+
+    /// Whether a node reaches an isolated owner of a client's key, and no majority of other owners.
+    fn relies_on_isolated(&self, node: usize, client: usize) -> bool {
+        self.nodes[node].process.as_ref().is_some_and(|process| {
+            let (view, keyspace) = (process.data.view(), process.data.keyspace());
+            let owners = view
+                .group(keyspace.partition_of(&self.pool_key(client)))
+                .near();
+            let is_isolated = |id: &&NodeId| self.pool.isolated.contains(&self.index_of(**id));
+            let isolated = owners.reachable_owners.iter().filter(is_isolated).count();
+            isolated > 0 && owners.within_reach() - isolated <= owners.size() / 2
+        })
     }
 
     /// Excuses a command whose node has no copy of the key, and has no links to a majority of the key's
@@ -570,6 +581,7 @@ impl World {
         self.tell(|_| format!("pool {id}: {reply:?}"));
         self.pool.succeeded += usize::from(!matches!(reply, Reply::Failed(_)));
         self.excuse_outsider(id);
+        self.excuse_pool_clients();
         if self.plan.profile.has_strikes {
             let of = &self.pool.clients[client];
             self.check_service(of.calls[call].node, of.calls[call].command, of.began, reply);
@@ -646,7 +658,8 @@ impl World {
             let (view, inbox) = (process.data.view(), process.data.decisions().inbox());
             let runs = |id: &_| self.nodes[self.index_of(*id)].process.is_some();
             let is_there = |id: &_| *id == view.me || view.reachable.contains(id) && runs(id);
-            let is_in_place = view.is_settled && self.net.cut.is_none();
+            let is_in_place =
+                view.is_settled && self.net.cut.is_none() && self.net.bridge.is_none();
             let primary = |id| {
                 // The failover of a referee lasts until the other owners have heard from it again.
                 let is_heard = |referee| {

@@ -474,3 +474,24 @@ fn a_reply_makes_no_read_wait_for_a_write_that_only_the_primary_has() {
     };
     play("told-writes", sharded(), story).expect("it holds");
 }
+
+#[test]
+fn a_command_must_leave_an_owner_that_has_lost_the_majority() {
+    let profiles = with(InjectedFault::AskIsolatedOwners, sharded());
+    notices(PROMPT, profiles, |world| {
+        let [owner, second, _, outsider] = world.warm_up_sharded()?;
+        let checked = world.pool.checked;
+        world.strike(
+            owner,
+            Strike::CutOffExcept(outsider),
+            Duration::from_secs(60),
+        );
+        let waited = world.command(outsider, Set(2))?;
+        if waited >= Duration::from_secs(1) {
+            world.fail(PROMPT, format!("the write has taken {waited:?}"));
+        }
+        world.command(second, Get)?;
+        assert_eq!(world.pool.checked, checked + 2, "a command was excused");
+        Ok(())
+    });
+}

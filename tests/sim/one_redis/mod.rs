@@ -73,6 +73,12 @@ fn a_decision_is_visible_while_the_cluster_becomes_sharded() {
     hold("pools", &Profile::pools(), [131]);
 }
 
+/// Of four owners, three vote. So a primary with one link is isolated, and still commits decisions.
+#[test]
+fn a_decision_of_an_isolated_primary_is_visible_before_its_reply() {
+    hold("pools", &Profile::pools(), [42]);
+}
+
 fn pools_in_regions() -> Profile {
     Profile {
         has_shapes: false,

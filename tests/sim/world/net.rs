@@ -27,6 +27,8 @@ const STRAGGLING_MAX: Duration = Duration::from_secs(20);
 pub struct Net {
     /// Nodes on one side of the partition, while there is one.
     pub side: BTreeSet<usize>,
+    /// A node that reaches both sides.
+    pub bridge: Option<usize>,
     /// Whether only messages that leave `side` are lost.
     pub one_way: bool,
     /// Two nodes between which nothing passes.
@@ -51,6 +53,9 @@ impl Net {
     pub fn passes(&self, from: usize, to: usize) -> bool {
         if self.cut == Some((from, to)) || self.cut == Some((to, from)) {
             return false;
+        }
+        if self.bridge == Some(from) || self.bridge == Some(to) {
+            return true;
         }
         let (from, to) = (self.side.contains(&from), self.side.contains(&to));
         from == to || (self.one_way && !from)
@@ -203,7 +208,10 @@ impl World {
                     continue;
                 };
                 let up = process.linked.contains(&peer);
-                let possible = process.alive().contains(&peer)
+                // The runtime keeps its stream to a suspect. In other profiles the data must outlast that loss too.
+                let is_kept =
+                    || self.plan.profile.has_strikes && process.reachable().contains(&peer);
+                let possible = (process.alive().contains(&peer) || is_kept())
                     && self.net.passes(a, b)
                     && self.net.passes(b, a)
                     && self.nodes[b].process.is_some()

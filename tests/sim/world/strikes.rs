@@ -38,6 +38,8 @@ pub enum Strike {
     CutOff,
     /// Only the link to this node is cut.
     CutFrom(usize),
+    /// All links are cut but the one to this node.
+    CutOffExcept(usize),
     /// The node's streams are replaced at once, as after a reset by a firewall.
     Reset,
 }
@@ -45,12 +47,21 @@ pub enum Strike {
 impl Draw<'_> {
     /// Draws strikes that do not overlap, and the clients that meet them.
     pub fn strikes(&mut self) {
-        use Strike::{CutFrom, CutOff, Kill, Pause, Reset, Stop};
+        use Strike::{CutFrom, CutOff, CutOffExcept, Kill, Pause, Reset, Stop};
         let (moment, mut at) = (Duration::from_millis(30), FORMED);
         while at + LENGTH_MAX + RECOVERY < self.profile.weather {
             let (node, count) = (self.node(), self.profile.nodes);
             let peer = (node + self.rng.random_range(1..count)) % count;
-            let kinds = [Pause, Pause, Kill, Stop, CutOff, CutFrom(peer), Reset];
+            let kinds = [
+                Pause,
+                Pause,
+                Kill,
+                Stop,
+                CutOff,
+                CutFrom(peer),
+                CutOffExcept(peer),
+                Reset,
+            ];
             let strike = kinds[self.rng.random_range(0..kinds.len())];
             let length = match strike {
                 Reset => Duration::ZERO,
@@ -99,7 +110,7 @@ impl World {
     /// Checks the reply to a command that has `began` then. No command fails on a node that reaches a
     /// majority. A node that has a fault may be slow, and the ends of a cut link may wait for a handover.
     pub fn check_service(&mut self, node: usize, command: Command, began: Duration, reply: &Reply) {
-        use Strike::{CutFrom, CutOff, Stop};
+        use Strike::{CutFrom, CutOff, CutOffExcept, Stop};
         let (host, took) = (&self.nodes[node], self.now - began);
         let strike = host
             .struck
@@ -110,8 +121,8 @@ impl World {
             None | Some(CutFrom(_)) => DECISION_WAIT_MAX,
             Some(_) => Duration::MAX,
         };
-        let has_failed =
-            matches!(reply, Reply::Failed(_)) && !matches!(strike, Some(CutOff | Stop));
+        let has_failed = matches!(reply, Reply::Failed(_))
+            && !matches!(strike, Some(CutOff | CutOffExcept(_) | Stop));
         if has_failed || took > wait_max {
             let what = format!("{command:?} on {} took {took:?}: {reply:?}", host.id);
             self.fail(SERVED, what);
@@ -138,12 +149,21 @@ impl World {
             Strike::Stop => self.step(Fault::Leave { node }),
             Strike::CutOff => self.cut_off(node),
             Strike::CutFrom(peer) => self.step(Fault::Cut(Some((node, peer)))),
+            Strike::CutOffExcept(peer) => {
+                self.cut_off(node);
+                self.net.bridge = Some(peer);
+            }
             Strike::Reset => {}
         }
         self.net.struck_at = self.now;
         let struck = Some((strike, self.now + length + RECOVERY));
         if let Strike::CutFrom(peer) = strike {
             self.nodes[peer].struck = struck;
+        }
+        if let Strike::CutOffExcept(peer) = strike {
+            for other in (0..self.nodes.len()).filter(|other| *other != peer) {
+                self.nodes[other].struck = struck.map(|(_, until)| (Strike::CutFrom(node), until));
+            }
         }
         // The reset after a strike prolongs that strike.
         match &mut self.nodes[node].struck {
@@ -164,7 +184,11 @@ impl World {
             _ => 0..self.nodes.len(),
         };
         (self.net.cut, self.net.side) = Default::default();
-        self.replace_streams(node, peers.filter(|peer| *peer != node));
+        let bridge = self.net.bridge.take();
+        self.replace_streams(
+            node,
+            peers.filter(|peer| *peer != node && Some(*peer) != bridge),
+        );
         self.step(Fault::Start { node });
     }
 

@@ -16,7 +16,7 @@ use crate::partition::DeltaAnswer;
 
 impl InjectedFault {
     /// Each fault with its counterexample on the protocol page and the rule that it breaks.
-    const CATALOGUE: [(Self, &'static str, &'static str); 105] = [
+    const CATALOGUE: [(Self, &'static str, &'static str); 106] = [
         (Self::ReuseActorAfterCrash, "N01", "R1"),
         (Self::ReuseActorAfterDiskLoss, "N01w", "R1"),
         (Self::PushClaimsItsContext, "N02", "R2"),
@@ -122,6 +122,7 @@ impl InjectedFault {
         (Self::PullFromLatePeers, "N113", "R81"),
         (Self::AwaitOwnCopy, "N114", "R82"),
         (Self::ForgetCounts, "N115", "R83"),
+        (Self::AskIsolatedOwners, "N116", "R84"),
     ];
 
     /// The faults of partitions that the simulator's keys can show, in the order of the catalogue.

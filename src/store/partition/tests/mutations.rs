@@ -97,6 +97,7 @@ fn story(mutation: InjectedFault) -> (&'static str, Story) {
         | InjectedFault::PullFromLatePeers
         | InjectedFault::AwaitOwnCopy
         | InjectedFault::ForgetCounts
+        | InjectedFault::AskIsolatedOwners
         | InjectedFault::IgnoreNewStreams
         | InjectedFault::CountStalledTime
         | InjectedFault::ForgiveAtOnce
