@@ -541,9 +541,14 @@ impl Forwards {
             // A message for which there is no link counts as refused by a busy owner.
             let awaits_links = matches!(said, None | Some(RequestError::Busy { .. }))
                 && self.leases.awaits_links();
+            // On a starved machine each owner may be behind another, and refuse for a moment.
+            let awaits_owners = said.is_none()
+                && waited < BUSY_SILENCE
+                && waiting.is_for_any_owner()
+                && route.group.near().reachable_owners.len() > 1;
             if is_overdue && !waiting.request.is_write() {
                 RequestError::Lacking(partition.0)
-            } else if waiting.to.is_some() || may_come || awaits_links {
+            } else if waiting.to.is_some() || may_come || awaits_links || awaits_owners {
                 self.put(call, view, id, waiting);
                 return None;
             } else {

@@ -107,11 +107,11 @@ impl PendingForward {
     }
 
     /// Whether leases tell if the asked owner fails, so that no timeout has to. A withdrawn request
-    /// counts if another owner will get it.
+    /// counts if another owner will get it, and so does one that waits to be sent again.
     pub(crate) fn is_watched(&self, view: &View) -> bool {
         self.is_for_any_owner()
             && (!self.is_withdrawn || self.can_be_sent_again())
-            && self.to.is_some_and(|to| !view.is_far(to))
+            && self.to.is_none_or(|to| !view.is_far(to))
             && view.group(self.partition).near().within_reach() > 1
     }
 

@@ -696,6 +696,40 @@ fn a_request_that_no_owner_can_do_is_refused_and_a_lost_one_goes_to_another() {
     );
 }
 
+/// On a starved machine clients once got `NOOWNER` although all owners were running.
+#[test]
+fn a_request_that_all_owners_refuse_is_sent_again_for_ten_seconds() {
+    let reply_after_refusals = |seconds| {
+        let mut nodes = Nodes::settled(4);
+        let (view, keyspace) = (nodes.node(0).view(), nodes.node(0).keyspace());
+        let elsewhere = |key: &Bytes| !view.group(keyspace.partition_of(key)).is_owner;
+        let key = (0..KEYS).map(key).find(elsewhere).expect("owned by others");
+        let (now, level, mut effects) = (nodes.now(), Consistency::default(), Vec::new());
+        nodes
+            .node(0)
+            .submit(now, Request::Get { key }, level, || 0, &mut effects);
+        nodes.carry_out(0, effects);
+        for _ in 0..10 * seconds {
+            while let Some(next) = nodes.queue.pop_front() {
+                nodes.deliver_one(match next {
+                    (from, to, PeerMessage::Forward(of)) => {
+                        (to, from, PeerMessage::Forwarded(of.id, None))
+                    }
+                    other => other,
+                });
+            }
+            nodes.tick(100);
+        }
+        nodes.deliver();
+        nodes.replies.pop().expect("an answer").1
+    };
+    assert_eq!(reply_after_refusals(9), Reply::Value(None));
+    assert!(matches!(
+        reply_after_refusals(11),
+        Reply::Failed(RequestError::NoOwner { .. })
+    ));
+}
+
 #[test]
 fn the_number_of_replicas_changes_while_the_cluster_serves() {
     let mut nodes = Nodes::settled(4);
