@@ -6,6 +6,7 @@ faults   the longest call of each command while the primary, another owner of th
            stop   stopped in order        cut    cut off
            kill   killed                  link   without its link to one follower
            pause  paused                  stall  paused for 0.4 s of each second
+           bridge without any link but that to an outsider
 starved  the same while all nodes share one core with busy loops
 idle     bytes and messages that a node sends per second, after 15 s without a request
 
@@ -48,6 +49,7 @@ FAULTS = {
     "cut": "cut off",
     "link": "with one link cut",
     "stall": "stalling",
+    "bridge": "linked only to an outsider",
 }
 COMMANDS = ("GET", "SET", "DEL", "EXPIRE", "HSET", "RPUSH", "MSET", "INCR", "script")
 TAG = "{faults}"
@@ -191,6 +193,8 @@ def suffer(cluster, fault, victim, peer, seconds):
     elif fault == "stop":
         process.terminate()
         process.wait(WAIT)
+    elif fault == "bridge":
+        cluster.cut_except(victim, peer)
     elif fault == "link":
         cluster.relay.cut(cluster.nodes[victim], cluster.nodes[peer])
     else:
@@ -198,9 +202,16 @@ def suffer(cluster, fault, victim, peer, seconds):
     time.sleep(max(end - time.monotonic(), 0))
 
 
+def is_possible(shape, role, fault):
+    """Only a sharded cluster has outsiders, and a bridge links one of them to an owner."""
+    if fault == "bridge":
+        return shape == "sharded" and role != "outsider"
+    return shape == "sharded" or role != "outsider"
+
+
 def bench_fault(cleanup, shape, role, fault, seconds):
     # A relay accepts connections for a dead node, so only the cuts have one.
-    cluster = new_cluster(cleanup, shape, is_relayed=fault in ("cut", "link"))
+    cluster = new_cluster(cleanup, shape, is_relayed=fault in ("cut", "link", "bridge"))
     clients = Clients(cluster)
     time.sleep(CALM_SECONDS)
     primary = cluster.primary(0, TAG)
@@ -210,10 +221,10 @@ def bench_fault(cleanup, shape, role, fault, seconds):
     if fault != "link":
         clients.counted = [node for node in cluster.ports if node != victim]
     began = time.monotonic()
-    suffer(cluster, fault, victim, peer, seconds)
+    suffer(cluster, fault, victim, outsider if fault == "bridge" else peer, seconds)
     ended = time.monotonic()
     if fault != "stall":
-        cluster.mend({"stop": "kill", "link": "cut"}.get(fault, fault), victim)
+        cluster.mend({"stop": "kill", "link": "cut", "bridge": "cut"}.get(fault, fault), victim)
     time.sleep(CALM_SECONDS)
     calls = clients.finish(woken=[victim] if fault in ("pause", "stall") else [])
     return print_calls(shape, f"{role} {FAULTS[fault]}", calls, began, ended)
@@ -306,7 +317,7 @@ def main():
     runs, complaints, unmeasured = [], [], []
     if "faults" in options.part:
         cases = product(options.shape, options.role, options.fault)
-        runs += [(bench_fault, *case, options.seconds) for case in cases if case[:2] != ("three", "outsider")]
+        runs += [(bench_fault, *case, options.seconds) for case in cases if is_possible(*case)]
     if "starved" in options.part:
         runs += [(bench_starved, shape, options.loops, options.seconds) for shape in options.shape]
     if runs:

@@ -39,7 +39,11 @@ class Relay:
 
     def cut(self, *ends: Node) -> None:
         """Cuts all links of one node, or the link between two, and heals the others. Returns when that holds."""
-        cut = "+".join(node.name for node in ends)
+        self.cut_each([ends])
+
+    def cut_each(self, cuts: Sequence[Sequence[Node]]) -> None:
+        """Makes several such cuts at once."""
+        cut = " ".join("+".join(node.name for node in ends) for ends in cuts)
         (self.folder / "cut.new").write_text(cut)
         (self.folder / "cut.new").replace(self.folder / "cut")
         applied = [self.folder / name for name in relay.APPLIED_CUTS]
@@ -146,6 +150,11 @@ class Cluster:
             self.nodes[number].process.send_signal(signal.SIGSTOP)
         else:
             self.relay.cut(self.nodes[number])
+
+    def cut_except(self, number: int, peer: int) -> None:
+        """Cuts all links of a node but the one to `peer`."""
+        others = self.nodes.keys() - {number, peer}
+        self.relay.cut_each([(self.nodes[number], self.nodes[other]) for other in others])
 
     def mend(self, fault: str, number: int) -> None:
         if fault == "kill":

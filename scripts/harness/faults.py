@@ -20,6 +20,7 @@ FAULTS = {
     "kill": "a node is killed, and starts again",
     "stop": "a node stops in order, and starts again",
     "link": "the link between two nodes is cut",
+    "bridge": "a node keeps only one link, and has no clients meanwhile",
     "leave": "a node leaves, and joins again without data",
 }
 
@@ -33,7 +34,7 @@ REFUSALS = (NO_REPLY, "SHUTDOWN", "LOADING", "NOTREADY", "TIMEOUT")
 
 
 class Restarting(Exception):
-    """A node has not served a client, because its process ends or has just begun."""
+    """A node has not served a client, because its process ends or has just begun, or because it is cut off."""
 
 
 def add_options(parser: argparse.ArgumentParser) -> None:
@@ -49,7 +50,7 @@ def add_options(parser: argparse.ArgumentParser) -> None:
 class FaultyCluster:
     def __init__(self, cleanup: ExitStack, folder: Path, options: argparse.Namespace) -> None:
         size, flags = (4, ["--replicas", "3"]) if options.sharded else (3, [])
-        round_trip_ms = 0 if "link" in options.fault else None
+        round_trip_ms = 0 if {"link", "bridge"} & set(options.fault) else None
         self.cluster = Cluster(cleanup, folder, options.nodes or size, flags + options.flags, None, round_trip_ms)
         self.cluster.found().steady_primary()
         self.options, self.began, self.nodes = options, time.monotonic(), list(self.cluster.nodes)
@@ -69,7 +70,7 @@ class FaultyCluster:
     def strike(self, fault: str, seconds: float) -> None:
         number, other = random.sample(self.nodes, 2)
         cluster, node = self.cluster, self.cluster.nodes[number]
-        place = f"{number} to {other}" if fault == "link" else number
+        place = f"{number} to {other}" if fault in ("link", "bridge") else number
         print(f"{self.now():.1f} s: {fault} {place} for {seconds} s", flush=True)
         if fault == "pause":
             cluster.strike("pause", number)
@@ -79,6 +80,15 @@ class FaultyCluster:
             cluster.relay.cut(node, cluster.nodes[other])
             time.sleep(seconds)
             cluster.relay.cut()
+        elif fault == "bridge":
+            # An isolated node may answer with old data, so its clients finish their commands before the cut.
+            self.nodes = [one for one in self.nodes if one != number]
+            time.sleep(CALM_SECONDS)
+            cluster.cut_except(number, other)
+            time.sleep(seconds)
+            cluster.relay.cut()
+            time.sleep(CALM_SECONDS)
+            self.nodes = list(cluster.nodes)
         else:
             self.ready[number] = float("inf")
             if fault == "leave":
@@ -103,6 +113,9 @@ class Connections(ExitStack):
     def pipeline(self, node: int, commands: Sequence[Command]) -> list[Any]:
         """The replies of a node. Any error is a value, unless the node is `Restarting`."""
         faulty = self.faulty
+        if node not in faulty.nodes:
+            time.sleep(0.2)
+            raise Restarting
         began, process = faulty.now(), (node, faulty.ready[node])
         replies = [Refused(NO_REPLY)] * len(commands)
         with suppress(OSError):
