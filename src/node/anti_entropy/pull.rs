@@ -1,7 +1,9 @@
 //! The messages of a pull: one node asks with its digest, and gets a delta or a full sync.
 
+use std::collections::BTreeSet;
 use std::sync::atomic::Ordering::Relaxed;
 
+use bytes::Bytes;
 use netdb_core::clock::{ActorId, NodeId};
 use netdb_core::invariant;
 use netdb_core::placement::PartitionId;
@@ -25,17 +27,24 @@ impl AntiEntropy {
     }
 
     /// Runs `merge` like [`on_copy`](Self::on_copy), and deletes the first runs of repeated writes that it
-    /// has brought.
-    fn merge_into<T>(
+    /// has brought. `rows_of` names the rows that the `answer` may change; none stands for all.
+    fn merge_into<A, T>(
         &self,
         call: &mut Call<'_>,
         id: PartitionId,
-        merge: impl FnOnce(&mut Call<'_>, &mut ShardSync, &mut Partition) -> T,
+        answer: A,
+        rows_of: fn(&A) -> Option<Vec<Bytes>>,
+        merge: impl FnOnce(&mut Call<'_>, &mut ShardSync, &mut Partition, A) -> T,
     ) -> Option<T> {
         let shard = &mut *self.copies.known(id)?.lock();
         let copy = shard.partitions.get_mut(&id)?;
-        let merged = merge(call, &mut shard.sync, copy);
-        (shard.repeats).delete_first_runs(call, &self.copies.view(), copy, None);
+        let rows = shard
+            .repeats
+            .has_any(id)
+            .then(|| rows_of(&answer))
+            .flatten();
+        let merged = merge(call, &mut shard.sync, copy, answer);
+        (shard.repeats).delete_first_runs(call, &self.copies.view(), copy, rows.as_deref());
         self.copies.storage().note_commit();
         Some(merged)
     }
@@ -114,7 +123,12 @@ impl AntiEntropy {
 
     pub(crate) fn take_delta(&self, call: &mut Call<'_>, from: NodeId, delta: Delta) {
         let id = delta.partition;
-        let pulled = self.merge_into(call, id, |call, sync, copy| {
+        let rows_of = |delta: &Delta| {
+            let covered = delta.covers.iter().filter_map(|cover| cover.key.as_ref());
+            let rows = BTreeSet::from_iter(delta.rows.iter().map(|(key, _)| key).chain(covered));
+            Some(rows.into_iter().cloned().collect())
+        };
+        let pulled = self.merge_into(call, id, delta, rows_of, |call, sync, copy, delta| {
             sync.delta(call, from, copy, delta)
         });
         self.pulled(call, from, id, pulled.flatten());
@@ -164,9 +178,13 @@ impl AntiEntropy {
 
     pub(crate) fn take_full_end(&self, call: &mut Call<'_>, from: NodeId, end: FullEnd) {
         let id = end.partition;
-        let taken = self.merge_into(call, id, |call, sync, copy| {
-            (sync.full_end(call, from, copy, end), sync.arriving_from(id))
-        });
+        let taken = self.merge_into(
+            call,
+            id,
+            end,
+            |_| None,
+            |call, sync, copy, end| (sync.full_end(call, from, copy, end), sync.arriving_from(id)),
+        );
         let Some((pulled, arriving)) = taken else {
             return;
         };

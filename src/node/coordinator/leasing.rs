@@ -33,8 +33,8 @@ pub(crate) const HELD_FOR_MAX: Duration = BUSY_SILENCE.saturating_add(Duration::
 const COMPARED_AT_ONCE: u64 = 16;
 const COMPARING_PAUSE_US: u64 = 2_000;
 
-/// The id of a snapshot, and the hash of each copy in it.
-type SentSnapshot = (u64, BTreeMap<PartitionId, u64>);
+/// The id of a snapshot, and for each copy in it the hash and the revision of its repeated writes.
+type SentSnapshot = (u64, BTreeMap<PartitionId, (u64, u64)>);
 
 /// What the coordinator keeps for leases.
 pub(super) struct Leasing {
@@ -211,16 +211,21 @@ impl Coordinator {
         };
         for shard in self.copies.each_shard() {
             for copy in shard.partitions().filter(is_shared) {
-                let (partition, hash) =
-                    (copy.id(), copy.hash() ^ shard.repeats.revision(copy.id()));
+                let (partition, hash) = (copy.id(), copy.hash());
+                let revision = shard.repeats.revision(partition);
+                let sent = hashes.insert(partition, (hash, revision));
                 let former_owners = former_owners.take(partition);
-                if hashes.insert(partition, hash) != Some(hash) && !copy.clock().is_empty()
+                if sent != Some((hash, revision)) && (!copy.clock().is_empty() || revision > 0)
                     || !former_owners.is_empty()
                 {
                     states.push(CopyState {
                         partition,
                         clock: copy.clock().clone(),
-                        repeated: shard.repeats.of(partition),
+                        repeated: if sent.is_some_and(|(_, known)| known == revision) {
+                            Vec::new()
+                        } else {
+                            shard.repeats.of(partition)
+                        },
                         former_owners,
                     });
                 }

@@ -29,6 +29,8 @@ const REMEMBERED_FOR: Duration = Duration::from_secs(60);
 #[derive(Default)]
 pub(crate) struct Repeats {
     partitions: BTreeMap<PartitionId, PartitionRepeats>,
+    /// How many writes have ever been added.
+    added: u64,
     /// The deletions of first runs since the simulator last looked.
     #[cfg(any(test, feature = "testing"))]
     observed: Vec<Observed>,
@@ -41,8 +43,8 @@ type Observed = (Push, VersionVector, netdb_core::clock::Clock);
 #[derive(Default)]
 struct PartitionRepeats {
     by_row: BTreeMap<Bytes, BTreeSet<RepeatedWrite>>,
-    /// How many writes have been added. A peer that has had all of them is not told again.
-    added: u64,
+    /// The number of the last added write. A peer that has had this revision is not told again.
+    revision: u64,
     len: usize,
     /// When an owner was last found unreachable, in milliseconds since the Unix epoch.
     absence_ms: u64,
@@ -72,19 +74,25 @@ impl Repeats {
         copy: &mut Partition,
         writes: Vec<RepeatedWrite>,
     ) {
+        // The rows of known writes are examined whenever they change.
+        let mut rows = Vec::new();
         for write in writes {
-            self.add(copy.id(), write);
+            let row = write.row.clone();
+            rows.extend(self.add(copy.id(), write).then_some(row));
         }
-        self.delete_first_runs(call, view, copy, None);
+        self.delete_first_runs(call, view, copy, Some(&rows));
     }
 
-    fn add(&mut self, id: PartitionId, write: RepeatedWrite) {
+    /// Returns whether the write was added.
+    fn add(&mut self, id: PartitionId, write: RepeatedWrite) -> bool {
         let of = self.partitions.entry(id).or_default();
-        if of.len < REMEMBERED_MAX
-            && (of.by_row.entry(write.row.clone()).or_default()).insert(write)
-        {
-            (of.len, of.added) = (of.len + 1, of.added + 1);
+        let is_added = of.len < REMEMBERED_MAX
+            && (of.by_row.entry(write.row.clone()).or_default()).insert(write);
+        if is_added {
+            self.added += 1;
+            (of.len, of.revision) = (of.len + 1, self.added);
         }
+        is_added
     }
 
     /// The earliest time that a new write of a row may have. If this node's clock is behind, a write of
@@ -107,7 +115,7 @@ impl Repeats {
 
     /// A number that changes when a write of this partition is added.
     pub(crate) fn revision(&self, id: PartitionId) -> u64 {
-        self.partitions.get(&id).map_or(0, |of| of.added)
+        self.partitions.get(&id).map_or(0, |of| of.revision)
     }
 
     pub(crate) fn of(&self, id: PartitionId) -> Vec<RepeatedWrite> {
