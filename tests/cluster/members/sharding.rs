@@ -11,7 +11,7 @@ use crate::support::client::{Fields, fields, text};
 use crate::support::reshard::{
     Load, addresses, await_death, await_settled, lost, owners, settled_cluster,
 };
-use crate::support::{LATER, Node, eventually, finish, netdb, same};
+use crate::support::{LATER, Node, eventually, finish_within, netdb, same};
 
 fn placement(node: &Node) -> Fields {
     fields(node.call(&["NETDB", "PLACEMENT"])).expect("a map")
@@ -175,7 +175,7 @@ fn members_come_and_go_while_clients_write() {
     let mut leaving = cluster.nodes.remove(2);
     load.connect_to(addresses(&cluster));
     let mut leave = netdb(["leave", "--node", &leaving.ports.client.to_string()]);
-    let left = finish(&mut leave, "");
+    let left = finish_within(LATER, &mut leave, "");
     assert!(left.status.success(), "{left:?}");
     assert!(leaving.ended().success());
 

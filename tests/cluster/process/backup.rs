@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use crate::support::client::Connection;
 use crate::support::reshard::settled_cluster;
-use crate::support::{Cluster, LATER, Node, SOON, eventually, finish, netdb, same};
+use crate::support::{Cluster, LATER, Node, SOON, eventually, finish, finish_within, netdb, same};
 use netdb_resp::Value;
 use tempfile::TempDir;
 use tokio_util::sync::CancellationToken;
@@ -21,7 +21,7 @@ fn run(command: &str, node: &Node, file: &Path) -> Output {
 fn run_by(command: &str, client: SocketAddr, file: &Path) -> Output {
     let client = client.to_string();
     let file = file.to_string_lossy();
-    finish(&mut netdb([command, "--node", &client, &file]), "")
+    finish_within(LATER, &mut netdb([command, "--node", &client, &file]), "")
 }
 
 /// Runs a command on a file, which must succeed. Returns its output.
