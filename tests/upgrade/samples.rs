@@ -138,6 +138,13 @@ pub fn await_all(node: &Node, answers: Vec<Answer>) {
     }
 }
 
+fn region_of(node: &Node) -> Option<&String> {
+    node.more
+        .iter()
+        .skip_while(|word| *word != "--region")
+        .nth(1)
+}
+
 /// Of all nodes, only the first that asks gets a lock, and each pops another job of a queue.
 #[track_caller]
 pub fn check_decisions(nodes: &[Node]) {
@@ -157,6 +164,14 @@ pub fn check_decisions(nodes: &[Node]) {
         assert_eq!(node.call(&["SET", "new-lock", &node.name, "NX"]), taken);
         let length = node.call(&["RPUSH", "new-queue", &node.name]);
         assert_eq!(length, Value::Integer(before + 1));
+        // A push is acknowledged before other regions have it.
+        for far in nodes
+            .iter()
+            .filter(|other| region_of(other) != region_of(node))
+        {
+            let has_it = || same(&far.try_call(&["LLEN", "new-queue"])?, &length);
+            eventually("the push has reached another region", LATER, has_it);
+        }
     }
     for (pusher, worker) in nodes.iter().zip(nodes.iter().rev()) {
         let job = Value::bulk(pusher.name.clone());
