@@ -53,12 +53,24 @@ pub struct LeaseRequest {
     pub roster: u64,
     /// The last snapshot of the receiver's clocks that the asker has got.
     pub snapshot: Option<u64>,
-    /// Whether the asker still lacks writes of that snapshot.
-    pub is_fetching: bool,
+    /// Whether the asker has the writes of that snapshot.
+    pub progress: SnapshotProgress,
     /// Whether the asker is about to stop. It has dropped its leases, and wants no more.
     pub is_stopping: bool,
     /// The owners that the receiver should excuse: they are to get no promise for a while.
     pub suspects: Vec<NodeId>,
+}
+
+/// Whether the copies of an asker have the writes that a snapshot of clocks names.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum SnapshotProgress {
+    /// The copies have all of the writes.
+    #[default]
+    Reached,
+    /// The asker is fetching the missing writes.
+    Fetching,
+    /// The missing writes have not come in time, so the asker wants a new snapshot.
+    Abandoned,
 }
 
 /// The answer to a [`LeaseRequest`].
@@ -99,7 +111,7 @@ pub struct CopyState {
     pub partition: PartitionId,
     /// The writes of the giver's copy.
     pub clock: Clock,
-    /// The repeated writes that the giver remembers.
+    /// The repeated writes that the giver remembers, and that the asker may not have got yet.
     pub repeated: Vec<RepeatedWrite>,
     /// The sets of earlier owners that the giver still waits for. A restart makes a node forget them.
     pub former_owners: BTreeSet<BTreeSet<NodeId>>,

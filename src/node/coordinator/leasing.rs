@@ -11,13 +11,14 @@ use netdb_core::placement::{PartitionId, SplitRule};
 use netdb_decisions::{GroupInput, Proposal};
 use netdb_replication::{
     Call, Consistency, ConsistencyLevel, CopyState, Effect, Input, LeaseAnswer, LeaseMessage,
-    LeaseRequest, Note, Ordered, OrderedGuard, Rank, Reply, ReplyTo, Request, RequestError, View,
-    WriteWait,
+    LeaseRequest, Note, Ordered, OrderedGuard, Rank, Reply, ReplyTo, Request, RequestError,
+    SnapshotProgress, View, WriteWait,
 };
 use netdb_store::{Authorship, InjectedFault, Partition};
 
 use super::Coordinator;
 use super::failover::answer_from_first_run;
+use super::sent_snapshots::SentSnapshots;
 use crate::leases::{BUSY_SILENCE, Permit};
 use crate::shard::Shard;
 use crate::shard::held::{HeldRequest, PASSED_ON_AFTER, QueueId};
@@ -33,13 +34,9 @@ pub(crate) const HELD_FOR_MAX: Duration = BUSY_SILENCE.saturating_add(Duration::
 const COMPARED_AT_ONCE: u64 = 16;
 const COMPARING_PAUSE_US: u64 = 2_000;
 
-/// The id of a snapshot, and for each copy in it the hash and the revision of its repeated writes.
-type SentSnapshot = (u64, BTreeMap<PartitionId, (u64, u64)>);
-
 /// What the coordinator keeps for leases.
 pub(super) struct Leasing {
-    /// For each holder, the last snapshot that it was sent.
-    snapshots: Ordered<BTreeMap<NodeId, SentSnapshot>>,
+    snapshots: Ordered<BTreeMap<NodeId, SentSnapshots>>,
     /// When lacking clocks were last compared, in microseconds of the monotonic clock.
     compared_us: AtomicU64,
     /// Whether the last announcement said that this node is isolated.
@@ -186,7 +183,7 @@ impl Coordinator {
         if let Some(grant) = answered.answer.grant.as_mut()
             && let Some(id) = grant.snapshot.filter(|_| answered.needs_clocks)
         {
-            grant.copies = Some(self.snapshot(from, id, request.snapshot));
+            grant.copies = Some(self.snapshot(from, id, &request));
         }
         call.send(from, LeaseMessage::Answer(answered.answer).into());
         if answered.is_freed {
@@ -194,12 +191,13 @@ impl Coordinator {
         }
     }
 
-    /// The copies here that `holder` owns, as far as they have changed since the snapshot that it has
-    /// `reached`.
-    fn snapshot(&self, holder: NodeId, id: u64, reached: Option<u64>) -> Vec<CopyState> {
-        let last = self.leasing.snapshots.lock().remove(&holder);
-        let last = last.filter(|(id, _)| reached == Some(*id));
-        let mut hashes = last.map(|(_, hashes)| hashes).unwrap_or_default();
+    /// The copies here that `holder` owns, as far as they have changed since the snapshot that its
+    /// `request` names. If the holder has not reached that snapshot, it gets all clocks.
+    fn snapshot(&self, holder: NodeId, id: u64, request: &LeaseRequest) -> Vec<CopyState> {
+        let mut versions = (self.leasing.snapshots.lock().get_mut(&holder))
+            .and_then(|sent| sent.acknowledge(request.snapshot))
+            .unwrap_or_default();
+        let is_reached = request.progress == SnapshotProgress::Reached;
         let (view, mut states) = (self.copies.view(), Vec::new());
         let mut former_owners = self.copies.leases().former_owners();
         let is_shared = |copy: &&Partition| {
@@ -213,19 +211,18 @@ impl Coordinator {
             for copy in shard.partitions().filter(is_shared) {
                 let (partition, hash) = (copy.id(), copy.hash());
                 let revision = shard.repeats.revision(partition);
-                let sent = hashes.insert(partition, (hash, revision));
+                let sent = versions.insert(partition, (hash, revision));
                 let former_owners = former_owners.take(partition);
-                if sent != Some((hash, revision)) && (!copy.clock().is_empty() || revision > 0)
+                let is_known = is_reached && sent == Some((hash, revision));
+                if !is_known && (!copy.clock().is_empty() || revision > 0)
                     || !former_owners.is_empty()
                 {
                     states.push(CopyState {
                         partition,
                         clock: copy.clock().clone(),
-                        repeated: if sent.is_some_and(|(_, known)| known == revision) {
-                            Vec::new()
-                        } else {
-                            shard.repeats.of(partition)
-                        },
+                        repeated: shard
+                            .repeats
+                            .since(partition, sent.map_or(0, |(_, known)| known)),
                         former_owners,
                     });
                 }
@@ -233,7 +230,7 @@ impl Coordinator {
         }
         let mut snapshots = self.leasing.snapshots.lock();
         snapshots.retain(|id, _| view.members.contains(id));
-        snapshots.insert(holder, (id, hashes));
+        snapshots.entry(holder).or_default().add(id, versions);
         states
     }
 

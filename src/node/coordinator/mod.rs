@@ -12,6 +12,7 @@ mod failover;
 mod leasing;
 pub(crate) mod read_snapshot;
 mod required;
+mod sent_snapshots;
 pub(crate) mod wait;
 
 use std::sync::Arc;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use netdb_core::clock::{DotSet, NodeId};
 use netdb_core::machine::Instant;
 use netdb_core::placement::PartitionId;
-use netdb_replication::{Grant, WriteWait};
+use netdb_replication::{Grant, SnapshotProgress, WriteWait};
 
 use super::{EPOCH_BITS, LATE_AFTER, LEASE, Permit, RENEWAL};
 
@@ -99,24 +99,24 @@ impl Giver {
     }
 
     /// Notes a request. Returns the snapshot to name in it, and whether writes of that are missing.
-    pub(super) fn ask(&mut self, now: Instant) -> (Option<u64>, bool) {
+    pub(super) fn ask(&mut self, now: Instant) -> (Option<u64>, SnapshotProgress) {
         if let Some(asked) = self.asked.filter(|_| self.owes_answer()) {
             // The added silence is capped: a longer pause was a stall of this process, and says
             // nothing of the giver.
             self.silence += now.since(asked).min(RENEWAL + RENEWAL / 2);
         }
         self.asked = Some(now);
-        let is_fetching = !self.lacking().is_empty();
         let age_max = match self.word.refused_since {
             Some(_) => UNPROMISED_SNAPSHOT_MAX,
             None => SNAPSHOT_MAX,
         };
-        match self.word.snapshot {
-            Some((id, came)) if !is_fetching || now.since(came) < age_max => {
-                (Some(id), is_fetching)
-            }
-            _ => (None, false),
-        }
+        let (id, came) = self.word.snapshot.unzip();
+        let progress = match came.filter(|_| !self.lacking().is_empty()) {
+            None => SnapshotProgress::Reached,
+            Some(came) if now.since(came) < age_max => SnapshotProgress::Fetching,
+            Some(_) => SnapshotProgress::Abandoned,
+        };
+        (id, progress)
     }
 
     /// The giver has answered the request that was `sent` then.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use netdb_core::clock::NodeId;
 use netdb_core::machine::Instant;
-use netdb_replication::{Grant, LeaseRequest, LeaseRequestId};
+use netdb_replication::{Grant, LeaseRequest, LeaseRequestId, SnapshotProgress};
 use netdb_store::{InjectedFault, Options};
 
 use super::{EPOCH_BITS, LEASE_AS_GIVEN};
@@ -152,10 +152,11 @@ impl Promises {
         let skips_clocks = self.options.breaks(InjectedFault::PromiseWithoutClocks);
         let is_renewal = may_promise
             && (holder.is_unbroken || skips_clocks)
+            && request.progress != SnapshotProgress::Abandoned
             && request.snapshot.is_some()
             && request.snapshot == holder.snapshot;
         // Under load, a node that got ever newer clocks might never reach any.
-        let needs_clocks = !is_renewal && !request.is_fetching;
+        let needs_clocks = !is_renewal && request.progress != SnapshotProgress::Fetching;
         if needs_clocks {
             self.next_snapshot = self.next_snapshot.wrapping_add(1);
             (holder.snapshot, holder.is_unbroken) = (Some(self.next_snapshot), may_promise);

@@ -304,7 +304,7 @@ impl LeaseState {
             if !is_chosen(*id, giver) {
                 continue;
             }
-            let (snapshot, is_fetching) = giver.ask(now);
+            let (snapshot, progress) = giver.ask(now);
             let is_reachable = self.view.reachable.contains(id);
             if !is_reachable || giver.is_late() {
                 self.suspects.prolong(now, *id);
@@ -321,7 +321,7 @@ impl LeaseState {
                 },
                 roster: self.view.roster_fingerprint,
                 snapshot,
-                is_fetching,
+                progress,
                 is_stopping: self.is_stopping,
                 suspects: suspects.iter().copied().filter(names).collect(),
             };

@@ -4,7 +4,7 @@
 //! with all writes since, so it would undo a deletion. Every owner therefore remembers the second run,
 //! and deletes the first run in the moment of its arrival.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -40,10 +40,13 @@ pub(crate) struct Repeats {
 #[cfg(any(test, feature = "testing"))]
 type Observed = (Push, VersionVector, netdb_core::clock::Clock);
 
+/// The repeated writes of one row, each with the revision that has added it.
+type RowRepeats = BTreeMap<RepeatedWrite, u64>;
+
 #[derive(Default)]
 struct PartitionRepeats {
-    by_row: BTreeMap<Bytes, BTreeSet<RepeatedWrite>>,
-    /// The number of the last added write. A peer that has had this revision is not told again.
+    by_row: BTreeMap<Bytes, RowRepeats>,
+    /// The number of the last added write.
     revision: u64,
     len: usize,
     /// When an owner was last found unreachable, in milliseconds since the Unix epoch.
@@ -86,10 +89,12 @@ impl Repeats {
     /// Returns whether the write was added.
     fn add(&mut self, id: PartitionId, write: RepeatedWrite) -> bool {
         let of = self.partitions.entry(id).or_default();
-        let is_added = of.len < REMEMBERED_MAX
-            && (of.by_row.entry(write.row.clone()).or_default()).insert(write);
+        let is_known =
+            (of.by_row.get(&write.row)).is_some_and(|writes| writes.contains_key(&write));
+        let is_added = of.len < REMEMBERED_MAX && !is_known;
         if is_added {
             self.added += 1;
+            (of.by_row.entry(write.row.clone()).or_default()).insert(write, self.added);
             (of.len, of.revision) = (of.len + 1, self.added);
         }
         is_added
@@ -99,7 +104,10 @@ impl Repeats {
     /// the same value would otherwise pass for a first run.
     pub(crate) fn earliest_ms(&self, id: PartitionId, row: &[u8]) -> u64 {
         let writes = self.partitions.get(&id).and_then(|of| of.by_row.get(row));
-        let times = writes.into_iter().flatten().map(|write| write.before_ms);
+        let times = writes
+            .into_iter()
+            .flatten()
+            .map(|(write, _)| write.before_ms);
         times.max().unwrap_or(0)
     }
 
@@ -118,9 +126,17 @@ impl Repeats {
         self.partitions.get(&id).map_or(0, |of| of.revision)
     }
 
-    pub(crate) fn of(&self, id: PartitionId) -> Vec<RepeatedWrite> {
-        let rows = self.partitions.get(&id).map(|of| of.by_row.values());
-        rows.into_iter().flatten().flatten().cloned().collect()
+    /// The writes of a partition that were added after a [revision](Self::revision).
+    pub(crate) fn since(&self, id: PartitionId, revision: u64) -> Vec<RepeatedWrite> {
+        let changed = self.partitions.get(&id).filter(|of| of.revision > revision);
+        let writes = changed
+            .into_iter()
+            .flat_map(|of| of.by_row.values())
+            .flatten();
+        writes
+            .filter(|(_, added)| **added > revision)
+            .map(|(write, _)| write.clone())
+            .collect()
     }
 
     /// Deletes the first runs in these rows of a copy, or in any. Call it before the lock is released
@@ -179,10 +195,10 @@ impl Repeats {
                     || group.is_owner && !copies.get(id).is_some_and(|copy| has_it(copy))
             };
             of.by_row.retain(|_, writes| {
-                writes.retain(is_awaited);
+                writes.retain(|write, _| is_awaited(write));
                 !writes.is_empty()
             });
-            of.len = of.by_row.values().map(BTreeSet::len).sum();
+            of.len = of.by_row.values().map(BTreeMap::len).sum();
             of.len > 0
         });
     }
@@ -194,7 +210,7 @@ fn first_runs(
     view: &View,
     copy: &Partition,
     row: &[u8],
-    writes: &BTreeSet<RepeatedWrite>,
+    writes: &RowRepeats,
 ) -> Result<VersionVector, StoreError> {
     let mut dots = VersionVector::new();
     for (dot, version) in copy.versions(row)?.iter() {
@@ -206,7 +222,7 @@ fn first_runs(
         };
         // Decisions and writes of other regions are made without a look at the repeated writes.
         let is_of_near_owner = !view.may_be_group(dot.actor.node) && !view.is_far(dot.actor.node);
-        if is_of_near_owner && version.part.is_none() && writes.iter().any(is_repeated_by) {
+        if is_of_near_owner && version.part.is_none() && writes.keys().any(is_repeated_by) {
             dots.add(dot);
         }
     }
