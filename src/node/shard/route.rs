@@ -6,17 +6,12 @@ use netdb_core::clock::{DotSet, NodeId};
 use netdb_core::machine::Instant;
 use netdb_core::placement::{PartitionId, SYSTEM};
 use netdb_replication::{
-    CollectionRead, CollectionWrite, Consistency, ConsistencyLevel, Effect, FirstRun, ForwardId,
-    ForwardedRequest, OrderedWrite, PeerMessage, QUEUE_WAIT, ReplicaSet, Reply, ReplyTo, Request,
-    RequestError, View, extra_time,
+    CollectionRead, Consistency, ConsistencyLevel, Effect, FirstRun, ForwardId, ForwardedRequest,
+    PeerMessage, QUEUE_WAIT, ReplicaSet, Reply, ReplyTo, Request, RequestError, View, extra_time,
 };
 
 use super::Shard;
 use crate::leases::Leases;
-
-/// A write of more elements is not withdrawn because of a warning. Such writes can be the reason why the
-/// other owners are late, and a second run would add to their load.
-const MOVED_ELEMENTS_MAX: usize = 32;
 
 /// Which owner runs a request, and how.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -127,20 +122,7 @@ impl PendingForward {
 
     /// Whether another owner is to get the request, because `to` hears no majority.
     pub(crate) fn must_leave_owner(&self, leases: &Leases) -> bool {
-        self.to.is_some_and(|to| leases.avoids(self.partition, to))
-            && self.can_be_sent_again()
-            && self.added_elements() <= MOVED_ELEMENTS_MAX
-    }
-
-    fn added_elements(&self) -> usize {
-        let Request::Alter { alter, .. } = &self.request else {
-            return 0;
-        };
-        match alter {
-            CollectionWrite::Put { elements, .. } => elements.len(),
-            CollectionWrite::Ordered(OrderedWrite::Score { members, .. }) => members.len(),
-            _ => 0,
-        }
+        self.to.is_some_and(|to| leases.avoids(self.partition, to)) && self.can_be_sent_again()
     }
 
     /// Whether the request is a write that this node can withdraw from its owner. That takes a lease of
