@@ -5,6 +5,7 @@
 
 use netdb_core::machine::Now;
 use netdb_core::placement::PartitionId;
+use netdb_store::Partition;
 
 use super::Cluster;
 
@@ -147,6 +148,11 @@ impl Tracker {
     }
 }
 
+/// Whether a copy has nothing to fetch. The rows of a large key that was deleted may still be there.
+fn is_complete(copy: &Partition) -> bool {
+    copy.is_whole() || copy.is_removing() && !copy.is_rebuilding()
+}
+
 impl Cluster {
     /// How far this node is with the partitions that it has to fetch and to give up.
     pub fn progress(&self, now: Now) -> Progress {
@@ -167,7 +173,7 @@ impl Cluster {
         let is_gone = self.local_member.lock().is_gone();
         let step = |id| match self.successors(&view, id) {
             _ if is_gone => RebalanceStep::Nothing,
-            None if self.copies.is_whole(id) => RebalanceStep::Keep,
+            None if self.copies.copy_is(id, is_complete) => RebalanceStep::Keep,
             None => RebalanceStep::Fetch,
             Some(_) if self.is_handed_over(&view, id) => RebalanceStep::Nothing,
             Some(_) => RebalanceStep::GiveUp,

@@ -191,3 +191,16 @@ fn what_was_written_can_be_deleted_at_another_owner() {
         "{deleted:?}"
     );
 }
+
+#[test]
+fn the_deletion_of_a_large_key_is_no_rebalancing() {
+    let mut nodes = cluster(1, 1);
+    nodes.submit(0, push(2_000), ALONE);
+    nodes.submit(0, delete(), ALONE);
+    let node = nodes.node(0);
+    assert!(
+        node.copies()
+            .copy_is(PartitionId(0), |copy| copy.is_removing())
+    );
+    assert_eq!(node.cluster().progress(nodes.now()).to_move(), 0);
+}
