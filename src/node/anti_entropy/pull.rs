@@ -1,6 +1,5 @@
 //! The messages of a pull: one node asks with its digest, and gets a delta or a full sync.
 
-use std::collections::BTreeSet;
 use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::Bytes;
@@ -27,24 +26,18 @@ impl AntiEntropy {
     }
 
     /// Runs `merge` like [`on_copy`](Self::on_copy), and deletes the first runs of repeated writes that it
-    /// has brought. `rows_of` names the rows that the `answer` may change; none stands for all.
-    fn merge_into<A, T>(
+    /// has brought. The merge may change these `rows`, or any if none are named.
+    fn merge_into<T>(
         &self,
         call: &mut Call<'_>,
         id: PartitionId,
-        answer: A,
-        rows_of: fn(&A) -> Option<Vec<Bytes>>,
-        merge: impl FnOnce(&mut Call<'_>, &mut ShardSync, &mut Partition, A) -> T,
+        rows: Option<&[Bytes]>,
+        merge: impl FnOnce(&mut Call<'_>, &mut ShardSync, &mut Partition) -> T,
     ) -> Option<T> {
         let shard = &mut *self.copies.known(id)?.lock();
         let copy = shard.partitions.get_mut(&id)?;
-        let rows = shard
-            .repeats
-            .has_any(id)
-            .then(|| rows_of(&answer))
-            .flatten();
-        let merged = merge(call, &mut shard.sync, copy, answer);
-        (shard.repeats).delete_first_runs(call, &self.copies.view(), copy, rows.as_deref());
+        let merged = merge(call, &mut shard.sync, copy);
+        (shard.repeats).delete_first_runs(call, &self.copies.view(), copy, rows);
         self.copies.storage().note_commit();
         Some(merged)
     }
@@ -123,12 +116,16 @@ impl AntiEntropy {
 
     pub(crate) fn take_delta(&self, call: &mut Call<'_>, from: NodeId, delta: Delta) {
         let id = delta.partition;
-        let rows_of = |delta: &Delta| {
-            let covered = delta.covers.iter().filter_map(|cover| cover.key.as_ref());
-            let rows = BTreeSet::from_iter(delta.rows.iter().map(|(key, _)| key).chain(covered));
-            Some(rows.into_iter().cloned().collect())
-        };
-        let pulled = self.merge_into(call, id, delta, rows_of, |call, sync, copy, delta| {
+        let covered = delta.covers.iter().filter_map(|cover| cover.key.as_ref());
+        let rows = Vec::from_iter(
+            delta
+                .rows
+                .iter()
+                .map(|(key, _)| key)
+                .chain(covered)
+                .cloned(),
+        );
+        let pulled = self.merge_into(call, id, Some(&rows), |call, sync, copy| {
             sync.delta(call, from, copy, delta)
         });
         self.pulled(call, from, id, pulled.flatten());
@@ -178,13 +175,9 @@ impl AntiEntropy {
 
     pub(crate) fn take_full_end(&self, call: &mut Call<'_>, from: NodeId, end: FullEnd) {
         let id = end.partition;
-        let taken = self.merge_into(
-            call,
-            id,
-            end,
-            |_| None,
-            |call, sync, copy, end| (sync.full_end(call, from, copy, end), sync.arriving_from(id)),
-        );
+        let taken = self.merge_into(call, id, None, |call, sync, copy| {
+            (sync.full_end(call, from, copy, end), sync.arriving_from(id))
+        });
         let Some((pulled, arriving)) = taken else {
             return;
         };
