@@ -177,7 +177,7 @@ impl<'a> CommandCopies<'a> {
             .any(|id| coordinator.avoids(*id, owner))
     }
 
-    /// Sends that warning to a member which is about to read these copies, if this node is isolated.
+    /// If this node is isolated, tells a member so before that member reads these copies.
     pub fn warn_if_isolated(&self, member: NodeId) {
         let path = self.requests.path;
         path.plane.act(|now, effects| {

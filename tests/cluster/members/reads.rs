@@ -78,7 +78,7 @@ fn an_owner_reads_no_snapshot_of_an_isolated_node() {
     }
 }
 
-/// The asker has all its links. Its write once stayed with the owner, and ended in `TIMEOUT`.
+/// The asker has all its links. It once kept using the isolated owner, and read old values.
 #[test]
 fn a_node_without_a_copy_leaves_an_owner_that_loses_the_majority() {
     let net = Cuttable::start(4, 3, &[]);
