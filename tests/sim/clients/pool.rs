@@ -496,6 +496,9 @@ impl World {
 
     /// Excuses the open commands of isolated nodes, and of nodes for which isolated owners make the majority.
     fn excuse_pool_clients(&mut self) {
+        if self.pool.isolated.is_empty() {
+            return;
+        }
         for client in 0..self.pool.clients.len() {
             let is_excused = |call: &Call| {
                 self.pool.isolated.contains(&call.node)
@@ -506,7 +509,7 @@ impl World {
         }
     }
 
-    /// Whether a node reaches an isolated owner of a client's key, and no majority of other owners.
+    /// Whether a node without a copy reaches an isolated owner of a client's key, and no majority of other owners.
     fn relies_on_isolated(&self, node: usize, client: usize) -> bool {
         self.nodes[node].process.as_ref().is_some_and(|process| {
             let (view, keyspace) = (process.data.view(), process.data.keyspace());
@@ -515,7 +518,9 @@ impl World {
                 .near();
             let is_isolated = |id: &&NodeId| self.pool.isolated.contains(&self.index_of(**id));
             let isolated = owners.reachable_owners.iter().filter(is_isolated).count();
-            isolated > 0 && owners.within_reach() - isolated <= owners.size() / 2
+            !owners.is_owner
+                && isolated > 0
+                && owners.within_reach() - isolated <= owners.size() / 2
         })
     }
 
