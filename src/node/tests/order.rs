@@ -12,6 +12,7 @@ use rand::rngs::SmallRng;
 
 use super::support::{ALONE, TestCluster, at, id, params, remembering};
 use crate::Node;
+use crate::transfer::{TransferReply, TransferRequest};
 use netdb_replication::{
     CollectionWrite, OrderedWrite, PeerMessage, QueuePlace, QueueStep, Reply, Request, Side,
 };
@@ -203,4 +204,31 @@ fn the_deletion_of_a_large_key_is_no_rebalancing() {
             .copy_is(PartitionId(0), |copy| copy.is_removing())
     );
     assert_eq!(node.cluster().progress(nodes.now()).to_move(), 0);
+}
+
+/// Such a backup once lacked the peer's writes, and said that it had all.
+#[test]
+fn a_backup_waits_for_the_writes_of_a_partition_that_removes_a_large_key() {
+    let mut nodes = cluster(2, 2);
+    nodes.submit(0, push(2_000), ALONE);
+    nodes.deliver();
+    nodes.store(1, "missed");
+    nodes.submit(0, delete(), ALONE);
+    nodes.queue.clear();
+    let mut ask = |request| {
+        nodes.deliver();
+        nodes
+            .call(0, |node, now, effects| {
+                node.transfers().transfer(now, 7, request, effects)
+            })
+            .unwrap()
+    };
+    ask(TransferRequest::BeginBackup);
+    for _ in 0..2 {
+        let reply = ask(TransferRequest::LayoutOfBackup);
+        assert!(
+            matches!(&reply, TransferReply::CatchingUp(peers) if peers.len() == 1),
+            "{reply:?}"
+        );
+    }
 }

@@ -78,7 +78,10 @@ impl Transfers {
     /// Asks the peers of a backup for their writes, and fetches those that this node lacks.
     pub(super) fn catch_up(&self, call: &mut Call<'_>, catch_up: &mut CatchUp) {
         let view = self.copies.view();
-        let lacks = |id, dots: &_| self.gives(&view, id) && self.copies.lacks(id, dots);
+        // A copy that is removing a range or merging another copy will be whole in time for the backup.
+        let is_awaited =
+            |id| view.group(id).is_owner && self.copies.copy_is(id, |copy| !copy.is_rebuilding());
+        let lacks = |id, dots: &_| is_awaited(id) && self.copies.lacks(id, dots);
         for (peer, late) in catch_up.go_on(call, &view, &lacks) {
             if !late.is_empty() {
                 self.anti_entropy.differ(call, peer, late, false);
