@@ -195,6 +195,12 @@ impl<'a> StepContext<'a> {
         self.replica.has_failed(self.call(), id)
     }
 
+    /// By how much a timeout must grow for each fsync of a voter that it waits for. Zero unless the disk is
+    /// slow or the links are congested.
+    pub(crate) fn extra_wait(&self) -> Duration {
+        self.storage.time_for_fsync() + self.replica.congestion() * 2
+    }
+
     /// Whether the log can be written. That is so while the write gate admits at least deletions.
     pub(crate) fn can_store(&self) -> bool {
         self.gate.why_refused(true).is_none()

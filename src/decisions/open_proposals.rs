@@ -406,10 +406,7 @@ impl OpenProposals {
         while let Some((number, ask)) = self.open.first_key_value()
             && let since = ask.came.max(self.served).max(context.presence.woke())
             && context.has_passed(wait, since)
-            && context.has_passed(
-                wait + context.storage.time_for_fsync() * FAILOVER_FSYNCS,
-                since,
-            )
+            && context.has_passed(wait + context.extra_wait() * FAILOVER_FSYNCS, since)
         {
             self.finish(context, *number, None);
         }

@@ -155,8 +155,13 @@ pub trait Replica: Send + Sync {
         false
     }
 
-    /// For how long this process has just stood still, and so has read no answers.
+    /// The time that does not count towards a voter's lateness: a stall of this process, and the congestion.
     fn recent_delay(&self, _now: Instant) -> Duration {
+        Duration::ZERO
+    }
+
+    /// The further time that other nodes get because most of them answer slowly (PROTOCOL R85).
+    fn congestion(&self) -> Duration {
         Duration::ZERO
     }
 

@@ -229,6 +229,10 @@ impl Replica for LocalReplica {
         self.copies.leases().recent_delay(now)
     }
 
+    fn congestion(&self) -> Duration {
+        self.copies.leases().congestion()
+    }
+
     fn has_warnings(&self) -> bool {
         self.copies.leases().has_warnings()
     }

@@ -18,6 +18,9 @@ pub enum LeaseMessage {
     Answer(LeaseAnswer),
     /// The sender owns these partitions, and no majority of their owners answers it in time.
     NoMajority(BTreeSet<PartitionId>),
+    /// The answer of a node with congested links. Its permit is longer by this many milliseconds, because
+    /// the usual permit might end before the answer arrives.
+    CongestedAnswer(LeaseAnswer, u16),
 }
 
 impl LeaseMessage {
@@ -25,7 +28,7 @@ impl LeaseMessage {
     pub fn is_renewal(&self) -> bool {
         match self {
             Self::Request(_) => true,
-            Self::Answer(answer) => answer
+            Self::Answer(answer) | Self::CongestedAnswer(answer, _) => answer
                 .grant
                 .as_ref()
                 .is_none_or(|grant| grant.copies.is_none()),
@@ -81,7 +84,7 @@ pub struct LeaseAnswer {
     /// The fingerprint of the sender's roster.
     pub roster: u64,
     /// Writes that the sender has forwarded to the receiver with an epoch below this are withdrawn.
-    /// Other forwarded writes may run for the length of a lease.
+    /// Other forwarded writes may begin for the length of a lease, which is their *permit*.
     pub withdrawn_below: u64,
     /// None while the two rosters differ, or while a third node may still rely on an earlier
     /// roster.

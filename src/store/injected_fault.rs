@@ -226,4 +226,6 @@ pub enum InjectedFault {
     ForgetCounts,
     /// N116: a node passes requests to an owner that hears no majority (R84).
     AskIsolatedOwners,
+    /// N117: owners get no more time when most of them answer slowly (R85).
+    IgnoreCongestion,
 }

@@ -87,7 +87,7 @@ impl ElectionTimer {
         let (patience, since) = (self.patience(bytes) + way, since.max(self.heard));
         // A primary sends nothing while its Raft state waits for an fsync.
         context.has_passed(patience, since)
-            && context.has_passed(patience + context.storage.time_for_fsync(), since)
+            && context.has_passed(patience + context.extra_wait(), since)
     }
 
     /// Gives the primary up if it answers no request for a lease either. Even a primary that waits for
@@ -167,7 +167,7 @@ impl ElectionTimer {
         if has_changed && vote.is_some() {
             self.next = context.awake
                 + context.jitter(ELECTION_TIME * context.slowness * (1 << self.elections))
-                + context.storage.time_for_fsync() * 2;
+                + context.extra_wait() * 2;
             self.elections = (self.elections + 1).min(DOUBLINGS_MAX);
         } else if self.next <= context.awake && context.can_store() {
             let is_orderly = self

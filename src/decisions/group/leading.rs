@@ -424,5 +424,5 @@ fn prospects(
 /// How long a primary may lack a majority. Followers confirm late if they work on a large entry, or
 /// wait for a slow disk.
 fn alone_max(context: &StepContext<'_>, raft: &GroupRaft) -> Duration {
-    ALONE_MAX + time_for_pending(raft) + context.storage.time_for_fsync()
+    ALONE_MAX + time_for_pending(raft) + context.extra_wait()
 }

@@ -133,11 +133,8 @@ impl Leadership {
     pub(super) fn expire(&mut self, context: &StepContext<'_>, is_stuck: bool) {
         // The time counts from when the primary was last ready: queued requests may be older than
         // `QUEUED_MAX`, and must outlast a brief loss of the majority.
-        let is_stuck = is_stuck
-            || context.has_passed(
-                QUEUED_MAX + context.storage.time_for_fsync() * 2,
-                self.was_ready,
-            );
+        let queued_max = QUEUED_MAX + context.extra_wait() * 2;
+        let is_stuck = is_stuck || context.has_passed(queued_max, self.was_ready);
         let is_over =
             |turn: &mut RunningTurn| context.has_passed(TURN_MAX + turn.earned, turn.began);
         if let Some(turn) = self.turn.take_if(is_over) {
@@ -151,7 +148,7 @@ impl Leadership {
             let waited = context.awake.since(queued.came);
             self.refuse(&queued, RequestError::NoSeed { waited });
         }
-        let is_old = |queued: &mut QueuedProposal| context.has_passed(QUEUED_MAX, queued.came);
+        let is_old = |queued: &mut QueuedProposal| context.has_passed(queued_max, queued.came);
         // The removal of a large key ends by itself, and Redis too lets clients wait for it.
         if !is_stuck
             && self.parked.iter_mut().any(is_old)

@@ -175,9 +175,8 @@ impl Leadership {
 
     /// Whether nothing has been applied for so long that requests should fail.
     pub(crate) fn is_stuck(&self, context: &StepContext<'_>, raft: &GroupRaft) -> bool {
-        let for_disks = context.storage.time_for_fsync() * 2;
         context.has_passed(
-            DECISION_WAIT + time_for_pending(raft) + for_disks,
+            DECISION_WAIT + time_for_pending(raft) + context.extra_wait() * 2,
             self.advanced,
         )
     }

@@ -10,9 +10,9 @@ use netdb_core::machine::{Instant, Now};
 use netdb_core::placement::{PartitionId, SplitRule};
 use netdb_decisions::{GroupInput, Proposal};
 use netdb_replication::{
-    Call, Consistency, ConsistencyLevel, CopyState, Effect, Input, LeaseAnswer, LeaseMessage,
-    LeaseRequest, Note, Ordered, OrderedGuard, Rank, Reply, ReplyTo, Request, RequestError,
-    SnapshotProgress, View, WriteWait,
+    Call, Consistency, ConsistencyLevel, CopyState, Effect, Input, LATE_AFTER, LeaseAnswer,
+    LeaseMessage, LeaseRequest, Note, Ordered, OrderedGuard, Rank, Reply, ReplyTo, Request,
+    RequestError, SnapshotProgress, View, WriteWait,
 };
 use netdb_store::{Authorship, InjectedFault, Partition};
 
@@ -90,6 +90,15 @@ impl Coordinator {
             lacking += usize::from(owners.is_owner && owners.size() > 2 && is_cut_off);
         }
         view.split_rule == SplitRule::Majority && lacking > owned / 2
+    }
+
+    /// By what factor slow answers have lengthened the time after which an owner is late; usually 1.
+    pub fn slowdown(&self) -> f32 {
+        1.0 + self
+            .copies
+            .leases()
+            .congestion()
+            .div_duration_f32(LATE_AFTER)
     }
 
     /// The process is about to end: no write should wait for its leases afterwards.
@@ -170,7 +179,10 @@ impl Coordinator {
     pub(crate) fn receive_lease(&self, call: &mut Call<'_>, from: NodeId, message: LeaseMessage) {
         match message {
             LeaseMessage::Request(request) => self.answer_request(call, from, request),
-            LeaseMessage::Answer(answer) => self.take_answer(call, from, answer),
+            LeaseMessage::Answer(answer) => self.take_answer(call, from, answer, Duration::ZERO),
+            LeaseMessage::CongestedAnswer(answer, ms) => {
+                self.take_answer(call, from, answer, Duration::from_millis(ms.into()))
+            }
             LeaseMessage::NoMajority(partitions) => {
                 self.copies.leases().take_warning(call, from, partitions);
                 self.fail_over(call, &self.copies.view());
@@ -185,8 +197,9 @@ impl Coordinator {
         {
             grant.copies = Some(self.snapshot(from, id, &request));
         }
-        call.send(from, LeaseMessage::Answer(answered.answer).into());
-        if answered.is_freed {
+        let is_freed = answered.is_freed;
+        call.send(from, answered.into_message().into());
+        if is_freed {
             self.follow_leases(call);
         }
     }
@@ -234,7 +247,13 @@ impl Coordinator {
         states
     }
 
-    fn take_answer(&self, call: &mut Call<'_>, from: NodeId, mut answer: LeaseAnswer) {
+    fn take_answer(
+        &self,
+        call: &mut Call<'_>,
+        from: NodeId,
+        mut answer: LeaseAnswer,
+        longer_permit: Duration,
+    ) {
         let states = answer.grant.as_mut().and_then(|grant| grant.copies.take());
         let (now, view) = (call.now().mono, self.copies.view());
         let missing = |state: CopyState| {
@@ -253,7 +272,7 @@ impl Coordinator {
         if let Some(lacking) = &lacking {
             self.fetch_unpushed(call, from, lacking);
         }
-        (self.copies.leases()).take_answer(call, from, answer, lacking);
+        (self.copies.leases()).take_answer(call, from, answer, longer_permit, lacking);
         self.follow_leases(call);
     }
 

@@ -8,7 +8,8 @@ use netdb_core::machine::Instant;
 use netdb_core::placement::PartitionId;
 use netdb_replication::{Grant, SnapshotProgress, WriteWait};
 
-use super::{EPOCH_BITS, LATE_AFTER, LEASE, Permit, RENEWAL};
+use super::round_trip::RoundTrip;
+use super::{EPOCH_BITS, LEASE, Permit, RENEWAL};
 
 /// An owner without a link that has not answered for so long is silent.
 pub(super) const SILENCE: Duration = Duration::from_secs(2);
@@ -38,6 +39,9 @@ pub(super) struct Giver {
     answered: Option<Instant>,
     /// For how long this node has run and asked since the last answer.
     silence: Duration,
+    /// Whether that silence has exceeded the time that the giver was allowed.
+    is_late: bool,
+    round_trip: RoundTrip,
     /// Whether the giver has said that it stops.
     is_stopping: bool,
     /// Until when this node may begin the writes that the giver has forwarded, and the lowest epoch
@@ -81,7 +85,11 @@ impl Giver {
     }
 
     pub(super) fn is_late(&self) -> bool {
-        self.silence >= LATE_AFTER
+        self.is_late
+    }
+
+    pub(super) fn round_trip(&self, now: Instant) -> Duration {
+        self.round_trip.at(now)
     }
 
     pub(super) fn is_silent(&self, is_reachable: bool) -> bool {
@@ -99,11 +107,16 @@ impl Giver {
     }
 
     /// Notes a request. Returns the snapshot to name in it, and whether writes of that are missing.
-    pub(super) fn ask(&mut self, now: Instant) -> (Option<u64>, SnapshotProgress) {
+    pub(super) fn ask(
+        &mut self,
+        now: Instant,
+        late_after: Duration,
+    ) -> (Option<u64>, SnapshotProgress) {
         if let Some(asked) = self.asked.filter(|_| self.owes_answer()) {
             // The added silence is capped: a longer pause was a stall of this process, and says
             // nothing of the giver.
             self.silence += now.since(asked).min(RENEWAL + RENEWAL / 2);
+            self.is_late |= self.silence >= late_after;
         }
         self.asked = Some(now);
         let age_max = match self.word.refused_since {
@@ -119,11 +132,20 @@ impl Giver {
         (id, progress)
     }
 
-    /// The giver has answered the request that was `sent` then.
-    pub(super) fn hear(&mut self, sent: Instant, withdrawn_below: u64) {
-        self.answered = self.answered.max(Some(sent));
-        self.silence = Duration::ZERO;
-        self.permit = self.permit.max((sent + LEASE, withdrawn_below));
+    /// The giver has answered the request that was `sent` then, with a permit of this `length`.
+    pub(super) fn hear(
+        &mut self,
+        now: Instant,
+        sent: Instant,
+        withdrawn_below: u64,
+        length: Duration,
+    ) {
+        self.round_trip.add(now, now.since(sent));
+        (self.silence, self.is_late) = (Duration::ZERO, false);
+        if self.answered <= Some(sent) {
+            self.answered = Some(sent);
+            self.permit = (sent + length, withdrawn_below);
+        }
     }
 
     /// Whether this node may begin a write that the giver has forwarded in this epoch.

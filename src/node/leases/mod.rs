@@ -22,6 +22,7 @@ mod former;
 mod giver;
 mod minority;
 mod promises;
+mod round_trip;
 mod stalls;
 mod state;
 mod suspects;
@@ -35,8 +36,8 @@ use netdb_core::clock::{DotSet, NodeId};
 use netdb_core::machine::Instant;
 use netdb_core::placement::PartitionId;
 use netdb_replication::{
-    Asker, Call, Confirmed, ConsistencyLevel, Effect, LATE_AFTER, LeaseAnswer, LeaseRequest,
-    Ordered, Rank, Request, View, WriteWait,
+    Asker, Call, Confirmed, ConsistencyLevel, Effect, LATE_AFTER, LeaseAnswer, LeaseMessage,
+    LeaseRequest, Ordered, Rank, Request, View, WriteWait,
 };
 use netdb_store::{InjectedFault, Options};
 
@@ -50,12 +51,19 @@ use self::state::LeaseState;
 /// owner that has failed.
 const LEASE: Duration = Duration::from_millis(400);
 
-/// How long a promise binds its giver, from when the request came. That is a tenth more than
-/// `LEASE`, for the drift of clocks.
-const LEASE_AS_GIVEN: Duration = Duration::from_millis(440);
+/// How long a promise binds its giver, from when the request came.
+const LEASE_AS_GIVEN: Duration = as_given(LEASE);
+
+/// The giver of a promise or a permit adds a tenth to its length, for the drift of clocks.
+const fn as_given(length: Duration) -> Duration {
+    Duration::from_micros(length.as_micros() as u64 * 11 / 10)
+}
 
 /// The pause between two requests. A lease outlasts two that are lost.
 const RENEWAL: Duration = Duration::from_millis(100);
+
+/// A timeout grows by this multiple of the congestion, and so by less than ten seconds.
+const TIMEOUT_CONGESTIONS: u32 = 5;
 
 /// The bits of an epoch that count withdrawals. The others are random for each process, because a
 /// process must not permit the writes that an earlier one has withdrawn.
@@ -115,6 +123,8 @@ pub(crate) struct Leases {
     /// When the next request is to be sent.
     due: AtomicU64,
     stalls: Stalls,
+    /// By how many microseconds slow answers have lengthened the time after which an owner is late.
+    congestion_us: AtomicU64,
     is_waking: AtomicBool,
     is_linking: AtomicBool,
     state: Ordered<LeaseState>,
@@ -135,6 +145,7 @@ impl Leases {
             is_awaited: AtomicBool::new(false),
             due: AtomicU64::new(0),
             stalls: Stalls::new(now),
+            congestion_us: AtomicU64::new(0),
             is_waking: AtomicBool::new(false),
             is_linking: AtomicBool::new(false),
             state: Ordered::new(Rank::Detail, LeaseState::new(options, view, now, random)),
@@ -158,6 +169,8 @@ impl Leases {
             is_isolated |= standing.is_isolated;
         }
         state.warnings().set_own(in_minority);
+        let congestion = state.late_after(now).saturating_sub(LATE_AFTER);
+        store(&self.congestion_us, congestion.as_micros() as u64);
         if state.is_recovering() && all_until.is_some() && !is_isolated {
             state.promises().set_recovering(false);
         }
@@ -341,12 +354,22 @@ impl Leases {
         self.stalls.last_end(now)
     }
 
-    /// For how long this process has just stood still. No other owner is late because of that time.
+    /// The time that does not count towards an owner's lateness: a stall of this process, and the congestion.
     pub(crate) fn recent_delay(&self, now: Instant) -> Duration {
         if self.breaks(InjectedFault::CountStalledTime) {
             return Duration::ZERO;
         }
-        self.stalls.recent_delay(now)
+        self.stalls.recent_delay(now) + self.congestion()
+    }
+
+    /// The further time that owners get because most of them answer slowly.
+    pub(crate) fn congestion(&self) -> Duration {
+        Duration::from_micros(self.congestion_us.load(Ordering::Relaxed))
+    }
+
+    /// By how much the congestion lengthens the timeout of a request.
+    pub(crate) fn extra_timeout(&self) -> Duration {
+        self.congestion() * TIMEOUT_CONGESTIONS
     }
 
     /// Whether links may be down only because this process has stalled. Peers close their links to such
@@ -500,13 +523,16 @@ impl Leases {
         if is_freed {
             self.publish(now, state);
         }
+        let longer_permit_ms = u16::try_from(self.congestion().as_millis()).unwrap_or(u16::MAX);
+        let permit = LEASE + Duration::from_millis(longer_permit_ms.into());
         Answered {
             needs_clocks: granted.as_ref().is_some_and(|of| of.needs_clocks),
             is_freed,
+            longer_permit_ms,
             answer: LeaseAnswer {
                 id: request.id,
                 roster: state.roster(),
-                withdrawn_below: state.promises().permit(now, from),
+                withdrawn_below: state.promises().permit(now, from, permit),
                 grant: granted.map(|of| of.grant),
             },
         }
@@ -518,10 +544,11 @@ impl Leases {
         call: &mut Call<'_>,
         from: NodeId,
         answer: LeaseAnswer,
+        longer_permit: Duration,
         lacking: Option<WriteWait>,
     ) {
         self.review(call, |state, call| {
-            state.take_answer(call, from, answer, lacking);
+            state.take_answer(call, from, answer, longer_permit, lacking);
         });
     }
 
@@ -598,6 +625,16 @@ pub(crate) struct Answered {
     pub(crate) needs_clocks: bool,
     /// Whether the asker was the last node that could rely on an earlier roster.
     pub(crate) is_freed: bool,
+    longer_permit_ms: u16,
+}
+
+impl Answered {
+    pub(crate) fn into_message(self) -> LeaseMessage {
+        match self.longer_permit_ms {
+            0 => LeaseMessage::Answer(self.answer),
+            ms => LeaseMessage::CongestedAnswer(self.answer, ms),
+        }
+    }
 }
 
 fn micros(at: Instant) -> u64 {

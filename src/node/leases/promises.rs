@@ -1,13 +1,14 @@
 //! What this node has promised to other owners, and whom it has excused.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use netdb_core::clock::NodeId;
 use netdb_core::machine::Instant;
 use netdb_replication::{Grant, LeaseRequest, LeaseRequestId, SnapshotProgress};
 use netdb_store::{InjectedFault, Options};
 
-use super::{EPOCH_BITS, LEASE_AS_GIVEN};
+use super::{EPOCH_BITS, LEASE_AS_GIVEN, as_given};
 
 /// An owner that has asked for promises, or that another has suspected.
 #[derive(Default)]
@@ -21,7 +22,7 @@ struct LeaseHolder {
     snapshot: Option<u64>,
     /// Whether no write can have been acknowledged with an excuse of the holder since that snapshot.
     is_unbroken: bool,
-    /// Until when the last answer lets the holder begin writes that this node has forwarded.
+    /// Until when an answer lets the holder begin writes that this node has forwarded.
     permitted_until: Instant,
     /// The epoch of the last withdrawal from the holder, and until when the holder may not know of it.
     withdrawal: (u64, Instant),
@@ -97,10 +98,11 @@ impl Promises {
         is_excused
     }
 
-    /// Lets a node begin the forwarded writes that are not withdrawn. Returns their lowest epoch.
-    pub(super) fn permit(&mut self, now: Instant, id: NodeId) -> u64 {
+    /// Lets a node begin the forwarded writes that are not withdrawn, for this `length` of time.
+    /// Returns their lowest epoch.
+    pub(super) fn permit(&mut self, now: Instant, id: NodeId, length: Duration) -> u64 {
         let holder = self.holders.entry(id).or_default();
-        holder.permitted_until = now + LEASE_AS_GIVEN;
+        holder.permitted_until = holder.permitted_until.max(now + as_given(length));
         holder.withdrawal.0.max(self.first_epoch)
     }
 

@@ -18,7 +18,7 @@ use super::giver::{Giver, SILENCE};
 use super::minority::MinorityWarnings;
 use super::promises::{Granted, Promises};
 use super::suspects::Suspects;
-use super::{FOREVER, LATE_AFTER, Permit, RENEWAL, Standing};
+use super::{FOREVER, LATE_AFTER, LEASE, Permit, RENEWAL, Standing};
 
 /// A node that has had no request for so long asks for no promise.
 const IDLE_AFTER: Duration = Duration::from_secs(10);
@@ -31,6 +31,9 @@ const HURRIED_FOR: Duration = Duration::from_secs(1);
 /// How long a node counts itself as stalling after the last sign of it. Otherwise nodes that stall by
 /// turns would pass the role of the primary around without end.
 const SUSPECTED_FOR: Duration = Duration::from_secs(15);
+
+/// An owner is late after this many usual round trips, and never before [`LATE_AFTER`].
+const LATE_AFTER_TRIPS: u32 = 4;
 
 /// Both sides of this node's leases.
 pub(super) struct LeaseState {
@@ -298,13 +301,14 @@ impl LeaseState {
     /// Asks the chosen givers. A request to one without a link is not sent, but its silence counts.
     pub(super) fn ask(&mut self, call: &mut Call<'_>, is_chosen: impl Fn(NodeId, &Giver) -> bool) {
         let now = in_micros(call.now().mono);
+        let late_after = self.late_after(now);
         let is_told = |_: &NodeId| !self.options.breaks(InjectedFault::KeepSuspicion);
         let suspects = Vec::from_iter(self.suspects.all(now).filter(is_told));
         for (id, giver) in &mut self.givers {
             if !is_chosen(*id, giver) {
                 continue;
             }
-            let (snapshot, progress) = giver.ask(now);
+            let (snapshot, progress) = giver.ask(now, late_after);
             let is_reachable = self.view.reachable.contains(id);
             if !is_reachable || giver.is_late() {
                 self.suspects.prolong(now, *id);
@@ -366,16 +370,18 @@ impl LeaseState {
         call: &mut Call<'_>,
         from: NodeId,
         answer: LeaseAnswer,
+        longer_permit: Duration,
         lacking: Option<WriteWait>,
     ) {
         let (now, roster) = (call.now().mono, self.roster());
+        let late_after = self.late_after(now);
         let sent = Instant::from_elapsed(Duration::from_micros(answer.id.sent_us));
         let giver = self.givers.get_mut(&from);
         let Some(giver) = giver.filter(|_| answer.id.process == self.process && sent <= now) else {
             return;
         };
-        giver.hear(sent, answer.withdrawn_below);
-        if now.since(sent) >= LATE_AFTER {
+        giver.hear(now, sent, answer.withdrawn_below, LEASE + longer_permit);
+        if now.since(sent) >= late_after {
             self.suspects.prolong(now, from);
         }
         let Some(mut grant) = answer.grant.filter(|_| answer.roster == roster) else {
@@ -474,6 +480,18 @@ impl LeaseState {
             .get(&from)
             .filter(|_| self.view.reachable.contains(&from)))
         .map_or(Permit::Unknown, |giver| giver.permit(now, epoch))
+    }
+
+    /// For how long an owner may be silent before it is late. That grows when most owners answer slowly,
+    /// because a failover would only add to the load that slows them (R85).
+    pub(super) fn late_after(&self, now: Instant) -> Duration {
+        if self.options.breaks(InjectedFault::IgnoreCongestion) {
+            return LATE_AFTER;
+        }
+        let mut trips = Vec::from_iter(self.givers.values().map(|giver| giver.round_trip(now)));
+        trips.sort_unstable();
+        let median = trips.get(trips.len().saturating_sub(1) / 2).copied();
+        LATE_AFTER.max(median.unwrap_or_default() * LATE_AFTER_TRIPS)
     }
 
     pub(super) fn is_timely(&self, id: NodeId) -> bool {

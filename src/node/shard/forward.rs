@@ -324,8 +324,8 @@ impl Forwards {
         }
     }
 
-    /// The owners that have left a request unanswered for long or cannot be reached, unless all their
-    /// requests are withdrawn already. With each comes whether to give it up even if it answers lease requests.
+    /// The owners that are late with a request, are unreachable, or have warned. The flag is true if the
+    /// owner's requests must be withdrawn even if that owner still answers requests for a lease.
     pub(crate) fn late_owners(&mut self, now: Instant, view: &View) -> BTreeSet<(NodeId, bool)> {
         self.watched = now;
         self.choice
@@ -428,7 +428,7 @@ impl Forwards {
     /// Ends waits that timed out. A watched owner that has not failed is only busy, as with a large
     /// deletion, and gets more time.
     pub(crate) fn expire(&mut self, call: &mut Call<'_>, view: &View) {
-        let (now, timeout) = (call.now().mono, self.timeout);
+        let (now, timeout) = (call.now().mono, self.timeout + self.leases.extra_timeout());
         let running_since = self.leases.running_since(now);
         let is_over = |waiting: &PendingForward| {
             let waited = now.since(waiting.since.max(running_since));

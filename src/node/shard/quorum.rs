@@ -141,6 +141,8 @@ fn read_reply(now: Now, ended: QuorumResult<PendingRead>) -> Effect {
 pub(crate) struct Quorums {
     writes: QuorumTracker<PendingWrite>,
     reads: QuorumTracker<PendingRead>,
+    /// The timeout while the links are not congested.
+    timeout: Duration,
     leases: Arc<Leases>,
     me: NodeId,
     awaited: Vec<AwaitedWrites>,
@@ -156,6 +158,7 @@ impl Quorums {
         Self {
             writes: QuorumTracker::new(timeout, WAITING_MAX),
             reads: QuorumTracker::new(timeout, WAITING_MAX),
+            timeout,
             me: leases.view().me,
             leases,
             awaited: Vec::new(),
@@ -168,6 +171,12 @@ impl Quorums {
 
     /// Changes the timeout, also for the requests that wait already.
     pub(crate) fn set_timeout(&mut self, timeout: Duration) {
+        self.timeout = timeout;
+        self.follow_congestion();
+    }
+
+    fn follow_congestion(&mut self) {
+        let timeout = self.timeout + self.leases.extra_timeout();
         self.writes.set_timeout(timeout);
         self.reads.set_timeout(timeout);
     }
@@ -203,6 +212,7 @@ impl Quorums {
 
     pub(crate) fn review_writes(&mut self, call: &mut Call<'_>, view: &View) {
         let now = call.now().mono;
+        self.follow_congestion();
         self.writes.prolong_all(self.leases.running_since(now));
         let ended = (self.writes).review(now, |wait| is_visible(&self.leases, call, view, wait));
         call.extend(ended.into_iter().filter_map(write_reply));

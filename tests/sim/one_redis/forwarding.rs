@@ -495,3 +495,74 @@ fn a_command_must_leave_an_owner_that_has_lost_the_majority() {
         Ok(())
     });
 }
+
+/// Lets the round trip between all nodes grow beyond the length of a lease, while clients use each node.
+fn congest(world: &mut World) -> Played {
+    for node in (0..4).cycle().take(12) {
+        world.net.backlog += Duration::from_millis(25);
+        world.command(node, Get)?;
+        world.pass(200)?;
+    }
+    Ok(())
+}
+
+#[test]
+fn a_forwarded_write_must_begin_although_the_links_are_congested() {
+    let profiles = with(InjectedFault::IgnoreCongestion, sharded());
+    notices(PROMPT, profiles, |world| {
+        let [_, second, _, outsider] = world.warm_up_sharded()?;
+        congest(world)?;
+        let checked = world.pool.checked;
+        world.command(outsider, Set(2))?;
+        world.command(second, Get)?;
+        world.demand(PROMPT, world.pool.checked == checked + 2)
+    });
+}
+
+#[test]
+fn a_write_outlasts_an_owner_that_stalls_just_after_a_congestion() {
+    for pause_ms in [1_400, 1_700, 2_000, 4_000] {
+        let story = |world: &mut World| {
+            let [node, other, _, outsider] = world.warm_up_sharded()?;
+            congest(world)?;
+            world.net.backlog = Duration::ZERO;
+            world.pass(700)?;
+            let (checked, length) = (world.pool.checked, Duration::from_millis(pause_ms));
+            world.step(Fault::Pause { node, length });
+            world.command(outsider, Set(2))?;
+            world.command(outsider, Set(3))?;
+            world.pass(4_000)?;
+            world.command(other, Get)?;
+            world.demand(PROMPT, world.pool.checked == checked + 3)
+        };
+        play("long-permit", sharded(), story).expect("it holds");
+    }
+}
+
+/// A node without a lease gets clocks with each answer. On a congested link, each of those answers once
+/// carried all repeated writes.
+#[test]
+fn an_owner_is_not_told_of_a_repeated_write_again_and_again() {
+    let story = |world: &mut World| {
+        let [node, second, third, outsider] = world.warm_up_sharded()?;
+        let length = Duration::from_millis(1_500);
+        world.step(Fault::Pause { node, length });
+        world.command(outsider, Set(2))?;
+        world.pass(3_000)?;
+        world.step(Fault::Cut(Some((second, third))));
+        world.command(second, Set(3))?;
+        world.net.backlog = Duration::from_millis(150);
+        world.pass(2_000)?;
+        let answers = world.lease_answers_for(third);
+        let snapshots = Vec::from_iter(answers.filter_map(|of| of.grant.as_ref()?.copies.as_ref()));
+        assert!(!snapshots.is_empty());
+        assert!(
+            snapshots
+                .into_iter()
+                .flatten()
+                .all(|copy| copy.repeated.is_empty())
+        );
+        Ok(())
+    };
+    play("repeated-once", sharded(), story).expect("it holds");
+}

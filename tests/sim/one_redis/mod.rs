@@ -208,7 +208,7 @@ fn a_lease_must_count_from_its_request() {
     notices(INVARIANT, profiles, |world| {
         let [writer, _, node] = world.warm_up()?;
         // It stands still with an answer on its way.
-        while !world.is_lease_answer_on_its_way(node) {
+        while world.lease_answers_for(node).next().is_none() {
             world.run_until(world.now + Duration::from_micros(50))?;
         }
         let length = Duration::from_secs(3);

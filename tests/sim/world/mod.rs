@@ -28,7 +28,7 @@ use netdb_core::placement::PartitionId;
 use netdb_gossip::membership::{self, Packet, Sender};
 use netdb_gossip::timekeeping::{self, TimeMessage};
 use netdb_node::Effect;
-use netdb_node::replication::{LeaseMessage, PeerMessage, Reply};
+use netdb_node::replication::{LeaseAnswer, LeaseMessage, PeerMessage, Reply};
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 use xxhash_rust::xxh3::Xxh3;
@@ -458,10 +458,20 @@ impl World {
         times.max().unwrap_or(self.now)
     }
 
-    pub fn is_lease_answer_on_its_way(&self, node: usize) -> bool {
-        self.events.values().any(|event| {
-            matches!(event, Event::Message { to, message: PeerMessage::Lease(message), .. }
-                if *to == node && matches!(**message, LeaseMessage::Answer(_)))
+    /// The answers to requests for a lease that are on their way to a node.
+    pub fn lease_answers_for(&self, node: usize) -> impl Iterator<Item = &LeaseAnswer> {
+        self.events.values().filter_map(move |event| match event {
+            Event::Message {
+                to,
+                message: PeerMessage::Lease(message),
+                ..
+            } if *to == node => match &**message {
+                LeaseMessage::Answer(answer) | LeaseMessage::CongestedAnswer(answer, _) => {
+                    Some(answer)
+                }
+                _ => None,
+            },
+            _ => None,
         })
     }
 

@@ -37,6 +37,8 @@ pub struct Net {
     pub leak: Option<Leak>,
     /// A node that gets pushes so much later than other messages.
     pub late_pushes_to: Option<(usize, Duration)>,
+    /// The time for which each message waits in its stream, as in an overloaded cluster.
+    pub backlog: Duration,
     /// A region whose nodes do not start before the calm.
     pub lost_region: Option<usize>,
     /// When the last strike began. Its dead streams close in time, because commands are timed.
@@ -154,6 +156,7 @@ impl World {
             {
                 delay += lag;
             }
+            delay += self.net.backlog;
             let message = message.clone();
             let event = Event::Message {
                 to: target,

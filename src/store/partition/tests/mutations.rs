@@ -98,6 +98,7 @@ fn story(mutation: InjectedFault) -> (&'static str, Story) {
         | InjectedFault::AwaitOwnCopy
         | InjectedFault::ForgetCounts
         | InjectedFault::AskIsolatedOwners
+        | InjectedFault::IgnoreCongestion
         | InjectedFault::IgnoreNewStreams
         | InjectedFault::CountStalledTime
         | InjectedFault::ForgiveAtOnce
