@@ -260,6 +260,11 @@ impl Requests<'_> {
         self.path.node.view().group(PartitionId(0)).size() > 0
     }
 
+    /// By what factor clients should reduce their pending requests, because other nodes answer slowly.
+    pub fn slowdown(self) -> f32 {
+        self.path.node.coordinator().slowdown()
+    }
+
     /// Whether clients must wait before they use data.
     pub fn is_loading(self) -> bool {
         !self.has_joined() || self.path.settings.is_importing()

@@ -780,14 +780,16 @@ impl Connection {
 fn wait_before(
     context: &Context<'_>,
     decoded: &Decoded,
-    replies: &Replies,
+    replies: &mut Replies,
     transit: &mut Transit,
 ) -> Option<Rest> {
     if let Some(scope) = pause_for(context, decoded) {
         Some(Rest::Paused(scope))
     } else if waits_to_send(context, decoded) {
         Some(Rest::Sends)
-    } else if matches!(decoded, Decoded::Command(words) if may_overtake_forwarded(context, words)) {
+    } else if matches!(decoded, Decoded::Command(words) if may_overtake_forwarded(context, words))
+        || !replies.take_room(context)
+    {
         Some(Rest::MayHaveMore)
     } else {
         transit

@@ -12,12 +12,14 @@ use std::pin::pin;
 use bytes::{Bytes, BytesMut};
 use netdb_resp::{Protocol, Value, encode, encode_array_header, encode_error, encode_simple};
 use netdb_runtime::Submitted;
+use tokio::sync::OwnedSemaphorePermit;
 
 use crate::answer::{encode_reply, encode_result};
 use crate::failure::Failure;
 use crate::monitoring::{BlockedClient, Called, Meter, RunningCall, RunningExec};
 use crate::outcome::{Outcome, Wait, Work};
 use crate::primary::pipeline::DecisionPipeline;
+use crate::spec::{Context, PIPELINE_STEP};
 use crate::transaction::exec_lock::ExecLock;
 
 /// Replaces a reply that would exceed the room of its array.
@@ -30,6 +32,8 @@ pub struct Replies {
     out: BytesMut,
     held: VecDeque<HeldReply>,
     held_bytes: usize,
+    /// The places of the pending commands in the window for pipelines.
+    places: Vec<OwnedSemaphorePermit>,
     /// Whether work is held that later commands must not overtake.
     is_blocked: bool,
     /// The pending decisions, if the blocking work consists only of decisions.
@@ -75,6 +79,7 @@ impl Replies {
             out: BytesMut::new(),
             held: VecDeque::new(),
             held_bytes: 0,
+            places: Vec::new(),
             is_blocked: false,
             pipeline: DecisionPipeline::default(),
             room: 0,
@@ -185,6 +190,18 @@ impl Replies {
         self.held.len()
     }
 
+    /// Takes room for another pending reply. Returns false if the earlier replies must arrive first.
+    pub(super) fn take_room(&mut self, context: &Context<'_>) -> bool {
+        while self.held.len() >= (self.places.len() + 1) * PIPELINE_STEP {
+            let slowdown = context.node.requests().slowdown();
+            let Some(place) = context.shared.write_window.try_extend_pipeline(slowdown) else {
+                return false;
+            };
+            self.places.push(place);
+        }
+        true
+    }
+
     /// Bytes of known replies that are not sent.
     pub(super) fn pending_bytes(&self) -> usize {
         self.out.len().saturating_add(self.held_bytes)
@@ -233,6 +250,7 @@ impl Replies {
             }
             self.out.extend_from_slice(&held.then);
         }
+        self.places.clear();
     }
 
     /// The bytes that can be sent.

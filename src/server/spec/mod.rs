@@ -40,6 +40,7 @@ pub use flags::CommandFlags;
 pub use parts::{Pace, await_disk};
 pub use pipelining::Pipelining;
 pub use table::{CommandTable, RowSet};
+pub(crate) use window::PIPELINE_STEP;
 pub use window::{BULK_ROWS_MIN, WriteWindow};
 
 /// The code of a command, in one of the two styles. It gets arguments whose number is checked.

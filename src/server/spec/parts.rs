@@ -95,11 +95,16 @@ struct Begun {
 
 impl Begun {
     /// Begins a part with `submit`, or keeps it until the window has room.
-    fn begin(&mut self, request: Request, submit: impl FnOnce(Request) -> Submitted) {
+    fn begin(
+        &mut self,
+        request: Request,
+        slowdown: f32,
+        submit: impl FnOnce(Request) -> Submitted,
+    ) {
         let has_place = self.places.back().is_some_and(|(of, _)| *of == self.added);
         let window = self.window.as_ref().filter(|_| !has_place);
         self.writes = request.is_write();
-        match window.map_or(Some(None), |window| window.try_enter(&request)) {
+        match window.map_or(Some(None), |window| window.try_enter(&request, slowdown)) {
             Some(place) => {
                 self.places
                     .extend(place.is_some().then_some((self.added, place)));
@@ -111,14 +116,14 @@ impl Begun {
 
     /// Gets the waiting part its place, and returns that part. The earlier parts must leave the window
     /// first, and their replies are added to `replies`.
-    async fn enter_window(&mut self, replies: &mut Vec<Reply>) -> Option<Request> {
+    async fn enter_window(&mut self, slowdown: f32, replies: &mut Vec<Reply>) -> Option<Request> {
         let request = self.waiting.take()?;
         while !self.places.is_empty() {
             replies.extend(self.next().await);
         }
         if let Some(window) = &self.window {
             self.places
-                .push_back((self.added, window.enter(&request).await));
+                .push_back((self.added, window.enter(&request, slowdown).await));
         }
         Some(request)
     }
@@ -175,14 +180,14 @@ impl BatchContext<'_, '_> {
         let may_wait = !is_alone && self.0.session.pipelined.is_none() && !self.0.node.is_in_turn();
         let mut begun = Begun::default();
         let (pace, client_memory) = (Pace::begin(), &self.0.shared.client_memory);
-        let mut has_more = false;
+        let (mut has_more, slowdown) = (false, self.0.node.requests().slowdown());
         for (part, request) in (1..).zip(requests.by_ref()) {
             if may_wait && request.rows() > 1 {
                 begun
                     .window
                     .get_or_insert_with(|| self.0.shared.write_window.clone());
             }
-            begun.begin(request, |request| self.submit(request));
+            begun.begin(request, slowdown, |request| self.submit(request));
             client_memory.check_reply(begun.bytes)?;
             has_more = begun.waiting.is_some() || !is_alone && part >= TOGETHER && pace.is_over();
             if has_more {
@@ -265,9 +270,10 @@ impl Worker {
             if begun.writes {
                 await_disk(&self.node).await;
             }
-            let mut next = iter::chain(begun.enter_window(&mut replies).await, &mut rest);
+            let slowdown = self.node.requests().slowdown();
+            let mut next = iter::chain(begun.enter_window(slowdown, &mut replies).await, &mut rest);
             has_more = self.begin_slice(&mut next, |batch, request| {
-                begun.begin(request, |request| self.submit_in(batch, request));
+                begun.begin(request, slowdown, |request| self.submit_in(batch, request));
                 self.memory.check(begun.bytes)?;
                 Ok::<_, Failure>(begun.parts.is_full() || begun.waiting.is_some())
             })?;
