@@ -64,7 +64,11 @@ pub fn sharded() -> Profile {
 }
 
 pub fn stage(name: &str, profile: Profile) -> Result<World, Failure> {
-    let (seed, steps) = (0, Vec::new());
+    stage_with_seed(name, profile, 0)
+}
+
+fn stage_with_seed(name: &str, profile: Profile, seed: u64) -> Result<World, Failure> {
+    let steps = Vec::new();
     let mut world = World::new(Plan {
         seed,
         profile,
@@ -77,10 +81,16 @@ pub fn stage(name: &str, profile: Profile) -> Result<World, Failure> {
 }
 
 pub fn play(name: &str, profile: Profile, story: impl Fn(&mut World) -> Played) -> Played {
-    let mut world = stage(name, profile)?;
+    play_on(stage(name, profile)?, story)
+}
+
+fn play_on(mut world: World, story: impl Fn(&mut World) -> Played) -> Played {
     story(&mut world)?;
     world.finish().map(drop)
 }
+
+/// A story must show its mistake with one of this many seeds.
+const STORY_SEEDS_MAX: u64 = 6;
 
 #[track_caller]
 pub fn notices(
@@ -100,9 +110,21 @@ fn notices_any(
     story: impl Fn(&mut World) -> Played + Copy + Sync,
 ) {
     let name = format!("{}-{:?}", invariants[0], broken.options.mutation);
-    let held = play(&format!("{name}-kept"), kept, story);
-    let failure = play(&format!("{name}-broken"), broken, story).err();
-    assert!(held.is_ok(), "with the rule kept: {held:?}");
+    // A random delay may hide the mistake in one run.
+    let mut failure = None;
+    for seed in 0..STORY_SEEDS_MAX {
+        let [held, failed] = [("kept", &kept), ("broken", &broken)].map(|(rule, profile)| {
+            play_on(
+                stage_with_seed(&format!("{name}-{rule}"), profile.clone(), seed)?,
+                story,
+            )
+        });
+        assert!(held.is_ok(), "with the rule kept: {held:?}");
+        failure = failed.err();
+        if failure.is_some() {
+            break;
+        }
+    }
     let is_noticed = |failure: &Failure| invariants.contains(&failure.invariant);
     assert!(failure.as_ref().is_some_and(is_noticed), "{failure:?}");
 }
