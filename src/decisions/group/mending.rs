@@ -9,6 +9,7 @@ use netdb_core::clock::{Clock, DotSet};
 use netdb_core::machine::Instant;
 use netdb_core::placement::PartitionId;
 use netdb_replication::{Frontier, GroupId, WithinGroup, WriteWait};
+use netdb_store::Partition;
 
 use crate::context::{DECISION_WAIT, StepContext, decided_in};
 use crate::leader::Leadership;
@@ -62,6 +63,11 @@ impl Mending {
         }
         let Some(tear) = tears.last() else { return };
         if tear != self.tear {
+            // A full sync is merged in steps, and its decisions enter the copy's clock with the last step.
+            let mut ids = context.scope.partitions(context.keyspace);
+            if ids.any(|id| context.replica.copy_is(id, Partition::is_taking_in)) {
+                return;
+            }
             *self = Self::default();
             (self.tear, self.since, self.last_entry) = (tear, context.awake, raft.last_index());
         }
