@@ -281,8 +281,11 @@ impl GroupSeat {
         } else if primary == context.me {
             let admitted = self.raft.voters().nodes.get(&from).copied();
             let has_forgotten = admitted.is_some_and(|of| theirs.seat != Some((self.id, of)));
-            self.raft
-                .beat(|id| id == from && is_ours && (seeks || has_forgotten));
+            // A heartbeat also goes to all followers that are behind, and one without a seat answers it with a
+            // report. A heartbeat for every report would therefore never end.
+            if is_ours && (seeks || has_forgotten) {
+                self.raft.beat(|id| id == from);
+            }
             let (offer, votes) = (&mut self.duties.offer, admitted.is_some());
             let reachable = context.presence.reachable();
             if is_ours

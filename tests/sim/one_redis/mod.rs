@@ -79,6 +79,13 @@ fn a_decision_of_an_isolated_primary_is_visible_before_its_reply() {
     hold("pools", &Profile::pools(), [42]);
 }
 
+/// The followers leave a group that has ended before its primary does. Their reports and its heartbeats
+/// once caused each other without a pause.
+#[test]
+fn the_primary_of_an_ended_group_floods_nobody() {
+    hold("pools", &Profile::pools(), [53]);
+}
+
 fn pools_in_regions() -> Profile {
     Profile {
         has_shapes: false,
