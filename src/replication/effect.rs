@@ -240,6 +240,14 @@ pub enum ReplyTo {
 }
 
 impl ReplyTo {
+    /// The node that has forwarded the request, if one has.
+    pub fn asker(&self) -> Option<Asker> {
+        match self {
+            Self::Peer(asker) => Some(*asker),
+            _ => None,
+        }
+    }
+
     /// Returns a function that makes the address of a client of this node, once. `waiter` is called
     /// only then, so a request that is answered at once allocates nothing.
     pub fn here<C: Requester>(waiter: impl FnOnce() -> C) -> impl FnMut() -> Option<Self> {

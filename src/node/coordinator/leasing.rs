@@ -494,10 +494,7 @@ impl Coordinator {
     ) {
         let (shard, request, consistency) = (&mut *locked, held.request, held.consistency);
         let _authorship = Authorship::of(held.client.author());
-        let asker = match &held.client {
-            ReplyTo::Peer(asker) => Some(*asker),
-            _ => None,
-        };
+        let asker = held.client.asker();
         let mut client = Some(held.client);
         let client = &mut || client.take();
         let task = &mut Task::new(call.again(), id, consistency, view, client);

@@ -6,9 +6,9 @@ use std::time::Duration;
 use netdb_core::clock::{DotSet, NodeId};
 use netdb_core::placement::{PartitionId, SYSTEM};
 use netdb_replication::{
-    Call, Confirmed, ConsistencyLevel, Durability, Effect, PeerMessage, QuestionId, QuorumGoal,
-    QuorumResult, QuorumWait, RESENDING_TRIPS, ReplicaSet, Reply, ReplyTo, RequestError, Review,
-    View,
+    Asker, Call, Confirmed, ConsistencyLevel, Durability, Effect, PeerMessage, QuestionId,
+    QuorumGoal, QuorumResult, QuorumWait, RESENDING_TRIPS, ReplicaSet, Reply, ReplyTo,
+    RequestError, Review, View,
 };
 use netdb_store::exchange::{Push, RangeDelete};
 use parking_lot::Mutex;
@@ -186,6 +186,14 @@ impl Awaited {
     /// Whether both writes belong to one request.
     pub(super) fn is_with(&self, other: &Self) -> bool {
         matches!((self, other), (Self::Several(one), Self::Several(other)) if Arc::ptr_eq(one, other))
+    }
+
+    /// The node that has forwarded the request, if one has.
+    pub(super) fn asker(&self) -> Option<Asker> {
+        match self {
+            Self::One(client, _) => client.asker(),
+            Self::Several(several) => several.lock().as_ref()?.client.asker(),
+        }
     }
 
     /// Changes the reply, unless the client has it already.

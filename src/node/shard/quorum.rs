@@ -436,12 +436,14 @@ impl Quorums {
         }
     }
 
-    /// Corrects a write's reply by the referee's [count](Overlap::count).
+    /// Corrects a write's reply by the referee's [count](Overlap::count). A write that has run before keeps
+    /// its own count, because the referee may have counted that first run.
     pub(crate) fn recount(&mut self, id: u64, count: Option<u64>) {
         if let Some(count) = count
             && let Some(writing) = self.writes.payload_mut(id)
             && let counted = std::mem::replace(&mut writing.counted, Counted::Not)
             && counted.differs_from(count)
+            && !(writing.part_of.asker()).is_some_and(|of| self.reports.has_earlier_run(of))
         {
             writing.part_of.correct(counted, count);
         }

@@ -77,6 +77,14 @@ impl KeptReports {
         Some(best.reply.clone())
     }
 
+    /// Whether an owner has run an earlier attempt of a forwarded write.
+    pub(super) fn has_earlier_run(&self, asker: Asker) -> bool {
+        let Asker { node, forward } = asker;
+        self.0.iter().any(|one| {
+            (one.asker, one.forward.id) == (node, forward.id) && one.forward.epoch < forward.epoch
+        })
+    }
+
     pub(crate) fn forget_old(&mut self, now: Instant) {
         self.0.forget_old(now);
     }

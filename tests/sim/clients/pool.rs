@@ -627,8 +627,9 @@ impl World {
             return;
         };
         let mut before = std::mem::take(&mut of.states);
-        // The count in the reply of a repeated write may be that of its second run (R58).
-        for call in calls.iter().filter(|call| call.is_repeated) {
+        // Where reports get lost at random, a repeated write may answer with the count of its second run (R58).
+        let may_recount = |call: &&Call| call.is_repeated && !self.plan.profile.has_strikes;
+        for call in calls.iter().filter(may_recount) {
             let once = Vec::from_iter(before.iter().map(|state| call.command.in_redis(*state).1));
             before.extend(once);
         }

@@ -566,3 +566,28 @@ fn an_owner_is_not_told_of_a_repeated_write_again_and_again() {
     };
     play("repeated-once", sharded(), story).expect("it holds");
 }
+
+/// The referee has the first run, and once took it for the write of another client.
+#[test]
+fn a_repeated_write_does_not_lose_its_count_to_its_own_first_run() {
+    for (before, repeated) in [(Del, Add), (Add, Remove), (Set(2), Del)] {
+        let story = |world: &mut World| {
+            let [owner, second, _, outsider] = world.warm_up_sharded()?;
+            world.command(second, Del)?;
+            world.command(second, before)?;
+            world.net.leak = writes_stay_on(owner);
+            let id = world.send_request(outsider, repeated.request(world.pool_key(0)), Quorum);
+            world.pass(5)?;
+            world.step(Fault::Cut(Some((owner, outsider))));
+            world.net.leak = Some(Leak(None, |message| {
+                matches!(message, PeerMessage::Delta(_))
+            }));
+            let is_counted = match world.await_reply(id)? {
+                Reply::Altered(result) => result.count == 1,
+                reply => matches!(reply, Reply::Deleted(Some(_))),
+            };
+            world.demand(INVARIANT, is_counted)
+        };
+        play("own-first-run", sharded(), story).expect("it holds");
+    }
+}
