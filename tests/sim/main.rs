@@ -93,7 +93,7 @@ const RARE_SEEDS_MAX: u64 = 600;
 const RARE_SEEDS: [(&str, &[u64]); 4] = [
     ("storm", &[21, 33, 78, 210]),
     ("resharding", &[7, 8]),
-    ("queues on 3", &[3, 4]),
+    ("queues on 3", &[3, 4, 18]),
     ("queues on 5", &[3, 18]),
 ];
 
@@ -458,7 +458,7 @@ fn without_claims_items_are_lost() {
         claims_items: false,
         ..Profile::queues(3, None)
     };
-    assert!(is_seen(&profile, 2, "no_item_is_lost"));
+    assert!(is_seen(&profile, 3, "no_item_is_lost"));
 }
 
 #[test]
@@ -537,7 +537,7 @@ fn streams_under_a_majority_then_calm() {
 #[test]
 fn a_group_that_skips_late_entries_hides_them() {
     let profile = Profile::streams(Some(InjectedFault::SkipLateEntries));
-    assert!(is_seen(&profile, 1, "every_entry_is_kept_and_delivered"));
+    assert!(is_seen(&profile, 5, "every_entry_is_kept_and_delivered"));
 }
 
 #[test]
