@@ -625,7 +625,8 @@ pub(crate) struct Answered {
     pub(crate) needs_clocks: bool,
     /// Whether the asker was the last node that could rely on an earlier roster.
     pub(crate) is_freed: bool,
-    longer_permit_ms: u16,
+    /// By how much the permit is longer than a lease.
+    pub(crate) longer_permit_ms: u16,
 }
 
 impl Answered {
