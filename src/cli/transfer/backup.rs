@@ -12,7 +12,7 @@ use super::libraries::libraries_of;
 use super::nodes::{ASK_AGAIN, Nodes};
 use super::steps::{Named, Steps, awaited, misunderstood, texts};
 use super::target::Target;
-use super::{listed, origin};
+use super::{listed, origin, reason_to_wait};
 use crate::cli::args::BackupArgs;
 use crate::cli::failure::{ExitError, Result};
 use crate::cli::progress::ProgressBar;
@@ -147,7 +147,7 @@ async fn piece(
 ) -> Result<Option<Piece>> {
     let reply = nodes.call(partition, "NEXT", None).await?;
     if let Some(members) = awaited(&reply) {
-        progress.wait(&format!("fetching what {} had", listed(&members)));
+        progress.wait(&reason_to_wait(&members));
         return Ok(None);
     }
     let wrong = || misunderstood("a piece of a backup");

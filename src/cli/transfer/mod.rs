@@ -39,5 +39,14 @@ pub fn listed<'a>(names: impl IntoIterator<Item = &'a String>) -> String {
     }
 }
 
+/// What a node does before it can serve a backup, given the members that it waits for.
+fn reason_to_wait(members: &[String]) -> String {
+    if members.is_empty() {
+        "finishing earlier changes".to_owned()
+    } else {
+        format!("fetching what {} had", listed(members))
+    }
+}
+
 #[cfg(test)]
 mod tests;

@@ -13,7 +13,7 @@ use netdb_config::{Endpoint, HostPort};
 use netdb_node::backup::Ranges;
 use netdb_resp::Value;
 
-use super::listed;
+use super::reason_to_wait;
 use super::steps::{Named, Steps, awaited, member_endpoint};
 use crate::cli::failure::{ExitContext, ExitError, Result};
 use crate::cli::progress::ProgressBar;
@@ -265,7 +265,7 @@ impl Nodes {
                     .collect::<Result<_, _>>()?;
                 break;
             };
-            progress.wait(&format!("{name} fetches what {} had", listed(&members)));
+            progress.wait(&format!("{name} is {}", reason_to_wait(&members)));
             tokio::time::sleep(ASK_AGAIN).await;
         }
         Ok(())

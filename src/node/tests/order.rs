@@ -17,7 +17,7 @@ use netdb_replication::{
     CollectionWrite, OrderedWrite, PeerMessage, QueuePlace, QueueStep, Reply, Request, Side,
 };
 
-const KEY: Bytes = Bytes::from_static(b"key");
+pub(super) const KEY: Bytes = Bytes::from_static(b"key");
 
 /// Nodes without a copy first, then the owners from the primary on.
 fn cluster(members: usize, replicas: u8) -> TestCluster {
@@ -45,7 +45,7 @@ fn on_list(alter: CollectionWrite) -> Request {
     Request::Alter { key, kind, alter }
 }
 
-fn push(count: usize) -> Request {
+pub(super) fn push(count: usize) -> Request {
     on_list(CollectionWrite::Ordered(OrderedWrite::Push {
         side: Side::Last,
         items: vec![Bytes::from_static(b"item"); count],
@@ -61,7 +61,7 @@ fn pop() -> Request {
     })
 }
 
-fn delete() -> Request {
+pub(super) fn delete() -> Request {
     let (key, context) = (KEY, None);
     Request::Delete { key, context }
 }

@@ -11,7 +11,8 @@ use netdb_store::engine::Memory;
 use rand::SeedableRng;
 use rand::rngs::SmallRng;
 
-use super::support::{TestCluster, at, id, params, remembering};
+use super::order::{KEY, delete, push};
+use super::support::{ALONE, TestCluster, at, id, params, remembering};
 use crate::request::{Consistency, Reply, Request};
 use crate::transfer::{Layout, TransferError, TransferReply, TransferRequest};
 use crate::{Node, NodeParams};
@@ -29,11 +30,12 @@ struct EightPartitions;
 fn node(me: NodeId, replicas: u8) -> Node {
     static SEED: AtomicU64 = AtomicU64::new(0);
     let seed = SEED.fetch_add(1, Ordering::Relaxed);
-    let params = NodeParams {
+    let mut params = NodeParams {
         keyspace: Keyspace::by_hash(8, 0),
         replicas,
         ..params(me)
     };
+    params.options.range_rows_min = 100;
     let engine = remembering(Memory::new(), &[id(0), id(1)]);
     Node::open(&params, &engine, SmallRng::seed_from_u64(seed), at(0)).unwrap()
 }
@@ -134,6 +136,22 @@ impl Pair {
                 other => panic!("{other:?}"),
             }
         }
+    }
+
+    /// Deletes a large key on an owner. Returns that owner and the partition, which still has the rows.
+    fn begin_removal(&mut self) -> (usize, u16) {
+        let id = self.node(0).keyspace().partition_of(&KEY);
+        let at = usize::from(!self.node(0).view().group(id).is_owner);
+        for request in [push(2_000), delete()] {
+            self.submit(at, request, ALONE);
+            self.deliver();
+        }
+        assert!(
+            self.node(at)
+                .copies()
+                .copy_is(id, |copy| copy.is_removing())
+        );
+        (at, id.0)
     }
 
     fn restore(&mut self, at: usize, pieces: Vec<TransferReply>) {
@@ -463,4 +481,64 @@ fn steps_out_of_order_and_bytes_that_are_none_end_the_restore() {
         assert!(matches!(gone, Err(TransferError::NotBegun { .. })));
         assert_eq!(pair.keys(0), [""; 0]);
     }
+}
+
+#[test]
+fn a_restore_waits_for_the_removal_of_a_large_key() {
+    let (mut donor, mut pair) = (Pair::new(), Pair::new());
+    donor.store(0, "key");
+    pair.connect(&[0, 1]);
+    pair.pass(2);
+    pair.begin_removal();
+    for piece in donor.backup(0, false).0 {
+        let mut request = step(piece);
+        while pair.ask(0, CLIENT, request).unwrap() == TransferReply::TakingIn {
+            pair.pass(1);
+            request = TransferRequest::RestoreRest;
+        }
+    }
+    assert_eq!(pair.keys(0), ["key"]);
+}
+
+#[test]
+fn a_sharded_backup_waits_for_the_removal_of_a_large_key() {
+    let mut pair = Pair::with(1);
+    pair.connect(&[0, 1]);
+    pair.pass(2);
+    let (at, partition) = pair.begin_removal();
+    pair.ask(at, CLIENT, TransferRequest::BeginBackup).unwrap();
+    pair.deliver();
+    let next = TransferRequest::NextPiece { partition };
+    let waiting = pair.ask(at, CLIENT, next.clone());
+    assert_eq!(waiting, Ok(TransferReply::CatchingUp(Vec::new())));
+    pair.pass(3);
+    let piece = pair.ask(at, CLIENT, next);
+    assert!(matches!(piece, Ok(TransferReply::End { .. })), "{piece:?}");
+}
+
+#[test]
+fn a_copy_that_is_rebuilt_during_a_backup_catches_up_before_it_is_read() {
+    let mut pair = Pair::new();
+    pair.connect(&[0, 1]);
+    pair.pass(2);
+    pair.put_unheard(1, "key");
+    let partition = pair.node(0).keyspace().partition_of(b"key");
+    let mark = |pair: &Pair, is_rebuilding| {
+        let copies = pair.node(0).copies();
+        copies.with_copy(partition, |copy| {
+            copy.set_rebuilding(is_rebuilding).unwrap()
+        });
+    };
+    mark(&pair, true);
+    pair.ask(0, CLIENT, TransferRequest::BeginBackup).unwrap();
+    pair.deliver();
+    let layout = pair.layout(0, TransferRequest::LayoutOfBackup, false);
+    assert!(!layout.here.0.contains(&partition.0));
+    mark(&pair, false);
+    pair.layout(0, TransferRequest::LayoutOfBackup, true);
+    let next = TransferRequest::NextPiece {
+        partition: partition.0,
+    };
+    let piece = pair.ask(0, CLIENT, next);
+    assert!(matches!(piece, Ok(TransferReply::Rows { .. })), "{piece:?}");
 }

@@ -9,6 +9,8 @@
 //! owner, or at a recent owner that keeps it until the current owners have it. So all reachable
 //! members are asked for their data of these partitions.
 
+use std::collections::BTreeSet;
+
 use netdb_core::clock::{Clock, NodeId};
 use netdb_core::machine::Instant;
 use netdb_core::object::is_large_row;
@@ -18,6 +20,7 @@ use netdb_store::exchange::FullRequest;
 use netdb_store::{FullChunk, Partition, StoreError};
 
 use super::catch_up::CatchUp;
+use super::moment::ARRIVAL_WAIT;
 use super::sessions::{Backup, BackupSource, Sending};
 use super::{Layout, Origin, Step, TransferError, TransferReply, Transfers};
 use crate::backup::{FRAME_BYTES_MAX, Tail, encode_rows, encode_tail};
@@ -33,12 +36,13 @@ impl Transfers {
     pub(crate) fn begin_backup(&self, call: &mut Call<'_>, client: u64) -> Step {
         let view = self.copies.view();
         let now = call.now().mono;
-        let mut catch_up = CatchUp::new(now, self.anti_entropy.new_id(), &view);
+        let mut catch_up = CatchUp::new(now, self.anti_entropy.new_id(), &view, self.given(&view));
         self.catch_up(call, &mut catch_up);
         let backup = Backup {
             catch_up,
             source: BackupSource::Awaited,
             sending: None,
+            waits_since: None,
         };
         self.backups.begin(now, client, backup)?;
         Ok(TransferReply::Begun(Origin {
@@ -59,7 +63,10 @@ impl Transfers {
     ) -> Step {
         let view = self.copies.view();
         self.backups.step(call.now().mono, client, |backup| {
-            self.catch_up(call, &mut backup.catch_up);
+            // Later writes cannot reach a snapshot that has been taken.
+            if backup.sending.is_none() && !matches!(backup.source, BackupSource::OneMoment(_)) {
+                self.catch_up(call, &mut backup.catch_up);
+            }
             let Some(since) = backup.catch_up.ended() else {
                 return Ok(TransferReply::CatchingUp(backup.catch_up.waiting()));
             };
@@ -78,10 +85,12 @@ impl Transfers {
     /// Asks the peers of a backup for their writes, and fetches those that this node lacks.
     pub(super) fn catch_up(&self, call: &mut Call<'_>, catch_up: &mut CatchUp) {
         let view = self.copies.view();
-        // A copy that is removing a range or merging another copy will be whole in time for the backup.
-        let is_awaited =
-            |id| view.group(id).is_owner && self.copies.copy_is(id, |copy| !copy.is_rebuilding());
-        let lacks = |id, dots: &_| is_awaited(id) && self.copies.lacks(id, dots);
+        let given = self.given(&view);
+        // A copy that was rebuilt meanwhile has only the writes of the member that it came from.
+        if !given.iter().all(|id| catch_up.covers(*id)) {
+            *catch_up = CatchUp::new(call.now().mono, self.anti_entropy.new_id(), &view, given);
+        }
+        let lacks = |id, dots: &_| self.gives(&view, id) && self.copies.lacks(id, dots);
         for (peer, late) in catch_up.go_on(call, &view, &lacks) {
             if !late.is_empty() {
                 self.anti_entropy.differ(call, peer, late, false);
@@ -130,11 +139,23 @@ impl Transfers {
 
     /// Whether this node gives a partition to backups.
     pub(crate) fn gives(&self, view: &View, id: PartitionId) -> bool {
-        view.group(id).is_owner && self.copies.is_whole(id)
+        view.group(id).is_owner && self.copies.copy_is(id, |copy| !copy.is_rebuilding())
+    }
+
+    pub(super) fn given(&self, view: &View) -> BTreeSet<PartitionId> {
+        view.partitions()
+            .filter(|id| self.gives(view, *id))
+            .collect()
     }
 
     /// The next piece of a partition.
-    pub(crate) fn piece(&self, view: &View, backup: &mut Backup, id: PartitionId) -> Step {
+    pub(crate) fn piece(
+        &self,
+        now: Instant,
+        view: &View,
+        backup: &mut Backup,
+        id: PartitionId,
+    ) -> Step {
         let frozen = match &backup.source {
             BackupSource::OneMoment(snapshot) => snapshot.copy(id),
             BackupSource::Awaited | BackupSource::EachPartition => None,
@@ -143,12 +164,21 @@ impl Transfers {
             return Err(TransferError::NotServed(id.0));
         }
         let running = backup.sending.take();
-        let mut sending = match running.filter(|sending| sending.partition == id) {
-            Some(sending) => sending,
+        let sending = match running.filter(|sending| sending.partition == id) {
+            Some(sending) => Some(sending),
             None => (frozen.map(begin_sending))
                 .or_else(|| self.copies.with_copy(id, |copy| begin_sending(copy)))
                 .ok_or(TransferError::NoPartition(id.0))??,
         };
+        let mut sending = match sending {
+            Some(sending) if backup.catch_up.covers(id) => sending,
+            // The other owners remove a deleted key at the same time, so none of them could serve it sooner.
+            _ if now.since(*backup.waits_since.get_or_insert(now)) < ARRIVAL_WAIT => {
+                return Ok(TransferReply::CatchingUp(Vec::new()));
+            }
+            _ => return Err(TransferError::NotServed(id.0)),
+        };
+        backup.waits_since = None;
         loop {
             let chunk = sending.source.chunk(sending.sequence).map_err(unreadable)?;
             sending.sequence = sending.sequence.saturating_add(1);
@@ -192,11 +222,11 @@ impl Transfers {
     }
 }
 
-/// The full sync that an asker without any data would get.
-fn begin_sending(copy: &Partition) -> Result<Sending, TransferError> {
+/// The full sync that an asker without any data would get. None while the copy removes or merges rows.
+fn begin_sending(copy: &Partition) -> Result<Option<Sending>, TransferError> {
     let partition = copy.id();
     if !copy.is_whole() {
-        return Err(TransferError::NotServed(partition.0));
+        return Ok(None);
     }
     let request = FullRequest {
         partition,
@@ -204,11 +234,11 @@ fn begin_sending(copy: &Partition) -> Result<Sending, TransferError> {
         clock: Clock::new(),
     };
     let source = copy.full_source(&request, 0).map_err(unreadable)?;
-    Ok(Sending {
+    Ok(Some(Sending {
         partition,
         source,
         sequence: 0,
-    })
+    }))
 }
 
 fn unreadable(error: StoreError) -> TransferError {

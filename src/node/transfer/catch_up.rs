@@ -24,6 +24,8 @@ const ASK_AGAIN_AFTER: Duration = Duration::from_secs(1);
 pub(crate) struct CatchUp {
     /// The id of the question to the peers.
     id: u64,
+    /// The partitions that this node had at the start. The writes of other partitions are not awaited.
+    partitions: BTreeSet<PartitionId>,
     /// The peers that are not done, with their writes once they have named them.
     peers: BTreeMap<NodeId, Option<WriteWait>>,
     /// Peers that were given up.
@@ -35,15 +37,25 @@ pub(crate) struct CatchUp {
 }
 
 impl CatchUp {
-    pub(crate) fn new(now: Instant, id: u64, view: &View) -> Self {
+    pub(crate) fn new(
+        now: Instant,
+        id: u64,
+        view: &View,
+        partitions: BTreeSet<PartitionId>,
+    ) -> Self {
         Self {
             id,
+            partitions,
             peers: view.reachable.iter().map(|peer| (*peer, None)).collect(),
             unheard: &view.members - &view.reachable,
             moved: now,
             asked: None,
             ended: None,
         }
+    }
+
+    pub(crate) fn covers(&self, id: PartitionId) -> bool {
+        self.partitions.contains(&id)
     }
 
     /// The peers that are not done.

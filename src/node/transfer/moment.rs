@@ -14,7 +14,7 @@ use crate::snapshot::{ChangeMark, NodeSnapshot, SnapshotError};
 const TORN_WAIT: Duration = Duration::from_secs(10);
 
 /// How long a copy may take to merge a restored partition, or to remove millions of deleted rows.
-const ARRIVAL_WAIT: Duration = Duration::from_secs(60);
+pub(super) const ARRIVAL_WAIT: Duration = Duration::from_secs(60);
 
 impl Transfers {
     /// The mark of the node's data as it is now.
@@ -47,7 +47,12 @@ impl Transfers {
             }
         };
         if !self.snapshots.has(ticket) {
-            let catch_up = CatchUp::new(now.mono, self.anti_entropy.new_id(), &view);
+            let catch_up = CatchUp::new(
+                now.mono,
+                self.anti_entropy.new_id(),
+                &view,
+                self.given(&view),
+            );
             self.snapshots.begin(now.mono, ticket, catch_up)?;
         }
         let taken = self

@@ -54,7 +54,7 @@ impl Transfers {
             }),
             TransferRequest::NextPiece { partition } => {
                 self.with_backup(call, client, |view, backup| {
-                    self.piece(view, backup, PartitionId(partition))
+                    self.piece(now.mono, view, backup, PartitionId(partition))
                 })
             }
             TransferRequest::BeginRestore {
@@ -228,10 +228,10 @@ impl Transfers {
     }
 
     /// Whether this node accepts a partition of a restore: it is an owner, and has a complete copy
-    /// unless no other owner can be reached.
+    /// unless no other owner can be reached. A removal of rows or a merge only delays the last step.
     fn takes(&self, view: &View, id: PartitionId) -> bool {
         let group = view.group(id);
-        group.is_owner && (group.reachable_owners.is_empty() || self.copies.is_whole(id))
+        self.gives(view, id) || group.is_owner && group.reachable_owners.is_empty()
     }
 
     /// The id of a partition that this node accepts.

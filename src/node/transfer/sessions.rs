@@ -31,6 +31,8 @@ pub(crate) struct Backup {
     pub(crate) catch_up: CatchUp,
     pub(crate) source: BackupSource,
     pub(crate) sending: Option<Sending>,
+    /// Since when the next partition has been removing or merging rows.
+    pub(crate) waits_since: Option<Instant>,
 }
 
 /// What the partitions of a backup are read from.
